@@ -49,6 +49,7 @@ mod scrubbing;
 mod settings;
 pub mod start;
 pub mod topic_name;
+mod waiting;
 mod worker;
 
 pub use ask::{Ask, PeerConnection};

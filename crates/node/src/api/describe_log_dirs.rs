@@ -5,22 +5,17 @@
 use crate::authorizer::Operation;
 use crate::call::{Answer, Call};
 use crate::folder::Folder;
-use crate::node::Node;
-use crate::outbox::{JobOutcome, Wake};
-use crate::parked::{Parked, Progress};
 use crate::partition::{FutureStatus, Partition};
+use crate::waiting::after_job;
 use headwater_protocol::extension::Compaction;
 use headwater_protocol::messages::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse,
     DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use headwater_protocol::wire::Str;
-use headwater_types::{ErrorCode, Now, PartitionIndex, Ticket, TopicPartition};
+use headwater_types::{ErrorCode, Now, PartitionIndex, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-/// How long the job may take, in ms.
-const WAIT_MAX_MS: i64 = 300_000;
 
 pub(super) fn handle(
     call: &mut Call<'_>,
@@ -35,7 +30,7 @@ pub(super) fn handle(
     let partitions = wanted(call, &request);
     let now = call.now;
     let tells_compaction = call.api_version >= Compaction::FROM_VERSION;
-    call.job(Box::new(move || -> JobOutcome {
+    let measure = move || {
         let mut found: Vec<_> = folders.iter().map(|folder| Found::new(folder)).collect();
         for partition in partitions {
             let place_of = |one: &Arc<Folder>| folders.iter().position(|it| Arc::ptr_eq(it, one));
@@ -53,13 +48,9 @@ pub(super) fn handle(
             .into_iter()
             .zip(cordoned)
             .map(|(found, is_cordoned)| DescribeLogDirsResult { is_cordoned, ..found.result() });
-        let results: Vec<_> = results.collect();
-        Box::new(results)
-    }));
-    Answer::Later {
-        parked: Box::new(AwaitSizes),
-        deadline_ms: Some(call.now.deadline_after(WAIT_MAX_MS)),
-    }
+        DescribeLogDirsResponse { results: results.collect(), ..Default::default() }
+    };
+    after_job(call, measure, |_, response| Answer::Now(response.unwrap_or_else(refused)))
 }
 
 /// The partitions held here that the request asks for, each once.
@@ -154,27 +145,4 @@ fn entry(partition: &Partition, size_bytes: u64) -> DescribeLogDirsPartition {
 
 fn refused(error: ErrorCode) -> DescribeLogDirsResponse {
     DescribeLogDirsResponse { error_code: error.code(), ..DescribeLogDirsResponse::default() }
-}
-
-/// Waits for the job.
-struct AwaitSizes;
-
-impl Parked for AwaitSizes {
-    type Response = DescribeLogDirsResponse;
-
-    fn resume(&mut self, _: &mut Call<'_>, wake: Wake) -> Progress<DescribeLogDirsResponse> {
-        match wake {
-            Wake::Job(outcome) => match outcome.downcast::<Vec<DescribeLogDirsResult>>() {
-                Ok(results) => Progress::Done(DescribeLogDirsResponse {
-                    results: *results,
-                    ..DescribeLogDirsResponse::default()
-                }),
-                Err(_) => Progress::Done(refused(ErrorCode::UnknownServerError)),
-            },
-            Wake::Deadline => Progress::Done(refused(ErrorCode::RequestTimedOut)),
-            Wake::Reached | Wake::Command(_) | Wake::Group(_) => Progress::Waits,
-        }
-    }
-
-    fn retire(&mut self, _: &Node, _: Ticket) {}
 }

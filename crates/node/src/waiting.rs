@@ -1,0 +1,112 @@
+//! Lets a request wait for partitions or for a job, and then calls the rest of its handler.
+
+use crate::call::{Answer, Call};
+use crate::node::Node;
+use crate::outbox::{JobOutcome, Wake};
+use crate::parked::{Parked, Progress};
+use crate::partition::Partition;
+use headwater_types::{EndOffset, ErrorCode, Ticket};
+use std::sync::Arc;
+
+/// How long a request waits for a job at most, in ms.
+const JOB_WAIT_MAX_MS: i64 = 300_000;
+
+/// A state of a partition that a request can wait for.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Condition {
+    /// The log is open.
+    Open,
+    /// All records before this end are committed.
+    Committed(EndOffset),
+}
+
+/// A partition, and the state that it has to reach.
+pub(crate) type Pending = (Arc<Partition>, Condition);
+
+/// Calls `then` when each partition has met its condition or never will, or when `wait_ms` have passed.
+pub(crate) fn wait_for<T: 'static>(
+    call: &mut Call<'_>,
+    mut pending: Vec<Pending>,
+    wait_ms: i64,
+    then: impl FnOnce(&mut Call<'_>) -> Answer<T> + Send + 'static,
+) -> Answer<T> {
+    let Some(ticket) = (!pending.is_empty()).then(|| call.ticket()).flatten() else {
+        return then(call);
+    };
+    pending.retain(|(partition, condition)| match condition {
+        Condition::Open => partition.wait_for_open(ticket, call.now, call.out),
+        _ => keeps_waiting(partition, *condition, ticket),
+    });
+    if pending.is_empty() {
+        return then(call);
+    }
+    Waiter { pending, then: Some(Box::new(|call, _| then(call))) }.park(call, wait_ms)
+}
+
+/// Runs `job` on an I/O thread, and calls `then` with its result, or with the reason why there is none.
+pub(crate) fn after_job<R: Send + 'static, T: 'static>(
+    call: &mut Call<'_>,
+    job: impl FnOnce() -> R + Send + 'static,
+    then: impl FnOnce(&mut Call<'_>, Result<R, ErrorCode>) -> Answer<T> + Send + 'static,
+) -> Answer<T> {
+    call.job(Box::new(move || -> JobOutcome { Box::new(job()) }));
+    let then = move |call: &mut Call<'_>, wake| {
+        let result = match wake {
+            Wake::Job(outcome) => outcome.downcast().map_err(|_| ErrorCode::UnknownServerError),
+            _ => Err(ErrorCode::RequestTimedOut),
+        };
+        then(call, result.map(|result| *result))
+    };
+    Waiter { pending: Vec::new(), then: Some(Box::new(then)) }.park(call, JOB_WAIT_MAX_MS)
+}
+
+/// Whether a condition is still open. If so, the partition wakes `ticket` when that may have changed.
+fn keeps_waiting(partition: &Partition, condition: Condition, ticket: Ticket) -> bool {
+    match condition {
+        Condition::Open => partition.is_being_opened(),
+        Condition::Committed(end) => {
+            partition.keep_waiting_for_commit(end, ticket);
+            matches!(partition.is_committed(end), Ok(false))
+        }
+    }
+}
+
+type Then<T> = Box<dyn FnOnce(&mut Call<'_>, Wake) -> Answer<T> + Send>;
+
+struct Waiter<T> {
+    /// Empty if the request waits for a job.
+    pending: Vec<Pending>,
+    /// Taken when it is called.
+    then: Option<Then<T>>,
+}
+
+impl<T: 'static> Waiter<T> {
+    fn park(self, call: &Call<'_>, wait_ms: i64) -> Answer<T> {
+        let deadline_ms = Some(call.now.deadline_after(wait_ms));
+        Answer::Later { parked: Box::new(self), deadline_ms }
+    }
+}
+
+impl<T> Parked for Waiter<T> {
+    type Response = T;
+
+    fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<T> {
+        let Some(ticket) = call.ticket() else { return Progress::Handled(Answer::Close) };
+        if !matches!(wake, Wake::Deadline | Wake::Job(_)) {
+            let waits_for_job = self.pending.is_empty();
+            self.pending.retain(|(one, condition)| keeps_waiting(one, *condition, ticket));
+            if waits_for_job || !self.pending.is_empty() {
+                return Progress::Waits;
+            }
+        }
+        // First, because the rest of the handler may wait for the same partitions.
+        self.retire(call.node, ticket);
+        Progress::Handled(self.then.take().map_or(Answer::Close, |then| then(call, wake)))
+    }
+
+    fn retire(&mut self, _: &Node, ticket: Ticket) {
+        for (partition, _) in self.pending.drain(..) {
+            partition.stop_waiting(ticket);
+        }
+    }
+}
