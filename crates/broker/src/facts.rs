@@ -149,6 +149,13 @@ pub(crate) fn tell(facts: Vec<Fact>) {
                 leader = leader.0,
                 "the leader of partitions that this broker follows can be reached again"
             ),
+            Fact::FetchFailed { replica, leader, problem } => tracing::warn!(
+                topic = &*replica.topic,
+                partition = replica.partition.0,
+                leader = leader.0,
+                problem,
+                "a replica cannot copy its leader's records, and goes on trying"
+            ),
             Fact::Lost { count } => {
                 tracing::warn!(count, "more happened than could be told one by one");
             }

@@ -134,6 +134,15 @@ pub enum Fact {
         /// The leader.
         leader: BrokerId,
     },
+    /// A replica has failed to copy its leader's records many times in a row. It goes on trying.
+    FetchFailed {
+        /// Which partition.
+        replica: Replica,
+        /// The leader.
+        leader: BrokerId,
+        /// The last error.
+        problem: String,
+    },
     /// There were too many facts; this many were not kept.
     Lost {
         /// How many.

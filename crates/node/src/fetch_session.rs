@@ -24,9 +24,9 @@ pub const CACHED_PARTITIONS_MAX: usize = 200_000;
 const _: () = assert!(SESSION_PARTITIONS_MAX <= CACHED_PARTITIONS_MAX);
 
 /// Asks for no session, or for the end of one.
-const FINAL_EPOCH: i32 = -1;
+pub const FINAL_EPOCH: i32 = -1;
 /// Asks for a new session.
-const INITIAL_EPOCH: i32 = 0;
+pub const INITIAL_EPOCH: i32 = 0;
 /// The id of "no session".
 pub const NO_SESSION: i32 = 0;
 
@@ -54,8 +54,6 @@ pub struct Wanted {
     pub current_leader_epoch: LeaderEpoch,
     /// The epoch of the last record the reader has, or -1.
     pub last_fetched_epoch: LeaderEpoch,
-    /// How far a follower's log is on stable storage; 0 for a consumer.
-    pub durable_end: EndOffset,
 }
 
 /// What was last said about a partition; `None` until something was.
@@ -330,7 +328,8 @@ impl State {
     }
 }
 
-fn next_epoch(epoch: i32) -> i32 {
+/// The epoch that follows another one in a session.
+pub fn next_epoch(epoch: i32) -> i32 {
     if epoch == i32::MAX { 1 } else { epoch + 1 }
 }
 
@@ -349,7 +348,6 @@ mod tests {
             bytes_max: 1000,
             current_leader_epoch: LeaderEpoch::NONE,
             last_fetched_epoch: LeaderEpoch::NONE,
-            durable_end: EndOffset(0),
         }
     }
 

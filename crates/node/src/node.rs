@@ -19,6 +19,7 @@ use crate::placement::{Folders, Held};
 use crate::preferred_leaders::LeadershipReviews;
 use crate::producer_ids::ProducerIds;
 use crate::quorum::{QuorumSource, QuorumStatus};
+use crate::replica_session::ReplicaSessions;
 use crate::request_counts::RequestCounts;
 use crate::scrubbing::Scrubber;
 use crate::settings::{NetworkSettings, layers, topic_config};
@@ -92,6 +93,7 @@ pub struct Node {
     /// Held while a new view is made, so that images are applied one after the other.
     applying: Mutex<()>,
     pub(crate) sessions: FetchSessions,
+    pub(crate) replica_sessions: ReplicaSessions,
     pub(crate) producer_ids: ProducerIds,
     pub(crate) groups: GroupCoordinator,
     facts: Arc<Facts>,
@@ -152,6 +154,7 @@ impl Node {
                 settings,
             }),
             applying: Mutex::new(()),
+            replica_sessions: ReplicaSessions::default(),
             producer_ids: ProducerIds::default(),
             groups: GroupCoordinator::new(start.seed, Arc::clone(&facts)),
             moves: Arc::new(Moves::new(start.seed, Arc::clone(&facts))),
@@ -297,7 +300,7 @@ impl Node {
         if let Some(folder) = self.folders().iter().find(|one| one.token() == completion.token) {
             folder.complete(completion, out);
         }
-        self.report_synced(out);
+        self.report_changes(out);
     }
 
     /// The metadata quorum has committed up to a new image: partitions come, change and go.
@@ -429,7 +432,7 @@ impl Node {
         let view = self.view();
         let mut misplaced = Vec::new();
         for (key, partition) in &view.partitions {
-            if let Some(directory) = partition.tick(now) {
+            if let Some(directory) = partition.tick(now, out) {
                 misplaced.push(ReplicaDirectory { partition: *key, directory });
             }
         }

@@ -16,7 +16,7 @@ use headwater_protocol::messages::fetch::{FetchPartition, FetchRequest};
 use headwater_types::{BrokerId, EndOffset, Uuid};
 
 /// First version of Fetch with all fields that a replica sends.
-pub const REPLICA_FETCH_FROM: i16 = 17;
+pub const REPLICA_FETCH_FROM: i16 = 18;
 
 /// Tag of the incarnation id in a request: 16 bytes.
 const INCARNATION_TAG: u32 = 10_000;

@@ -5,7 +5,7 @@ use crate::node::Node;
 use crate::outbox::{JobOutcome, Wake};
 use crate::parked::{Parked, Progress};
 use crate::partition::Partition;
-use headwater_types::{EndOffset, ErrorCode, Ticket};
+use headwater_types::{EndOffset, ErrorCode, Offset, Ticket};
 use std::sync::Arc;
 
 /// How long a request waits for a job at most, in ms.
@@ -18,6 +18,8 @@ pub(crate) enum Condition {
     Open,
     /// All records before this end are committed.
     Committed(EndOffset),
+    /// All replicas that count have deleted the records before this offset.
+    Deleted(Offset),
 }
 
 /// A partition, and the state that it has to reach.
@@ -35,7 +37,7 @@ pub(crate) fn wait_for<T: 'static>(
     };
     pending.retain(|(partition, condition)| match condition {
         Condition::Open => partition.wait_for_open(ticket, call.now, call.out),
-        _ => keeps_waiting(partition, *condition, ticket),
+        _ => keeps_waiting(call, partition, *condition, ticket),
     });
     if pending.is_empty() {
         return then(call);
@@ -61,13 +63,19 @@ pub(crate) fn after_job<R: Send + 'static, T: 'static>(
 }
 
 /// Whether a condition is still open. If so, the partition wakes `ticket` when that may have changed.
-fn keeps_waiting(partition: &Partition, condition: Condition, ticket: Ticket) -> bool {
+fn keeps_waiting(
+    call: &Call<'_>,
+    partition: &Partition,
+    condition: Condition,
+    ticket: Ticket,
+) -> bool {
     match condition {
         Condition::Open => partition.is_being_opened(),
         Condition::Committed(end) => {
             partition.keep_waiting_for_commit(end, ticket);
             matches!(partition.is_committed(end), Ok(false))
         }
+        Condition::Deleted(before) => partition.wait_for_deletion(before, &call.view.image, ticket),
     }
 }
 
@@ -94,7 +102,7 @@ impl<T> Parked for Waiter<T> {
         let Some(ticket) = call.ticket() else { return Progress::Handled(Answer::Close) };
         if !matches!(wake, Wake::Deadline | Wake::Job(_)) {
             let waits_for_job = self.pending.is_empty();
-            self.pending.retain(|(one, condition)| keeps_waiting(one, *condition, ticket));
+            self.pending.retain(|(one, condition)| keeps_waiting(call, one, *condition, ticket));
             if waits_for_job || !self.pending.is_empty() {
                 return Progress::Waits;
             }

@@ -35,6 +35,8 @@ impl EpochEnd {
 /// What a replica must know of its own log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogPosition {
+    /// The records before it are deleted, and a power cut does not bring them back.
+    pub log_start: Offset,
     /// End of what was written.
     pub log_end: EndOffset,
     /// End of what is on stable storage.

@@ -1,9 +1,10 @@
 //! DeleteRecords: moves the first offset of partitions forward.
 //!
-//! Where one moved, the answer waits until that is on stable storage: records that a client was told
-//! are deleted must not come back after a crash. Kafka writes it down within a minute.
+//! The answer waits until the new start is on stable storage, here and on all replicas that are alive or may be
+//! elected. So deleted records come back neither after a crash nor under another leader. Kafka writes the start down
+//! within a minute. The timeout of the request is for the other replicas alone.
 //!
-//! What is written but not committed yet waits for this broker's own sync first: see `own_sync.rs`.
+//! If records are written and not committed yet, the request first waits for this broker's own sync: see `own_sync.rs`.
 
 use super::opening::once_open;
 use super::own_sync::{OWN_SYNC_WAIT_MAX_MS, after_own_sync};
@@ -11,18 +12,16 @@ use super::support::{ANSWERED_MAX, refusal_of_size};
 use crate::authorizer::Operation;
 use crate::call::{Answer, Call};
 use crate::error::code_of;
-use crate::folder::Folder;
-use crate::outbox::{JobOutcome, Wake};
-use crate::parked::{Parked, Progress};
-use crate::partition::{Partition, PartitionError};
+use crate::log_starts;
+use crate::partition::Partition;
 use crate::topic_name::is_internal;
-use headwater_log::FolderError;
+use crate::waiting::{Condition, after_job, wait_for};
 use headwater_protocol::messages::delete_records::{
     DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse,
     DeleteRecordsTopicResult,
 };
 use headwater_protocol::wire::Str;
-use headwater_types::{EndOffset, ErrorCode, LeaderEpoch, Offset};
+use headwater_types::{EndOffset, ErrorCode, Offset};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -30,17 +29,19 @@ use std::sync::Arc;
 const EVERYTHING: i64 = -1;
 /// The answer's low watermark where there is none to tell.
 const NO_LOW_WATERMARK: i64 = -1;
-/// How long the job may take, in ms: it writes three small files a folder.
-const WAIT_MAX_MS: i64 = 300_000;
 
 /// Up to where to delete, by topic and partition.
 type Wishes = BTreeMap<Str, BTreeMap<i32, i64>>;
+
+/// For each partition that a request names, by topic: the offset that it has to start at, or why it does not.
+type Outcomes = Vec<(Str, Vec<(i32, Result<(Arc<Partition>, Offset), ErrorCode>)>)>;
 
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: DeleteRecordsRequest,
 ) -> Answer<DeleteRecordsResponse> {
     let wishes: usize = request.topics.iter().map(|topic| topic.partitions.len()).sum();
+    let timeout_ms = i64::from(request.timeout_ms);
     let refusal = refusal_of_size(wishes).map(|(error, _)| error);
     // A partition that is named twice is answered once; its last wish holds.
     let mut topics = Wishes::new();
@@ -59,13 +60,14 @@ pub(super) fn handle(
                 partitions.keys().map(move |&index| (&**name, index))
             })),
         };
-    once_open(call, unopened, move |call| once_synced(call, topics, refusal))
+    once_open(call, unopened, move |call| once_synced(call, topics, refusal, timeout_ms))
 }
 
 fn once_synced(
     call: &mut Call<'_>,
     topics: Wishes,
     refusal: Option<ErrorCode>,
+    timeout_ms: i64,
 ) -> Answer<DeleteRecordsResponse> {
     let mut lagging = Vec::new();
     if refusal.is_none() {
@@ -74,7 +76,8 @@ fn once_synced(
         }
     }
     after_own_sync(call, lagging, OWN_SYNC_WAIT_MAX_MS, move |call| {
-        delete_all(call, topics, refusal)
+        let outcomes = delete_all(call, topics, refusal);
+        write_down(call, outcomes, timeout_ms)
     })
 }
 
@@ -98,56 +101,26 @@ fn add_lagging(
     }
 }
 
-fn delete_all(
-    call: &mut Call<'_>,
-    topics: Wishes,
-    refusal: Option<ErrorCode>,
-) -> Answer<DeleteRecordsResponse> {
-    let mut moved = Vec::new();
-    let results = topics.into_iter().map(|(name, partitions)| {
+fn delete_all(call: &mut Call<'_>, topics: Wishes, refusal: Option<ErrorCode>) -> Outcomes {
+    let outcomes = topics.into_iter().map(|(name, partitions)| {
         let allowed = call.allows_on_topic(Operation::Delete, &name);
-        let partitions = partitions.into_iter().map(|(index, offset)| {
-            let outcome = match refusal {
-                Some(error) => Err(error),
-                None if !allowed => Err(ErrorCode::TopicAuthorizationFailed),
-                None => delete(call, &name, index, offset, &mut moved),
-            };
-            result(index, outcome)
+        let partitions = partitions.into_iter().map(|(index, offset)| match refusal {
+            Some(error) => (index, Err(error)),
+            None if !allowed => (index, Err(ErrorCode::TopicAuthorizationFailed)),
+            None => (index, delete(call, &name, index, offset)),
         });
         let partitions = partitions.collect();
-        DeleteRecordsTopicResult { partitions, name, ..DeleteRecordsTopicResult::default() }
+        (name, partitions)
     });
-    let response =
-        DeleteRecordsResponse { topics: results.collect(), ..DeleteRecordsResponse::default() };
-    if moved.is_empty() {
-        return Answer::Now(response);
-    }
-    let folders = call.node.folders().to_vec();
-    call.job(Box::new(move || -> JobOutcome { Box::new(write_down(&folders, &moved)) }));
-    Answer::Later {
-        parked: Box::new(AwaitWritten { response }),
-        deadline_ms: Some(call.now.deadline_after(WAIT_MAX_MS)),
-    }
+    outcomes.collect()
 }
 
-fn result(index: i32, outcome: Result<Offset, ErrorCode>) -> DeleteRecordsPartitionResult {
-    DeleteRecordsPartitionResult {
-        partition_index: index,
-        low_watermark: outcome.map_or(NO_LOW_WATERMARK, |offset| offset.0),
-        error_code: outcome.err().unwrap_or(ErrorCode::None).code(),
-        ..DeleteRecordsPartitionResult::default()
-    }
-}
-
-/// Deletes what is before `offset`; the low watermark then, which with one replica is the first
-/// offset of its log.
 fn delete(
-    call: &Call<'_>,
+    call: &mut Call<'_>,
     topic: &str,
     index: i32,
     offset: i64,
-    moved: &mut Vec<Arc<Partition>>,
-) -> Result<Offset, ErrorCode> {
+) -> Result<(Arc<Partition>, Offset), ErrorCode> {
     let partition = call.held_partition(topic, index)?;
     if is_internal(topic) {
         return Err(ErrorCode::InvalidTopicException);
@@ -156,66 +129,65 @@ fn delete(
     if policy.compact && !policy.delete {
         return Err(ErrorCode::PolicyViolation);
     }
-    let (before, after) = partition
-        .with_log(LeaderEpoch::NONE, call.now, |view| {
-            let high_watermark = view.ends.high_watermark;
-            let wanted = match offset {
-                EVERYTHING => high_watermark.next(),
-                asked => Offset(asked),
-            };
-            if wanted < Offset(0) || wanted.as_end() > high_watermark {
-                return Ok(None);
+    let before = (offset != EVERYTHING).then_some(Offset(offset));
+    let before = partition.delete_records(before, call.now, call.out);
+    Ok((partition, before.map_err(|error| code_of(&error))?))
+}
+
+fn accepted(outcomes: &Outcomes) -> impl Iterator<Item = &(Arc<Partition>, Offset)> {
+    outcomes.iter().flat_map(|(_, partitions)| partitions).flat_map(|(_, outcome)| outcome)
+}
+
+/// Makes the new starts durable on this broker.
+fn write_down(
+    call: &mut Call<'_>,
+    outcomes: Outcomes,
+    timeout_ms: i64,
+) -> Answer<DeleteRecordsResponse> {
+    let partitions = accepted(&outcomes).map(|(partition, _)| Arc::clone(partition));
+    let moved: Vec<_> = partitions.filter(|partition| partition.is_start_unwritten()).collect();
+    if moved.is_empty() {
+        return wait_for_replicas(call, outcomes, timeout_ms);
+    }
+    let write = move || log_starts::write(&moved).map_err(|_| ErrorCode::KafkaStorageError);
+    after_job(call, write, move |call, written| match written.flatten() {
+        Ok(()) => wait_for_replicas(call, outcomes, timeout_ms),
+        Err(error) => answer(call, outcomes, error),
+    })
+}
+
+fn wait_for_replicas(
+    call: &mut Call<'_>,
+    outcomes: Outcomes,
+    timeout_ms: i64,
+) -> Answer<DeleteRecordsResponse> {
+    let pending = accepted(&outcomes).map(|(one, at)| (Arc::clone(one), Condition::Deleted(*at)));
+    wait_for(call, pending.collect(), timeout_ms, |call| {
+        answer(call, outcomes, ErrorCode::RequestTimedOut)
+    })
+}
+
+/// `unfinished` is the error of partitions whose low watermark has not reached the offset.
+fn answer(
+    call: &Call<'_>,
+    outcomes: Outcomes,
+    unfinished: ErrorCode,
+) -> Answer<DeleteRecordsResponse> {
+    let low_watermark = |(partition, before): (Arc<Partition>, Offset)| {
+        let low = partition.low_watermark(&call.view.image).map_err(|error| code_of(&error))?;
+        if low >= before { Ok(low) } else { Err(unfinished) }
+    };
+    let topics = outcomes.into_iter().map(|(name, partitions)| {
+        let results = partitions.into_iter().map(|(partition_index, outcome)| {
+            let outcome = outcome.and_then(low_watermark);
+            DeleteRecordsPartitionResult {
+                partition_index,
+                low_watermark: outcome.map_or(NO_LOW_WATERMARK, |offset| offset.0),
+                error_code: outcome.err().unwrap_or(ErrorCode::None).code(),
+                ..DeleteRecordsPartitionResult::default()
             }
-            let after = view.log.delete_records(wanted, high_watermark)?;
-            Ok(Some((view.ends.log_start, after)))
-        })
-        .and_then(|deleted: Result<_, PartitionError>| deleted)
-        .map_err(|error| code_of(&error))?
-        .ok_or(ErrorCode::OffsetOutOfRange)?;
-    if after > before {
-        moved.push(partition);
-    }
-    Ok(after)
-}
-
-/// Writes down where the logs begin now, folder by folder.
-fn write_down(folders: &[Arc<Folder>], moved: &[Arc<Partition>]) -> Result<(), FolderError> {
-    for folder in folders {
-        if !moved.iter().any(|partition| Arc::ptr_eq(&partition.folder(), folder)) {
-            continue;
-        }
-        let turn = folder.log_folder().take_checkpoint_turn();
-        let logs: Vec<_> = moved.iter().filter_map(|one| one.checkpoint(folder)).collect();
-        turn.write(&logs)?;
-    }
-    Ok(())
-}
-
-/// Waits until it is written down.
-struct AwaitWritten {
-    response: DeleteRecordsResponse,
-}
-
-impl Parked for AwaitWritten {
-    type Response = DeleteRecordsResponse;
-
-    fn resume(&mut self, _: &mut Call<'_>, wake: Wake) -> Progress<DeleteRecordsResponse> {
-        let failure = match wake {
-            Wake::Reached | Wake::Command(_) | Wake::Group(_) => return Progress::Waits,
-            Wake::Deadline => Some(ErrorCode::RequestTimedOut),
-            Wake::Job(outcome) => match outcome.downcast::<Result<(), FolderError>>() {
-                Ok(written) => (*written).is_err().then_some(ErrorCode::KafkaStorageError),
-                Err(_) => Some(ErrorCode::UnknownServerError),
-            },
-        };
-        let mut response = std::mem::take(&mut self.response);
-        if let Some(error) = failure {
-            // Which of them it was does not matter: to delete once more does no harm.
-            let results = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
-            for one in results.filter(|one| one.error_code == ErrorCode::None.code()) {
-                *one = result(one.partition_index, Err(error));
-            }
-        }
-        Progress::Done(response)
-    }
+        });
+        DeleteRecordsTopicResult { name, partitions: results.collect(), ..Default::default() }
+    });
+    Answer::Now(DeleteRecordsResponse { topics: topics.collect(), ..Default::default() })
 }

@@ -4,30 +4,25 @@
 //! the reader does not want to wait. Else the request parks: each move of a high watermark it looks
 //! at wakes it, and what it had read is read anew, so that an answer is always of one moment.
 //!
-//! Other brokers copy their partitions with the same request (see `replica_fetch.rs`). They read to the end of
-//! the log, and the next append wakes them. A client that claims to be a replica is refused, and nothing that it
-//! says counts.
+//! Other brokers copy their partitions with the same request: see [`replica`].
+
+mod replica;
 
 use super::leader_hints::LeaderHints;
 use super::opening::once_open;
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, Call};
-use crate::error::code_of;
 use crate::fetch_session::{FetchKey, NO_SESSION, Said, SessionPlan, SessionRequest, Wanted};
 use crate::node::Node;
 use crate::outbox::Wake;
 use crate::parked::{Parked, Progress};
-use crate::partition::{
-    Isolation, Partition, PartitionError, PartitionRead, ReadRequest, ReplicaRead,
-};
-use crate::replica_fetch::{self, ReplicaIdentity};
-use headwater_log::{ReadError, ReadSlice};
+use crate::partition::{Isolation, Partition, PartitionError, PartitionRead, ReadRequest};
+use headwater_log::ReadSlice;
 use headwater_protocol::messages::fetch::{
     AbortedTransaction, EpochEndOffset, FetchRequest, FetchResponse, FetchableTopicResponse,
     LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
 use headwater_protocol::wire::{Records, RecordsPart, Str};
-use headwater_replication::{FollowerFetch, FollowerRun, LogPosition};
 use headwater_types::{EndOffset, ErrorCode, LeaderEpoch, Offset, PartitionIndex, Ticket};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -45,6 +40,9 @@ const WAIT_MAX_MS: i64 = 86_400_000;
 const READ_COMMITTED: i8 = 1;
 
 pub(super) fn handle(call: &mut Call<'_>, request: FetchRequest) -> Answer<FetchResponse> {
+    if request.replica_id >= 0 || request.replica_state.replica_id >= 0 {
+        return replica::handle(call, &request);
+    }
     let session = SessionRequest {
         id: request.session_id,
         epoch: request.session_epoch,
@@ -88,8 +86,7 @@ pub(super) fn handle(call: &mut Call<'_>, request: FetchRequest) -> Answer<Fetch
             Isolation::ReadUncommitted
         },
     };
-    let sender = Sender::of(call, &request);
-    let mut waiting = Waiting { plan, limits, sender, has_read: false, registered: Vec::new() };
+    let waiting = Waiting { plan, limits, registered: Vec::new() };
     let wait_ms = i64::from(request.max_wait_ms).clamp(0, WAIT_MAX_MS);
     let reading = waiting.read(call);
     if !reading.unopened.is_empty() {
@@ -112,7 +109,7 @@ fn answer_or_wait(
     }
     let Some(ticket) = call.ticket() else { return Answer::Now(waiting.answer(call, reading)) };
     for partition in reading.partitions() {
-        waiting.sender.wait_for_news(partition, ticket);
+        partition.wait_for_move(ticket);
         waiting.registered.push(Arc::clone(partition));
     }
     // What came in between the reading and the registration must not be slept through.
@@ -146,7 +143,6 @@ fn wanted(request: &FetchRequest) -> Vec<Wanted> {
                 bytes_max: partition.partition_max_bytes,
                 current_leader_epoch: LeaderEpoch(partition.current_leader_epoch),
                 last_fetched_epoch: LeaderEpoch(partition.last_fetched_epoch),
-                durable_end: replica_fetch::durable_end(partition).unwrap_or_default(),
             })
         })
         .collect()
@@ -168,41 +164,6 @@ struct Limits {
     isolation: Isolation,
 }
 
-/// The sender of a fetch.
-#[derive(Clone, Copy)]
-enum Sender {
-    Consumer,
-    /// Another broker, for its replicas.
-    Replica(FollowerRun),
-    /// It claims to be a broker, and the cluster knows no such run of that broker.
-    Impostor,
-}
-
-impl Sender {
-    fn of(call: &Call<'_>, request: &FetchRequest) -> Self {
-        if request.replica_id < 0 && request.replica_state.replica_id < 0 {
-            return Self::Consumer;
-        }
-        let is_other = |id: &ReplicaIdentity| id.broker != call.node.me();
-        ReplicaIdentity::read_from(request)
-            .filter(|id| is_other(id) && id.is_registered(&call.view.image))
-            .map_or(Self::Impostor, |id| {
-                Self::Replica(FollowerRun {
-                    replica: id.broker,
-                    broker_epoch: id.epoch,
-                    fetch_number: replica_fetch::number(request),
-                })
-            })
-    }
-
-    fn wait_for_news(self, partition: &Partition, ticket: Ticket) {
-        match self {
-            Self::Replica(_) => partition.wait_for_append(ticket),
-            Self::Consumer | Self::Impostor => partition.wait_for_move(ticket),
-        }
-    }
-}
-
 /// Why nothing is read of a partition.
 #[derive(Clone, Copy, Debug)]
 struct Refused {
@@ -217,22 +178,10 @@ impl From<ErrorCode> for Refused {
     }
 }
 
-/// What Kafka answers a broker that it does not know as a replica. A real one asks again, because this broker's
-/// metadata may be behind.
-fn not_a_replica(epoch: LeaderEpoch) -> Refused {
-    match epoch {
-        LeaderEpoch::NONE => ErrorCode::NotLeaderOrFollower.into(),
-        _ => ErrorCode::UnknownLeaderEpoch.into(),
-    }
-}
-
 /// A fetch that waits, or is about to.
 struct Waiting {
     plan: SessionPlan,
     limits: Limits,
-    sender: Sender,
-    /// Whether the partitions were read before.
-    has_read: bool,
     /// Where it is on the list.
     registered: Vec<Arc<Partition>>,
 }
@@ -271,19 +220,19 @@ impl Waiting {
         }
     }
 
-    fn read(&mut self, call: &mut Call<'_>) -> Reading {
+    fn read(&self, call: &mut Call<'_>) -> Reading {
         let mut reading =
             Reading { results: Vec::new(), bytes: 0, urgent: false, unopened: Vec::new() };
         for wanted in self.wanted() {
-            let found = find(call, self.sender, &wanted.key);
+            let found = find(call, &wanted.key);
             let bytes_max = usize::try_from(wanted.bytes_max)
                 .unwrap_or(0)
                 .min(self.limits.bytes_max.saturating_sub(reading.bytes));
             // The first that has something gives at least one batch, or a reader whose limit is smaller
             // than a batch would never get on (KIP-74).
             let is_first = reading.bytes == 0;
-            let result = match (&found, self.sender) {
-                (Ok(partition), Sender::Consumer) => {
+            let result = match &found {
+                Ok(partition) => {
                     let request = ReadRequest {
                         offset: wanted.offset,
                         bytes_max,
@@ -298,32 +247,7 @@ impl Waiting {
                     }
                     read.map_err(|error| error.code_for_reader().into())
                 }
-                (Ok(partition), Sender::Replica(run)) => {
-                    let log = LogPosition {
-                        log_end: wanted.offset.as_end(),
-                        durable_end: wanted.durable_end,
-                        latest_epoch: wanted.last_fetched_epoch,
-                    };
-                    let request = ReplicaRead {
-                        run,
-                        fetch: FollowerFetch { epoch: wanted.current_leader_epoch, log },
-                        is_report: !self.has_read,
-                        bytes_max,
-                        // A fetch for no bytes is only a report.
-                        at_least_one: is_first && bytes_max > 0,
-                    };
-                    partition.read_for_replica(&request, call.now, call.out).map_err(|error| {
-                        let log_start = match &error {
-                            PartitionError::Read(ReadError::OutOfRange { start, .. }) => {
-                                Some(*start)
-                            }
-                            _ => None,
-                        };
-                        Refused { error: code_of(&error), log_start }
-                    })
-                }
-                (Ok(_), Sender::Impostor) => Err(not_a_replica(wanted.current_leader_epoch)),
-                (Err(refused), _) => Err(*refused),
+                Err(refused) => Err(*refused),
             };
             match &result {
                 Ok(read) => {
@@ -336,7 +260,6 @@ impl Waiting {
             }
             reading.results.push((found.ok(), result));
         }
-        self.has_read = true;
         reading
     }
 
@@ -345,11 +268,11 @@ impl Waiting {
         let mut hints = LeaderHints::default();
         for (wanted, (partition, result)) in self.wanted().iter().zip(reading.results) {
             let key = &wanted.key;
-            if let (Some(partition), Sender::Consumer) = (partition, self.sender) {
+            if let Some(partition) = partition {
                 let bytes = result.as_ref().map_or(0, |read| read.records.bytes);
                 partition.count_answered(bytes, result.is_err());
             }
-            let mut data = partition_data(call, key, result, self.limits.isolation);
+            let mut data = partition_data(call, result, self.limits.isolation);
             if call.api_version >= NAMES_LEADER_FROM && is_elsewhere(data.error_code) {
                 let topic = call.view.image.topic(key.topic_id);
                 let (leader_id, leader_epoch) =
@@ -357,19 +280,8 @@ impl Waiting {
                 data.current_leader =
                     LeaderIdAndEpoch { leader_id, leader_epoch, ..LeaderIdAndEpoch::default() };
             }
-            if !self.is_news(call, key, &data) {
-                continue;
-            }
-            match topics.last_mut() {
-                Some(last) if last.topic == key.topic_name && last.topic_id == key.topic_id => {
-                    last.partitions.push(data);
-                }
-                _ => topics.push(FetchableTopicResponse {
-                    topic: key.topic_name.clone(),
-                    topic_id: key.topic_id,
-                    partitions: vec![data],
-                    ..FetchableTopicResponse::default()
-                }),
+            if self.is_news(call, key, &data) {
+                push(&mut topics, key, data);
             }
         }
         FetchResponse {
@@ -406,7 +318,7 @@ impl Parked for Waiting {
         // Before the reading: a move that comes after it wakes this request again.
         if let Some(ticket) = call.ticket() {
             for partition in &self.registered {
-                self.sender.wait_for_news(partition, ticket);
+                partition.wait_for_move(ticket);
             }
         }
         let reading = self.read(call);
@@ -421,6 +333,22 @@ impl Parked for Waiting {
         for partition in self.registered.drain(..) {
             partition.stop_waiting(ticket);
         }
+    }
+}
+
+/// Adds a partition to a response.
+fn push(topics: &mut Vec<FetchableTopicResponse>, key: &FetchKey, mut data: PartitionData) {
+    data.partition_index = key.partition;
+    match topics.last_mut() {
+        Some(last) if last.topic == key.topic_name && last.topic_id == key.topic_id => {
+            last.partitions.push(data);
+        }
+        _ => topics.push(FetchableTopicResponse {
+            topic: key.topic_name.clone(),
+            topic_id: key.topic_id,
+            partitions: vec![data],
+            ..FetchableTopicResponse::default()
+        }),
     }
 }
 
@@ -452,14 +380,9 @@ fn is_unknown(error: ErrorCode) -> bool {
     )
 }
 
-fn find(call: &Call<'_>, sender: Sender, key: &FetchKey) -> Result<Arc<Partition>, Refused> {
+fn find(call: &Call<'_>, key: &FetchKey) -> Result<Arc<Partition>, Refused> {
     let by_id = call.api_version >= BY_ID_FROM;
-    let may_read = |topic: &str| match sender {
-        Sender::Consumer => call.allows(Operation::Read, Resource::Topic(topic)),
-        Sender::Replica(_) | Sender::Impostor => {
-            call.allows(Operation::ClusterAction, Resource::Cluster)
-        }
-    };
+    let may_read = |topic: &str| call.allows(Operation::Read, Resource::Topic(topic));
     let topic = if by_id {
         call.view.image.topic(key.topic_id).ok_or(ErrorCode::UnknownTopicId)?
     } else {
@@ -472,21 +395,13 @@ fn find(call: &Call<'_>, sender: Sender, key: &FetchKey) -> Result<Arc<Partition
     if by_id && !may_read(&topic.name) {
         return Err(ErrorCode::TopicAuthorizationFailed.into());
     }
-    let image = topic.partition(PartitionIndex(key.partition));
-    let image = image.ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    topic.partition(PartitionIndex(key.partition)).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let held = call.view.partition(topic.id, key.partition);
-    let held = held.map(Arc::clone).ok_or(ErrorCode::NotLeaderOrFollower)?;
-    match sender {
-        Sender::Replica(run) if !image.replicas.contains(&run.replica) => {
-            Err(ErrorCode::UnknownLeaderEpoch.into())
-        }
-        _ => Ok(held),
-    }
+    Ok(held.map(Arc::clone).ok_or(ErrorCode::NotLeaderOrFollower)?)
 }
 
 fn partition_data(
     call: &mut Call<'_>,
-    key: &FetchKey,
     result: Result<PartitionRead, Refused>,
     isolation: Isolation,
 ) -> PartitionData {
@@ -497,7 +412,6 @@ fn partition_data(
                 || call.api_version >= KNOWS_STORAGE_ERROR_FROM;
             let error = if is_known { error } else { ErrorCode::NotLeaderOrFollower };
             return PartitionData {
-                partition_index: key.partition,
                 error_code: error.code(),
                 high_watermark: -1,
                 last_stable_offset: -1,
@@ -518,7 +432,6 @@ fn partition_data(
         ..AbortedTransaction::default()
     });
     PartitionData {
-        partition_index: key.partition,
         error_code: ErrorCode::None.code(),
         high_watermark: read.high_watermark.0,
         last_stable_offset: read.last_stable.0,

@@ -1,21 +1,21 @@
-//! What this broker fetches from one other broker.
+//! Decides when this broker fetches from one other broker, and which partitions it names.
+//!
+//! A followed partition is *due*, or it *stands* in the session at the leader, or both if its position has changed.
+//! A fetch names the due ones. An answer ends the standing of those that it mentions, and they are due again: see
+//! [`crate::replica_session`]. If an answer is lost, all are due for a new session.
 
 use super::Held;
+use super::answer::Mention;
+use super::request::{Me, Topics, forgotten};
 use crate::ask::{Ask, PeerConnection};
+use crate::fetch_session::{NO_SESSION, next_epoch};
 use crate::outbox::{Effect, Outbox};
 use crate::partition::Busy;
-use crate::replica_fetch::{self, ReplicaIdentity};
+use crate::replica_fetch;
 use headwater_metadata::config::BrokerConfig;
-use headwater_metadata::image::Image;
-use headwater_protocol::messages::fetch::{
-    FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData,
-};
-use headwater_protocol::records::{BatchError, ReceivedBatches, ValidBatch};
-use headwater_protocol::wire::{Records, RecordsPart};
-use headwater_replication::{EpochEnd, FetchAnswer, FollowerFetch};
-use headwater_types::{
-    BrokerId, EndOffset, ErrorCode, LeaderEpoch, Now, Offset, PartitionIndex, TopicPartition, Uuid,
-};
+use headwater_protocol::messages::fetch::{FetchRequest, FetchResponse};
+use headwater_replication::FollowerFetch;
+use headwater_types::{BrokerId, Now, PartitionIndex, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -23,6 +23,12 @@ use std::sync::Arc;
 /// need a moment to learn of it.
 const PAUSE_MIN_MS: u64 = 20;
 const PAUSE_MAX_MS: u64 = 1_000;
+
+/// How long a partition rests while another thread uses it, in ms.
+const BUSY_MS: u64 = 2;
+
+/// After so many errors in a row, about ten seconds, the operator is told.
+const ERRORS_LOGGED_AT: u32 = 15;
 
 /// How long the leader may hold a fetch at least, in ms, before another one with new partitions takes its place.
 const HELD_MS_MIN: u64 = 20;
@@ -32,39 +38,6 @@ const BATCH_BYTES_MAX: usize = 512 << 20;
 
 /// How much longer an answer may take than the leader may hold it, in ms.
 const ANSWER_MS: u64 = 10_000;
-
-/// This broker, as its fetches name it.
-pub(super) struct Me(ReplicaIdentity);
-
-impl Me {
-    /// `None` until the metadata knows this run of the broker. An earlier run may have held more than this one.
-    pub fn of(image: &Image, me: BrokerId, incarnation: Option<Uuid>) -> Option<Self> {
-        let registration =
-            image.broker(me).filter(|known| Some(known.incarnation_id) == incarnation)?;
-        Some(Self(ReplicaIdentity {
-            broker: me,
-            epoch: registration.epoch,
-            incarnation: registration.incarnation_id,
-        }))
-    }
-}
-
-/// The bounds of a fetch.
-pub(super) struct Limits {
-    wait_ms: i32,
-    response_bytes: i32,
-    partition_bytes: i32,
-}
-
-impl Limits {
-    pub fn of(settings: &BrokerConfig) -> Self {
-        Self {
-            wait_ms: settings.replica_fetch_wait_max_ms,
-            response_bytes: settings.replica_fetch_response_max_bytes,
-            partition_bytes: settings.replica_fetch_max_bytes,
-        }
-    }
-}
 
 /// After how many errors in a row, and until when, nothing is asked.
 #[derive(Clone, Copy, Debug, Default)]
@@ -84,69 +57,84 @@ impl Pause {
 struct Followed {
     partition: Held,
     pause: Pause,
-    /// Whether no fetch has asked for it yet.
+    /// Whether no fetch has named it yet.
     is_new: bool,
 }
 
-/// A fetch that waits for its answer, or whose answer is being carried out.
-struct Flight {
-    number: u64,
-    /// Empty while the answer is being carried out.
-    sent: Sent,
+/// The positions that the leader was told and has not answered.
+type Positions = BTreeMap<TopicPartition, FollowerFetch>;
+
+/// The follower's side of its session.
+#[derive(Default)]
+struct Session {
+    id: i32,
+    /// The epoch of the next fetch.
+    epoch: i32,
+    standing: Positions,
+    /// Partitions that stand at the leader and are not wanted any more.
+    forgotten: Vec<TopicPartition>,
 }
 
-/// What was asked for each partition.
-#[derive(Default)]
-pub(super) struct Sent(BTreeMap<TopicPartition, (Held, FollowerFetch)>);
+impl Session {
+    fn forget(&mut self, id: &TopicPartition) {
+        self.forgotten.extend(self.standing.remove(id).map(|_| *id));
+    }
+}
 
-/// What this broker fetches from one leader.
+/// The state of one connection.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Flight {
+    #[default]
+    Idle,
+    /// The request with this number waits for its answer.
+    Asked(u64),
+    /// The answer is being carried out.
+    Answered,
+}
+
+/// The partitions that this broker fetches from one leader.
 #[derive(Default)]
 pub(crate) struct Fetcher {
     followed: BTreeMap<TopicPartition, Followed>,
-    records: Option<Flight>,
-    /// When that fetch was sent.
+    due: BTreeSet<TopicPartition>,
+    session: Session,
+    records: Flight,
+    /// When the last fetch for records was sent.
     asked_ms: u64,
-    /// Whether the fetch has replaced another one. The next one does so only after an answer, so that answers
+    /// Whether that fetch has replaced another one. The next one does so only after an answer, so that answers
     /// come though partitions are added all the time.
     has_replaced: bool,
-    reports: Option<Flight>,
+    reports: Flight,
+    /// The positions in the report that is under way.
+    reported: Positions,
     last_number: u64,
-    /// The last partition that brought records. The next fetch begins behind it, because the leader fills its
-    /// answer from the front.
-    served: Option<TopicPartition>,
-    /// Partitions with synced records of which the leader does not know.
-    synced: BTreeSet<TopicPartition>,
+    /// Partitions whose position has changed without an answer of the leader, mostly by a sync.
+    changed: BTreeSet<TopicPartition>,
     /// After the leader could not be reached.
     pause: Pause,
 }
 
 impl Fetcher {
+    /// Follows a partition, or names it again because its metadata has changed.
     pub fn add(&mut self, id: TopicPartition, partition: &Held) {
+        let is_new = !self.session.standing.contains_key(&id);
         let followed =
-            Followed { partition: Arc::clone(partition), pause: Pause::default(), is_new: true };
+            Followed { partition: Arc::clone(partition), pause: Pause::default(), is_new };
         self.followed.insert(id, followed);
+        self.due.insert(id);
     }
 
     pub fn remove(&mut self, id: &TopicPartition) {
         self.followed.remove(id);
-        self.synced.remove(id);
+        self.session.forget(id);
     }
 
     pub fn is_reachable(&self) -> bool {
         self.pause.errors == 0
     }
 
-    pub fn reached(&mut self) {
-        self.pause = Pause::default();
-    }
-
-    pub fn failed(&mut self, now: Now) {
-        self.pause.begin(now);
-    }
-
-    pub fn note_synced(&mut self, synced: &BTreeSet<TopicPartition>) {
-        let followed = synced.iter().filter(|id| self.followed.contains_key(id));
-        self.synced.extend(followed);
+    pub fn note_changed(&mut self, changed: &BTreeSet<TopicPartition>) {
+        self.changed.extend(changed.iter().filter(|id| self.followed.contains_key(id)));
     }
 
     /// Asks for records, unless that is under way.
@@ -154,104 +142,102 @@ impl Fetcher {
         &mut self,
         leader: BrokerId,
         me: &Me,
-        limits: &Limits,
+        settings: &BrokerConfig,
         now: Now,
         out: &mut Outbox,
     ) {
-        if self.followed.is_empty() {
-            return;
-        }
-        if self.records.is_some() {
-            if self.has_replaced || !self.misses_new(now, out) {
+        if self.records != Flight::Idle {
+            if self.records == Flight::Answered || self.has_replaced || !self.misses_new(now, out) {
                 return;
             }
             let due_ms = self.asked_ms.saturating_add(HELD_MS_MIN);
             if due_ms > now.monotonic_ms {
                 return out.push(Effect::Replicate { leader, at_ms: Some(due_ms) });
             }
-            self.has_replaced = true;
+            (self.records, self.has_replaced) = (Flight::Idle, true);
+            self.end_session();
         }
         if self.pause.until_ms > now.monotonic_ms {
             return out.push(Effect::Replicate { leader, at_ms: Some(self.pause.until_ms) });
         }
-        let mut sent = Sent::default();
-        let mut topics = Topics::default();
-        let mut resume_ms = u64::MAX;
-        for (id, followed) in in_turn(&self.followed, self.served) {
-            if followed.pause.until_ms > now.monotonic_ms {
-                resume_ms = resume_ms.min(followed.pause.until_ms);
-                continue;
-            }
-            match followed.partition.next_fetch(now, out) {
-                Ok(Some(fetch)) => {
-                    topics.push(*id, &fetch, limits.partition_bytes);
-                    sent.0.insert(*id, (Arc::clone(&followed.partition), fetch));
-                }
-                Ok(None) => {}
-                Err(Busy) => {
-                    resume_ms = resume_ms.min(now.monotonic_ms.saturating_add(PAUSE_MIN_MS));
-                }
-            }
-        }
-        if sent.0.is_empty() {
+        let (topics, resume_ms) = self.name_due(settings, now, out);
+        if self.session.standing.is_empty() {
+            self.end_session();
             if resume_ms < u64::MAX {
                 out.push(Effect::Replicate { leader, at_ms: Some(resume_ms) });
             }
             return;
         }
-        for id in sent.0.keys() {
-            if let Some(followed) = self.followed.get_mut(id) {
-                followed.is_new = false;
-            }
-        }
-        // This fetch tells all of it.
-        self.synced.retain(|id| !sent.0.contains_key(id));
-        let resting_ms = resume_ms.saturating_sub(now.monotonic_ms);
-        let wait_ms = limits.wait_ms.min(i32::try_from(resting_ms).unwrap_or(i32::MAX));
-        let request = topics.into_request(me, wait_ms, limits.response_bytes);
+        let resting_ms = i32::try_from(resume_ms.saturating_sub(now.monotonic_ms));
+        let wait_ms = settings.replica_fetch_wait_max_ms.min(resting_ms.unwrap_or(i32::MAX));
+        let request = FetchRequest {
+            session_id: self.session.id,
+            session_epoch: self.session.epoch,
+            forgotten_topics_data: forgotten(&std::mem::take(&mut self.session.forgotten)),
+            ..topics.into_request(me, wait_ms, settings.replica_fetch_response_max_bytes.max(1))
+        };
         self.asked_ms = now.monotonic_ms;
-        self.records = Some(self.ask(leader, PeerConnection::Records, request, sent, out));
+        self.records = self.ask(leader, PeerConnection::Records, request, out);
+    }
+
+    /// Names the due partitions that can be fetched now. Also returns when the first of the others can.
+    fn name_due(&mut self, settings: &BrokerConfig, now: Now, out: &mut Outbox) -> (Topics, u64) {
+        let (mut topics, mut resume_ms) = (Topics::default(), u64::MAX);
+        self.due.append(&mut self.changed);
+        self.due.retain(|id| {
+            let Some(followed) = self.followed.get_mut(id) else { return false };
+            if followed.pause.until_ms > now.monotonic_ms {
+                resume_ms = resume_ms.min(followed.pause.until_ms);
+                return true;
+            }
+            match followed.partition.next_fetch(now, out) {
+                Ok(Some(next)) => {
+                    followed.is_new = false;
+                    topics.push(*id, &next, settings.replica_fetch_max_bytes.max(1));
+                    self.session.standing.insert(*id, next.fetch);
+                    return false;
+                }
+                Ok(None) => self.session.forget(id),
+                Err(Busy) => resume_ms = resume_ms.min(now.monotonic_ms.saturating_add(BUSY_MS)),
+            }
+            true
+        });
+        (topics, resume_ms)
     }
 
     /// Whether the leader may be holding a fetch that lacks a new partition. Begins to open the logs of those.
     fn misses_new(&self, now: Now, out: &mut Outbox) -> bool {
-        let Some(flight) = self.records.as_ref().filter(|flight| !flight.sent.0.is_empty()) else {
-            return false;
-        };
-        let mut misses = false;
-        for (id, followed) in self.followed.iter().filter(|(_, followed)| followed.is_new) {
-            if followed.partition.needs_opening() {
-                // It has no answer yet.
-                let _ = followed.partition.next_fetch(now, out);
-            } else {
-                misses |= !flight.sent.0.contains_key(id);
-            }
-        }
-        misses
+        let due = self.due.iter().filter_map(|id| self.followed.get(id));
+        let new = due.filter(|followed| followed.is_new);
+        new.filter(|new| !matches!(new.partition.next_fetch(now, out), Ok(None))).count() > 0
     }
 
-    /// Tells the leader what was synced, unless that is under way or the next fetch will tell it.
+    fn end_session(&mut self) {
+        self.due.extend(std::mem::take(&mut self.session).standing.into_keys());
+    }
+
+    /// Tells the leader the positions that have changed, unless that is under way or the next fetch will tell them.
     pub fn report(&mut self, leader: BrokerId, me: &Me, out: &mut Outbox) {
-        if self.reports.is_some() || self.records.is_none() || !self.is_reachable() {
+        if self.reports != Flight::Idle || self.records == Flight::Idle || !self.is_reachable() {
             return;
         }
-        let mut sent = Sent::default();
         let mut topics = Topics::default();
-        for id in std::mem::take(&mut self.synced) {
-            let Some(followed) = self.followed.get(&id) else { continue };
-            match followed.partition.report() {
-                Ok(Some(fetch)) => {
-                    topics.push(id, &fetch, 0);
-                    sent.0.insert(id, (Arc::clone(&followed.partition), fetch));
+        self.changed.retain(|id| {
+            match self.followed.get(id).map(|followed| followed.partition.report()) {
+                Some(Ok(Some(next))) => {
+                    topics.push(*id, &next, 0);
+                    self.reported.insert(*id, next.fetch);
                 }
-                Ok(None) => {}
+                Some(Ok(None)) => drop(self.due.insert(*id)),
                 // The next fetch or report tells it.
-                Err(Busy) => drop(self.synced.insert(id)),
+                Some(Err(Busy)) => return true,
+                None => {}
             }
-        }
-        if !sent.0.is_empty() {
+            false
+        });
+        if !self.reported.is_empty() {
             let request = topics.into_request(me, 0, 0);
-            self.reports = Some(self.ask(leader, PeerConnection::Reports, request, sent, out));
+            self.reports = self.ask(leader, PeerConnection::Reports, request, out);
         }
     }
 
@@ -260,7 +246,6 @@ impl Fetcher {
         broker: BrokerId,
         connection: PeerConnection,
         mut request: FetchRequest,
-        sent: Sent,
         out: &mut Outbox,
     ) -> Flight {
         self.last_number = self.last_number.wrapping_add(1);
@@ -278,168 +263,85 @@ impl Fetcher {
             answer_bytes_max,
             request,
         })));
-        Flight { number, sent }
+        Flight::Asked(number)
     }
 
-    /// An answer has come. No other request leaves over the connection until [`Fetcher::answered`].
-    pub fn take_sent(&mut self, connection: PeerConnection, number: u64) -> Option<Sent> {
-        let flight = match connection {
+    fn flight(&mut self, connection: PeerConnection) -> &mut Flight {
+        match connection {
             PeerConnection::Records => &mut self.records,
             PeerConnection::Reports => &mut self.reports,
+        }
+    }
+
+    /// Whether the answer to a request is still wanted.
+    pub fn awaits(&mut self, connection: PeerConnection, number: u64) -> bool {
+        *self.flight(connection) == Flight::Asked(number)
+    }
+
+    /// An answer has come, or is lost. Returns the parts to carry out. No other request leaves over the connection until
+    /// [`Fetcher::end_answer`].
+    pub fn begin_answer(
+        &mut self,
+        connection: PeerConnection,
+        response: Option<FetchResponse>,
+        now: Now,
+    ) -> Vec<Mention> {
+        *self.flight(connection) = Flight::Answered;
+        match response {
+            Some(_) => self.pause = Pause::default(),
+            None => self.pause.begin(now),
+        }
+        let response = response.unwrap_or_default();
+        let positions = match connection {
+            PeerConnection::Records => &mut self.session.standing,
+            PeerConnection::Reports => &mut self.reported,
         };
-        let flight = flight.as_mut().filter(|flight| flight.number == number)?;
-        Some(std::mem::take(&mut flight.sent))
-    }
-
-    /// The answer was carried out.
-    pub fn answered(&mut self, connection: PeerConnection, outcome: Outcome, now: Now) {
-        match connection {
-            PeerConnection::Records => {
-                self.records = None;
-                self.has_replaced = false;
-            }
-            PeerConnection::Reports => self.reports = None,
-        }
-        self.served = outcome.served.or(self.served);
-        for id in outcome.done {
-            if let Some(followed) = self.followed.get_mut(&id) {
-                followed.pause = Pause::default();
-            }
-        }
-        for id in outcome.failed {
-            if let Some(followed) = self.followed.get_mut(&id) {
-                followed.pause.begin(now);
-            }
-        }
-    }
-}
-
-/// The partitions in the order in which they are asked for.
-fn in_turn(
-    followed: &BTreeMap<TopicPartition, Followed>,
-    served: Option<TopicPartition>,
-) -> impl Iterator<Item = (&TopicPartition, &Followed)> {
-    use std::ops::Bound::{Excluded, Included, Unbounded};
-    let (behind, front) = match served {
-        Some(served) => ((Excluded(served), Unbounded), (Unbounded, Included(served))),
-        None => ((Unbounded, Unbounded), (Unbounded, Excluded(FIRST))),
-    };
-    followed.range(behind).chain(followed.range(front))
-}
-
-/// No partition stands in front of it.
-const FIRST: TopicPartition = TopicPartition { topic: Uuid::ZERO, partition: PartitionIndex(0) };
-
-/// The topics of a request in the making.
-#[derive(Default)]
-struct Topics(Vec<FetchTopic>);
-
-impl Topics {
-    fn push(&mut self, id: TopicPartition, fetch: &FollowerFetch, bytes_max: i32) {
-        let mut partition = FetchPartition {
-            partition: id.partition.0,
-            current_leader_epoch: fetch.epoch.0,
-            fetch_offset: fetch.log.log_end.0,
-            last_fetched_epoch: fetch.log.latest_epoch.0,
-            partition_max_bytes: bytes_max,
-            ..FetchPartition::default()
-        };
-        replica_fetch::set_durable_end(&mut partition, fetch.log.durable_end);
-        match self.0.last_mut() {
-            Some(topic) if topic.topic_id == id.topic => topic.partitions.push(partition),
-            _ => self.0.push(FetchTopic {
-                topic_id: id.topic,
-                partitions: vec![partition],
-                ..FetchTopic::default()
-            }),
-        }
-    }
-
-    fn into_request(self, me: &Me, wait_ms: i32, bytes_max: i32) -> FetchRequest {
-        let mut request = FetchRequest {
-            max_wait_ms: wait_ms,
-            min_bytes: 1,
-            max_bytes: bytes_max,
-            topics: self.0,
-            ..FetchRequest::default()
-        };
-        me.0.write_to(&mut request);
-        request
-    }
-}
-
-/// What became of an answer's partitions.
-#[derive(Default)]
-pub(super) struct Outcome {
-    done: Vec<TopicPartition>,
-    failed: Vec<TopicPartition>,
-    served: Option<TopicPartition>,
-}
-
-impl Sent {
-    /// Carries an answer out.
-    pub fn take(mut self, response: FetchResponse, now: Now, out: &mut Outbox) -> Outcome {
-        let mut outcome = Outcome::default();
-        if response.error_code != ErrorCode::None.code() {
-            outcome.failed.extend(self.0.into_keys());
-            return outcome;
-        }
+        let mut mentions = Vec::new();
         for topic in response.responses {
             for data in topic.partitions {
                 let partition = PartitionIndex(data.partition_index);
                 let id = TopicPartition { topic: topic.topic_id, partition };
                 // Each partition counts once.
-                let Some((partition, fetch)) = self.0.remove(&id) else { continue };
-                let taken = match read(data) {
-                    Some((answer, batches)) => {
-                        // The last one counts: the leader fills its answer from the front.
-                        outcome.served = (!batches.is_empty()).then_some(id).or(outcome.served);
-                        partition.take_fetched(&fetch, answer, batches, now, out).is_ok()
-                    }
-                    None => false,
-                };
-                let list = if taken { &mut outcome.done } else { &mut outcome.failed };
-                list.push(id);
+                if let Some((fetch, followed)) = positions.remove(&id).zip(self.followed.get(&id)) {
+                    let partition = Arc::clone(&followed.partition);
+                    mentions.push(Mention { partition, fetch, data });
+                }
             }
         }
-        outcome
-    }
-}
-
-/// What the leader says of one partition, with the batches that are whole and sound. `None` for an error.
-fn read(data: PartitionData) -> Option<(FetchAnswer, Vec<ValidBatch>)> {
-    let log_start = Offset(data.log_start_offset);
-    match ErrorCode::from_code(data.error_code) {
-        Some(ErrorCode::None) => {}
-        Some(ErrorCode::OffsetOutOfRange) if log_start.0 >= 0 => {
-            return Some((FetchAnswer::StartsLater { log_start }, Vec::new()));
+        match connection {
+            PeerConnection::Records if response.session_id == NO_SESSION => self.end_session(),
+            PeerConnection::Records => {
+                self.session.id = response.session_id;
+                self.session.epoch = next_epoch(self.session.epoch);
+            }
+            // The leader may not have learnt these.
+            PeerConnection::Reports => {
+                self.due.extend(std::mem::take(&mut self.reported).into_keys());
+            }
         }
-        _ => return None,
+        mentions
     }
-    if data.diverging_epoch.epoch >= 0 || data.diverging_epoch.end_offset >= 0 {
-        let diverged = EpochEnd {
-            epoch: LeaderEpoch(data.diverging_epoch.epoch),
-            end: EndOffset(data.diverging_epoch.end_offset),
-        };
-        return Some((FetchAnswer::Diverged(diverged), Vec::new()));
-    }
-    let high_watermark = EndOffset(data.high_watermark);
-    let records = data.records.unwrap_or_default();
-    let has_records = records.length() > 0;
-    // What stands in front of a damaged batch is good. The next fetch asks for the damaged one again.
-    let batches: Vec<_> = batches_of(records).map_while(Result::ok).collect();
-    if has_records && batches.is_empty() {
-        return None;
-    }
-    Some((FetchAnswer::Records { high_watermark, log_start }, batches))
-}
 
-fn batches_of(records: Records) -> impl Iterator<Item = Result<ValidBatch, BatchError>> {
-    let parts = records.parts.into_iter().filter_map(|part| match part {
-        RecordsPart::Memory(bytes) => Some(bytes),
-        // An answer that came over the network has none.
-        RecordsPart::External { .. } => None,
-    });
-    let cut = parts.flat_map(|bytes| ReceivedBatches::parse_fetched(bytes).batches);
-    cut.map(|batch| batch.validate())
+    /// A part of an answer was carried out.
+    pub fn succeeded(&mut self, connection: PeerConnection, id: TopicPartition) {
+        if let (PeerConnection::Records, Some(followed)) = (connection, self.followed.get_mut(&id))
+        {
+            followed.pause = Pause::default();
+            self.due.insert(id);
+        }
+    }
+
+    /// A part of an answer was an error, or could not be carried out. Returns whether the operator is to be told.
+    pub fn failed(&mut self, id: TopicPartition, now: Now) -> bool {
+        let Some(followed) = self.followed.get_mut(&id) else { return false };
+        followed.pause.begin(now);
+        self.due.insert(id);
+        followed.pause.errors == ERRORS_LOGGED_AT
+    }
+
+    /// All parts of the answer were carried out.
+    pub fn end_answer(&mut self, connection: PeerConnection) {
+        *self.flight(connection) = Flight::Idle;
+        self.has_replaced &= connection != PeerConnection::Records;
+    }
 }

@@ -7,18 +7,22 @@
 //!
 //! Nothing here does I/O: requests leave as [`Effect::Ask`], and [`Node::answered`] takes the answers.
 
+mod answer;
 mod fetcher;
+mod request;
 
 use crate::ask::PeerConnection;
-use crate::facts::{Fact, Facts};
+use crate::facts::Fact;
+use crate::log_starts;
 use crate::node::{Node, View};
-use crate::outbox::{Effect, Outbox};
+use crate::outbox::{Effect, Outbox, Pool};
 use crate::partition::Partition;
-use fetcher::{Fetcher, Limits, Me};
+use fetcher::Fetcher;
 use headwater_metadata::image::{Delta, Image};
 use headwater_protocol::messages::fetch::FetchResponse;
-use headwater_types::{BrokerId, Now, TopicPartition};
+use headwater_types::{BrokerId, ErrorCode, Now, TopicPartition};
 use parking_lot::Mutex;
+use request::Me;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -27,21 +31,49 @@ use std::sync::Arc;
 pub(crate) struct Fetchers {
     /// One stays when nothing is left to fetch, because the numbers of its fetches must go on to rise.
     by_leader: Mutex<BTreeMap<BrokerId, Fetcher>>,
-    /// Partitions with newly synced records that their leaders may wait for. The lock is held for one
+    /// Partitions with a new position that their leaders may wait for. The lock is held for one
     /// insertion, never while another one is taken.
-    synced: Mutex<BTreeSet<TopicPartition>>,
+    changed: Mutex<BTreeSet<TopicPartition>>,
+    /// Partitions that have followed their leader's log start and not made it durable. A task is on its way for them.
+    unwritten_starts: Mutex<BTreeMap<TopicPartition, Held>>,
 }
 
 impl Fetchers {
-    /// A sync of a partition that this broker follows has ended.
-    pub fn note_synced(&self, partition: TopicPartition) {
-        self.synced.lock().insert(partition);
+    /// The position of a partition has changed without an answer of its leader, mostly by a sync.
+    pub fn note_changed(&self, partition: TopicPartition) {
+        self.changed.lock().insert(partition);
+    }
+
+    /// Has a task make a partition's log start durable, together with all others that come until it runs.
+    pub fn write_start(self: Arc<Self>, partition: &Held, out: &mut Outbox) {
+        let mut unwritten = self.unwritten_starts.lock();
+        let has_task = !unwritten.is_empty();
+        unwritten.insert(partition.id(), Arc::clone(partition));
+        drop(unwritten);
+        if has_task {
+            return;
+        }
+        let task = Box::new(move |out: &mut Outbox| {
+            let unwritten = std::mem::take(&mut *self.unwritten_starts.lock());
+            // After an error the leader names its start again, and housekeeping logs the error.
+            if log_starts::write(&Vec::from_iter(unwritten.into_values())).is_ok() {
+                for leader in self.leaders() {
+                    out.push(Effect::Replicate { leader, at_ms: None });
+                }
+            }
+        });
+        out.push(Effect::Task { pool: Pool::Background, task });
     }
 
     /// Gives each partition that a new image has changed to the fetcher of its leader.
     pub fn follow(&self, me: BrokerId, view: &View, delta: &Delta, out: &mut Outbox) {
-        let created =
-            delta.topics_created.iter().chain(delta.topics_changed.iter().map(|c| &c.new));
+        let created = delta.topics_created.iter().flat_map(|topic| {
+            topic.partitions().map(|(partition, image)| (topic.id, partition, image))
+        });
+        let changed = delta.topics_changed.iter().flat_map(|change| {
+            let indexes = change.partitions.iter();
+            indexes.filter_map(|&at| Some((change.new.id, at, change.new.partition(at)?)))
+        });
         let mut leaders = BTreeSet::new();
         let mut fetchers = self.by_leader.lock();
         for topic in &delta.topics_deleted {
@@ -50,20 +82,18 @@ impl Fetchers {
                 fetchers.values_mut().for_each(|fetcher| fetcher.remove(&id));
             }
         }
-        for topic in created {
-            for (partition, image) in topic.partitions() {
-                let id = TopicPartition { topic: topic.id, partition };
-                let leader = image.leader.filter(|leader| *leader != me);
-                let held = view.partitions.get(&id).filter(|_| image.replicas.contains(&me));
-                for (known, fetcher) in fetchers.iter_mut() {
-                    if Some(*known) != leader || held.is_none() {
-                        fetcher.remove(&id);
-                    }
+        for (topic, partition, image) in created.chain(changed) {
+            let id = TopicPartition { topic, partition };
+            let leader = image.leader.filter(|leader| *leader != me);
+            let held = view.partitions.get(&id).filter(|_| image.replicas.contains(&me));
+            for (known, fetcher) in fetchers.iter_mut() {
+                if Some(*known) != leader || held.is_none() {
+                    fetcher.remove(&id);
                 }
-                if let (Some(leader), Some(held)) = (leader, held) {
-                    fetchers.entry(leader).or_default().add(id, held);
-                    leaders.insert(leader);
-                }
+            }
+            if let (Some(leader), Some(held)) = (leader, held) {
+                fetchers.entry(leader).or_default().add(id, held);
+                leaders.insert(leader);
             }
         }
         drop(fetchers);
@@ -84,29 +114,30 @@ impl Node {
     pub fn replicate(&self, leader: BrokerId, now: Now, out: &mut Outbox) {
         let view = self.view();
         let Some(me) = Me::of(&view.image, self.me(), self.incarnation()) else { return };
-        let limits = Limits::of(&view.settings);
+        self.report_changes(out);
         if let Some(fetcher) = self.fetchers.by_leader.lock().get_mut(&leader) {
-            fetcher.fetch(leader, &me, &limits, now, out);
+            fetcher.fetch(leader, &me, &view.settings, now, out);
         }
     }
 
     /// Looks at all leaders: an earlier fetch may have found nothing that it could ask for.
     pub(crate) fn replicate_all(&self, now: Now, out: &mut Outbox) {
+        self.report_changes(out);
         for leader in self.fetchers.leaders() {
             self.replicate(leader, now, out);
         }
     }
 
     /// Tells leaders how far this broker has synced their records.
-    pub(crate) fn report_synced(&self, out: &mut Outbox) {
-        let synced = std::mem::take(&mut *self.fetchers.synced.lock());
-        if synced.is_empty() {
+    pub(crate) fn report_changes(&self, out: &mut Outbox) {
+        let changed = std::mem::take(&mut *self.fetchers.changed.lock());
+        if changed.is_empty() {
             return;
         }
         let view = self.view();
         let Some(me) = Me::of(&view.image, self.me(), self.incarnation()) else { return };
         for (leader, fetcher) in self.fetchers.by_leader.lock().iter_mut() {
-            fetcher.note_synced(&synced);
+            fetcher.note_changed(&changed);
             fetcher.report(*leader, &me, out);
         }
     }
@@ -122,40 +153,53 @@ impl Node {
         now: Now,
         out: &mut Outbox,
     ) {
-        let sent = {
+        let answer = answer.and_then(|response| match ErrorCode::from_code(response.error_code) {
+            Some(ErrorCode::None) => Ok(response),
+            error => {
+                Err(format!("it answers {}", error.map_or("an unknown error", ErrorCode::name)))
+            }
+        });
+        let mentions = {
             let mut fetchers = self.fetchers.by_leader.lock();
             let Some(fetcher) = fetchers.get_mut(&leader) else { return };
-            let Some(sent) = fetcher.take_sent(connection, number) else { return };
-            let was_reachable = fetcher.is_reachable();
-            if let Err(problem) = answer.as_ref() {
-                fetcher.failed(now);
-                if was_reachable {
-                    note_unreachable(self.facts(), leader, problem);
-                }
-            } else if !was_reachable {
-                fetcher.reached();
-                self.facts().note(Fact::LeaderReached { leader });
+            if !fetcher.awaits(connection, number) {
+                return;
             }
-            sent
+            match (&answer, fetcher.is_reachable()) {
+                (Err(problem), true) => {
+                    self.facts().note(Fact::LeaderUnreachable { leader, problem: problem.clone() });
+                }
+                (Ok(_), false) => self.facts().note(Fact::LeaderReached { leader }),
+                _ => {}
+            }
+            fetcher.begin_answer(connection, answer.ok(), now)
         };
         // Without the lock, because this writes to disk and takes the partitions' locks.
-        let failed = answer.map(|response| sent.take(response, now, out)).unwrap_or_default();
+        let outcomes =
+            mentions.into_iter().map(|one| (Arc::clone(&one.partition), one.carry_out(now, out)));
+        let outcomes: Vec<_> = outcomes.collect();
         self.end_round(out);
-        let view = self.view();
-        let Some(me) = Me::of(&view.image, self.me(), self.incarnation()) else { return };
-        let limits = Limits::of(&view.settings);
         let mut fetchers = self.fetchers.by_leader.lock();
         let Some(fetcher) = fetchers.get_mut(&leader) else { return };
-        fetcher.answered(connection, failed, now);
+        for (partition, outcome) in outcomes {
+            match outcome {
+                Ok(()) => fetcher.succeeded(connection, partition.id()),
+                Err(error) => {
+                    if fetcher.failed(partition.id(), now) {
+                        let (replica, problem) = (partition.replica(), error.to_string());
+                        self.facts().note(Fact::FetchFailed { replica, leader, problem });
+                    }
+                }
+            }
+        }
+        fetcher.end_answer(connection);
+        let view = self.view();
+        let Some(me) = Me::of(&view.image, self.me(), self.incarnation()) else { return };
         match connection {
-            PeerConnection::Records => fetcher.fetch(leader, &me, &limits, now, out),
+            PeerConnection::Records => fetcher.fetch(leader, &me, &view.settings, now, out),
             PeerConnection::Reports => fetcher.report(leader, &me, out),
         }
     }
-}
-
-fn note_unreachable(facts: &Facts, leader: BrokerId, problem: &str) {
-    facts.note(Fact::LeaderUnreachable { leader, problem: problem.to_owned() });
 }
 
 /// The address at which a broker takes requests of other brokers.

@@ -1,24 +1,39 @@
 //! A partition's part in the fetching of records from its leader: see [`crate::fetchers`].
 
-use super::phase::{LongTask, Phase};
+use super::phase::{LongTask, Phase, Serving};
 use super::{Partition, PartitionError, State};
 use crate::facts::Fact;
 use crate::outbox::Outbox;
 use crate::settings::durability;
-use headwater_log::{AppendError, FollowError, Log};
+use headwater_log::{AppendError, FollowError};
 use headwater_protocol::records::ValidBatch;
 use headwater_replication::{
-    Durability, EpochEnd, FetchAnswer, Follower, FollowerFetch, LogPosition, Role, Step,
+    Durability, EpochEnd, FetchAnswer, FollowerFetch, LogPosition, Role, Step,
 };
-use headwater_types::{BrokerId, LeaderEpoch, Now};
+use headwater_types::{BrokerId, EndOffset, LeaderEpoch, Now};
 use std::sync::Arc;
 
 /// Another thread uses the partition.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Busy;
 
+/// A partition's entry in the next fetch.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct NextFetch {
+    pub fetch: FollowerFetch,
+    /// The high watermark that this replica knows.
+    pub high_watermark: EndOffset,
+}
+
 impl Partition {
-    /// What to ask of the leader next. `None` while this broker does not follow one, and until the log is
+    /// Tells the fetcher that the last position which it has sent may not hold any more.
+    pub(super) fn notify_fetcher(&self) {
+        if let Some(fetchers) = self.fetchers.upgrade() {
+            fetchers.note_changed(self.id);
+        }
+    }
+
+    /// The entry for the next fetch. `None` while this broker does not follow one, and until the log is
     /// open: its opening begins then, and ends with an [`Effect::Replicate`](crate::Effect::Replicate).
     ///
     /// # Errors
@@ -27,7 +42,7 @@ impl Partition {
         self: &Arc<Self>,
         now: Now,
         out: &mut Outbox,
-    ) -> Result<Option<FollowerFetch>, Busy> {
+    ) -> Result<Option<NextFetch>, Busy> {
         let mut state = self.state.try_lock().ok_or(Busy)?;
         // A replica in a failed folder would count as in sync until the next record.
         if state.followed(self.me).is_none() || self.folder.load().has_failed() {
@@ -46,8 +61,9 @@ impl Partition {
     ///
     /// # Errors
     /// The same.
-    pub(crate) fn report(&self) -> Result<Option<FollowerFetch>, Busy> {
-        Ok(self.state.try_lock().ok_or(Busy)?.next_fetch())
+    pub(crate) fn report(&self) -> Result<Option<NextFetch>, Busy> {
+        let next = self.state.try_lock().ok_or(Busy)?.next_fetch();
+        Ok(next.filter(|_| !self.folder.load().has_failed()))
     }
 
     /// Carries out the leader's answer to `fetch`.
@@ -65,12 +81,13 @@ impl Partition {
         let mut state = self.state.lock();
         let State { phase, config, waiters, .. } = &mut *state;
         let serving = phase.serving()?;
+        let position = position_of(serving);
         let Role::Follower(follower) = &mut serving.role else { return Ok(()) };
         let log = &mut serving.log;
         let end_of = |epoch| {
             log.epoch_end(epoch).map(|known| EpochEnd { epoch: known.epoch, end: known.end })
         };
-        match follower.answered(fetch, answer, position_of(log), end_of) {
+        match follower.answered(fetch, answer, position, end_of) {
             Step::Ignore => {}
             Step::Append { epoch_max, log_start } => {
                 let appended = match batches.is_empty() {
@@ -84,6 +101,11 @@ impl Partition {
                 if log_start > log.log_start() {
                     let high_watermark = follower.high_watermark();
                     log.delete_records(log_start.min(high_watermark.next()), high_watermark)?;
+                }
+                if log_start.min(log.log_start()) > position.log_start
+                    && let Some(fetchers) = self.fetchers.upgrade()
+                {
+                    fetchers.write_start(self, out);
                 }
                 if durability(config) == Durability::Fsync {
                     self.list_if_dirty(serving);
@@ -142,15 +164,17 @@ impl State {
         self.image.leader.filter(|leader| is_replica && *leader != me)
     }
 
-    fn next_fetch(&self) -> Option<FollowerFetch> {
+    fn next_fetch(&self) -> Option<NextFetch> {
         let Phase::Serving(serving) = &self.phase else { return None };
         let Role::Follower(follower) = &serving.role else { return None };
-        Some(Follower::next_fetch(follower, position_of(&serving.log)))
+        let fetch = follower.next_fetch(position_of(serving));
+        Some(NextFetch { fetch, high_watermark: follower.high_watermark() })
     }
 }
 
-fn position_of(log: &Log) -> LogPosition {
+fn position_of(Serving { log, durable_start, .. }: &Serving) -> LogPosition {
     LogPosition {
+        log_start: log.log_start().min(*durable_start),
         log_end: log.log_end(),
         durable_end: log.durable_end(),
         latest_epoch: log.latest_epoch().unwrap_or(LeaderEpoch::NONE),

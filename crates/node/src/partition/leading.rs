@@ -1,97 +1,138 @@
 //! A partition's part as the leader of its followers: it answers their fetches, and reviews which of them are in
 //! sync.
 
-use super::phase::Phase;
-use super::{Partition, PartitionError, PartitionRead, State, check_epoch, nothing_at};
+use super::phase::{Phase, Serving};
+use super::{Partition, PartitionError, PartitionRead, ReplicaRead, State, check_epoch};
+use crate::fetch_session::NO_SESSION;
 use crate::outbox::Outbox;
+use crate::replica_session::{ReplicaSession, Urgency};
 use crate::settings::durability;
 use headwater_log::{Log, ReadError, ReadLimit};
 use headwater_metadata::command::PartitionAlteration;
 use headwater_metadata::config::TopicConfig;
 use headwater_metadata::image::{Image, PartitionImage};
 use headwater_replication::{
-    EpochEnd, FetchRefused, Fetched, FollowerFetch, FollowerRun, InSyncAnswer, InSyncLimits,
-    InSyncTerms, InSyncWish, Role,
+    EpochEnd, FetchRefused, Fetched, FollowerRun, InSyncAnswer, InSyncLimits, InSyncTerms,
+    InSyncWish, Role,
 };
-use headwater_types::{BrokerId, LeaderEpoch, Now, Offset, Ticket};
+use headwater_types::{BrokerId, LeaderEpoch, Now, Offset};
 use std::sync::Arc;
 
-/// What a follower asks of the leader.
+/// The room that is left in the answer to a follower.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ReplicaRead {
-    /// The follower.
-    pub run: FollowerRun,
-    /// How far it holds the log.
-    pub fetch: FollowerFetch,
-    /// Whether the leader learns that by this read. A fetch that waits reads again, and what it tells may be old
-    /// by then.
-    pub is_report: bool,
-    /// How much to read at most, in bytes.
-    pub bytes_max: usize,
-    /// Whether the first batch is to be given even if it is larger.
-    pub at_least_one: bool,
+pub(crate) struct Room {
+    pub bytes: usize,
+    /// Whether the answer has no records yet. Then it takes one batch of any size (KIP-74).
+    pub is_empty: bool,
+}
+
+/// A partition's part of the answer to a follower.
+pub(crate) enum ReplicaNews {
+    /// The answer says this, and the partition has left the session.
+    Read(PartitionRead),
+    /// The next batch does not fit into this answer.
+    NoRoom,
 }
 
 impl Partition {
-    /// Reads for a follower: from the end of its log to the end of this one, including the empty batches that
-    /// compaction left. If the log has yet to be opened, that begins and the follower asks again.
+    /// A follower names the partition: the leader learns how far it holds the log, and the partition joins its session.
+    /// If the follower has to cut its log first, the partition does not join, and the result is the answer.
     ///
     /// # Errors
-    /// The follower gets no records. If its log ends before this one starts, the error names the start.
-    pub(crate) fn read_for_replica(
+    /// The follower gets no records. If its log ends outside of this one, the error names the start. If this log has yet
+    /// to be opened, that begins.
+    pub(crate) fn join_session(
         self: &Arc<Self>,
-        read: &ReplicaRead,
+        session: &Arc<ReplicaSession>,
+        run: FollowerRun,
+        read: ReplicaRead,
         now: Now,
         out: &mut Outbox,
-    ) -> Result<PartitionRead, PartitionError> {
+    ) -> Result<Option<PartitionRead>, PartitionError> {
         let mut state = self.state.lock();
         self.begin_opening(&mut state, now, out);
         self.open_if_new(&mut state, now)?;
         let State { phase, waiters, .. } = &mut *state;
         let serving = phase.serving()?;
-        let ReplicaRead { run, fetch, .. } = read;
         let leader = serving.role.leader_mut().ok_or(PartitionError::NotLeader)?;
-        let current = leader.epoch();
+        let (fetch, current) = (read.fetch, leader.epoch());
         let offset = fetch.log.log_end.next();
-        if fetch.epoch == current && offset < serving.log.log_start() {
+        // A log without epochs cannot diverge, but after an unclean election it may start behind this one's end.
+        let is_ahead = fetch.log.latest_epoch == LeaderEpoch::NONE
+            && fetch.log.log_end > serving.log.log_end();
+        if fetch.epoch == current && (offset < serving.log.log_start() || is_ahead) {
             return Err(out_of_range(&serving.log, offset).into());
         }
-        let mut divergence = None;
-        if read.is_report {
-            let known = serving.log.epoch_end(fetch.log.latest_epoch);
-            let known = known.map(|known| EpochEnd { epoch: known.epoch, end: known.end });
-            match leader.fetched(*run, fetch, known, now.monotonic_ms) {
-                Ok(Fetched::InStep { moved: Some(high_watermark) }) => {
-                    waiters.moved(high_watermark, out);
-                }
-                Ok(Fetched::InStep { moved: None }) => {}
-                Ok(Fetched::Diverged(end)) => divergence = Some(end),
-                Err(refused) => return Err(refusal(refused, fetch.epoch, current)),
+        let known = serving.log.epoch_end(fetch.log.latest_epoch);
+        let known = known.map(|known| EpochEnd { epoch: known.epoch, end: known.end });
+        match leader.fetched(run, &fetch, known, now.monotonic_ms) {
+            Ok(Fetched::InStep { moved: Some(high_watermark) }) => {
+                waiters.moved(high_watermark, out);
             }
-        } else {
-            check_epoch(Some(&*leader), fetch.epoch)?;
+            Ok(Fetched::InStep { moved: None }) => {}
+            Ok(Fetched::Diverged(end)) => {
+                let empty = serving.ends().without_records(offset);
+                return Ok(Some(PartitionRead { divergence: Some(end), ..empty }));
+            }
+            Err(refused) => return Err(refusal(refused, fetch.epoch, current)),
         }
-        let ends = serving.ends();
-        let records = if divergence.is_some() || (read.bytes_max == 0 && !read.at_least_one) {
-            nothing_at(offset)
+        waiters.wake_deleters(out);
+        let urgency = if fetch.log.log_end < serving.log.log_end() {
+            Some(Urgency::Now)
         } else {
-            let limit = ReadLimit {
-                max_bytes: read.bytes_max,
-                at_least_one: read.at_least_one,
-                upper: ends.log_end,
-            };
-            let records = serving.log.read(offset, limit);
-            self.note_damage(&serving.log);
-            records?
+            let is_outdated = read.high_watermark < serving.high_watermark()
+                || fetch.log.log_start < serving.log.log_start();
+            (is_outdated || session.id == NO_SESSION).then_some(Urgency::Later)
         };
-        Ok(PartitionRead {
-            records,
-            high_watermark: ends.high_watermark,
-            last_stable: ends.last_stable,
-            log_start: ends.log_start,
-            divergence,
-            aborted: Vec::new(),
-        })
+        waiters.followers.add(session, read, urgency, out);
+        Ok(None)
+    }
+
+    /// A follower wants no more news of the partition.
+    pub(crate) fn leave_session(&self, session: &ReplicaSession) {
+        self.state.lock().waiters.followers.remove(session);
+    }
+
+    /// Reads for a follower: from the end of its log to the end of this one, including the empty batches that
+    /// compaction left.
+    ///
+    /// # Errors
+    /// The follower gets no records, and the partition has left the session.
+    pub(crate) fn read_for_replica(
+        &self,
+        session: &ReplicaSession,
+        room: Room,
+    ) -> Result<ReplicaNews, PartitionError> {
+        let State { phase, waiters, .. } = &mut *self.state.lock();
+        let wanted = waiters.followers.of(session).ok_or(PartitionError::NotLeader)?.read;
+        let news = phase.serving().and_then(|serving| self.news_for(serving, &wanted, room));
+        if matches!(news, Ok(ReplicaNews::Read(_)) | Err(_)) {
+            waiters.followers.remove(session);
+        }
+        news
+    }
+
+    fn news_for(
+        &self,
+        serving: &Serving,
+        wanted: &ReplicaRead,
+        room: Room,
+    ) -> Result<ReplicaNews, PartitionError> {
+        check_epoch(serving.role.leader(), wanted.fetch.epoch)?;
+        let (ends, from) = (serving.ends(), wanted.fetch.log.log_end);
+        let mut read = ends.without_records(from.next());
+        // A fetch for no bytes is only a report.
+        if from < ends.log_end && wanted.bytes_max > 0 {
+            let max_bytes = wanted.bytes_max.min(room.bytes);
+            let limit = ReadLimit { max_bytes, at_least_one: room.is_empty, upper: ends.log_end };
+            let records = serving.log.read(from.next(), limit);
+            self.note_damage(&serving.log);
+            read.records = records?;
+            if read.records.bytes == 0 && !room.is_empty {
+                return Ok(ReplicaNews::NoRoom);
+            }
+        }
+        Ok(ReplicaNews::Read(read))
     }
 
     /// Reviews who is in sync, if this broker leads and there are other replicas. Gives the set to ask the
@@ -106,7 +147,11 @@ impl Partition {
         let State { phase, image, waiters, .. } = &mut *self.state.try_lock()?;
         let Phase::Serving(serving) = phase else { return None };
         let leader = serving.role.leader_mut().filter(|_| image.replicas.len() > 1)?;
-        let before = leader.high_watermark();
+        let (before, epoch) = (leader.high_watermark(), leader.epoch());
+        let watches = waiters.followers.iter().filter(|watch| watch.read.fetch.epoch == epoch);
+        for session in watches.filter_map(|watch| watch.session.upgrade()) {
+            leader.heard(session.run, session.heard_ms());
+        }
         let may_join = |id: BrokerId, epoch: i64| {
             let broker = cluster.broker(id).filter(|_| image.replicas.contains(&id));
             broker.is_some_and(|one| image.is_online_on(one) && (epoch == -1 || epoch == one.epoch))
@@ -140,12 +185,6 @@ impl Partition {
         if let Some(high_watermark) = moved {
             waiters.moved(high_watermark, out);
         }
-    }
-
-    /// Registers a follower's fetch that is woken by the next append. It stays registered as a reader does: see
-    /// [`Partition::wait_for_move`].
-    pub(crate) fn wait_for_append(&self, ticket: Ticket) {
-        self.state.lock().waiters.add_follower(ticket);
     }
 }
 

@@ -70,8 +70,13 @@ impl Partition {
 
     /// Asks for a sync if `flush.messages` or `flush.ms` want one. Returns the folder that holds the
     /// partition if the metadata names another one.
-    pub(crate) fn tick(self: &Arc<Self>, now: Now) -> Option<DirectoryId> {
+    pub(crate) fn tick(self: &Arc<Self>, now: Now, out: &mut Outbox) -> Option<DirectoryId> {
         let mut state = self.state.try_lock()?;
+        // A replica that they wait for may have died.
+        state.waiters.wake_deleters(out);
+        if self.folder.load().has_failed() {
+            self.notify_fetcher();
+        }
         if let Phase::Serving(serving) = &mut state.phase
             && serving.log.sync_due(now.wall_ms)
         {
@@ -161,6 +166,7 @@ impl Partition {
         self.enter(&mut state.phase, Phase::offline(reason));
         state.task = None;
         state.waiters.wake_all(out);
+        self.notify_fetcher();
     }
 
     /// Its topic was deleted: the requests that wait are told so, and its files are removed once no sync
@@ -293,5 +299,9 @@ pub(super) fn role_of(
         durable_end: log.durable_end(),
         high_watermark: known.max(log.log_start().as_end()),
     };
-    Role::new(leader, start, terms(image, config))
+    let mut role = Role::new(leader, start, terms(image, config));
+    if let Some(leader) = role.leader_mut() {
+        leader.records_deleted(log.log_start());
+    }
+    role
 }

@@ -7,6 +7,7 @@
 mod cleaning;
 mod counters;
 mod damage;
+mod deleting;
 mod following;
 mod leading;
 mod lifecycle;
@@ -15,16 +16,18 @@ mod opening;
 mod phase;
 mod syncing;
 mod waiters;
+mod watches;
 
 use crate::facts::Facts;
 use crate::fetchers::Fetchers;
 use crate::folder::Folder;
 use crate::outbox::Outbox;
+use crate::replica_session::Urgency;
 use arc_swap::ArcSwap;
 use cleaning::Compacting;
 pub(crate) use cleaning::Turn;
 pub use counters::{PartitionCounters, PartitionStatus};
-pub(crate) use following::Busy;
+pub(crate) use following::{Busy, NextFetch};
 use headwater_log::{
     AbortedTransaction, AppendError, AppendOptions, Appended, ChangeError, DiskError, Log,
     OpenError, Read, ReadError, ReadLimit,
@@ -36,7 +39,7 @@ use headwater_replication::{Durability, EpochEnd, Leader};
 use headwater_types::{
     BrokerId, EndOffset, LeaderEpoch, Now, Offset, Ticket, TopicPartition, buggify,
 };
-pub(crate) use leading::ReplicaRead;
+pub(crate) use leading::{ReplicaNews, Room};
 pub use moving::FutureStatus;
 pub(crate) use moving::{Finish, Source};
 use parking_lot::Mutex;
@@ -45,6 +48,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use thiserror::Error;
 use waiters::Waiters;
+pub(crate) use watches::ReplicaRead;
 
 /// Why a partition is out of service whose folder can no longer be written to.
 const FOLDER_FAILED: &str = "its log folder has failed";
@@ -356,7 +360,7 @@ impl Partition {
             Err(_) => {}
         }
         let appended = appended?;
-        waiters.appended(out);
+        waiters.followers.notify(Urgency::Now, out);
         if let Some(high_watermark) = leader.appended(serving.log.log_end()) {
             waiters.moved(high_watermark, out);
         }
@@ -488,14 +492,8 @@ impl Partition {
         let serving = state.phase.serving()?;
         check_epoch(serving.role.leader(), request.current_epoch)?;
         let ends = serving.ends();
-        let mut read = PartitionRead {
-            records: nothing_at(request.offset),
-            high_watermark: ends.high_watermark,
-            last_stable: ends.last_stable,
-            log_start: ends.log_start,
-            divergence: divergence(&serving.log, request),
-            aborted: Vec::new(),
-        };
+        let divergence = divergence(&serving.log, request);
+        let mut read = PartitionRead { divergence, ..ends.without_records(request.offset) };
         if read.divergence.is_some() {
             return Ok(read);
         }
@@ -559,9 +557,18 @@ fn committed_end(phase: &mut Phase, epoch: LeaderEpoch) -> Result<EndOffset, Par
     check_epoch(phase.serving()?.role.leader(), epoch).map(Leader::high_watermark)
 }
 
-/// Nothing was read.
-fn nothing_at(offset: Offset) -> Read {
-    Read { slices: Vec::new(), bytes: 0, first: offset, next: offset }
+impl Ends {
+    /// The answer to a read at an offset that brings no records.
+    fn without_records(self, offset: Offset) -> PartitionRead {
+        PartitionRead {
+            records: Read { slices: Vec::new(), bytes: 0, first: offset, next: offset },
+            high_watermark: self.high_watermark,
+            last_stable: self.last_stable,
+            log_start: self.log_start,
+            divergence: None,
+            aborted: Vec::new(),
+        }
+    }
 }
 
 /// Where the reader's log has left this one (KIP-320). `None` also if the reader does not name the epoch of

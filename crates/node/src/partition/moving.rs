@@ -10,6 +10,7 @@ use crate::facts::{Fact, Replica};
 use crate::folder::Folder;
 use crate::moves::{CHUNK_BYTES, Copy, Move, MoveError, Moves};
 use crate::outbox::Outbox;
+use crate::replica_session::Urgency;
 use headwater_log::{Log, LogConfig, Read, ReadError, ReadLimit};
 use headwater_types::{Now, Offset};
 use std::sync::Arc;
@@ -125,6 +126,7 @@ impl Partition {
             Phase::Serving(mut serving) => {
                 match self.change_folder(moving, &from, &serving, copy, now) {
                     Ok(Some(new_log)) => {
+                        serving.durable_start = new_log.log_start();
                         serving.log = new_log;
                         (Phase::Serving(serving), Ok(Finish::Done))
                     }
@@ -189,6 +191,10 @@ impl Partition {
             Phase::Offline(_) => waiters.wake_all(out),
             _ => waiters.opened(out),
         }
+        // The role may be a new one, which has to learn of the other replicas again.
+        waiters.followers.notify(Urgency::Now, out);
+        waiters.wake_deleters(out);
+        self.notify_fetcher();
         self.enter(phase, next);
     }
 

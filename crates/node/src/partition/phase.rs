@@ -13,7 +13,7 @@ use super::{Ends, PartitionError, Turn};
 use crate::moves::Move;
 use headwater_log::Log;
 use headwater_replication::Role;
-use headwater_types::EndOffset;
+use headwater_types::{EndOffset, Offset};
 use std::sync::Arc;
 
 pub(super) enum Phase {
@@ -63,11 +63,13 @@ pub(super) struct Serving {
     pub log: Log,
     pub role: Role,
     pub sync: SyncState,
+    /// The log starts here or later after a power cut.
+    pub durable_start: Offset,
 }
 
 impl Serving {
     pub fn new(log: Log, role: Role) -> Self {
-        Self { log, role, sync: SyncState::default() }
+        Self { durable_start: log.log_start(), log, role, sync: SyncState::default() }
     }
 
     pub fn ends(&self) -> Ends {

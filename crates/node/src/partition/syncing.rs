@@ -110,11 +110,7 @@ impl Partition {
                             waiters.moved(high_watermark, out);
                         }
                     }
-                    Role::Follower(_) => {
-                        if let Some(fetchers) = self.fetchers.upgrade() {
-                            fetchers.note_synced(self.id);
-                        }
-                    }
+                    Role::Follower(_) => self.notify_fetcher(),
                     Role::Unassigned { .. } => {}
                 }
                 self.list_if_dirty(serving);

@@ -1,9 +1,11 @@
 //! Requests that wait for a partition's log to grow, or for its high watermark to move.
 
+use super::watches::Watches;
 use crate::outbox::{Effect, Outbox};
+use crate::replica_session::Urgency;
 use headwater_types::{EndOffset, Ticket};
 
-/// Who waits for what on one partition.
+/// The requests that wait for one partition.
 ///
 /// A producer waits for one end and is woken once. A reader stays on the list until it takes itself
 /// off; it is woken by the first move since it last looked, so that a busy partition does not pile
@@ -15,7 +17,9 @@ pub(super) struct Waiters {
     producers: Vec<(EndOffset, Ticket)>,
     readers: Vec<Reader>,
     /// Fetches of followers, which an append wakes. They need not wait until it is committed.
-    followers: Vec<Reader>,
+    pub followers: Watches,
+    /// Woken once, when the replicas may have deleted more records.
+    deleters: Vec<Ticket>,
     /// The partition's number, where the groups that are kept in it are to be attended to.
     groups: Option<i32>,
 }
@@ -64,19 +68,22 @@ impl Waiters {
     /// Wakes `ticket` at the next move of the high watermark, and again at the next move after it
     /// has said so again. A request that names the partition several times is listed once.
     pub fn add_reader(&mut self, ticket: Ticket) {
-        add(&mut self.readers, ticket);
-    }
-
-    /// The same for a follower's fetch, which the next append wakes.
-    pub fn add_follower(&mut self, ticket: Ticket) {
-        add(&mut self.followers, ticket);
-    }
-
-    /// Records were appended.
-    pub fn appended(&mut self, out: &mut Outbox) {
-        for follower in &mut self.followers {
-            follower.wake(out);
+        match self.readers.iter_mut().rev().find(|reader| reader.ticket == ticket) {
+            Some(reader) => reader.woken = false,
+            None => self.readers.push(Reader { ticket, woken: false }),
         }
+    }
+
+    /// Wakes `ticket` at the next [`Waiters::wake_deleters`].
+    pub fn add_deleter(&mut self, ticket: Ticket) {
+        if !self.deleters.contains(&ticket) {
+            self.deleters.push(ticket);
+        }
+    }
+
+    /// The least log start of the replicas may have moved.
+    pub fn wake_deleters(&mut self, out: &mut Outbox) {
+        self.deleters.drain(..).for_each(|ticket| out.wake(ticket));
     }
 
     /// Has the groups that are kept in this partition attended to at the next move, once.
@@ -95,7 +102,7 @@ impl Waiters {
         self.openers.retain(|waiting| *waiting != ticket);
         self.producers.retain(|(_, waiting)| *waiting != ticket);
         self.readers.retain(|reader| reader.ticket != ticket);
-        self.followers.retain(|follower| follower.ticket != ticket);
+        self.deleters.retain(|waiting| *waiting != ticket);
     }
 
     /// The high watermark has moved. Readers come first, because followers and consumers wait for the
@@ -104,6 +111,7 @@ impl Waiters {
         for reader in &mut self.readers {
             reader.wake(out);
         }
+        self.followers.notify(Urgency::Later, out);
         self.attend_to_groups(out);
         self.committed(high_watermark, out);
     }
@@ -144,16 +152,11 @@ impl Waiters {
         for (_, ticket) in self.producers.drain(..) {
             out.wake(ticket);
         }
-        for reader in self.readers.iter_mut().chain(&mut self.followers) {
+        for reader in &mut self.readers {
             reader.wake(out);
         }
-    }
-}
-
-fn add(readers: &mut Vec<Reader>, ticket: Ticket) {
-    match readers.iter_mut().rev().find(|reader| reader.ticket == ticket) {
-        Some(reader) => reader.woken = false,
-        None => readers.push(Reader { ticket, woken: false }),
+        self.followers.notify(Urgency::Now, out);
+        self.wake_deleters(out);
     }
 }
 
@@ -183,17 +186,6 @@ mod tests {
         assert_eq!(wakes(&mut waiters, 3), 1);
         waiters.remove(ticket(1));
         assert_eq!(wakes(&mut waiters, 4), 0);
-    }
-
-    #[test]
-    fn a_follower_is_woken_by_an_append_alone() {
-        let mut waiters = Waiters::default();
-        waiters.add_follower(ticket(1));
-        assert_eq!(wakes(&mut waiters, 1), 0);
-        let mut out = Outbox::new();
-        waiters.appended(&mut out);
-        waiters.appended(&mut out);
-        assert_eq!(out.drain().count(), 1, "it has not looked yet");
     }
 
     #[test]

@@ -197,3 +197,34 @@ fn a_new_partition_does_not_wait_for_a_fetch_that_the_leader_holds() {
     answer(&mut broker, &held, data);
     assert!(broker.asks.is_empty(), "the answer to the first fetch is not wanted any more");
 }
+
+#[test]
+fn a_follower_names_a_quiet_partition_again_only_if_an_answer_is_lost() {
+    let mut broker = follower();
+    let first = take(&mut broker, PeerConnection::Records);
+    broker.answered(&first, Ok(FetchResponse { session_id: 5, ..FetchResponse::default() }));
+    let session = |Ask { request, .. }: &Ask| {
+        (request.session_id, request.session_epoch, request.topics.len())
+    };
+    let second = take(&mut broker, PeerConnection::Records);
+    assert_eq!((session(&first), session(&second)), ((0, 0, 1), (5, 1, 0)));
+    broker.answered(&second, Err("connection reset".to_owned()));
+    broker.pass(1_000);
+    assert_eq!(session(&take(&mut broker, PeerConnection::Records)), (0, 0, 1));
+}
+
+#[test]
+fn a_follower_reports_a_log_start_once_it_survives_a_crash() {
+    let mut broker = follower();
+    broker.hold_tasks(true);
+    let ask = take(&mut broker, PeerConnection::Records);
+    let data = PartitionData { log_start_offset: 1, ..records(placed(&broker, "a", 0, 0), 1) };
+    answer(&mut broker, &ask, data);
+    let report = take(&mut broker, PeerConnection::Reports);
+    assert_eq!(asked(&report).log_start_offset, 0);
+    answer(&mut broker, &report, quiet());
+    broker.hold_tasks(false);
+    assert_eq!(asked(&take(&mut broker, PeerConnection::Reports)).log_start_offset, 1);
+    broker.kill_and_restart();
+    assert_eq!(partition(&broker).status().ends.map(|ends| ends.log_start), Some(Offset(1)));
+}

@@ -20,7 +20,7 @@ use headwater_protocol::messages::produce::ProduceRequest;
 use headwater_types::{BrokerId, EndOffset, ErrorCode, PartitionIndex, Uuid};
 
 /// The version in which followers fetch.
-const V: i16 = 17;
+const V: i16 = 18;
 /// A version of Produce and Fetch that names topics.
 const BY_NAME: i16 = 9;
 
@@ -54,6 +54,7 @@ fn leader(configs: &[(&str, &str)]) -> Broker {
 /// How far a follower holds the log.
 #[derive(Clone, Copy)]
 struct Holds {
+    log_start: i64,
     log_end: i64,
     durable_end: i64,
     /// The latest epoch in its log.
@@ -62,7 +63,7 @@ struct Holds {
 
 /// Everything before `end`, synced.
 fn all(end: i64) -> Holds {
-    Holds { log_end: end, durable_end: end, epoch: if end > 0 { 0 } else { -1 } }
+    Holds { log_start: 0, log_end: end, durable_end: end, epoch: if end > 0 { 0 } else { -1 } }
 }
 
 /// A follower's fetch that waits for news.
@@ -70,6 +71,7 @@ fn fetch(broker: &Broker, replica: i32, holds: Holds) -> FetchRequest {
     let mut partition = FetchPartition {
         current_leader_epoch: 0,
         fetch_offset: holds.log_end,
+        log_start_offset: holds.log_start,
         last_fetched_epoch: holds.epoch,
         partition_max_bytes: 1 << 20,
         ..FetchPartition::default()
@@ -353,9 +355,9 @@ fn a_follower_learns_where_the_logs_part() {
     assert_eq!(values(&data), []);
 }
 
-#[test]
-fn a_follower_learns_where_the_log_starts() {
-    let mut broker = leader(&[]);
+/// A leader with two committed records, and a client that has asked it to delete them.
+fn deleting(configs: &[(&str, &str)]) -> (Broker, ConnectionId) {
+    let mut broker = leader(configs);
     for value in ["a", "b"] {
         send_record(&mut broker, value);
     }
@@ -373,7 +375,82 @@ fn a_follower_learns_where_the_log_starts() {
         timeout_ms: 1_000,
         ..DeleteRecordsRequest::default()
     };
-    assert_eq!(broker.ask(2, &delete).topics[0].partitions[0].error_code, 0);
+    let client = broker.connect();
+    broker.send_on(client, 2, &delete);
+    (broker, client)
+}
+
+/// The error code and the low watermark, if the client was answered.
+fn deleted(broker: &mut Broker, client: ConnectionId) -> Option<(i16, i64)> {
+    let response = broker.answer_on::<DeleteRecordsRequest>(client, 2)?;
+    let result = &response.topics[0].partitions[0];
+    Some((result.error_code, result.low_watermark))
+}
+
+#[test]
+fn records_count_as_deleted_once_all_live_replicas_have_deleted_them() {
+    let (mut broker, client) = deleting(&[]);
+    fetched(&mut broker, 2, Holds { log_start: 2, ..all(2) });
+    assert_eq!(deleted(&mut broker, client), None, "broker 3 would serve them if it led");
+    broker.command(Command::FenceBroker(BrokerId(3)));
+    broker.tick();
+    assert_eq!(deleted(&mut broker, client), Some((0, 2)));
+    broker.command(Command::UnfenceBroker(BrokerId(3)));
+    pass(&mut broker, 3, &[2, 3], 2);
+    assert_eq!(in_sync(&broker), [1, 2], "broker 3 still has them");
+    fetched(&mut broker, 3, Holds { log_start: 2, ..all(2) });
+    broker.tick();
+    assert_eq!(in_sync(&broker), [1, 2, 3]);
+}
+
+#[test]
+fn a_deletion_waits_for_a_dead_replica_that_may_be_elected() {
+    let (mut broker, client) = deleting(&[("min.insync.replicas", "3")]);
+    broker.command(Command::FenceBroker(BrokerId(3)));
+    fetched(&mut broker, 2, Holds { log_start: 2, ..all(2) });
+    broker.pass(1_000);
+    assert_eq!(deleted(&mut broker, client), Some((ErrorCode::RequestTimedOut.code(), -1)));
+}
+
+#[test]
+fn a_session_keeps_a_quiet_follower_in_sync_and_brings_news_once() {
+    let mut broker = leader(&[]);
+    let first = FetchRequest { session_epoch: 0, max_wait_ms: 0, ..fetch(&broker, 2, all(0)) };
+    let session_id = broker.ask(V, &first).session_id;
+    let mut next = FetchRequest { session_id, topics: Vec::new(), ..first };
+    let mut news_after = |broker: &mut Broker, seconds| {
+        let mut news = Vec::new();
+        for _ in 0..seconds {
+            next.session_epoch += 1;
+            let response = broker.ask(V, &next);
+            assert_eq!((response.error_code, response.session_id), (0, session_id));
+            news.extend(partitions(&response).into_iter().map(values));
+            pass(broker, 1, &[], 0);
+        }
+        news
+    };
+    assert!(news_after(&mut broker, 40).is_empty());
+    assert_eq!(in_sync(&broker), [1, 2], "broker 3 is silent");
+    send_record(&mut broker, "a");
+    assert_eq!(news_after(&mut broker, 12), [[(0, "a".to_owned())]]);
+    assert_eq!(in_sync(&broker), [1], "broker 2 has not named the partition again");
+    let repeated = broker.ask(V, &next);
+    assert_eq!(repeated.error_code, ErrorCode::InvalidFetchSessionEpoch.code());
+}
+
+#[test]
+fn an_empty_log_that_starts_behind_the_leaders_end_does_not_count() {
+    let mut broker = leader(&[]);
+    let producer = send_record(&mut broker, "a");
+    fetched(&mut broker, 3, all(1));
+    let data = fetched(&mut broker, 2, Holds { epoch: -1, ..all(5) });
+    assert_eq!(data.error_code, ErrorCode::OffsetOutOfRange.code());
+    assert_eq!(answer_to(&mut broker, producer), None);
+}
+
+#[test]
+fn a_follower_learns_where_the_log_starts() {
+    let (mut broker, _) = deleting(&[]);
     let data = fetched(&mut broker, 2, all(1));
     assert_eq!(data.error_code, ErrorCode::OffsetOutOfRange.code());
     assert_eq!(data.log_start_offset, 2);

@@ -1,0 +1,203 @@
+//! The fetch of a follower: it reports how far it holds logs, and gets the records behind that.
+//!
+//! A client that claims to be a replica is refused, and nothing that it says counts.
+
+use super::{Refused, WAIT_MAX_MS, partition_data, push};
+use crate::authorizer::{Operation, Resource};
+use crate::call::{Answer, Call};
+use crate::error::code_of;
+use crate::fetch_session::FetchKey;
+use crate::outbox::Wake;
+use crate::parked::{Parked, Progress};
+use crate::partition::{
+    Isolation, Partition, PartitionError, PartitionRead, ReplicaNews, ReplicaRead, Room,
+};
+use crate::replica_fetch::{self, ReplicaIdentity};
+use crate::replica_session::{ReplicaSession, Urgency};
+use headwater_log::ReadError;
+use headwater_protocol::messages::fetch::{
+    FetchPartition, FetchRequest, FetchResponse, PartitionData,
+};
+use headwater_protocol::wire::Str;
+use headwater_replication::{FollowerFetch, FollowerRun, LogPosition};
+use headwater_types::{EndOffset, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition};
+use std::sync::Arc;
+
+pub(super) fn handle(call: &mut Call<'_>, request: &FetchRequest) -> Answer<FetchResponse> {
+    if !call.allows(Operation::ClusterAction, Resource::Cluster) {
+        return refuse_all(call, request, |_| ErrorCode::TopicAuthorizationFailed);
+    }
+    let Some(run) = sender(call, request) else { return refuse_all(call, request, not_a_replica) };
+    let sessions = &call.node.replica_sessions;
+    let session = match sessions.begin(run, request.session_id, request.session_epoch, call.now) {
+        Ok(session) => session,
+        Err(error) => {
+            return Answer::Now(FetchResponse { error_code: error.code(), ..Default::default() });
+        }
+    };
+    for topic in &request.forgotten_topics_data {
+        let held =
+            topic.partitions.iter().filter_map(|at| call.view.partition(topic.topic_id, *at));
+        held.for_each(|partition| partition.leave_session(&session));
+    }
+    let bytes_max = request.max_bytes.min(call.view.settings.fetch_max_bytes);
+    let mut fetch = Fetch {
+        response: FetchResponse { session_id: session.id, ..FetchResponse::default() },
+        bytes_max: usize::try_from(bytes_max).unwrap_or(0),
+        session,
+    };
+    for topic in &request.topics {
+        for named in &topic.partitions {
+            let partition = PartitionIndex(named.partition);
+            fetch.report(call, run, TopicPartition { topic: topic.topic_id, partition }, named);
+        }
+    }
+    let wait_ms = i64::from(request.max_wait_ms).min(WAIT_MAX_MS);
+    if wait_ms <= 0 || !fetch.response.responses.is_empty() || !fetch.park(call) {
+        return Answer::Now(fetch.answer(call));
+    }
+    Answer::Later { parked: Box::new(fetch), deadline_ms: Some(call.now.deadline_after(wait_ms)) }
+}
+
+/// The sender, if it is another broker in the run that the cluster knows.
+fn sender(call: &Call<'_>, request: &FetchRequest) -> Option<FollowerRun> {
+    let id = ReplicaIdentity::read_from(request)?;
+    (id.broker != call.node.me() && id.is_registered(&call.view.image)).then(|| FollowerRun {
+        replica: id.broker,
+        broker_epoch: id.epoch,
+        fetch_number: replica_fetch::number(request),
+    })
+}
+
+/// Kafka's answer to a broker that it does not know as a replica. A real one asks again, because this broker's
+/// metadata may be behind.
+fn not_a_replica(named: &FetchPartition) -> ErrorCode {
+    match LeaderEpoch(named.current_leader_epoch) {
+        LeaderEpoch::NONE => ErrorCode::NotLeaderOrFollower,
+        _ => ErrorCode::UnknownLeaderEpoch,
+    }
+}
+
+fn refuse_all(
+    call: &mut Call<'_>,
+    request: &FetchRequest,
+    error_for: fn(&FetchPartition) -> ErrorCode,
+) -> Answer<FetchResponse> {
+    let mut response = FetchResponse::default();
+    for topic in &request.topics {
+        for named in &topic.partitions {
+            let (topic_id, topic_name) = (topic.topic_id, topic.topic.clone());
+            let key = FetchKey { topic_id, topic_name, partition: named.partition };
+            push(&mut response.responses, &key, data(call, Err(error_for(named).into())));
+        }
+    }
+    Answer::Now(response)
+}
+
+fn data(call: &mut Call<'_>, result: Result<PartitionRead, Refused>) -> PartitionData {
+    partition_data(call, result, Isolation::ReadUncommitted)
+}
+
+impl From<PartitionError> for Refused {
+    fn from(error: PartitionError) -> Self {
+        let log_start = match &error {
+            PartitionError::Read(ReadError::OutOfRange { start, .. }) => Some(*start),
+            _ => None,
+        };
+        Self { error: code_of(&error), log_start }
+    }
+}
+
+/// A fetch on its way to its answer.
+struct Fetch {
+    session: Arc<ReplicaSession>,
+    bytes_max: usize,
+    response: FetchResponse,
+}
+
+impl Fetch {
+    /// Tells a partition the follower's position. An error or a divergence goes into the response.
+    fn report(
+        &mut self,
+        call: &mut Call<'_>,
+        run: FollowerRun,
+        id: TopicPartition,
+        named: &FetchPartition,
+    ) {
+        let log = LogPosition {
+            log_start: Offset(named.log_start_offset.max(0)),
+            log_end: EndOffset(named.fetch_offset),
+            durable_end: replica_fetch::durable_end(named).unwrap_or_default(),
+            latest_epoch: LeaderEpoch(named.last_fetched_epoch),
+        };
+        let read = ReplicaRead {
+            partition: id,
+            fetch: FollowerFetch { epoch: LeaderEpoch(named.current_leader_epoch), log },
+            high_watermark: EndOffset(named.high_watermark),
+            bytes_max: usize::try_from(named.partition_max_bytes).unwrap_or(0).min(self.bytes_max),
+        };
+        let joined = self.find(call, id).and_then(|partition| {
+            Ok(partition.join_session(&self.session, run, read, call.now, call.out)?)
+        });
+        if let Some(result) = joined.transpose() {
+            if let Some(partition) = call.view.partitions.get(&id) {
+                partition.leave_session(&self.session);
+            }
+            self.mention(id, data(call, result));
+        }
+    }
+
+    fn find(&self, call: &Call<'_>, id: TopicPartition) -> Result<Arc<Partition>, Refused> {
+        let topic = call.view.image.topic(id.topic).ok_or(ErrorCode::UnknownTopicId)?;
+        let image = topic.partition(id.partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        let held = call.view.partitions.get(&id).ok_or(ErrorCode::NotLeaderOrFollower)?;
+        match image.replicas.contains(&self.session.run.replica) {
+            true => Ok(Arc::clone(held)),
+            false => Err(ErrorCode::UnknownLeaderEpoch.into()),
+        }
+    }
+
+    fn mention(&mut self, id: TopicPartition, data: PartitionData) {
+        let key =
+            FetchKey { topic_id: id.topic, topic_name: Str::new(), partition: id.partition.0 };
+        push(&mut self.response.responses, &key, data);
+    }
+
+    /// Returns whether the fetch waits now.
+    fn park(&self, call: &mut Call<'_>) -> bool {
+        call.ticket().is_some_and(|ticket| self.session.park(ticket))
+    }
+
+    fn answer(&mut self, call: &mut Call<'_>) -> FetchResponse {
+        let mut queue = self.session.take_news();
+        let mut room = Room { bytes: self.bytes_max, is_empty: true };
+        while let Some(id) = queue.pop_front() {
+            let held = call.view.partitions.get(&id).ok_or(PartitionError::NotLeader);
+            match held.and_then(|partition| partition.read_for_replica(&self.session, room)) {
+                Ok(ReplicaNews::Read(read)) => {
+                    room.bytes = room.bytes.saturating_sub(read.records.bytes);
+                    room.is_empty &= read.records.bytes == 0;
+                    self.mention(id, data(call, Ok(read)));
+                }
+                Ok(ReplicaNews::NoRoom) => {
+                    queue.push_front(id);
+                    break;
+                }
+                Err(error) => self.mention(id, data(call, Err(error.into()))),
+            }
+        }
+        self.session.put_back(queue, Urgency::Now);
+        std::mem::take(&mut self.response)
+    }
+}
+
+impl Parked for Fetch {
+    type Response = FetchResponse;
+
+    fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<FetchResponse> {
+        match matches!(wake, Wake::Deadline) || !self.park(call) {
+            true => Progress::Done(self.answer(call)),
+            false => Progress::Waits,
+        }
+    }
+}

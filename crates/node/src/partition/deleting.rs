@@ -1,0 +1,88 @@
+//! A partition's part in DeleteRecords: the leader moves its log start, and learns when the followers have.
+
+use super::phase::Phase;
+use super::{Partition, PartitionError, State};
+use crate::outbox::Outbox;
+use crate::replica_session::Urgency;
+use headwater_log::ChangeError;
+use headwater_metadata::image::Image;
+use headwater_types::{BrokerId, Now, Offset, Ticket};
+
+impl Partition {
+    /// Deletes the records before an offset, or all committed ones. Returns that offset.
+    ///
+    /// # Errors
+    /// This broker does not lead, or the offset is not committed.
+    pub(crate) fn delete_records(
+        &self,
+        before: Option<Offset>,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Result<Offset, PartitionError> {
+        let state = &mut *self.state.lock();
+        self.open_if_new(state, now)?;
+        let serving = state.phase.serving()?;
+        let limit = serving.high_watermark();
+        let leader = serving.role.leader_mut().ok_or(PartitionError::NotLeader)?;
+        let offset = before.unwrap_or(limit.next());
+        if offset < Offset(0) {
+            return Err(ChangeError::OutOfRange { offset, limit }.into());
+        }
+        leader.records_deleted(serving.log.delete_records(offset, limit)?);
+        state.waiters.followers.notify(Urgency::Now, out);
+        Ok(offset)
+    }
+
+    /// Whether a power cut may bring deleted records back.
+    pub(crate) fn is_start_unwritten(&self) -> bool {
+        let Phase::Serving(serving) = &self.state.lock().phase else { return false };
+        serving.durable_start < serving.log.log_start()
+    }
+
+    /// A checkpoint with this log start is durable.
+    pub(crate) fn start_written(&self, start: Offset) {
+        if let Phase::Serving(serving) = &mut self.state.lock().phase {
+            serving.durable_start = start.min(serving.log.log_start());
+            self.notify_fetcher();
+        }
+    }
+
+    /// The least durable log start of all replicas that are alive or may be elected.
+    ///
+    /// # Errors
+    /// This broker does not lead.
+    pub(crate) fn low_watermark(&self, cluster: &Image) -> Result<Offset, PartitionError> {
+        self.state.lock().low_watermark(cluster)
+    }
+
+    /// Whether the low watermark has yet to reach an offset. If so, `ticket` is woken when it may have.
+    pub(crate) fn wait_for_deletion(
+        &self,
+        before: Offset,
+        cluster: &Image,
+        ticket: Ticket,
+    ) -> bool {
+        let mut state = self.state.lock();
+        let waits = match state.low_watermark(cluster) {
+            Ok(low_watermark) => low_watermark < before,
+            Err(_) => matches!(state.phase, Phase::Opening),
+        };
+        if waits {
+            state.waiters.add_deleter(ticket);
+        }
+        waits
+    }
+}
+
+impl State {
+    fn low_watermark(&mut self, cluster: &Image) -> Result<Offset, PartitionError> {
+        let Self { phase, image, .. } = self;
+        let serving = phase.serving()?;
+        let leader = serving.role.leader().ok_or(PartitionError::NotLeader)?;
+        let is_alive =
+            |id: &&BrokerId| cluster.broker(**id).is_some_and(|it| image.is_online_on(it));
+        let others = image.replicas.iter().filter(is_alive).chain(&image.elr).copied();
+        let own = serving.durable_start;
+        Ok(leader.least_log_start(others).map_or(own, |least| least.min(own)))
+    }
+}

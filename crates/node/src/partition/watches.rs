@@ -1,0 +1,87 @@
+//! The followers that wait for news of one partition: see [`crate::replica_session`].
+
+use crate::outbox::Outbox;
+use crate::replica_session::{ReplicaSession, Urgency};
+use headwater_replication::FollowerFetch;
+use headwater_types::{EndOffset, TopicPartition};
+use std::sync::{Arc, Weak};
+
+/// The entry of a follower's fetch for one partition.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ReplicaRead {
+    pub partition: TopicPartition,
+    /// How far the follower holds the log.
+    pub fetch: FollowerFetch,
+    /// The high watermark that the follower knows.
+    pub high_watermark: EndOffset,
+    /// How much to read at most, in bytes.
+    pub bytes_max: usize,
+}
+
+/// One session that has named the partition.
+#[derive(Debug)]
+pub(super) struct Watch {
+    pub session: Weak<ReplicaSession>,
+    pub read: ReplicaRead,
+    /// `None` while the partition is not in the session's queue.
+    queued: Option<Urgency>,
+}
+
+impl Watch {
+    /// Queues the partition in the session, once.
+    pub fn notify(&mut self, urgency: Urgency, out: &mut Outbox) {
+        if self.queued < Some(urgency)
+            && let Some(session) = self.session.upgrade()
+        {
+            let is_new = self.queued.replace(urgency).is_none();
+            session.notify(is_new.then_some(self.read.partition), urgency, out);
+        }
+    }
+
+    fn is_of(&self, session: &ReplicaSession) -> bool {
+        std::ptr::eq(self.session.as_ptr(), session)
+    }
+}
+
+/// All sessions that have named the partition.
+#[derive(Debug, Default)]
+pub(super) struct Watches(Vec<Watch>);
+
+impl Watches {
+    /// Notes a session's position in place of its earlier one. `urgency` says whether there is news already.
+    pub fn add(
+        &mut self,
+        session: &Arc<ReplicaSession>,
+        read: ReplicaRead,
+        urgency: Option<Urgency>,
+        out: &mut Outbox,
+    ) {
+        let queued = self.of(session).and_then(|watch| watch.queued);
+        self.remove(session);
+        let mut watch = Watch { session: Arc::downgrade(session), read, queued };
+        if let Some(urgency) = urgency {
+            watch.notify(urgency, out);
+        }
+        // A broker may lead many thousand partitions, and each has few followers.
+        self.0.reserve_exact(1);
+        self.0.push(watch);
+    }
+
+    pub fn of(&self, session: &ReplicaSession) -> Option<&Watch> {
+        self.0.iter().find(|watch| watch.is_of(session))
+    }
+
+    /// Forgets a session, and all that have ended.
+    pub fn remove(&mut self, session: &ReplicaSession) {
+        self.0.retain(|watch| !watch.is_of(session) && watch.session.strong_count() > 0);
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &Watch> {
+        self.0.iter()
+    }
+
+    /// The partition has news for all followers.
+    pub fn notify(&mut self, urgency: Urgency, out: &mut Outbox) {
+        self.0.iter_mut().for_each(|watch| watch.notify(urgency, out));
+    }
+}
