@@ -30,6 +30,7 @@ pub mod decide;
 pub mod image;
 pub mod limits;
 pub mod record;
+pub mod version;
 
 mod generated {
     //! Committed output of `cargo xtask codegen`.

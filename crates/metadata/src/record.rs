@@ -6,8 +6,9 @@
 pub use crate::generated::metadata::metadata_record::Kind;
 pub use crate::generated::metadata::{
     BrokerEpochRecord, BrokerRecord, ClusterRecord, ConfigRecord, Endpoint as EndpointRecord,
-    FeatureLevelRecord, FeatureRange as FeatureRangeRecord, Id, MetadataEntry, MetadataRecord,
-    PartitionRecord, ProducerIdsRecord, RemoveBrokerRecord, RemoveTopicRecord, TopicRecord,
+    FeatureLevelRecord, FeatureRange as FeatureRangeRecord, Id, MemberRecord, MetadataEntry,
+    MetadataRecord, PartitionRecord, ProducerIdsRecord, RemoveBrokerRecord, RemoveMemberRecord,
+    RemoveTopicRecord, TopicRecord,
 };
 
 use headwater_types::Uuid;

@@ -5,6 +5,7 @@
 //! Kafka leaves out of the finalised list.
 
 use headwater_metadata::image::Image;
+use headwater_metadata::version;
 
 /// One feature and the levels this broker can live with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,7 +16,7 @@ pub struct Feature {
     pub min_level: i16,
     /// Highest level.
     pub max_level: i16,
-    /// The level in force.
+    /// The level in force, unless the metadata decides it.
     level: i16,
 }
 
@@ -26,11 +27,15 @@ const fn feature(name: &'static str, levels: (i16, i16), level: i16) -> Feature 
 /// `metadata.version` 4.3-IV0, the level that Apache Kafka 4.3.1 formats a new cluster with.
 const METADATA_VERSION: i16 = 30;
 
-/// What ApiVersions lists, sorted by name.
+/// Level 1 says that voters can be added and removed (KIP-853).
+const KRAFT_VERSION: &str = "kraft.version";
+
+/// The features that ApiVersions lists, sorted by name.
 pub static SUPPORTED: &[Feature] = &[
     feature("eligible.leader.replicas.version", (0, 1), 1),
     feature("group.version", (0, 1), 1),
-    feature("kraft.version", (0, 1), 0),
+    feature(version::FEATURE, (version::SUPPORTED.min_level, version::SUPPORTED.max_level), 0),
+    feature(KRAFT_VERSION, (0, 1), 0),
     feature("metadata.version", (7, METADATA_VERSION), METADATA_VERSION),
     feature("share.version", (0, 1), 0),
     feature("streams.version", (0, 1), 0),
@@ -38,9 +43,12 @@ pub static SUPPORTED: &[Feature] = &[
 ];
 
 /// The finalised features with their levels; those at level 0 are left out.
-pub fn finalized(_image: &Image) -> impl Iterator<Item = (&'static str, i16)> {
-    SUPPORTED
-        .iter()
-        .filter(|feature| feature.level > 0)
-        .map(|feature| (feature.name, feature.level))
+pub fn finalized(image: &Image) -> impl Iterator<Item = (&'static str, i16)> {
+    let own = image.feature_level(version::FEATURE);
+    let levels = SUPPORTED.iter().map(move |feature| match feature.name {
+        version::FEATURE => (feature.name, own),
+        KRAFT_VERSION => (feature.name, i16::from(own >= version::MEMBERS)),
+        name => (name, feature.level),
+    });
+    levels.filter(|(_, level)| *level > 0)
 }

@@ -12,16 +12,11 @@ use headwater_metadata::command::{InitializeCluster, LoseDirectories, RegisterBr
 use headwater_metadata::config::{BrokerConfig, Layers, ServerConfig, TableRules};
 use headwater_metadata::decide::{DEFAULT_REPLICATION_FACTOR_MAX, Policy};
 use headwater_metadata::image::{Endpoint, FeatureRange};
+use headwater_metadata::version;
 use headwater_types::{DirectoryId, TopicPartition, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
-
-/// Headwater's own feature: which kinds of metadata records may be written.
-const OWN_FEATURE: &str = "headwater.version";
-/// The level that this version writes.
-const OWN_LEVEL: i16 = 1;
-const OWN_RANGE: FeatureRange = FeatureRange { min_level: OWN_LEVEL, max_level: OWN_LEVEL };
 
 /// Why the log folders cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -217,7 +212,7 @@ pub fn adopt_cluster(node: &Node, new: String) -> Result<String, FolderError> {
 
 /// What the first leader of a new cluster does first.
 pub fn initialize(cluster_id: String) -> InitializeCluster {
-    InitializeCluster { cluster_id, features: vec![(OWN_FEATURE.to_owned(), OWN_LEVEL)] }
+    InitializeCluster { cluster_id, features: vec![(version::FEATURE.to_owned(), version::FIRST)] }
 }
 
 /// By which rules a controller with these settings decides.
@@ -233,7 +228,7 @@ pub fn policy(server: &ServerConfig) -> Policy {
         default_replication_factor: settings.default_replication_factor.or(wanted),
         delete_topic_enable: settings.delete_topic_enable,
         configs: Arc::new(TableRules::of(server.clone())),
-        features: vec![(Arc::from(OWN_FEATURE), OWN_RANGE)],
+        features: vec![(Arc::from(version::FEATURE), version::SUPPORTED)],
     }
 }
 
@@ -271,7 +266,7 @@ pub fn registration(node: &Node, endpoints: Vec<Endpoint>, incarnation_id: Uuid)
         cluster_id: None,
         incarnation_id,
         endpoints,
-        features: supported.chain([(OWN_FEATURE.to_owned(), OWN_RANGE)]).collect(),
+        features: supported.collect(),
         rack: node.server().rack.clone(),
         log_dirs: working.map(|folder| folder.id()).collect(),
         fenced: false,

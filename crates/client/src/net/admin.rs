@@ -2,7 +2,7 @@
 
 use super::client::Client;
 use crate::core::admin::{
-    ActiveProducer, AlterConfigs, AlterGroupOffsets, AlterPartitionReassignments,
+    ActiveProducer, AddRaftVoter, AlterConfigs, AlterGroupOffsets, AlterPartitionReassignments,
     AlterReplicaLogDirs, ClusterDescription, ConfigEntry, ConfigResource, ConfigResourceKind,
     CreatePartitions, CreateTopics, CreatedTopic, DeleteGroupOffsets, DeleteGroups, DeleteRecords,
     DeleteTopics, DescribeClassicGroups, DescribeCluster, DescribeClusterByMetadata,
@@ -10,7 +10,8 @@ use crate::core::admin::{
     DescribeTopicsByMetadata, GroupDescription, GroupListing, GroupOffsets, GroupState, GroupType,
     ListConfigResources, ListGroupOffsets, ListGroups, ListOffsets, ListPartitionReassignments,
     ListTopics, ListedOffset, LogDirDescription, MemberToRemove, PartitionKey, QuorumDescription,
-    Reassignment, RemoveGroupMembers, TopicDescription, TopicKey, TopicListing, TopicPages,
+    Reassignment, RemoveGroupMembers, RemoveRaftVoter, TopicDescription, TopicKey, TopicListing,
+    TopicPages, UnregisterBroker, UpdateFeatures,
 };
 use crate::core::{
     AdminError, BrokerVersions, CallError, ClientConfig, MetadataRequestFor, Operation, Route,
@@ -232,6 +233,46 @@ impl AdminClient {
     /// When no broker answers, or there is no leader.
     pub async fn describe_quorum(&self) -> Result<QuorumDescription, AdminError> {
         only(self.client.run(DescribeQuorum).await)
+    }
+
+    /// Lets a controller vote that observes the metadata quorum.
+    ///
+    /// If the future is dropped, the change may still take effect.
+    ///
+    /// # Errors
+    /// The controller votes already, or has not copied the metadata log.
+    pub async fn add_raft_voter(&self, call: AddRaftVoter) -> Result<(), AdminError> {
+        only(self.client.run(call).await)
+    }
+
+    /// Makes a voter of the metadata quorum an observer.
+    ///
+    /// If the future is dropped, the change may still take effect.
+    ///
+    /// # Errors
+    /// The node is no voter, or the quorum cannot work without it.
+    pub async fn remove_raft_voter(&self, call: RemoveRaftVoter) -> Result<(), AdminError> {
+        only(self.client.run(call).await)
+    }
+
+    /// Removes a broker's registration. Its replicas stay assigned to it.
+    ///
+    /// If the future is dropped, the change may still take effect.
+    ///
+    /// # Errors
+    /// The broker is not registered.
+    pub async fn unregister_broker(&self, broker: BrokerId) -> Result<(), AdminError> {
+        only(self.client.run(UnregisterBroker(broker)).await)
+    }
+
+    /// Changes the finalised levels of features.
+    ///
+    /// If the future is dropped, the change may still take effect.
+    ///
+    /// # Errors
+    /// A node does not support a level.
+    pub async fn update_features(&self, call: UpdateFeatures) -> Result<(), AdminError> {
+        only(self.client.run(call).await)
     }
 
     /// Describes the producers that have written to partitions lately.

@@ -7,6 +7,7 @@
 mod brokers;
 mod configs;
 mod partitions;
+mod quorum;
 mod topics;
 mod wire;
 
@@ -19,6 +20,7 @@ pub use partitions::{
     AlterPartition, AlteredPartition, AssignReplicasToDirs, ElectLeaders, ElectionType,
     PartitionAlteration, ReplicaDirectory,
 };
+pub use quorum::{MemberProgress, QuorumProgress, VoterKey};
 pub use topics::{
     AdoptTopic, AdoptedPartition, CreatePartitions, CreateTopics, CreatedTopic, DeleteTopics,
     DeletedTopic, MorePartitions, NewTopic, TopicRef,
@@ -48,6 +50,12 @@ pub enum Command {
     ChangeBrokerState(ChangeBrokerState),
     /// Tells that a broker's log folders have lost their records.
     LoseDirectories(LoseDirectories),
+    /// Lets a controller vote that observes the quorum.
+    AddVoter(VoterKey),
+    /// Makes a voter an observer.
+    RemoveVoter(VoterKey),
+    /// Asks how far the members of the quorum have copied the log.
+    DescribeQuorum,
     /// Creates topics.
     CreateTopics(CreateTopics),
     /// Makes a topic known whose partitions lie in a broker's folders already.
@@ -91,6 +99,8 @@ pub enum CommandReply {
         /// The id.
         cluster_id: String,
     },
+    /// The state of the quorum.
+    Quorum(QuorumProgress),
     /// The broker is registered.
     BrokerRegistered {
         /// The epoch of its incarnation.

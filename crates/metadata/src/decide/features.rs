@@ -4,6 +4,7 @@ use super::{DecideContext, Emitter, check_item_count};
 use crate::command::{CommandError, CommandReply, FeatureUpdate, UpdateFeatures, UpgradeType};
 use crate::image::{FeatureRange, Image};
 use crate::record::{FeatureLevelRecord, Kind};
+use crate::version;
 use headwater_types::ErrorCode;
 
 /// Kafka's feature that stands for its metadata format; it can never be switched off.
@@ -65,6 +66,13 @@ fn check(
             return refuse(reason);
         }
     }
+    for member in image.members().filter(|_| update.name == version::FEATURE) {
+        let range = FeatureRange { min_level: version::FIRST, max_level: member.version_max };
+        let who = format!("Node {}", member.node);
+        if let Some(reason) = unsupported(&who, Some(range), update.level) {
+            return refuse(reason);
+        }
+    }
     let current = image.feature_level(&update.name);
     if update.level < current && update.upgrade_type == UpgradeType::Upgrade {
         return refuse(
@@ -76,11 +84,13 @@ fn check(
     if update.level > current && update.upgrade_type != UpgradeType::Upgrade {
         return refuse("Can't downgrade to a newer version.".to_owned());
     }
-    if update.name == METADATA_VERSION && update.level < current {
+    if [METADATA_VERSION, version::FEATURE].contains(&update.name.as_str())
+        && update.level < current
+    {
         return failed(format!(
-            "Unsupported metadata.version downgrade from {current} to {}. Refusing to perform the \
+            "Unsupported {} downgrade from {current} to {}. Refusing to perform the \
              requested downgrade because it might delete metadata information.",
-            update.level
+            update.name, update.level
         ));
     }
     Ok(())

@@ -189,6 +189,10 @@ pub fn decide(
         Command::ControlledShutdown(broker) => brokers::controlled_shutdown(out, *broker, context)?,
         Command::ChangeBrokerState(command) => brokers::change_state(out, command, context)?,
         Command::LoseDirectories(command) => brokers::lose_directories(out, command, context)?,
+        Command::AddVoter(_) | Command::RemoveVoter(_) | Command::DescribeQuorum => {
+            let text = "Only the leader of a quorum can answer this command.";
+            return Err(CommandError::new(ErrorCode::InvalidRequest, text));
+        }
         Command::CreateTopics(command) => topics::create(out, command, context)?,
         Command::AdoptTopic(command) => adopt::adopt(out, command, context)?,
         Command::DeleteTopics(command) => topic_changes::delete(out, command, context)?,

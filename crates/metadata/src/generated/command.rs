@@ -6,7 +6,7 @@
 pub struct Command {
     #[prost(
         oneof = "command::Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 30, 31, 32"
     )]
     pub kind: ::core::option::Option<command::Kind>,
 }
@@ -52,7 +52,46 @@ pub mod command {
         ChangeBrokerState(super::ChangeBrokerState),
         #[prost(message, tag = "19")]
         LoseDirectories(super::LoseDirectories),
+        #[prost(message, tag = "30")]
+        AddVoter(super::VoterKey),
+        #[prost(message, tag = "31")]
+        RemoveVoter(super::VoterKey),
+        #[prost(message, tag = "32")]
+        DescribeQuorum(super::Done),
     }
+}
+/// A node and its metadata folder.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VoterKey {
+    #[prost(int32, tag = "1")]
+    pub node: i32,
+    #[prost(bytes = "vec", tag = "2")]
+    pub directory: ::prost::alloc::vec::Vec<u8>,
+}
+/// The quorum as its leader sees it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QuorumProgress {
+    #[prost(int32, tag = "1")]
+    pub leader: i32,
+    #[prost(int32, tag = "2")]
+    pub epoch: i32,
+    #[prost(int64, tag = "3")]
+    pub high_watermark: i64,
+    #[prost(message, repeated, tag = "4")]
+    pub voters: ::prost::alloc::vec::Vec<MemberProgress>,
+    #[prost(message, repeated, tag = "5")]
+    pub observers: ::prost::alloc::vec::Vec<MemberProgress>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MemberProgress {
+    #[prost(message, optional, tag = "1")]
+    pub key: ::core::option::Option<VoterKey>,
+    #[prost(int64, tag = "2")]
+    pub log_end: i64,
+    #[prost(int64, tag = "3")]
+    pub last_heard_ms: i64,
+    #[prost(int64, tag = "4")]
+    pub last_caught_up_ms: i64,
 }
 /// Replicas in these log folders have lost their records.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -350,7 +389,7 @@ pub struct Partitions {
 /// What became of a command.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Outcome {
-    #[prost(oneof = "outcome::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
+    #[prost(oneof = "outcome::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 30")]
     pub kind: ::core::option::Option<outcome::Kind>,
 }
 /// Nested message and enum types in `Outcome`.
@@ -382,6 +421,8 @@ pub mod outcome {
         ReplicasAssigned(super::PartitionItems),
         #[prost(message, tag = "12")]
         LeadersElected(super::PartitionItems),
+        #[prost(message, tag = "30")]
+        Quorum(super::QuorumProgress),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

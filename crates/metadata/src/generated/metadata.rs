@@ -22,7 +22,7 @@ pub struct MetadataEntry {
 /// One change of the image.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MetadataRecord {
-    #[prost(oneof = "metadata_record::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "metadata_record::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
     pub kind: ::core::option::Option<metadata_record::Kind>,
 }
 /// Nested message and enum types in `MetadataRecord`.
@@ -59,6 +59,12 @@ pub mod metadata_record {
         /// Moves the end of the broker epochs handed out.
         #[prost(message, tag = "10")]
         BrokerEpoch(super::BrokerEpochRecord),
+        /// Adds a member of the quorum or replaces it. From `headwater.version` 2 on.
+        #[prost(message, tag = "11")]
+        Member(super::MemberRecord),
+        /// Removes a member of the quorum. From `headwater.version` 2 on.
+        #[prost(message, tag = "12")]
+        RemoveMember(super::RemoveMemberRecord),
     }
 }
 /// Names the cluster.
@@ -243,4 +249,36 @@ pub struct BrokerEpochRecord {
     /// The highest epoch any broker was given.
     #[prost(int64, tag = "1")]
     pub last_epoch: i64,
+}
+/// A node that keeps a copy of the metadata log, as a voter or as an observer.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MemberRecord {
+    /// Its node id.
+    #[prost(int32, tag = "1")]
+    pub node_id: i32,
+    /// The Raft id of its metadata folder.
+    #[prost(uint64, tag = "2")]
+    pub raft_id: u64,
+    /// The `directory.id` by which operators name that folder.
+    #[prost(message, optional, tag = "3")]
+    pub directory_id: ::core::option::Option<Id>,
+    /// Where other nodes reach its controller; absent if it has no controller listener.
+    #[prost(message, optional, tag = "4")]
+    pub endpoint: ::core::option::Option<Endpoint>,
+    /// Whether `process.roles` has `broker`.
+    #[prost(bool, tag = "5")]
+    pub is_broker: bool,
+    /// 0 it cannot vote, 1 it may be added as a voter, 2 it votes or will, 3 it was removed from the voters.
+    #[prost(int32, tag = "6")]
+    pub vote: i32,
+    /// The highest level of `headwater.version` that it supports.
+    #[prost(int32, tag = "7")]
+    pub version_max: i32,
+}
+/// Removes a member of the quorum.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveMemberRecord {
+    /// Its node id.
+    #[prost(int32, tag = "1")]
+    pub node_id: i32,
 }

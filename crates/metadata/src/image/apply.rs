@@ -6,8 +6,8 @@
 
 use super::{
     BrokerImage, Changes, ConfigResource, ConfigResourceKind, Configs, Delta, Endpoint,
-    FeatureRange, Image, PartitionImage, Position, SecurityProtocol, TopicImage,
-    has_collision_chars, unified,
+    FeatureRange, Image, MemberImage, PartitionImage, Position, TopicImage, has_collision_chars,
+    unified,
 };
 use crate::record::{
     BrokerRecord, ConfigRecord, Kind, MetadataRecord, PartitionRecord, TopicRecord, uuid,
@@ -131,6 +131,13 @@ impl ImageBuilder {
                 let id = BrokerId(record.broker_id);
                 self.changes.brokers.insert(id);
                 self.image.brokers.remove_mut(&id);
+            }
+            Kind::Member(record) => {
+                let member = MemberImage::from_record(record)?;
+                self.image.members.insert_mut(member.node, member);
+            }
+            Kind::RemoveMember(record) => {
+                self.image.members.remove_mut(&BrokerId(record.node_id));
             }
             Kind::Topic(record) => self.topic(record)?,
             Kind::RemoveTopic(record) => self.remove_topic(uuid(record.topic_id)),
@@ -286,16 +293,7 @@ fn narrow(record: &'static str, field: &'static str, value: i32) -> Result<i16, 
 }
 
 fn broker_image(record: &BrokerRecord) -> Result<BrokerImage, ApplyError> {
-    let out = |field, value| ApplyError::OutOfRange { record: "broker", field, value };
-    let endpoints = record.endpoints.iter().map(|endpoint| {
-        Ok(Endpoint {
-            name: endpoint.name.as_str().into(),
-            host: endpoint.host.as_str().into(),
-            port: u16::try_from(endpoint.port).map_err(|_| out("port", endpoint.port.into()))?,
-            security_protocol: SecurityProtocol::from_code(endpoint.security_protocol)
-                .ok_or_else(|| out("security protocol", endpoint.security_protocol.into()))?,
-        })
-    });
+    let endpoints = record.endpoints.iter().map(|one| Endpoint::from_record(one, "broker"));
     let features = record.features.iter().map(|range| {
         let min_level = narrow("broker", "feature level", range.min_level)?;
         let max_level = narrow("broker", "feature level", range.max_level)?;

@@ -1,5 +1,7 @@
 //! A broker as the cluster knows it.
 
+use super::ApplyError;
+use crate::record::EndpointRecord;
 use headwater_types::{BrokerId, DirectoryId, Uuid};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -47,6 +49,37 @@ pub struct Endpoint {
     pub port: u16,
     /// How it is secured.
     pub security_protocol: SecurityProtocol,
+}
+
+impl Endpoint {
+    /// `host:port`, with an IPv6 address in brackets.
+    pub fn address(&self) -> String {
+        crate::config::VoterAddress { host: self.host.to_string(), port: self.port }.to_string()
+    }
+
+    pub(super) fn to_record(&self) -> EndpointRecord {
+        EndpointRecord {
+            name: self.name.to_string(),
+            host: self.host.to_string(),
+            port: self.port.into(),
+            security_protocol: self.security_protocol.code().into(),
+        }
+    }
+
+    /// Reads an endpoint. Errors name `record` as the kind of record that holds it.
+    pub(super) fn from_record(
+        endpoint: &EndpointRecord,
+        record: &'static str,
+    ) -> Result<Self, ApplyError> {
+        let out = |field, value| ApplyError::OutOfRange { record, field, value };
+        Ok(Self {
+            name: endpoint.name.as_str().into(),
+            host: endpoint.host.as_str().into(),
+            port: u16::try_from(endpoint.port).map_err(|_| out("port", endpoint.port.into()))?,
+            security_protocol: SecurityProtocol::from_code(endpoint.security_protocol)
+                .ok_or_else(|| out("security protocol", endpoint.security_protocol.into()))?,
+        })
+    }
 }
 
 /// Levels of a feature that a node supports, both ends included.

@@ -1,10 +1,9 @@
 //! From an image back to records: what a snapshot holds.
 
-use super::{BrokerImage, ConfigResourceKind, Configs, Image, PartitionImage};
+use super::{BrokerImage, ConfigResourceKind, Configs, Endpoint, Image, PartitionImage};
 use crate::record::{
-    BrokerEpochRecord, BrokerRecord, ClusterRecord, ConfigRecord, EndpointRecord,
-    FeatureLevelRecord, FeatureRangeRecord, Id, Kind, MetadataRecord, PartitionRecord,
-    ProducerIdsRecord, TopicRecord,
+    BrokerEpochRecord, BrokerRecord, ClusterRecord, ConfigRecord, FeatureLevelRecord,
+    FeatureRangeRecord, Id, Kind, MetadataRecord, PartitionRecord, ProducerIdsRecord, TopicRecord,
 };
 use headwater_types::{BrokerId, PartitionIndex, TopicId};
 
@@ -59,6 +58,7 @@ impl Image {
         cluster
             .chain(counters)
             .chain(features)
+            .chain(self.members().map(|member| Kind::Member(member.to_record())))
             .chain(brokers)
             .chain(configs)
             .chain(topics)
@@ -90,16 +90,7 @@ impl BrokerImage {
             broker_id: self.id.0,
             epoch: self.epoch,
             incarnation_id: Some(self.incarnation_id.into()),
-            endpoints: self
-                .endpoints
-                .iter()
-                .map(|endpoint| EndpointRecord {
-                    name: endpoint.name.to_string(),
-                    host: endpoint.host.to_string(),
-                    port: endpoint.port.into(),
-                    security_protocol: endpoint.security_protocol.code().into(),
-                })
-                .collect(),
+            endpoints: self.endpoints.iter().map(Endpoint::to_record).collect(),
             features: self
                 .features
                 .iter()

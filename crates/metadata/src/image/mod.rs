@@ -9,12 +9,14 @@ mod broker;
 mod configs;
 mod delta;
 mod export;
+mod member;
 mod topic;
 
 pub use apply::{ApplyError, ImageBuilder, apply};
 pub use broker::{BrokerImage, Endpoint, FeatureRange, SecurityProtocol};
 pub use configs::{ConfigResource, ConfigResourceKind, Configs};
 pub use delta::{Changes, Delta, TopicChange, delta};
+pub use member::{MemberImage, Vote};
 pub use topic::{PartitionImage, TopicImage};
 
 use headwater_types::{BrokerId, EndOffset, LeaderEpoch, TopicId};
@@ -46,6 +48,7 @@ pub struct Image {
     cluster_id: Option<Arc<str>>,
     features: RedBlackTreeMapSync<Arc<str>, i16>,
     brokers: RedBlackTreeMapSync<BrokerId, Arc<BrokerImage>>,
+    members: RedBlackTreeMapSync<BrokerId, MemberImage>,
     topics: RedBlackTreeMapSync<TopicId, Arc<TopicImage>>,
     topic_ids: RedBlackTreeMapSync<Arc<str>, TopicId>,
     /// Names of topics by the form in which `.` and `_` are the same, where they hold one of both:
@@ -98,6 +101,16 @@ impl Image {
     /// Whether a broker may lead and join in-sync sets: registered, not fenced, not on its way out.
     pub fn is_active(&self, id: BrokerId) -> bool {
         self.broker(id).is_some_and(|broker| broker.is_active())
+    }
+
+    /// A member of the metadata quorum.
+    pub fn member(&self, node: BrokerId) -> Option<&MemberImage> {
+        self.members.get(&node)
+    }
+
+    /// The members of the metadata quorum by node id. A node that has always been alone has none.
+    pub fn members(&self) -> impl Iterator<Item = &MemberImage> {
+        self.members.values()
     }
 
     /// A topic by its identity.

@@ -1,10 +1,12 @@
 //! DescribeQuorum: who leads, votes in and follows the metadata log (KIP-595, KIP-836, KIP-853).
 
-use super::support::{CLUSTER_NOT_ALLOWED, NOT_HOSTED};
+use super::support::{CLUSTER_NOT_ALLOWED, NOT_HOSTED, outcome};
 use crate::authorizer::Operation;
-use crate::call::{Answer, Call};
+use crate::call::{Answer, AwaitCommand, Call};
 use crate::quorum::{QuorumReplica, QuorumStatus};
 use crate::topic_name::METADATA_TOPIC;
+use headwater_metadata::command::{Command, CommandReply, MemberProgress, QuorumProgress};
+use headwater_metadata::image::Image;
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::describe_quorum::{
     DescribeQuorumRequest, DescribeQuorumResponse, Listener, Node, PartitionData, ReplicaState,
@@ -19,6 +21,8 @@ const METADATA_PARTITION: i32 = 0;
 const NAMES_DIRECTORIES_FROM: i16 = 2;
 /// How many topics, and of each how many partitions, are told that they are unknown.
 const TOLD_MAX: usize = 100;
+/// How long the leader may take to answer.
+const LEADER_WAIT_MS: i64 = 5_000;
 
 pub(super) fn handle(
     call: &mut Call<'_>,
@@ -35,9 +39,47 @@ pub(super) fn handle(
         return Answer::Now(not_hosted(request.topics));
     }
     let status = call.node.quorum();
+    if status.leader.is_none() || call.view.image.members().next().is_none() {
+        return Answer::Now(describe(call, &request, &status));
+    }
+    // Only the leader knows how far the other members are.
+    call.command(Command::DescribeQuorum);
+    AwaitCommand::park(Some(call.now.deadline_after(LEADER_WAIT_MS)), move |call, wake| {
+        let status = outcome(wake, |reply| match reply {
+            CommandReply::Quorum(progress) => Some(status_of(&progress, &call.view.image)),
+            _ => None,
+        });
+        describe(call, &request, &status.unwrap_or_default())
+    })
+}
+
+fn status_of(progress: &QuorumProgress, image: &Image) -> QuorumStatus {
+    let replica = |member: &MemberProgress| QuorumReplica {
+        node: member.key.node,
+        directory: member.key.directory,
+        log_end: member.log_end.0,
+        last_fetch_ms: member.last_heard_ms,
+        last_caught_up_ms: member.last_caught_up_ms,
+    };
+    let endpoints = image.members().filter_map(|one| Some((one.node, vec![one.endpoint.clone()?])));
+    QuorumStatus {
+        leader: Some(progress.leader),
+        epoch: progress.epoch.0,
+        high_watermark: progress.high_watermark.0,
+        voters: progress.voters.iter().map(replica).collect(),
+        observers: progress.observers.iter().map(replica).collect(),
+        endpoints: endpoints.collect(),
+    }
+}
+
+fn describe(
+    call: &Call<'_>,
+    request: &DescribeQuorumRequest,
+    status: &QuorumStatus,
+) -> DescribeQuorumResponse {
     let Some(leader) = status.leader else {
         let text = Str::from_static("The metadata quorum has no leader now.");
-        return Answer::Now(request.refused(ErrorCode::LeaderNotAvailable, Some(text)));
+        return request.refused(ErrorCode::LeaderNotAvailable, Some(text));
     };
     let partition = ResponsePartitionData {
         partition_index: METADATA_PARTITION,
@@ -49,16 +91,16 @@ pub(super) fn handle(
         observers: replicas(call, &status.observers),
         ..ResponsePartitionData::default()
     };
-    Answer::Now(DescribeQuorumResponse {
+    DescribeQuorumResponse {
         error_message: Some(Str::new()),
         topics: vec![ResponseTopicData {
-            topic_name: topic.topic_name.clone(),
+            topic_name: Str::from_static(METADATA_TOPIC),
             partitions: vec![partition],
             ..ResponseTopicData::default()
         }],
-        nodes: if call.api_version >= NAMES_DIRECTORIES_FROM { nodes(&status) } else { Vec::new() },
+        nodes: if call.api_version >= NAMES_DIRECTORIES_FROM { nodes(status) } else { Vec::new() },
         ..DescribeQuorumResponse::default()
-    })
+    }
 }
 
 fn is_metadata_log(topic: &TopicData) -> bool {

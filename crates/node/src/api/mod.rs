@@ -40,6 +40,7 @@ mod list_config_resources;
 mod list_groups;
 mod list_offsets;
 mod list_partition_reassignments;
+mod members;
 mod metadata;
 mod offset_commit;
 mod offset_delete;
@@ -52,6 +53,7 @@ mod produce_bounds;
 mod support;
 mod sync_group;
 mod transactions;
+mod update_features;
 
 use crate::call::{Call, Step, run};
 use headwater_protocol::messages;
@@ -138,8 +140,10 @@ pub(crate) static TABLE: &[Api] = &[
     api!(describe_user_scram_credentials::DescribeUserScramCredentialsRequest =>
         describe_user_scram_credentials::handle),
     api!(describe_quorum::DescribeQuorumRequest => describe_quorum::handle),
+    api!(update_features::UpdateFeaturesRequest => update_features::handle),
     api!(describe_cluster::DescribeClusterRequest => describe_cluster::handle),
     api!(describe_producers::DescribeProducersRequest => describe_producers::handle),
+    api!(unregister_broker::UnregisterBrokerRequest => members::unregister_broker),
     api!(describe_transactions::DescribeTransactionsRequest => transactions::describe),
     api!(list_transactions::ListTransactionsRequest => transactions::list),
     api!(consumer_group_heartbeat::ConsumerGroupHeartbeatRequest =>
@@ -149,6 +153,8 @@ pub(crate) static TABLE: &[Api] = &[
     api!(list_config_resources::ListConfigResourcesRequest => list_config_resources::handle),
     api!(describe_topic_partitions::DescribeTopicPartitionsRequest =>
         describe_topic_partitions::handle),
+    api!(add_raft_voter::AddRaftVoterRequest => members::add_voter),
+    api!(remove_raft_voter::RemoveRaftVoterRequest => members::remove_voter),
 ];
 
 /// The row for a request with its number, if its API works and its version is answered.

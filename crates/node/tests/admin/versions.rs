@@ -247,3 +247,50 @@ fn folders_and_quorum() {
         |response| response.topics[0].partitions[0].current_voters.len() == 1,
     );
 }
+
+#[test]
+fn members_and_features() {
+    use headwater_types::ErrorCode;
+    let broker = &mut broker();
+    at_every_version(
+        broker,
+        |_| unregister_broker::UnregisterBrokerRequest { broker_id: 9, ..Default::default() },
+        |response| response.error_code == ErrorCode::BrokerIdNotRegistered.code(),
+    );
+    at_every_version(
+        broker,
+        |_| add_raft_voter::AddRaftVoterRequest {
+            cluster_id: Some(text("other")),
+            ..Default::default()
+        },
+        |response| response.error_code == ErrorCode::InconsistentClusterId.code(),
+    );
+    at_every_version(
+        broker,
+        |_| remove_raft_voter::RemoveRaftVoterRequest {
+            cluster_id: Some(text("other")),
+            ..Default::default()
+        },
+        |response| response.error_code == ErrorCode::InconsistentClusterId.code(),
+    );
+    for (feature, max_version_level, expected) in [
+        ("group.version", 1, ErrorCode::None),
+        ("group.version", 0, ErrorCode::InvalidUpdateVersion),
+        ("headwater.version", 99, ErrorCode::InvalidUpdateVersion),
+        ("unknown.version", 1, ErrorCode::InvalidUpdateVersion),
+    ] {
+        let update = update_features::FeatureUpdateKey {
+            feature: text(feature),
+            max_version_level,
+            ..Default::default()
+        };
+        at_every_version(
+            broker,
+            |_| update_features::UpdateFeaturesRequest {
+                feature_updates: vec![update.clone()],
+                ..Default::default()
+            },
+            |response| response.error_code == expected.code(),
+        );
+    }
+}

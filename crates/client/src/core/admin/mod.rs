@@ -17,6 +17,7 @@ mod groups;
 mod list_config_resources;
 mod list_offsets;
 mod list_topics;
+mod members;
 mod reassignments;
 mod resource;
 
@@ -46,6 +47,9 @@ pub use headwater_protocol::extension::Compaction;
 pub use list_config_resources::ListConfigResources;
 pub use list_offsets::{ListOffsets, ListedOffset, OffsetSpec};
 pub use list_topics::{ListTopics, TopicListing};
+pub use members::{
+    AddRaftVoter, RemoveRaftVoter, UnregisterBroker, UpdateFeatures, UpgradeType, VoterEndpoint,
+};
 pub use reassignments::{AlterPartitionReassignments, ListPartitionReassignments, Reassignment};
 pub use resource::{ConfigResource, ConfigResourceKind};
 

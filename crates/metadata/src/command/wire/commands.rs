@@ -26,6 +26,9 @@ impl Wire for Command {
             Self::ControlledShutdown(broker) => Kind::ControlledShutdown(broker.0),
             Self::ChangeBrokerState(command) => Kind::ChangeBrokerState(command.write()),
             Self::LoseDirectories(command) => Kind::LoseDirectories(command.write()),
+            Self::AddVoter(key) => Kind::AddVoter(key.write()),
+            Self::RemoveVoter(key) => Kind::RemoveVoter(key.write()),
+            Self::DescribeQuorum => Kind::DescribeQuorum(message::Done {}),
             Self::CreateTopics(command) => Kind::CreateTopics(command.write()),
             Self::AdoptTopic(command) => Kind::AdoptTopic(command.write()),
             Self::DeleteTopics(command) => {
@@ -65,6 +68,9 @@ impl Wire for Command {
             Kind::LoseDirectories(command) => {
                 Self::LoseDirectories(LoseDirectories::read(command)?)
             }
+            Kind::AddVoter(key) => Self::AddVoter(Wire::read(key)?),
+            Kind::RemoveVoter(key) => Self::RemoveVoter(Wire::read(key)?),
+            Kind::DescribeQuorum(_) => Self::DescribeQuorum,
             Kind::CreateTopics(command) => Self::CreateTopics(Wire::read(command)?),
             Kind::AdoptTopic(command) => Self::AdoptTopic(Wire::read(command)?),
             Kind::DeleteTopics(command) => {

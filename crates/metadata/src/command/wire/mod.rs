@@ -5,6 +5,7 @@
 
 mod commands;
 mod outcomes;
+mod quorum;
 #[cfg(test)]
 mod tests;
 

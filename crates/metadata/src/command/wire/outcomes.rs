@@ -18,6 +18,7 @@ impl Wire for Result<CommandReply, CommandError> {
             Ok(CommandReply::ClusterInitialized { cluster_id }) => {
                 Kind::ClusterInitialized(cluster_id.clone())
             }
+            Ok(CommandReply::Quorum(quorum)) => Kind::Quorum(quorum.write()),
             Ok(CommandReply::BrokerRegistered { epoch }) => Kind::BrokerRegistered(*epoch),
             Ok(CommandReply::TopicsCreated(topics)) => {
                 Kind::TopicsCreated(message::TopicsCreated { topics: write_all(topics) })
@@ -54,6 +55,7 @@ impl Wire for Result<CommandReply, CommandError> {
             Kind::Error(error) => return Ok(Err(CommandError::read(error)?)),
             Kind::Done(_) => CommandReply::Done,
             Kind::ClusterInitialized(cluster_id) => CommandReply::ClusterInitialized { cluster_id },
+            Kind::Quorum(quorum) => CommandReply::Quorum(Wire::read(quorum)?),
             Kind::BrokerRegistered(epoch) => CommandReply::BrokerRegistered { epoch },
             Kind::TopicsCreated(all) => CommandReply::TopicsCreated(read_all(all.topics)?),
             Kind::TopicsDeleted(all) => CommandReply::TopicsDeleted(read_all(all.topics)?),

@@ -6,13 +6,15 @@ use crate::command::{
     AlteredPartition, AssignReplicasToDirs, BrokerStateChange, ChangeBrokerState, ConfigChange,
     ConfigOp, CreatePartitions, CreateTopics, CreatedTopic, DeleteTopics, DeletedTopic,
     ElectLeaders, ElectionType, FeatureUpdate, IncrementalAlterConfigs, InitializeCluster,
-    LoseDirectories, MorePartitions, NewTopic, PartitionAlteration, RegisterBroker,
-    ReplicaDirectory, ResourceChanges, TopicRef, UpdateFeatures, UpgradeType,
+    LoseDirectories, MemberProgress, MorePartitions, NewTopic, PartitionAlteration, QuorumProgress,
+    RegisterBroker, ReplicaDirectory, ResourceChanges, TopicRef, UpdateFeatures, UpgradeType,
+    VoterKey,
 };
 use crate::image::{ConfigResource, Endpoint, FeatureRange, SecurityProtocol};
-use headwater_types::{ErrorCode, LeaderEpoch, ProducerId};
+use headwater_types::{EndOffset, ErrorCode, LeaderEpoch, ProducerId};
 
 const ID: Uuid = Uuid([7; 16]);
+const VOTER: VoterKey = VoterKey { node: BrokerId(4), directory: ID };
 const PARTITION: TopicPartition = TopicPartition { topic: ID, partition: PartitionIndex(3) };
 
 fn resources() -> Vec<ResourceChanges> {
@@ -45,6 +47,9 @@ fn commands() -> Vec<Command> {
     };
     let range = FeatureRange { min_level: 1, max_level: i16::MAX };
     vec![
+        Command::AddVoter(VOTER),
+        Command::RemoveVoter(VOTER),
+        Command::DescribeQuorum,
         Command::InitializeCluster(InitializeCluster {
             cluster_id: "c".into(),
             features: vec![("f".into(), 3)],
@@ -163,6 +168,18 @@ fn replies() -> Vec<CommandReply> {
     let leaderless = AlteredPartition { leader: None, ..altered.clone() };
     vec![
         CommandReply::Done,
+        CommandReply::Quorum(QuorumProgress {
+            leader: BrokerId(4),
+            epoch: LeaderEpoch(2),
+            high_watermark: EndOffset(8),
+            voters: vec![MemberProgress {
+                key: VOTER,
+                log_end: EndOffset(9),
+                last_heard_ms: 5,
+                last_caught_up_ms: -1,
+            }],
+            observers: Vec::new(),
+        }),
         CommandReply::ClusterInitialized { cluster_id: "c".into() },
         CommandReply::BrokerRegistered { epoch: i64::MAX },
         CommandReply::TopicsCreated(vec![Ok(topic), Err(error())]),

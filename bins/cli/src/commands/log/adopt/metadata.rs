@@ -11,15 +11,12 @@ use headwater_metadata::command::{
 };
 use headwater_metadata::config::TableRules;
 use headwater_metadata::decide::Policy;
-use headwater_metadata::image::FeatureRange;
+use headwater_metadata::version;
 use headwater_types::ErrorCode;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc;
 use std::thread::JoinHandle;
-
-/// The levels of `headwater.version` that this program writes records for.
-const LEVELS: FeatureRange = FeatureRange { min_level: 1, max_level: 1 };
 
 /// A controller that runs.
 pub struct Metadata {
@@ -47,7 +44,7 @@ impl Metadata {
                 default_replication_factor: None,
                 delete_topic_enable: true,
                 configs: Arc::new(TableRules::default()),
-                features: vec![(VERSION_FEATURE.into(), LEVELS)],
+                features: vec![(VERSION_FEATURE.into(), version::SUPPORTED)],
             },
             snapshot_every: SnapshotEvery::default(),
         };

@@ -1,0 +1,250 @@
+//! Calls that change the nodes of a cluster, and the feature levels that they agree on.
+
+use super::text;
+use crate::core::operation::{Answers, Operation};
+use crate::core::{Destination, Refusal, Subject};
+use headwater_protocol::Request;
+use headwater_protocol::messages::add_raft_voter::{
+    AddRaftVoterRequest, AddRaftVoterResponse, Listener,
+};
+use headwater_protocol::messages::remove_raft_voter::{
+    RemoveRaftVoterRequest, RemoveRaftVoterResponse,
+};
+use headwater_protocol::messages::unregister_broker::{
+    UnregisterBrokerRequest, UnregisterBrokerResponse,
+};
+use headwater_protocol::messages::update_features::{
+    FeatureUpdateKey, UpdateFeaturesRequest, UpdateFeaturesResponse,
+};
+use headwater_types::{BrokerId, Uuid};
+use std::collections::BTreeMap;
+
+/// How long the controller may take to add a voter.
+const ADD_TIMEOUT_MS: i32 = 30_000;
+
+/// Removes a broker's registration. Its replicas stay assigned to it.
+#[derive(Clone, Copy, Debug)]
+pub struct UnregisterBroker(pub BrokerId);
+
+impl Operation for UnregisterBroker {
+    type Key = ();
+    type Value = ();
+    type Request = UnregisterBrokerRequest;
+
+    fn keys(&self) -> Vec<()> {
+        vec![()]
+    }
+
+    fn subject(&self, (): &()) -> Subject {
+        Subject::Broker(self.0)
+    }
+
+    fn destination(&self, (): &()) -> Destination {
+        Destination::AnyBroker
+    }
+
+    fn request(&self, _keys: &[()], _version: i16) -> Result<Self::Request, &'static str> {
+        Ok(UnregisterBrokerRequest { broker_id: self.0.0, ..Default::default() })
+    }
+
+    fn answered(
+        &self,
+        _keys: &[()],
+        response: UnregisterBrokerResponse,
+        _version: i16,
+    ) -> Answers<Self> {
+        answer(self, response.error_code, response.error_message.as_deref())
+    }
+}
+
+/// Lets a controller vote that observes the metadata quorum (KIP-853).
+#[derive(Clone, Debug)]
+pub struct AddRaftVoter {
+    /// The controller's `node.id`.
+    pub id: BrokerId,
+    /// The `directory.id` of its metadata folder.
+    pub directory: Uuid,
+    /// Its controller listeners. Apache Kafka needs them; Headwater knows them already.
+    pub endpoints: Vec<VoterEndpoint>,
+}
+
+/// A listener of a controller.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct VoterEndpoint {
+    /// The listener's name.
+    pub name: String,
+    /// The host.
+    pub host: String,
+    /// The port.
+    pub port: u16,
+}
+
+impl Operation for AddRaftVoter {
+    type Key = ();
+    type Value = ();
+    type Request = AddRaftVoterRequest;
+
+    fn keys(&self) -> Vec<()> {
+        vec![()]
+    }
+
+    fn subject(&self, (): &()) -> Subject {
+        Subject::Resource(format!("node {}", self.id))
+    }
+
+    fn destination(&self, (): &()) -> Destination {
+        Destination::AnyBroker
+    }
+
+    fn request(&self, _keys: &[()], _version: i16) -> Result<Self::Request, &'static str> {
+        let listeners = self.endpoints.iter().map(|one| Listener {
+            name: text(&one.name),
+            host: text(&one.host),
+            port: one.port,
+            ..Default::default()
+        });
+        Ok(AddRaftVoterRequest {
+            cluster_id: None,
+            timeout_ms: ADD_TIMEOUT_MS,
+            voter_id: self.id.0,
+            voter_directory_id: self.directory,
+            listeners: listeners.collect(),
+            ..Default::default()
+        })
+    }
+
+    fn answered(
+        &self,
+        _keys: &[()],
+        response: AddRaftVoterResponse,
+        _version: i16,
+    ) -> Answers<Self> {
+        answer(self, response.error_code, response.error_message.as_deref())
+    }
+}
+
+/// Makes a voter of the metadata quorum an observer (KIP-853).
+#[derive(Clone, Copy, Debug)]
+pub struct RemoveRaftVoter {
+    /// The controller's `node.id`.
+    pub id: BrokerId,
+    /// The `directory.id` of its metadata folder.
+    pub directory: Uuid,
+}
+
+impl Operation for RemoveRaftVoter {
+    type Key = ();
+    type Value = ();
+    type Request = RemoveRaftVoterRequest;
+
+    fn keys(&self) -> Vec<()> {
+        vec![()]
+    }
+
+    fn subject(&self, (): &()) -> Subject {
+        Subject::Resource(format!("node {}", self.id))
+    }
+
+    fn destination(&self, (): &()) -> Destination {
+        Destination::AnyBroker
+    }
+
+    fn request(&self, _keys: &[()], _version: i16) -> Result<Self::Request, &'static str> {
+        Ok(RemoveRaftVoterRequest {
+            cluster_id: None,
+            voter_id: self.id.0,
+            voter_directory_id: self.directory,
+            ..Default::default()
+        })
+    }
+
+    fn answered(
+        &self,
+        _keys: &[()],
+        response: RemoveRaftVoterResponse,
+        _version: i16,
+    ) -> Answers<Self> {
+        answer(self, response.error_code, response.error_message.as_deref())
+    }
+}
+
+/// Changes the finalised levels of features.
+#[derive(Clone, Debug, Default)]
+pub struct UpdateFeatures {
+    /// The new levels by feature. Level 0 turns a feature off.
+    pub levels: BTreeMap<String, i16>,
+    /// The direction in which the levels change.
+    pub upgrade_type: UpgradeType,
+    /// Checks everything and changes nothing.
+    pub validate_only: bool,
+}
+
+/// The direction in which a feature's level changes, with Kafka's numbers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[repr(i8)]
+pub enum UpgradeType {
+    /// Upwards.
+    #[default]
+    Upgrade = 1,
+    /// Downwards, if no metadata is lost.
+    SafeDowngrade = 2,
+    /// Downwards in any case.
+    UnsafeDowngrade = 3,
+}
+
+impl Operation for UpdateFeatures {
+    type Key = ();
+    type Value = ();
+    type Request = UpdateFeaturesRequest;
+
+    fn keys(&self) -> Vec<()> {
+        vec![()]
+    }
+
+    fn subject(&self, (): &()) -> Subject {
+        Subject::Cluster
+    }
+
+    fn destination(&self, (): &()) -> Destination {
+        Destination::AnyBroker
+    }
+
+    fn request(&self, _keys: &[()], version: i16) -> Result<Self::Request, &'static str> {
+        if version == 0 && (self.validate_only || self.upgrade_type != UpgradeType::Upgrade) {
+            return Err("features are only upgraded, without a dry run");
+        }
+        let updates = self.levels.iter().map(|(name, level)| FeatureUpdateKey {
+            feature: text(name),
+            max_version_level: *level,
+            upgrade_type: self.upgrade_type as i8,
+            ..Default::default()
+        });
+        Ok(UpdateFeaturesRequest {
+            feature_updates: updates.collect(),
+            validate_only: self.validate_only,
+            ..Default::default()
+        })
+    }
+
+    fn answered(
+        &self,
+        _keys: &[()],
+        response: UpdateFeaturesResponse,
+        _version: i16,
+    ) -> Answers<Self> {
+        // Before version 2 each feature has an outcome of its own.
+        if let Some(failed) = response.results.iter().find(|result| result.error_code != 0) {
+            return answer(self, failed.error_code, failed.error_message.as_deref());
+        }
+        answer(self, response.error_code, response.error_message.as_deref())
+    }
+}
+
+fn answer<O: Operation<Key = (), Value = ()>>(
+    call: &O,
+    code: i16,
+    message: Option<&str>,
+) -> Answers<O> {
+    let refusal = Refusal::from_code(O::Request::KEY, || call.subject(&()), code, message);
+    vec![((), refusal.map_or(Ok(()), Err))]
+}

@@ -1,0 +1,40 @@
+//! Commands about the metadata quorum. The active controller answers them from Raft's state.
+
+use headwater_types::{BrokerId, DirectoryId, EndOffset, LeaderEpoch};
+
+/// A node and its metadata folder (KIP-853).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct VoterKey {
+    /// The node.
+    pub node: BrokerId,
+    /// The folder's `directory.id`. It is zero until the node has introduced itself.
+    pub directory: DirectoryId,
+}
+
+/// The quorum as its leader sees it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct QuorumProgress {
+    /// The leader.
+    pub leader: BrokerId,
+    /// Its term.
+    pub epoch: LeaderEpoch,
+    /// The end of the committed entries.
+    pub high_watermark: EndOffset,
+    /// The voters by node id.
+    pub voters: Vec<MemberProgress>,
+    /// The members without a vote by node id.
+    pub observers: Vec<MemberProgress>,
+}
+
+/// How far one member has copied the metadata log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MemberProgress {
+    /// The member.
+    pub key: VoterKey,
+    /// The end of its log; -1 if it has not answered this leader.
+    pub log_end: EndOffset,
+    /// When it last answered, by the leader's wall clock; -1 if it has not.
+    pub last_heard_ms: i64,
+    /// When it last had all committed entries; -1 if the leader does not know.
+    pub last_caught_up_ms: i64,
+}

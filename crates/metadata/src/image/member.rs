@@ -1,0 +1,81 @@
+//! A member of the metadata quorum as the cluster knows it.
+
+use super::{ApplyError, Endpoint};
+use crate::record::{MemberRecord, uuid};
+use headwater_types::{BrokerId, DirectoryId};
+
+/// A node that keeps a copy of the metadata log, as a voter or as an observer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MemberImage {
+    /// Its node id.
+    pub node: BrokerId,
+    /// The Raft id of its metadata folder.
+    pub raft_id: u64,
+    /// The `directory.id` by which operators name that folder.
+    pub directory: DirectoryId,
+    /// Where other nodes reach its controller.
+    pub endpoint: Option<Endpoint>,
+    /// Whether `process.roles` has `broker`.
+    pub is_broker: bool,
+    /// Whether it is meant to vote.
+    pub vote: Vote,
+    /// The highest level of `headwater.version` that it supports.
+    pub version_max: i16,
+}
+
+/// Whether a member is meant to vote.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(i32)]
+pub enum Vote {
+    /// It is no controller.
+    Never = 0,
+    /// It observes until an operator adds it to the voters.
+    OnRequest = 1,
+    /// It votes, or will vote once it has the log.
+    Wanted = 2,
+    /// An operator has removed it from the voters. Its own settings do not bring it back.
+    Removed = 3,
+}
+
+impl MemberImage {
+    /// The record that says all of this.
+    pub fn to_record(&self) -> MemberRecord {
+        MemberRecord {
+            node_id: self.node.0,
+            raft_id: self.raft_id,
+            directory_id: Some(self.directory.into()),
+            endpoint: self.endpoint.as_ref().map(Endpoint::to_record),
+            is_broker: self.is_broker,
+            vote: self.vote as i32,
+            version_max: self.version_max.into(),
+        }
+    }
+
+    /// Reads a record.
+    ///
+    /// # Errors
+    /// A number is out of range.
+    pub fn from_record(record: &MemberRecord) -> Result<Self, ApplyError> {
+        let out = |field, value: i32| ApplyError::OutOfRange {
+            record: "member",
+            field,
+            value: value.into(),
+        };
+        if record.node_id < 0 {
+            return Err(out("node id", record.node_id));
+        }
+        let votes = [Vote::Never, Vote::OnRequest, Vote::Wanted, Vote::Removed];
+        let vote = votes.into_iter().find(|vote| *vote as i32 == record.vote);
+        let endpoint = record.endpoint.as_ref().map(|one| Endpoint::from_record(one, "member"));
+        Ok(Self {
+            node: BrokerId(record.node_id),
+            raft_id: record.raft_id,
+            directory: uuid(record.directory_id),
+            endpoint: endpoint.transpose()?,
+            is_broker: record.is_broker,
+            vote: vote.ok_or_else(|| out("vote", record.vote))?,
+            version_max: i16::try_from(record.version_max)
+                .map_err(|_| out("version", record.version_max))?,
+        })
+    }
+}

@@ -1,0 +1,15 @@
+//! The feature `headwater.version`. Its finalised level says which records the metadata log may hold.
+
+use crate::image::FeatureRange;
+
+/// The feature's name.
+pub const FEATURE: &str = "headwater.version";
+
+/// The level at which a cluster begins. A single node stays there, so that the first release can open its folders.
+pub const FIRST: i16 = 1;
+
+/// The level that allows records about the members of the quorum.
+pub const MEMBERS: i16 = 2;
+
+/// The levels that this program supports.
+pub const SUPPORTED: FeatureRange = FeatureRange { min_level: FIRST, max_level: MEMBERS };

@@ -1,0 +1,82 @@
+//! UnregisterBroker, AddRaftVoter and RemoveRaftVoter: an operator changes the nodes of the cluster (KIP-631, KIP-853).
+
+use super::support::{CLUSTER_NOT_ALLOWED, Refusal, controller_deadline, outcome, told};
+use crate::authorizer::Operation;
+use crate::call::{Answer, AwaitCommand, Call};
+use headwater_metadata::command::{Command, VoterKey};
+use headwater_protocol::messages::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
+use headwater_protocol::messages::remove_raft_voter::{
+    RemoveRaftVoterRequest, RemoveRaftVoterResponse,
+};
+use headwater_protocol::messages::unregister_broker::{
+    UnregisterBrokerRequest, UnregisterBrokerResponse,
+};
+use headwater_types::{BrokerId, ErrorCode};
+
+pub(super) fn unregister_broker(
+    call: &mut Call<'_>,
+    request: UnregisterBrokerRequest,
+) -> Answer<UnregisterBrokerResponse> {
+    let command = Command::UnregisterBroker(BrokerId(request.broker_id));
+    alter_cluster(call, Ok(command), controller_deadline(call), |(error, error_message)| {
+        UnregisterBrokerResponse { error_code: error.code(), error_message, ..Default::default() }
+    })
+}
+
+/// The request's listeners are not used: the controller has told its endpoint when it began to observe.
+pub(super) fn add_voter(
+    call: &mut Call<'_>,
+    request: AddRaftVoterRequest,
+) -> Answer<AddRaftVoterResponse> {
+    let key = VoterKey { node: BrokerId(request.voter_id), directory: request.voter_directory_id };
+    let command =
+        check_cluster(call, request.cluster_id.as_deref()).map(|()| Command::AddVoter(key));
+    let deadline_ms = Some(call.now.deadline_after(i64::from(request.timeout_ms)));
+    alter_cluster(call, command, deadline_ms, |(error, error_message)| AddRaftVoterResponse {
+        error_code: error.code(),
+        error_message,
+        ..Default::default()
+    })
+}
+
+pub(super) fn remove_voter(
+    call: &mut Call<'_>,
+    request: RemoveRaftVoterRequest,
+) -> Answer<RemoveRaftVoterResponse> {
+    let key = VoterKey { node: BrokerId(request.voter_id), directory: request.voter_directory_id };
+    let command =
+        check_cluster(call, request.cluster_id.as_deref()).map(|()| Command::RemoveVoter(key));
+    alter_cluster(call, command, controller_deadline(call), |(error, error_message)| {
+        RemoveRaftVoterResponse { error_code: error.code(), error_message, ..Default::default() }
+    })
+}
+
+fn check_cluster(call: &Call<'_>, named: Option<&str>) -> Result<(), Refusal> {
+    match (named, call.view.image.cluster_id()) {
+        (Some(named), Some(own)) if named != &**own => {
+            let text = format!("The request names another cluster. This one has the id {own}.");
+            Err((ErrorCode::InconsistentClusterId, Some(text.into())))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// If the sender may alter the cluster, submits a command and answers with its outcome.
+pub(super) fn alter_cluster<T: 'static>(
+    call: &mut Call<'_>,
+    command: Result<Command, Refusal>,
+    deadline_ms: Option<u64>,
+    respond: impl Fn(Refusal) -> T + Send + 'static,
+) -> Answer<T> {
+    if !call.allows_on_cluster(Operation::Alter) {
+        return Answer::Now(respond((
+            ErrorCode::ClusterAuthorizationFailed,
+            Some(CLUSTER_NOT_ALLOWED),
+        )));
+    }
+    match command {
+        Ok(command) => call.command(command),
+        Err(refusal) => return Answer::Now(respond(refusal)),
+    }
+    AwaitCommand::park(deadline_ms, move |_, wake| respond(told(outcome(wake, Some))))
+}
