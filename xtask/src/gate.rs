@@ -132,12 +132,12 @@ fn own_steps() -> Result<Vec<Step>> {
         cores(
             "simulate",
             &["optimised build"],
-            chore(&["simulate", "--seeds", SEEDS, "--from", SEEDS_TWICE])?,
+            chore(&["simulate", "--machines", "1", "--seeds", SEEDS, "--from", SEEDS_TWICE])?,
         ),
         cores(
             "simulate twice",
             &["optimised build"],
-            chore(&["simulate", "--seeds", SEEDS_TWICE, "--twice"])?,
+            chore(&["simulate", "--machines", "1", "--seeds", SEEDS_TWICE, "--twice"])?,
         ),
     ])
 }

@@ -3,7 +3,8 @@
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "it talks to a person")]
 
 use headwater_simulation::faults::Fault;
-use headwater_simulation::{Outcome, Plan, Simulation, Trace, shrink};
+use headwater_simulation::network::MachineId;
+use headwater_simulation::{Outcome, Plan, Simulation, Trace, shrink_plan};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -12,21 +13,28 @@ simulate [OPTIONS]
 
   --machines N so many machines in each run (default: as the seed draws)
   --calm       without faults
+  --without K  without faults of these kinds, for example Kill,Rot
   --part D     only the first D-th part of each run's time
   --seeds N    how many runs (default 100)
   --from S     the first seed (default 0)
   --minutes M  begin no run after so many minutes
   --twice      run each seed twice: the event hashes must be equal
   --hashes     print each seed's hash
-  --shrink     leave out the faults that a failing seed does not need
+  --shrink     leave out the machines, faults and clients that a failing seed does not need
   --trace      print every event (of a single seed)
+  --machine N  with --trace: leave out the events of other machines (the first is 0)
 ";
 
-/// Runs that a shrinking may take.
+/// Machines of a run, at most.
+const MACHINES_MAX: u64 = 9;
+
+/// Runs that the shrinking of one list may take.
 const SHRINK_TRIES: usize = 200;
 
 struct Options {
     machines: Option<usize>,
+    machine: Option<MachineId>,
+    without: String,
     calm: bool,
     part: u64,
     seeds: u64,
@@ -51,6 +59,8 @@ fn main() -> ExitCode {
 fn options() -> Result<Options, String> {
     let mut options = Options {
         machines: None,
+        machine: None,
+        without: String::new(),
         calm: false,
         part: 1,
         seeds: 100,
@@ -70,7 +80,14 @@ fn options() -> Result<Options, String> {
         match word.as_str() {
             "--calm" => options.calm = true,
             "--part" => options.part = number()?.max(1),
-            "--machines" => options.machines = usize::try_from(number()?).ok(),
+            "--machines" => match number()? {
+                count @ 1..=MACHINES_MAX => options.machines = usize::try_from(count).ok(),
+                _ => return Err(format!("--machines needs a number from 1 to {MACHINES_MAX}")),
+            },
+            "--machine" => options.machine = usize::try_from(number()?).ok().map(MachineId),
+            "--without" => {
+                options.without = words.next().ok_or("--without needs kinds of faults")?
+            }
             "--seeds" => options.seeds = number()?,
             "--from" => options.from = number()?,
             "--minutes" => options.minutes = Some(number()?),
@@ -92,19 +109,23 @@ fn run(options: &Options) -> ExitCode {
         if limit.is_some_and(|limit| begun.elapsed() >= limit) {
             break;
         }
-        let plan = match options.machines {
-            Some(machines) => Plan::draw_with_machines(seed, machines),
-            None => Plan::draw(seed),
-        };
-        let plan = match plan.map(|plan| plan.shortened(options.part)) {
-            Ok(plan) if options.calm => plan.with_faults(Vec::new()),
+        let machines = options.machines.unwrap_or_else(|| Plan::machines_of(seed));
+        let mut plan = match Plan::draw_with_machines(seed, machines)
+            .map(|plan| plan.shortened(options.part))
+        {
+            Ok(plan) if options.calm => plan.calm(),
             Ok(plan) => plan,
             Err(error) => {
                 eprintln!("seed {seed}: {error}");
                 return ExitCode::FAILURE;
             }
         };
-        let trace = if options.trace { Trace::followed() } else { Trace::default() };
+        plan.faults.retain(|fault| options.without.split(',').all(|kind| kind != kind_of(fault)));
+        let trace = match (options.trace, options.machine) {
+            (true, Some(machine)) => Trace::followed().of_machine(machine),
+            (true, None) => Trace::followed(),
+            (false, _) => Trace::default(),
+        };
         let (outcome, _) = Simulation::new(plan.clone(), trace).run();
         if options.hashes {
             println!("seed {seed} hash {:016x} events {}", outcome.hash, outcome.events);
@@ -120,7 +141,7 @@ fn run(options: &Options) -> ExitCode {
             }
         }
         if !outcome.violations.is_empty() {
-            tell(&outcome);
+            tell(&outcome, machines, options);
             if options.shrink {
                 tell_shrunk(&plan, &outcome);
             }
@@ -131,11 +152,22 @@ fn run(options: &Options) -> ExitCode {
     if sum.failed > 0 { ExitCode::FAILURE } else { ExitCode::SUCCESS }
 }
 
-fn tell(outcome: &Outcome) {
+fn kind_of(fault: &Fault) -> String {
+    format!("{:?}", fault.kind).split_whitespace().next().unwrap_or_default().to_owned()
+}
+
+fn tell(outcome: &Outcome, machines: usize, options: &Options) {
+    let words = [
+        Some(format!("--machines {machines}")),
+        options.calm.then(|| "--calm".to_owned()),
+        (options.part > 1).then(|| format!("--part {}", options.part)),
+        (!options.without.is_empty()).then(|| format!("--without {}", options.without)),
+    ];
+    let words = words.into_iter().flatten().collect::<Vec<_>>().join(" ");
     let seed = outcome.seed;
     let Some(first) = outcome.violations.first() else { return };
     println!(
-        "seed {seed} fails after {:.3} s: {}: {}\n  cargo xtask simulate --seeds 1 --from {seed} --shrink",
+        "seed {seed} fails after {:.3} s: {}: {}\n  cargo xtask simulate --seeds 1 --from {seed} {words} --shrink",
         seconds(first.at),
         first.rule,
         first.what
@@ -148,19 +180,22 @@ fn tell(outcome: &Outcome) {
 fn tell_shrunk(plan: &Plan, outcome: &Outcome) {
     let Some(first) = outcome.violations.first() else { return };
     let rule = first.rule;
-    let run = |faults: &[Fault], trace| {
-        let plan = plan.with_faults(faults.to_vec());
-        Simulation::new(plan, trace).run()
-    };
-    let kept = shrink(&plan.faults, SHRINK_TRIES, |faults| {
-        let (outcome, _) = run(faults, Trace::default());
+    let small = shrink_plan(plan, SHRINK_TRIES, |plan| {
+        let (outcome, _) = Simulation::new(plan.clone(), Trace::default()).run();
         outcome.violations.iter().any(|violation| violation.rule == rule)
     });
-    println!("  of {} faults these are needed:", plan.faults.len());
-    for fault in &kept {
-        println!("    {:>10.3} s {:?}", seconds(fault.at), fault.kind);
+    println!(
+        "  it needs {} machines, {} producers, {} readers, {} members, {} programs, and these faults:",
+        small.machines.len(),
+        small.producers.len(),
+        small.readers.len(),
+        small.members.len(),
+        small.producer_programs.len() + small.consumer_programs.len()
+    );
+    for fault in &small.faults {
+        println!("    {:>10.3} s machine-{} {:?}", seconds(fault.at), fault.machine, fault.kind);
     }
-    let (outcome, trace) = run(&kept, Trace::in_words());
+    let (outcome, trace) = Simulation::new(small, Trace::in_words()).run();
     for violation in &outcome.violations {
         println!("  {:.3} s {}: {}", seconds(violation.at), violation.rule, violation.what);
     }
@@ -201,9 +236,7 @@ impl Sum {
         self.read += outcome.tally.read;
         self.committed += outcome.tally.committed;
         for fault in &outcome.faults {
-            let kind = format!("{:?}", fault.kind);
-            let kind = kind.split_whitespace().next().unwrap_or_default().to_owned();
-            *self.kinds.entry(kind).or_default() += 1;
+            *self.kinds.entry(kind_of(fault)).or_default() += 1;
         }
     }
 

@@ -34,7 +34,7 @@ mod shrink;
 mod simulation;
 mod trace;
 
-pub use plan::{MachinePlan, Plan};
-pub use shrink::shrink;
+pub use plan::{ClusterPlan, MachinePlan, Plan};
+pub use shrink::{shrink, shrink_plan};
 pub use simulation::{Outcome, Simulation};
 pub use trace::Trace;

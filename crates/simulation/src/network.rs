@@ -29,6 +29,11 @@ impl MachineId {
         usize::try_from(broker.0).ok()?.checked_sub(1).map(Self)
     }
 
+    /// The broker that runs on the machine.
+    pub fn broker(self) -> BrokerId {
+        BrokerId(i32::try_from(self.0 + 1).unwrap_or(i32::MAX))
+    }
+
     /// The machine of that name, if names of machines look like that.
     pub fn of_host(host: &str) -> Option<Self> {
         host.strip_prefix("machine-")?.parse().ok().map(Self)

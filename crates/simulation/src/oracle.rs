@@ -1,6 +1,8 @@
 //! What is known from outside of all brokers: every topic and record that a client was told of, the
 //! history of what clients did, and what was found wrong.
 
+mod cluster;
+
 use crate::agenda::{MS, Micros};
 use crate::claims::Claims;
 use crate::client::RECORD_KEYS;
@@ -8,17 +10,14 @@ use crate::invariants::{Invariants, Sight};
 use crate::network::MachineId;
 use crate::progress::Progress;
 use headwater_history::{End, History, Key, Operation, OperationId, Outcome, Process};
-use headwater_metadata::image::{Image, PartitionImage};
-use headwater_types::{EndOffset, Offset, PartitionIndex, TopicId, TopicPartition};
+use headwater_metadata::image::Image;
+use headwater_types::{EndOffset, Offset, TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// How long an answer may take whose turn has come while nothing is wrong: disk and network of a
 /// simulation are far quicker, even where much has piled up.
 const PROMPT: Micros = 1_500 * MS;
-
-/// How many states of the metadata are remembered.
-const IMAGES_MAX: usize = 500;
 
 /// What may happen to a topic, and so what its clients may expect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,7 +32,7 @@ pub enum TopicKind {
     Compacted,
     /// It is deleted, and created again under the same name.
     Passing,
-    /// Its only copy is damaged.
+    /// Its only copy is damaged, or given up in an unclean election.
     Victim,
 }
 
@@ -122,8 +121,12 @@ pub struct Tally {
 pub struct Oracle {
     /// How many machines there are.
     machines: usize,
-    /// Metadata that any of several machines has applied not long ago, by its end.
-    images: BTreeMap<EndOffset, Arc<Image>>,
+    /// The newest metadata that any of several machines has applied.
+    image: Option<Arc<Image>>,
+    /// Partitions that have had an unclean election.
+    unclean: BTreeSet<TopicPartition>,
+    /// Partitions in whose only good copy bits may have changed.
+    flipped: BTreeSet<Key>,
     /// The end of the metadata that each machine has applied.
     applied: BTreeMap<MachineId, EndOffset>,
     history: History,
@@ -166,46 +169,6 @@ impl Oracle {
     /// again.
     pub fn is_cluster(&self) -> bool {
         self.machines > 1
-    }
-
-    /// A machine has applied metadata.
-    pub fn applied(&mut self, machine: MachineId, image: &Arc<Image>) {
-        let end = image.position().end;
-        if self.applied.insert(machine, end) == Some(end) || end == EndOffset(0) {
-            return;
-        }
-        if let Some(known) = self.images.get(&end) {
-            if known != image {
-                let what = format!("{} has other metadata than others at {end}", machine.host());
-                self.violated("metadata is the same everywhere", what);
-            }
-            return;
-        }
-        for topic in image.topics() {
-            for (partition, state) in topic.partitions() {
-                let Some(leader) = state.leader else { continue };
-                let partition = TopicPartition { topic: topic.id, partition };
-                self.see(&Sight::Leads { partition, epoch: state.leader_epoch, leader });
-            }
-        }
-        self.images.insert(end, Arc::clone(image));
-        if self.images.len() > IMAGES_MAX {
-            self.images.pop_first();
-        }
-    }
-
-    /// The newest metadata that any of several machines has applied.
-    pub fn image(&self) -> Option<&Arc<Image>> {
-        self.images.last_key_value().map(|(_, image)| image)
-    }
-
-    /// Where a partition is led, if that is anywhere.
-    pub fn leader(&self, topic: TopicId, partition: i32) -> Option<MachineId> {
-        if !self.is_cluster() {
-            return Some(MachineId(0));
-        }
-        let topic = self.image()?.topic(topic)?;
-        MachineId::of_broker(topic.partition(PartitionIndex(partition))?.leader?)
     }
 
     /// Sets the time for what follows.
@@ -306,20 +269,31 @@ impl Oracle {
     /// content is looked at: at its end, damage cannot be told from what a power cut has torn, so
     /// that offsets may be given anew.
     pub fn damaged(&mut self, key: Key) {
+        self.flipped.insert(key);
+        self.excuse(key);
+    }
+
+    /// The clients of a partition may lose records from now on.
+    fn excuse(&mut self, key: Key) {
         self.history.damaged(key, Offset(0));
         self.rotten.insert(key);
         self.invariants.forget(key);
     }
 
-    /// Whether a partition's only copy was damaged.
+    /// Whether a partition's only copy was damaged, or given up in an unclean election.
     pub fn is_rotten(&self, key: Key) -> bool {
         self.rotten.contains(&key)
+    }
+
+    /// Whether bits may have changed in the only good copy of a partition.
+    pub fn is_flipped(&self, key: Key) -> bool {
+        self.flipped.contains(&key)
     }
 
     /// Whether a topic has a partition whose only copy was damaged.
     pub fn has_rotten(&self, id: TopicId) -> bool {
         let of_topic = self.partitions.range((id, 0)..=(id, i32::MAX));
-        of_topic.into_iter().any(|(_, partition)| self.rotten.contains(&partition.key))
+        of_topic.into_iter().any(|(_, partition)| self.flipped.contains(&partition.key))
     }
 
     /// A partition, by its place.
@@ -382,20 +356,6 @@ impl Oracle {
         let keys: Vec<Key> = stable.map(|partition| partition.key).collect();
         let (group, key) = self.claims.unread(&keys)?;
         Some(format!("{group} waits for somebody to read {key}"))
-    }
-
-    /// A partition of a cluster that lacks a leader or a replica in sync, in words.
-    pub fn unsettled(&self) -> Option<String> {
-        let image = self.image().filter(|_| self.is_cluster())?;
-        image.topics().find_map(|topic| {
-            let mut partitions = topic.partitions();
-            let is_unsettled = |state: &PartitionImage| {
-                state.leader.is_none() || state.isr.len() < state.replicas.len()
-            };
-            let (partition, state) = partitions.find(|(_, state)| is_unsettled(state))?;
-            let (name, leader, isr) = (&topic.name, state.leader, &state.isr);
-            Some(format!("{name}-{partition} has leader {leader:?} and in sync {isr:?}"))
-        })
     }
 
     /// Values that nobody has sent before: the first of so many.

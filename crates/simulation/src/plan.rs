@@ -1,11 +1,14 @@
 //! What a run is made of: drawn from its seed, and told in a line.
 
+mod cluster;
 mod programs;
+
+pub use cluster::ClusterPlan;
 
 use crate::agenda::{MS, Micros, SECOND};
 use crate::client::cores::{ConsumerPlan, ProgramPlan};
 use crate::client::{AdminPlan, MemberPlan, ProducerPlan, Protocol, ReaderPlan, SESSION_MS};
-use crate::faults::{self, Fault};
+use crate::faults::{self, Fault, Hazard};
 use crate::machine::{Clock, MachineConfig};
 use crate::network::{MachineId, Speed};
 use crate::oracle::TopicKind;
@@ -19,7 +22,7 @@ const CALM: Micros = 5 * SECOND;
 /// When they end.
 const RUN_TIME: Micros = 240 * SECOND;
 /// The same in a cluster, whose machines have more to do in a second.
-const CLUSTER_RUN_TIME: Micros = 120 * SECOND;
+const CLUSTER_RUN_TIME: Micros = 80 * SECOND;
 
 /// One machine of a run.
 #[derive(Clone, Debug)]
@@ -39,10 +42,8 @@ pub struct Plan {
     pub heals_at: Micros,
     /// The machines.
     pub machines: Vec<MachinePlan>,
-    /// How long a broker of several may be silent before it is fenced.
-    pub session: Micros,
-    /// Whether no machine loses its power, so that what is written and not synced stays.
-    pub keeps_power: bool,
+    /// How they form a cluster, if they are several.
+    pub cluster: Option<ClusterPlan>,
     /// The network.
     pub speed: Speed,
     /// Who changes topics.
@@ -62,7 +63,12 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// The run of a seed.
+    /// How many machines a seed draws for [`Plan::draw_with_machines`]: 1, 3 or 5.
+    pub fn machines_of(seed: u64) -> usize {
+        Random::named(seed, "machines").pick(&[1, 3, 3, 3, 5]).copied().unwrap_or(1)
+    }
+
+    /// The run of a seed with one machine.
     ///
     /// # Errors
     /// The broker's configuration is refused, which is a bug.
@@ -97,24 +103,13 @@ impl Plan {
             .set("group.consumer.session.timeout.ms", &SESSION_MS.to_string())
             .set("group.consumer.min.heartbeat.interval.ms", "300")
             .set("group.consumer.heartbeat.interval.ms", "300");
-        let mut of_cluster = Random::named(seed, "cluster");
-        let session_ms = of_cluster.between(2_000, 9_000);
+        let cluster = (machines > 1).then(|| ClusterPlan::draw(seed, machines));
         let heals_at = if machines > 1 { CLUSTER_RUN_TIME } else { RUN_TIME };
-        let keeps_power = machines > 1 && of_cluster.per_mille(300);
-        let voter = |id: MachineId| format!("{}@{}:9093", id.0 + 1, id.host());
-        let voters: Vec<String> = (0..machines).map(|id| voter(MachineId(id))).collect();
+        let hazard = cluster.as_ref().map_or(Hazard::PowerCuts, |cluster| cluster.hazard);
         let server = |id: MachineId| -> Result<_, ServerConfigError> {
-            let mut settings = settings.clone().set("node.id", &(id.0 + 1).to_string());
-            if machines > 1 {
-                let host = id.host();
-                let listeners = format!("PLAINTEXT://{host}:9092,CONTROLLER://{host}:9093");
-                settings = settings
-                    .set("process.roles", "broker,controller")
-                    .set("listeners", &listeners)
-                    .set("controller.listener.names", "CONTROLLER")
-                    .set("controller.quorum.voters", &voters.join(","))
-                    .set("broker.session.timeout.ms", &session_ms.to_string())
-                    .set("broker.heartbeat.interval.ms", &(session_ms / 4).to_string());
+            let mut settings = settings.clone().set("node.id", &id.broker().to_string());
+            for (name, value) in cluster.iter().flat_map(|cluster| cluster.settings(id)) {
+                settings = settings.set(name, &value);
             }
             Ok(Arc::new(settings.build()?))
         };
@@ -149,7 +144,6 @@ impl Plan {
             every_ms: random.between(500, 5_000),
             folders,
             segment_bytes,
-            may_replicate_only: keeps_power,
         };
         let mut process = 0;
         let mut next_process = || {
@@ -203,15 +197,14 @@ impl Plan {
             seed,
             heals_at,
             machines: all,
-            session: session_ms * MS,
-            keeps_power,
+            cluster,
             speed,
             admin,
             producers,
             readers,
             faults: faults::draw(seed, machines, CALM, heals_at)
                 .into_iter()
-                .filter_map(|fault| if keeps_power { fault.with_power() } else { Some(fault) })
+                .filter_map(|fault| fault.within(hazard))
                 .collect(),
         })
     }
@@ -223,6 +216,16 @@ impl Plan {
         let is_within = |fault: &&Fault| fault.at < heals_at;
         let faults = self.faults.iter().filter(is_within).cloned().collect();
         Self { heals_at, faults, ..self.clone() }
+    }
+
+    /// The same run without faults, and without a minority that stays away.
+    #[must_use]
+    pub fn calm(&self) -> Self {
+        let mut calm = self.with_faults(Vec::new());
+        if let Some(cluster) = &mut calm.cluster {
+            cluster.minority_away = None;
+        }
+        calm
     }
 
     /// The same run with other faults.

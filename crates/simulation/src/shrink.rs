@@ -1,15 +1,45 @@
-//! Fewer faults that still do it.
+//! A smaller run that still fails.
 
 use crate::faults::Fault;
+use crate::plan::Plan;
+
+/// Leaves out the machines, faults and clients that are not needed for `fails` to hold. Each list of the plan gets
+/// `tries` runs at most.
+pub fn shrink_plan(plan: &Plan, tries: usize, fails: impl Fn(&Plan) -> bool) -> Plan {
+    let fewer = [1, 3].into_iter().filter(|machines| *machines < plan.machines.len());
+    let mut fewer = fewer.filter_map(|machines| Plan::draw_with_machines(plan.seed, machines).ok());
+    let mut plan = fewer.find(&fails).unwrap_or_else(|| plan.clone());
+    shrink_list(&mut plan, |plan| &mut plan.faults, tries, &fails);
+    shrink_list(&mut plan, |plan| &mut plan.consumer_programs, tries, &fails);
+    shrink_list(&mut plan, |plan| &mut plan.producer_programs, tries, &fails);
+    shrink_list(&mut plan, |plan| &mut plan.members, tries, &fails);
+    shrink_list(&mut plan, |plan| &mut plan.readers, tries, &fails);
+    shrink_list(&mut plan, |plan| &mut plan.producers, tries, &fails);
+    plan
+}
+
+fn shrink_list<T: Clone>(
+    plan: &mut Plan,
+    list: fn(&mut Plan) -> &mut Vec<T>,
+    tries: usize,
+    fails: impl Fn(&Plan) -> bool,
+) {
+    let all = list(plan).clone();
+    let kept = needed(&all, tries, |some| {
+        *list(plan) = some.to_vec();
+        fails(plan)
+    });
+    *list(plan) = kept;
+}
 
 /// Leaves out what is not needed for `fails` to hold: halves first, then ever smaller parts, until
 /// none of the rest can be left out, or `tries` runs were made.
-pub fn shrink(
-    faults: &[Fault],
-    mut tries: usize,
-    mut fails: impl FnMut(&[Fault]) -> bool,
-) -> Vec<Fault> {
-    let mut kept = faults.to_vec();
+pub fn shrink(faults: &[Fault], tries: usize, fails: impl FnMut(&[Fault]) -> bool) -> Vec<Fault> {
+    needed(faults, tries, fails)
+}
+
+fn needed<T: Clone>(all: &[T], mut tries: usize, mut fails: impl FnMut(&[T]) -> bool) -> Vec<T> {
+    let mut kept = all.to_vec();
     let mut size = kept.len().div_ceil(2);
     while size > 0 {
         let mut from = 0;
@@ -46,6 +76,16 @@ mod tests {
         (0..count)
             .map(|at| Fault { at, machine: 0, kind: FaultKind::Reset { client: 0 } })
             .collect()
+    }
+
+    #[test]
+    fn a_plan_loses_machines_faults_and_clients() {
+        let plan = Plan::draw_with_machines(1, 5).expect("a plan");
+        let small =
+            shrink_plan(&plan, 100, |plan| plan.cluster.is_some() && plan.producers.len() > 1);
+        let left =
+            [small.machines.len(), small.faults.len(), small.producers.len(), small.members.len()];
+        assert_eq!(left, [3, 0, 2, 0]);
     }
 
     #[test]

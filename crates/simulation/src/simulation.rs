@@ -1,14 +1,17 @@
 //! A run: machines, network and clients on one agenda, in one thread.
 
+mod phases;
 mod replicas;
+mod settling;
 mod strike;
 
 use crate::agenda::{Agenda, MS, Micros, SECOND};
 use crate::client::cores::{ConsumerProgram, ProducerProgram, Running};
 use crate::client::{
-    Administrator, Client, Member, Producer, Reader, ReaderPlan, Role, Single, Wish, Workload,
+    Administrator, Client, Member, Operator, Producer, Reader, Single, Tables, Wish, Workload,
 };
 use crate::faults::{Fault, REPLACE_TIME};
+use crate::invariants::Sight;
 use crate::machine::{Alarm, End, Ended, Machine, Output, Reaction};
 use crate::network::{
     Arrival, ClientId, Ends, MachineId, Network, Party, Piece, PipeId, Port, Side,
@@ -17,18 +20,17 @@ use crate::oracle::{Oracle, Tally, Violation};
 use crate::plan::{MachinePlan, Plan};
 use crate::random::Random;
 use crate::trace::Trace;
-use headwater_history::{Key, Options, Process, check};
+use headwater_history::{Options, check};
 use headwater_node::Fact;
+use phases::Phase;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// How long everything may take to come to rest once faults are over.
-const REST_TIME_MAX: Micros = 120 * SECOND;
 /// How often all that the brokers keep is looked at.
 const SWEEP_EVERY: Micros = 15 * SECOND;
-/// How many of those looks pass from one comparison of the replicas to the next.
+/// How often the ends of all replicas of a cluster are looked at. This also follows each change of the metadata.
+const SURVEY_EVERY: Micros = 250 * MS;
+/// How many sweeps pass from one comparison of the replicas to the next.
 const SWEEPS_PER_COMPARISON: u32 = 4;
-/// How often it is looked whether everything has come to rest.
-const LOOK_EVERY: Micros = 200 * MS;
 /// How long after something was wrong answers may still be kept away by it: a machine starts, a
 /// connection comes about, what has piled up is worked off.
 const AFTERMATH: Micros = 3 * SECOND;
@@ -38,8 +40,6 @@ const ELECTIONS: Micros = 5 * SECOND;
 const LONGEST_DOWN: Micros = 4 * SECOND;
 /// The last number of the address from which machines connect.
 const PEER_OF_MACHINES: u8 = 250;
-/// Numbers of the final readers in the history.
-const FINAL_READERS: [Process; 2] = [Process(1_000), Process(1_001)];
 
 /// Kinds of events in the hash of a run.
 const KIND_ALARM: u64 = 1;
@@ -74,19 +74,10 @@ enum Event {
     Look,
     /// All that the brokers keep is looked at.
     Sweep,
-}
-
-/// The parts of a run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
-    /// Clients work and things go wrong.
-    Faults,
-    /// Clients bring to an end what they have begun.
-    WindingDown,
-    /// Everything is read; the first time, then once more after a clean stop and a start.
-    Reading(usize),
-    /// All is done.
-    Over,
+    /// The ends of all replicas are looked at.
+    Survey,
+    /// A rolling restart reaches a machine, which is down for so long.
+    Roll(MachineId, Micros),
 }
 
 /// What a run came to.
@@ -131,6 +122,10 @@ pub struct Simulation {
     arrivals: Vec<Arrival>,
     /// How often all that the brokers keep was looked at.
     sweeps: u32,
+    /// The machine that has lost its disk, until the cluster has recovered from that.
+    emptied: Option<MachineId>,
+    /// The machines that stay away while the others are healed.
+    away: Vec<MachineId>,
 }
 
 impl Simulation {
@@ -141,9 +136,11 @@ impl Simulation {
         let count = plan.machines.len().max(1);
         let mut oracle = Oracle::new(count);
         let mut aftermath = AFTERMATH;
-        if count > 1 {
+        let mut agenda = Agenda::default();
+        if let Some(cluster) = &plan.cluster {
+            agenda.at(SURVEY_EVERY, Event::Survey);
             // A broker that is silent is missed only after its session.
-            aftermath += plan.session + ELECTIONS;
+            aftermath += cluster.session + ELECTIONS;
             oracle.trouble(aftermath);
         }
         let mut clients = Vec::new();
@@ -152,7 +149,12 @@ impl Simulation {
             let home = MachineId(clients.len() % count);
             clients.push(Box::new(Single::new(workload, random, home, count)) as Box<dyn Client>);
         };
-        add(Box::new(Administrator::new(plan.admin.clone())));
+        let hazard = plan.cluster.as_ref().map(|cluster| cluster.hazard);
+        add(Box::new(Administrator::new(plan.admin.clone()).with_hazard(hazard)));
+        if let Some(hazard) = hazard {
+            add(Box::new(Operator::new(hazard, &plan.faults)));
+            add(Box::new(Tables::new(hazard)));
+        }
         for producer in &plan.producers {
             add(Box::new(Producer::new(*producer)));
         }
@@ -172,7 +174,6 @@ impl Simulation {
             let program = ConsumerProgram::new(program.clone(), random.draw());
             clients.push(Box::new(Running::new(program, random)));
         }
-        let mut agenda = Agenda::default();
         let mut machines = Vec::new();
         for (place, MachinePlan { config, clock }) in plan.machines.iter().enumerate() {
             let random = match place {
@@ -201,6 +202,8 @@ impl Simulation {
             happened: Vec::new(),
             arrivals: Vec::new(),
             sweeps: 0,
+            emptied: None,
+            away: Vec::new(),
             agenda,
             plan,
         }
@@ -269,9 +272,12 @@ impl Simulation {
                 }
             }
             Event::Fault(place) => {
-                if let Some(fault) = self.plan.faults.get(place).cloned() {
+                if let Some(fault) = self.plan.faults.get(place).cloned()
+                    && self.is_survivable(&fault)
+                {
                     self.trace.event(now, KIND_FAULT, place as u64);
-                    self.trace.say(now, || format!("FAULT {:?}", fault.kind));
+                    self.trace
+                        .say(now, || format!("FAULT machine-{}: {:?}", fault.machine, fault.kind));
                     self.strike(&fault, now);
                     self.happened.push(fault);
                 }
@@ -292,6 +298,15 @@ impl Simulation {
                     self.end(machine, End::PowerCut { seed }, REPLACE_TIME, now);
                 }
             }
+            Event::Roll(id, down) if self.phase == Phase::Faults => {
+                self.oracle.trouble(now + down + self.aftermath);
+                self.stop(id, down, now);
+            }
+            Event::Roll(..) => {}
+            Event::Survey => {
+                self.survey(now);
+                self.agenda.after(SURVEY_EVERY, Event::Survey);
+            }
             Event::Look => self.look(now),
             Event::Sweep => {
                 self.sweep(now);
@@ -310,8 +325,8 @@ impl Simulation {
             Alarm::Start { life } => u64::from(life),
         };
         self.trace.event(now, KIND_ALARM, number ^ of_machine(id));
-        self.trace.say(now, || format!("{}: {}", id.host(), machine.describe(alarm)));
-        if let Alarm::Start { .. } = alarm {
+        self.trace.say_of(id, now, || machine.describe(alarm));
+        if alarm == (Alarm::Start { life: machine.life() }) {
             self.network.lighten(id);
         }
         let reaction = machine.ring(alarm, now);
@@ -335,7 +350,8 @@ impl Simulation {
         if let Piece::Bytes(bytes) = &piece {
             self.trace.bytes(bytes);
         }
-        self.trace.say(now, || {
+        let machine = if let Party::Machine(id) = party { id } else { ends.server };
+        self.trace.say_of(machine, now, || {
             let what = match &piece {
                 Piece::Open => "open".to_owned(),
                 Piece::Bytes(bytes) => format!("{} bytes", bytes.len()),
@@ -452,10 +468,11 @@ impl Simulation {
 
     /// Does what a machine asked for.
     fn react(&mut self, id: MachineId, reaction: Reaction, now: Micros) {
-        if self.oracle.is_cluster()
-            && let Some(process) = self.machines.get_mut(id.0).and_then(Machine::process)
-        {
-            self.oracle.applied(id, &process.node().view().image);
+        if self.oracle.is_cluster() {
+            self.note_metadata(id, now);
+        }
+        for message in &reaction.raft_messages {
+            self.oracle.see(&Sight::Raft(message));
         }
         for (rule, what) in reaction.broken {
             self.oracle.violated(rule, what);
@@ -483,15 +500,14 @@ impl Simulation {
         }
         for fact in reaction.facts {
             self.judge(id, &fact);
-            self.trace.say(now, || format!("NOTE {}: {fact:?}", id.host()));
+            self.trace.say_of(id, now, || format!("NOTE {fact:?}"));
         }
         for (at, alarm) in reaction.alarms {
             self.agenda.at(at, Event::Alarm(id, alarm));
         }
         if let Some(Ended { end, why, lied }) = reaction.ended {
-            self.trace.say(now, || {
-                let why = why.clone().unwrap_or_default();
-                format!("{}: ended by {end:?} {why}", id.host())
+            self.trace.say_of(id, now, || {
+                format!("ended by {end:?} {}", why.as_deref().unwrap_or_default())
             });
             if let Some(why) = why
                 && !lied
@@ -538,7 +554,7 @@ impl Simulation {
         let place = topic.and_then(|topic| self.oracle.partition(topic, replica.partition.0));
         let Some(key) = place.map(|place| place.key) else { return };
         let lies = self.machines.get(id.0).is_some_and(Machine::lies);
-        if !self.oracle.is_rotten(key) && !lies {
+        if !self.oracle.is_flipped(key) && !lies {
             self.oracle
                 .violated("what nobody has damaged is not called damaged", format!("{fact:?}"));
         }
@@ -563,150 +579,15 @@ impl Simulation {
         }
     }
 
+    fn machine_ids(&self) -> impl Iterator<Item = MachineId> + use<> {
+        (0..self.machines.len()).map(MachineId)
+    }
+
     /// Asks a broker to stop.
     fn stop(&mut self, id: MachineId, down: Micros, now: Micros) {
         if let Some(machine) = self.machines.get_mut(id.0) {
             let reaction = machine.stop(down, now);
             self.react(id, reaction, now);
-        }
-    }
-
-    /// Goes on to the next part when this one has come to its end.
-    fn look(&mut self, now: Micros) {
-        match self.phase {
-            Phase::Faults => {
-                self.heal(now);
-                self.phase = Phase::WindingDown;
-                self.rest_until = now + REST_TIME_MAX;
-            }
-            Phase::WindingDown => {
-                if self.is_at_rest(now) {
-                    self.oracle.history().final_phase();
-                    self.begin_reading(0);
-                }
-            }
-            Phase::Reading(nth) => {
-                if self.is_at_rest(now) {
-                    self.check_rest();
-                    self.compare_replicas(now);
-                    if nth + 1 < FINAL_READERS.len() {
-                        for id in self.machine_ids() {
-                            self.stop(id, SECOND, now);
-                        }
-                        self.oracle.history().final_phase();
-                        self.begin_reading(nth + 1);
-                    } else {
-                        self.phase = Phase::Over;
-                    }
-                }
-            }
-            Phase::Over => {}
-        }
-        self.agenda.after(LOOK_EVERY, Event::Look);
-    }
-
-    fn machine_ids(&self) -> impl Iterator<Item = MachineId> + use<> {
-        (0..self.machines.len()).map(MachineId)
-    }
-
-    /// Faults are over.
-    fn heal(&mut self, now: Micros) {
-        self.trace.say(now, || "faults are over".to_owned());
-        self.network.heal();
-        for id in self.machine_ids() {
-            let Some(machine) = self.machines.get_mut(id.0) else { continue };
-            machine.heal();
-            if machine.lies() {
-                let seed = self.random.draw();
-                self.end(id, End::PowerCut { seed }, REPLACE_TIME, now);
-            }
-        }
-        // What was sent to a machine that was gone waits until its time is over.
-        self.oracle.trouble(now + self.aftermath);
-        for id in 0..self.clients.len() {
-            if let Some(client) = self.clients.get_mut(id) {
-                client.wind_down();
-            }
-            self.with_client(ClientId(id), |client, now, oracle| client.wake(now, oracle));
-        }
-    }
-
-    /// Whether all clients are done; a violation when that takes too long.
-    fn is_at_rest(&mut self, now: Micros) -> bool {
-        let role = match self.phase {
-            Phase::WindingDown => Role::Changes,
-            _ => Role::ReadsAll,
-        };
-        let mut busy: Vec<String> = self
-            .clients
-            .iter()
-            .filter(|client| client.role() == role)
-            .filter_map(|client| {
-                let missing = client.missing()?;
-                Some(format!("{} waits for {missing}", client.name()))
-            })
-            .collect();
-        if self.phase == Phase::WindingDown {
-            busy.extend(self.oracle.unread());
-            busy.extend(self.oracle.unsettled());
-        }
-        let is_at_rest = busy.is_empty();
-        if !is_at_rest && now > self.rest_until {
-            let refused = self.machines.iter().find_map(Machine::refused);
-            let why = refused.map(|reason| format!("; the broker: {reason}"));
-            let busy = busy.join("; ");
-            let names = self.names_in(&busy);
-            let what = format!("{busy}{names}{}", why.unwrap_or_default());
-            self.oracle.violated("everything comes to rest once faults are over", what);
-        }
-        is_at_rest
-    }
-
-    /// What the keys that a text names stand for.
-    fn names_in(&self, text: &str) -> String {
-        let mut names = String::new();
-        let mut words = text.split(|letter: char| !letter.is_alphanumeric());
-        while let Some(word) = words.next() {
-            if word == "key"
-                && let Some(number) = words.next().and_then(|number| number.parse().ok())
-            {
-                let name = format!("; key {number} is {}", self.oracle.describe(Key(number)));
-                if !names.contains(&name) {
-                    names.push_str(&name);
-                }
-            }
-        }
-        names
-    }
-
-    fn begin_reading(&mut self, nth: usize) {
-        let now = self.agenda.now();
-        self.trace.say(now, || format!("everything is read for the {nth}. time"));
-        self.phase = Phase::Reading(nth);
-        self.rest_until = now + REST_TIME_MAX;
-        let id = ClientId(self.clients.len());
-        let plan = ReaderPlan {
-            process: FINAL_READERS.get(nth).copied().unwrap_or_default(),
-            share_per_mille: 1_000,
-            is_final: true,
-            pause_ms: 0,
-        };
-        let random = Random::named(self.plan.seed, &format!("final reader {nth}"));
-        let reader = Box::new(Reader::new(plan));
-        self.clients.push(Box::new(Single::new(reader, random, MachineId(0), self.machines.len())));
-        self.wakes.push(None);
-        self.schedule_wake(id);
-    }
-
-    /// What holds when nothing goes on.
-    fn check_rest(&mut self) {
-        for process in self.machines.iter_mut().filter_map(Machine::process) {
-            let (parked, in_flight) = (process.parked(), process.in_flight());
-            if parked > in_flight {
-                let what =
-                    format!("{parked} requests are parked and {in_flight} were not answered");
-                self.oracle.violated("a ticket is held by a request that waits", what);
-            }
         }
     }
 }

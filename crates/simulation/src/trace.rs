@@ -1,6 +1,7 @@
 //! What happened, as a number that tells two runs apart, and in words for who asks.
 
 use crate::agenda::Micros;
+use crate::network::MachineId;
 use headwater_types::SplitMix64;
 use std::collections::VecDeque;
 use std::fmt;
@@ -17,6 +18,8 @@ pub struct Trace {
     lines: VecDeque<String>,
     /// Whether each line is printed as it comes.
     follow: bool,
+    /// Events that concern only other machines are left out of the words.
+    only: Option<MachineId>,
 }
 
 impl Trace {
@@ -28,6 +31,19 @@ impl Trace {
     /// Keeps words, and gives all of them to standard error as they come.
     pub fn followed() -> Self {
         Self { in_words: true, follow: true, ..Self::default() }
+    }
+
+    /// Leaves events out of the words that concern only other machines.
+    #[must_use]
+    pub fn of_machine(self, machine: MachineId) -> Self {
+        Self { only: Some(machine), ..self }
+    }
+
+    /// Says what happens on a machine, if anybody listens to that one.
+    pub fn say_of(&mut self, machine: MachineId, at: Micros, words: impl FnOnce() -> String) {
+        if self.only.is_none_or(|only| only == machine) {
+            self.say(at, || format!("{}: {}", machine.host(), words()));
+        }
     }
 
     /// An event: of which kind, and what tells it from others of its kind.

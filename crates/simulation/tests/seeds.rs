@@ -74,7 +74,7 @@ fn without_faults_no_rule_is_broken_and_the_broker_lives_on() {
 #[test]
 fn three_machines_keep_the_same_records_and_nobody_is_missed() {
     for seed in 1..=2 {
-        let outcome = run(short_cluster(seed).with_faults(Vec::new()));
+        let outcome = run(short_cluster(seed).calm());
         assert_eq!(outcome.violations, []);
         assert!(outcome.tally.acknowledged > 0, "seed {seed} did something");
         assert!(outcome.tally.committed > 0, "seed {seed} did something");

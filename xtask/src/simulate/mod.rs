@@ -22,13 +22,16 @@ cargo xtask simulate [OPTIONS]
 
   --seeds 100     how many runs
   --from 0        the first seed
-  --machines N    so many machines in each run (default: as the seed draws)
+  --machines N    so many machines in each run (default: the seed draws 1, 3 or 5)
   --calm          without faults
+  --without K     without faults of these kinds, for example Kill,Rot
+  --part D        only the first D-th part of each run's faults
   --minutes M     begin no run after so many minutes
   --jobs J        processes among which the seeds are divided (default: as many as cores)
   --twice         run each seed twice: the hashes of all that happened must be equal
-  --shrink        leave out the faults that a failing seed does not need
+  --shrink        leave out the machines, faults and clients that a failing seed does not need
   --trace         print every event (of a single seed)
+  --machine N     with --trace: leave out the events of other machines (the first is 0)
   --builds        a few seeds also in the debug build: the hashes must be those of the optimised build
   --mutants [NAME...]  plants one bug after the other in a copy of the broker, and demands that each
                   is noticed; with names, only those whose own contains one of them
@@ -78,8 +81,10 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     let handed_on = ["--twice", "--shrink", "--trace", "--calm"];
     let words = handed_on.into_iter().filter(|word| arguments.flag(word));
     let mut words: Vec<String> = words.map(str::to_owned).collect();
-    if let Some(machines) = number(arguments, "--machines")? {
-        words.extend(["--machines".to_owned(), machines.to_string()]);
+    for name in ["--machines", "--machine", "--part", "--without"] {
+        if let Some(value) = arguments.value(name)? {
+            words.extend([name.to_owned(), value]);
+        }
     }
     let builds = arguments.flag("--builds");
     arguments.finish()?;

@@ -1,8 +1,10 @@
 //! An administrator: creates topics, deletes and changes them, deletes records, moves replicas.
 
 use super::desk::{Desk, Role, Workload};
+use crate::faults::Hazard;
 use crate::invariants::Sight;
-use crate::oracle::{Partition, TopicKind};
+use crate::oracle::{Oracle, Partition, TopicKind};
+use crate::random::Random;
 use headwater_client::core::Answer;
 use headwater_history::Key;
 use headwater_protocol::messages::alter_replica_log_dirs::{
@@ -30,7 +32,7 @@ use headwater_protocol::wire::Str;
 use headwater_types::ErrorCode;
 
 /// How long a command may take, in ms, as the broker is told.
-const TIMEOUT_MS: i32 = 5_000;
+pub(super) const TIMEOUT_MS: i32 = 5_000;
 /// How long to wait after something has failed, in ms.
 const RETRY_MS: u64 = 300;
 /// What IncrementalAlterConfigs calls a topic.
@@ -47,14 +49,14 @@ pub struct AdminPlan {
     pub folders: Vec<String>,
     /// Bytes of a segment, about.
     pub segment_bytes: u64,
-    /// Whether some topics may count records as committed that are not synced.
-    pub may_replicate_only: bool,
 }
 
 /// An administrator.
 #[derive(Debug)]
 pub struct Administrator {
     plan: AdminPlan,
+    /// `None` with one machine.
+    hazard: Option<Hazard>,
     /// Topics that have to be there, by name.
     wanted: Vec<String>,
     /// Topics whose deletion was asked for and not confirmed.
@@ -88,12 +90,18 @@ impl Administrator {
         Self {
             wanted: plan.topics.iter().flat_map(named).collect(),
             plan,
+            hazard: None,
             unwanted: Vec::new(),
             under_way: None,
             look: false,
             winding_down: false,
             next_change_at: 0,
         }
+    }
+
+    /// The same for a cluster, whose topics have to survive a hazard.
+    pub(crate) fn with_hazard(self, hazard: Option<Hazard>) -> Self {
+        Self { hazard, ..self }
     }
 
     fn next_task(&mut self, desk: &mut Desk<'_>) -> Option<Task> {
@@ -182,36 +190,23 @@ impl Administrator {
         if desk.random.per_mille(100) {
             configs.push(("preallocate", "true".to_owned()));
         }
-        if desk.oracle.is_cluster() {
-            configs.push(("min.insync.replicas", desk.random.between(1, 3).to_string()));
-            if self.plan.may_replicate_only && desk.random.per_mille(700) {
-                configs.push(("durability", "replicated".to_owned()));
+        let mut replicas = 1;
+        if let Some(hazard) = self.hazard {
+            replicas = draw_replica_count(hazard, desk.oracle.machines(), desk.random);
+            configs.extend(draw_protection(hazard, desk.random));
+            if Oracle::allows_unclean_elections(name) && desk.random.per_mille(500) {
+                configs.push(("unclean.leader.election.enable", "true".to_owned()));
             }
         }
-        let configs = configs.into_iter().map(|(name, value)| CreatableTopicConfig {
-            name: Str::from(name),
-            value: Some(Str::from(value)),
-            ..CreatableTopicConfig::default()
-        });
-        let request = CreateTopicsRequest {
-            topics: vec![CreatableTopic {
-                name: Str::from(name),
-                num_partitions: i32::try_from(desk.random.between(1, 5)).unwrap_or(1),
-                replication_factor: i16::try_from(desk.oracle.machines()).unwrap_or(1),
-                configs: configs.collect(),
-                ..CreatableTopic::default()
-            }],
-            timeout_ms: TIMEOUT_MS,
-            ..CreateTopicsRequest::default()
-        };
-        ask(&request, desk)
+        let partitions = desk.random.between(1, 5);
+        ask(&creation(name, partitions, replicas, configs), desk)
     }
 
     fn configure(&self, desk: &mut Desk<'_>) -> bool {
         let kind = TopicKind::ALL.get(usize::try_from(desk.random.below(4)).unwrap_or(0));
         let Some(name) = kind.and_then(|kind| pick_topic(*kind, desk)) else { return false };
         let is_compacted = kind == Some(&TopicKind::Compacted);
-        let (config, value) = match desk.random.below(if is_compacted { 6 } else { 4 }) {
+        let mut change = match desk.random.below(if is_compacted { 6 } else { 4 }) {
             // Nothing is old enough to be deleted within a run.
             4 => ("cleanup.policy", "delete".to_owned()),
             5 => ("cleanup.policy", "compact".to_owned()),
@@ -224,6 +219,11 @@ impl Administrator {
             2 => ("index.interval.bytes", desk.random.between(64, 4_096).to_string()),
             _ => ("segment.ms", desk.random.between(2_000, 600_000).to_string()),
         };
+        if let Some(hazard) = self.hazard.filter(|_| desk.random.per_mille(500)) {
+            let [min_in_sync, durability] = draw_protection(hazard, desk.random);
+            change = if desk.random.per_mille(500) { min_in_sync } else { durability };
+        }
+        let (config, value) = change;
         let request = IncrementalAlterConfigsRequest {
             resources: vec![AlterConfigsResource {
                 resource_type: RESOURCE_TOPIC,
@@ -362,8 +362,54 @@ impl Administrator {
     }
 }
 
+/// How many replicas a partition gets: mostly three.
+pub(super) fn draw_replica_count(hazard: Hazard, machines: usize, random: &mut Random) -> usize {
+    let count = random.pick(&[1, 2, 2, 3, 3, 3, 3, 3, 4, 5]).copied().unwrap_or(3);
+    usize::try_from(hazard.copies_min().max(count)).unwrap_or(machines).min(machines)
+}
+
+/// Settings with which a topic survives a hazard.
+fn draw_protection(hazard: Hazard, random: &mut Random) -> [(&'static str, String); 2] {
+    let min_in_sync = random.pick(&[1, 1, 2, 2, 2, 3]).copied().unwrap_or(2);
+    let is_unsynced = hazard == Hazard::Kills && random.per_mille(600);
+    [
+        ("min.insync.replicas", hazard.copies_min().max(min_in_sync).to_string()),
+        ("durability", if is_unsynced { "replicated" } else { "fsync" }.to_owned()),
+    ]
+}
+
+/// The request that creates a topic.
+pub(super) fn creation(
+    name: &str,
+    partitions: u64,
+    replicas: usize,
+    configs: Vec<(&'static str, String)>,
+) -> CreateTopicsRequest {
+    let configs = configs.into_iter().map(|(name, value)| CreatableTopicConfig {
+        name: Str::from(name),
+        value: Some(Str::from(value)),
+        ..CreatableTopicConfig::default()
+    });
+    CreateTopicsRequest {
+        topics: vec![CreatableTopic {
+            name: Str::from(name),
+            num_partitions: i32::try_from(partitions).unwrap_or(1),
+            replication_factor: i16::try_from(replicas).unwrap_or(1),
+            configs: configs.collect(),
+            ..CreatableTopic::default()
+        }],
+        timeout_ms: TIMEOUT_MS,
+        ..CreateTopicsRequest::default()
+    }
+}
+
 /// A command may fail for want of time, of a controller, or of what `may` names, and not otherwise.
-fn expect(code: Option<ErrorCode>, may: &[ErrorCode], command: &str, desk: &mut Desk<'_>) {
+pub(super) fn expect(
+    code: Option<ErrorCode>,
+    may: &[ErrorCode],
+    command: &str,
+    desk: &mut Desk<'_>,
+) {
     let always = [
         ErrorCode::None,
         ErrorCode::RequestTimedOut,
@@ -382,7 +428,8 @@ fn expect(code: Option<ErrorCode>, may: &[ErrorCode], command: &str, desk: &mut 
     }
 }
 
-fn ask<R: headwater_protocol::Request>(request: &R, desk: &mut Desk<'_>) -> bool {
+/// Sends a request at its highest version; false without a connection.
+pub(super) fn ask<R: headwater_protocol::Request>(request: &R, desk: &mut Desk<'_>) -> bool {
     desk.version::<R>().is_some_and(|version| desk.send(request, version, 1))
 }
 

@@ -6,18 +6,22 @@ mod administrator;
 pub mod cores;
 mod desk;
 mod member;
+mod operator;
 mod producer;
 mod reader;
 mod records;
 mod single;
+mod tables;
 
 pub use administrator::{AdminPlan, Administrator};
 pub use desk::{Desk, Role, Workload};
 pub use member::{Member, MemberPlan, Protocol, SESSION_MS};
+pub(crate) use operator::Operator;
 pub use producer::{Producer, ProducerPlan};
 pub use reader::{Reader, ReaderPlan};
 pub use records::RECORD_KEYS;
 pub use single::Single;
+pub(crate) use tables::{Tables, UNCLEAN_TABLE};
 
 use crate::agenda::{MS, Micros, SECOND};
 use crate::network::{MachineId, PipeId};

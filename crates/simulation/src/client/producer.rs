@@ -26,6 +26,8 @@ const IN_FLIGHT_MAX: usize = 5;
 const ACK_TIMEOUT_MS: i32 = 5_000;
 /// How long an idempotent producer waits before it repeats, in ms.
 const RETRY_MS: u64 = 100;
+/// How many of a thousand requests of a plain producer go to any broker: to a follower, or to a deposed leader.
+const STRAY_PER_MILLE: u64 = 30;
 /// What records are stamped with at the beginning of a simulation.
 const BEGIN_WALL_MS: i64 = 1_700_000_000_000;
 
@@ -201,6 +203,12 @@ impl Producer {
         }
         let Some(target) = self.targets.get_mut(&index) else { return };
         desk.turn_to_leader(&target.place);
+        if !self.plan.idempotent
+            && desk.oracle.is_cluster()
+            && desk.random.per_mille(STRAY_PER_MILLE)
+        {
+            desk.turn_home();
+        }
         let Some(best) = desk.version::<ProduceRequest>() else { return };
         if target.holding && (target.in_flight > 0 || target.resume_at > desk.now()) {
             return;
@@ -379,7 +387,7 @@ fn is_expected(code: i16, desk: &mut Desk<'_>) -> bool {
 }
 
 /// What a producer may meet without anybody's fault, and may try again.
-fn is_retriable(error: ErrorCode) -> bool {
+pub(super) fn is_retriable(error: ErrorCode) -> bool {
     matches!(
         error,
         ErrorCode::NotLeaderOrFollower

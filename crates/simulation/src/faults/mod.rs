@@ -135,18 +135,78 @@ pub enum FaultKind {
         /// What becomes of what was not synced.
         seed: u64,
     },
+    /// A minority of the machines and the others do not reach each other. Clients reach all of them.
+    Split {
+        /// How many further machines are on this one's side, counted in a circle of what a minority allows.
+        further: usize,
+        /// How long.
+        time: Micros,
+    },
+    /// All brokers are stopped and started again, one after the other.
+    Roll {
+        /// How long each one is down.
+        down: Micros,
+        /// Time from one start to the next stop.
+        gap: Micros,
+    },
+    /// The machine comes back with an empty disk. This is left out until the cluster has recovered from the last one.
+    Emptied {
+        /// Whether only the second log folder is emptied, if there is one.
+        keeps_metadata: bool,
+        /// How long until it is started again.
+        down: Micros,
+    },
+    /// An operator asks for the preferred leaders, or for unclean elections where topics expect them.
+    Elect {
+        /// Which of both.
+        is_unclean: bool,
+    },
+    /// An operator gives some partitions other replicas.
+    Reassign {
+        /// Which partitions and replicas.
+        seed: u64,
+        /// When the operator cancels all reassignments.
+        cancel_after: Option<Micros>,
+    },
+    /// An operator moves all replicas off the machine.
+    Drain,
+}
+
+/// The risk that the topics of a cluster are set up for. No setting protects against all faults at once, so a run
+/// leaves out the faults that would lose acknowledged records by design.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hazard {
+    /// Processes end, but no machine loses its power. Topics may have `durability=replicated`.
+    Kills,
+    /// Machines also lose their power. All topics have `durability=fsync`.
+    PowerCuts,
+    /// Machines also lose their disks, one at a time. Each record is committed on two replicas at least.
+    LostDisks,
+}
+
+impl Hazard {
+    /// The least number of replicas, and the least `min.insync.replicas`.
+    pub fn copies_min(self) -> u64 {
+        if self == Self::LostDisks { 2 } else { 1 }
+    }
 }
 
 impl Fault {
-    /// The same without the loss of what was written and not synced; `None` where nothing is left of it.
-    pub fn with_power(self) -> Option<Self> {
+    /// The part of the fault that topics survive which are set up for a hazard; `None` where nothing is left of it.
+    pub fn within(self, hazard: Hazard) -> Option<Self> {
+        let keeps_power = hazard == Hazard::Kills;
         let kind = match self.kind {
-            FaultKind::PowerCut { operations, down, again, .. } => {
+            FaultKind::PowerCut { operations, down, again, .. } if keeps_power => {
                 FaultKind::Kill { operations, down, again }
             }
-            FaultKind::FailedSync { .. } | FaultKind::Rot { .. } | FaultKind::Blackout { .. } => {
+            FaultKind::FailedSync { .. } | FaultKind::Rot { .. } | FaultKind::Blackout { .. }
+                if keeps_power =>
+            {
                 return None;
             }
+            FaultKind::Emptied { .. } if hazard != Hazard::LostDisks => return None,
+            // The controller does not reassign replicas yet.
+            FaultKind::Reassign { .. } | FaultKind::Drain => return None,
             other => other,
         };
         Some(Self { kind, ..self })
@@ -159,17 +219,25 @@ impl FaultKind {
         match *self {
             // An end in the middle of something may wait for that.
             Self::Kill { down, .. } | Self::PowerCut { down, .. } => down + DOOM_TIME,
-            Self::Stop { down } | Self::Blackout { down, .. } => down,
+            Self::Stop { down }
+            | Self::Blackout { down, .. }
+            | Self::Roll { down, .. }
+            | Self::Emptied { down, .. } => down,
             Self::SlowDisk { time } => time + SLOW_COMMANDS_TIME,
             Self::Pause { time }
             | Self::FullDisk { time, .. }
             | Self::Cut { time, .. }
             | Self::Clog { time, .. }
             | Self::Link { time, .. }
+            | Self::Split { time, .. }
             | Self::Island { time } => time,
             Self::FailedSync { replaced_after, .. } => replaced_after + REPLACE_TIME,
             Self::Rot { .. } => REPLACE_TIME,
-            Self::Clock { .. } | Self::Reset { .. } => 0,
+            Self::Clock { .. }
+            | Self::Reset { .. }
+            | Self::Elect { .. }
+            | Self::Reassign { .. }
+            | Self::Drain => 0,
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::network::Side;
 use crate::random::Random;
 
 /// Kinds of faults, and how many there are of each in an hour of a run that has it.
-const RATES: [(Kind, u64); 15] = [
+const RATES: [(Kind, u64); 21] = [
     (Kind::Kill, 110),
     (Kind::PowerCut, 60),
     (Kind::Stop, 20),
@@ -26,7 +26,17 @@ const RATES: [(Kind, u64); 15] = [
     (Kind::Link, 60),
     (Kind::Island, 40),
     (Kind::Blackout, 20),
+    (Kind::Split, 60),
+    (Kind::Roll, 15),
+    (Kind::Emptied, 90),
+    (Kind::Elect, 60),
+    (Kind::Reassign, 90),
+    (Kind::Drain, 15),
 ];
+
+/// How many of a thousand faults of a cluster follow the last one so soon that it has not recovered, and how soon.
+const BURSTS_PER_MILLE: u64 = 400;
+const BURST_GAP_MAX: Micros = 1_500 * MS;
 
 const HOUR: Micros = 3_600 * SECOND;
 
@@ -47,12 +57,29 @@ enum Kind {
     Link,
     Island,
     Blackout,
+    Split,
+    Roll,
+    Emptied,
+    Elect,
+    Reassign,
+    Drain,
 }
 
 impl Kind {
     /// Whether it concerns several machines.
     fn needs_machines(self) -> bool {
-        matches!(self, Self::Link | Self::Island | Self::Blackout)
+        matches!(
+            self,
+            Self::Link
+                | Self::Island
+                | Self::Blackout
+                | Self::Split
+                | Self::Roll
+                | Self::Emptied
+                | Self::Elect
+                | Self::Reassign
+                | Self::Drain
+        )
     }
 }
 
@@ -77,7 +104,8 @@ pub fn draw(seed: u64, machines: usize, from: Micros, until: Micros) -> Vec<Faul
     }
     let mut storm_until = from + random.between(15 * SECOND, 60 * SECOND);
     loop {
-        at += random.around(HOUR / all);
+        let is_burst = machines > 1 && random.per_mille(BURSTS_PER_MILLE);
+        at += if is_burst { random.below(BURST_GAP_MAX) } else { random.around(HOUR / all) };
         if at >= storm_until {
             // As long again, so that the rates above hold in storms three times over two.
             at = storm_until + random.between(5 * SECOND, 25 * SECOND);
@@ -127,6 +155,16 @@ fn make(kind: Kind, random: &mut Random) -> FaultKind {
         Kind::Link => FaultKind::Link { other: client, time },
         Kind::Island => FaultKind::Island { time },
         Kind::Blackout => FaultKind::Blackout { down, seed },
+        // Often for longer than a session.
+        Kind::Split => FaultKind::Split { further: client, time: 2 * time },
+        Kind::Roll => FaultKind::Roll { down, gap: time / 2 },
+        Kind::Emptied => FaultKind::Emptied { keeps_metadata: random.per_mille(500), down },
+        Kind::Elect => FaultKind::Elect { is_unclean: random.per_mille(400) },
+        Kind::Reassign => {
+            let cancel_after = random.per_mille(400).then(|| random.below(2 * SECOND));
+            FaultKind::Reassign { seed, cancel_after }
+        }
+        Kind::Drain => FaultKind::Drain,
     }
 }
 

@@ -1,24 +1,38 @@
 //! Rules that hold at every step, checked for what the step touched.
 //!
-//! Each rule is a type. Replicas are compared with each other by the simulation, at quiet moments.
+//! Each rule is a type. Clients, the oracle and the simulation show it what they see, as a [`Sight`].
 
+mod candidates;
 mod chain;
 mod deleted;
 mod ends;
 mod groups;
 mod leaders;
+mod metadata;
 mod producer_ids;
+mod raft;
+mod replicas;
 mod topic_ids;
 
+pub use replicas::Stored;
+
+use crate::network::MachineId;
+use candidates::CompleteCandidates;
 use chain::LogChains;
 use deleted::DeletedRecords;
 use ends::HighWatermarks;
 use groups::OneOwner;
+use headwater_controller::messages::RaftMessage;
 use headwater_history::{Key, Process};
-use headwater_types::{BrokerId, LeaderEpoch, TopicId, TopicPartition};
+use headwater_metadata::image::{Image, PartitionImage};
+use headwater_types::{BrokerId, EndOffset, LeaderEpoch, TopicId, TopicPartition};
 use leaders::OneLeader;
+use metadata::{RisingEpochs, SameMetadata, SoundSets};
 use producer_ids::ProducerIds;
+use raft::{OneController, OneVote, SameEntries};
+use replicas::{CommittedIsHeld, EpochsInOrder, SameRecords, SameTables};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use topic_ids::TopicIds;
 
 /// Something that a rule may speak of.
@@ -81,6 +95,35 @@ pub enum Sight<'a> {
         /// Which broker.
         leader: BrokerId,
     },
+    /// A machine has applied metadata.
+    Applied {
+        /// Which machine.
+        machine: MachineId,
+        /// The metadata.
+        image: &'a Arc<Image>,
+    },
+    /// A partition in metadata that is newer than all that was seen before.
+    Decided {
+        /// The partition.
+        partition: Known<'a>,
+        /// The metadata.
+        image: &'a Image,
+    },
+    /// The open log of a replica, on a broker that runs.
+    Running {
+        /// Of which partition.
+        partition: Known<'a>,
+        /// On which broker.
+        broker: BrokerId,
+        /// Where the log ends.
+        log_end: EndOffset,
+        /// How far the broker knows it to be committed.
+        high_watermark: EndOffset,
+    },
+    /// All replicas of a partition were read from their disks.
+    Stored(&'a Stored<'a>),
+    /// A controller has sent a message.
+    Raft(&'a RaftMessage),
     /// A topic was created.
     TopicCreated {
         /// Its name.
@@ -100,8 +143,65 @@ impl Sight<'_> {
             Self::ProducerId { .. }
             | Self::Assigned { .. }
             | Self::Leads { .. }
+            | Self::Applied { .. }
+            | Self::Decided { .. }
+            | Self::Running { .. }
+            | Self::Stored(_)
+            | Self::Raft(_)
             | Self::TopicCreated { .. } => None,
         }
+    }
+}
+
+/// A partition as the newest metadata knows it.
+#[derive(Clone, Copy, Debug)]
+pub struct Known<'a> {
+    /// Its topic's name.
+    pub topic: &'a str,
+    /// Its identity.
+    pub id: TopicPartition,
+    /// Its replicas and its leader.
+    pub state: &'a PartitionImage,
+}
+
+impl<'a> Known<'a> {
+    /// All partitions of an image.
+    pub fn all(image: &'a Image) -> impl Iterator<Item = Self> {
+        image.topics().flat_map(|topic| {
+            topic.partitions().map(|(partition, state)| Self {
+                topic: &topic.name,
+                id: TopicPartition { topic: topic.id, partition },
+                state,
+            })
+        })
+    }
+
+    /// Whether a clean election may choose the broker.
+    pub fn is_candidate(&self, broker: BrokerId) -> bool {
+        self.state.isr.contains(&broker) || self.state.elr.contains(&broker)
+    }
+
+    #[cfg(test)]
+    fn example(state: &'a PartitionImage) -> Self {
+        let partition = headwater_types::PartitionIndex(0);
+        Self { topic: "orders", id: TopicPartition { topic: TopicId::ZERO, partition }, state }
+    }
+}
+
+impl std::fmt::Display for Known<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let ids = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0).collect::<Vec<_>>();
+        let Self { topic, id, state } = self;
+        write!(
+            f,
+            "{topic}-{} (leader {} in epoch {}, replicas {:?}, in sync {:?}, eligible {:?})",
+            id.partition,
+            state.leader.map_or(-1, |id| id.0),
+            state.leader_epoch,
+            ids(&state.replicas),
+            ids(&state.isr),
+            ids(&state.elr)
+        )
     }
 }
 
@@ -135,6 +235,17 @@ impl Default for Invariants {
                 Box::<ProducerIds>::default(),
                 Box::<OneOwner>::default(),
                 Box::<OneLeader>::default(),
+                Box::<SameMetadata>::default(),
+                Box::<RisingEpochs>::default(),
+                Box::new(SoundSets),
+                Box::<CompleteCandidates>::default(),
+                Box::new(CommittedIsHeld),
+                Box::new(SameRecords),
+                Box::new(SameTables),
+                Box::new(EpochsInOrder),
+                Box::<OneVote>::default(),
+                Box::<OneController>::default(),
+                Box::<SameEntries>::default(),
             ],
             damaged: BTreeSet::new(),
         }

@@ -2,6 +2,8 @@
 //! what the shells of the controller and the broker do: the first start, commands for the active controller,
 //! joining, heartbeats, and handing over before a stop.
 
+mod joining;
+
 use super::Todo;
 use super::controller::{ControllerWorld, Waiter, Wishes};
 use super::links::{Broken, Links};
@@ -10,17 +12,18 @@ use super::process::{Decided, Output, Step};
 use crate::agenda::{MS, Micros, SECOND};
 use crate::network::{MachineId, PipeId};
 use crate::random::Random;
-use headwater_controller::core::raft_id_of;
+use headwater_controller::core::{VoterStatus, raft_id_of};
 use headwater_controller::first_start::{FirstStart, Next, Report, VoterFolder};
 use headwater_controller::storage::SnapshotJob;
 use headwater_controller::{
     ControllerOptions, DiskJob, Driver, Heartbeat, Membership, SessionState,
 };
 use headwater_metadata::command::{
-    AlterPartition, Command, CommandError, CreateTopics, RegisterBroker,
+    AlterPartition, BrokerStateChange, ChangeBrokerState, Command, CommandError, RegisterBroker,
 };
-use headwater_node::{Node, Now, Outbox, Ticket, start};
+use headwater_node::{Node, Now, Outbox, Ticket};
 use headwater_types::{EndOffset, ErrorCode, Uuid};
+use joining::Joining;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -64,7 +67,7 @@ pub struct Member {
     raft_id: u64,
     stage: Stage,
     /// What other voters are told of this node's folder.
-    report: Option<Report>,
+    report: Report,
     links: Links,
     /// Questions under way, by their numbers.
     asked: BTreeMap<u64, Asked>,
@@ -111,7 +114,8 @@ struct Asked {
 
 enum Question {
     Report,
-    Piece,
+    /// To the member with this Raft id.
+    Piece(u64),
     Command(Request),
     Session,
 }
@@ -130,21 +134,6 @@ struct Held {
     until: Micros,
     waiter: Waiter,
     outcome: Decided,
-}
-
-/// How far a broker has come with joining its cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Joining {
-    /// It asks for something that changes nothing, to learn all metadata.
-    Begins,
-    Learns,
-    /// It has compared its folders, and registers.
-    Compared,
-    Registers,
-    /// It waits until its own metadata knows it.
-    Waits,
-    /// It serves.
-    Serves,
 }
 
 /// How a member is started.
@@ -178,7 +167,7 @@ impl Member {
         let ticks = session.div_ceil(CONTROLLER_TICK);
         let mut member = Self {
             raft_id: raft_id_of(node),
-            report: Some(first_start.report()),
+            report: first_start.report(),
             stage: Stage::Agrees(Box::new((first_start, folder, options))),
             links: Links::new(peers.into_iter()),
             asked: BTreeMap::new(),
@@ -202,7 +191,13 @@ impl Member {
 
     /// Whether the broker takes requests of clients.
     pub fn serves(&self) -> bool {
-        self.joining == Joining::Serves
+        matches!(self.joining, Joining::Serves | Joining::GivesUpFolders)
+    }
+
+    /// Whether this controller knows that it is a voter.
+    pub fn is_voter(&self) -> bool {
+        let Stage::Votes(driver) = &self.stage else { return false };
+        driver.quorum().voters.iter().any(|voter| voter.raft_id == self.raft_id)
     }
 
     /// The connections to other controllers.
@@ -237,7 +232,12 @@ impl Member {
             return self.hand_over_quorum(hands);
         }
         self.leaving = Some(Leaving::Partitions(hands.now + HAND_OVER_TIME_MAX));
-        self.submit(Waiter::Stop, Command::ControlledShutdown(hands.node.me()), hands.now);
+        let leaving = ChangeBrokerState {
+            broker: hands.node.me(),
+            broker_epoch: hands.node.broker_epoch(),
+            change: BrokerStateChange::ControlledShutdown,
+        };
+        self.submit(Waiter::Stop, Command::ChangeBrokerState(leaving), hands.now);
         self.work(hands);
     }
 
@@ -348,10 +348,11 @@ impl Member {
             hands.step.todo.push((0, Todo::Snapshot(job)));
         }
         for message in messages {
-            self.links.send(message.to, 0, Body::Raft(message));
+            hands.step.raft_messages.push(message.clone());
+            self.links.send(link_of(message.to), 0, Body::Raft(message));
         }
         for (from, request) in fetches {
-            self.ask(from, Question::Piece, Body::AskPiece(request), hands.now);
+            self.ask(from, Question::Piece(from), Body::AskPiece(request), hands.now);
         }
         for (waiter, outcome) in answers {
             self.answer(waiter, outcome, hands);
@@ -427,55 +428,8 @@ impl Member {
                     self.hand_over_quorum(hands);
                 }
             }
-            Waiter::Start => {
-                self.joining = match (self.joining, outcome) {
-                    (Joining::Learns, Ok(_)) => match self.compare(hands.node) {
-                        Ok(()) => Joining::Compared,
-                        Err(reason) => return hands.step.outputs.push(Output::Refuses(reason)),
-                    },
-                    (_, Ok(_)) => Joining::Waits,
-                    (Joining::Learns, Err(error)) if is_temporary(error.code) => Joining::Begins,
-                    (_, Err(error)) if is_temporary(error.code) => Joining::Compared,
-                    (_, Err(error)) => {
-                        let reason = format!("the cluster refuses: {error}");
-                        return hands.step.outputs.push(Output::Refuses(reason));
-                    }
-                }
-            }
+            Waiter::Start => self.joined_further(outcome, hands),
         }
-    }
-
-    /// Compares the log folders with the cluster's metadata.
-    fn compare(&self, node: &Node) -> Result<(), String> {
-        start::adopt_cluster(node, self.cluster_id.clone()).map_err(|error| error.to_string())?;
-        start::check_directories(node).map_err(|error| error.to_string())
-    }
-
-    /// Goes on with joining the cluster.
-    fn join(&mut self, hands: &mut Hands<'_>) {
-        if matches!(self.stage, Stage::Agrees(_)) {
-            return;
-        }
-        match self.joining {
-            Joining::Begins => {
-                let nothing = CreateTopics { topics: Vec::new(), validate_only: true };
-                self.joining = Joining::Learns;
-                self.submit(Waiter::Start, Command::CreateTopics(nothing), hands.now);
-            }
-            Joining::Compared => {
-                self.joining = Joining::Registers;
-                let command = Command::RegisterBroker(self.registration.clone());
-                self.submit(Waiter::Start, command, hands.now);
-            }
-            Joining::Waits if self.is_registered(hands.node) => self.joining = Joining::Serves,
-            _ => {}
-        }
-    }
-
-    fn is_registered(&self, node: &Node) -> bool {
-        let view = node.view();
-        let own = view.image.broker(node.me());
-        own.is_some_and(|own| own.incarnation_id == self.registration.incarnation_id)
     }
 
     /// Says that the broker lives, if that is due.
@@ -517,6 +471,7 @@ impl Member {
 
     /// Asks another controller.
     fn ask(&mut self, peer: u64, what: Question, body: Body, now: Micros) {
+        let peer = link_of(peer);
         self.last_number += 1;
         let time = match &what {
             Question::Command(_) => FORWARD_TIME_MAX,
@@ -542,7 +497,7 @@ impl Member {
     fn unanswered(&mut self, number: u64, is_refused: bool, now: Micros) {
         let Some(Asked { what, .. }) = self.asked.remove(&number) else { return };
         match what {
-            Question::Report | Question::Piece => {}
+            Question::Report | Question::Piece(_) => {}
             Question::Session => self.beaten(None, now),
             Question::Command(request) if is_refused => self.again(request, now),
             Question::Command(request) => {
@@ -565,7 +520,7 @@ impl Member {
             let Parcel { number, body } = parcel;
             match peer {
                 None => self.serve(pipe, number, body, hands),
-                Some(peer) => self.take_answer(peer, number, body, hands),
+                Some(_) => self.take_answer(number, body, hands),
             }
         }
         self.work(hands);
@@ -574,7 +529,16 @@ impl Member {
     /// Another controller wants something.
     fn serve(&mut self, pipe: PipeId, number: u64, body: Body, hands: &mut Hands<'_>) {
         let reply = match body {
-            Body::AskReport => self.report.clone().map(Body::Report),
+            Body::AskReport(asking) => {
+                let mut report = self.report.clone();
+                if let Stage::Votes(driver) = &mut self.stage {
+                    if let Some(raft_id) = asking.raft_id() {
+                        driver.admit(raft_id);
+                    }
+                    report.members = driver.quorum().members().collect();
+                }
+                Some(Body::Report(report))
+            }
             Body::Raft(message) => {
                 self.drive(hands, |driver, world| {
                     // A message from before a restart may contradict what the node knows now.
@@ -603,7 +567,7 @@ impl Member {
         }
     }
 
-    fn take_answer(&mut self, peer: u64, number: u64, body: Body, hands: &mut Hands<'_>) {
+    fn take_answer(&mut self, number: u64, body: Body, hands: &mut Hands<'_>) {
         let Some(Asked { what, .. }) = self.asked.remove(&number) else { return };
         let now = hands.now;
         match (what, body) {
@@ -615,7 +579,7 @@ impl Member {
                     }
                 }
             }
-            (Question::Piece, Body::Piece(piece)) => {
+            (Question::Piece(peer), Body::Piece(piece)) => {
                 self.drive(hands, |driver, world| driver.take_piece(peer, piece, world));
             }
             (Question::Session, Body::Session(state)) => self.beaten(state.ok(), now),
@@ -634,7 +598,7 @@ impl Member {
         for peer in self.links.peers() {
             let is_asked = |asked: &Asked| asked.peer == peer;
             if !self.asked.values().any(is_asked) {
-                self.ask(peer, Question::Report, Body::AskReport, now);
+                self.ask(peer, Question::Report, Body::AskReport(self.report.clone()), now);
             }
         }
     }
@@ -651,14 +615,15 @@ impl Member {
                     first_start.written(record);
                 }
                 Next::Wait(_) => {
-                    self.report = Some(first_start.report());
+                    self.report = first_start.report();
                     return Ok(());
                 }
             }
         };
         let report = first_start.report();
         let membership = set.membership(options.node, report.record.folder);
-        self.report = Some(report);
+        self.report = report;
+        self.raft_id = membership.raft_id;
         options.initialize.cluster_id.clone_from(&set.cluster_id);
         self.cluster_id.clone_from(&set.cluster_id);
         let options = options.clone();
@@ -705,10 +670,7 @@ fn no_leader() -> CommandError {
     CommandError::new(ErrorCode::NotController, "There is no active controller at present.")
 }
 
-/// Whether the quorum may answer otherwise a little later.
-fn is_temporary(code: ErrorCode) -> bool {
-    matches!(
-        code,
-        ErrorCode::NotController | ErrorCode::RequestTimedOut | ErrorCode::ThrottlingQuotaExceeded
-    )
+/// The link to a member is named by the Raft id of its node's first folder.
+fn link_of(raft_id: u64) -> u64 {
+    raft_id_of(VoterStatus { raft_id, log_end: EndOffset(0) }.node())
 }

@@ -21,10 +21,11 @@ use crate::network::{MachineId, PipeId, Port};
 use crate::random::Random;
 use bytes::Bytes;
 use headwater_controller::DiskJob;
+use headwater_controller::messages::RaftMessage;
 use headwater_controller::storage::SnapshotJob;
-use headwater_log::{Completion, Disk, DiskTask, MemoryDisk};
+use headwater_log::{Completion, Disk, DiskError, DiskTask, Fate, MemoryDisk};
 use headwater_metadata::config::ServerConfig;
-use headwater_node::{ConnectionId, Fact, Outbox, Ticket, Wake};
+use headwater_node::{ConnectionId, Fact, Node, Outbox, Ticket, Wake};
 use headwater_types::BrokerId;
 use peers::Lane;
 use process::Step;
@@ -183,6 +184,8 @@ pub struct Reaction {
     pub facts: Vec<Fact>,
     /// Rules that were broken, and how.
     pub broken: Vec<(&'static str, String)>,
+    /// Copies of the messages that the controller has sent.
+    pub raft_messages: Vec<RaftMessage>,
 }
 
 /// One machine.
@@ -257,6 +260,33 @@ impl Machine {
     /// The broker, while one runs.
     pub fn process(&mut self) -> Option<&mut Process> {
         self.process.as_mut()
+    }
+
+    /// The node, while a broker runs.
+    pub fn node(&self) -> Option<&Arc<Node>> {
+        self.process.as_ref().map(Process::node)
+    }
+
+    /// Whether a broker runs that has joined its cluster, and whose controller votes.
+    pub fn is_full_member(&self) -> bool {
+        self.process.as_ref().is_some_and(|process| process.serves() && process.is_voter())
+    }
+
+    /// Replaces the disk by an empty one, while no broker runs. If `keeps_metadata` and there is a second log folder,
+    /// only that folder is emptied.
+    ///
+    /// # Errors
+    /// The folder cannot be removed.
+    pub fn empty(&mut self, keeps_metadata: bool) -> Result<(), DiskError> {
+        let disk = match self.config.server.log_dirs.get(1).filter(|_| keeps_metadata) {
+            Some(folder) => {
+                self.disk.run(&DiskTask::RemoveFolder(folder.clone()))?;
+                self.disk.crash(|_| Fate::Kept)
+            }
+            None => MemoryDisk::new(),
+        };
+        self.replace_disk(disk);
+        Ok(())
     }
 
     /// How the machine is set up.
@@ -454,11 +484,11 @@ impl Machine {
             reaction.broken.push(("a sound broker starts", reason.clone()));
         }
         self.refused = Some(reason);
-        if self.process.take().is_some() {
-            self.todos.clear();
-            self.life += 1;
+        if self.process.is_some() {
+            // Its connections to other controllers end with it.
+            return Reaction { broken: reaction.broken, ..self.end(End::Kill, SECOND, now) };
         }
-        // Whoever runs it tries again.
+        // The service manager tries again.
         self.replace_disk(self.disk.kill());
         let start = Alarm::Start { life: self.life };
         reaction.alarms.push((now + SECOND, start));
@@ -628,6 +658,7 @@ impl Machine {
         self.judge(&step, &mut reaction);
         reaction.outputs = step.outputs;
         reaction.facts = step.facts;
+        reaction.raft_messages = step.raft_messages;
         reaction
     }
 }

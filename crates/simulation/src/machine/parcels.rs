@@ -9,7 +9,6 @@ use headwater_metadata::command::{
 };
 use headwater_types::{BrokerId, EndOffset, ErrorCode};
 use prost::Message as _;
-use std::collections::BTreeSet;
 
 /// Bytes of the length in front of a parcel.
 const LENGTH_BYTES: usize = 4;
@@ -28,8 +27,8 @@ pub struct Parcel {
 pub enum Body {
     /// A message of Raft.
     Raft(RaftMessage),
-    /// A voter asks about the metadata folder, at a first start.
-    AskReport,
+    /// A node that does not vote yet describes its metadata folder, and asks about the receiver's.
+    AskReport(Report),
     /// The answer.
     Report(Report),
     /// A voter asks for a piece of a snapshot.
@@ -56,9 +55,9 @@ impl Parcel {
                 bytes.put_u8(0);
                 message.encode_to_vec()
             }
-            Body::AskReport => {
+            Body::AskReport(report) => {
                 bytes.put_u8(1);
-                Vec::new()
+                write_report(report)
             }
             Body::Report(report) => {
                 bytes.put_u8(2);
@@ -120,7 +119,7 @@ impl Parcel {
         let number = bytes.try_get_u64().ok()?;
         let body = match bytes.try_get_u8().ok()? {
             0 => Body::Raft(RaftMessage::decode(bytes).ok()?),
-            1 => Body::AskReport,
+            1 => Body::AskReport(read_report(bytes)?),
             2 => Body::Report(read_report(bytes)?),
             3 => Body::AskPiece(SnapshotRequest::decode(bytes).ok()?),
             4 => Body::Piece(SnapshotChunk::decode(bytes).ok()?),
@@ -154,6 +153,8 @@ fn write_report(report: &Report) -> Vec<u8> {
     bytes.put_i32(report.node.0);
     bytes.put_u32(u32::try_from(report.listed.len()).unwrap_or(u32::MAX));
     report.listed.iter().for_each(|node| bytes.put_i32(node.0));
+    bytes.put_u32(u32::try_from(report.members.len()).unwrap_or(u32::MAX));
+    report.members.iter().for_each(|member| bytes.put_u64(*member));
     bytes.put_slice(&report.record.encode());
     bytes
 }
@@ -163,6 +164,7 @@ fn read_report(mut bytes: Bytes) -> Option<Report> {
     let count = bytes.try_get_u32().ok()?;
     let listed = (0..count).map(|_| bytes.try_get_i32().ok().map(BrokerId));
     let listed = listed.collect::<Option<_>>()?;
-    // No simulated machine loses its metadata folder, so none asks for its place among the members.
-    Some(Report { node, listed, record: FolderRecord::decode(bytes)?, members: BTreeSet::new() })
+    let count = bytes.try_get_u32().ok()?;
+    let members = (0..count).map(|_| bytes.try_get_u64().ok()).collect::<Option<_>>()?;
+    Some(Report { node, listed, record: FolderRecord::decode(bytes)?, members })
 }

@@ -9,13 +9,14 @@ mod neighbours;
 use super::clock::Clock;
 use super::connection::ServerConnection;
 use super::controller::{ControllerWorld, Waiter, Wishes};
-use super::member::{CONTROLLER_TICK, Member};
+use super::member::{CONTROLLER_TICK, Hands, Member};
 use super::peers::{Lane, Peers};
 use super::{Errand, MachineConfig, Todo};
 use crate::agenda::{MS, Micros, SECOND};
 use crate::network::{MachineId, PipeId, Port};
 use crate::random::Random;
 use bytes::Bytes;
+use headwater_controller::messages::RaftMessage;
 use headwater_controller::{ControllerOptions, Driver, SnapshotEvery};
 use headwater_log::{Completion, Disk, FolderOptions, MemoryDisk, NO_TOKEN};
 use headwater_metadata::command::{Command, CommandError};
@@ -123,6 +124,8 @@ pub struct Step {
     pub facts: Vec<Fact>,
     /// What could not be done.
     pub failures: Vec<String>,
+    /// Copies of the messages that the controller has sent, for the oracle.
+    pub raft_messages: Vec<RaftMessage>,
 }
 
 impl Process {
@@ -176,7 +179,10 @@ impl Process {
             security_protocol: SecurityProtocol::Plaintext,
         }];
         if server.other_voters().next().is_some() {
-            let member = Self::join(&node, options, endpoints, clock, now, &mut random, step)?;
+            let told = clock.now(now);
+            let hands =
+                &mut Hands { node: &node, now, told, random: &mut random, out: &mut out, step };
+            let member = Self::join(options, endpoints, hands)?;
             let controller = Controller::Member(Box::new(member));
             return Ok(Self::new(config, node, disk, controller, random, out, clock, now, step));
         }
@@ -394,6 +400,7 @@ impl Process {
     /// Something that was to be done is due.
     pub fn run(&mut self, todo: Todo, clock: &Clock, now: Micros, step: &mut Step) {
         match todo {
+            Todo::Tick | Todo::Housekeeping if !self.serves() => step.todo.push((TICK_EVERY, todo)),
             Todo::Tick => {
                 self.node.tick(clock.now(now), &mut self.out);
                 step.facts = self.node.take_facts();

@@ -6,7 +6,7 @@ use headwater_log::{
     Disk, Fate, FolderOptions, Log, LogConfig, LogFolder, LogIdentity, ReadLimit, ReadSlice,
 };
 use headwater_protocol::records::ReceivedBatches;
-use headwater_types::{EndOffset, Offset, SplitMix64, TopicPartition, Uuid};
+use headwater_types::{EndOffset, LeaderEpoch, Offset, SplitMix64, TopicPartition, Uuid};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ const READ_BYTES: usize = 1 << 20;
 const RECORDS_BYTES_MAX: usize = 1 << 24;
 
 /// One replica of a partition, as the next broker would find it.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Replica {
     /// Its topic's name.
     pub topic: String,
@@ -28,6 +28,10 @@ pub struct Replica {
     pub high_watermark: EndOffset,
     /// By offset, a number that differs where records do.
     pub records: BTreeMap<i64, u64>,
+    /// By a digest of each key, the offset of its newest record, unless that is a tombstone.
+    pub table: BTreeMap<u64, i64>,
+    /// The leader epochs of its batches, in their order and without repeats.
+    pub epochs: Vec<LeaderEpoch>,
 }
 
 impl Machine {
@@ -60,11 +64,8 @@ impl Machine {
                 let (topic, partition) = (found.topic.clone(), found.partition);
                 let identity = LogIdentity { topic: topic.clone(), topic_id, partition };
                 let opened = folder.open_log(identity, Arc::new(LogConfig::default()), now_ms);
-                let replica = opened.map_err(|error| error.to_string()).and_then(|log| {
-                    let (start, end) = (log.log_start(), log.log_end());
-                    let (high_watermark, records) = (EndOffset(0), read(&log)?);
-                    Ok(Replica { topic, start, end, high_watermark, records })
-                });
+                let replica =
+                    opened.map_err(|error| error.to_string()).and_then(|log| read(topic, &log));
                 replicas.insert(TopicPartition { topic: topic_id, partition }, replica);
             }
         }
@@ -82,8 +83,9 @@ impl Machine {
 }
 
 /// All records of a log.
-fn read(log: &Log) -> Result<BTreeMap<i64, u64>, String> {
-    let mut records = BTreeMap::new();
+fn read(topic: String, log: &Log) -> Result<Replica, String> {
+    let (start, end) = (log.log_start(), log.log_end());
+    let mut replica = Replica { topic, start, end, ..Replica::default() };
     let mut from = log.log_start();
     let limit = ReadLimit { max_bytes: READ_BYTES, at_least_one: true, upper: log.log_end() };
     while from.0 < log.log_end().0 {
@@ -97,12 +99,17 @@ fn read(log: &Log) -> Result<BTreeMap<i64, u64>, String> {
             };
             for batch in ReceivedBatches::parse_fetched(bytes).batches {
                 let batch = batch.validate().map_err(|error| error.to_string())?;
+                replica.epochs.push(batch.header().leader_epoch);
                 let epoch = u64::from(batch.header().leader_epoch.0.unsigned_abs());
                 let held = batch.records(RECORDS_BYTES_MAX).map_err(|error| error.to_string())?;
                 for record in held.views() {
                     let record = record.map_err(|error| error.to_string())?;
-                    let digest = digest(digest(epoch, record.key), record.value);
-                    records.insert(record.offset.0, digest);
+                    let key = digest(0, record.key);
+                    replica.records.insert(record.offset.0, digest(key ^ epoch, record.value));
+                    match record.value {
+                        Some(_) => replica.table.insert(key, record.offset.0),
+                        None => replica.table.remove(&key),
+                    };
                 }
             }
         }
@@ -111,14 +118,15 @@ fn read(log: &Log) -> Result<BTreeMap<i64, u64>, String> {
         }
         from = read.next;
     }
-    Ok(records)
+    replica.epochs.dedup();
+    Ok(replica)
 }
 
 fn digest(before: u64, bytes: Option<&[u8]>) -> u64 {
     let Some(bytes) = bytes else { return SplitMix64::mix(before) };
+    let (words, rest) = bytes.as_chunks::<8>();
+    let words = words.iter().map(|word| u64::from_le_bytes(*word));
+    let all = words.chain(rest.iter().copied().map(u64::from));
     let begun = SplitMix64::mix(before ^ (bytes.len() as u64 + 1));
-    bytes.chunks(8).fold(begun, |hash, chunk| {
-        let word = chunk.iter().fold(0, |word, byte| (word << 8) | u64::from(*byte));
-        SplitMix64::mix(hash ^ word)
-    })
+    all.fold(begun, |hash, word| SplitMix64::mix(hash ^ word))
 }

@@ -1,100 +1,160 @@
-//! The replicas of a cluster, compared with each other at a quiet moment.
+//! Shows the metadata and the replicas of a cluster to the invariants.
 
 use super::Simulation;
 use crate::agenda::Micros;
+use crate::faults::Hazard;
+use crate::invariants::{Known, Sight, Stored};
 use crate::machine::{Machine, Replica};
 use crate::network::MachineId;
 use crate::oracle::TopicKind;
-use headwater_metadata::image::PartitionImage;
-use headwater_types::{EndOffset, TopicPartition};
-use std::collections::BTreeMap;
-
-/// What is committed every replica that is in sync holds.
-const HELD: &str = "what is committed is on every replica in sync";
-/// Below the high watermark all replicas hold the same records.
-const SAME: &str = "replicas hold the same committed records";
-
-/// The replicas of one partition by their machines.
-type Replicas<'a> = Vec<(MachineId, &'a Replica)>;
+use headwater_metadata::image::{Image, TopicImage};
+use headwater_types::EndOffset;
 
 impl Simulation {
-    /// Compares all replicas of all partitions.
-    pub(super) fn compare_replicas(&mut self, now: Micros) {
-        let oracle = &self.oracle;
-        let Some(image) = oracle.image().filter(|_| oracle.is_cluster()).cloned() else { return };
-        let spared = |name: &str| match oracle.topic(name) {
-            Some(topic) => oracle.has_rotten(topic.id),
-            None => !name.starts_with("__consumer"),
-        };
-        let power_is_lost = !self.plan.keeps_power;
-        let read = |machine: &Machine| machine.replicas(spared, power_is_lost, now);
-        let disks: Vec<_> = self.machines.iter().map(read).collect();
-        let mut broken = Vec::new();
-        for topic in image.topics().filter(|topic| !spared(&topic.name)) {
-            let is_compacted =
-                TopicKind::of(&topic.name).is_none_or(|kind| kind == TopicKind::Compacted);
-            for (partition, state) in topic.partitions() {
-                let id = TopicPartition { topic: topic.id, partition };
-                let place = oracle.partition(topic.id, partition.0);
-                let told = place.map_or(0, |place| oracle.told_before(place.key));
-                let mut replicas = Replicas::new();
-                for (number, disk) in disks.iter().enumerate() {
-                    match disk.as_ref().and_then(|disk| disk.get(&id)) {
-                        Some(Ok(replica)) => replicas.push((MachineId(number), replica)),
-                        Some(Err(problem)) => {
-                            let name = format!("{}-{partition}", topic.name);
-                            broken.push((HELD, format!("machine-{number} {name}: {problem}")));
-                        }
-                        None => {}
-                    }
-                }
-                let name = format!("{}-{partition}", topic.name);
-                let missing = compare(&replicas, state, EndOffset(told), is_compacted);
-                broken.extend(missing.map(|(rule, what)| (rule, format!("{name}: {what}"))));
+    /// A machine may have applied metadata.
+    pub(super) fn note_metadata(&mut self, id: MachineId, now: Micros) {
+        let Some(node) = self.machines.get(id.0).and_then(Machine::node) else { return };
+        let view = node.view();
+        let Some(before) = self.oracle.applied(id, &view.image) else { return };
+        for broker in view.image.brokers().filter(|one| before.broker(one.id) != Some(one)) {
+            let state = if broker.is_active() { "active" } else { "not active" };
+            self.trace.say(now, || {
+                format!("METADATA broker {} is {state} in epoch {}", broker.id, broker.epoch)
+            });
+        }
+        for partition in Known::all(&view.image) {
+            let old = before.topic(partition.id.topic);
+            if old.and_then(|topic| topic.partition(partition.id.partition))
+                != Some(partition.state)
+            {
+                self.trace.say(now, || format!("METADATA {partition}"));
             }
         }
-        for (rule, what) in broken {
-            self.oracle.violated(rule, what);
+        self.survey(now);
+    }
+
+    /// Looks at the ends of all open logs.
+    pub(super) fn survey(&mut self, now: Micros) {
+        let Some(image) = self.oracle.image().cloned() else { return };
+        if self.emptied.is_some() && self.away.is_empty() && self.unsettled().is_none() {
+            self.emptied = None;
+        }
+        for id in self.accountable(&image) {
+            let Some(node) = self.machines.get(id.0).and_then(Machine::node) else { continue };
+            let (view, broker) = (node.view(), id.broker());
+            for partition in Known::all(&image) {
+                let replica = view.partitions.get(&partition.id);
+                let Some(ends) = replica.and_then(|replica| replica.status().ends) else {
+                    continue;
+                };
+                let (log_end, high_watermark) = (ends.log_end, ends.high_watermark);
+                self.trace.say_of(id, now, || {
+                    let (topic, index, start) = (partition.topic, partition.id.partition, ends.log_start);
+                    format!("REPLICA {topic}-{index} holds {start}..{log_end}, committed to {high_watermark}")
+                });
+                if !self.oracle.has_rotten(partition.id.topic)
+                    && !self.oracle.was_unclean(partition.id)
+                {
+                    self.oracle.see(&Sight::Running { partition, broker, log_end, high_watermark });
+                }
+            }
+        }
+    }
+
+    /// The machines whose replicas must be as the metadata says. The controller learns of a lost disk only when the
+    /// broker returns.
+    fn accountable(&self, image: &Image) -> Vec<MachineId> {
+        self.machine_ids()
+            .filter(|id| self.emptied != Some(*id) || self.is_active(*id, image))
+            .collect()
+    }
+
+    /// Whether no machine of this run loses its power.
+    pub(super) fn keeps_power(&self) -> bool {
+        self.plan.cluster.as_ref().is_some_and(|cluster| cluster.hazard == Hazard::Kills)
+    }
+
+    /// Compares the replicas on all disks while faults go on.
+    pub(super) fn compare_replicas(&mut self, now: Micros) {
+        self.compare(
+            |_| true,
+            Moment { power_is_lost: !self.keeps_power(), is_at_rest: false },
+            now,
+        );
+    }
+
+    /// Compares them when the cluster has settled. If a topic's durability was raised, all of it is synced by now.
+    pub(super) fn compare_replicas_at_rest(&mut self, now: Micros) {
+        let is_synced = |topic: &TopicImage| {
+            topic.configs.get("durability").is_none_or(|value| **value == *"fsync")
+        };
+        self.compare(is_synced, Moment { power_is_lost: true, is_at_rest: true }, now);
+        if self.keeps_power() {
+            self.compare(
+                |topic| !is_synced(topic),
+                Moment { power_is_lost: false, is_at_rest: true },
+                now,
+            );
+        }
+    }
+
+    fn compare(&mut self, wanted: impl Fn(&TopicImage) -> bool, moment: Moment, now: Micros) {
+        let Some(image) = self.oracle.image().cloned() else { return };
+        let spared = |name: &str| {
+            image
+                .topic_named(name)
+                .is_none_or(|topic| !wanted(topic) || self.oracle.has_rotten(topic.id))
+        };
+        let read = |id: MachineId| {
+            Some((
+                id.broker(),
+                self.machines.get(id.0)?.replicas(spared, moment.power_is_lost, now)?,
+            ))
+        };
+        let disks: Vec<_> = self.accountable(&image).into_iter().filter_map(read).collect();
+        let partitions: Vec<_> = Known::all(&image).filter(|one| !spared(one.topic)).collect();
+        let empty = Replica::default();
+        for partition in partitions {
+            let id = partition.id;
+            // After an unclean election the replicas differ until all have followed the new leader.
+            let was_unclean = self.oracle.was_unclean(id);
+            if was_unclean && !moment.is_at_rest {
+                continue;
+            }
+            let mut replicas = Vec::new();
+            for (broker, disk) in
+                disks.iter().filter(|(broker, _)| partition.state.replicas.contains(broker))
+            {
+                match disk.get(&id) {
+                    Some(Ok(replica)) => replicas.push((*broker, replica)),
+                    Some(Err(problem)) => {
+                        let what = format!("{partition} on broker {broker}: {problem}");
+                        self.oracle.violated("every replica can be read", what);
+                    }
+                    None => replicas.push((*broker, &empty)),
+                }
+            }
+            let place = self.oracle.partition(id.topic, id.partition.0).filter(|_| !was_unclean);
+            let told = EndOffset(place.map_or(0, |place| self.oracle.told_before(place.key)));
+            let committed =
+                replicas.iter().map(|(_, replica)| replica.high_watermark).fold(told, Ord::max);
+            let is_compacted =
+                TopicKind::of(partition.topic).is_none_or(|kind| kind == TopicKind::Compacted);
+            self.oracle.see(&Sight::Stored(&Stored {
+                partition,
+                replicas,
+                committed,
+                is_compacted,
+            }));
         }
     }
 }
 
-/// Says what is wrong with the replicas of a partition. `told`: a producer was told that everything before it is
-/// kept.
-fn compare(
-    replicas: &Replicas<'_>,
-    state: &PartitionImage,
-    told: EndOffset,
-    is_compacted: bool,
-) -> Option<(&'static str, String)> {
-    let known = replicas.iter().map(|(_, replica)| replica.high_watermark);
-    let committed = known.chain([told]).max().unwrap_or_default();
-    let is_in_sync =
-        |id: MachineId| state.isr.iter().any(|one| MachineId::of_broker(*one) == Some(id));
-    let mut sound: BTreeMap<i64, (MachineId, u64)> = BTreeMap::new();
-    for &(id, replica) in replicas {
-        if is_in_sync(id) && replica.end < committed {
-            return Some((HELD, format!("{} ends at {} of {committed}", id.host(), replica.end)));
-        }
-        let until = if is_in_sync(id) { committed } else { replica.high_watermark };
-        for (&offset, &digest) in replica.records.range(..until.0) {
-            let (other, known) = *sound.entry(offset).or_insert((id, digest));
-            if known != digest {
-                let what = format!("{} and {} differ at {offset}", other.host(), id.host());
-                return Some((SAME, what));
-            }
-        }
-    }
-    if is_compacted {
-        return None;
-    }
-    for &(id, replica) in replicas {
-        let until = if is_in_sync(id) { committed } else { replica.high_watermark };
-        let held = replica.start.0..until.0.max(replica.start.0);
-        let lacks = sound.range(held).find(|(offset, _)| !replica.records.contains_key(offset));
-        if let Some((offset, (other, _))) = lacks {
-            return Some((SAME, format!("{} lacks {offset} of {}", id.host(), other.host())));
-        }
-    }
-    None
+/// The conditions of a comparison.
+#[derive(Clone, Copy)]
+struct Moment {
+    /// Whether the disks are read as a power cut would leave them.
+    power_is_lost: bool,
+    /// Whether all replicas are in sync.
+    is_at_rest: bool,
 }

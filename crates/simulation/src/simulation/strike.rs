@@ -8,6 +8,14 @@ use crate::network::{ClientId, MachineId, Party, Side};
 use crate::random::Random;
 
 impl Simulation {
+    /// Whether the cluster must survive a fault now. It need not survive the loss of two disks at once, nor that of
+    /// one before its first start is over.
+    pub(super) fn is_survivable(&self, fault: &Fault) -> bool {
+        let has_begun =
+            self.oracle.image().is_some_and(|image| image.broker_count() == self.machines.len());
+        !matches!(fault.kind, FaultKind::Emptied { .. }) || (has_begun && self.emptied.is_none())
+    }
+
     /// Has a fault happen.
     pub(super) fn strike(&mut self, fault: &Fault, now: Micros) {
         self.oracle.trouble(now + fault.kind.lasts() + self.aftermath);
@@ -59,6 +67,32 @@ impl Simulation {
                 self.network.cut(server, other, now + time);
             }
             FaultKind::Island { time } => self.network.isolate(id, now + time),
+            FaultKind::Split { further, time } => {
+                let all: Vec<Party> = self.in_turn_from(id).map(Party::Machine).collect();
+                let (few, others) = all.split_at(1 + further % (count / 2).max(1));
+                for (&one, &other) in
+                    few.iter().flat_map(|one| others.iter().map(move |other| (one, other)))
+                {
+                    self.network.cut(one, other, now + time);
+                    self.network.cut(other, one, now + time);
+                }
+            }
+            FaultKind::Roll { down, gap } => {
+                for (turn, id) in (0..).zip(self.in_turn_from(id)) {
+                    self.agenda.after(turn * (down + gap), Event::Roll(id, down));
+                }
+            }
+            FaultKind::Emptied { keeps_metadata, down } => {
+                self.end(id, End::Kill, down, now);
+                self.emptied = Some(id);
+                if let Some(Err(error)) =
+                    self.machines.get_mut(id.0).map(|one| one.empty(keeps_metadata))
+                {
+                    self.oracle.violated("the simulation is sound", error.to_string());
+                }
+            }
+            // The operator sends these.
+            FaultKind::Elect { .. } | FaultKind::Reassign { .. } | FaultKind::Drain => {}
             FaultKind::Blackout { down, seed } => {
                 let mut random = Random::named(seed, "blackout");
                 for id in self.machine_ids() {
@@ -67,6 +101,12 @@ impl Simulation {
                 }
             }
         }
+    }
+
+    /// All machines, beginning with one.
+    fn in_turn_from(&self, first: MachineId) -> impl Iterator<Item = MachineId> + use<> {
+        let count = self.machines.len();
+        (0..count).map(move |turn| MachineId((first.0 + turn) % count))
     }
 
     /// A machine loses power, and bits on its disk have changed when it comes back.

@@ -7,28 +7,24 @@ use crate::machine::clock::Clock;
 use crate::machine::member::{Hands, Member, MemberStart};
 use crate::machine::peers::{Answered, Lane};
 use crate::network::{MachineId, PipeId};
-use crate::random::Random;
 use headwater_controller::ControllerOptions;
 use headwater_controller::core::raft_id_of;
 use headwater_metadata::config::{BrokerConfig, Layers, VoterAddress};
 use headwater_metadata::image::Endpoint;
-use headwater_node::{Node, Outbox, Wake, start};
+use headwater_node::{Wake, start};
 use headwater_types::Uuid;
 
 impl Process {
     /// Opens the controller of a machine whose quorum has other voters. The broker joins their cluster later.
     pub(super) fn join(
-        node: &Node,
         options: ControllerOptions,
         endpoints: Vec<Endpoint>,
-        clock: &Clock,
-        now: Micros,
-        random: &mut Random,
-        step: &mut Step,
+        hands: &mut Hands<'_>,
     ) -> Result<Member, String> {
+        let node = hands.node;
         let server = node.server();
         let mut registration =
-            start::registration(node, endpoints, Uuid::from_random(random.bytes()));
+            start::registration(node, endpoints, Uuid::from_random(hands.random.bytes()));
         registration.fenced = true;
         let settings = BrokerConfig::resolve(Layers::at_start(server));
         let peer = |(id, address): (_, &VoterAddress)| {
@@ -41,10 +37,23 @@ impl Process {
             beat_every: settings.broker_heartbeat_interval_ms.saturating_mul(MS),
             session: settings.broker_session_timeout_ms.saturating_mul(MS),
         };
-        let told = clock.now(now);
-        // Without a driver that has come far, nothing asks for anything yet.
-        let out = &mut Outbox::new();
-        Member::open(start, &mut Hands { node, now, told, random, out, step })
+        Member::open(start, hands)
+    }
+
+    /// Whether the broker has joined its cluster. The shell starts its timers only then.
+    pub fn serves(&self) -> bool {
+        match &self.controller {
+            Controller::Alone(_) => true,
+            Controller::Member(member) => member.serves(),
+        }
+    }
+
+    /// Whether the controller knows that it is a voter.
+    pub fn is_voter(&self) -> bool {
+        match &self.controller {
+            Controller::Alone(_) => true,
+            Controller::Member(member) => member.is_voter(),
+        }
     }
 
     /// Has the controller of a quorum do something, and hands on what follows.

@@ -1,0 +1,199 @@
+//! The operator of a cluster. It carries out those faults of the plan that are requests: elections, reassignments and
+//! their cancellation. It sends each request once.
+
+use super::administrator::{TIMEOUT_MS, ask, draw_replica_count, expect};
+use super::desk::{Desk, Role, Workload};
+use crate::agenda::Micros;
+use crate::faults::{Fault, FaultKind, Hazard};
+use crate::invariants::Known;
+use crate::network::MachineId;
+use crate::oracle::Oracle;
+use crate::random::Random;
+use headwater_client::core::Answer;
+use headwater_metadata::image::Image;
+use headwater_protocol::messages::alter_partition_reassignments::{
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ReassignablePartition,
+    ReassignableTopic,
+};
+use headwater_protocol::messages::elect_leaders::{
+    ElectLeadersRequest, ElectLeadersResponse, TopicPartitions,
+};
+use headwater_types::{BrokerId, ErrorCode};
+use std::collections::{BTreeMap, VecDeque};
+
+/// How often the operator looks whether an order is due, in ms.
+const LOOK_EVERY_MS: u64 = 100;
+/// How many of a thousand partitions a reassignment names.
+const REASSIGNED_PER_MILLE: u64 = 250;
+
+/// The operator.
+#[derive(Debug)]
+pub struct Operator {
+    hazard: Hazard,
+    /// In the order of their times.
+    orders: VecDeque<(Micros, Order)>,
+    under_way: Option<Order>,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Order {
+    Elect { is_unclean: bool },
+    Reassign { seed: u64 },
+    Drain(BrokerId),
+    Cancel,
+}
+
+impl Operator {
+    /// The operator of a run with these faults.
+    pub fn new(hazard: Hazard, faults: &[Fault]) -> Self {
+        let mut orders = Vec::new();
+        for Fault { at, machine, kind } in faults {
+            match *kind {
+                FaultKind::Elect { is_unclean } => orders.push((*at, Order::Elect { is_unclean })),
+                FaultKind::Reassign { seed, cancel_after } => {
+                    orders.push((*at, Order::Reassign { seed }));
+                    orders.extend(cancel_after.map(|after| (at + after, Order::Cancel)));
+                }
+                FaultKind::Drain => orders.push((*at, Order::Drain(MachineId(*machine).broker()))),
+                _ => {}
+            }
+        }
+        orders.sort_by_key(|(at, _)| *at);
+        Self { hazard, orders: orders.into(), under_way: None }
+    }
+
+    fn send(&self, order: Order, desk: &mut Desk<'_>) -> bool {
+        let Some(image) = desk.oracle.image().cloned() else { return false };
+        let brokers: Vec<BrokerId> = image.brokers().map(|broker| broker.id).collect();
+        let all = Known::all(&image);
+        let request = match order {
+            Order::Elect { is_unclean } => return ask(&election(&image, is_unclean), desk),
+            Order::Reassign { seed } => {
+                let mut random = Random::new(seed);
+                reassignment(all.filter_map(|partition| {
+                    let mut target = brokers.clone();
+                    target.sort_by_cached_key(|_| random.draw());
+                    target.truncate(draw_replica_count(self.hazard, brokers.len(), &mut random));
+                    random.per_mille(REASSIGNED_PER_MILLE).then_some((partition, Some(target)))
+                }))
+            }
+            Order::Drain(drained) => {
+                let held = all.filter(|partition| partition.state.replicas.contains(&drained));
+                reassignment(held.map(|partition| {
+                    let replicas = &partition.state.replicas;
+                    let kept = replicas.iter().filter(|id| **id != drained);
+                    let new = brokers.iter().find(|id| !replicas.contains(id));
+                    (partition, Some(kept.chain(new).copied().collect()))
+                }))
+            }
+            Order::Cancel => reassignment(all.map(|partition| (partition, None))),
+        };
+        ask(&request, desk)
+    }
+}
+
+fn election(image: &Image, is_unclean: bool) -> ElectLeadersRequest {
+    let topics = image.topics().filter(|topic| Oracle::allows_unclean_elections(&topic.name));
+    let topics = topics.map(|topic| TopicPartitions {
+        topic: (&*topic.name).into(),
+        partitions: topic.partitions().map(|(index, _)| index.0).collect(),
+        ..TopicPartitions::default()
+    });
+    ElectLeadersRequest {
+        election_type: i8::from(is_unclean),
+        topic_partitions: is_unclean.then(|| topics.collect()),
+        timeout_ms: TIMEOUT_MS,
+        ..ElectLeadersRequest::default()
+    }
+}
+
+/// The request for new replicas of partitions. `None` cancels a partition's reassignment.
+fn reassignment<'a>(
+    targets: impl Iterator<Item = (Known<'a>, Option<Vec<BrokerId>>)>,
+) -> AlterPartitionReassignmentsRequest {
+    let mut topics: BTreeMap<&str, Vec<ReassignablePartition>> = BTreeMap::new();
+    for (partition, target) in targets {
+        topics.entry(partition.topic).or_default().push(ReassignablePartition {
+            partition_index: partition.id.partition.0,
+            replicas: target.map(|target| target.iter().map(|id| id.0).collect()),
+            ..ReassignablePartition::default()
+        });
+    }
+    let topics = topics.into_iter().map(|(name, partitions)| ReassignableTopic {
+        name: name.into(),
+        partitions,
+        ..ReassignableTopic::default()
+    });
+    AlterPartitionReassignmentsRequest {
+        timeout_ms: TIMEOUT_MS,
+        topics: topics.collect(),
+        ..Default::default()
+    }
+}
+
+/// All error codes in the answer to an order.
+fn codes(order: Order, answer: Answer, desk: &mut Desk<'_>) -> Option<Vec<i16>> {
+    if let Order::Elect { .. } = order {
+        let response = desk.read::<ElectLeadersResponse>(answer)?;
+        let all = response.replica_election_results.iter().flat_map(|one| &one.partition_result);
+        return Some(all.map(|one| one.error_code).chain([response.error_code]).collect());
+    }
+    let response = desk.read::<AlterPartitionReassignmentsResponse>(answer)?;
+    let all = response.responses.iter().flat_map(|topic| &topic.partitions);
+    Some(all.map(|one| one.error_code).chain([response.error_code]).collect())
+}
+
+impl Workload for Operator {
+    fn name(&self) -> String {
+        "operator".to_owned()
+    }
+
+    fn role(&self) -> Role {
+        Role::Changes
+    }
+
+    fn ready(&mut self, _: &mut Desk<'_>) {}
+
+    fn answered(&mut self, _: u64, answer: Answer, desk: &mut Desk<'_>) {
+        let Some(order) = self.under_way.take() else { return };
+        let may: &[ErrorCode] = match order {
+            Order::Elect { .. } => &[
+                ErrorCode::ElectionNotNeeded,
+                ErrorCode::PreferredLeaderNotAvailable,
+                ErrorCode::EligibleLeadersNotAvailable,
+            ],
+            Order::Reassign { .. } | Order::Drain(_) => &[],
+            // A cancellation is refused if only new replicas have all records.
+            Order::Cancel => {
+                &[ErrorCode::NoReassignmentInProgress, ErrorCode::InvalidReplicaAssignment]
+            }
+        };
+        let command = format!("{order:?}");
+        for code in codes(order, answer, desk).unwrap_or_default() {
+            expect(ErrorCode::from_code(code), may, &command, desk);
+        }
+    }
+
+    fn failed(&mut self, _: u64, _: &mut Desk<'_>) {
+        self.under_way = None;
+    }
+
+    fn wake(&mut self, desk: &mut Desk<'_>) {
+        let Some(&(at, order)) = self.orders.front() else { return };
+        if at <= desk.now() && self.under_way.is_none() && self.send(order, desk) {
+            desk.oracle.count_operation();
+            self.orders.pop_front();
+            self.under_way = Some(order);
+        }
+        desk.wake_after_ms(LOOK_EVERY_MS);
+    }
+
+    fn wind_down(&mut self) {
+        self.orders.clear();
+    }
+
+    fn missing(&self) -> Option<String> {
+        let next = self.under_way.or(self.orders.front().map(|(_, order)| *order));
+        next.map(|order| format!("{order:?}"))
+    }
+}

@@ -1,0 +1,124 @@
+//! The metadata of a cluster.
+
+use super::{Invariant, Sight};
+use headwater_metadata::image::{Image, PartitionImage};
+use headwater_types::{EndOffset, TopicPartition};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// How many images are remembered.
+const IMAGES_MAX: usize = 500;
+
+/// All machines have the same image at the same position of the metadata log.
+#[derive(Debug, Default)]
+pub struct SameMetadata {
+    images: BTreeMap<EndOffset, Arc<Image>>,
+}
+
+impl Invariant for SameMetadata {
+    fn rule(&self) -> &'static str {
+        "metadata is the same everywhere"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::Applied { machine, image } = *sight else { return None };
+        if self.images.len() > IMAGES_MAX {
+            self.images.pop_first();
+        }
+        let end = image.position().end;
+        let known = self.images.entry(end).or_insert_with(|| Arc::clone(image));
+        (known != image)
+            .then(|| format!("{} has other metadata than others at {end}", machine.host()))
+    }
+}
+
+/// Each change of a partition raises its partition epoch, and each change of its leader raises its leader epoch.
+#[derive(Debug, Default)]
+pub struct RisingEpochs {
+    states: BTreeMap<TopicPartition, PartitionImage>,
+}
+
+impl Invariant for RisingEpochs {
+    fn rule(&self) -> &'static str {
+        "the epochs of a partition rise with its changes"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::Decided { partition, .. } = *sight else { return None };
+        let new = partition.state;
+        if self.states.get(&partition.id) == Some(new) {
+            return None;
+        }
+        let old = self.states.insert(partition.id, new.clone())?;
+        let least = old.leader_epoch.0 + i32::from(new.leader != old.leader);
+        (new.partition_epoch <= old.partition_epoch || new.leader_epoch.0 < least)
+            .then(|| format!("{partition} follows {old:?}"))
+    }
+}
+
+/// The leader is in sync. In-sync and eligible replicas are assigned ones, and no replica is both. No fenced broker is
+/// in sync.
+#[derive(Debug)]
+pub struct SoundSets;
+
+impl Invariant for SoundSets {
+    fn rule(&self) -> &'static str {
+        "the sets of a partition's replicas fit each other"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::Decided { partition, image } = *sight else { return None };
+        let PartitionImage { replicas, isr, elr, leader, .. } = partition.state;
+        let problem = if leader.is_some_and(|leader| !isr.contains(&leader)) {
+            "the leader is not in sync"
+        } else if isr.iter().chain(elr).any(|id| !replicas.contains(id)) {
+            "a candidate is no replica"
+        } else if isr.iter().any(|id| elr.contains(id)) {
+            "a replica is in sync and eligible"
+        } else if isr.iter().any(|id| image.broker(*id).is_none_or(|broker| broker.fenced)) {
+            "a fenced broker is in sync"
+        } else {
+            return None;
+        };
+        Some(format!("{partition}: {problem}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::Known;
+    use headwater_types::{BrokerId, LeaderEpoch};
+
+    fn see(rule: &mut dyn Invariant, state: &PartitionImage) -> Option<String> {
+        rule.see(&Sight::Decided { partition: Known::example(state), image: &Image::default() })
+    }
+
+    #[test]
+    fn a_new_leader_needs_both_epochs_to_rise() {
+        let mut rule = RisingEpochs::default();
+        let mut is_broken = |leader, epoch, partition_epoch| {
+            let (leader, leader_epoch) = (Some(BrokerId(leader)), LeaderEpoch(epoch));
+            let state =
+                PartitionImage { leader, leader_epoch, partition_epoch, ..Default::default() };
+            see(&mut rule, &state).is_some()
+        };
+        assert_eq!([is_broken(1, 0, 0), is_broken(1, 0, 0), is_broken(2, 1, 1)], [false; 3]);
+        assert_eq!([is_broken(3, 1, 2), is_broken(1, 2, 2)], [true; 2]);
+    }
+
+    #[test]
+    fn each_misfit_of_the_sets_is_named() {
+        let one = || vec![BrokerId(1)];
+        let sound = PartitionImage { replicas: one(), elr: one(), ..PartitionImage::default() };
+        assert_eq!(see(&mut SoundSets, &sound), None);
+        for (state, problem) in [
+            (PartitionImage { leader: Some(BrokerId(1)), ..sound.clone() }, "not in sync"),
+            (PartitionImage { replicas: Vec::new(), ..sound.clone() }, "no replica"),
+            (PartitionImage { isr: one(), ..sound.clone() }, "and eligible"),
+            (PartitionImage { isr: one(), elr: Vec::new(), ..sound }, "fenced"),
+        ] {
+            assert!(see(&mut SoundSets, &state).is_some_and(|told| told.contains(problem)));
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! The promises of the controllers, as their messages show them. They hold over restarts and power cuts.
+
+use super::{Invariant, Sight};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+
+/// Kinds of messages, as the crate `raft` numbers them.
+const APPEND: u32 = 3;
+const REQUEST_VOTE: u32 = 5;
+const VOTE: u32 = 6;
+
+/// A voter gives one vote in a term. A candidate has voted for itself.
+#[derive(Debug, Default)]
+pub struct OneVote {
+    /// By voter and term.
+    votes: BTreeMap<(u64, u64), u64>,
+}
+
+impl Invariant for OneVote {
+    fn rule(&self) -> &'static str {
+        "a voter votes once in a term"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::Raft(message) = *sight else { return None };
+        let (voter, term) = (message.from, message.term);
+        let vote = match message.kind {
+            REQUEST_VOTE => voter,
+            VOTE if !message.reject => message.to,
+            _ => return None,
+        };
+        let known = *self.votes.entry((voter, term)).or_insert(vote);
+        (known != vote).then(|| format!("{voter} votes for {known} and {vote} in term {term}"))
+    }
+}
+
+/// One controller leads in a term.
+#[derive(Debug, Default)]
+pub struct OneController {
+    /// By term.
+    leaders: BTreeMap<u64, u64>,
+}
+
+impl Invariant for OneController {
+    fn rule(&self) -> &'static str {
+        "the quorum has one leader in a term"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::Raft(message) = *sight else { return None };
+        let (leader, term) = (message.kind == APPEND).then_some((message.from, message.term))?;
+        let known = *self.leaders.entry(term).or_insert(leader);
+        (known != leader).then(|| format!("{known} and {leader} lead in term {term}"))
+    }
+}
+
+/// Entries with the same index and term have the same content.
+#[derive(Debug, Default)]
+pub struct SameEntries {
+    entries: BTreeMap<(u64, u64), Bytes>,
+}
+
+impl Invariant for SameEntries {
+    fn rule(&self) -> &'static str {
+        "an index and a term name one entry of the metadata log"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::Raft(message) = *sight else { return None };
+        message.entries.iter().find_map(|entry| {
+            let (index, term) = (entry.index, entry.term);
+            let known = self.entries.entry((index, term)).or_insert_with(|| entry.data.clone());
+            (*known != entry.data).then(|| format!("entry {index} of term {term} has changed"))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use headwater_controller::messages::{RaftEntry, RaftMessage};
+
+    fn broken<const N: usize>(mut rule: impl Invariant, messages: [RaftMessage; N]) -> [bool; N] {
+        messages.map(|message| rule.see(&Sight::Raft(&message)).is_some())
+    }
+
+    fn message(kind: u32, from: u64, term: u64) -> RaftMessage {
+        RaftMessage { kind, from, to: 9, term, ..RaftMessage::default() }
+    }
+
+    #[test]
+    fn a_candidate_has_no_vote_left() {
+        let refusal = RaftMessage { reject: true, ..message(VOTE, 1, 4) };
+        let sent = [message(REQUEST_VOTE, 1, 4), refusal, message(VOTE, 1, 5), message(VOTE, 1, 4)];
+        assert_eq!(broken(OneVote::default(), sent), [false, false, false, true]);
+    }
+
+    #[test]
+    fn a_second_leader_of_a_term_is_reported() {
+        let sent = [message(APPEND, 1, 4), message(APPEND, 2, 5), message(APPEND, 2, 4)];
+        assert_eq!(broken(OneController::default(), sent), [false, false, true]);
+    }
+
+    #[test]
+    fn only_a_later_term_replaces_an_entry() {
+        let sent = [(4, "a"), (5, "b"), (4, "b")].map(|(term, data)| {
+            let entry = RaftEntry { index: 7, term, data: data.into(), ..RaftEntry::default() };
+            RaftMessage { entries: vec![entry], ..message(APPEND, 1, term) }
+        });
+        assert_eq!(broken(SameEntries::default(), sent), [false, false, true]);
+    }
+}

@@ -1,0 +1,183 @@
+//! The replicas of a partition, as their disks hold them.
+
+use super::{Invariant, Known, Sight};
+use crate::machine::Replica;
+use headwater_types::{BrokerId, EndOffset};
+use std::collections::BTreeMap;
+
+/// The replicas of one partition.
+#[derive(Debug)]
+pub struct Stored<'a> {
+    /// The partition.
+    pub partition: Known<'a>,
+    /// The replicas on the disks that could be read.
+    pub replicas: Vec<(BrokerId, &'a Replica)>,
+    /// A broker or a producer knows that everything before it is committed.
+    pub committed: EndOffset,
+    /// Whether compaction may have removed records.
+    pub is_compacted: bool,
+}
+
+impl Stored<'_> {
+    /// The records of a replica before this end are committed ones.
+    fn committed_on(&self, broker: BrokerId, replica: &Replica) -> EndOffset {
+        if self.partition.is_candidate(broker) { self.committed } else { replica.high_watermark }
+    }
+}
+
+/// The disk of each replica that is in sync or eligible holds all committed records.
+#[derive(Debug)]
+pub struct CommittedIsHeld;
+
+impl Invariant for CommittedIsHeld {
+    fn rule(&self) -> &'static str {
+        "committed records are on the disk of every replica that may be elected"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::Stored(Stored { partition, replicas, committed, .. }) = *sight else {
+            return None;
+        };
+        let mut candidates = replicas.iter().filter(|(broker, _)| partition.is_candidate(*broker));
+        let (broker, short) = candidates.find(|(_, replica)| replica.end < *committed)?;
+        Some(format!("{partition}: broker {broker} ends at {} of {committed}", short.end))
+    }
+}
+
+/// Below the high watermark all replicas hold the same records, except for those that compaction has removed.
+#[derive(Debug)]
+pub struct SameRecords;
+
+impl Invariant for SameRecords {
+    fn rule(&self) -> &'static str {
+        "replicas hold the same committed records"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::Stored(stored) = *sight else { return None };
+        let partition = stored.partition;
+        let mut all: BTreeMap<i64, (BrokerId, u64)> = BTreeMap::new();
+        for &(broker, replica) in &stored.replicas {
+            let until = stored.committed_on(broker, replica);
+            for (&offset, &digest) in replica.records.range(..until.0) {
+                let (other, known) = *all.entry(offset).or_insert((broker, digest));
+                if known != digest {
+                    return Some(format!(
+                        "{partition}: brokers {other} and {broker} differ at {offset}"
+                    ));
+                }
+            }
+        }
+        if stored.is_compacted {
+            return None;
+        }
+        stored.replicas.iter().find_map(|&(broker, replica)| {
+            // A follower outside the in-sync set may know of committed records that it has not synced yet.
+            let until = stored.committed_on(broker, replica).min(replica.end);
+            let mut held = all.range(replica.start.0..until.0.max(replica.start.0));
+            let (offset, (other, _)) =
+                held.find(|(offset, _)| !replica.records.contains_key(offset))?;
+            Some(format!("{partition}: broker {broker} lacks {offset} of broker {other}"))
+        })
+    }
+}
+
+/// Compacted replicas that end at the high watermark give the same newest record for each key, and have deleted the
+/// same keys.
+#[derive(Debug)]
+pub struct SameTables;
+
+impl Invariant for SameTables {
+    fn rule(&self) -> &'static str {
+        "compacted replicas have the same value for each key"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::Stored(stored) = *sight else { return None };
+        let partition = stored.partition;
+        let mut level = stored.replicas.iter().filter(|(broker, replica)| {
+            stored.is_compacted
+                && partition.is_candidate(*broker)
+                && replica.end == stored.committed
+        });
+        let first = level.next()?;
+        let mut pairs = level.flat_map(|other| [(first, other), (other, first)]);
+        pairs.find_map(|((has, own), (lacks, other))| {
+            let (_, offset) =
+                own.table.iter().find(|(key, offset)| other.table.get(key) != Some(offset))?;
+            Some(format!("{partition}: offset {offset} counts on broker {has}, and not on {lacks}"))
+        })
+    }
+}
+
+/// The leader epochs of a log never fall, and none is newer than the partition's.
+#[derive(Debug)]
+pub struct EpochsInOrder;
+
+impl Invariant for EpochsInOrder {
+    fn rule(&self) -> &'static str {
+        "the epochs of a log never fall"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::Stored(Stored { partition, replicas, .. }) = *sight else { return None };
+        let newest = &partition.state.leader_epoch;
+        let (broker, replica) = replicas
+            .iter()
+            .find(|(_, replica)| !replica.epochs.iter().chain([newest]).is_sorted())?;
+        Some(format!("{partition}: broker {broker} has {:?}", replica.epochs))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use headwater_metadata::image::PartitionImage;
+    use headwater_types::LeaderEpoch;
+
+    fn sound() -> Replica {
+        let (records, table) = ([(0, 10), (1, 11)].into(), [(7, 1)].into());
+        Replica { end: EndOffset(2), records, table, ..Replica::default() }
+    }
+
+    /// Whether a replica breaks a rule that is in sync beside a sound one.
+    fn breaks(mut rule: impl Invariant, replica: &Replica, is_compacted: bool) -> bool {
+        let (isr, leader_epoch) = (vec![BrokerId(1), BrokerId(2)], LeaderEpoch(5));
+        let (state, sound) = (PartitionImage { isr, leader_epoch, ..Default::default() }, sound());
+        let replicas = vec![(BrokerId(1), &sound), (BrokerId(2), replica)];
+        let partition = Known::example(&state);
+        let stored = Stored { partition, replicas, committed: EndOffset(2), is_compacted };
+        rule.see(&Sight::Stored(&stored)).is_some()
+    }
+
+    #[test]
+    fn a_short_log_is_reported() {
+        assert!(!breaks(CommittedIsHeld, &sound(), false));
+        assert!(breaks(CommittedIsHeld, &Replica { end: EndOffset(1), ..sound() }, false));
+    }
+
+    #[test]
+    fn compaction_may_remove_a_record_and_not_change_it() {
+        let lacking = Replica { records: [(1, 11)].into(), ..sound() };
+        assert!(breaks(SameRecords, &lacking, false));
+        assert!(!breaks(SameRecords, &lacking, true));
+        assert!(breaks(SameRecords, &Replica { records: [(1, 12)].into(), ..sound() }, true));
+    }
+
+    #[test]
+    fn a_key_that_only_one_replica_has_is_reported() {
+        assert!(!breaks(SameTables, &sound(), true));
+        for table in [BTreeMap::new(), [(7, 1), (8, 0)].into()] {
+            assert!(breaks(SameTables, &Replica { table, ..sound() }, true));
+        }
+    }
+
+    #[test]
+    fn epochs_rise_up_to_the_leaders() {
+        let broken = [[1, 5], [2, 1], [1, 6]].map(|epochs| {
+            let replica = Replica { epochs: epochs.map(LeaderEpoch).into(), ..sound() };
+            breaks(EpochsInOrder, &replica, false)
+        });
+        assert_eq!(broken, [false, true, true]);
+    }
+}

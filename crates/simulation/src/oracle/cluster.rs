@@ -1,0 +1,73 @@
+//! The oracle's knowledge of a cluster: the newest metadata of all machines.
+
+use super::{Oracle, TopicKind};
+use crate::client::UNCLEAN_TABLE;
+use crate::invariants::{Known, Sight};
+use crate::network::MachineId;
+use headwater_metadata::image::Image;
+use headwater_types::{EndOffset, PartitionIndex, TopicId, TopicPartition};
+use std::sync::Arc;
+
+impl Oracle {
+    /// A machine has applied metadata. Returns the image that was the newest until now, if this one is newer.
+    pub fn applied(&mut self, machine: MachineId, image: &Arc<Image>) -> Option<Arc<Image>> {
+        let end = image.position().end;
+        if self.applied.insert(machine, end) == Some(end) || end == EndOffset(0) {
+            return None;
+        }
+        self.see(&Sight::Applied { machine, image });
+        if self.image.as_ref().is_some_and(|newest| newest.position().end >= end) {
+            return None;
+        }
+        for partition in Known::all(image) {
+            let Known { id, state, .. } = partition;
+            self.see(&Sight::Decided { partition, image });
+            if let Some(leader) = state.leader {
+                self.see(&Sight::Leads { partition: id, epoch: state.leader_epoch, leader });
+            }
+            if state.leader_recovering {
+                self.elected_uncleanly(partition);
+            }
+        }
+        Some(self.image.replace(Arc::clone(image)).unwrap_or_default())
+    }
+
+    fn elected_uncleanly(&mut self, partition: Known<'_>) {
+        let Known { topic, id, .. } = partition;
+        if !Self::allows_unclean_elections(topic) {
+            self.violated(
+                "an election is clean unless somebody allows another",
+                partition.to_string(),
+            );
+        }
+        self.unclean.insert(id);
+        let key = self.partition(id.topic, id.partition.0).map(|place| place.key);
+        if let Some(key) = key.filter(|key| !self.is_rotten(*key)) {
+            self.excuse(key);
+        }
+    }
+
+    /// Whether the clients of a topic expect to lose records in an unclean election.
+    pub fn allows_unclean_elections(topic: &str) -> bool {
+        TopicKind::of(topic) == Some(TopicKind::Victim) || topic == UNCLEAN_TABLE
+    }
+
+    /// Whether a partition has had an unclean election.
+    pub fn was_unclean(&self, partition: TopicPartition) -> bool {
+        self.unclean.contains(&partition)
+    }
+
+    /// The newest metadata that any of several machines has applied.
+    pub fn image(&self) -> Option<&Arc<Image>> {
+        self.image.as_ref()
+    }
+
+    /// Where a partition is led, if that is anywhere.
+    pub fn leader(&self, topic: TopicId, partition: i32) -> Option<MachineId> {
+        if !self.is_cluster() {
+            return Some(MachineId(0));
+        }
+        let topic = self.image()?.topic(topic)?;
+        MachineId::of_broker(topic.partition(PartitionIndex(partition))?.leader?)
+    }
+}

@@ -1,0 +1,71 @@
+//! The part of a plan that only several machines have.
+
+use crate::agenda::{MS, Micros, SECOND};
+use crate::faults::Hazard;
+use crate::network::MachineId;
+use crate::random::Random;
+
+/// How a cluster is set up.
+#[derive(Clone, Debug)]
+pub struct ClusterPlan {
+    /// How long a broker may be silent before it is fenced.
+    pub session: Micros,
+    /// The risk that its topics are set up for.
+    pub hazard: Hazard,
+    /// How long a minority of the machines stays away at least, after the faults. `None` if none does.
+    pub minority_away: Option<Micros>,
+    machines: usize,
+    /// 0 if the brokers name no racks.
+    racks: usize,
+    /// Settings that all brokers have.
+    common: Vec<(&'static str, u64)>,
+}
+
+impl ClusterPlan {
+    /// The cluster of a seed.
+    pub(super) fn draw(seed: u64, machines: usize) -> Self {
+        let mut random = Random::named(seed, "cluster");
+        let session_ms = random.between(2_000, 9_000);
+        let hazard = match random.below(10) {
+            0..3 => Hazard::Kills,
+            3..7 => Hazard::PowerCuts,
+            // The quorum must be able to go on without the voter that is lost.
+            _ if machines < 3 => Hazard::PowerCuts,
+            _ => Hazard::LostDisks,
+        };
+        let mut one_of = |values: &[u64]| random.pick(values).copied().unwrap_or_default();
+        let common = vec![
+            ("broker.session.timeout.ms", session_ms),
+            ("broker.heartbeat.interval.ms", session_ms / 4),
+            ("replica.lag.time.max.ms", one_of(&[2_000, session_ms, 30_000])),
+            ("replica.fetch.max.bytes", one_of(&[2_000, 50_000, 1 << 20])),
+            ("replica.fetch.response.max.bytes", one_of(&[20_000, 10 << 20])),
+            ("leader.imbalance.check.interval.seconds", one_of(&[5, 20, 300])),
+        ];
+        Self {
+            session: session_ms * MS,
+            hazard,
+            minority_away: (machines >= 3).then(|| random.below(15 * SECOND)),
+            machines,
+            racks: random.pick(&[0, 2, 3]).copied().unwrap_or_default(),
+            common,
+        }
+    }
+
+    /// The settings that make a machine a member.
+    pub(super) fn settings(&self, id: MachineId) -> Vec<(&'static str, String)> {
+        let voter = |id: MachineId| format!("{}@{}:9093", id.broker(), id.host());
+        let voters: Vec<String> = (0..self.machines).map(MachineId).map(voter).collect();
+        let host = id.host();
+        let mut settings = vec![
+            ("process.roles", "broker,controller".to_owned()),
+            ("listeners", format!("PLAINTEXT://{host}:9092,CONTROLLER://{host}:9093")),
+            ("controller.listener.names", "CONTROLLER".to_owned()),
+            ("controller.quorum.voters", voters.join(",")),
+        ];
+        let rack = id.0.checked_rem(self.racks);
+        settings.extend(rack.map(|rack| ("broker.rack", format!("rack-{rack}"))));
+        settings.extend(self.common.iter().map(|(name, value)| (*name, value.to_string())));
+        settings
+    }
+}

@@ -1,0 +1,214 @@
+//! The phases of a run: faults, a healed majority, full healing, and two readings of everything. Each phase after the
+//! faults must reach its goal in bounded time.
+
+use super::{Event, Simulation};
+use crate::agenda::{MS, Micros, SECOND};
+use crate::client::{Reader, ReaderPlan, Role, Single};
+use crate::faults::REPLACE_TIME;
+use crate::machine::{Alarm, End, Machine};
+use crate::network::{ClientId, MachineId};
+use crate::random::Random;
+use headwater_history::{Key, Process};
+
+/// How long everything may take to come to rest once faults are over.
+const REST_TIME_MAX: Micros = 120 * SECOND;
+/// How long a majority of the machines may take to settle without the others.
+const MAJORITY_TIME_MAX: Micros = 60 * SECOND;
+/// How often it is looked whether everything has come to rest.
+const LOOK_EVERY: Micros = 200 * MS;
+/// Numbers of the final readers in the history.
+const FINAL_READERS: [Process; 2] = [Process(1_000), Process(1_001)];
+
+/// The parts of a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Phase {
+    /// Clients work and things go wrong.
+    Faults,
+    /// Clients work with a majority of the machines. The others stay away, until then at least.
+    Majority(Micros),
+    /// Clients bring to an end what they have begun.
+    WindingDown,
+    /// Everything is read; the first time, then once more after a clean stop and a start.
+    Reading(usize),
+    /// All is done.
+    Over,
+}
+
+impl Simulation {
+    /// Goes on to the next part when this one has come to its end.
+    pub(super) fn look(&mut self, now: Micros) {
+        match self.phase {
+            Phase::Faults => {
+                self.heal(now);
+                match self.plan.cluster.as_ref().and_then(|cluster| cluster.minority_away) {
+                    Some(time) => self.take_minority_away(now + time, now),
+                    None => self.wind_down(now),
+                }
+            }
+            Phase::Majority(until) => {
+                self.oracle.trouble(now + self.aftermath);
+                match self.unsettled().or_else(|| self.uncommitted()) {
+                    None if now >= until => self.wind_down(now),
+                    Some(what) if now > self.rest_until => {
+                        let what = format!("without {:?}: {what}", self.away);
+                        self.oracle.violated("a majority of the machines is enough", what);
+                    }
+                    _ => {}
+                }
+            }
+            Phase::WindingDown => {
+                if self.is_at_rest(now) {
+                    self.oracle.history().final_phase();
+                    self.begin_reading(0);
+                }
+            }
+            Phase::Reading(nth) => {
+                if self.is_at_rest(now) {
+                    self.check_rest();
+                    self.compare_replicas_at_rest(now);
+                    if nth + 1 < FINAL_READERS.len() {
+                        for id in self.machine_ids() {
+                            self.stop(id, SECOND, now);
+                        }
+                        self.oracle.history().final_phase();
+                        self.begin_reading(nth + 1);
+                    } else {
+                        self.phase = Phase::Over;
+                    }
+                }
+            }
+            Phase::Over => {}
+        }
+        self.agenda.after(LOOK_EVERY, Event::Look);
+    }
+
+    /// Faults are over.
+    fn heal(&mut self, now: Micros) {
+        self.trace.say(now, || "faults are over".to_owned());
+        self.network.heal();
+        for id in self.machine_ids() {
+            let Some(machine) = self.machines.get_mut(id.0) else { continue };
+            machine.heal();
+            if machine.lies() {
+                let seed = self.random.draw();
+                self.end(id, End::PowerCut { seed }, REPLACE_TIME, now);
+            }
+        }
+    }
+
+    /// Ends the brokers of the largest minority. A machine that has lost its disk belongs to it, because it may have
+    /// no vote yet.
+    fn take_minority_away(&mut self, until: Micros, now: Micros) {
+        let mut away: Vec<MachineId> = self.machine_ids().collect();
+        away.sort_by_cached_key(|id| (self.emptied != Some(*id), self.random.draw()));
+        away.truncate((away.len() - 1) / 2);
+        self.trace.say(now, || format!("FAULT {away:?} stay away"));
+        for &id in &away {
+            let end = match !self.keeps_power() && self.random.per_mille(500) {
+                true => End::PowerCut { seed: self.random.draw() },
+                false => End::Kill,
+            };
+            self.end(id, end, 2 * MAJORITY_TIME_MAX, now);
+        }
+        self.away = away;
+        self.phase = Phase::Majority(until);
+        self.rest_until = now + MAJORITY_TIME_MAX;
+    }
+
+    /// All machines are back, and the clients begin nothing new.
+    fn wind_down(&mut self, now: Micros) {
+        self.phase = Phase::WindingDown;
+        self.rest_until = now + REST_TIME_MAX;
+        for id in std::mem::take(&mut self.away) {
+            let life = self.machines.get(id.0).map_or(0, Machine::life);
+            self.agenda.at(now, Event::Alarm(id, Alarm::Start { life }));
+        }
+        // What was sent to a machine that was gone waits until its time is over.
+        self.oracle.trouble(now + self.aftermath);
+        for id in 0..self.clients.len() {
+            if let Some(client) = self.clients.get_mut(id) {
+                client.wind_down();
+            }
+            self.with_client(ClientId(id), |client, now, oracle| client.wake(now, oracle));
+        }
+    }
+
+    /// Whether all clients are done; a violation when that takes too long.
+    fn is_at_rest(&mut self, now: Micros) -> bool {
+        let role = match self.phase {
+            Phase::WindingDown => Role::Changes,
+            _ => Role::ReadsAll,
+        };
+        let mut busy: Vec<String> = self
+            .clients
+            .iter()
+            .filter(|client| client.role() == role)
+            .filter_map(|client| {
+                let missing = client.missing()?;
+                Some(format!("{} waits for {missing}", client.name()))
+            })
+            .collect();
+        if self.phase == Phase::WindingDown {
+            busy.extend(self.oracle.unread());
+        }
+        busy.extend(self.unsettled().or_else(|| self.uncommitted()));
+        let is_at_rest = busy.is_empty();
+        if !is_at_rest && now > self.rest_until {
+            let refused = self.machines.iter().find_map(Machine::refused);
+            let why = refused.map(|reason| format!("; the broker: {reason}"));
+            let busy = busy.join("; ");
+            let names = self.names_in(&busy);
+            let what = format!("{busy}{names}{}", why.unwrap_or_default());
+            self.oracle.violated("everything comes to rest once faults are over", what);
+        }
+        is_at_rest
+    }
+
+    /// What the keys that a text names stand for.
+    pub(super) fn names_in(&self, text: &str) -> String {
+        let mut names = String::new();
+        let mut words = text.split(|letter: char| !letter.is_alphanumeric());
+        while let Some(word) = words.next() {
+            if word == "key"
+                && let Some(number) = words.next().and_then(|number| number.parse().ok())
+            {
+                let name = format!("; key {number} is {}", self.oracle.describe(Key(number)));
+                if !names.contains(&name) {
+                    names.push_str(&name);
+                }
+            }
+        }
+        names
+    }
+
+    fn begin_reading(&mut self, nth: usize) {
+        let now = self.agenda.now();
+        self.trace.say(now, || format!("everything is read for the {nth}. time"));
+        self.phase = Phase::Reading(nth);
+        self.rest_until = now + REST_TIME_MAX;
+        let id = ClientId(self.clients.len());
+        let plan = ReaderPlan {
+            process: FINAL_READERS.get(nth).copied().unwrap_or_default(),
+            share_per_mille: 1_000,
+            is_final: true,
+            pause_ms: 0,
+        };
+        let random = Random::named(self.plan.seed, &format!("final reader {nth}"));
+        let reader = Box::new(Reader::new(plan));
+        self.clients.push(Box::new(Single::new(reader, random, MachineId(0), self.machines.len())));
+        self.wakes.push(None);
+        self.schedule_wake(id);
+    }
+
+    /// What holds when nothing goes on.
+    fn check_rest(&mut self) {
+        for process in self.machines.iter_mut().filter_map(Machine::process) {
+            let (parked, in_flight) = (process.parked(), process.in_flight());
+            if parked > in_flight {
+                let what =
+                    format!("{parked} requests are parked and {in_flight} were not answered");
+                self.oracle.violated("a ticket is held by a request that waits", what);
+            }
+        }
+    }
+}

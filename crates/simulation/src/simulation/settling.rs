@@ -1,0 +1,71 @@
+//! Whether a cluster has recovered as far as the machines allow that are there.
+
+use super::Simulation;
+use crate::invariants::Known;
+use crate::network::MachineId;
+use headwater_metadata::image::Image;
+use headwater_types::BrokerId;
+
+impl Simulation {
+    /// The first machine or partition that has not recovered, in words. `None` for a single machine.
+    pub(super) fn unsettled(&self) -> Option<String> {
+        self.plan.cluster.as_ref()?;
+        let Some(image) = self.oracle.image() else {
+            return Some("there is no metadata".to_owned());
+        };
+        for (id, machine) in self.machine_ids().zip(&self.machines) {
+            if self.away.contains(&id) {
+                if image.is_active(id.broker()) {
+                    return Some(format!("{} is not fenced", id.host()));
+                }
+            } else if !self.is_active(id, image) || !machine.is_full_member() {
+                return Some(format!("{} is not both an active broker and a voter", id.host()));
+            }
+        }
+        let unsettled = self.undamaged(image).find(|partition| !self.is_settled(partition))?;
+        Some(format!("{unsettled} has not settled"))
+    }
+
+    fn is_settled(&self, partition: &Known<'_>) -> bool {
+        let state = partition.state;
+        let is_away = |broker: &BrokerId| self.away.iter().any(|id| id.broker() == *broker);
+        let is_complete = !state.replicas.iter().any(is_away);
+        let mut present = state.replicas.iter().filter(|broker| !is_away(broker));
+        if state.leader.is_none() {
+            // Only replicas that are away may be known to have all records.
+            return !is_complete && !present.any(|broker| partition.is_candidate(*broker));
+        }
+        let is_moving = !state.adding_replicas.is_empty() || !state.removing_replicas.is_empty();
+        present.all(|broker| state.isr.contains(broker)) && !(is_moving && is_complete)
+    }
+
+    /// The first partition whose leader has not committed its whole log although enough replicas are in sync, in words.
+    pub(super) fn uncommitted(&self) -> Option<String> {
+        self.undamaged(self.oracle.image()?).find_map(|partition| {
+            let leader = MachineId::of_broker(partition.state.leader?)?;
+            let view = self.machines.get(leader.0)?.node()?.view();
+            let replica = view.partitions.get(&partition.id)?;
+            let ends = replica.status().ends?;
+            (partition.state.isr.len() >= replica.min_in_sync()
+                && ends.high_watermark < ends.log_end)
+                .then(|| {
+                    format!(
+                        "{partition} is committed to {} of {}",
+                        ends.high_watermark, ends.log_end
+                    )
+                })
+        })
+    }
+
+    /// Whether the broker that runs on a machine is registered and not fenced.
+    pub(super) fn is_active(&self, id: MachineId, image: &Image) -> bool {
+        let running = self.machines.get(id.0).and_then(|machine| machine.node()?.incarnation());
+        let known = image.broker(id.broker());
+        known.is_some_and(|known| known.is_active() && Some(known.incarnation_id) == running)
+    }
+
+    /// All partitions, except those of topics that may have lost their only good copy.
+    fn undamaged<'a>(&'a self, image: &'a Image) -> impl Iterator<Item = Known<'a>> {
+        Known::all(image).filter(|partition| !self.oracle.has_rotten(partition.id.topic))
+    }
+}
