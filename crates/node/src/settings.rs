@@ -5,10 +5,13 @@ use headwater_log::{
     TimestampType as LogTimestampType,
 };
 use headwater_metadata::config::{
-    BrokerConfig, CompressionType, Durability as ConfiguredDurability, Layers, RecordValidation,
-    ServerConfig, TimestampType, TopicConfig,
+    BrokerConfig, CompressionType, ConfigSource, DescribedConfig,
+    Durability as ConfiguredDurability, Layers, RecordValidation, ServerConfig, TimestampType,
+    TopicConfig, describe_topic,
 };
-use headwater_metadata::image::{ConfigResource, Configs, Image, TopicImage};
+use headwater_metadata::image::{
+    ConfigResource, Configs, Image, MIN_IN_SYNC_UNSET, TopicImage, default_min_in_sync,
+};
 use headwater_replication::Durability;
 use headwater_types::BrokerId;
 use std::collections::BTreeMap;
@@ -35,7 +38,32 @@ pub(crate) fn topic_config(
     me: BrokerId,
     topic: &TopicImage,
 ) -> Arc<TopicConfig> {
-    Arc::new(TopicConfig::resolve(layers(server, image, me), &topic.configs))
+    let layers = layers(server, image, me);
+    let mut config = TopicConfig::resolve(layers, &topic.configs);
+    if !topic.configs.contains_key(MIN_IN_SYNC) && layers.set_text(MIN_IN_SYNC).is_none() {
+        config.min_insync_replicas = MIN_IN_SYNC_UNSET.into();
+    }
+    Arc::new(config)
+}
+
+/// The default of this config depends on the number of replicas.
+const MIN_IN_SYNC: &str = "min.insync.replicas";
+
+/// Every config of a topic with so many replicas, as clients are told.
+pub(crate) fn described_topic(
+    layers: Layers<'_>,
+    configs: &Configs,
+    replicas: usize,
+) -> Vec<DescribedConfig> {
+    let mut described = describe_topic(layers, configs);
+    let minimum = described.iter_mut().find(|config| config.name == MIN_IN_SYNC);
+    if let Some(config) = minimum.filter(|config| config.source == ConfigSource::Default) {
+        config.value = Some(default_min_in_sync(replicas).to_string());
+        for synonym in &mut config.synonyms {
+            synonym.value.clone_from(&config.value);
+        }
+    }
+    described
 }
 
 /// The bounds that the shell keeps on the network's side.

@@ -232,16 +232,22 @@ pub fn policy(server: &ServerConfig) -> Policy {
     }
 }
 
-/// What the cluster must be told before this broker may lead: which log folders are empty and may have taken the place
-/// of lost ones. To be called once the broker is registered.
+/// Names the log folders that may lack records: empty ones, and those without the proof of a clean stop. The broker
+/// must tell the controller after it has registered and before its first heartbeat.
 pub fn lost_directories(node: &Node) -> Option<LoseDirectories> {
     let broker_epoch = node.view().image.broker(node.me())?.epoch;
-    let empty = node.folders().iter().filter(|folder| folder.log_folder().begins_anew());
-    let directories: Vec<_> = empty.map(|folder| folder.id()).collect();
-    (!directories.is_empty()).then(|| LoseDirectories {
+    let ids_of = |select: fn(&LogFolder) -> bool| -> Vec<_> {
+        node.folders().iter().filter(|one| select(one.log_folder())).map(|one| one.id()).collect()
+    };
+    let directories = ids_of(LogFolder::begins_anew);
+    // `headwater log recover` leaves a proof without an epoch. It cannot bring back what the crash has lost.
+    let crashed = ids_of(|folder| folder.clean_stop().is_none_or(|proof| proof.broker_epoch < 0));
+    (!directories.is_empty() || !crashed.is_empty()).then(|| LoseDirectories {
         broker: node.me(),
         broker_epoch,
         directories,
+        crashed,
+        syncs_by_default: Layers::at_start(node.server()).text("durability") == Some("fsync"),
     })
 }
 

@@ -49,16 +49,20 @@ pub enum BrokerStateChange {
     ControlledShutdown = 2,
 }
 
-/// A broker has come back with empty log folders that took the place of lost ones, under their ids. The replicas in
-/// them are neither in sync nor eligible as leaders until they have caught up.
+/// A broker has started with log folders that lack records. The replicas that may lack committed ones are neither in
+/// sync nor eligible as leaders until they have caught up.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoseDirectories {
     /// The broker.
     pub broker: BrokerId,
     /// Its epoch.
     pub broker_epoch: i64,
-    /// The ids of the folders.
+    /// Empty folders that may have taken the place of lost ones, under their ids.
     pub directories: Vec<DirectoryId>,
+    /// Folders without the proof of a clean stop. They may lack records that were not synced.
+    pub crashed: Vec<DirectoryId>,
+    /// Whether the broker was started with `durability=fsync`.
+    pub syncs_by_default: bool,
 }
 
 /// Hands a broker the next block of producer ids.

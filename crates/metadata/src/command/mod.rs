@@ -18,7 +18,7 @@ pub use brokers::{
 pub use configs::{AlterConfigs, ConfigChange, ConfigOp, IncrementalAlterConfigs, ResourceChanges};
 pub use partitions::{
     AlterPartition, AlteredPartition, AssignReplicasToDirs, ElectLeaders, ElectionType,
-    PartitionAlteration, ReplicaDirectory,
+    PartitionAlteration, ReassignPartitions, Reassignment, ReplicaDirectory,
 };
 pub use quorum::{MemberProgress, QuorumProgress, VoterKey};
 pub use topics::{
@@ -76,6 +76,8 @@ pub enum Command {
     AlterPartition(AlterPartition),
     /// A broker's report of the log folders it put replicas into.
     AssignReplicasToDirs(AssignReplicasToDirs),
+    /// Moves partitions to other brokers, or cancels such moves.
+    ReassignPartitions(ReassignPartitions),
     /// Elects leaders anew.
     ElectLeaders(ElectLeaders),
 }
@@ -123,6 +125,8 @@ pub enum CommandReply {
     },
     /// For each partition of the command in order.
     PartitionsAltered(Vec<(TopicPartition, ItemResult<AlteredPartition>)>),
+    /// For each partition of the command in order.
+    PartitionsReassigned(Vec<ItemResult<()>>),
     /// For each replica of the command in order.
     ReplicasAssigned(Vec<(TopicPartition, ItemResult<()>)>),
     /// For each partition of the command in order, or, where it meant all, for those whose

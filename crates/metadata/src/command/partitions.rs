@@ -1,6 +1,6 @@
 //! Commands about the state of single partitions.
 
-use headwater_types::{BrokerId, DirectoryId, LeaderEpoch, TopicPartition};
+use headwater_types::{BrokerId, DirectoryId, LeaderEpoch, PartitionIndex, TopicPartition};
 
 /// A leader's wish to change its in-sync sets.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,6 +61,26 @@ pub struct ReplicaDirectory {
     pub partition: TopicPartition,
     /// The folder's id.
     pub directory: DirectoryId,
+}
+
+/// Moves partitions to other brokers, or cancels such moves (KIP-455).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReassignPartitions {
+    /// The partitions.
+    pub partitions: Vec<Reassignment>,
+    /// Whether a partition may get another number of replicas (KIP-860).
+    pub allow_replication_factor_change: bool,
+}
+
+/// The brokers that shall hold a partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reassignment {
+    /// The topic's name.
+    pub topic: String,
+    /// The partition.
+    pub partition: PartitionIndex,
+    /// The brokers, the preferred leader first. `None` cancels the running reassignment.
+    pub replicas: Option<Vec<BrokerId>>,
 }
 
 /// Elects leaders anew.

@@ -1,17 +1,19 @@
 //! Brokers that come, go and ask for producer ids.
 
-use super::configs::{min_in_sync, unclean_election};
+use super::configs::{lift_cordon, record_common_minimum};
+use super::folders::{begin_anew, give_up_folders};
 use super::partitions::check_broker_epoch;
-use super::transition::{Election, Transition, can_lead};
+use super::reassignments::grow_internal_topics;
+use super::transition::change_partitions;
 use super::{DecideContext, Emitter};
 use crate::command::{
     AllocateProducerIds, BrokerStateChange, ChangeBrokerState, CommandError, CommandReply,
-    LoseDirectories, RegisterBroker,
+    RegisterBroker,
 };
-use crate::image::{BrokerImage, ConfigResource, ConfigResourceKind, Image, PartitionImage};
+use crate::image::{BrokerImage, Image};
 use crate::limits;
 use crate::record::{Kind, ProducerIdsRecord, RemoveBrokerRecord};
-use headwater_types::{BrokerId, DirectoryId, ErrorCode, PartitionIndex, ProducerId, TopicId};
+use headwater_types::{BrokerId, ErrorCode, ProducerId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -47,18 +49,16 @@ pub(super) fn register(
         return Ok(CommandReply::BrokerRegistered { epoch });
     }
     out.emit(Kind::Broker(registration.to_record()))?;
-    if same.is_none() {
-        if let Some(known) = &known {
-            begin_anew(out, command, &known.log_dirs, context)?;
-        }
+    if same.is_some() {
+        give_up_folders(out, &registration, context)?;
+    } else {
+        begin_anew(out, &registration, known.as_deref(), context)?;
         if fenced {
             leave(out, command.broker, context)?;
         } else {
             restart(out, command.broker, context)?;
         }
-    }
-    if let Some(same) = same {
-        give_up_folders(out, command, &same.log_dirs, context)?;
+        record_common_minimum(out, context)?;
     }
     Ok(CommandReply::BrokerRegistered { epoch })
 }
@@ -123,22 +123,15 @@ pub(super) fn unregister(
     context: &DecideContext<'_>,
 ) -> Result<CommandReply, CommandError> {
     registered(out.image(), broker)?;
-    change_partitions(out, context, |image, partition, min, unclean| {
-        let holds = partition.isr.contains(&broker) || partition.elr.contains(&broker);
-        if !holds && partition.leader != Some(broker) {
-            return None;
-        }
-        let can_lead = |id: BrokerId| id != broker && can_lead(image, partition, id);
-        let mut transition = Transition::new(partition, min, &can_lead);
-        transition.isr.retain(|&id| id != broker);
-        // Its folders will not come back under this registration.
-        transition.unclean_stop = Some(broker);
-        if unclean {
-            transition.election = Election::Unclean;
-        }
-        transition.finish()
-    })?;
     out.emit(Kind::RemoveBroker(RemoveBrokerRecord { broker_id: broker.0 }))?;
+    lift_cordon(out, broker)?;
+    change_partitions(
+        out,
+        context,
+        |_, partition| partition.isr.contains(&broker) || partition.elr.contains(&broker),
+        // No partition must wait for this broker.
+        |transition| transition.lose_tail(broker),
+    )?;
     Ok(CommandReply::Done)
 }
 
@@ -179,7 +172,7 @@ pub(super) fn unfence(
     if registration.fenced {
         registration.fenced = false;
         out.emit(Kind::Broker(registration.to_record()))?;
-        fill_vacancies(out, context)?;
+        welcome(out, context)?;
     }
     Ok(CommandReply::Done)
 }
@@ -230,205 +223,38 @@ fn registered(image: &Image, broker: BrokerId) -> Result<BrokerImage, CommandErr
     })
 }
 
-/// A broker that is there no more loses its leaderships and its in-sync places.
+/// Lets a broker that has become active lead and hold what waits for it.
+fn welcome(out: &mut Emitter, context: &DecideContext<'_>) -> Result<(), CommandError> {
+    change_partitions(out, context, |_, partition| partition.leader.is_none(), |_| {})?;
+    grow_internal_topics(out, context)
+}
+
+/// Takes the leaderships and in-sync places of a broker that is not active any more.
 fn leave(
     out: &mut Emitter,
     broker: BrokerId,
     context: &DecideContext<'_>,
 ) -> Result<(), CommandError> {
-    change_partitions(out, context, |image, partition, min, unclean| {
-        if !partition.isr.contains(&broker) && partition.leader != Some(broker) {
-            return None;
-        }
-        let can_lead = |id: BrokerId| id != broker && can_lead(image, partition, id);
-        let mut transition = Transition::new(partition, min, &can_lead);
-        transition.isr.retain(|&id| id != broker);
-        if unclean {
-            transition.election = Election::Unclean;
-        }
-        transition.finish()
-    })
+    change_partitions(
+        out,
+        context,
+        |_, partition| partition.isr.contains(&broker),
+        |transition| transition.leave(broker),
+    )
 }
 
-/// A broker comes back without a log folder that it had. Its replicas in there have lost their records, so they
-/// are neither in sync nor eligible. While the folder of a replica was not told yet, it may be the missing one.
-/// The only replica of a partition keeps its place: nobody else has the records. The broker itself does not
-/// start where such a replica is missing.
-fn begin_anew(
-    out: &mut Emitter,
-    registration: &RegisterBroker,
-    before: &[DirectoryId],
-    context: &DecideContext<'_>,
-) -> Result<(), CommandError> {
-    let RegisterBroker { broker, log_dirs, .. } = registration;
-    let broker = *broker;
-    if before.iter().all(|directory| log_dirs.contains(directory)) {
-        return Ok(());
-    }
-    // A broker with several folders tells later which one it has chosen.
-    let chosen = match log_dirs.as_slice() {
-        [only] => *only,
-        _ => DirectoryId::ZERO,
-    };
-    lose_replicas(out, broker, context, |directory| {
-        (!log_dirs.contains(&directory)).then_some(chosen)
-    })
-}
-
-pub(super) fn lose_directories(
-    out: &mut Emitter,
-    command: &LoseDirectories,
-    context: &DecideContext<'_>,
-) -> Result<CommandReply, CommandError> {
-    let LoseDirectories { broker, broker_epoch, directories } = command;
-    check_broker_epoch(out.image(), *broker, *broker_epoch)?;
-    lose_replicas(out, *broker, context, |directory| {
-        (directory.is_zero() || directories.contains(&directory)).then_some(directory)
-    })?;
-    Ok(CommandReply::Done)
-}
-
-/// Takes replicas of a broker out of in-sync sets and from the eligible leaders, because they have lost their records.
-/// `lost` gets the log folder of a replica. It gives the folder in which the replica begins anew, if it is lost. The
-/// only replica of a partition keeps its place.
-fn lose_replicas(
-    out: &mut Emitter,
-    broker: BrokerId,
-    context: &DecideContext<'_>,
-    lost: impl Fn(DirectoryId) -> Option<DirectoryId>,
-) -> Result<(), CommandError> {
-    change_partitions(out, context, |image, partition, min, unclean| {
-        let directory = partition.directory_of(broker).filter(|_| partition.replicas.len() > 1)?;
-        let begins_in = lost(directory)?;
-        let can_lead = |id: BrokerId| id != broker && can_lead(image, partition, id);
-        let mut transition = Transition::new(partition, min, &can_lead);
-        transition.isr.retain(|&id| id != broker);
-        transition.lost = Some(broker);
-        transition.directory = Some((broker, begins_in));
-        if unclean {
-            transition.election = Election::Unclean;
-        }
-        transition.finish()
-    })
-}
-
-/// A log folder has failed while its broker runs. Other brokers take over the partitions in there. The only replica
-/// of a partition keeps its place.
-fn give_up_folders(
-    out: &mut Emitter,
-    registration: &RegisterBroker,
-    before: &[DirectoryId],
-    context: &DecideContext<'_>,
-) -> Result<(), CommandError> {
-    let RegisterBroker { broker, log_dirs, .. } = registration;
-    if before.iter().all(|directory| log_dirs.contains(directory)) {
-        return Ok(());
-    }
-    change_partitions(out, context, |image, partition, min, unclean| {
-        let directory = partition.directory_of(*broker).filter(|one| !one.is_zero())?;
-        if partition.replicas.len() == 1 || log_dirs.contains(&directory) {
-            return None;
-        }
-        let can_lead = |id: BrokerId| can_lead(image, partition, id);
-        let mut transition = Transition::new(partition, min, &can_lead);
-        transition.isr.retain(|id| id != broker);
-        if unclean {
-            transition.election = Election::Unclean;
-        }
-        transition.finish()
-    })
-}
-
-/// A broker that starts without having been fenced first: what it led it leads again, in a new
-/// epoch, for its log may end earlier than the one its readers have seen.
+/// A broker starts without having been fenced. It leads its partitions in a new epoch, because its logs may end
+/// earlier than readers have seen.
 fn restart(
     out: &mut Emitter,
     broker: BrokerId,
     context: &DecideContext<'_>,
 ) -> Result<(), CommandError> {
-    change_partitions(out, context, |image, partition, min, _| {
-        if partition.leader.is_some_and(|leader| leader != broker) {
-            return None;
-        }
-        let can_lead = |id: BrokerId| can_lead(image, partition, id);
-        let mut transition = Transition::new(partition, min, &can_lead);
-        transition.restart_leader = partition.leader == Some(broker);
-        transition.finish()
-    })
-}
-
-/// Elects leaders where there is none.
-fn fill_vacancies(out: &mut Emitter, context: &DecideContext<'_>) -> Result<(), CommandError> {
-    change_partitions(out, context, |image, partition, min, unclean| {
-        if partition.leader.is_some() {
-            return None;
-        }
-        let can_lead = |id: BrokerId| can_lead(image, partition, id);
-        let mut transition = Transition::new(partition, min, &can_lead);
-        if unclean {
-            transition.election = Election::Unclean;
-        }
-        transition.finish()
-    })
-}
-
-/// `min.insync.replicas` or `unclean.leader.election.enable` has changed for a topic or for all. With a smaller
-/// minimum the leader commits records that replicas lack which were eligible until now.
-pub(super) fn follow_configs(
-    out: &mut Emitter,
-    resource: &ConfigResource,
-    context: &DecideContext<'_>,
-) -> Result<(), CommandError> {
-    let topic = match resource.kind {
-        ConfigResourceKind::Topic => match out.image().topic_id(&resource.name) {
-            Some(topic) => Some(topic),
-            None => return Ok(()),
-        },
-        ConfigResourceKind::Broker if resource.name.is_empty() => None,
-        _ => return Ok(()),
-    };
-    change_partitions_of(out, topic, context, |image, partition, min, unclean| {
-        let can_lead = |id: BrokerId| can_lead(image, partition, id);
-        let mut transition = Transition::new(partition, min, &can_lead);
-        if unclean && partition.leader.is_none() {
-            transition.election = Election::Unclean;
-        }
-        transition.finish()
-    })
-}
-
-/// Puts a question to every partition and emits what changes.
-fn change_partitions(
-    out: &mut Emitter,
-    context: &DecideContext<'_>,
-    change: impl Fn(&Image, &PartitionImage, usize, bool) -> Option<PartitionImage>,
-) -> Result<(), CommandError> {
-    change_partitions_of(out, None, context, change)
-}
-
-/// The same for the partitions of one topic, or of all.
-fn change_partitions_of(
-    out: &mut Emitter,
-    topic: Option<TopicId>,
-    context: &DecideContext<'_>,
-    change: impl Fn(&Image, &PartitionImage, usize, bool) -> Option<PartitionImage>,
-) -> Result<(), CommandError> {
-    // A broker's coming and going may touch every partition it holds; the bound of what a user
-    // may ask for at once is none for that.
-    out.lift_limit();
-    let image = out.image().clone();
-    let mut changes: Vec<(TopicId, PartitionIndex, PartitionImage)> = Vec::new();
-    for topic in image.topics().filter(|one| topic.is_none_or(|topic| topic == one.id)) {
-        let min = min_in_sync(&image, topic, context);
-        let unclean = unclean_election(&image, topic, context);
-        for (index, partition) in topic.partitions() {
-            if let Some(new) = change(&image, partition, min, unclean) {
-                changes.push((topic.id, index, new));
-            }
-        }
-    }
-    for (topic, index, partition) in changes {
-        out.emit(Kind::Partition(partition.to_record(topic, index)))?;
-    }
-    Ok(())
+    change_partitions(
+        out,
+        context,
+        |_, partition| partition.leader == Some(broker),
+        |transition| transition.restart_leader = true,
+    )?;
+    welcome(out, context)
 }

@@ -4,13 +4,18 @@
 //! what holds for all of them: who may have configs, which operations there are, and that a
 //! resource is changed as a whole or not at all.
 
+use super::placement::CORDONED;
 use super::topics::check_topic_name;
-use super::{DecideContext, Emitter, brokers, check_item_count};
+use super::transition::change_topic;
+use super::{DecideContext, Emitter, check_item_count};
 use crate::command::{
     AlterConfigs, CommandError, CommandReply, ConfigChange, ConfigOp, IncrementalAlterConfigs,
     ItemResult, ResourceChanges,
 };
-use crate::image::{ConfigResource, ConfigResourceKind, Configs, Image, TopicImage};
+use crate::image::{
+    ConfigResource, ConfigResourceKind, Configs, Image, MIN_IN_SYNC_UNSET, PartitionImage,
+    TopicImage,
+};
 use crate::limits;
 use crate::record::{ConfigRecord, Kind};
 use headwater_types::{BrokerId, ErrorCode};
@@ -65,7 +70,8 @@ pub(super) fn incremental_alter(
 }
 
 /// Which replicas may lead a partition depends on them.
-const ELECTION_CONFIGS: [&str; 2] = [MIN_IN_SYNC, UNCLEAN_ELECTION];
+const ELECTION_CONFIGS: [&str; 3] = [MIN_IN_SYNC, UNCLEAN_ELECTION, DURABILITY];
+const DURABILITY: &str = "durability";
 const MIN_IN_SYNC: &str = "min.insync.replicas";
 const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
 
@@ -104,10 +110,11 @@ fn alter_all(
         };
         match outcome {
             Ok((existing, planned)) => {
+                let before = out.image().clone();
                 emit_changes(out, resource, &existing, &planned)?;
                 let is_changed = |name: &str| existing.get(name) != planned.configs.get(name);
                 if ELECTION_CONFIGS.iter().any(|name| is_changed(name)) {
-                    brokers::follow_configs(out, resource, context)?;
+                    follow_configs(out, &before, resource, context)?;
                 }
                 results.push((resource.clone(), Ok(())));
             }
@@ -290,36 +297,124 @@ fn check_exists(image: &Image, resource: &ConfigResource) -> Result<(), CommandE
     }
 }
 
-/// A topic's config as far as the metadata knows it: its own, the cluster's, the default.
-fn effective(
-    image: &Image,
-    topic: &TopicImage,
-    name: &str,
+/// Fits the leaders and eligible replicas to changed configs. `before` is the image without the change.
+///
+/// With a smaller minimum the leader commits records that eligible replicas lack. With unclean elections a partition
+/// without a leader gets one at once.
+fn follow_configs(
+    out: &mut Emitter,
+    before: &Image,
+    resource: &ConfigResource,
     context: &DecideContext<'_>,
-) -> Option<String> {
-    let own = topic.configs.get(name).map(|value| value.to_string());
-    let cluster = || {
-        let configs = image.configs(&ConfigResource::all_brokers())?;
-        configs.get(name).map(|value| value.to_string())
+) -> Result<(), CommandError> {
+    let image = out.image().clone();
+    let topics = match resource.kind {
+        ConfigResourceKind::Topic => image.topic_named(&resource.name).into_iter().collect(),
+        ConfigResourceKind::Broker => image.topics().collect(),
+        ConfigResourceKind::ClientMetrics | ConfigResourceKind::Group => Vec::new(),
     };
-    let rules = &context.policy.configs;
-    let at_start = || rules.set_at_start(name);
-    let default = || rules.default_value(&ConfigResource::topic(Arc::clone(&topic.name)), name);
-    own.or_else(cluster).or_else(at_start).or_else(default)
+    let by_default = context.policy.configs.set_at_start(DURABILITY).is_none_or(|one| syncs(&one));
+    let may_have_crashed =
+        |id| image.broker(id).is_none_or(|one| one.fenced && !one.in_controlled_shutdown);
+    for topic in topics {
+        let earlier = before.topic(topic.id).unwrap_or(topic);
+        let select = |one: &PartitionImage| {
+            one.leader.is_none() || !one.elr.is_empty() || one.is_reassigning()
+        };
+        change_topic(out, context, topic, select, |transition| {
+            let old = transition.old;
+            let is_raised = !is_synced(before, earlier, old, by_default)
+                && is_synced(&image, topic, old, by_default);
+            if is_raised && old.replicas.len() > 1 {
+                // A broker that is down has not synced, and its crash would not count at its return.
+                transition.new.elr.retain(|&id| !may_have_crashed(id));
+            }
+        })?;
+    }
+    Ok(())
 }
 
-/// `min.insync.replicas` of a topic; at least 1.
-pub(super) fn min_in_sync(image: &Image, topic: &TopicImage, context: &DecideContext<'_>) -> usize {
-    let value = effective(image, topic, MIN_IN_SYNC, context);
-    value.and_then(|value| value.trim().parse().ok()).unwrap_or(1).max(1)
+/// If the controller was started with `min.insync.replicas`, records it for a cluster of several brokers, as Apache
+/// Kafka does. Leaders commit by it and the controller elects by it, so it must be the same on all nodes.
+pub(super) fn record_common_minimum(
+    out: &mut Emitter,
+    context: &DecideContext<'_>,
+) -> Result<(), CommandError> {
+    let (before, all) = (out.image().clone(), ConfigResource::all_brokers());
+    let value = context.policy.configs.set_at_start(MIN_IN_SYNC);
+    if value.is_none() || before.broker_count() < 2 || set_for(&before, &all, MIN_IN_SYNC).is_some()
+    {
+        return Ok(());
+    }
+    out.emit(Kind::Config(ConfigRecord {
+        resource_type: all.kind.code().into(),
+        name: MIN_IN_SYNC.to_owned(),
+        value,
+        ..ConfigRecord::default()
+    }))?;
+    follow_configs(out, &before, &all, context)
 }
 
-/// `unclean.leader.election.enable` of a topic.
-pub(super) fn unclean_election(
+/// Lets a later broker with the id of a removed one take replicas. Only the broker itself could lift its cordon.
+pub(super) fn lift_cordon(out: &mut Emitter, broker: BrokerId) -> Result<(), CommandError> {
+    let resource = ConfigResource::broker(broker);
+    if set_for(out.image(), &resource, CORDONED).is_none() {
+        return Ok(());
+    }
+    out.emit(Kind::Config(ConfigRecord {
+        resource_type: resource.kind.code().into(),
+        resource_name: resource.name.to_string(),
+        name: CORDONED.to_owned(),
+        ..ConfigRecord::default()
+    }))
+}
+
+fn set_for<'a>(image: &'a Image, resource: &ConfigResource, name: &str) -> Option<&'a Arc<str>> {
+    image.configs(resource)?.get(name)
+}
+
+/// The configs of a topic that decide which replicas may lead.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ElectionRules {
+    /// `min.insync.replicas` as [`PartitionImage::min_in_sync`] takes it.
+    pub(super) min_in_sync: usize,
+    /// `unclean.leader.election.enable`.
+    pub(super) unclean: bool,
+}
+
+impl ElectionRules {
+    /// Each is the topic's own config, else the cluster's, else the controller's setting.
+    pub(super) fn of(image: &Image, topic: &TopicImage, context: &DecideContext<'_>) -> Self {
+        let find = |name: &str| {
+            let common = || set_for(image, &ConfigResource::all_brokers(), name);
+            let set = topic.configs.get(name).or_else(common).map(ToString::to_string);
+            set.or_else(|| context.policy.configs.set_at_start(name))
+        };
+        let min_in_sync = find(MIN_IN_SYNC).and_then(|value| value.trim().parse().ok());
+        Self {
+            min_in_sync: min_in_sync.unwrap_or(MIN_IN_SYNC_UNSET.into()),
+            unclean: find(UNCLEAN_ELECTION)
+                .is_some_and(|one| one.trim().eq_ignore_ascii_case("true")),
+        }
+    }
+}
+
+/// Whether a partition commits only synced records, whichever replica leads. `by_default` counts if the metadata does
+/// not set `durability`.
+pub(super) fn is_synced(
     image: &Image,
     topic: &TopicImage,
-    context: &DecideContext<'_>,
+    partition: &PartitionImage,
+    by_default: bool,
 ) -> bool {
-    let value = effective(image, topic, UNCLEAN_ELECTION, context);
-    value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+    partition.replicas.iter().all(|&broker| {
+        let own = topic.configs.get(DURABILITY);
+        own.or_else(|| set_for(image, &ConfigResource::broker(broker), DURABILITY))
+            .or_else(|| set_for(image, &ConfigResource::all_brokers(), DURABILITY))
+            .map_or(by_default, |durability| syncs(durability))
+    })
+}
+
+fn syncs(durability: &str) -> bool {
+    durability.trim() == "fsync"
 }

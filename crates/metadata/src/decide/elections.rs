@@ -1,13 +1,13 @@
 //! Elections that an administrator asks for.
 
-use super::configs::min_in_sync;
+use super::configs::ElectionRules;
 use super::partitions::find;
-use super::transition::{Election, Transition, can_lead};
+use super::transition::Transition;
 use super::{DecideContext, Emitter, check_item_count};
 use crate::command::{CommandError, CommandReply, ElectLeaders, ElectionType, ItemResult};
 use crate::image::{Image, PartitionImage};
 use crate::record::Kind;
-use headwater_types::{BrokerId, ErrorCode, TopicPartition};
+use headwater_types::{ErrorCode, TopicPartition};
 
 pub(super) fn elect(
     out: &mut Emitter,
@@ -22,10 +22,12 @@ pub(super) fn elect(
         }
         None => all_partitions(out.image()),
     };
+    // Each partition costs one record at most.
+    out.lift_limit();
     let mut results = Vec::new();
     for partition in partitions {
         let outcome = match plan(out.image(), partition, command.election, context) {
-            // Whoever asks for all does not want to hear of those that are as they should be.
+            // As in Kafka, the answer for all partitions leaves out those that need no election.
             Err(error) if all && error.code == ErrorCode::ElectionNotNeeded => continue,
             Err(error) => Err(error),
             Ok(new) => {
@@ -60,24 +62,22 @@ fn plan(
     let partition = find(image, place).ok_or_else(|| {
         unknown(format!("No such partition as {}-{}", topic.name, place.partition))
     })?;
-    let (needed, election, failure) = match election {
-        ElectionType::Preferred => (
-            !partition.has_preferred_leader(),
-            Election::Preferred,
-            ErrorCode::PreferredLeaderNotAvailable,
-        ),
-        ElectionType::Unclean => {
-            (partition.leader.is_none(), Election::Unclean, ErrorCode::EligibleLeadersNotAvailable)
-        }
+    let is_done = |partition: &PartitionImage| match election {
+        ElectionType::Preferred => partition.has_preferred_leader(),
+        ElectionType::Unclean => partition.leader.is_some(),
     };
-    if !needed {
+    if is_done(partition) {
         return Err(CommandError::new(
             ErrorCode::ElectionNotNeeded,
             "Leader election not needed for topic partition.",
         ));
     }
-    let can_lead = |id: BrokerId| can_lead(image, partition, id);
-    let mut transition = Transition::new(partition, min_in_sync(image, topic, context), &can_lead);
-    transition.election = election;
-    transition.finish().ok_or_else(|| failure.into())
+    let mut transition =
+        Transition::new(image, partition, ElectionRules::of(image, topic, context));
+    transition.elect_preferred = election == ElectionType::Preferred;
+    transition.rules.unclean = election == ElectionType::Unclean;
+    transition.finish().filter(is_done).ok_or_else(|| match election {
+        ElectionType::Preferred => ErrorCode::PreferredLeaderNotAvailable.into(),
+        ElectionType::Unclean => ErrorCode::EligibleLeadersNotAvailable.into(),
+    })
 }

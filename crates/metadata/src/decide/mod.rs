@@ -9,16 +9,21 @@ mod brokers;
 mod configs;
 mod elections;
 mod features;
+mod folders;
 mod partitions;
 mod placement;
 #[cfg(test)]
 mod properties;
+mod reassignments;
+#[cfg(test)]
+mod replica_tests;
 #[cfg(test)]
 mod tests;
 mod topic_changes;
 mod topics;
 mod transition;
 
+pub use placement::Placer;
 pub use topic_changes::INTERNAL_TOPICS;
 pub use topics::{DEFAULT_REPLICATION_FACTOR_MAX, check_assignment, check_topic_name};
 
@@ -188,7 +193,7 @@ pub fn decide(
         Command::UnfenceBroker(broker) => brokers::unfence(out, *broker, context)?,
         Command::ControlledShutdown(broker) => brokers::controlled_shutdown(out, *broker, context)?,
         Command::ChangeBrokerState(command) => brokers::change_state(out, command, context)?,
-        Command::LoseDirectories(command) => brokers::lose_directories(out, command, context)?,
+        Command::LoseDirectories(command) => folders::lose_directories(out, command, context)?,
         Command::AddVoter(_) | Command::RemoveVoter(_) | Command::DescribeQuorum => {
             let text = "Only the leader of a quorum can answer this command.";
             return Err(CommandError::new(ErrorCode::InvalidRequest, text));
@@ -209,6 +214,7 @@ pub fn decide(
         Command::AssignReplicasToDirs(command) => {
             partitions::assign_directories(out, command, context)?
         }
+        Command::ReassignPartitions(command) => reassignments::reassign(out, command, context)?,
         Command::ElectLeaders(command) => elections::elect(out, command, context)?,
     };
     Ok(Decision { records: emitter.records, reply, after: emitter.image })

@@ -1,7 +1,7 @@
 //! What leaders and brokers report of single partitions.
 
-use super::configs::min_in_sync;
-use super::transition::{Transition, can_lead};
+use super::configs::ElectionRules;
+use super::transition::Transition;
 use super::{DecideContext, Emitter, check_item_count};
 use crate::command::{
     AlterPartition, AlteredPartition, AssignReplicasToDirs, CommandError, CommandReply, ItemResult,
@@ -9,8 +9,11 @@ use crate::command::{
 };
 use crate::image::{Image, PartitionImage};
 use crate::record::Kind;
-use headwater_types::{BrokerId, ErrorCode, TopicPartition};
+use headwater_types::{BrokerId, DirectoryId, ErrorCode, TopicPartition};
 use std::collections::BTreeSet;
+
+/// Kafka's id for the folder of a replica that has lost its records.
+pub(super) const LOST: DirectoryId = headwater_types::Uuid(1u128.to_be_bytes());
 
 pub(super) fn alter(
     out: &mut Emitter,
@@ -40,11 +43,10 @@ fn alter_one(
     let Some((partition, topic)) = found else {
         return Ok(Err(ErrorCode::UnknownTopicOrPartition.into()));
     };
-    let can_lead = |id: BrokerId| can_lead(image, partition, id);
-    let min = min_in_sync(image, topic, context);
-    let mut transition = Transition::new(partition, min, &can_lead);
-    transition.isr = wish.new_isr.iter().map(|(id, _)| *id).collect();
-    transition.leader_recovering = wish.leader_recovering;
+    let mut transition =
+        Transition::new(image, partition, ElectionRules::of(image, topic, context));
+    transition.new.isr = wish.new_isr.iter().map(|(id, _)| *id).collect();
+    transition.new.leader_recovering = wish.leader_recovering;
     let old_leader = partition.leader;
     // A leader asks for the set that is in force because it does not know what became of an earlier wish. That wish
     // may still be on its way, so a new partition epoch makes it void.
@@ -143,20 +145,26 @@ fn plan_directory(
 ) -> Result<Option<PartitionImage>, ErrorCode> {
     let topic = image.topic(replica.partition.topic).ok_or(ErrorCode::UnknownTopicId)?;
     let partition = find(image, replica.partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    if !partition.replicas.contains(&broker) {
-        return Err(ErrorCode::NotLeaderOrFollower);
-    }
-    let online =
-        image.broker(broker).is_some_and(|known| known.log_dirs.contains(&replica.directory));
-    let can_lead = |id: BrokerId| match id == broker {
-        true => online && image.is_active(id),
-        false => can_lead(image, partition, id),
-    };
-    let mut transition = Transition::new(partition, min_in_sync(image, topic, context), &can_lead);
-    transition.directory = Some((broker, replica.directory));
-    if !online {
-        // The folder is gone, and the replica with it.
-        transition.isr.retain(|&id| id != broker);
+    let before = partition.directory_of(broker).ok_or(ErrorCode::NotLeaderOrFollower)?;
+    let is_online = |folder| image.broker(broker).is_some_and(|one| one.log_dirs.contains(&folder));
+    let mut transition =
+        Transition::new(image, partition, ElectionRules::of(image, topic, context));
+    transition.set_directory(broker, replica.directory);
+    if replica.directory == LOST && before != LOST {
+        // The broker wants to discard a damaged log, so another replica must be known to have all records.
+        if partition.isr.iter().all(|&id| id == broker) {
+            return Err(ErrorCode::NotEnoughReplicas);
+        }
+        transition.lose_log(broker);
+        // In a new epoch the leader forgets how much this replica has reported.
+        transition.restart_leader = true;
+    } else if partition.replicas.len() > 1 {
+        if before != replica.directory && !before.is_zero() && !is_online(before) {
+            // The broker cannot have copied the records from a folder that is offline.
+            transition.lose_log(broker);
+        } else if !is_online(replica.directory) {
+            transition.leave(broker);
+        }
     }
     Ok(transition.finish())
 }

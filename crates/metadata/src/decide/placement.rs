@@ -1,8 +1,8 @@
-//! Which brokers hold the replicas of new partitions.
+//! Which brokers hold the replicas of partitions.
 //!
-//! Replicas are striped: racks take turns, and within a rack its brokers do, so that both leaders
-//! and followers spread evenly. Live brokers go before fenced ones, and only a live one leads. A broker
-//! all of whose log folders are cordoned gets none (KIP-1066).
+//! The replicas of a partition go to as many racks as possible. Within that rule leaders and followers spread evenly.
+//! Active brokers go before fenced ones, and only an active one leads. A broker whose log folders are all cordoned
+//! gets no replica (KIP-1066).
 
 use crate::command::CommandError;
 use crate::image::{BrokerImage, ConfigResource, Image};
@@ -11,88 +11,90 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The config that names the log folders of a broker that get no new replicas.
-const CORDONED: &str = "cordoned.log.dirs";
+pub(super) const CORDONED: &str = "cordoned.log.dirs";
 /// Stands for all of them.
 const ALL: &str = "*";
 
-/// The brokers of one rack.
-#[derive(Debug, Default)]
-struct Rack {
-    live: Vec<BrokerId>,
-    fenced: Vec<BrokerId>,
-    /// Where the next partition begins in each list; grows without bound, used modulo a length.
-    next: usize,
-}
-
-impl Rack {
-    /// The `nth` choice of this rack for one partition, live brokers first.
-    fn choice(&self, nth: usize) -> Option<BrokerId> {
-        let pick = |list: &[BrokerId], nth: usize| {
-            let place = self.next.wrapping_add(nth).checked_rem(list.len())?;
-            list.get(place).copied()
-        };
-        match nth.checked_sub(self.live.len()) {
-            None => pick(&self.live, nth),
-            Some(beyond) if beyond < self.fenced.len() => pick(&self.fenced, beyond),
-            Some(_) => None,
-        }
-    }
-}
-
-/// Gives new partitions their replicas; keeps its turn from one partition to the next.
+/// A broker that can take replicas.
 #[derive(Debug)]
-pub(super) struct Placer {
-    racks: Vec<Rack>,
-    /// Which rack leads the next partition; used modulo the number of racks.
-    turn: usize,
-    live_count: usize,
-    broker_count: usize,
+struct Candidate {
+    id: BrokerId,
+    rack: Option<Arc<str>>,
+    is_active: bool,
+    /// Replicas that the placer has given it or was told of.
+    replicas: usize,
+    /// Partitions that the placer has made it the preferred leader of.
+    leaders: usize,
+}
+
+/// Chooses brokers for replicas, and counts its choices from one partition to the next.
+///
+/// ```
+/// use headwater_metadata::decide::Placer;
+/// use headwater_types::BrokerId;
+///
+/// let racks = [(1, "east"), (2, "east"), (3, "west")];
+/// let mut placer = Placer::among(racks.map(|(id, rack)| (BrokerId(id), Some(rack))));
+/// let mut replicas = vec![BrokerId(1)];
+/// placer.extend(&mut replicas, 2, &[]);
+/// assert_eq!(replicas, [BrokerId(1), BrokerId(3)]);
+/// ```
+#[derive(Debug)]
+pub struct Placer {
+    brokers: Vec<Candidate>,
 }
 
 impl Placer {
-    /// Looks at the brokers of an image; `seed` says where to begin.
+    /// Chooses among these active brokers, each with its rack.
+    pub fn among<'r>(brokers: impl IntoIterator<Item = (BrokerId, Option<&'r str>)>) -> Self {
+        let candidate = |(id, rack): (BrokerId, Option<&str>)| Candidate {
+            id,
+            rack: rack.map(Arc::from),
+            is_active: true,
+            replicas: 0,
+            leaders: 0,
+        };
+        Self { brokers: brokers.into_iter().map(candidate).collect() }
+    }
+
+    /// Chooses among the brokers of an image; `seed` says where to begin.
     pub(super) fn new(image: &Image, seed: [u8; 16]) -> Self {
-        let mut racks: BTreeMap<Option<Arc<str>>, Rack> = BTreeMap::new();
-        for broker in image.brokers().filter(|broker| !is_cordoned(image, broker)) {
-            let rack = racks.entry(broker.rack.clone()).or_default();
-            if broker.is_active() {
-                rack.live.push(broker.id);
-            } else {
-                rack.fenced.push(broker.id);
-            }
+        let open = image.brokers().filter(|broker| !is_cordoned(image, broker));
+        let Self { mut brokers } = Self::among(open.map(|one| (one.id, one.rack.as_deref())));
+        for broker in &mut brokers {
+            broker.is_active = image.is_active(broker.id);
         }
-        let start = usize::from(u16::from_be_bytes([seed[0], seed[1]]));
-        let mut racks: Vec<Rack> = racks.into_values().collect();
-        for rack in &mut racks {
-            rack.next = start;
-        }
-        Self {
-            turn: start,
-            live_count: racks.iter().map(|rack| rack.live.len()).sum(),
-            broker_count: racks.iter().map(|rack| rack.live.len() + rack.fenced.len()).sum(),
-            racks,
-        }
+        let start = usize::from(u16::from_be_bytes([seed[0], seed[1]])).checked_rem(brokers.len());
+        brokers.rotate_left(start.unwrap_or(0));
+        Self { brokers }
+    }
+
+    /// Chooses among the active brokers of an image.
+    pub(super) fn of_active(image: &Image) -> Self {
+        let mut placer = Self::new(image, [0; 16]);
+        placer.brokers.retain(|broker| broker.is_active);
+        placer
     }
 
     /// How many brokers could hold a replica, also as followers that return later.
     pub(super) fn broker_count(&self) -> usize {
-        self.broker_count
+        self.brokers.len()
     }
 
     /// Whether partitions with that many replicas can be placed; else why not.
     pub(super) fn check(&self, replication_factor: usize) -> Result<(), CommandError> {
         let refuse = |text| Err(CommandError::new(ErrorCode::InvalidReplicationFactor, text));
-        if self.live_count == 0 {
+        if !self.brokers.iter().any(|broker| broker.is_active) {
             let text = "All brokers are currently fenced, or have all their log directories \
                         cordoned.";
             return refuse(text.to_owned());
         }
-        if replication_factor > self.broker_count {
+        if replication_factor > self.broker_count() {
             return refuse(format!(
                 "The target replication factor of {replication_factor} cannot be reached because \
                  only {} broker(s) are registered or some brokers have all their log directories \
                  cordoned.",
-                self.broker_count
+                self.broker_count()
             ));
         }
         Ok(())
@@ -101,39 +103,63 @@ impl Placer {
     /// The replicas of the next partition, leader first. What [`Placer::check`] refuses gets
     /// fewer.
     pub(super) fn place(&mut self, replication_factor: usize) -> Vec<BrokerId> {
-        let count = self.racks.len();
-        let mut replicas = Vec::with_capacity(replication_factor.min(self.broker_count));
-        let mut taken = vec![0usize; count];
-        let order = (0..count).filter_map(|step| self.turn.wrapping_add(step).checked_rem(count));
-        let order: Vec<usize> = order.collect();
-        // The leader's rack must have a live broker; the turn goes on from there.
-        let leading = order
-            .iter()
-            .position(|&rack| self.racks.get(rack).is_some_and(|rack| !rack.live.is_empty()))
-            .unwrap_or(0);
-        let mut rounds = order.iter().copied().cycle().skip(leading);
-        let mut exhausted = 0;
-        while replicas.len() < replication_factor && exhausted < count {
-            let Some(place) = rounds.next() else { break };
-            let (Some(rack), Some(nth)) = (self.racks.get(place), taken.get_mut(place)) else {
-                break;
-            };
-            match rack.choice(*nth) {
-                Some(broker) => {
-                    replicas.push(broker);
-                    *nth += 1;
-                    exhausted = 0;
-                }
-                None => exhausted += 1,
-            }
+        let active = self.brokers.iter_mut().filter(|broker| broker.is_active);
+        let Some(leader) = active.min_by_key(|one| (one.leaders, one.replicas)) else {
+            return Vec::new();
+        };
+        let (mut replicas, turn) = (vec![leader.id], leader.leaders);
+        leader.leaders += 1;
+        leader.replicas += 1;
+        self.extend(&mut replicas, replication_factor, &[]);
+        // The followers take turns at the second place, so that several brokers take over from one that fails.
+        if let Some(followers) = replicas.get_mut(1..) {
+            followers.rotate_left(turn.checked_rem(followers.len()).unwrap_or(0));
         }
-        for (rack, taken) in self.racks.iter_mut().zip(&taken) {
-            if *taken > 0 {
-                rack.next = rack.next.wrapping_add(1);
-            }
-        }
-        self.turn = self.turn.wrapping_add(1);
         replicas
+    }
+
+    /// Counts replicas that exist already, so that their brokers get fewer new ones.
+    pub fn count(&mut self, replicas: &[BrokerId]) {
+        for broker in self.brokers.iter_mut().filter(|one| replicas.contains(&one.id)) {
+            broker.replicas += 1;
+        }
+    }
+
+    /// Adds brokers to `replicas` until there are `wanted`, or no broker is left. Adds none of `excluded`.
+    pub fn extend(&mut self, replicas: &mut Vec<BrokerId>, wanted: usize, excluded: &[BrokerId]) {
+        // Among equals the broker behind the first replica is next.
+        let first = self.brokers.iter().position(|one| Some(&one.id) == replicas.first());
+        let (before, behind) = self.brokers.split_at_mut(first.unwrap_or(0));
+        let mut in_rack: BTreeMap<Option<Arc<str>>, usize> = BTreeMap::new();
+        let mut free = Vec::new();
+        for broker in behind.iter_mut().chain(before) {
+            if replicas.contains(&broker.id) {
+                *in_rack.entry(broker.rack.clone()).or_default() += 1;
+            } else if !excluded.contains(&broker.id) {
+                free.push(broker);
+            }
+        }
+        while replicas.len() < wanted {
+            let rank = |one: &Candidate| (in_rack.get(&one.rack), !one.is_active, one.replicas);
+            let best = free.iter().enumerate().min_by_key(|(_, broker)| rank(broker));
+            let Some((place, _)) = best else { return };
+            let broker = free.remove(place);
+            broker.replicas += 1;
+            *in_rack.entry(broker.rack.clone()).or_default() += 1;
+            replicas.push(broker.id);
+        }
+    }
+
+    /// Puts the replica first whose broker was chosen least often as preferred leader.
+    pub fn choose_leader(&mut self, replicas: &mut [BrokerId]) {
+        let placed = self
+            .brokers
+            .iter_mut()
+            .filter_map(|broker| Some((replicas.iter().position(|&id| id == broker.id)?, broker)));
+        if let Some((place, broker)) = placed.min_by_key(|(place, one)| (one.leaders, *place)) {
+            broker.leaders += 1;
+            replicas.rotate_left(place);
+        }
     }
 }
 
@@ -181,12 +207,34 @@ mod tests {
     }
 
     #[test]
+    fn every_broker_of_every_rack_leads_and_holds_its_share() {
+        for (racks, each) in [(1, 3), (1, 5), (2, 2), (3, 2), (3, 3)] {
+            let count = racks * each;
+            let rack = |id: i32| ["a", "b", "c"][(id / each) as usize];
+            let mut placer = Placer::among((0..count).map(|id| (BrokerId(id), Some(rack(id)))));
+            let placed: Vec<_> = (0..count * 12).map(|_| placer.place(3)).collect();
+            for replicas in &placed {
+                let used: BTreeSet<_> = replicas.iter().map(|id| rack(id.0)).collect();
+                assert_eq!(used.len(), racks as usize, "{replicas:?}");
+            }
+            for id in (0..count).map(BrokerId) {
+                let led: Vec<_> = placed.iter().filter(|replicas| replicas[0] == id).collect();
+                let held = placed.iter().filter(|replicas| replicas.contains(&id)).count();
+                let successors: BTreeSet<_> = led.iter().map(|replicas| replicas[1]).collect();
+                assert_eq!(led.len(), 12);
+                assert!((35..=37).contains(&held), "{racks} x {each}: {id} holds {held}");
+                assert!(successors.len() > 1, "one broker would take over all of {id}");
+            }
+        }
+    }
+
+    #[test]
     fn a_fenced_broker_holds_but_does_not_lead() {
         let mut fenced = broker(2);
         fenced.fenced = true;
         let image = image_with_brokers([broker(1), fenced]);
         let mut placer = Placer::new(&image, [9; 16]);
-        assert_eq!((placer.live_count, placer.broker_count()), (1, 2));
+        assert_eq!(placer.broker_count(), 2);
         for _ in 0..4 {
             assert_eq!(placer.place(2), [BrokerId(1), BrokerId(2)]);
         }

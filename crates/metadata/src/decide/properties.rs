@@ -20,9 +20,10 @@ enum Step {
     Widen(u8, i32),
     Config(u8, u8, u8, Option<u8>),
     Ids(i32),
-    Shrink(u8, i32),
+    InSync(u8, i32, bool),
     Directory(u8, i32, u8),
     Elect(bool),
+    Reassign(u8, Option<Vec<i32>>),
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
@@ -44,11 +45,14 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         3 => (topic.clone(), 0..3u8, 0..4u8, proptest::option::of(0..4u8))
             .prop_map(|(t, k, o, v)| Step::Config(t, k, o, v)),
         1 => broker.clone().prop_map(Step::Ids),
-        2 => (topic.clone(), 0..4i32).prop_map(|(t, p)| Step::Shrink(t, p)),
+        2 => (topic.clone(), 0..4i32).prop_map(|(t, p)| Step::InSync(t, p, false)),
+        6 => (topic.clone(), proptest::option::of(proptest::collection::vec(broker.clone(), 1..4)))
+            .prop_map(|(t, r)| Step::Reassign(t, r)),
+        4 => topic.clone().prop_map(|t| Step::InSync(t, 0, true)),
         1 => (topic, broker, 0..3u8).prop_map(|(t, b, d)| Step::Directory(t, b, d)),
         1 => any::<bool>().prop_map(Step::Elect),
     ];
-    proptest::collection::vec(step, 1..40)
+    proptest::collection::vec(step, 1..120)
 }
 
 fn name(topic: u8) -> String {
@@ -112,7 +116,15 @@ fn command(step: Step, image: &Image) -> Command {
             broker: BrokerId(id),
             broker_epoch: epoch(id),
         }),
-        Step::Shrink(topic, partition) => {
+        Step::Reassign(topic, replicas) => Command::ReassignPartitions(ReassignPartitions {
+            partitions: vec![Reassignment {
+                topic: name(topic),
+                partition: PartitionIndex(0),
+                replicas: replicas.map(|ids| ids.into_iter().map(BrokerId).collect()),
+            }],
+            allow_replication_factor_change: true,
+        }),
+        Step::InSync(topic, partition, all) => {
             let partition = place(topic, partition);
             let state = image
                 .topic(partition.topic)
@@ -120,6 +132,8 @@ fn command(step: Step, image: &Image) -> Command {
                 .cloned()
                 .unwrap_or_default();
             let leader = state.leader.unwrap_or(BrokerId(1));
+            let members =
+                state.replicas.iter().filter(|&&id| id == leader || all && image.is_active(id));
             Command::AlterPartition(AlterPartition {
                 broker: leader,
                 broker_epoch: epoch(leader.0),
@@ -127,7 +141,7 @@ fn command(step: Step, image: &Image) -> Command {
                     partition,
                     leader_epoch: state.leader_epoch,
                     partition_epoch: state.partition_epoch,
-                    new_isr: vec![(leader, -1)],
+                    new_isr: members.map(|&id| (id, -1)).collect(),
                     leader_recovering: false,
                 }],
             })
@@ -163,6 +177,9 @@ fn check_invariants(image: &Image) {
             assert!(state.isr.iter().all(|id| state.replicas.contains(id)));
             assert!(state.elr.iter().all(|id| state.replicas.contains(id)));
             assert!(!state.elr.iter().any(|id| state.isr.contains(id)));
+            assert!(!state.original_replicas().is_empty() && !state.target_replicas().is_empty());
+            assert!(state.adding_replicas.iter().all(|id| state.target_replicas().contains(id)));
+            assert!(state.removing_replicas.iter().all(|id| state.replicas.contains(id)));
             if let Some(leader) = state.leader {
                 assert!(state.isr.contains(&leader), "{state:?}");
                 assert!(image.is_active(leader), "{state:?}");
@@ -220,7 +237,11 @@ proptest! {
                     let new = now.partition(index).unwrap();
                     prop_assert!(new.leader_epoch >= old.leader_epoch);
                     prop_assert!(new.partition_epoch >= old.partition_epoch);
-                    if new.leader != old.leader {
+                    let loses_replica = old.replicas.iter().any(|id| !new.replicas.contains(id));
+                    if loses_replica && old.leader.is_some() {
+                        prop_assert!(new.leader.is_some(), "{old:?} became {new:?}");
+                    }
+                    if new.leader != old.leader || loses_replica {
                         prop_assert!(new.leader_epoch > old.leader_epoch);
                     }
                     prop_assert_eq!(new == old, new.partition_epoch == old.partition_epoch);

@@ -721,7 +721,13 @@ fn a_folder_that_took_the_place_of_a_lost_one_has_no_eligible_replicas() {
     (again.incarnation_id, again.fenced) = (Uuid([3; 16]), true);
     let directories = again.log_dirs.clone();
     world.run(Command::RegisterBroker(again)).unwrap();
-    let mut lose = LoseDirectories { broker: BrokerId(1), broker_epoch: 0, directories };
+    let mut lose = LoseDirectories {
+        broker: BrokerId(1),
+        broker_epoch: 0,
+        directories,
+        crashed: Vec::new(),
+        syncs_by_default: true,
+    };
     let stale = world.run(Command::LoseDirectories(lose.clone())).unwrap_err();
     assert_eq!(stale.code, ErrorCode::StaleBrokerEpoch);
     lose.broker_epoch = world.image.broker(BrokerId(1)).unwrap().epoch;

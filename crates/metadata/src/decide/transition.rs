@@ -1,240 +1,225 @@
-//! How a partition's state changes: its in-sync set, its eligible leaders (KIP-966), its leader.
+//! How a partition's state changes: its replicas, its in-sync set, its eligible leaders, its leader.
 //!
-//! Every change of a partition goes through [`Transition`], so that the rules of KIP-966 stand in
-//! one place: as long as fewer than `min.insync.replicas` are in sync, those who left stay
-//! eligible as leaders, for no record was acknowledged since; the in-sync set may become empty.
+//! Every change of a partition goes through [`Transition`], so that these rules stand in one place:
+//!
+//! - While fewer than `min.insync.replicas` are in sync, a replica that leaves stays eligible as leader, because no
+//!   record is committed without it (KIP-966). The in-sync set may become empty.
+//! - A reassignment ends with the change that has its new replicas in sync (KIP-455).
 
-use crate::image::{Image, PartitionImage};
+use super::configs::ElectionRules;
+use super::{DecideContext, Emitter};
+use crate::command::CommandError;
+use crate::image::{Image, PartitionImage, TopicImage};
+use crate::record::Kind;
 use headwater_types::{BrokerId, DirectoryId, LeaderEpoch};
-
-/// Who may be elected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Election {
-    /// Stay with the leader where it may lead, else anyone who has all acknowledged records.
-    Online,
-    /// The preferred replica where it may lead, else as `Online`.
-    Preferred,
-    /// As `Online`, else anyone alive; acknowledged records may be lost.
-    Unclean,
-}
-
-/// Whether a broker can lead a partition now.
-pub(super) fn can_lead(image: &Image, partition: &PartitionImage, id: BrokerId) -> bool {
-    image.broker(id).is_some_and(|broker| partition.is_online_on(broker))
-}
 
 /// A change of one partition's state in the making.
 pub(super) struct Transition<'a> {
-    /// The state it begins with.
-    pub(super) partition: &'a PartitionImage,
-    /// The new in-sync set, before an election touches it.
-    pub(super) isr: Vec<BrokerId>,
-    /// Who may lead at all: alive, and the folder with the replica too.
-    pub(super) can_lead: &'a dyn Fn(BrokerId) -> bool,
-    /// Who may be elected.
-    pub(super) election: Election,
-    /// `min.insync.replicas` of the topic.
-    pub(super) min_in_sync: usize,
-    /// Who lost what it had not synced: it is eligible no more.
-    pub(super) unclean_stop: Option<BrokerId>,
-    /// The broker whose replica begins anew, because its log folder is gone. It must not be elected before
-    /// it is in sync again (KAFKA-14139).
-    pub(super) lost: Option<BrokerId>,
-    /// Whether the leader recovers from an unclean election.
-    pub(super) leader_recovering: bool,
-    /// A new folder of one replica.
-    pub(super) directory: Option<(BrokerId, DirectoryId)>,
-    /// The leader's epoch goes up even if it stays: it is another incarnation.
+    /// The brokers as they are after the change.
+    pub(super) image: &'a Image,
+    /// The state before the change.
+    pub(super) old: &'a PartitionImage,
+    /// The state so far. [`Transition::finish`] decides the leader, the eligible replicas and the epochs.
+    pub(super) new: PartitionImage,
+    /// The topic's rules.
+    pub(super) rules: ElectionRules,
+    /// The first replica takes over if it may lead. Otherwise the leader stays while it may.
+    pub(super) elect_preferred: bool,
+    /// The leader epoch rises even if the leader stays.
     pub(super) restart_leader: bool,
+    /// The replica that may lack committed records.
+    ineligible: Option<BrokerId>,
+    /// The replica that has no records any more.
+    lost: Option<BrokerId>,
 }
 
 impl<'a> Transition<'a> {
     /// A change that changes nothing yet.
-    pub(super) fn new(
-        partition: &'a PartitionImage,
-        min_in_sync: usize,
-        can_lead: &'a dyn Fn(BrokerId) -> bool,
-    ) -> Self {
+    pub(super) fn new(image: &'a Image, old: &'a PartitionImage, rules: ElectionRules) -> Self {
         Self {
-            partition,
-            isr: partition.isr.clone(),
-            can_lead,
-            election: Election::Online,
-            min_in_sync,
-            unclean_stop: None,
-            lost: None,
-            leader_recovering: partition.leader_recovering,
-            directory: None,
+            image,
+            old,
+            new: old.clone(),
+            rules,
+            elect_preferred: false,
             restart_leader: false,
+            ineligible: None,
+            lost: None,
         }
     }
 
-    /// The new state; `None` where nothing changes.
-    pub(super) fn finish(self) -> Option<PartitionImage> {
-        let old = self.partition;
-        let mut new = old.clone();
-        new.leader_recovering = self.leader_recovering;
-        new.isr.clone_from(&self.isr);
-        new.elr = self.eligible();
-        match self.elect(&new) {
-            Elected { leader: None, .. } => new.leader = None,
-            Elected { leader: Some(leader), unclean } => {
-                new.leader = Some(leader);
-                if unclean {
-                    // Everything that others have beyond this one's log is given up.
-                    new.isr = vec![leader];
-                    new.elr = Vec::new();
-                    new.leader_recovering = true;
-                } else if let Some(place) = new.elr.iter().position(|&id| id == leader) {
-                    new.elr.remove(place);
-                    new.isr = vec![leader];
-                }
-            }
+    /// A replica leaves the in-sync set and keeps its records.
+    pub(super) fn leave(&mut self, broker: BrokerId) {
+        self.new.isr.retain(|&id| id != broker);
+    }
+
+    /// A replica may have lost the end of its log. It is not eligible, but stays the last known leader.
+    pub(super) fn lose_tail(&mut self, broker: BrokerId) {
+        self.leave(broker);
+        self.ineligible = Some(broker);
+    }
+
+    /// A replica has lost all its records. It must not lead before it is in sync again (KAFKA-14139).
+    pub(super) fn lose_log(&mut self, broker: BrokerId) {
+        self.lose_tail(broker);
+        self.lost = Some(broker);
+    }
+
+    /// Names the log folder of a replica.
+    pub(super) fn set_directory(&mut self, broker: BrokerId, directory: DirectoryId) {
+        let mut places = self.new.replicas.iter().zip(&mut self.new.directories);
+        if let Some((_, place)) = places.find(|(replica, _)| **replica == broker) {
+            *place = directory;
         }
-        new.last_known_elr = match (new.leader, old.leader) {
-            (Some(_), _) => Vec::new(),
-            (None, Some(last)) if new.isr.is_empty() => vec![last],
-            (None, _) => old.last_known_elr.clone(),
+    }
+
+    /// Replaces the replicas and ends any reassignment. Replicas that stay keep their log folders.
+    pub(super) fn set_replicas(&mut self, replicas: Vec<BrokerId>) {
+        let directory = |&id: &BrokerId| {
+            let default = || Some(self.image.broker(id)?.default_directory());
+            self.new.directory_of(id).or_else(default).unwrap_or_default()
         };
-        new.last_known_elr.retain(|&id| self.lost != Some(id));
-        if let Some((broker, directory)) = self.directory {
-            let places = new.replicas.iter().zip(new.directories.iter_mut());
-            for (_, place) in places.filter(|(replica, _)| **replica == broker) {
-                *place = directory;
-            }
+        self.new.directories = replicas.iter().map(directory).collect();
+        self.new.isr.retain(|id| replicas.contains(id));
+        self.new.replicas = replicas;
+        self.new.adding_replicas.clear();
+        self.new.removing_replicas.clear();
+    }
+
+    /// The new state; `None` if nothing changes.
+    pub(super) fn finish(mut self) -> Option<PartitionImage> {
+        self.complete_reassignment();
+        self.new.elr = self.eligible();
+        self.elect();
+        let Self { old, mut new, .. } = self;
+        if new.isr.len() >= new.min_in_sync(self.rules.min_in_sync) {
+            // The leader commits again, so replicas outside the in-sync set fall behind.
+            new.elr.clear();
         }
+        match (new.leader, old.leader) {
+            (Some(_), _) => new.last_known_elr.clear(),
+            (None, Some(last)) if new.isr.is_empty() => new.last_known_elr = vec![last],
+            (None, _) => {}
+        }
+        new.last_known_elr.retain(|id| self.lost != Some(*id) && new.replicas.contains(id));
         if new == *old && !self.restart_leader {
             return None;
         }
-        if new.leader != old.leader || self.restart_leader {
+        // A removed replica deletes its log. In a new epoch its earlier fetches do not count if it is added again.
+        let loses_replica = old.replicas.iter().any(|id| !new.replicas.contains(id));
+        if new.leader != old.leader || self.restart_leader || loses_replica {
             new.leader_epoch = LeaderEpoch(old.leader_epoch.0.saturating_add(1));
         }
         new.partition_epoch = old.partition_epoch.saturating_add(1);
         Some(new)
     }
 
-    /// The eligible leader replicas that go with the new in-sync set.
-    fn eligible(&self) -> Vec<BrokerId> {
-        let enough = self.partition.min_in_sync(self.min_in_sync);
-        if self.isr.len() >= enough {
-            return Vec::new();
+    /// Removes the old replicas of a reassignment, once the partition is as safe without them.
+    fn complete_reassignment(&mut self) {
+        let new = &self.new;
+        if !new.is_reassigning() || !new.adding_replicas.iter().all(|id| new.isr.contains(id)) {
+            return;
         }
-        let candidates = self.partition.elr.iter().chain(&self.partition.isr);
-        let mut eligible: Vec<BrokerId> = candidates
-            .copied()
-            .filter(|id| !self.isr.contains(id))
-            .filter(|id| self.unclean_stop != Some(*id) && self.lost != Some(*id))
-            .collect();
+        let target = new.target_replicas();
+        let needed = if new.adding_replicas.len() < new.removing_replicas.len() {
+            target.len()
+        } else {
+            new.min_in_sync(self.rules.min_in_sync).min(new.isr.len())
+        };
+        if target.iter().filter(|id| new.isr.contains(id)).count() >= needed {
+            self.set_replicas(target);
+        }
+    }
+
+    /// The replicas outside the new in-sync set that have all committed records.
+    fn eligible(&self) -> Vec<BrokerId> {
+        let mut eligible = [self.new.elr.as_slice(), &self.old.isr].concat();
+        eligible.retain(|id| self.new.replicas.contains(id) && !self.new.isr.contains(id));
+        eligible.retain(|&id| self.ineligible != Some(id));
         eligible.sort_unstable();
         eligible.dedup();
         eligible
     }
 
-    fn elect(&self, new: &PartitionImage) -> Elected {
-        let may_lead = |id: BrokerId| {
-            let has_all = new.isr.contains(&id) || (new.isr.is_empty() && new.elr.contains(&id));
-            has_all && (self.can_lead)(id)
-        };
-        let clean = |leader| Elected { leader: Some(leader), unclean: false };
-        let replicas = &self.partition.replicas;
-        let preferred = replicas.first().copied().filter(|_| self.election == Election::Preferred);
-        let ranked = preferred.into_iter().chain(self.partition.leader).chain(replicas.clone());
-        if let Some(leader) = ranked.into_iter().find(|&id| may_lead(id)) {
-            return clean(leader);
+    fn elect(&mut self) {
+        self.new.leader = self.clean_leader();
+        if let Some(leader) = self.new.leader {
+            if self.new.isr.is_empty() {
+                self.new.elr.retain(|&id| id != leader);
+                self.new.isr = vec![leader];
+            }
+        } else if let Some(leader) = self.unclean_leader() {
+            // The other replicas give up all records that this one lacks.
+            self.new.leader = Some(leader);
+            self.new.isr = vec![leader];
+            self.new.elr.clear();
+            self.new.leader_recovering = true;
         }
-        // KIP-966: the last leader may come back where nobody else has a claim.
-        if new.isr.is_empty()
-            && new.elr.is_empty()
-            && let [last] = self.partition.last_known_elr.as_slice()
-            && (self.can_lead)(*last)
-        {
-            return Elected { leader: Some(*last), unclean: true };
+    }
+
+    /// A leader that has all committed records.
+    fn clean_leader(&self) -> Option<BrokerId> {
+        let new = &self.new;
+        let complete = if new.isr.is_empty() { &new.elr } else { &new.isr };
+        let preferred = new.replicas.first().filter(|_| self.elect_preferred);
+        let ranked = preferred.into_iter().chain(&self.old.leader).chain(&new.replicas);
+        ranked.copied().find(|id| complete.contains(id) && self.can_lead(*id))
+    }
+
+    /// A leader that may lack committed records.
+    fn unclean_leader(&self) -> Option<BrokerId> {
+        let new = &self.new;
+        let mut ranked = Vec::new();
+        // If no replica is known to be complete, the last leader has the best chance (KIP-966).
+        if self.rules.unclean || new.isr.is_empty() && new.elr.is_empty() {
+            ranked.extend(&new.last_known_elr);
         }
-        if self.election == Election::Unclean
-            && let Some(&leader) = replicas.iter().find(|&&id| (self.can_lead)(id))
-        {
-            return Elected { leader: Some(leader), unclean: true };
+        if self.rules.unclean {
+            // A replica that a reassignment adds may have copied little.
+            ranked.extend(new.original_replicas());
+            ranked.extend(&new.adding_replicas);
         }
-        Elected { leader: None, unclean: false }
+        ranked.into_iter().find(|&id| self.can_lead(id))
+    }
+
+    fn can_lead(&self, id: BrokerId) -> bool {
+        self.lost != Some(id)
+            && self.new.replicas.contains(&id)
+            && self.image.broker(id).is_some_and(|broker| self.new.is_online_on(broker))
     }
 }
 
-/// The outcome of an election.
-struct Elected {
-    leader: Option<BrokerId>,
-    unclean: bool,
+/// Runs `change` on each partition of the cluster that `select` picks, and emits the new states.
+pub(super) fn change_partitions(
+    out: &mut Emitter,
+    context: &DecideContext<'_>,
+    select: impl Fn(&TopicImage, &PartitionImage) -> bool,
+    mut change: impl FnMut(&mut Transition<'_>),
+) -> Result<(), CommandError> {
+    let image = out.image().clone();
+    image.topics().try_for_each(|topic| {
+        change_topic(out, context, topic, |partition| select(topic, partition), &mut change)
+    })
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn partition(replicas: &[i32], isr: &[i32], leader: i32) -> PartitionImage {
-        let ids = |ids: &[i32]| ids.iter().map(|&id| BrokerId(id)).collect::<Vec<_>>();
-        PartitionImage {
-            replicas: ids(replicas),
-            directories: vec![DirectoryId::ZERO; replicas.len()],
-            isr: ids(isr),
-            leader: (leader >= 0).then_some(BrokerId(leader)),
-            ..PartitionImage::default()
+/// The same for the partitions of one topic.
+pub(super) fn change_topic(
+    out: &mut Emitter,
+    context: &DecideContext<'_>,
+    topic: &TopicImage,
+    select: impl Fn(&PartitionImage) -> bool,
+    mut change: impl FnMut(&mut Transition<'_>),
+) -> Result<(), CommandError> {
+    // The bound on a user's request does not apply, because a broker may hold every partition of the cluster.
+    out.lift_limit();
+    let image = out.image().clone();
+    let rules = ElectionRules::of(&image, topic, context);
+    for (index, partition) in topic.partitions().filter(|(_, partition)| select(partition)) {
+        let mut transition = Transition::new(&image, partition, rules);
+        change(&mut transition);
+        if let Some(new) = transition.finish() {
+            out.emit(Kind::Partition(new.to_record(topic.id, index)))?;
         }
     }
-
-    fn without(partition: &PartitionImage, gone: i32, min_in_sync: usize) -> PartitionImage {
-        let can_lead = |id: BrokerId| id.0 != gone;
-        let mut transition = Transition::new(partition, min_in_sync, &can_lead);
-        transition.isr.retain(|id| id.0 != gone);
-        transition.finish().unwrap()
-    }
-
-    #[test]
-    fn whoever_leaves_a_small_in_sync_set_stays_eligible() {
-        let start = partition(&[1, 2, 3], &[1, 2, 3], 1);
-        let one = without(&start, 1, 2);
-        assert_eq!((one.leader, one.isr.len(), one.elr.len()), (Some(BrokerId(2)), 2, 0));
-        let two = without(&one, 2, 2);
-        assert_eq!(
-            (two.leader, &two.isr, &two.elr),
-            (Some(BrokerId(3)), &vec![BrokerId(3)], &vec![BrokerId(2)])
-        );
-        let can_lead = |_: BrokerId| false;
-        let mut last = Transition::new(&two, 2, &can_lead);
-        last.isr.clear();
-        let none = last.finish().unwrap();
-        assert_eq!(none.leader, None);
-        assert_eq!(none.elr, [BrokerId(2), BrokerId(3)]);
-        assert_eq!(none.last_known_elr, [BrokerId(3)]);
-        assert_eq!((none.leader_epoch, none.partition_epoch), (LeaderEpoch(3), 3));
-
-        let can_lead = |id: BrokerId| id.0 == 2;
-        let back = Transition::new(&none, 2, &can_lead).finish().unwrap();
-        assert_eq!(back.leader, Some(BrokerId(2)));
-        assert_eq!((back.isr, back.elr), (vec![BrokerId(2)], vec![BrokerId(3)]));
-        assert!(!back.leader_recovering, "2 has every acknowledged record");
-        assert!(back.last_known_elr.is_empty());
-    }
-
-    #[test]
-    fn nobody_is_elected_uncleanly_unless_asked_for() {
-        let mut lost = partition(&[1, 2], &[1], 1);
-        lost = without(&lost, 1, 1);
-        assert_eq!((lost.leader, &lost.elr), (None, &vec![BrokerId(1)]));
-        let can_lead = |id: BrokerId| id.0 == 2;
-        assert!(Transition::new(&lost, 1, &can_lead).finish().is_none());
-        let mut transition = Transition::new(&lost, 1, &can_lead);
-        transition.election = Election::Unclean;
-        let unclean = transition.finish().unwrap();
-        assert_eq!((unclean.leader, unclean.isr), (Some(BrokerId(2)), vec![BrokerId(2)]));
-        assert!(unclean.leader_recovering && unclean.elr.is_empty());
-    }
-
-    #[test]
-    fn the_preferred_replica_takes_over_when_it_is_in_sync() {
-        let start = partition(&[1, 2], &[2, 1], 2);
-        let can_lead = |_: BrokerId| true;
-        assert!(Transition::new(&start, 1, &can_lead).finish().is_none());
-        let mut transition = Transition::new(&start, 1, &can_lead);
-        transition.election = Election::Preferred;
-        assert_eq!(transition.finish().unwrap().leader, Some(BrokerId(1)));
-    }
+    Ok(())
 }

@@ -6,7 +6,7 @@
 pub struct Command {
     #[prost(
         oneof = "command::Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 30, 31, 32"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 30, 31, 32"
     )]
     pub kind: ::core::option::Option<command::Kind>,
 }
@@ -52,6 +52,8 @@ pub mod command {
         ChangeBrokerState(super::ChangeBrokerState),
         #[prost(message, tag = "19")]
         LoseDirectories(super::LoseDirectories),
+        #[prost(message, tag = "20")]
+        ReassignPartitions(super::ReassignPartitions),
         #[prost(message, tag = "30")]
         AddVoter(super::VoterKey),
         #[prost(message, tag = "31")]
@@ -102,6 +104,30 @@ pub struct LoseDirectories {
     pub broker_epoch: i64,
     #[prost(bytes = "vec", repeated, tag = "3")]
     pub directories: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
+    #[prost(bytes = "vec", repeated, tag = "4")]
+    pub crashed: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
+    #[prost(bool, tag = "5")]
+    pub syncs_by_default: bool,
+}
+/// Moves partitions to other brokers, or cancels such moves.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReassignPartitions {
+    #[prost(message, repeated, tag = "1")]
+    pub partitions: ::prost::alloc::vec::Vec<Reassignment>,
+    #[prost(bool, tag = "2")]
+    pub allow_replication_factor_change: bool,
+}
+/// The brokers that shall hold a partition.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Reassignment {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    #[prost(int32, repeated, tag = "3")]
+    pub replicas: ::prost::alloc::vec::Vec<i32>,
+    #[prost(bool, tag = "4")]
+    pub cancel: bool,
 }
 /// Changes whether an incarnation of a broker is active.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -389,7 +415,7 @@ pub struct Partitions {
 /// What became of a command.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Outcome {
-    #[prost(oneof = "outcome::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 30")]
+    #[prost(oneof = "outcome::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 30")]
     pub kind: ::core::option::Option<outcome::Kind>,
 }
 /// Nested message and enum types in `Outcome`.
@@ -421,6 +447,8 @@ pub mod outcome {
         ReplicasAssigned(super::PartitionItems),
         #[prost(message, tag = "12")]
         LeadersElected(super::PartitionItems),
+        #[prost(message, tag = "13")]
+        PartitionsReassigned(super::Items),
         #[prost(message, tag = "30")]
         Quorum(super::QuorumProgress),
     }

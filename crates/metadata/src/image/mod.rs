@@ -17,7 +17,7 @@ pub use broker::{BrokerImage, Endpoint, FeatureRange, SecurityProtocol};
 pub use configs::{ConfigResource, ConfigResourceKind, Configs};
 pub use delta::{Changes, Delta, TopicChange, delta};
 pub use member::{MemberImage, Vote};
-pub use topic::{PartitionImage, TopicImage};
+pub use topic::{MIN_IN_SYNC_UNSET, PartitionImage, TopicImage, default_min_in_sync};
 
 use headwater_types::{BrokerId, EndOffset, LeaderEpoch, TopicId};
 use rpds::RedBlackTreeMapSync;

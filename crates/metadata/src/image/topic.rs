@@ -5,6 +5,15 @@ use headwater_types::{BrokerId, DirectoryId, LeaderEpoch, PartitionIndex, TopicI
 use rpds::VectorSync;
 use std::sync::Arc;
 
+/// Stands for `min.insync.replicas` if neither the topic nor the brokers set it.
+pub const MIN_IN_SYNC_UNSET: u8 = 0;
+
+/// `min.insync.replicas` for so many replicas if it is not set. Three replicas can lose one and still acknowledge
+/// nothing that only one disk holds.
+pub const fn default_min_in_sync(replicas: usize) -> usize {
+    if replicas >= 3 { 2 } else { 1 }
+}
+
 /// A topic.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicImage {
@@ -34,9 +43,10 @@ impl TopicImage {
         self.partitions.len()
     }
 
-    /// The replicas of its first partition, which by Kafka's rules is what new ones get.
+    /// The replicas of its first partition, which by Kafka's rules is what new ones get. Replicas that a
+    /// reassignment removes do not count.
     pub fn replication_factor(&self) -> usize {
-        self.partitions.first().map_or(0, |partition| partition.replicas.len())
+        self.partitions.first().map_or(0, |partition| partition.target_replicas().len())
     }
 }
 
@@ -84,10 +94,30 @@ impl PartitionImage {
         broker.is_active() && (has_folder || self.replicas.len() == 1)
     }
 
-    /// How many replicas must be in sync for a write with acks=all where `min.insync.replicas` asks for
-    /// `configured`: no more than there are.
+    /// How many replicas must be in sync for a write with acks=all. `configured` is `min.insync.replicas` or
+    /// [`MIN_IN_SYNC_UNSET`]. The result is never above the number of replicas. Replicas that a reassignment adds do
+    /// not count, because producers would wait until the log is copied.
     pub fn min_in_sync(&self, configured: usize) -> usize {
-        configured.min(self.replicas.len())
+        let replicas = self.replicas.len().saturating_sub(self.adding_replicas.len());
+        if configured == usize::from(MIN_IN_SYNC_UNSET) {
+            return default_min_in_sync(replicas);
+        }
+        configured.min(replicas)
+    }
+
+    /// Whether a reassignment runs.
+    pub fn is_reassigning(&self) -> bool {
+        !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()
+    }
+
+    /// The replicas without those that a reassignment adds.
+    pub fn original_replicas(&self) -> Vec<BrokerId> {
+        self.replicas.iter().copied().filter(|id| !self.adding_replicas.contains(id)).collect()
+    }
+
+    /// The replicas without those that a reassignment removes.
+    pub fn target_replicas(&self) -> Vec<BrokerId> {
+        self.replicas.iter().copied().filter(|id| !self.removing_replicas.contains(id)).collect()
     }
 
     /// Whether its leader is the one that the assignment prefers.

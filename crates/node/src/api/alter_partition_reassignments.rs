@@ -1,81 +1,84 @@
-//! AlterPartitionReassignments: which brokers shall hold a partition (KIP-455).
-//!
-//! Until brokers replicate, a partition can only stay where it is: that assignment is fine and done
-//! at once, as in Kafka, and tools that move replicas between log folders ask for it first. What
-//! could never be is refused in Kafka's words.
+//! AlterPartitionReassignments: has the controller move partitions to other brokers, or cancel such moves (KIP-455).
 
-use super::support::{ANSWERED_MAX, CLUSTER_NOT_ALLOWED, Refusal, refusal_of, refusal_of_size};
+use super::support::{CLUSTER_NOT_ALLOWED, outcome, refusal_at_once, refusal_of, told};
 use crate::authorizer::Operation;
-use crate::call::{Answer, Call};
-use headwater_metadata::decide::check_assignment;
+use crate::call::{Answer, AwaitCommand, Call};
+use headwater_metadata::command::{
+    Command, CommandReply, ItemResult, ReassignPartitions, Reassignment,
+};
+use headwater_metadata::limits::{REPLICAS_PER_PARTITION_MAX, TOPIC_NAME_CHARS_MAX};
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::alter_partition_reassignments::{
-    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ReassignablePartition,
-    ReassignablePartitionResponse, ReassignableTopicResponse,
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
+    ReassignablePartitionResponse, ReassignableTopic, ReassignableTopicResponse,
 };
-use headwater_protocol::wire::Str;
 use headwater_types::{BrokerId, ErrorCode, PartitionIndex};
 
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: AlterPartitionReassignmentsRequest,
 ) -> Answer<AlterPartitionReassignmentsResponse> {
-    let allow_replication_factor_change = request.allow_replication_factor_change;
-    let wishes = request.topics.iter().map(|topic| topic.partitions.len()).sum();
+    let count = request.topics.iter().map(|topic| topic.partitions.len()).sum();
     let refusal = match call.allows_on_cluster(Operation::Alter) {
         false => Some((ErrorCode::ClusterAuthorizationFailed, Some(CLUSTER_NOT_ALLOWED))),
-        true => refusal_of_size(request.topics.len().max(wishes)),
+        true => refusal_at_once(request.topics.len().max(count), request.timeout_ms),
     };
     if let Some((error, message)) = refusal {
         return Answer::Now(request.refused(error, message));
     }
-    let responses = request.topics.into_iter().take(ANSWERED_MAX).map(|topic| {
-        let partitions = topic.partitions.iter().map(|wish| {
-            let (error, error_message) = match check(call, &topic.name, wish) {
-                Ok(()) => (ErrorCode::None, None),
-                Err(refusal) => refusal,
-            };
-            ReassignablePartitionResponse {
+    call.command(Command::ReassignPartitions(ReassignPartitions {
+        partitions: request.topics.iter().flat_map(wishes).collect(),
+        allow_replication_factor_change: request.allow_replication_factor_change,
+    }));
+    let deadline_ms = Some(call.now.deadline_after(i64::from(request.timeout_ms)));
+    AwaitCommand::park(deadline_ms, move |_, wake| {
+        let results = outcome(wake, |reply| match reply {
+            CommandReply::PartitionsReassigned(results) if results.len() == count => Some(results),
+            _ => None,
+        });
+        match results.map_err(refusal_of) {
+            Ok(results) => response(&request, results),
+            Err((error, message)) => request.refused(error, message),
+        }
+    })
+}
+
+/// A name or a list that is too long is cut just above its bound. So the command is bounded, and the controller
+/// still refuses the partition.
+fn wishes(topic: &ReassignableTopic) -> impl Iterator<Item = Reassignment> {
+    let brokers = |ids: &[i32]| {
+        ids.iter().copied().map(BrokerId).take(REPLICAS_PER_PARTITION_MAX + 1).collect()
+    };
+    topic.partitions.iter().map(move |wish| Reassignment {
+        topic: topic.name.chars().take(TOPIC_NAME_CHARS_MAX + 1).collect(),
+        partition: PartitionIndex(wish.partition_index),
+        replicas: wish.replicas.as_deref().map(brokers),
+    })
+}
+
+fn response(
+    request: &AlterPartitionReassignmentsRequest,
+    results: Vec<ItemResult<()>>,
+) -> AlterPartitionReassignmentsResponse {
+    let mut results = results.into_iter().map(told);
+    let responses = request.topics.iter().map(|topic| {
+        let answered = topic.partitions.iter().zip(&mut results);
+        let partitions =
+            answered.map(|(wish, (error, error_message))| ReassignablePartitionResponse {
                 partition_index: wish.partition_index,
                 error_code: error.code(),
                 error_message,
                 ..ReassignablePartitionResponse::default()
-            }
-        });
-        let partitions = partitions.collect();
+            });
         ReassignableTopicResponse {
-            partitions,
-            name: topic.name,
+            name: topic.name.clone(),
+            partitions: partitions.collect(),
             ..ReassignableTopicResponse::default()
         }
     });
-    Answer::Now(AlterPartitionReassignmentsResponse {
-        allow_replication_factor_change,
+    AlterPartitionReassignmentsResponse {
+        allow_replication_factor_change: request.allow_replication_factor_change,
         responses: responses.collect(),
         ..AlterPartitionReassignmentsResponse::default()
-    })
-}
-
-/// Kafka's checks, in its order.
-fn check(call: &Call<'_>, topic: &str, wish: &ReassignablePartition) -> Result<(), Refusal> {
-    let unknown = |text: String| (ErrorCode::UnknownTopicOrPartition, Some(Str::from(text)));
-    let index = wish.partition_index;
-    let image = &call.view.image;
-    let found = image
-        .topic_named(topic)
-        .ok_or_else(|| unknown(format!("Unable to find a topic named {topic}.")))?;
-    let partition = found
-        .partition(PartitionIndex(index))
-        .ok_or_else(|| unknown(format!("Unable to find partition {topic}:{index}.")))?;
-    let Some(replicas) = &wish.replicas else {
-        let text = Str::from_static("No partition reassignment is in progress.");
-        return Err((ErrorCode::NoReassignmentInProgress, Some(text)));
-    };
-    let replicas: Vec<BrokerId> = replicas.iter().map(|&id| BrokerId(id)).collect();
-    check_assignment(image, &replicas, None).map_err(refusal_of)?;
-    if replicas == partition.replicas {
-        return Ok(());
     }
-    let text = Str::from_static("Replicas cannot move between brokers yet.");
-    Err((ErrorCode::InvalidReplicaAssignment, Some(text)))
 }

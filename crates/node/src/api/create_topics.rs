@@ -8,12 +8,11 @@ use super::support::{ANSWERED_MAX, Refusal, outcome, refusal_at_once, refusal_of
 use crate::authorizer::Operation;
 use crate::call::{Answer, AwaitCommand, Call};
 use crate::outbox::Wake;
-use crate::settings::layers;
+use crate::settings::{described_topic, layers};
 use crate::topic_name::awaits_coordinator;
 use headwater_metadata::command::{
     Command, CommandReply, CreateTopics, CreatedTopic, ItemResult, NewTopic,
 };
-use headwater_metadata::config::describe_topic;
 use headwater_metadata::image::Configs;
 use headwater_protocol::messages::create_topics::{
     CreatableTopic, CreatableTopicConfigs, CreatableTopicResult, CreateTopicsRequest,
@@ -170,15 +169,17 @@ fn settle(
     result.num_partitions = created.partitions;
     result.replication_factor = created.replication_factor;
     let layers = layers(call.node.server(), &call.view.image, call.node.me());
-    let described =
-        describe_topic(layers, configs).into_iter().map(|config| CreatableTopicConfigs {
+    let replicas = usize::try_from(created.replication_factor).unwrap_or(0);
+    let described = described_topic(layers, configs, replicas).into_iter().map(|config| {
+        CreatableTopicConfigs {
             name: Str::from(config.name),
             value: config.value.map(Str::from),
             read_only: config.read_only,
             config_source: config.source.code(),
             is_sensitive: config.sensitive,
             ..CreatableTopicConfigs::default()
-        });
+        }
+    });
     result.configs = Some(described.collect());
 }
 

@@ -5,10 +5,10 @@ use super::configs::{BROKER_LOGGER, check_allowed};
 use super::support::Refusal;
 use crate::authorizer::Operation;
 use crate::call::{Answer, Call};
-use crate::settings::layers;
+use crate::settings::{described_topic, layers};
 use headwater_metadata::config::{
     ConfigSpec, ConfigTable, DescribedConfig, Layers, describe_broker, describe_client_metrics,
-    describe_cluster_default, describe_group, describe_topic,
+    describe_cluster_default, describe_group,
 };
 use headwater_metadata::decide::check_topic_name;
 use headwater_metadata::image::{ConfigResource, ConfigResourceKind, Configs};
@@ -121,7 +121,7 @@ fn all_of(
             check_topic_name(name).map_err(super::support::refusal_of)?;
             let topic =
                 image.topic_named(name).ok_or((ErrorCode::UnknownTopicOrPartition, None))?;
-            Ok(describe_topic(layers, &topic.configs))
+            Ok(described_topic(layers, &topic.configs, topic.replication_factor()))
         }
         ConfigResourceKind::Broker => brokers(call, layers, name),
         ConfigResourceKind::ClientMetrics if name.is_empty() => {

@@ -12,6 +12,7 @@ use headwater_protocol::messages::elect_leaders::{
 };
 use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, PartitionIndex, TopicPartition};
+use std::collections::BTreeMap;
 
 pub(super) fn handle(
     call: &mut Call<'_>,
@@ -147,12 +148,12 @@ fn of_all(
     call: &Call<'_>,
     elected: Vec<(TopicPartition, ItemResult<()>)>,
 ) -> Vec<ReplicaElectionResult> {
-    let mut elected = elected.into_iter().peekable();
+    let mut by_topic: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for (place, outcome) in elected {
+        by_topic.entry(place.topic).or_default().push(result(place.partition.0, told(outcome)));
+    }
     let topics = call.view.image.topics_by_name().map(|topic| {
-        let mut partition_result = Vec::new();
-        while let Some((place, outcome)) = elected.next_if(|(place, _)| place.topic == topic.id) {
-            partition_result.push(result(place.partition.0, told(outcome)));
-        }
+        let partition_result = by_topic.remove(&topic.id).unwrap_or_default();
         ReplicaElectionResult {
             topic: Str::from(&*topic.name),
             partition_result,

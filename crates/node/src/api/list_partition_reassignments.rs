@@ -1,22 +1,76 @@
-//! ListPartitionReassignments: partitions on their way between brokers (KIP-455). There are none:
-//! see `alter_partition_reassignments.rs`.
+//! ListPartitionReassignments: partitions on their way between brokers (KIP-455).
+//!
+//! Tools take a partition that is not listed for one that has arrived. So the broker first catches up with the
+//! controller, because another broker may just have begun the reassignment.
 
-use super::support::CLUSTER_NOT_ALLOWED;
+use super::support::{CLUSTER_NOT_ALLOWED, outcome, refusal_at_once, refusal_of};
 use crate::authorizer::Operation;
-use crate::call::{Answer, Call};
+use crate::call::{Answer, AwaitCommand, Call};
+use headwater_metadata::command::{Command, ReassignPartitions};
+use headwater_metadata::image::Image;
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::list_partition_reassignments::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
+    OngoingPartitionReassignment, OngoingTopicReassignment,
 };
-use headwater_types::ErrorCode;
+use headwater_protocol::wire::Str;
+use headwater_types::{BrokerId, ErrorCode};
+use std::collections::BTreeSet;
 
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: ListPartitionReassignmentsRequest,
 ) -> Answer<ListPartitionReassignmentsResponse> {
-    if call.allows_on_cluster(Operation::Describe) {
-        return Answer::Now(ListPartitionReassignmentsResponse::default());
+    let refusal = match call.allows_on_cluster(Operation::Describe) {
+        false => Some((ErrorCode::ClusterAuthorizationFailed, Some(CLUSTER_NOT_ALLOWED))),
+        true => refusal_at_once(0, request.timeout_ms),
+    };
+    if let Some((error, message)) = refusal {
+        return Answer::Now(request.refused(error, message));
     }
-    let error = ErrorCode::ClusterAuthorizationFailed;
-    Answer::Now(request.refused(error, Some(CLUSTER_NOT_ALLOWED)))
+    // This command changes nothing. Its answer comes when this broker has all earlier decisions.
+    let nothing =
+        ReassignPartitions { partitions: Vec::new(), allow_replication_factor_change: false };
+    call.command(Command::ReassignPartitions(nothing));
+    let deadline_ms = Some(call.now.deadline_after(i64::from(request.timeout_ms)));
+    AwaitCommand::park(deadline_ms, move |call, wake| {
+        match outcome(wake, Some).map_err(refusal_of) {
+            Ok(_) => list(&call.view.image, &request),
+            Err((error, message)) => request.refused(error, message),
+        }
+    })
+}
+
+fn list(
+    image: &Image,
+    request: &ListPartitionReassignmentsRequest,
+) -> ListPartitionReassignmentsResponse {
+    let mut named = BTreeSet::new();
+    for asked in request.topics.iter().flatten() {
+        let Some(topic) = image.topic_named(&asked.name) else { continue };
+        let exists =
+            |index: &&i32| usize::try_from(**index).is_ok_and(|at| at < topic.partition_count());
+        named.extend(asked.partition_indexes.iter().filter(exists).map(|&index| (topic.id, index)));
+    }
+    let numbers = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0).collect();
+    let topics = image.topics_by_name().filter_map(|topic| {
+        let partitions: Vec<_> = topic
+            .partitions()
+            .filter(|(_, partition)| partition.is_reassigning())
+            .filter(|(index, _)| request.topics.is_none() || named.contains(&(topic.id, index.0)))
+            .map(|(index, partition)| OngoingPartitionReassignment {
+                partition_index: index.0,
+                replicas: numbers(&partition.replicas),
+                adding_replicas: numbers(&partition.adding_replicas),
+                removing_replicas: numbers(&partition.removing_replicas),
+                ..OngoingPartitionReassignment::default()
+            })
+            .collect();
+        (!partitions.is_empty()).then(|| OngoingTopicReassignment {
+            name: Str::from(&*topic.name),
+            partitions,
+            ..OngoingTopicReassignment::default()
+        })
+    });
+    ListPartitionReassignmentsResponse { topics: topics.collect(), ..Default::default() }
 }

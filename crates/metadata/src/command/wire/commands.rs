@@ -6,8 +6,8 @@ use crate::command::{
     AssignReplicasToDirs, BrokerStateChange, ChangeBrokerState, Command, ConfigChange, ConfigOp,
     CreatePartitions, CreateTopics, DeleteTopics, ElectLeaders, ElectionType, FeatureUpdate,
     IncrementalAlterConfigs, InitializeCluster, LoseDirectories, MorePartitions, NewTopic,
-    PartitionAlteration, RegisterBroker, ReplicaDirectory, ResourceChanges, TopicRef,
-    UpdateFeatures, UpgradeType,
+    PartitionAlteration, ReassignPartitions, Reassignment, RegisterBroker, ReplicaDirectory,
+    ResourceChanges, TopicRef, UpdateFeatures, UpgradeType,
 };
 use crate::image::{ConfigResource, ConfigResourceKind, Endpoint, FeatureRange, SecurityProtocol};
 use headwater_types::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, TopicPartition, Uuid};
@@ -49,6 +49,7 @@ impl Wire for Command {
             }
             Self::AlterPartition(command) => Kind::AlterPartition(command.write()),
             Self::AssignReplicasToDirs(command) => Kind::AssignReplicasToDirs(command.write()),
+            Self::ReassignPartitions(command) => Kind::ReassignPartitions(command.write()),
             Self::ElectLeaders(command) => Kind::ElectLeaders(command.write()),
         };
         message::Command { kind: Some(kind) }
@@ -93,6 +94,7 @@ impl Wire for Command {
             }
             Kind::AlterPartition(command) => Self::AlterPartition(Wire::read(command)?),
             Kind::AssignReplicasToDirs(command) => Self::AssignReplicasToDirs(Wire::read(command)?),
+            Kind::ReassignPartitions(command) => Self::ReassignPartitions(Wire::read(command)?),
             Kind::ElectLeaders(command) => Self::ElectLeaders(Wire::read(command)?),
         })
     }
@@ -180,6 +182,8 @@ impl Wire for LoseDirectories {
             broker: self.broker.0,
             broker_epoch: self.broker_epoch,
             directories: write_all(&self.directories),
+            crashed: write_all(&self.crashed),
+            syncs_by_default: self.syncs_by_default,
         }
     }
 
@@ -188,6 +192,8 @@ impl Wire for LoseDirectories {
             broker: BrokerId(message.broker),
             broker_epoch: message.broker_epoch,
             directories: read_all(message.directories)?,
+            crashed: read_all(message.crashed)?,
+            syncs_by_default: message.syncs_by_default,
         })
     }
 }
@@ -540,6 +546,41 @@ impl Wire for ReplicaDirectory {
     fn read(message: Self::Message) -> Result<Self, WireError> {
         let partition = required(message.partition, "partition")?;
         Ok(Self { partition, directory: Uuid::read(message.directory)? })
+    }
+}
+
+impl Wire for ReassignPartitions {
+    type Message = message::ReassignPartitions;
+
+    fn write(&self) -> Self::Message {
+        message::ReassignPartitions {
+            partitions: write_all(&self.partitions),
+            allow_replication_factor_change: self.allow_replication_factor_change,
+        }
+    }
+
+    fn read(message: Self::Message) -> Result<Self, WireError> {
+        let message::ReassignPartitions { partitions, allow_replication_factor_change } = message;
+        Ok(Self { partitions: read_all(partitions)?, allow_replication_factor_change })
+    }
+}
+
+impl Wire for Reassignment {
+    type Message = message::Reassignment;
+
+    fn write(&self) -> Self::Message {
+        message::Reassignment {
+            topic: self.topic.clone(),
+            partition: self.partition.0,
+            replicas: write_all(self.replicas.as_deref().unwrap_or_default()),
+            cancel: self.replicas.is_none(),
+        }
+    }
+
+    fn read(message: Self::Message) -> Result<Self, WireError> {
+        let message::Reassignment { topic, partition, replicas, cancel } = message;
+        let replicas = (!cancel).then_some(read_all(replicas)?);
+        Ok(Self { topic, partition: PartitionIndex(partition), replicas })
     }
 }
 

@@ -27,8 +27,10 @@ impl Wire for Result<CommandReply, CommandError> {
                 Kind::TopicsDeleted(message::TopicsDeleted { topics: write_all(topics) })
             }
             Ok(CommandReply::PartitionsCreated(items)) => {
-                let item = |item: &ItemResult<()>| message::Item { error: error_of(item) };
-                Kind::PartitionsCreated(message::Items { items: items.iter().map(item).collect() })
+                Kind::PartitionsCreated(message::Items { items: write_all(items) })
+            }
+            Ok(CommandReply::PartitionsReassigned(items)) => {
+                Kind::PartitionsReassigned(message::Items { items: write_all(items) })
             }
             Ok(CommandReply::ConfigsAltered(resources)) => {
                 Kind::ConfigsAltered(message::ConfigsAltered { resources: write_all(resources) })
@@ -59,11 +61,9 @@ impl Wire for Result<CommandReply, CommandError> {
             Kind::BrokerRegistered(epoch) => CommandReply::BrokerRegistered { epoch },
             Kind::TopicsCreated(all) => CommandReply::TopicsCreated(read_all(all.topics)?),
             Kind::TopicsDeleted(all) => CommandReply::TopicsDeleted(read_all(all.topics)?),
-            Kind::PartitionsCreated(all) => {
-                let item = |item: message::Item| outcome_of(item.error);
-                CommandReply::PartitionsCreated(
-                    all.items.into_iter().map(item).collect::<Result<_, _>>()?,
-                )
+            Kind::PartitionsCreated(all) => CommandReply::PartitionsCreated(read_all(all.items)?),
+            Kind::PartitionsReassigned(all) => {
+                CommandReply::PartitionsReassigned(read_all(all.items)?)
             }
             Kind::ConfigsAltered(all) => CommandReply::ConfigsAltered(read_all(all.resources)?),
             Kind::ProducerIds(message::ProducerIds { first, count }) => {
@@ -84,6 +84,18 @@ fn error_of<T>(outcome: &ItemResult<T>) -> Option<message::Error> {
 
 fn outcome_of(error: Option<message::Error>) -> Result<ItemResult<()>, WireError> {
     Ok(error.map(CommandError::read).transpose()?.map_or(Ok(()), Err))
+}
+
+impl Wire for ItemResult<()> {
+    type Message = message::Item;
+
+    fn write(&self) -> Self::Message {
+        message::Item { error: error_of(self) }
+    }
+
+    fn read(message: Self::Message) -> Result<Self, WireError> {
+        outcome_of(message.error)
+    }
 }
 
 impl Wire for CommandError {

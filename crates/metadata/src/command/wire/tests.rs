@@ -7,8 +7,8 @@ use crate::command::{
     ConfigOp, CreatePartitions, CreateTopics, CreatedTopic, DeleteTopics, DeletedTopic,
     ElectLeaders, ElectionType, FeatureUpdate, IncrementalAlterConfigs, InitializeCluster,
     LoseDirectories, MemberProgress, MorePartitions, NewTopic, PartitionAlteration, QuorumProgress,
-    RegisterBroker, ReplicaDirectory, ResourceChanges, TopicRef, UpdateFeatures, UpgradeType,
-    VoterKey,
+    ReassignPartitions, Reassignment, RegisterBroker, ReplicaDirectory, ResourceChanges, TopicRef,
+    UpdateFeatures, UpgradeType, VoterKey,
 };
 use crate::image::{ConfigResource, Endpoint, FeatureRange, SecurityProtocol};
 use headwater_types::{EndOffset, ErrorCode, LeaderEpoch, ProducerId};
@@ -72,6 +72,8 @@ fn commands() -> Vec<Command> {
             broker: BrokerId(3),
             broker_epoch: 7,
             directories: vec![ID, Uuid::ZERO],
+            crashed: vec![ID],
+            syncs_by_default: true,
         }),
         change_state(BrokerStateChange::Fence),
         change_state(BrokerStateChange::Unfence),
@@ -145,6 +147,16 @@ fn commands() -> Vec<Command> {
             broker_epoch: 2,
             replicas: vec![ReplicaDirectory { partition: PARTITION, directory: ID }],
         }),
+        Command::ReassignPartitions(ReassignPartitions {
+            partitions: [None, Some(vec![]), Some(vec![BrokerId(2)])]
+                .map(|replicas| Reassignment {
+                    topic: "t".into(),
+                    partition: PartitionIndex(3),
+                    replicas,
+                })
+                .into(),
+            allow_replication_factor_change: true,
+        }),
         Command::ElectLeaders(ElectLeaders { election: ElectionType::Unclean, partitions: None }),
         Command::ElectLeaders(ElectLeaders {
             election: ElectionType::Preferred,
@@ -199,6 +211,7 @@ fn replies() -> Vec<CommandReply> {
             (PARTITION, Err(error())),
         ]),
         CommandReply::ReplicasAssigned(vec![(PARTITION, Ok(())), (PARTITION, Err(error()))]),
+        CommandReply::PartitionsReassigned(vec![Ok(()), Err(error())]),
         CommandReply::LeadersElected(vec![(PARTITION, Err(bare()))]),
     ]
 }

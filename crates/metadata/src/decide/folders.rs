@@ -1,0 +1,84 @@
+//! What becomes of replicas whose log folder has failed, is gone, or was not closed cleanly.
+//!
+//! The only replica of a partition always keeps its place, because no other one has records that it lacks. Its broker
+//! does not start if that replica is missing.
+
+use super::configs::is_synced;
+use super::partitions::check_broker_epoch;
+use super::transition::change_partitions;
+use super::{DecideContext, Emitter};
+use crate::command::{CommandError, CommandReply, LoseDirectories};
+use crate::image::{BrokerImage, PartitionImage};
+use headwater_types::{BrokerId, DirectoryId};
+
+/// A broker has started. Its replicas in log folders that it no longer has begin anew, without their records.
+pub(super) fn begin_anew(
+    out: &mut Emitter,
+    broker: &BrokerImage,
+    before: Option<&BrokerImage>,
+    context: &DecideContext<'_>,
+) -> Result<(), CommandError> {
+    let has = |folder: &DirectoryId| broker.log_dirs.contains(folder);
+    let has_all = before.is_some_and(|before| before.log_dirs.iter().all(has));
+    // A replica whose folder was not told yet may be in any missing one.
+    let is_gone = |folder: DirectoryId| if folder.is_zero() { !has_all } else { !has(&folder) };
+    change_partitions(
+        out,
+        context,
+        |_, partition| folder_of(partition, broker.id).is_some_and(is_gone),
+        |transition| {
+            transition.lose_log(broker.id);
+            transition.set_directory(broker.id, broker.default_directory());
+        },
+    )
+}
+
+/// A log folder has failed while its broker runs. Other brokers take over the partitions in it.
+pub(super) fn give_up_folders(
+    out: &mut Emitter,
+    broker: &BrokerImage,
+    context: &DecideContext<'_>,
+) -> Result<(), CommandError> {
+    let has_failed = |folder: DirectoryId| !folder.is_zero() && !broker.log_dirs.contains(&folder);
+    change_partitions(
+        out,
+        context,
+        |_, partition| folder_of(partition, broker.id).is_some_and(has_failed),
+        |transition| transition.leave(broker.id),
+    )
+}
+
+pub(super) fn lose_directories(
+    out: &mut Emitter,
+    command: &LoseDirectories,
+    context: &DecideContext<'_>,
+) -> Result<CommandReply, CommandError> {
+    let broker = command.broker;
+    check_broker_epoch(out.image(), broker, command.broker_epoch)?;
+    let may_be_in = |partition: &PartitionImage, folders: &[DirectoryId]| {
+        folder_of(partition, broker)
+            .is_some_and(|told| folders.iter().any(|&folder| told.is_zero() || told == folder))
+    };
+    change_partitions(
+        out,
+        context,
+        |_, partition| may_be_in(partition, &command.directories),
+        |transition| transition.lose_log(broker),
+    )?;
+    let image = out.image().clone();
+    change_partitions(
+        out,
+        context,
+        |topic, partition| {
+            may_be_in(partition, &command.crashed)
+                && !is_synced(&image, topic, partition, command.syncs_by_default)
+        },
+        |transition| transition.lose_tail(broker),
+    )?;
+    Ok(CommandReply::Done)
+}
+
+/// The log folder of a broker's replica, if the partition has other replicas too.
+fn folder_of(partition: &PartitionImage, broker: BrokerId) -> Option<DirectoryId> {
+    partition.directory_of(broker).filter(|_| partition.replicas.len() > 1)
+}

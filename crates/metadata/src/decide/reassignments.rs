@@ -1,0 +1,138 @@
+//! Moving the replicas of partitions between brokers (KIP-455).
+//!
+//! A reassignment adds the new replicas and marks the old ones. [`Transition`] removes the old ones once the new ones
+//! are in sync.
+
+use super::configs::ElectionRules;
+use super::placement::Placer;
+use super::topic_changes::INTERNAL_TOPICS;
+use super::topics::{DEFAULT_REPLICATION_FACTOR_MAX, check_assignment};
+use super::transition::{Transition, change_topic};
+use super::{DecideContext, Emitter, check_item_count};
+use crate::command::{CommandError, CommandReply, ItemResult, ReassignPartitions, Reassignment};
+use crate::image::{Image, PartitionImage};
+use crate::record::Kind;
+use headwater_types::{BrokerId, ErrorCode, TopicId};
+
+/// The settings that say how many replicas the [`INTERNAL_TOPICS`] have.
+const INTERNAL_REPLICATION_FACTORS: [&str; INTERNAL_TOPICS.len()] = [
+    "offsets.topic.replication.factor",
+    "transaction.state.log.replication.factor",
+    "share.coordinator.state.topic.replication.factor",
+];
+
+pub(super) fn reassign(
+    out: &mut Emitter,
+    command: &ReassignPartitions,
+    context: &DecideContext<'_>,
+) -> Result<CommandReply, CommandError> {
+    check_item_count(command.partitions.len())?;
+    let mut results = Vec::with_capacity(command.partitions.len());
+    for wish in &command.partitions {
+        let planned = plan(out.image(), command, wish, context);
+        if let Ok((topic, Some(new))) = &planned {
+            out.emit(Kind::Partition(new.to_record(*topic, wish.partition)))?;
+        }
+        results.push(planned.map(drop));
+    }
+    Ok(CommandReply::PartitionsReassigned(results))
+}
+
+/// Makes Kafka's checks in its order, and gives the partition's new state if it changes.
+fn plan(
+    image: &Image,
+    command: &ReassignPartitions,
+    wish: &Reassignment,
+    context: &DecideContext<'_>,
+) -> ItemResult<(TopicId, Option<PartitionImage>)> {
+    let unknown = |text: String| CommandError::new(ErrorCode::UnknownTopicOrPartition, text);
+    let (name, index) = (&wish.topic, wish.partition);
+    let topic = image
+        .topic_named(name)
+        .ok_or_else(|| unknown(format!("Unable to find a topic named {name}.")))?;
+    let partition = topic
+        .partition(index)
+        .ok_or_else(|| unknown(format!("Unable to find partition {name}:{index}.")))?;
+    let mut transition =
+        Transition::new(image, partition, ElectionRules::of(image, topic, context));
+    let Some(target) = &wish.replicas else { return Ok((topic.id, cancel(transition, wish)?)) };
+    check_assignment(image, target, None)?;
+    let (from, to) = (partition.original_replicas().len(), target.len());
+    if from != to && !command.allow_replication_factor_change {
+        let text = format!("The replication factor is changed from {from} to {to}");
+        return Err(CommandError::new(ErrorCode::InvalidReplicationFactor, text));
+    }
+    begin(&mut transition, target);
+    Ok((topic.id, transition.finish()))
+}
+
+/// Begins a reassignment, or gives the running one another target.
+fn begin(transition: &mut Transition<'_>, target: &[BrokerId]) {
+    let old = transition.old;
+    let original = old.original_replicas();
+    let mut adding: Vec<_> = target.iter().copied().filter(|id| !original.contains(id)).collect();
+    // An incomplete copy for an earlier target goes at once.
+    let mut removing = old.replicas.clone();
+    removing.retain(|id| !target.contains(id) && (original.contains(id) || is_electable(old, id)));
+    adding.sort_unstable();
+    removing.sort_unstable();
+    transition.set_replicas([target, &removing].concat());
+    transition.new.adding_replicas = adding;
+    transition.new.removing_replicas = removing;
+}
+
+/// Goes back to the replicas from before the reassignment, unless that may lose committed records.
+fn cancel(
+    mut transition: Transition<'_>,
+    wish: &Reassignment,
+) -> ItemResult<Option<PartitionImage>> {
+    let old = transition.old;
+    if !old.is_reassigning() {
+        let text = "No partition reassignment is in progress.";
+        return Err(CommandError::new(ErrorCode::NoReassignmentInProgress, text));
+    }
+    transition.set_replicas(old.original_replicas());
+    let new = transition.finish();
+    let has_leader = new.as_ref().is_some_and(|new| new.leader.is_some());
+    if !has_leader && old.adding_replicas.iter().any(|id| is_electable(old, id)) {
+        let text = format!(
+            "Unable to revert partition assignment for {}:{} because it would require an unclean \
+             leader election.",
+            wish.topic, wish.partition
+        );
+        return Err(CommandError::new(ErrorCode::InvalidReplicaAssignment, text));
+    }
+    Ok(new)
+}
+
+/// Whether the partition may depend on the records of a replica.
+fn is_electable(partition: &PartitionImage, replica: &BrokerId) -> bool {
+    let PartitionImage { isr, elr, last_known_elr, .. } = partition;
+    isr.contains(replica) || elr.contains(replica) || last_known_elr.contains(replica)
+}
+
+/// Adds replicas to internal topics that were created while the cluster had too few brokers.
+pub(super) fn grow_internal_topics(
+    out: &mut Emitter,
+    context: &DecideContext<'_>,
+) -> Result<(), CommandError> {
+    for (name, setting) in INTERNAL_TOPICS.into_iter().zip(INTERNAL_REPLICATION_FACTORS) {
+        let Some(topic) = out.image().topic_named(name).cloned() else { continue };
+        let set = context.policy.configs.set_at_start(setting);
+        let wanted = set.and_then(|text| text.trim().parse().ok());
+        let wanted = wanted.unwrap_or(DEFAULT_REPLICATION_FACTOR_MAX);
+        let mut placer = Placer::of_active(out.image());
+        let is_short = |one: &PartitionImage| one.target_replicas().len() < wanted;
+        change_topic(out, context, &topic, is_short, |transition| {
+            let old = transition.old;
+            let mut target = old.target_replicas();
+            let before = target.len();
+            placer.extend(&mut target, wanted, &old.removing_replicas);
+            if target.len() > before {
+                placer.choose_leader(&mut target);
+                begin(transition, &target);
+            }
+        })?;
+    }
+    Ok(())
+}

@@ -1,0 +1,373 @@
+//! The life of one replicated partition by examples: elections, lost records, reassignments.
+
+use super::tests::{World, broker, create};
+use super::*;
+use crate::command::*;
+use crate::config::{ServerConfig, TableRules};
+use crate::image::PartitionImage;
+use headwater_types::{PartitionIndex, TopicPartition};
+
+const FIRST: PartitionIndex = PartitionIndex(0);
+const OTHER_FOLDER: Uuid = Uuid([0x77; 16]);
+
+fn ids(ids: &[i32]) -> Vec<BrokerId> {
+    ids.iter().copied().map(BrokerId).collect()
+}
+
+/// Five brokers and the only partition of topic `t`.
+struct Cluster(World);
+
+impl Cluster {
+    fn with(replicas: &[i32]) -> Self {
+        let mut cluster = Self(World::default());
+        for id in 1..=5 {
+            cluster.run(Command::RegisterBroker(broker(id)));
+        }
+        let topics = vec![NewTopic { assignments: vec![(FIRST, ids(replicas))], ..create("t") }];
+        cluster.run(Command::CreateTopics(CreateTopics { topics, validate_only: false }));
+        cluster
+    }
+
+    fn run(&mut self, command: Command) -> CommandReply {
+        self.0.run(command).unwrap()
+    }
+
+    fn place(&self) -> TopicPartition {
+        TopicPartition { topic: self.0.image.topic_id("t").unwrap(), partition: FIRST }
+    }
+
+    fn state(&self) -> PartitionImage {
+        partitions::find(&self.0.image, self.place()).unwrap().clone()
+    }
+
+    fn epoch_of(&self, id: i32) -> i64 {
+        self.0.image.broker(BrokerId(id)).unwrap().epoch
+    }
+
+    /// Compares the partition with a text like `1,2,3 leader 1 isr 1,2`. Empty lists are left out.
+    #[track_caller]
+    fn is(&self, expected: &str) {
+        let state = self.state();
+        let lists = [
+            ("", state.replicas),
+            (" +", state.adding_replicas),
+            (" -", state.removing_replicas),
+            (" leader ", state.leader.into_iter().collect()),
+            (" isr ", state.isr),
+            (" elr ", state.elr),
+        ];
+        let mut text = String::new();
+        for (name, ids) in lists.iter().filter(|(_, ids)| !ids.is_empty()) {
+            text += name;
+            text += &ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+        }
+        assert_eq!(text, expected);
+    }
+
+    fn fence(&mut self, brokers: &[i32]) -> &mut Self {
+        for id in ids(brokers) {
+            self.run(Command::FenceBroker(id));
+        }
+        self
+    }
+
+    fn unfence(&mut self, id: i32) -> &mut Self {
+        self.run(Command::UnfenceBroker(BrokerId(id)));
+        self
+    }
+
+    fn return_from_crash(&mut self, id: i32, syncs_by_default: bool) -> &mut Self {
+        self.run(Command::LoseDirectories(LoseDirectories {
+            broker: BrokerId(id),
+            broker_epoch: self.epoch_of(id),
+            directories: Vec::new(),
+            crashed: broker(id).log_dirs,
+            syncs_by_default,
+        }));
+        self.unfence(id)
+    }
+
+    fn set(&mut self, name: &str, value: &str) -> &mut Self {
+        self.set_for(ConfigResource::topic("t"), name, value)
+    }
+
+    fn set_for(&mut self, resource: ConfigResource, name: &str, value: &str) -> &mut Self {
+        let change =
+            ConfigChange { name: name.into(), op: ConfigOp::Set, value: Some(value.into()) };
+        let resources = vec![ResourceChanges { resource, changes: vec![change] }];
+        let command = IncrementalAlterConfigs { resources, validate_only: false };
+        self.run(Command::IncrementalAlterConfigs(command));
+        self
+    }
+
+    fn in_sync(&mut self, members: &[i32]) -> &mut Self {
+        let state = self.state();
+        let partitions = vec![PartitionAlteration {
+            partition: self.place(),
+            leader_epoch: state.leader_epoch,
+            partition_epoch: state.partition_epoch,
+            new_isr: members.iter().map(|&id| (BrokerId(id), -1)).collect(),
+            leader_recovering: false,
+        }];
+        let broker = state.leader.unwrap();
+        let broker_epoch = self.epoch_of(broker.0);
+        self.run(Command::AlterPartition(AlterPartition { broker, broker_epoch, partitions }));
+        self
+    }
+
+    fn assign(&mut self, id: i32, directory: Uuid) -> Result<&mut Self, ErrorCode> {
+        let reply = self.run(Command::AssignReplicasToDirs(AssignReplicasToDirs {
+            broker: BrokerId(id),
+            broker_epoch: self.epoch_of(id),
+            replicas: vec![ReplicaDirectory { partition: self.place(), directory }],
+        }));
+        let CommandReply::ReplicasAssigned(mut results) = reply else { panic!("{reply:?}") };
+        results.remove(0).1.map(|()| self).map_err(|error| error.code)
+    }
+
+    fn ask(&mut self, target: Option<&[i32]>, may_resize: bool) -> Result<&mut Self, ErrorCode> {
+        let wish = Reassignment { topic: "t".into(), partition: FIRST, replicas: target.map(ids) };
+        let reply = self.run(Command::ReassignPartitions(ReassignPartitions {
+            partitions: vec![wish],
+            allow_replication_factor_change: may_resize,
+        }));
+        let CommandReply::PartitionsReassigned(mut results) = reply else { panic!("{reply:?}") };
+        results.remove(0).map(|()| self).map_err(|error| error.code)
+    }
+
+    fn reassign(&mut self, target: &[i32]) -> &mut Self {
+        self.ask(Some(target), true).unwrap()
+    }
+
+    fn cancel(&mut self) -> Result<&mut Self, ErrorCode> {
+        self.ask(None, true)
+    }
+
+    fn elect(&mut self, election: ElectionType) -> Result<&mut Self, ErrorCode> {
+        let partitions = Some(vec![self.place()]);
+        let reply = self.run(Command::ElectLeaders(ElectLeaders { election, partitions }));
+        let CommandReply::LeadersElected(mut results) = reply else { panic!("{reply:?}") };
+        results.remove(0).1.map(|()| self).map_err(|error| error.code)
+    }
+}
+
+#[test]
+fn a_replica_that_leaves_below_the_minimum_stays_eligible() {
+    let mut cluster = Cluster::with(&[1, 2, 3]);
+    cluster.fence(&[1]).is("1,2,3 leader 2 isr 2,3");
+    cluster.fence(&[2]).is("1,2,3 leader 3 isr 3 elr 2");
+    cluster.fence(&[3]).unfence(1).is("1,2,3 elr 2,3");
+    let state = cluster.state();
+    assert_eq!(
+        (state.last_known_elr, state.leader_epoch.0, state.partition_epoch),
+        (ids(&[3]), 3, 3)
+    );
+    cluster.unfence(2).is("1,2,3 leader 2 isr 2 elr 3");
+    assert!(!cluster.state().leader_recovering && cluster.state().last_known_elr.is_empty());
+}
+
+#[test]
+fn two_replicas_go_on_with_one_unless_the_minimum_is_set() {
+    Cluster::with(&[1, 2]).fence(&[1]).is("1,2 leader 2 isr 2");
+    let mut cluster = Cluster::with(&[1, 2]);
+    cluster.set("min.insync.replicas", "2").fence(&[1]).is("1,2 leader 2 isr 2 elr 1");
+}
+
+#[test]
+fn a_minimum_that_was_lowered_without_a_leader_lets_the_next_one_commit() {
+    let mut cluster = Cluster::with(&[1, 2, 3]);
+    cluster.fence(&[1, 2, 3]).set("min.insync.replicas", "1").is("1,2,3 elr 2,3");
+    cluster.unfence(2).is("1,2,3 leader 2 isr 2");
+}
+
+#[test]
+fn the_controllers_minimum_is_recorded_when_a_second_broker_registers() {
+    let server = ServerConfig::builder().set("min.insync.replicas", "3").build().unwrap();
+    let policy = Policy { configs: Arc::new(TableRules::of(server)), ..Policy::free() };
+    let mut world = World::default();
+    for (id, expected) in [(1, None), (2, Some("3"))] {
+        world.run_under(Command::RegisterBroker(broker(id)), &policy).unwrap();
+        let configs = world.image.configs(&ConfigResource::all_brokers());
+        assert_eq!(configs.map(|configs| &*configs["min.insync.replicas"]), expected);
+    }
+}
+
+#[test]
+fn a_crashed_replica_stays_eligible_only_if_its_records_were_synced() {
+    let mut synced = Cluster::with(&[1, 2, 3]);
+    synced.fence(&[1, 2, 3]).return_from_crash(3, true).is("1,2,3 leader 3 isr 3 elr 2");
+    let places = [
+        ConfigResource::topic("t"),
+        ConfigResource::all_brokers(),
+        ConfigResource::broker(BrokerId(1)),
+    ];
+    for resource in places {
+        let mut cluster = Cluster::with(&[1, 2, 3]);
+        cluster.set_for(resource, "durability", "replicated").fence(&[1, 2, 3]);
+        cluster.return_from_crash(3, true).is("1,2,3 elr 2");
+        cluster.unfence(2).is("1,2,3 leader 2 isr 2");
+    }
+}
+
+#[test]
+fn the_last_leader_returns_if_all_eligible_replicas_have_crashed() {
+    let mut cluster = Cluster::with(&[1, 2, 3]);
+    cluster.fence(&[1, 2, 3]).return_from_crash(3, false).is("1,2,3 elr 2");
+    cluster.return_from_crash(2, false).is("1,2,3 leader 3 isr 3");
+    assert!(cluster.state().leader_recovering);
+}
+
+#[test]
+fn a_raised_durability_does_not_vouch_for_an_earlier_crash() {
+    let mut cluster = Cluster::with(&[1, 2, 3]);
+    cluster.set("durability", "replicated").fence(&[1, 2]).set("durability", "fsync");
+    cluster.fence(&[3]).return_from_crash(2, true).is("1,2,3 elr 3");
+}
+
+#[test]
+fn a_replica_of_a_failed_folder_is_not_elected_from_another_folder() {
+    for restarts in [false, true] {
+        let mut cluster = Cluster::with(&[1, 2, 3]);
+        let failed = RegisterBroker { log_dirs: vec![OTHER_FOLDER], ..broker(3) };
+        cluster.fence(&[1, 2]).run(Command::RegisterBroker(failed.clone()));
+        cluster.is("1,2,3 elr 2,3");
+        if restarts {
+            let again = RegisterBroker { incarnation_id: Uuid([9; 16]), ..failed };
+            cluster.run(Command::RegisterBroker(again));
+            cluster.is("1,2,3 elr 2");
+        }
+        cluster.assign(3, OTHER_FOLDER).unwrap().is("1,2,3 elr 2");
+    }
+}
+
+#[test]
+fn a_damaged_replica_is_given_up_only_while_another_is_in_sync() {
+    let mut cluster = Cluster::with(&[1, 2, 3]);
+    cluster
+        .assign(3, partitions::LOST)
+        .unwrap()
+        .assign(3, partitions::LOST)
+        .unwrap()
+        .is("1,2,3 leader 1 isr 1,2");
+    assert_eq!(cluster.state().leader_epoch.0, 1);
+    cluster.assign(1, partitions::LOST).unwrap().is("1,2,3 leader 2 isr 2");
+    assert_eq!(cluster.assign(2, partitions::LOST).err(), Some(ErrorCode::NotEnoughReplicas));
+    cluster.in_sync(&[1, 2]).is("1,2,3 leader 2 isr 2");
+    cluster.assign(1, broker(1).log_dirs[0]).unwrap().in_sync(&[1, 2]).is("1,2,3 leader 2 isr 1,2");
+}
+
+#[test]
+fn a_removed_broker_that_returns_empty_is_not_the_last_known_leader() {
+    let mut cluster = Cluster::with(&[1, 2]);
+    cluster.fence(&[1, 2]).run(Command::UnregisterBroker(BrokerId(2)));
+    let empty = RegisterBroker { log_dirs: vec![OTHER_FOLDER], ..broker(2) };
+    cluster.run(Command::RegisterBroker(empty));
+    cluster.is("1,2");
+    assert_eq!(cluster.state().last_known_elr, []);
+}
+
+#[test]
+fn an_unclean_election_needs_the_setting_or_a_request() {
+    let name = "unclean.leader.election.enable";
+    for resource in [Some(ConfigResource::topic("t")), Some(ConfigResource::all_brokers()), None] {
+        let mut cluster = Cluster::with(&[1, 2]);
+        let refused = cluster.fence(&[2, 1]).elect(ElectionType::Unclean).err();
+        assert_eq!(refused, Some(ErrorCode::EligibleLeadersNotAvailable));
+        cluster.unfence(2).is("1,2 elr 1");
+        match resource {
+            Some(resource) => cluster.set_for(resource, name, "true"),
+            None => cluster.elect(ElectionType::Unclean).unwrap(),
+        };
+        cluster.is("1,2 leader 2 isr 2");
+        assert!(cluster.state().leader_recovering);
+    }
+}
+
+#[test]
+fn the_preferred_replica_takes_over_when_it_is_in_sync() {
+    let mut cluster = Cluster::with(&[1, 2]);
+    let refused = cluster.fence(&[1]).unfence(1).elect(ElectionType::Preferred).err();
+    assert_eq!(refused, Some(ErrorCode::PreferredLeaderNotAvailable));
+    cluster.in_sync(&[1, 2]).is("1,2 leader 2 isr 1,2");
+    cluster.elect(ElectionType::Preferred).unwrap().is("1,2 leader 1 isr 1,2");
+}
+
+#[test]
+fn old_replicas_stay_until_all_new_ones_are_in_sync() {
+    let mut cluster = Cluster::with(&[1, 2, 3]);
+    cluster.reassign(&[5, 4, 3]).is("5,4,3,1,2 +4,5 -1,2 leader 1 isr 1,2,3");
+    cluster.in_sync(&[1, 2, 3, 4]).fence(&[4]).in_sync(&[1, 2, 3, 5]);
+    cluster.is("5,4,3,1,2 +4,5 -1,2 leader 1 isr 1,2,3,5");
+    assert_eq!(cluster.0.image.topic_named("t").unwrap().replication_factor(), 3);
+    cluster.unfence(4).in_sync(&[1, 2, 3, 4, 5]).is("5,4,3 leader 5 isr 3,4,5");
+    assert_eq!(cluster.state().directories, [5, 4, 3].map(|id| broker(id).log_dirs[0]));
+}
+
+#[test]
+fn a_reassignment_does_not_end_below_the_minimum() {
+    let mut cluster = Cluster::with(&[1, 2, 3]);
+    cluster.reassign(&[4, 2, 3]).in_sync(&[1, 4]).is("4,2,3,1 +4 -1 leader 1 isr 1,4");
+    cluster.in_sync(&[1, 2, 4]).is("4,2,3 leader 4 isr 2,4");
+}
+
+#[test]
+fn the_replication_factor_changes_only_if_that_is_allowed() {
+    let mut cluster = Cluster::with(&[1]);
+    assert_eq!(cluster.ask(Some(&[1, 2]), false).err(), Some(ErrorCode::InvalidReplicationFactor));
+    assert_eq!(cluster.reassign(&[1, 2, 3]).state().min_in_sync(2), 1, "producers go on");
+    assert_eq!(cluster.in_sync(&[1, 2, 3]).state().min_in_sync(2), 2);
+    cluster.ask(Some(&[3, 2, 1]), false).unwrap().is("3,2,1 leader 1 isr 1,2,3");
+    cluster.in_sync(&[1, 3]).reassign(&[1, 2]).is("1,2,3 -3 leader 1 isr 1,3");
+    assert_eq!(cluster.state().leader_epoch.0, 0);
+    cluster.in_sync(&[1, 2, 3]).is("1,2 leader 1 isr 1,2");
+    assert_eq!(cluster.state().leader_epoch.0, 1);
+}
+
+#[test]
+fn a_cancel_returns_to_the_first_replicas_also_after_another_target() {
+    let mut cluster = Cluster::with(&[1, 2]);
+    cluster.reassign(&[1, 3]).reassign(&[1, 3]).is("1,3,2 +3 -2 leader 1 isr 1,2");
+    cluster.reassign(&[1, 4]).is("1,4,2 +4 -2 leader 1 isr 1,2");
+    cluster.cancel().unwrap().is("1,2 leader 1 isr 1,2");
+    assert_eq!(cluster.state().leader_epoch.0, 2);
+    assert_eq!(cluster.cancel().err(), Some(ErrorCode::NoReassignmentInProgress));
+}
+
+#[test]
+fn the_only_complete_replica_survives_a_cancel_and_another_target() {
+    let mut cluster = Cluster::with(&[1]);
+    cluster.reassign(&[2, 3]).in_sync(&[1, 2]).fence(&[1]).unfence(1);
+    assert_eq!(cluster.cancel().err(), Some(ErrorCode::InvalidReplicaAssignment));
+    assert_eq!(cluster.fence(&[2]).cancel().err(), Some(ErrorCode::InvalidReplicaAssignment));
+    cluster.reassign(&[1]).is("1,2 -2 elr 2");
+    cluster.unfence(2).in_sync(&[1, 2]).is("1 leader 1 isr 1");
+}
+
+#[test]
+fn internal_topics_grow_when_brokers_join() {
+    let mut world = World::default();
+    world.run(Command::RegisterBroker(broker(1))).unwrap();
+    let topics = vec![NewTopic { partitions: 3, ..create(INTERNAL_TOPICS[0]) }, create("t")];
+    world.run(Command::CreateTopics(CreateTopics { topics, validate_only: false })).unwrap();
+    for (id, expected) in [(2, 2), (3, 3), (4, 3)] {
+        world.run(Command::RegisterBroker(RegisterBroker { fenced: true, ..broker(id) })).unwrap();
+        world.run(Command::UnfenceBroker(BrokerId(id))).unwrap();
+        let mut preferred = std::collections::BTreeSet::new();
+        for (_, state) in world.image.topic_named(INTERNAL_TOPICS[0]).unwrap().partitions() {
+            assert_eq!((state.replicas.len(), state.original_replicas()), (expected, ids(&[1])));
+            assert_eq!(state.isr, ids(&[1]));
+            preferred.insert(state.replicas[0]);
+        }
+        assert_eq!(preferred.len(), expected);
+    }
+    assert_eq!(world.image.topic_named("t").unwrap().replication_factor(), 1);
+}
+
+#[test]
+fn the_cordon_of_a_broker_ends_with_its_removal() {
+    let (mut cluster, resource) = (Cluster::with(&[1]), ConfigResource::broker(BrokerId(5)));
+    cluster.set_for(resource.clone(), "cordoned.log.dirs", "*");
+    assert!(cluster.0.image.configs(&resource).is_some());
+    cluster.run(Command::UnregisterBroker(BrokerId(5)));
+    assert_eq!(cluster.0.image.configs(&resource), None);
+}
