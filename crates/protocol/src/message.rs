@@ -31,6 +31,11 @@ pub trait Message: Sized + Default {
     /// The version does not exist, or cannot carry a value that is set: choose another version,
     /// or other values. What was written is of no use then.
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError>;
+
+    /// How long a response asks the client to send nothing. 0 for a message without such a field.
+    fn throttle_time_ms(&self) -> i32 {
+        0
+    }
 }
 
 /// A message that asks for something.
@@ -79,7 +84,7 @@ pub(crate) fn encode<T: Message + Body>(
 /// Makes a generated struct a [`Message`], and a [`Request`] where key and response are named. Fields of
 /// the response behind that say how it refuses the request, see [`refused!`].
 macro_rules! message {
-    ($name:ident, $versions:expr, $flexible:expr) => {
+    ($name:ident, $versions:expr, $flexible:expr $(; $throttle:ident)?) => {
         impl $crate::Message for $name {
             const NAME: &'static str = stringify!($name);
             const VERSIONS: std::ops::RangeInclusive<i16> = $versions;
@@ -99,6 +104,10 @@ macro_rules! message {
             ) -> Result<(), $crate::wire::EncodeError> {
                 $crate::message::encode(self, w, version)
             }
+
+            $(fn throttle_time_ms(&self) -> i32 {
+                self.$throttle
+            })?
         }
     };
     (

@@ -63,6 +63,8 @@ fn registration(spec: &Spec, message: &MessageSpec, out: &mut String) {
     {
         let _ = write!(line, ", {api} => {api}Response");
         line += &refusal(spec, line.len());
+    } else if message.body.fields.iter().any(|field| field.name == "ThrottleTimeMs") {
+        line += "; throttle_time_ms";
     }
     let _ = writeln!(out, "{line});");
 }

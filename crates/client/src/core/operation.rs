@@ -12,7 +12,7 @@ use super::limits::KEYS_PER_REQUEST_MAX;
 use super::metadata::MetadataRequestFor;
 use super::retry::{Advice, Backoff, BackoffPolicy, advice_for};
 use super::route::{Destination, Route, Unroutable};
-use headwater_protocol::Request;
+use headwater_protocol::{Message, Request};
 use headwater_types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -63,14 +63,41 @@ pub trait Operation: Sized + Send + Sync + 'static {
     ) -> Answers<Self>;
 
     /// How long the broker asked this client to be quiet.
-    fn throttle_ms(&self, _response: &<Self::Request as Request>::Response) -> i32 {
-        0
+    fn throttle_ms(&self, response: &<Self::Request as Request>::Response) -> i32 {
+        response.throttle_time_ms()
     }
 
     /// What to do about a refusal. The default tries again whatever Kafka's clients retry.
     fn advice(&self, refusal: &Refusal) -> Advice {
         advice_for(refusal.code)
     }
+}
+
+/// The outcome of a key: `value`, unless `code` is an error.
+pub(crate) fn answer<O: Operation>(
+    operation: &O,
+    key: O::Key,
+    code: i16,
+    message: Option<&str>,
+    value: O::Value,
+) -> (O::Key, Result<O::Value, Refusal>) {
+    let refusal = Refusal::from_code(O::Request::KEY, || operation.subject(&key), code, message);
+    (key, refusal.map_or(Ok(value), Err))
+}
+
+/// The same refusal for all keys, if the response as a whole has an error.
+pub(crate) fn refused_whole<O: Operation>(
+    operation: &O,
+    keys: &[O::Key],
+    code: i16,
+    message: Option<&str>,
+) -> Option<Answers<O>> {
+    let refused = |key: &O::Key| {
+        let refusal =
+            Refusal::from_code(O::Request::KEY, || operation.subject(key), code, message)?;
+        Some((key.clone(), Err(refusal)))
+    };
+    keys.iter().map(refused).collect()
 }
 
 /// The advice for calls that the controller carries out: it is asked again when it moved or is

@@ -7,11 +7,11 @@ use crate::core::admin::{
     CreatePartitions, CreateTopics, CreatedTopic, DeleteGroupOffsets, DeleteGroups, DeleteRecords,
     DeleteTopics, DescribeClassicGroups, DescribeCluster, DescribeClusterByMetadata,
     DescribeConfigs, DescribeConsumerGroups, DescribeLogDirs, DescribeProducers, DescribeQuorum,
-    DescribeTopicsByMetadata, GroupDescription, GroupListing, GroupOffsets, GroupState, GroupType,
-    ListConfigResources, ListGroupOffsets, ListGroups, ListOffsets, ListPartitionReassignments,
-    ListTopics, ListedOffset, LogDirDescription, MemberToRemove, PartitionKey, QuorumDescription,
-    Reassignment, RemoveGroupMembers, RemoveRaftVoter, TopicDescription, TopicKey, TopicListing,
-    TopicPages, UnregisterBroker, UpdateFeatures,
+    DescribeTopicsByMetadata, ElectLeaders, GroupDescription, GroupListing, GroupOffsets,
+    GroupState, GroupType, ListConfigResources, ListGroupOffsets, ListGroups, ListOffsets,
+    ListPartitionReassignments, ListTopics, ListedOffset, LogDirDescription, MemberToRemove,
+    PartitionKey, QuorumDescription, Reassignment, RemoveGroupMembers, RemoveRaftVoter,
+    TopicDescription, TopicKey, TopicListing, TopicPages, UnregisterBroker, UpdateFeatures,
 };
 use crate::core::{
     AdminError, BrokerVersions, CallError, ClientConfig, MetadataRequestFor, Operation, Route,
@@ -223,6 +223,14 @@ impl AdminClient {
     ) -> Result<BTreeMap<PartitionKey, Reassignment>, AdminError> {
         self.fill(&mut call.timeout_ms);
         only(self.client.run(call).await)
+    }
+
+    /// Elects the preferred leaders of partitions, or any leader for those that have none.
+    ///
+    /// Dropped before it ends, some or all of the leaders may have been elected.
+    pub async fn elect_leaders(&self, mut call: ElectLeaders) -> Outcomes<PartitionKey, ()> {
+        self.fill(&mut call.timeout_ms);
+        self.client.run(call).await
     }
 
     /// Describes the controllers and how far each is.

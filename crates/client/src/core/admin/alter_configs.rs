@@ -1,9 +1,8 @@
 //! IncrementalAlterConfigs.
 
 use super::{ConfigResource, ConfigResourceKind, text};
-use crate::core::operation::{Answers, Operation, controller_advice};
+use crate::core::operation::{Answers, Operation, answer, controller_advice};
 use crate::core::{Advice, Destination, Refusal, Subject};
-use headwater_protocol::Request;
 use headwater_protocol::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse,
@@ -110,23 +109,15 @@ impl Operation for AlterConfigs {
         response: IncrementalAlterConfigsResponse,
         _version: i16,
     ) -> Answers<Self> {
-        let api = IncrementalAlterConfigsRequest::KEY;
         response
             .responses
             .into_iter()
             .filter_map(|result| {
                 let kind = ConfigResourceKind::from_code(result.resource_type)?;
                 let key = ConfigResource { kind, name: result.resource_name.to_string() };
-                let message = result.error_message.as_deref();
-                let subject = || key.subject();
-                let refusal = Refusal::from_code(api, subject, result.error_code, message);
-                Some((key, refusal.map_or(Ok(()), Err)))
+                Some(answer(self, key, result.error_code, result.error_message.as_deref(), ()))
             })
             .collect()
-    }
-
-    fn throttle_ms(&self, response: &IncrementalAlterConfigsResponse) -> i32 {
-        response.throttle_time_ms
     }
 
     fn advice(&self, refusal: &Refusal) -> Advice {

@@ -1,9 +1,8 @@
 //! AlterReplicaLogDirs: replicas move between the log folders of their broker (KIP-113).
 
 use super::{PartitionKey, by_topic, text};
-use crate::core::operation::{Answers, Operation, controller_advice};
+use crate::core::operation::{Answers, Operation, answer, controller_advice};
 use crate::core::{Advice, Destination, Refusal, Subject};
-use headwater_protocol::Request;
 use headwater_protocol::messages::alter_replica_log_dirs::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
     AlterReplicaLogDirsResponse,
@@ -70,16 +69,10 @@ impl Operation for AlterReplicaLogDirs {
             topic.partitions.iter().map(move |partition| {
                 let key =
                     PartitionKey::new(topic.topic_name.to_string(), partition.partition_index);
-                let api = AlterReplicaLogDirsRequest::KEY;
-                let refusal = Refusal::from_code(api, || key.subject(), partition.error_code, None);
-                ((broker, key), refusal.map_or(Ok(()), Err))
+                answer(self, (broker, key), partition.error_code, None, ())
             })
         });
         answers.collect()
-    }
-
-    fn throttle_ms(&self, response: &AlterReplicaLogDirsResponse) -> i32 {
-        response.throttle_time_ms
     }
 
     fn advice(&self, refusal: &Refusal) -> Advice {

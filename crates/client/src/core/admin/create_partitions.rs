@@ -1,9 +1,8 @@
 //! CreatePartitions.
 
 use super::{ids, text};
-use crate::core::operation::{Answers, Operation, controller_advice};
+use crate::core::operation::{Answers, Operation, answer, controller_advice};
 use crate::core::{Advice, Destination, Refusal, Subject};
-use headwater_protocol::Request;
 use headwater_protocol::messages::create_partitions::{
     CreatePartitionsAssignment, CreatePartitionsRequest, CreatePartitionsResponse,
     CreatePartitionsTopic,
@@ -85,22 +84,14 @@ impl Operation for CreatePartitions {
         response: CreatePartitionsResponse,
         _version: i16,
     ) -> Answers<Self> {
-        let api = CreatePartitionsRequest::KEY;
         response
             .results
             .into_iter()
             .map(|topic| {
                 let name = topic.name.to_string();
-                let subject = || Subject::Topic(name.clone());
-                let message = topic.error_message.as_deref();
-                let refusal = Refusal::from_code(api, subject, topic.error_code, message);
-                (name, refusal.map_or(Ok(()), Err))
+                answer(self, name, topic.error_code, topic.error_message.as_deref(), ())
             })
             .collect()
-    }
-
-    fn throttle_ms(&self, response: &CreatePartitionsResponse) -> i32 {
-        response.throttle_time_ms
     }
 
     fn advice(&self, refusal: &Refusal) -> Advice {

@@ -1,9 +1,8 @@
 //! CreateTopics.
 
 use super::{ids, text};
-use crate::core::operation::{Answers, Operation, controller_advice};
+use crate::core::operation::{Answers, Operation, answer, controller_advice};
 use crate::core::{Advice, Destination, Refusal, Subject};
-use headwater_protocol::Request;
 use headwater_protocol::messages::create_topics::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
     CreateTopicsResponse,
@@ -87,31 +86,21 @@ impl Operation for CreateTopics {
         response: CreateTopicsResponse,
         version: i16,
     ) -> Answers<Self> {
-        let api = CreateTopicsRequest::KEY;
         let known = |number: i32| (version >= 5 && number >= 0).then_some(number);
         response
             .topics
             .into_iter()
             .map(|topic| {
                 let name = topic.name.to_string();
-                let subject = || Subject::Topic(name.clone());
-                let message = topic.error_message.as_deref();
-                let outcome = match Refusal::from_code(api, subject, topic.error_code, message) {
-                    Some(refusal) => Err(refusal),
-                    None => Ok(CreatedTopic {
-                        id: topic.topic_id,
-                        partitions: known(topic.num_partitions),
-                        replication_factor: known(i32::from(topic.replication_factor))
-                            .and(Some(topic.replication_factor)),
-                    }),
+                let created = CreatedTopic {
+                    id: topic.topic_id,
+                    partitions: known(topic.num_partitions),
+                    replication_factor: known(i32::from(topic.replication_factor))
+                        .and(Some(topic.replication_factor)),
                 };
-                (name, outcome)
+                answer(self, name, topic.error_code, topic.error_message.as_deref(), created)
             })
             .collect()
-    }
-
-    fn throttle_ms(&self, response: &CreateTopicsResponse) -> i32 {
-        response.throttle_time_ms
     }
 
     fn advice(&self, refusal: &Refusal) -> Advice {

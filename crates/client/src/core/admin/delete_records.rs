@@ -1,9 +1,8 @@
 //! DeleteRecords.
 
 use super::{PartitionKey, by_topic, text};
-use crate::core::operation::{Answers, Operation};
-use crate::core::{Destination, Refusal, Subject};
-use headwater_protocol::Request;
+use crate::core::operation::{Answers, Operation, answer};
+use crate::core::{Destination, Subject};
 use headwater_protocol::messages::delete_records::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsResponse, DeleteRecordsTopic,
 };
@@ -70,20 +69,14 @@ impl Operation for DeleteRecords {
         response: DeleteRecordsResponse,
         _version: i16,
     ) -> Answers<Self> {
-        let api = DeleteRecordsRequest::KEY;
         let mut results = Vec::new();
         for topic in &response.topics {
             for partition in &topic.partitions {
                 let key = PartitionKey::new(topic.name.to_string(), partition.partition_index);
-                let subject = || key.subject();
-                let refusal = Refusal::from_code(api, subject, partition.error_code, None);
-                results.push((key, refusal.map_or(Ok(Offset(partition.low_watermark)), Err)));
+                let start = Offset(partition.low_watermark);
+                results.push(answer(self, key, partition.error_code, None, start));
             }
         }
         results
-    }
-
-    fn throttle_ms(&self, response: &DeleteRecordsResponse) -> i32 {
-        response.throttle_time_ms
     }
 }

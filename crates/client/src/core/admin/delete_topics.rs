@@ -1,9 +1,8 @@
 //! DeleteTopics.
 
 use super::text;
-use crate::core::operation::{Answers, Operation, controller_advice};
+use crate::core::operation::{Answers, Operation, answer, controller_advice};
 use crate::core::{Advice, Destination, Refusal, Subject};
-use headwater_protocol::Request;
 use headwater_protocol::messages::delete_topics::{
     DeleteTopicState, DeleteTopicsRequest, DeleteTopicsResponse,
 };
@@ -86,7 +85,6 @@ impl Operation for DeleteTopics {
         response: DeleteTopicsResponse,
         _version: i16,
     ) -> Answers<Self> {
-        let api = DeleteTopicsRequest::KEY;
         response
             .responses
             .into_iter()
@@ -97,16 +95,9 @@ impl Operation for DeleteTopics {
                     Some(name) if !keys.contains(&by_id) => TopicKey::Name(name.to_string()),
                     _ => by_id,
                 };
-                let subject = || self.subject(&key);
-                let message = topic.error_message.as_deref();
-                let refusal = Refusal::from_code(api, subject, topic.error_code, message);
-                (key, refusal.map_or(Ok(()), Err))
+                answer(self, key, topic.error_code, topic.error_message.as_deref(), ())
             })
             .collect()
-    }
-
-    fn throttle_ms(&self, response: &DeleteTopicsResponse) -> i32 {
-        response.throttle_time_ms
     }
 
     fn advice(&self, refusal: &Refusal) -> Advice {

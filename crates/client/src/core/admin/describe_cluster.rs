@@ -1,8 +1,7 @@
 //! DescribeCluster, or Metadata where the broker is older.
 
-use crate::core::operation::{Answers, Operation};
-use crate::core::{Destination, MetadataRequestFor, Refusal, Subject, metadata_request};
-use headwater_protocol::Request;
+use crate::core::operation::{Answers, Operation, answer};
+use crate::core::{Destination, MetadataRequestFor, Subject, metadata_request};
 use headwater_protocol::messages::describe_cluster::{
     DescribeClusterRequest, DescribeClusterResponse,
 };
@@ -76,12 +75,6 @@ impl Operation for DescribeCluster {
         response: DescribeClusterResponse,
         _version: i16,
     ) -> Answers<Self> {
-        let subject = || Subject::Cluster;
-        let message = response.error_message.as_deref();
-        let api = DescribeClusterRequest::KEY;
-        if let Some(refusal) = Refusal::from_code(api, subject, response.error_code, message) {
-            return vec![((), Err(refusal))];
-        }
         let mut brokers: Vec<_> = response
             .brokers
             .iter()
@@ -99,11 +92,7 @@ impl Operation for DescribeCluster {
             controller: controller(response.controller_id),
             brokers,
         };
-        vec![((), Ok(description))]
-    }
-
-    fn throttle_ms(&self, response: &DescribeClusterResponse) -> i32 {
-        response.throttle_time_ms
+        vec![answer(self, (), response.error_code, response.error_message.as_deref(), description)]
     }
 }
 
@@ -151,10 +140,6 @@ impl Operation for DescribeClusterByMetadata {
             brokers,
         };
         vec![((), Ok(description))]
-    }
-
-    fn throttle_ms(&self, response: &MetadataResponse) -> i32 {
-        response.throttle_time_ms
     }
 }
 

@@ -223,10 +223,6 @@ impl Operation for DescribeConfigs {
         response.results.into_iter().filter_map(resource_result).collect()
     }
 
-    fn throttle_ms(&self, response: &DescribeConfigsResponse) -> i32 {
-        response.throttle_time_ms
-    }
-
     fn advice(&self, refusal: &Refusal) -> Advice {
         controller_advice(refusal)
     }

@@ -126,10 +126,6 @@ impl Operation for DescribeLogDirs {
         vec![(broker, Ok(folders))]
     }
 
-    fn throttle_ms(&self, response: &DescribeLogDirsResponse) -> i32 {
-        response.throttle_time_ms
-    }
-
     fn advice(&self, refusal: &Refusal) -> Advice {
         controller_advice(refusal)
     }

@@ -1,9 +1,8 @@
 //! DescribeProducers: which producers a partition remembers (KIP-664).
 
 use super::{PartitionKey, by_topic, text};
-use crate::core::operation::{Answers, Operation};
-use crate::core::{Destination, Refusal, Subject};
-use headwater_protocol::Request;
+use crate::core::operation::{Answers, Operation, answer};
+use crate::core::{Destination, Subject};
 use headwater_protocol::messages::describe_producers::{
     DescribeProducersRequest, DescribeProducersResponse, TopicRequest,
 };
@@ -73,9 +72,7 @@ impl Operation for DescribeProducers {
         for topic in &response.topics {
             for partition in &topic.partitions {
                 let key = PartitionKey::new(topic.name.to_string(), partition.partition_index);
-                let api = DescribeProducersRequest::KEY;
                 let (code, message) = (partition.error_code, partition.error_message.as_deref());
-                let refusal = Refusal::from_code(api, || key.subject(), code, message);
                 let producers = partition.active_producers.iter().map(|producer| ActiveProducer {
                     id: ProducerId(producer.producer_id),
                     epoch: producer.producer_epoch,
@@ -86,14 +83,9 @@ impl Operation for DescribeProducers {
                     transaction_start: (producer.current_txn_start_offset >= 0)
                         .then_some(producer.current_txn_start_offset),
                 });
-                let outcome = refusal.map_or_else(|| Ok(producers.collect()), Err);
-                answers.push((key, outcome));
+                answers.push(answer(self, key, code, message, producers.collect()));
             }
         }
         answers
-    }
-
-    fn throttle_ms(&self, response: &DescribeProducersResponse) -> i32 {
-        response.throttle_time_ms
     }
 }

@@ -186,10 +186,6 @@ impl Operation for DescribeTopicPage {
         });
         vec![((), Ok(TopicPage { topics, next }))]
     }
-
-    fn throttle_ms(&self, response: &DescribeTopicPartitionsResponse) -> i32 {
-        response.throttle_time_ms
-    }
 }
 
 fn paged_topic(
@@ -258,10 +254,6 @@ impl Operation for DescribeTopicsByMetadata {
         _version: i16,
     ) -> Answers<Self> {
         response.topics.iter().filter_map(metadata_topic).collect()
-    }
-
-    fn throttle_ms(&self, response: &MetadataResponse) -> i32 {
-        response.throttle_time_ms
     }
 }
 

@@ -1,9 +1,8 @@
 //! ListConfigResources: what there is that has configs (KIP-1142).
 
 use super::{ConfigResource, ConfigResourceKind};
-use crate::core::operation::{Answers, Operation};
-use crate::core::{Destination, Refusal, Subject};
-use headwater_protocol::Request;
+use crate::core::operation::{Answers, Operation, answer};
+use crate::core::{Destination, Subject};
 use headwater_protocol::messages::list_config_resources::{
     ListConfigResourcesRequest, ListConfigResourcesResponse,
 };
@@ -52,8 +51,6 @@ impl Operation for ListConfigResources {
         response: ListConfigResourcesResponse,
         version: i16,
     ) -> Answers<Self> {
-        let api = ListConfigResourcesRequest::KEY;
-        let refusal = Refusal::from_code(api, || Subject::Cluster, response.error_code, None);
         let resources = response.config_resources.iter().filter_map(|resource| {
             let kind = match version {
                 0 => ConfigResourceKind::ClientMetrics,
@@ -62,10 +59,6 @@ impl Operation for ListConfigResources {
             };
             Some(ConfigResource { kind, name: resource.resource_name.to_string() })
         });
-        vec![((), refusal.map_or_else(|| Ok(resources.collect()), Err))]
-    }
-
-    fn throttle_ms(&self, response: &ListConfigResourcesResponse) -> i32 {
-        response.throttle_time_ms
+        vec![answer(self, (), response.error_code, None, resources.collect())]
     }
 }

@@ -1,9 +1,8 @@
 //! ListOffsets.
 
 use super::{PartitionKey, by_topic, text};
-use crate::core::operation::{Answers, Operation};
-use crate::core::{Destination, Refusal, Subject};
-use headwater_protocol::Request;
+use crate::core::operation::{Answers, Operation, answer};
+use crate::core::{Destination, Subject};
 use headwater_protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
 };
@@ -130,27 +129,20 @@ impl Operation for ListOffsets {
         response: ListOffsetsResponse,
         _version: i16,
     ) -> Answers<Self> {
-        let api = ListOffsetsRequest::KEY;
         let known = |number: i64| (number >= 0).then_some(number);
         let mut results = Vec::new();
         for topic in &response.topics {
             for partition in &topic.partitions {
                 let key = PartitionKey::new(topic.name.to_string(), partition.partition_index);
-                let subject = || key.subject();
-                let refusal = Refusal::from_code(api, subject, partition.error_code, None);
                 let epoch = LeaderEpoch(partition.leader_epoch);
                 let listed = ListedOffset {
                     offset: known(partition.offset),
                     timestamp: known(partition.timestamp),
                     leader_epoch: (epoch != LeaderEpoch::NONE).then_some(epoch),
                 };
-                results.push((key, refusal.map_or(Ok(listed), Err)));
+                results.push(answer(self, key, partition.error_code, None, listed));
             }
         }
         results
-    }
-
-    fn throttle_ms(&self, response: &ListOffsetsResponse) -> i32 {
-        response.throttle_time_ms
     }
 }

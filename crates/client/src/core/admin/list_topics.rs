@@ -1,8 +1,7 @@
 //! Every topic, by Metadata.
 
-use crate::core::operation::{Answers, Operation};
-use crate::core::{Destination, MetadataRequestFor, Refusal, Subject, metadata_request};
-use headwater_protocol::Request;
+use crate::core::operation::{Answers, Operation, answer};
+use crate::core::{Destination, MetadataRequestFor, Subject, metadata_request};
 use headwater_protocol::messages::metadata::{MetadataRequest, MetadataResponse};
 use headwater_types::TopicId;
 
@@ -47,11 +46,6 @@ impl Operation for ListTopics {
     }
 
     fn answered(&self, _keys: &[()], response: MetadataResponse, _version: i16) -> Answers<Self> {
-        let subject = || Subject::Cluster;
-        let code = response.error_code;
-        if let Some(refusal) = Refusal::from_code(MetadataRequest::KEY, subject, code, None) {
-            return vec![((), Err(refusal))];
-        }
         let mut topics: Vec<_> = response
             .topics
             .iter()
@@ -67,10 +61,6 @@ impl Operation for ListTopics {
             })
             .collect();
         topics.sort_by(|one, other| one.name.cmp(&other.name));
-        vec![((), Ok(topics))]
-    }
-
-    fn throttle_ms(&self, response: &MetadataResponse) -> i32 {
-        response.throttle_time_ms
+        vec![answer(self, (), response.error_code, None, topics)]
     }
 }

@@ -13,6 +13,7 @@ mod describe_log_dirs;
 mod describe_producers;
 mod describe_quorum;
 mod describe_topics;
+mod elect_leaders;
 mod groups;
 mod list_config_resources;
 mod list_offsets;
@@ -38,6 +39,7 @@ pub use describe_topics::{
     DescribeTopicPage, DescribeTopicsByMetadata, PageCursor, PartitionDescription,
     TopicDescription, TopicPage, TopicPages,
 };
+pub use elect_leaders::{ElectLeaders, ElectionType};
 pub use groups::{
     AlterGroupOffsets, CommittedOffset, DeleteGroupOffsets, DeleteGroups, DescribeClassicGroups,
     DescribeConsumerGroups, GroupDescription, GroupListing, GroupMember, GroupOffsets, GroupState,

@@ -2,9 +2,8 @@
 //! other brokers.
 
 use super::{PartitionKey, brokers, by_topic, ids, text};
-use crate::core::operation::{Answers, Operation, controller_advice};
+use crate::core::operation::{Answers, Operation, answer, controller_advice, refused_whole};
 use crate::core::{Advice, Destination, Refusal, Subject};
-use headwater_protocol::Request;
 use headwater_protocol::messages::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ReassignablePartition,
     ReassignableTopic,
@@ -72,30 +71,18 @@ impl Operation for AlterPartitionReassignments {
         response: AlterPartitionReassignmentsResponse,
         _version: i16,
     ) -> Answers<Self> {
-        let refusal = |key: &PartitionKey, code, message| {
-            let api = AlterPartitionReassignmentsRequest::KEY;
-            Refusal::from_code(api, || key.subject(), code, message).map_or(Ok(()), Err)
-        };
-        if response.error_code != 0 {
-            let message = response.error_message.as_deref();
-            let refused =
-                |key: &PartitionKey| (key.clone(), refusal(key, response.error_code, message));
-            return keys.iter().map(refused).collect();
+        let message = response.error_message.as_deref();
+        if let Some(refused) = refused_whole(self, keys, response.error_code, message) {
+            return refused;
         }
         let topics = response.responses.iter();
         let answers = topics.flat_map(|topic| {
             topic.partitions.iter().map(|partition| {
                 let key = PartitionKey::new(topic.name.to_string(), partition.partition_index);
-                let message = partition.error_message.as_deref();
-                let outcome = refusal(&key, partition.error_code, message);
-                (key, outcome)
+                answer(self, key, partition.error_code, partition.error_message.as_deref(), ())
             })
         });
         answers.collect()
-    }
-
-    fn throttle_ms(&self, response: &AlterPartitionReassignmentsResponse) -> i32 {
-        response.throttle_time_ms
     }
 
     fn advice(&self, refusal: &Refusal) -> Advice {
@@ -162,12 +149,7 @@ impl Operation for ListPartitionReassignments {
         response: ListPartitionReassignmentsResponse,
         _version: i16,
     ) -> Answers<Self> {
-        let api = ListPartitionReassignmentsRequest::KEY;
         let message = response.error_message.as_deref();
-        let refusal = Refusal::from_code(api, || Subject::Cluster, response.error_code, message);
-        if let Some(refusal) = refusal {
-            return vec![((), Err(refusal))];
-        }
         let under_way = response.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|partition| {
                 let key = PartitionKey::new(topic.name.to_string(), partition.partition_index);
@@ -179,11 +161,7 @@ impl Operation for ListPartitionReassignments {
                 (key, reassignment)
             })
         });
-        vec![((), Ok(under_way.collect()))]
-    }
-
-    fn throttle_ms(&self, response: &ListPartitionReassignmentsResponse) -> i32 {
-        response.throttle_time_ms
+        vec![answer(self, (), response.error_code, message, under_way.collect())]
     }
 
     fn advice(&self, refusal: &Refusal) -> Advice {

@@ -2,9 +2,8 @@
 
 use super::GroupOffsets;
 use crate::core::admin::{PartitionKey, by_topic, text};
-use crate::core::operation::{Answers, Operation};
+use crate::core::operation::{Answers, Operation, answer};
 use crate::core::{Advice, Destination, Refusal, Subject};
-use headwater_protocol::Request;
 use headwater_protocol::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
     OffsetCommitResponse,
@@ -80,17 +79,10 @@ impl Operation for AlterGroupOffsets {
         let each = response.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|partition| {
                 let key = PartitionKey::new(topic.name.to_string(), partition.partition_index);
-                let api = OffsetCommitRequest::KEY;
-                let code = partition.error_code;
-                let refusal = Refusal::from_code(api, || key.subject(), code, None);
-                (key, refusal.map_or(Ok(()), Err))
+                answer(self, key, partition.error_code, None, ())
             })
         });
         each.collect()
-    }
-
-    fn throttle_ms(&self, response: &OffsetCommitResponse) -> i32 {
-        response.throttle_time_ms
     }
 
     fn advice(&self, refusal: &Refusal) -> Advice {

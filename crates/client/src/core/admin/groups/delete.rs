@@ -1,9 +1,8 @@
 //! DeleteGroups.
 
 use crate::core::admin::text;
-use crate::core::operation::{Answers, Operation};
+use crate::core::operation::{Answers, Operation, answer};
 use crate::core::{Advice, Destination, Refusal, Subject};
-use headwater_protocol::Request;
 use headwater_protocol::messages::delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
 
 /// Deletes groups without members, with all their offsets.
@@ -41,17 +40,11 @@ impl Operation for DeleteGroups {
         response: DeleteGroupsResponse,
         _version: i16,
     ) -> Answers<Self> {
-        let each = response.results.iter().map(|result| {
-            let id = result.group_id.to_string();
-            let (api, code) = (DeleteGroupsRequest::KEY, result.error_code);
-            let refusal = Refusal::from_code(api, || super::subject(&id), code, None);
-            (id, refusal.map_or(Ok(()), Err))
-        });
+        let each = response
+            .results
+            .iter()
+            .map(|result| answer(self, result.group_id.to_string(), result.error_code, None, ()));
         each.collect()
-    }
-
-    fn throttle_ms(&self, response: &DeleteGroupsResponse) -> i32 {
-        response.throttle_time_ms
     }
 
     fn advice(&self, refusal: &Refusal) -> Advice {

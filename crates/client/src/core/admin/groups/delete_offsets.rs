@@ -1,7 +1,7 @@
 //! OffsetDelete: a group forgets where it was in some partitions.
 
 use crate::core::admin::{PartitionKey, by_topic, text};
-use crate::core::operation::{Answers, Operation};
+use crate::core::operation::{Answers, Operation, answer};
 use crate::core::{Advice, Destination, Refusal, Subject};
 use headwater_protocol::Request;
 use headwater_protocol::messages::offset_delete::{
@@ -62,16 +62,10 @@ impl Operation for DeleteGroupOffsets {
         let each = response.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|partition| {
                 let key = PartitionKey::new(topic.name.to_string(), partition.partition_index);
-                let code = partition.error_code;
-                let refusal = Refusal::from_code(api, || key.subject(), code, None);
-                (key, refusal.map_or(Ok(()), Err))
+                answer(self, key, partition.error_code, None, ())
             })
         });
         each.collect()
-    }
-
-    fn throttle_ms(&self, response: &OffsetDeleteResponse) -> i32 {
-        response.throttle_time_ms
     }
 
     fn advice(&self, refusal: &Refusal) -> Advice {

@@ -2,9 +2,10 @@
 
 use super::{GroupDescription, GroupMember, GroupState, GroupType};
 use crate::core::admin::{PartitionKey, text};
-use crate::core::operation::{Answers, Operation};
+use crate::core::operation::{Answers, Operation, answer};
 use crate::core::{Advice, Destination, Refusal, Subject};
 use bytes::Bytes;
+use headwater_protocol::Message;
 use headwater_protocol::messages::consumer_protocol::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription,
 };
@@ -12,7 +13,6 @@ use headwater_protocol::messages::describe_groups::{
     DescribeGroupsRequest, DescribeGroupsResponse, DescribedGroup, DescribedGroupMember,
 };
 use headwater_protocol::wire::Reader;
-use headwater_protocol::{Message, Request};
 use headwater_types::ErrorCode;
 
 /// The protocol type of groups of consumers; the members of others write what they like.
@@ -59,21 +59,14 @@ impl Operation for DescribeClassicGroups {
     ) -> Answers<Self> {
         let each = response.groups.into_iter().map(|group| {
             let id = group.group_id.to_string();
-            let api = DescribeGroupsRequest::KEY;
             // Before version 6 a group that does not exist is a dead one.
             let gone = group.error_code == 0
                 && GroupState::from_name(&group.group_state) == GroupState::Dead;
             let code = if gone { ErrorCode::GroupIdNotFound.code() } else { group.error_code };
-            let message = group.error_message.as_deref();
-            let refusal = Refusal::from_code(api, || super::subject(&id), code, message);
-            let outcome = refusal.map_or_else(|| Ok(description(group)), Err);
-            (id, outcome)
+            let message = group.error_message.clone();
+            answer(self, id, code, message.as_deref(), description(group))
         });
         each.collect()
-    }
-
-    fn throttle_ms(&self, response: &DescribeGroupsResponse) -> i32 {
-        response.throttle_time_ms
     }
 
     fn advice(&self, refusal: &Refusal) -> Advice {

@@ -2,9 +2,8 @@
 
 use super::{GroupDescription, GroupMember, GroupState, GroupType};
 use crate::core::admin::{PartitionKey, text};
-use crate::core::operation::{Answers, Operation};
+use crate::core::operation::{Answers, Operation, answer};
 use crate::core::{Advice, Destination, Refusal, Subject};
-use headwater_protocol::Request;
 use headwater_protocol::messages::consumer_group_describe::{
     Assignment, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribedGroup, Member,
 };
@@ -50,17 +49,10 @@ impl Operation for DescribeConsumerGroups {
     ) -> Answers<Self> {
         let each = response.groups.into_iter().map(|group| {
             let id = group.group_id.to_string();
-            let api = ConsumerGroupDescribeRequest::KEY;
             let (code, message) = (group.error_code, group.error_message.as_deref());
-            let refusal = Refusal::from_code(api, || super::subject(&id), code, message);
-            let outcome = refusal.map_or_else(|| Ok(description(&group)), Err);
-            (id, outcome)
+            answer(self, id, code, message, description(&group))
         });
         each.collect()
-    }
-
-    fn throttle_ms(&self, response: &ConsumerGroupDescribeResponse) -> i32 {
-        response.throttle_time_ms
     }
 
     fn advice(&self, refusal: &Refusal) -> Advice {

@@ -2,9 +2,8 @@
 
 use super::{GroupState, GroupType};
 use crate::core::admin::text;
-use crate::core::operation::{Answers, Operation};
+use crate::core::operation::{Answers, Operation, answer};
 use crate::core::{Advice, Destination, Refusal, Subject};
-use headwater_protocol::Request;
 use headwater_protocol::messages::list_groups::{ListGroupsRequest, ListGroupsResponse};
 use headwater_types::BrokerId;
 
@@ -74,21 +73,13 @@ impl Operation for ListGroups {
         _version: i16,
     ) -> Answers<Self> {
         let Some(&broker) = keys.first() else { return Vec::new() };
-        let subject = || Subject::Broker(broker);
-        let refusal =
-            Refusal::from_code(ListGroupsRequest::KEY, subject, response.error_code, None);
         let groups = response.groups.iter().map(|group| GroupListing {
             group: group.group_id.to_string(),
             protocol_type: group.protocol_type.to_string(),
             state: GroupState::from_name(&group.group_state),
             kind: GroupType::from_name(&group.group_type),
         });
-        let groups = groups.collect();
-        vec![(broker, refusal.map_or(Ok(groups), Err))]
-    }
-
-    fn throttle_ms(&self, response: &ListGroupsResponse) -> i32 {
-        response.throttle_time_ms
+        vec![answer(self, broker, response.error_code, None, groups.collect())]
     }
 
     fn advice(&self, refusal: &Refusal) -> Advice {

@@ -127,10 +127,6 @@ impl Operation for ListGroupOffsets {
         vec![(key, outcome.refusal.map_or(Ok(outcome.offsets), Err))]
     }
 
-    fn throttle_ms(&self, response: &OffsetFetchResponse) -> i32 {
-        response.throttle_time_ms
-    }
-
     fn advice(&self, refusal: &Refusal) -> Advice {
         super::advice(refusal)
     }

@@ -1,7 +1,7 @@
 //! LeaveGroup on behalf of members: who is gone for good need not be waited for.
 
 use crate::core::admin::text;
-use crate::core::operation::{Answers, Operation};
+use crate::core::operation::{Answers, Operation, answer};
 use crate::core::{Advice, Destination, Refusal, Subject};
 use headwater_protocol::Request;
 use headwater_protocol::messages::leave_group::{
@@ -91,16 +91,11 @@ impl Operation for RemoveGroupMembers {
             }
             _ => MemberToRemove::Member(member.member_id.to_string()),
         };
-        let each = response.members.iter().map(|member| {
-            let key = named(member);
-            let refusal = Refusal::from_code(api, || self.subject(&key), member.error_code, None);
-            (key, refusal.map_or(Ok(()), Err))
-        });
+        let each = response
+            .members
+            .iter()
+            .map(|member| answer(self, named(member), member.error_code, None, ()));
         each.collect()
-    }
-
-    fn throttle_ms(&self, response: &LeaveGroupResponse) -> i32 {
-        response.throttle_time_ms
     }
 
     fn advice(&self, refusal: &Refusal) -> Advice {
