@@ -2,8 +2,8 @@
 
 use crate::client_settings::ClientSettings;
 use crate::commands::{
-    cluster, completions, config, consume, dev, generate, group, log, manual, perf, produce,
-    profile, topic,
+    cluster, completions, config, consume, dev, generate, group, log, manual, partition, perf,
+    produce, profile, topic,
 };
 use crate::time::parse_duration;
 use clap::{Arg, Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
@@ -93,13 +93,16 @@ pub enum Command {
     /// Create, list, describe, alter and delete topics
     #[command(subcommand)]
     Topic(topic::Command),
+    /// Move partitions between brokers, and elect their leaders
+    #[command(subcommand)]
+    Partition(partition::Command),
     /// Describe and alter configs of topics, brokers, the cluster and groups
     #[command(subcommand)]
     Config(config::Command),
     /// Show consumer groups, their lag and members, and change their offsets
     #[command(subcommand)]
     Group(group::Command),
-    /// Describe the cluster
+    /// Describe the cluster, check its health, and take nodes out
     #[command(subcommand)]
     Cluster(cluster::Command),
     /// Write records: lines, JSON lines or whole files

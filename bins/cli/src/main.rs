@@ -11,6 +11,7 @@ mod commands;
 mod connect;
 mod consuming;
 mod exit;
+mod layout;
 mod outages;
 mod output;
 mod producing;

@@ -42,6 +42,16 @@ pub fn conclude<T: Serialize>(
     Failures::check(failures).and(printed)
 }
 
+/// Keeps an error for [`conclude`], and gives it as a row of the report shows it.
+pub fn noted(failures: &mut Vec<Failure>, error: AdminError) -> JsonError {
+    let shown = JsonError::from(&error);
+    failures.push(error.into());
+    shown
+}
+
+/// The last line of a plan.
+pub const NOT_EXECUTED: &str = "nothing was changed; --execute does it";
+
 /// An error as programs read it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct JsonError {

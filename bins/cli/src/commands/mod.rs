@@ -9,6 +9,7 @@ pub mod generate;
 pub mod group;
 pub mod log;
 pub mod manual;
+pub mod partition;
 pub mod perf;
 pub mod produce;
 pub mod profile;
@@ -26,6 +27,7 @@ pub fn run(arguments: Arguments) -> Result<(), Failures> {
     let global = || profile::resolve(&given);
     match arguments.command {
         Command::Topic(command) => topic::run(&global()?, command),
+        Command::Partition(command) => partition::run(&global()?, command),
         Command::Config(command) => config::run(&global()?, command),
         Command::Group(command) => group::run(&global()?, command),
         Command::Cluster(command) => cluster::run(&global()?, command),

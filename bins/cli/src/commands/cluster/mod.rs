@@ -1,6 +1,10 @@
 //! `headwater cluster`.
 
 mod describe;
+mod drain;
+mod findings;
+mod health;
+mod remove;
 
 use crate::arguments::Global;
 use crate::connect::with_admin;
@@ -12,6 +16,12 @@ use clap::Subcommand;
 pub enum Command {
     /// Describe the cluster: its id, brokers and features
     Describe(describe::Describe),
+    /// Say what is wrong, or whether a node may be stopped; exit with 1 if the answer is bad
+    Health(health::Health),
+    /// Move all replicas away from a broker, and keep new ones from it
+    Drain(drain::Drain),
+    /// Remove a drained and stopped node from the brokers and the voters
+    Remove(remove::Remove),
 }
 
 /// Carries out one of them.
@@ -23,6 +33,9 @@ pub fn run(global: &Global, command: Command) -> Result<(), Failures> {
     with_admin(global, |admin| async move {
         match command {
             Command::Describe(command) => command.run(&admin, format).await,
+            Command::Health(command) => command.run(&admin, global).await,
+            Command::Drain(command) => command.run(&admin, format).await,
+            Command::Remove(command) => command.run(&admin, format).await,
         }
     })
 }

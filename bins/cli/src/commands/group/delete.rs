@@ -1,8 +1,8 @@
 //! `headwater group delete`.
 
 use crate::arguments::Format;
-use crate::exit::{Failure, Failures};
-use crate::output::{JsonError, Table, conclude};
+use crate::exit::Failures;
+use crate::output::{JsonError, Table, conclude, noted};
 use clap::Args;
 use headwater_client::AdminClient;
 use headwater_client::core::admin::DeleteGroups;
@@ -33,9 +33,8 @@ impl Delete {
         let mut failures = Vec::new();
         let mut groups = Vec::new();
         for (group, outcome) in admin.delete_groups(DeleteGroups { groups: self.groups }).await {
-            let error = outcome.as_ref().err().map(JsonError::from);
+            let error = outcome.err().map(|error| noted(&mut failures, error));
             groups.push(Row { group, deleted: error.is_none(), error });
-            failures.extend(outcome.err().map(Failure::from));
         }
         conclude(format, failures, &Report { groups }, |report, out| {
             let mut table = Table::new(["GROUP", "STATUS"]);

@@ -3,7 +3,7 @@
 use super::selection::TopicPartitions;
 use crate::arguments::Format;
 use crate::exit::{Failure, Failures};
-use crate::output::{JsonError, Table, conclude};
+use crate::output::{JsonError, Table, conclude, noted};
 use clap::Args;
 use headwater_client::AdminClient;
 use headwater_client::core::admin::{DeleteGroupOffsets, ListGroupOffsets};
@@ -53,10 +53,9 @@ impl DeleteOffsets {
         let call = DeleteGroupOffsets { group: self.group.clone(), partitions: committed };
         let mut report = Report { group: self.group, partitions: Vec::new() };
         for (key, outcome) in admin.delete_group_offsets(call).await {
-            let error = outcome.as_ref().err().map(JsonError::from);
+            let error = outcome.err().map(|error| noted(&mut failures, error));
             let (topic, partition) = (key.topic, key.partition);
             report.partitions.push(Row { topic, partition, deleted: error.is_none(), error });
-            failures.extend(outcome.err().map(Failure::from));
         }
         conclude(format, failures, &report, |report, out| {
             let mut table = Table::new(["TOPIC", ">PARTITION", "STATUS"]);

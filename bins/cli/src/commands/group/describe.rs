@@ -3,7 +3,7 @@
 use super::places::ends;
 use crate::arguments::Format;
 use crate::exit::{Failure, Failures};
-use crate::output::{JsonError, Table, conclude, counted, print, printable};
+use crate::output::{JsonError, Table, conclude, counted, noted, print, printable};
 use crate::time::parse_span_ms;
 use clap::Args;
 use headwater_client::AdminClient;
@@ -136,9 +136,8 @@ impl Describe {
                     Group { coordinator, ..described(group, &committed, &ends) }
                 }
                 Err(error) => {
-                    let error_row = Some(JsonError::from(&error));
-                    failures.push(error.into());
-                    Group { group: name, coordinator, error: error_row, ..Default::default() }
+                    let error = Some(noted(&mut failures, error));
+                    Group { group: name, coordinator, error, ..Default::default() }
                 }
             });
         }

@@ -1,8 +1,8 @@
 //! `headwater group members`.
 
 use crate::arguments::Format;
-use crate::exit::{Failure, Failures};
-use crate::output::{JsonError, Table, conclude, joined, printable};
+use crate::exit::Failures;
+use crate::output::{JsonError, Table, conclude, joined, noted, printable};
 use clap::Args;
 use headwater_client::AdminClient;
 use headwater_client::core::admin::{GroupDescription, GroupMember, PartitionKey};
@@ -58,9 +58,8 @@ impl Members {
             groups.push(match outcome {
                 Ok(group) => described(group),
                 Err(error) => {
-                    let error_row = Some(JsonError::from(&error));
-                    failures.push(Failure::from(error));
-                    Group { group: name, error: error_row, ..Default::default() }
+                    let error = Some(noted(&mut failures, error));
+                    Group { group: name, error, ..Default::default() }
                 }
             });
         }

@@ -2,8 +2,8 @@
 
 use super::assignment::Assignment;
 use crate::arguments::Format;
-use crate::exit::{Failure, Failures};
-use crate::output::{JsonError, Table, conclude};
+use crate::exit::Failures;
+use crate::output::{JsonError, Table, conclude, noted};
 use clap::Args;
 use headwater_client::AdminClient;
 use headwater_client::core::admin::{CreatePartitions, MorePartitions};
@@ -61,9 +61,8 @@ impl Alter {
                 name,
                 partitions: self.partitions,
                 altered: outcome.is_ok() && !self.validate_only,
-                error: outcome.as_ref().err().map(JsonError::from),
+                error: outcome.err().map(|error| noted(&mut failures, error)),
             });
-            failures.extend(outcome.err().map(Failure::from));
         }
         conclude(format, failures, &report, table)
     }

@@ -1,8 +1,8 @@
 //! `headwater topic delete`.
 
 use crate::arguments::Format;
-use crate::exit::{Failure, Failures};
-use crate::output::{JsonError, Table, conclude};
+use crate::exit::Failures;
+use crate::output::{JsonError, Table, conclude, noted};
 use clap::Args;
 use headwater_client::AdminClient;
 use headwater_client::core::AdminError;
@@ -55,8 +55,7 @@ impl Delete {
             if let Err(error) = outcome
                 && !(self.if_exists && absent(&error))
             {
-                row.error = Some(JsonError::from(&error));
-                failures.push(Failure::from(error));
+                row.error = Some(noted(&mut failures, error));
             }
             report.topics.push(row);
         }

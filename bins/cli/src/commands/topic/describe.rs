@@ -2,7 +2,7 @@
 
 use crate::arguments::Format;
 use crate::exit::{Failure, Failures};
-use crate::output::{JsonError, Table, conclude, joined, printable};
+use crate::output::{JsonError, Table, conclude, joined, noted, printable};
 use clap::Args;
 use headwater_client::AdminClient;
 use headwater_client::core::admin::{
@@ -120,9 +120,8 @@ impl Describe {
             match outcome {
                 Ok(topic) => report.topics.push(self.described(&topic)),
                 Err(error) => {
-                    let error_row = Some(JsonError::from(&error));
-                    report.topics.push(Topic { name, error: error_row, ..Default::default() });
-                    failures.push(Failure::from(error));
+                    let error = Some(noted(&mut failures, error));
+                    report.topics.push(Topic { name, error, ..Default::default() });
                 }
             }
         }

@@ -1,0 +1,241 @@
+//! Chooses new brokers for partitions. A plan copies little, and spreads each partition over the racks.
+
+use crate::exit::{Failure, Failures};
+use crate::layout::{Layout, config_values, without};
+use crate::output::counted;
+use headwater_client::AdminClient;
+use headwater_client::core::admin::{ConfigResource, PartitionKey};
+use headwater_metadata::decide::Placer;
+use headwater_types::BrokerId;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The broker config that names the log folders which get no new replicas (KIP-1066).
+pub const CORDONED: &str = "cordoned.log.dirs";
+/// Stands for all log folders in [`CORDONED`].
+pub const ALL_FOLDERS: &str = "*";
+
+/// The brokers that shall hold each partition, the preferred leader first.
+pub type Targets = BTreeMap<PartitionKey, Vec<BrokerId>>;
+
+/// Makes plans for one cluster.
+pub struct Planner<'a> {
+    layout: &'a Layout,
+    /// The brokers that can take replicas.
+    open: Vec<BrokerId>,
+}
+
+impl<'a> Planner<'a> {
+    /// Plans with the brokers that are active and not cordoned.
+    pub async fn new(admin: &AdminClient, layout: &'a Layout) -> Result<Self, Failures> {
+        let cordoned =
+            config_values(admin, layout.active().map(ConfigResource::broker), CORDONED).await?;
+        let is_open = |id: &BrokerId| {
+            cordoned.get(&ConfigResource::broker(*id)).is_none_or(|folders| folders != ALL_FOLDERS)
+        };
+        Ok(Self { layout, open: layout.active().filter(is_open).collect() })
+    }
+
+    /// Gives partitions so many replicas.
+    pub fn resize(&self, keys: &[PartitionKey], wanted: usize) -> Result<Targets, Failure> {
+        let (mut placer, mut load) = (self.placer(), self.load(keys));
+        let mut targets = Targets::new();
+        for key in keys {
+            let mut replicas = self.layout.target(key);
+            if replicas.len() < wanted {
+                extend(&mut placer, key, &mut replicas, wanted, &[])?;
+                placer.choose_leader(&mut replicas);
+            }
+            while replicas.len() > wanted {
+                let Some(spare) = self.most_dispensable(key, &replicas, &load) else { break };
+                replicas.retain(|&id| id != spare);
+                load.entry(spare).and_modify(|count| *count -= 1);
+            }
+            targets.insert(key.clone(), replicas);
+        }
+        Ok(targets)
+    }
+
+    /// Replaces a broker in all its partitions.
+    pub fn drain(&self, broker: BrokerId) -> Result<Targets, Failure> {
+        let mut placer = self.placer();
+        let mut targets = Targets::new();
+        for key in self.layout.held_by(broker) {
+            let before = self.layout.target(key);
+            let mut replicas = without(&before, &[broker]);
+            extend(&mut placer, key, &mut replicas, before.len(), &[broker])?;
+            if before.first() == Some(&broker) {
+                // The new replica inherits the leadership, so that leaders stay as even as they were.
+                replicas.rotate_right(1);
+            }
+            targets.insert(key.clone(), replicas);
+        }
+        Ok(targets)
+    }
+
+    /// Evens out the numbers of replicas and preferred leaders among the open brokers.
+    pub fn balance(&self, keys: &[PartitionKey]) -> Targets {
+        let mut targets: Targets =
+            keys.iter().map(|key| (key.clone(), self.layout.target(key))).collect();
+        let mut load = self.load(keys);
+        // Each step adds a rack or makes the counts more even, so both loops end.
+        while targets.values_mut().filter_map(|replicas| self.move_one(replicas, &mut load)).count()
+            > 0
+        {}
+        let mut leaders =
+            self.count(targets.values().filter_map(|replicas| replicas.first().copied()));
+        while targets.values_mut().filter_map(|replicas| pass_lead(replicas, &mut leaders)).count()
+            > 0
+        {}
+        targets
+    }
+
+    /// Moves one replica of a partition, if that adds a rack or relieves a fuller broker.
+    fn move_one(&self, replicas: &mut [BrokerId], load: &mut Counts) -> Option<()> {
+        let racks_after = |from, to| {
+            let moved = replicas.iter().map(|&id| if id == from { to } else { id });
+            moved.map(|id| self.layout.rack(id)).collect::<BTreeSet<_>>().len()
+        };
+        let (holders, others): (Vec<_>, Vec<_>) =
+            load.iter().partition(|(id, _)| replicas.contains(id));
+        let moves = holders.iter().flat_map(|&(&from, more)| {
+            others
+                .iter()
+                .map(move |&(&to, fewer)| ((racks_after(from, to), more - fewer), from, to))
+        });
+        let (_, from, to) =
+            moves.max().filter(|&(gain, from, _)| gain > (racks_after(from, from), 1))?;
+        *replicas.iter_mut().find(|id| **id == from)? = to;
+        shift(load, from, to);
+        Some(())
+    }
+
+    fn most_dispensable(
+        &self,
+        key: &PartitionKey,
+        replicas: &[BrokerId],
+        load: &Counts,
+    ) -> Option<BrokerId> {
+        let in_sync = &self.layout.partitions.get(key)?.in_sync;
+        replicas.iter().copied().max_by_key(|id| {
+            let rack = self.layout.rack(*id);
+            let in_rack = replicas.iter().filter(|&&other| self.layout.rack(other) == rack).count();
+            let follows = replicas.first() != Some(id);
+            (!in_sync.contains(id), !self.open.contains(id), in_rack, follows, load.get(id))
+        })
+    }
+
+    fn placer(&self) -> Placer {
+        let mut placer = Placer::among(self.open.iter().map(|&id| (id, self.layout.rack(id))));
+        self.layout.partitions.keys().for_each(|key| placer.count(&self.layout.target(key)));
+        placer
+    }
+
+    fn load(&self, keys: &[PartitionKey]) -> Counts {
+        self.count(keys.iter().flat_map(|key| self.layout.target(key)))
+    }
+
+    fn count(&self, brokers: impl Iterator<Item = BrokerId>) -> Counts {
+        let mut counts: Counts = self.open.iter().map(|&id| (id, 0)).collect();
+        for id in brokers {
+            counts.entry(id).and_modify(|count| *count += 1);
+        }
+        counts
+    }
+}
+
+/// Replicas or leaders of each open broker.
+type Counts = BTreeMap<BrokerId, i64>;
+
+fn shift(counts: &mut Counts, from: BrokerId, to: BrokerId) {
+    counts.entry(from).and_modify(|count| *count -= 1);
+    counts.entry(to).and_modify(|count| *count += 1);
+}
+
+/// Prefers another replica as leader, if its broker leads at least two partitions fewer.
+fn pass_lead(replicas: &mut [BrokerId], leaders: &mut Counts) -> Option<()> {
+    let from = *replicas.first()?;
+    let most = *leaders.get(&from)?;
+    let counted =
+        replicas.iter().enumerate().filter_map(|(at, id)| Some((*leaders.get(id)?, at, *id)));
+    let (_, place, to) = counted.min().filter(|(fewest, _, _)| most - fewest > 1)?;
+    replicas.swap(0, place);
+    shift(leaders, from, to);
+    Some(())
+}
+
+fn extend(
+    placer: &mut Placer,
+    key: &PartitionKey,
+    replicas: &mut Vec<BrokerId>,
+    wanted: usize,
+    excluded: &[BrokerId],
+) -> Result<(), Failure> {
+    placer.extend(replicas, wanted, excluded);
+    if replicas.len() == wanted {
+        return Ok(());
+    }
+    let (wanted, found) = (counted(wanted, "replica"), counted(replicas.len(), "broker"));
+    Err(Failure::failed(format!("{key} needs {wanted}, but only {found} can hold one")).with_remedy(
+        "add a broker, or choose fewer replicas with `headwater partition reassign --replication-factor`",
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn planner(layout: &Layout) -> (Planner<'_>, Vec<PartitionKey>) {
+        (
+            Planner { layout, open: layout.active().collect() },
+            layout.partitions.keys().cloned().collect(),
+        )
+    }
+
+    fn numbers(targets: Targets) -> Vec<Vec<i32>> {
+        targets.values().map(|replicas| replicas.iter().map(|id| id.0).collect()).collect()
+    }
+
+    #[test]
+    fn more_replicas_spread_the_leaders() {
+        let layout = Layout::example("aaa", &[&[1], &[1], &[1]]);
+        let (planner, keys) = planner(&layout);
+        assert_eq!(numbers(planner.resize(&keys, 3).unwrap()), [[1, 2, 3], [2, 3, 1], [3, 1, 2]]);
+        let failure = planner.resize(&keys, 4).unwrap_err();
+        assert_eq!(failure.to_string(), "t-0 needs 4 replicas, but only 3 brokers can hold one");
+    }
+
+    #[test]
+    fn fewer_replicas_keep_those_in_sync_and_the_racks() {
+        let mut layout = Layout::example("aab", &[&[1, 2, 3], &[3, 2, 1]]);
+        layout.partitions.values_mut().last().unwrap().in_sync.remove(0);
+        let (planner, keys) = planner(&layout);
+        assert_eq!(numbers(planner.resize(&keys, 2).unwrap()), [[1, 3], [2, 1]]);
+    }
+
+    #[test]
+    fn a_drained_broker_is_replaced_within_its_rack() {
+        let layout = Layout::example("abab", &[&[1, 2], &[2, 1], &[3, 2]]);
+        assert_eq!(numbers(planner(&layout).0.drain(BrokerId(1)).unwrap()), [[3, 2], [2, 3]]);
+    }
+
+    #[test]
+    fn a_balance_copies_only_the_share_of_a_new_broker() {
+        let layout = Layout::example("aaaa", &[&[1, 2, 3][..]; 8]);
+        let (first, keys) = planner(&layout);
+        let targets = numbers(first.balance(&keys));
+        for id in 1..=4 {
+            assert_eq!(targets.iter().filter(|replicas| replicas.contains(&id)).count(), 6);
+            assert_eq!(targets.iter().filter(|replicas| replicas[0] == id).count(), 2);
+        }
+        let balanced =
+            Layout::example("aaaa", &targets.iter().map(Vec::as_slice).collect::<Vec<_>>());
+        assert_eq!(numbers(planner(&balanced).0.balance(&keys)), targets);
+    }
+
+    #[test]
+    fn a_balance_puts_racks_before_even_numbers() {
+        let layout = Layout::example("aab", &[&[1, 2][..]; 6]);
+        let (planner, keys) = planner(&layout);
+        assert!(numbers(planner.balance(&keys)).iter().all(|replicas| replicas.contains(&3)));
+    }
+}

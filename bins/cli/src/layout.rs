@@ -1,0 +1,197 @@
+//! Where a cluster's replicas are: what the commands that judge or move them begin with.
+
+use crate::exit::{Failure, Failures};
+use headwater_client::AdminClient;
+use headwater_client::core::AdminError;
+use headwater_client::core::admin::{
+    BrokerDescription, ConfigResource, DescribeCluster, DescribeConfigs, DescribeLogDirs,
+    ListPartitionReassignments, LogDirDescription, PartitionDescription, PartitionKey,
+    Reassignment,
+};
+use headwater_types::{BrokerId, ErrorCode};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// How long a command waits for a node that may be down, if it can go on without the answer.
+pub const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How often a command that waits for the cluster looks again.
+pub const LOOK_EVERY: Duration = Duration::from_millis(500);
+
+/// The running reassignments.
+pub type Moving = BTreeMap<PartitionKey, Reassignment>;
+
+/// The brokers and partitions of a cluster.
+#[derive(Debug, Default)]
+pub struct Layout {
+    /// All registered brokers, fenced ones too.
+    pub brokers: BTreeMap<BrokerId, BrokerDescription>,
+    /// All partitions, those of internal topics too.
+    pub partitions: BTreeMap<PartitionKey, PartitionDescription>,
+    /// The running reassignments.
+    pub moving: Moving,
+}
+
+impl Layout {
+    /// Asks the cluster.
+    pub async fn read(admin: &AdminClient) -> Result<Self, Failures> {
+        let moving = moving(admin).await?;
+        Ok(Self { moving, ..Self::read_without_controller(admin).await? })
+    }
+
+    /// Asks for all but the reassignments, which only an active controller can tell.
+    pub async fn read_without_controller(admin: &AdminClient) -> Result<Self, Failures> {
+        let cluster = match admin.describe_cluster(DescribeCluster { include_fenced: true }).await {
+            // Apache Kafka before 4.0 does not list fenced brokers.
+            Err(error) if !error.is_unreachable() => {
+                admin.describe_cluster(DescribeCluster::default()).await?
+            }
+            outcome => outcome?,
+        };
+        let names = admin.list_topics().await?.into_iter().map(|topic| topic.name);
+        let mut partitions = BTreeMap::new();
+        for (name, outcome) in admin.describe_topics(names).await {
+            let Some(topic) = unless_deleted(outcome)? else { continue };
+            let keyed = |one: PartitionDescription| (PartitionKey::new(&name, one.index), one);
+            partitions.extend(topic.partitions.into_iter().map(keyed));
+        }
+        let brokers = cluster.brokers.into_iter().map(|broker| (broker.id, broker)).collect();
+        Ok(Self { brokers, partitions, moving: Moving::new() })
+    }
+
+    /// The brokers that are not fenced.
+    pub fn active(&self) -> impl Iterator<Item = BrokerId> {
+        self.brokers.values().filter(|broker| !broker.fenced).map(|broker| broker.id)
+    }
+
+    /// Whether a broker is registered and not fenced.
+    pub fn is_active(&self, id: BrokerId) -> bool {
+        self.brokers.get(&id).is_some_and(|broker| !broker.fenced)
+    }
+
+    /// The topics, as resources with configs.
+    pub fn topics(&self) -> impl Iterator<Item = ConfigResource> {
+        self.partitions
+            .keys()
+            .filter(|key| key.partition == 0)
+            .map(|key| ConfigResource::topic(&key.topic))
+    }
+
+    /// The rack of a broker.
+    pub fn rack(&self, id: BrokerId) -> Option<&str> {
+        self.brokers.get(&id)?.rack.as_deref()
+    }
+
+    /// The replicas of a partition before its running reassignment.
+    pub fn original(&self, key: &PartitionKey) -> Vec<BrokerId> {
+        match self.moving.get(key) {
+            Some(moving) => without(&moving.replicas, &moving.adding),
+            None => self.target(key),
+        }
+    }
+
+    /// The replicas of a partition after its running reassignment.
+    pub fn target(&self, key: &PartitionKey) -> Vec<BrokerId> {
+        match self.moving.get(key) {
+            Some(moving) => without(&moving.replicas, &moving.removing),
+            None => self.partitions.get(key).map(|one| one.replicas.clone()).unwrap_or_default(),
+        }
+    }
+
+    /// The partitions with a replica on a broker.
+    pub fn held_by(&self, id: BrokerId) -> impl Iterator<Item = &PartitionKey> {
+        self.partitions
+            .iter()
+            .filter(move |(_, one)| one.replicas.contains(&id))
+            .map(|(key, _)| key)
+    }
+
+    /// The log folders of the active brokers that answer in time, with these replicas.
+    pub async fn log_dirs(
+        &self,
+        admin: &AdminClient,
+        replicas: Vec<PartitionKey>,
+    ) -> BTreeMap<BrokerId, Result<Vec<LogDirDescription>, AdminError>> {
+        let mut asked = tokio::task::JoinSet::new();
+        for id in self.active() {
+            let call = DescribeLogDirs { brokers: vec![id], replicas: Some(replicas.clone()) };
+            let admin = admin.clone();
+            asked.spawn(async move {
+                tokio::time::timeout(PROBE_TIMEOUT, admin.describe_log_dirs(call)).await
+            });
+        }
+        asked.join_all().await.into_iter().flatten().flatten().collect()
+    }
+}
+
+/// Asks for the running reassignments.
+pub async fn moving(admin: &AdminClient) -> Result<Moving, AdminError> {
+    admin.list_partition_reassignments(ListPartitionReassignments::default()).await
+}
+
+/// The value of one config, for each of the resources where it is not empty.
+pub async fn config_values(
+    admin: &AdminClient,
+    resources: impl Iterator<Item = ConfigResource>,
+    name: &str,
+) -> Result<BTreeMap<ConfigResource, String>, Failures> {
+    let resources = resources.map(|resource| (resource, Some(vec![name.to_owned()]))).collect();
+    let mut values = BTreeMap::new();
+    for (resource, outcome) in
+        admin.describe_configs(DescribeConfigs { resources, ..Default::default() }).await
+    {
+        let entry = unless_deleted(outcome)?.into_iter().flatten().find(|entry| entry.name == name);
+        let value = entry.and_then(|entry| entry.value).filter(|value| !value.is_empty());
+        values.extend(value.map(|value| (resource, value)));
+    }
+    Ok(values)
+}
+
+/// A topic may be deleted between two requests of a command.
+pub fn unless_deleted<T>(outcome: Result<T, AdminError>) -> Result<Option<T>, AdminError> {
+    match outcome {
+        Err(error) if error.error_code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(None),
+        outcome => outcome.map(Some),
+    }
+}
+
+/// Those of `all` that are not among `some`, in their order.
+pub fn without(all: &[BrokerId], some: &[BrokerId]) -> Vec<BrokerId> {
+    all.iter().copied().filter(|id| !some.contains(id)).collect()
+}
+
+/// The failure for an id that the cluster does not know.
+pub fn no_such_node(id: BrokerId) -> Failures {
+    let failure = Failure::failed(format!("the cluster has no node {id}"));
+    failure.with_remedy("`headwater cluster describe --fenced` lists the brokers").into()
+}
+
+#[cfg(test)]
+impl Layout {
+    /// Brokers from 1 on, one for each letter that names its rack. Topic `t` has these replicas, all in sync.
+    pub fn example(racks: &str, partitions: &[&[i32]]) -> Self {
+        let broker = |(id, rack): (i32, char)| {
+            let (id, rack) = (BrokerId(id), Some(rack.to_string()));
+            (id, BrokerDescription { id, host: String::new(), port: 0, rack, fenced: false })
+        };
+        let partition = |(index, ids): (i32, &&[i32])| {
+            let replicas: Vec<_> = ids.iter().copied().map(BrokerId).collect();
+            let partition = PartitionDescription {
+                index,
+                leader: replicas.first().copied(),
+                leader_epoch: None,
+                in_sync: replicas.clone(),
+                replicas,
+                eligible: None,
+                last_known_eligible: None,
+                offline: Vec::new(),
+            };
+            (PartitionKey::new("t", index), partition)
+        };
+        Self {
+            brokers: (1..).zip(racks.chars()).map(broker).collect(),
+            partitions: (0..).zip(partitions).map(partition).collect(),
+            moving: Moving::new(),
+        }
+    }
+}
