@@ -73,8 +73,8 @@ pub(crate) fn tell(facts: Vec<Fact>) {
                 partition = replica.partition.0,
                 folder = %replica.folder.display(),
                 %damage,
-                "a log is damaged: what is in front of the damage is served, the rest needs a \
-                 repair (headwater log repair)"
+                "a log is damaged: the broker copies it anew if another replica is in sync, and otherwise \
+                 serves all but the damaged records until a repair (headwater log repair)"
             ),
             Fact::LogUnusable { replica, problem } => tracing::error!(
                 topic = &*replica.topic,
@@ -155,6 +155,26 @@ pub(crate) fn tell(facts: Vec<Fact>) {
                 leader = leader.0,
                 problem,
                 "a replica cannot copy its leader's records, and goes on trying"
+            ),
+            Fact::LogDiscarded { replica, reason } => tracing::info!(
+                topic = &*replica.topic,
+                partition = replica.partition.0,
+                folder = %replica.folder.display(),
+                %reason,
+                "a replica has discarded its log"
+            ),
+            Fact::ReplicaRepaired { replica } => tracing::info!(
+                topic = &*replica.topic,
+                partition = replica.partition.0,
+                folder = %replica.folder.display(),
+                "a damaged replica is in sync again, and its damaged files were removed"
+            ),
+            Fact::StrayReplica { replica } => tracing::warn!(
+                topic = &*replica.topic,
+                partition = replica.partition.0,
+                folder = %replica.folder.display(),
+                "the metadata does not assign this partition to this broker: its files stay until you \
+                 remove or adopt them"
             ),
             Fact::Lost { count } => {
                 tracing::warn!(count, "more happened than could be told one by one");

@@ -143,11 +143,47 @@ pub enum Fact {
         /// The last error.
         problem: String,
     },
+    /// A replica has given up its log. Unless it was reassigned, it copies the leader's log anew.
+    LogDiscarded {
+        /// Which partition.
+        replica: Replica,
+        /// Why.
+        reason: DiscardReason,
+    },
+    /// The new copy of a damaged replica is in sync, and the damaged files were removed.
+    ReplicaRepaired {
+        /// Which partition.
+        replica: Replica,
+    },
+    /// A log folder holds a partition that the metadata does not assign to this broker. The files stay.
+    StrayReplica {
+        /// Which partition.
+        replica: Replica,
+    },
     /// There were too many facts; this many were not kept.
     Lost {
         /// How many.
         count: usize,
     },
+}
+
+/// Why a replica gives up its log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "each message says it")]
+pub enum DiscardReason {
+    #[error("the replica was assigned to another broker")]
+    Reassigned,
+    #[error("the log is damaged, and is copied anew from the leader")]
+    Damaged,
+    #[error(
+        "the leader may have removed tombstones that this replica lacks, so the log is copied anew"
+    )]
+    MissedMarkers,
+    #[error(
+        "the leader's log differs where this one is compacted or deleted, so it is copied anew"
+    )]
+    CannotBeCut,
 }
 
 /// A partition and where it lies here.

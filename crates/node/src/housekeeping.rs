@@ -39,7 +39,7 @@ impl Node {
         let retention = self.apply_retention(now, out);
         // Checkpoints first: the folder of a deleted partition is proof that nobody misses its records, until
         // they are promised no more. Each goes on where the other cannot.
-        let outcomes = [self.write_checkpoints(), self.remove_deleted()];
+        let outcomes = [self.write_checkpoints(), self.remove_deleted(), self.review_leftovers()];
         let folders = outcomes.into_iter().filter_map(Result::err).collect();
         HousekeepingFailures { retention, folders }
     }

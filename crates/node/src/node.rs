@@ -5,6 +5,7 @@
 //! committed image, a completed sync, the passing of time) comes in through the methods here.
 
 use crate::authorizer::Authorizer;
+use crate::chores::Chores;
 use crate::cleaning::{Cleaners, CleaningFigures, CompactError};
 use crate::facts::{Fact, Facts};
 use crate::fetch_session::FetchSessions;
@@ -27,18 +28,13 @@ use arc_swap::ArcSwap;
 use headwater_log::{
     CleanStop, Completion, DiskError, FolderError, LogIdentity, PartitionCheckpoint,
 };
-use headwater_metadata::command::{AssignReplicasToDirs, Command, ReplicaDirectory};
 use headwater_metadata::config::{BrokerConfig, ServerConfig, TopicConfig};
 use headwater_metadata::image::{ConfigResourceKind, Configs, Delta, Image, TopicImage};
-use headwater_metadata::limits;
 use headwater_types::{BrokerId, DirectoryId, Now, PartitionIndex, TopicId, TopicPartition, Uuid};
 use parking_lot::Mutex;
 use rpds::RedBlackTreeMapSync;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, OnceLock};
-
-/// How often the controller is told of folders at most, in ms: it may take that long to decide.
-const TELL_DIRECTORIES_EVERY_MS: u64 = 2_000;
 
 /// Partitions that a clean stop closes with one sync at most. Each holds a few open files until then.
 const CLOSED_AT_ONCE: usize = 2_000;
@@ -64,6 +60,7 @@ pub struct NodeStart {
 }
 
 /// The cluster as this broker sees it, at one position of the metadata log.
+#[derive(Clone)]
 pub struct View {
     /// What the cluster is.
     pub image: Arc<Image>,
@@ -101,8 +98,7 @@ pub struct Node {
     pub(crate) in_sync: InSyncReviews,
     pub(crate) leadership: LeadershipReviews,
     pub(crate) moves: Arc<Moves>,
-    /// When the controller was last told of folders, on the monotonic clock; 0 for never.
-    directories_told_ms: AtomicU64,
+    pub(crate) chores: Chores,
     scrubber: Arc<Scrubber>,
     cleaners: Arc<Cleaners>,
     requests: RequestCounts,
@@ -124,7 +120,7 @@ impl Drop for Node {
 pub struct HousekeepingError(pub Vec<FolderError>);
 
 impl HousekeepingError {
-    fn of(errors: Vec<FolderError>) -> Result<(), Self> {
+    pub(crate) fn of(errors: Vec<FolderError>) -> Result<(), Self> {
         if errors.is_empty() { Ok(()) } else { Err(Self(errors)) }
     }
 }
@@ -163,7 +159,7 @@ impl Node {
             fetchers: Arc::default(),
             in_sync: InSyncReviews::default(),
             leadership: LeadershipReviews::default(),
-            directories_told_ms: AtomicU64::new(0),
+            chores: Chores::default(),
             scrubber: Arc::default(),
             requests: RequestCounts::default(),
             incarnation: OnceLock::new(),
@@ -224,7 +220,7 @@ impl Node {
 
     /// Whether the metadata knows this run of the broker. Registration gives the partitions that an earlier run led
     /// a new epoch.
-    fn is_registered(&self, image: &Image) -> bool {
+    pub(crate) fn is_registered(&self, image: &Image) -> bool {
         let known = image.broker(self.me).map(|known| known.incarnation_id);
         known.is_some() && known == self.incarnation()
     }
@@ -430,13 +426,7 @@ impl Node {
     pub fn tick(&self, now: Now, out: &mut Outbox) {
         self.wall_ms.store(now.wall_ms, Ordering::Relaxed);
         let view = self.view();
-        let mut misplaced = Vec::new();
-        for (key, partition) in &view.partitions {
-            if let Some(directory) = partition.tick(now, out) {
-                misplaced.push(ReplicaDirectory { partition: *key, directory });
-            }
-        }
-        self.tell_directories(misplaced, now, out);
+        self.tick_partitions(&view, now, out);
         self.moves.tick(move_rate(&view.settings), now, out);
         self.scrubber.tick(&view, now, out);
         self.cleaners.tick(&view, now, out);
@@ -446,23 +436,17 @@ impl Node {
         self.end_round(out);
     }
 
-    /// Tells the controller which folders hold replicas, where it believes otherwise (KIP-858).
-    fn tell_directories(&self, mut replicas: Vec<ReplicaDirectory>, now: Now, out: &mut Outbox) {
-        let broker_epoch = self.broker_epoch();
-        let told_ms = self.directories_told_ms.load(Ordering::Relaxed);
-        let passed_ms = now.monotonic_ms.saturating_sub(told_ms);
-        let is_time = told_ms == 0 || passed_ms >= TELL_DIRECTORIES_EVERY_MS;
-        if replicas.is_empty() || broker_epoch < 0 || !is_time {
+    /// Takes replicas out of the view that were assigned away and have no files any more.
+    pub(crate) fn forget_partitions(&self, partitions: &[&Arc<Partition>]) {
+        // If an image is being applied, the next tick does it.
+        let Some(_guard) = self.applying.try_lock().filter(|_| !partitions.is_empty()) else {
             return;
+        };
+        let mut view = View::clone(&self.view());
+        for partition in partitions.iter().filter(|partition| partition.forget()) {
+            view.partitions.remove_mut(&partition.id());
         }
-        self.directories_told_ms.store(now.monotonic_ms, Ordering::Relaxed);
-        replicas.truncate(limits::RECORDS_PER_COMMAND_MAX);
-        let broker = self.me;
-        let command = AssignReplicasToDirs { broker, broker_epoch, replicas };
-        out.push(Effect::Command {
-            reply_to: None,
-            command: Command::AssignReplicasToDirs(command),
-        });
+        self.view.store(Arc::new(view));
     }
 
     /// Has a replica held by a folder of this broker, now or soon (KIP-113).

@@ -1,6 +1,6 @@
 //! The fields by which a replica of a partition names itself in a Fetch request.
 //!
-//! A follower fetches with Kafka's own request. Three tagged fields of Headwater's go with it, which no schema of
+//! A follower fetches with Kafka's own request. Four tagged fields of Headwater's go with it, which no schema of
 //! Kafka has (KIP-482):
 //!
 //! * The request carries the incarnation id of the broker's registration. The controller and the brokers know
@@ -9,10 +9,12 @@
 //!   which of them is the newer one.
 //! * Each partition carries how far the follower's log is on stable storage. Kafka has no such field, because
 //!   its replicas count what they have in the page cache.
+//! * Each partition of the answer carries which tombstones compaction may have removed.
 
 use bytes::Bytes;
 use headwater_metadata::image::Image;
-use headwater_protocol::messages::fetch::{FetchPartition, FetchRequest};
+use headwater_protocol::messages::fetch::{FetchPartition, FetchRequest, PartitionData};
+use headwater_replication::RemovedMarkers;
 use headwater_types::{BrokerId, EndOffset, Uuid};
 
 /// First version of Fetch with all fields that a replica sends.
@@ -24,6 +26,8 @@ const INCARNATION_TAG: u32 = 10_000;
 const NUMBER_TAG: u32 = 10_001;
 /// Tag of the durable end in a partition: an int64, big endian.
 const DURABLE_END_TAG: u32 = 10_000;
+/// Tag of the removed markers in a partition of an answer: their end and their count, each an int64, big endian.
+const REMOVED_MARKERS_TAG: u32 = 10_000;
 
 /// One run of a broker, as the controller has registered it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,6 +94,25 @@ pub fn set_durable_end(partition: &mut FetchPartition, end: EndOffset) {
 pub fn durable_end(partition: &FetchPartition) -> Option<EndOffset> {
     let end = partition.unknown_tagged_fields.get(DURABLE_END_TAG)?;
     Some(EndOffset(i64::from_be_bytes(end.as_ref().try_into().ok()?)))
+}
+
+/// Tells the follower which markers compaction may have removed from the leader's log.
+pub fn set_removed_markers(data: &mut PartitionData, removed: RemovedMarkers) {
+    if removed != RemovedMarkers::default() {
+        let field = [removed.end.0.to_be_bytes(), removed.count.to_be_bytes()].concat();
+        data.unknown_tagged_fields.insert(REMOVED_MARKERS_TAG, Bytes::from(field));
+    }
+}
+
+/// The markers that compaction may have removed from the leader's log. Without the field there are none.
+pub fn removed_markers(data: &PartitionData) -> RemovedMarkers {
+    match data.unknown_tagged_fields.get(REMOVED_MARKERS_TAG).map(|field| field.as_chunks().0) {
+        Some(&[end, count]) => RemovedMarkers {
+            end: EndOffset(i64::from_be_bytes(end)),
+            count: u64::from_be_bytes(count),
+        },
+        _ => RemovedMarkers::default(),
+    }
 }
 
 #[cfg(test)]

@@ -13,7 +13,9 @@
 //!   epochs that fall.
 //! * A cut also removes the epochs that begin at the new end and have no records (KAFKA-10706).
 
+use crate::markers::RemovedMarkers;
 use headwater_types::{EndOffset, LeaderEpoch, Offset};
+use std::ops::Range;
 
 /// An epoch as one of the logs knows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,12 +106,14 @@ pub struct Follower {
     high_watermark: EndOffset,
     /// As of the last answer. The follower may not have all records before it yet.
     leaders_high_watermark: EndOffset,
+    /// The leader's count of removals when this log was last known to have missed no marker.
+    safe_removals: Option<u64>,
 }
 
 impl Follower {
     /// A follower of the leader of `epoch`. `high_watermark` is the highest one known from before.
     pub fn new(epoch: LeaderEpoch, high_watermark: EndOffset) -> Self {
-        Self { epoch, high_watermark, leaders_high_watermark: high_watermark }
+        Self { epoch, high_watermark, leaders_high_watermark: high_watermark, safe_removals: None }
     }
 
     /// The epoch in which it follows.
@@ -155,6 +159,17 @@ impl Follower {
                 Step::StartAt { start: log_start }
             }
         }
+    }
+
+    /// Whether the leader may have removed a marker that makes records of this log void: see [`RemovedMarkers`]. Then
+    /// the follower must not append batches that compaction has changed. To be called for each [`Step::Append`], with the
+    /// offsets that the log holds before it.
+    pub fn may_miss_markers(&mut self, held: Range<EndOffset>, removed: RemovedMarkers) -> bool {
+        // Compaction changes only committed records.
+        if held.is_empty() || held.end >= removed.end.min(self.leaders_high_watermark) {
+            self.safe_removals = Some(removed.count);
+        }
+        self.safe_removals != Some(removed.count)
     }
 
     /// An unclean election may have committed other records than this replica holds.

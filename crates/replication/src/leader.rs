@@ -313,6 +313,12 @@ impl Leader {
         }
     }
 
+    /// Whether a follower that lacks committed records has fetched since a time.
+    pub fn has_follower_behind(&self, since_ms: u64) -> bool {
+        let mut alive = self.followers.values().filter(|one| one.fetched_ms >= Some(since_ms));
+        alive.any(|follower| follower.ends.log < self.high_watermark)
+    }
+
     /// The records before an offset are deleted. A replica that still has them does not join the in-sync set,
     /// because it would serve them again if it were elected.
     pub fn records_deleted(&mut self, before: Offset) {

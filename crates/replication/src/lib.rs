@@ -26,6 +26,7 @@
 mod follower;
 mod in_sync;
 mod leader;
+mod markers;
 mod role;
 
 pub use follower::{EpochEnd, FetchAnswer, Follower, FollowerFetch, LogPosition, Step};
@@ -33,4 +34,5 @@ pub use in_sync::{InSyncAnswer, InSyncLimits, InSyncTerms, InSyncWish};
 pub use leader::{
     Durability, FetchRefused, Fetched, FollowerReport, FollowerRun, Leader, LeaderStart,
 };
+pub use markers::RemovedMarkers;
 pub use role::Role;

@@ -36,6 +36,9 @@ impl Uuid {
     /// All bits zero: "no id" in Kafka's protocol.
     pub const ZERO: Uuid = Uuid([0; 16]);
 
+    /// In place of a log folder's id: the replica's records are lost (KIP-858).
+    pub const LOST: Uuid = Uuid(1u128.to_be_bytes());
+
     /// An id of random bits in the layout of a version-4 UUID, from 16 random bytes that the
     /// caller supplies.
     ///

@@ -150,7 +150,11 @@ pub fn check_folder(disk: &dyn Disk, folder: &Path) -> Result<FolderReport, Disk
             (Some((topic, partition)), _) => report.partitions.push((topic, partition, path)),
             // A broker keeps a deleted partition for `file.delete.delay.ms`, also over a clean stop.
             (None, FolderName::Deleted) => {}
-            (None, _) if entry.name.ends_with("-stray") || entry.name.ends_with("-future") => {
+            (None, _)
+                if ["-stray", "-future", "-damaged"]
+                    .iter()
+                    .any(|end| entry.name.ends_with(end)) =>
+            {
                 let problem = "a partition that was moved aside";
                 report.findings.push(Finding::of(path, Meaning::Stray, problem));
             }

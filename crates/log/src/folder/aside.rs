@@ -1,11 +1,11 @@
 //! Folders of partitions that are to go, or are in the way of others: they get another name, durably,
 //! under which nobody takes them for a replica.
 
-use super::names::{FolderName, deleted_name, stray_name};
+use super::names::{FolderName, damaged_name, deleted_name, parse_damaged_name, stray_name};
 use super::{FolderError, LogFolder, topic_of};
 use crate::disk::{DiskError, DiskTask};
 use crate::log::LogIdentity;
-use headwater_types::{PartitionIndex, TopicId, Uuid};
+use headwater_types::{PartitionIndex, TopicId, TopicPartition, Uuid};
 use std::path::Path;
 
 impl LogFolder {
@@ -22,6 +22,62 @@ impl LogFolder {
     /// # Errors
     /// When it cannot be renamed.
     pub fn delete_log(&self, identity: &LogIdentity, unique: Uuid) -> Result<(), FolderError> {
+        self.give_up_as(identity, &deleted_name(&identity.topic, identity.partition, unique))
+    }
+
+    /// Deletes a replica whose topic lives on, in one durable step. If the partition is opened here again, its log is
+    /// empty. This works on a full disk.
+    ///
+    /// # Errors
+    /// When the folder cannot be renamed. The log is whole then.
+    pub fn discard_log(&self, identity: &LogIdentity) -> Result<(), FolderError> {
+        let name = deleted_name(&identity.topic, identity.partition, identity.topic_id);
+        // An earlier log of the same partition may still have that name.
+        if self.has_folder(&name)? {
+            self.remove_folder(&name)?;
+        }
+        self.discard_as(identity, &name)
+    }
+
+    /// The same for a damaged replica. Its files stay in `topic-partition.id-damaged` until
+    /// [`remove_damaged`](Self::remove_damaged), because the other replicas may turn out to be damaged too. If
+    /// there is such a folder already, that older one stays.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn discard_damaged_log(&self, identity: &LogIdentity) -> Result<(), FolderError> {
+        let name = damaged_name(&identity.topic, identity.partition, identity.topic_id);
+        match self.has_folder(&name)? {
+            true => self.discard_log(identity),
+            false => self.discard_as(identity, &name),
+        }
+    }
+
+    /// Removes the damaged replicas that are not needed any more, and returns their partitions. May take long.
+    ///
+    /// # Errors
+    /// When one cannot be removed.
+    pub fn remove_damaged(
+        &self,
+        is_replaced: impl Fn(TopicPartition) -> bool,
+    ) -> Result<Vec<TopicPartition>, FolderError> {
+        let mut removed = Vec::new();
+        for entry in self.disk.list(&self.path)? {
+            if let Some(id) = parse_damaged_name(&entry.name).filter(|id| is_replaced(*id)) {
+                self.remove_folder(&entry.name)?;
+                removed.push(id);
+            }
+        }
+        Ok(removed)
+    }
+
+    fn discard_as(&self, identity: &LogIdentity, name: &str) -> Result<(), FolderError> {
+        // The journal forgets the log before the rename, and a crash may come in between.
+        self.journal.settle(&self.path.join(identity.folder_name()))?;
+        self.give_up_as(identity, name)
+    }
+
+    fn give_up_as(&self, identity: &LogIdentity, new_name: &str) -> Result<(), FolderError> {
         let name = identity.folder_name();
         let folder = self.path.join(&name);
         // Nobody who needs another name waits for the syncs below.
@@ -34,7 +90,7 @@ impl LogFolder {
             return Ok(());
         }
         self.state.lock().give_up(identity);
-        match self.take_away(identity, &deleted_name(&identity.topic, identity.partition, unique)) {
+        match self.take_away(identity, new_name) {
             Err(error) if !error.is_not_found() => return Err(error.into()),
             _ => {}
         }

@@ -411,7 +411,11 @@ impl LogFolder {
     /// # Errors
     /// When the disk cannot tell.
     pub fn has_log(&self, identity: &LogIdentity) -> Result<bool, DiskError> {
-        match self.disk.list(&self.path.join(identity.folder_name())) {
+        self.has_folder(&identity.folder_name())
+    }
+
+    fn has_folder(&self, name: &str) -> Result<bool, DiskError> {
+        match self.disk.list(&self.path.join(name)) {
             Ok(_) => Ok(true),
             Err(error) if error.is_not_found() => Ok(false),
             Err(error) => Err(error),

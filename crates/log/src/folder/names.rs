@@ -1,6 +1,6 @@
 //! The names of partition folders, and the file in them that says which topic it is.
 
-use headwater_types::{PartitionIndex, TopicId, Uuid};
+use headwater_types::{PartitionIndex, TopicId, TopicPartition, Uuid};
 use std::collections::BTreeSet;
 
 /// Longest name that file systems take.
@@ -11,6 +11,8 @@ const DELETE: &str = "-delete";
 const FUTURE: &str = "-future";
 /// Ends the name of a folder that was in the way of another topic's partition.
 const STRAY: &str = "-stray";
+/// Ends the name of a damaged replica that is kept until a new copy is complete.
+const DAMAGED: &str = "-damaged";
 
 /// What the name of a folder says.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,6 +61,21 @@ pub(crate) fn was_given_up(
 ) -> bool {
     names.contains(&deleted_name(topic, partition, id))
         || names.contains(&stray_name(topic, partition, id))
+        || names.contains(&damaged_name(topic, partition, id))
+}
+
+/// The name under which a damaged replica is kept.
+pub(crate) fn damaged_name(topic: &str, partition: PartitionIndex, id: TopicId) -> String {
+    name_aside(topic, partition, id, DAMAGED)
+}
+
+/// The partition of such a replica; `None` for any other name.
+pub(crate) fn parse_damaged_name(name: &str) -> Option<TopicPartition> {
+    let (front, id) = name.strip_suffix(DAMAGED)?.rsplit_once('.')?;
+    Some(TopicPartition {
+        topic: Uuid(u128::from_str_radix(id, 16).ok()?.to_be_bytes()),
+        partition: PartitionIndex(front.rsplit_once('-')?.1.parse().ok()?),
+    })
 }
 
 /// The name of a copy of a partition that is not a replica yet.

@@ -3,6 +3,7 @@
 use super::Held;
 use crate::outbox::Outbox;
 use crate::partition::PartitionError;
+use crate::replica_fetch;
 use headwater_protocol::messages::fetch::PartitionData;
 use headwater_protocol::records::{BatchError, ReceivedBatches, ValidBatch};
 use headwater_protocol::wire::Records;
@@ -16,6 +17,11 @@ pub(super) enum FetchError {
     Refused(ErrorCode),
     #[error("the leader's next batch cannot be copied: {0}")]
     Batch(#[from] BatchError),
+    #[error(
+        "the leader's log has messages from before Kafka 0.11, which cannot be replicated: let retention \
+         remove them, delete them, or have the topic compacted"
+    )]
+    OldFormat,
     #[error("the leader's answer ends within its first batch")]
     Incomplete,
     #[error(transparent)]
@@ -32,8 +38,9 @@ pub(super) struct Mention {
 impl Mention {
     /// Appends to the log or cuts it. May block on the disk.
     pub fn carry_out(self, now: Now, out: &mut Outbox) -> Result<(), FetchError> {
+        let removed = replica_fetch::removed_markers(&self.data);
         let (answer, batches) = read(self.data)?;
-        Ok(self.partition.take_fetched(&self.fetch, answer, batches, now, out)?)
+        Ok(self.partition.take_fetched(&self.fetch, answer, batches, removed, now, out)?)
     }
 }
 
@@ -65,6 +72,9 @@ fn sound_batches(records: Records) -> Result<Vec<ValidBatch>, FetchError> {
     };
     let received = ReceivedBatches::parse_fetched(bytes).batches;
     let mut batches = received.into_iter().map(|batch| batch.validate());
-    let first = batches.next().ok_or(FetchError::Incomplete)??;
+    let first = match batches.next().ok_or(FetchError::Incomplete)? {
+        Err(BatchError::Magic { found: 0 | 1, .. }) => return Err(FetchError::OldFormat),
+        first => first?,
+    };
     Ok([first].into_iter().chain(batches.map_while(Result::ok)).collect())
 }

@@ -16,6 +16,9 @@ use std::sync::Arc;
 /// after many times. Each try reads the dirty part again.
 const NO_ROOM_MS: RangeInclusive<u64> = 60_000..=3_600_000;
 
+/// A leader keeps expired tombstones for a follower that is behind and has fetched within this time, in ms.
+const MARKERS_KEPT_MS: u64 = 600_000;
+
 /// What is remembered of a log's compactions from one to the next.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Compacting {
@@ -73,7 +76,8 @@ impl State {
     /// Its log, if it is one to compact. During a move it is not, because the copy may have the older
     /// value of a key and would then never get the tombstone that deletes it.
     fn log_to_compact(&mut self) -> Option<&mut Serving> {
-        let may_change = self.moving().is_none() && self.config.cleanup_policy.compact;
+        let may_change =
+            self.moving().is_none() && self.discard.is_none() && self.config.cleanup_policy.compact;
         self.phase.serving().ok().filter(|_| may_change)
     }
 
@@ -182,7 +186,12 @@ impl Partition {
         let high_watermark = serving.high_watermark();
         match serving.log.begin_cleaning(high_watermark, now.wall_ms) {
             Ok(cleaning) => {
-                let cleaning = cleaning?;
+                let mut cleaning = cleaning?;
+                let since_ms = now.monotonic_ms.saturating_sub(MARKERS_KEPT_MS);
+                if serving.role.leader().is_some_and(|leader| leader.has_follower_behind(since_ms))
+                {
+                    cleaning.keep_markers();
+                }
                 let turn = state.compacting.begin();
                 state.task = Some(LongTask::Compaction(turn));
                 Some((turn, cleaning))
@@ -221,6 +230,9 @@ impl Partition {
         }
         let serving = state.phase.serving().ok()?;
         let taken = serving.log.take_cleaned(cleaning, now.wall_ms);
+        if let Some(last) = cleaning.last_removed_marker() {
+            serving.removed_markers.note(EndOffset::after(last));
+        }
         let cleaned_to = serving.log.cleaned_to().as_end();
         self.list_if_dirty(serving);
         if !matches!(taken, Ok(Taken::More)) {

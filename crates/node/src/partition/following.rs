@@ -2,13 +2,13 @@
 
 use super::phase::{LongTask, Phase, Serving};
 use super::{Partition, PartitionError, State};
-use crate::facts::Fact;
+use crate::facts::{DiscardReason, Fact};
 use crate::outbox::Outbox;
 use crate::settings::durability;
 use headwater_log::{AppendError, FollowError};
 use headwater_protocol::records::ValidBatch;
 use headwater_replication::{
-    Durability, EpochEnd, FetchAnswer, FollowerFetch, LogPosition, Role, Step,
+    Durability, EpochEnd, FetchAnswer, FollowerFetch, LogPosition, RemovedMarkers, Role, Step,
 };
 use headwater_types::{BrokerId, EndOffset, LeaderEpoch, Now};
 use std::sync::Arc;
@@ -45,7 +45,10 @@ impl Partition {
     ) -> Result<Option<NextFetch>, Busy> {
         let mut state = self.state.try_lock().ok_or(Busy)?;
         // A replica in a failed folder would count as in sync until the next record.
-        if state.followed(self.me).is_none() || self.folder.load().has_failed() {
+        if state.followed(self.me).is_none()
+            || state.discard.is_some()
+            || self.folder.load().has_failed()
+        {
             return Ok(None);
         }
         if state.phase.needs_opening() {
@@ -75,11 +78,14 @@ impl Partition {
         fetch: &FollowerFetch,
         answer: FetchAnswer,
         batches: Vec<ValidBatch>,
+        removed: RemovedMarkers,
         now: Now,
         out: &mut Outbox,
     ) -> Result<(), PartitionError> {
         let mut state = self.state.lock();
-        let State { phase, config, waiters, .. } = &mut *state;
+        let State { phase, config, waiters, image, discard: None, .. } = &mut *state else {
+            return Ok(());
+        };
         let serving = phase.serving()?;
         let position = position_of(serving);
         let Role::Follower(follower) = &mut serving.role else { return Ok(()) };
@@ -87,9 +93,19 @@ impl Partition {
         let end_of = |epoch| {
             log.epoch_end(epoch).map(|known| EpochEnd { epoch: known.epoch, end: known.end })
         };
+        let committed = follower.high_watermark();
         match follower.answered(fetch, answer, position, end_of) {
             Step::Ignore => {}
             Step::Append { epoch_max, log_start } => {
+                let may_miss =
+                    follower.may_miss_markers(log.log_start().as_end()..log.log_end(), removed);
+                if is_compacted(&batches, log.log_end()) {
+                    if may_miss {
+                        state.discard = Some(DiscardReason::MissedMarkers);
+                        return Ok(());
+                    }
+                    serving.removed_markers.note(removed.end);
+                }
                 let appended = match batches.is_empty() {
                     true => Ok(()),
                     false => log.append_fetched(batches, epoch_max, now.wall_ms).map(|_| ()),
@@ -111,6 +127,20 @@ impl Partition {
                     self.list_if_dirty(serving);
                 }
                 self.note_outcome(appended, now)?;
+            }
+            // Only an unclean election takes committed records back, and it leaves no other replica in sync.
+            Step::Truncate { end }
+                if !image.isr.contains(&self.me)
+                    && !image.elr.contains(&self.me)
+                    && (end < log.log_start().as_end()
+                        || log.may_be_compacted_behind(end)
+                        || config.cleanup_policy.compact && end < committed) =>
+            {
+                state.discard = Some(DiscardReason::CannotBeCut);
+            }
+            // The checkpoints and the journal know no start that goes back.
+            Step::StartAt { start } if start < log.log_start() => {
+                state.discard = Some(DiscardReason::CannotBeCut);
             }
             Step::Truncate { end } => {
                 log.truncate_to(end, now.wall_ms)?;
@@ -142,7 +172,7 @@ impl Partition {
 
     /// The log was cut. A copy on its way to another folder may hold records that were cut off, and a
     /// compaction has read them.
-    fn call_off_tasks(self: &Arc<Self>, state: &mut State) {
+    pub(super) fn call_off_tasks(self: &Arc<Self>, state: &mut State) {
         state.call_off_compaction();
         if let Some(LongTask::Move(moving)) = &state.task {
             self.facts.note(Fact::MoveFailed {
@@ -165,11 +195,19 @@ impl State {
     }
 
     fn next_fetch(&self) -> Option<NextFetch> {
-        let Phase::Serving(serving) = &self.phase else { return None };
+        let (Phase::Serving(serving), None) = (&self.phase, self.discard) else { return None };
         let Role::Follower(follower) = &serving.role else { return None };
         let fetch = follower.next_fetch(position_of(serving));
         Some(NextFetch { fetch, high_watermark: follower.high_watermark() })
     }
+}
+
+/// Whether batches that continue a log at `end` have fewer records than offsets.
+fn is_compacted(batches: &[ValidBatch], mut end: EndOffset) -> bool {
+    batches.iter().map(ValidBatch::header).any(|header| {
+        let expected = std::mem::replace(&mut end, header.end_offset());
+        header.base_offset.as_end() > expected || header.records_count <= header.last_offset_delta
+    })
 }
 
 fn position_of(Serving { log, durable_start, .. }: &Serving) -> LogPosition {

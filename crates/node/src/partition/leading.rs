@@ -13,7 +13,7 @@ use headwater_metadata::config::TopicConfig;
 use headwater_metadata::image::{Image, PartitionImage};
 use headwater_replication::{
     EpochEnd, FetchRefused, Fetched, FollowerRun, InSyncAnswer, InSyncLimits, InSyncTerms,
-    InSyncWish, Role,
+    InSyncWish, RemovedMarkers, Role,
 };
 use headwater_types::{BrokerId, LeaderEpoch, Now, Offset};
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub(crate) struct Room {
 /// A partition's part of the answer to a follower.
 pub(crate) enum ReplicaNews {
     /// The answer says this, and the partition has left the session.
-    Read(PartitionRead),
+    Read(PartitionRead, RemovedMarkers),
     /// The next batch does not fit into this answer.
     NoRoom,
 }
@@ -106,7 +106,7 @@ impl Partition {
         let State { phase, waiters, .. } = &mut *self.state.lock();
         let wanted = waiters.followers.of(session).ok_or(PartitionError::NotLeader)?.read;
         let news = phase.serving().and_then(|serving| self.news_for(serving, &wanted, room));
-        if matches!(news, Ok(ReplicaNews::Read(_)) | Err(_)) {
+        if matches!(news, Ok(ReplicaNews::Read(..)) | Err(_)) {
             waiters.followers.remove(session);
         }
         news
@@ -132,7 +132,7 @@ impl Partition {
                 return Ok(ReplicaNews::NoRoom);
             }
         }
-        Ok(ReplicaNews::Read(read))
+        Ok(ReplicaNews::Read(read, serving.removed_markers))
     }
 
     /// Reviews who is in sync, if this broker leads and there are other replicas. Gives the set to ask the

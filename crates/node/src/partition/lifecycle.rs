@@ -3,7 +3,7 @@
 
 use super::leading::{leads_on, terms};
 use super::phase::{LongTask, Phase};
-use super::{Partition, PartitionError, State};
+use super::{Chore, Partition, PartitionError, State};
 use crate::facts::Fact;
 use crate::folder::Folder;
 use crate::outbox::{Effect, JobOutcome, Outbox};
@@ -14,7 +14,7 @@ use headwater_log::{
 use headwater_metadata::config::TopicConfig;
 use headwater_metadata::image::PartitionImage;
 use headwater_replication::{Durability, LeaderStart, Role};
-use headwater_types::{BrokerId, DirectoryId, EndOffset, Now, Uuid};
+use headwater_types::{BrokerId, EndOffset, Now, Uuid};
 use std::io;
 use std::sync::Arc;
 
@@ -41,6 +41,7 @@ impl Partition {
         if !new_config.cleanup_policy.compact {
             state.call_off_compaction();
         }
+        state.review_discard(new_image, self.me);
         let State { phase, image, config, waiters, .. } = &mut *state;
         if let Phase::Serving(serving) = phase {
             if *config != new_config {
@@ -68,9 +69,8 @@ impl Partition {
         *config = new_config;
     }
 
-    /// Asks for a sync if `flush.messages` or `flush.ms` want one. Returns the folder that holds the
-    /// partition if the metadata names another one.
-    pub(crate) fn tick(self: &Arc<Self>, now: Now, out: &mut Outbox) -> Option<DirectoryId> {
+    /// Asks for a sync if `flush.messages` or `flush.ms` want one. Returns the work that is due.
+    pub(crate) fn tick(self: &Arc<Self>, now: Now, out: &mut Outbox) -> Option<Chore> {
         let mut state = self.state.try_lock()?;
         // A replica that they wait for may have died.
         state.waiters.wake_deleters(out);
@@ -82,8 +82,7 @@ impl Partition {
         {
             self.list(serving);
         }
-        let folder = self.folder.load().id();
-        (state.image.directory_of(self.me)? != folder).then_some(folder)
+        self.chore(&state)
     }
 
     /// Removes what is too old, too much or deleted. May block on the disk, and opens a log that has

@@ -8,6 +8,7 @@ mod cleaning;
 mod counters;
 mod damage;
 mod deleting;
+mod discarding;
 mod following;
 mod leading;
 mod lifecycle;
@@ -18,7 +19,7 @@ mod syncing;
 mod waiters;
 mod watches;
 
-use crate::facts::Facts;
+use crate::facts::{DiscardReason, Facts};
 use crate::fetchers::Fetchers;
 use crate::folder::Folder;
 use crate::outbox::Outbox;
@@ -27,6 +28,7 @@ use arc_swap::ArcSwap;
 use cleaning::Compacting;
 pub(crate) use cleaning::Turn;
 pub use counters::{PartitionCounters, PartitionStatus};
+pub(crate) use discarding::Chore;
 pub(crate) use following::{Busy, NextFetch};
 use headwater_log::{
     AbortedTransaction, AppendError, AppendOptions, Appended, ChangeError, DiskError, Log,
@@ -205,8 +207,8 @@ pub struct Partition {
     producer_id_expiration_ms: i64,
     /// [`Phase::needs_opening`], for requests to read without the lock. [`Partition::enter`] writes it.
     needs_opening: AtomicBool,
-    /// Held while a move ends, and taken before `state`. The deletion of the topic waits for it, because a
-    /// new topic of that name would get in the way of the move's renames.
+    /// Held while a move ends or a log is discarded, and taken before `state`. The deletion of the topic waits for it, because a
+    /// new topic of that name would get in the way of their renames.
     move_end: Mutex<()>,
     state: Mutex<State>,
 }
@@ -215,6 +217,10 @@ struct State {
     phase: Phase,
     /// Beside the phase, because a move may be asked for before the log is open.
     task: Option<LongTask>,
+    /// Why the log is to be discarded. The replica fetches nothing meanwhile.
+    discard: Option<DiscardReason>,
+    /// Whether the partition is offline because its files are too damaged to be opened.
+    is_unusable: bool,
     image: PartitionImage,
     config: Arc<TopicConfig>,
     waiters: Waiters,
@@ -248,6 +254,8 @@ impl Partition {
             state: Mutex::new(State {
                 phase,
                 task: None,
+                discard: discarding::reason_in(&image, me),
+                is_unusable: false,
                 image,
                 config,
                 waiters: Waiters::default(),
@@ -479,7 +487,13 @@ impl Partition {
         if let Phase::Serving(serving) = &state.phase {
             self.note_damage(&serving.log);
         }
-        read
+        match read {
+            // The consumer retries, and another replica leads soon.
+            Err(PartitionError::Read(ReadError::Damaged(_))) if state.asks_for_repair(self.me) => {
+                Err(PartitionError::NotLeader)
+            }
+            read => read,
+        }
     }
 
     fn read_from(

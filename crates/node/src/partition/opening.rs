@@ -93,7 +93,10 @@ impl Partition {
                 self.facts.note_full(&error, folder.path(), now);
                 Phase::Closed { has_files: true }
             }
-            Err(error) => self.unusable(&error),
+            Err(error) => {
+                state.is_unusable = matches!(error, OpenError::Damaged { .. });
+                self.unusable(&error)
+            }
         };
         self.enter(&mut state.phase, next);
         state.waiters.opened(out);
@@ -182,6 +185,10 @@ pub(super) struct EndsOpening<'a>(pub &'a Partition);
 
 impl Drop for EndsOpening<'_> {
     fn drop(&mut self) {
+        // Otherwise another task may have begun to open the log since.
+        if !std::thread::panicking() {
+            return;
+        }
         let phase = &mut self.0.state.lock().phase;
         if matches!(phase, Phase::Opening) {
             self.0.enter(phase, Phase::offline("opening its log has failed by a bug"));

@@ -5,14 +5,15 @@
 //!    └───────────────────^
 //! ```
 //!
-//! A log without files is opened without the phase in between. A deletion may end any phase. Only a
-//! serving partition has a log, and with it a role and a state of its syncs.
+//! A log without files is opened without the phase in between. A deletion may end any phase. A replica that
+//! discards its log passes through `Opening` and is closed again.
+//! Only a serving partition has a log, and with it a role and a state of its syncs.
 
 use super::syncing::SyncState;
 use super::{Ends, PartitionError, Turn};
 use crate::moves::Move;
 use headwater_log::Log;
-use headwater_replication::Role;
+use headwater_replication::{RemovedMarkers, Role};
 use headwater_types::{EndOffset, Offset};
 use std::sync::Arc;
 
@@ -22,7 +23,7 @@ pub(super) enum Phase {
         /// Whether there are files. Then a task has to open them.
         has_files: bool,
     },
-    /// A task opens the files.
+    /// A task has the files: it opens, moves or discards them.
     Opening,
     Serving(Box<Serving>),
     /// Out of service until the broker restarts, for this reason.
@@ -65,11 +66,19 @@ pub(super) struct Serving {
     pub sync: SyncState,
     /// The log starts here or later after a power cut.
     pub durable_start: Offset,
+    pub removed_markers: RemovedMarkers,
 }
 
 impl Serving {
     pub fn new(log: Log, role: Role) -> Self {
-        Self { durable_start: log.log_start(), log, role, sync: SyncState::default() }
+        let removed_markers = RemovedMarkers { end: log.log_end(), count: 0 };
+        Self {
+            durable_start: log.log_start(),
+            removed_markers,
+            log,
+            role,
+            sync: SyncState::default(),
+        }
     }
 
     pub fn ends(&self) -> Ends {

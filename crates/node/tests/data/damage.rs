@@ -13,7 +13,7 @@ use std::path::Path;
 const LOG: &str = "/logs-0/t-0/00000000000000000000.log";
 
 /// Flips a bit of a record in the second batch of partition 0.
-fn damage(broker: &Broker, batch_bytes: usize) {
+pub(super) fn damage(broker: &Broker, batch_bytes: usize) {
     let file = broker.disk.open(Path::new(LOG), OpenMode::ReadWrite).expect("it was written");
     let at = batch_bytes as u64 + 70;
     let mut byte = [0];

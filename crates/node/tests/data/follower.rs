@@ -1,10 +1,9 @@
 //! A broker that follows: the test plays the leader, broker 2.
 
-use super::{batch, create_topic};
+use super::{batch, create_on};
 use crate::support::{Broker, ME};
 use headwater_metadata::command::Command;
 use headwater_node::{Ask, Fact, Partition, PeerConnection};
-use headwater_protocol::messages::create_topics::{CreatableReplicaAssignment, CreatableTopic};
 use headwater_protocol::messages::fetch::{
     EpochEndOffset, FetchPartition, FetchResponse, FetchableTopicResponse, PartitionData,
 };
@@ -13,65 +12,58 @@ use headwater_protocol::wire::Records;
 use headwater_types::{BrokerId, EndOffset, ErrorCode, LeaderEpoch, Offset, Uuid};
 use std::sync::Arc;
 
-const LEADER: BrokerId = BrokerId(2);
+pub(super) const LEADER: BrokerId = BrokerId(2);
 
 /// A broker that follows broker 2 in partition 0 of topic `t`.
-fn follower() -> Broker {
+pub(super) fn follower() -> Broker {
+    follower_with(&[])
+}
+
+/// The same for a topic with configs.
+pub(super) fn follower_with(configs: &[(&str, &str)]) -> Broker {
     let mut broker = Broker::start();
     broker.register(LEADER, vec![Uuid([200; 16])]);
-    let assignment = CreatableReplicaAssignment {
-        partition_index: 0,
-        broker_ids: vec![LEADER.0, ME.0],
-        ..CreatableReplicaAssignment::default()
-    };
-    let topic = CreatableTopic {
-        name: "t".into(),
-        num_partitions: -1,
-        replication_factor: -1,
-        assignments: vec![assignment],
-        ..CreatableTopic::default()
-    };
-    create_topic(&mut broker, topic);
+    create_on(&mut broker, "t", &[LEADER.0, ME.0], configs);
     broker
 }
 
-fn partition(broker: &Broker) -> Arc<Partition> {
+pub(super) fn partition(broker: &Broker) -> Arc<Partition> {
     Arc::clone(broker.node.view().partitions.values().next().expect("one is held here"))
 }
 
 /// The log's end, and the end of what is committed.
-fn ends(broker: &Broker) -> (i64, i64) {
+pub(super) fn ends(broker: &Broker) -> (i64, i64) {
     let ends = partition(broker).status().ends.expect("the log is open");
     (ends.log_end.0, ends.high_watermark.0)
 }
 
-fn take(broker: &mut Broker, connection: PeerConnection) -> Ask {
+pub(super) fn take(broker: &mut Broker, connection: PeerConnection) -> Ask {
     let at = broker.asks.iter().position(|ask| ask.connection == connection);
     broker.asks.remove(at.expect("the follower has asked"))
 }
 
-fn asked(ask: &Ask) -> &FetchPartition {
+pub(super) fn asked(ask: &Ask) -> &FetchPartition {
     &ask.request.topics[0].partitions[0]
 }
 
 /// One record as the leader of an epoch has appended it.
-fn placed(broker: &Broker, value: &str, base: i64, epoch: i32) -> Records {
+pub(super) fn placed(broker: &Broker, value: &str, base: i64, epoch: i32) -> Records {
     let bytes = batch(broker, &[value], None).into_memory().expect("in memory");
     let batches = ReceivedBatches::parse(bytes, BatchLimits::NONE).expect("whole");
     let batch = batches[0].clone().validate().expect("sound");
     Records::in_memory(batch.with_place(Offset(base), LeaderEpoch(epoch)).to_bytes())
 }
 
-fn records(records: Records, high_watermark: i64) -> PartitionData {
+pub(super) fn records(records: Records, high_watermark: i64) -> PartitionData {
     PartitionData { high_watermark, log_start_offset: 0, records: Some(records), ..quiet() }
 }
 
 /// The leader has nothing new.
-fn quiet() -> PartitionData {
+pub(super) fn quiet() -> PartitionData {
     PartitionData { high_watermark: 0, log_start_offset: 0, ..PartitionData::default() }
 }
 
-fn answer(broker: &mut Broker, ask: &Ask, data: PartitionData) {
+pub(super) fn answer(broker: &mut Broker, ask: &Ask, data: PartitionData) {
     let topic = FetchableTopicResponse {
         topic_id: ask.request.topics[0].topic_id,
         partitions: vec![data],
@@ -178,18 +170,7 @@ fn a_leader_that_cannot_be_reached_is_told_of_once() {
 fn a_new_partition_does_not_wait_for_a_fetch_that_the_leader_holds() {
     let mut broker = follower();
     let held = take(&mut broker, PeerConnection::Records);
-    let topic = CreatableTopic {
-        name: "u".into(),
-        num_partitions: -1,
-        replication_factor: -1,
-        assignments: vec![CreatableReplicaAssignment {
-            partition_index: 0,
-            broker_ids: vec![LEADER.0, ME.0],
-            ..CreatableReplicaAssignment::default()
-        }],
-        ..CreatableTopic::default()
-    };
-    create_topic(&mut broker, topic);
+    create_on(&mut broker, "u", &[LEADER.0, ME.0], &[]);
     broker.pass(20);
     let newer = take(&mut broker, PeerConnection::Records);
     assert_eq!(newer.request.topics.len(), 2);

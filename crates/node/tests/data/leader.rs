@@ -1,15 +1,12 @@
 //! A broker that leads: the test plays its followers, brokers 2 and 3.
 
 use super::{
-    batch, create_topic, end, fetch_request, latest, outcomes, partitions, produce_request, values,
+    batch, create_on, end, fetch_request, latest, outcomes, partitions, produce_request, values,
 };
-use crate::support::{Broker, ME};
+use crate::support::{Broker, ME, Options};
 use headwater_metadata::command::{Command, CommandError};
 use headwater_node::ConnectionId;
 use headwater_node::replica_fetch::{ReplicaIdentity, set_durable_end};
-use headwater_protocol::messages::create_topics::{
-    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
-};
 use headwater_protocol::messages::delete_records::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
 };
@@ -25,35 +22,25 @@ const V: i16 = 18;
 const BY_NAME: i16 = 9;
 
 /// A broker that leads partition 0 of topic `t`, which has two more replicas.
-fn leader(configs: &[(&str, &str)]) -> Broker {
-    let mut broker = Broker::start();
+pub(super) fn leader(configs: &[(&str, &str)]) -> Broker {
+    leader_with(Vec::new(), configs)
+}
+
+/// The same for a broker with settings.
+pub(super) fn leader_with(
+    settings: Vec<(&'static str, &'static str)>,
+    configs: &[(&str, &str)],
+) -> Broker {
+    let mut broker = Broker::start_with(Options { settings, ..Options::default() });
     broker.register(BrokerId(2), vec![Uuid([200; 16])]);
     broker.register(BrokerId(3), vec![Uuid([201; 16])]);
-    let assignment = CreatableReplicaAssignment {
-        partition_index: 0,
-        broker_ids: vec![ME.0, 2, 3],
-        ..CreatableReplicaAssignment::default()
-    };
-    let configs = configs.iter().map(|(name, value)| CreatableTopicConfig {
-        name: (*name).into(),
-        value: Some((*value).into()),
-        ..CreatableTopicConfig::default()
-    });
-    let topic = CreatableTopic {
-        name: "t".into(),
-        num_partitions: -1,
-        replication_factor: -1,
-        assignments: vec![assignment],
-        configs: configs.collect(),
-        ..CreatableTopic::default()
-    };
-    create_topic(&mut broker, topic);
+    create_on(&mut broker, "t", &[ME.0, 2, 3], configs);
     broker
 }
 
 /// How far a follower holds the log.
 #[derive(Clone, Copy)]
-struct Holds {
+pub(super) struct Holds {
     log_start: i64,
     log_end: i64,
     durable_end: i64,
@@ -62,12 +49,12 @@ struct Holds {
 }
 
 /// Everything before `end`, synced.
-fn all(end: i64) -> Holds {
+pub(super) fn all(end: i64) -> Holds {
     Holds { log_start: 0, log_end: end, durable_end: end, epoch: if end > 0 { 0 } else { -1 } }
 }
 
 /// A follower's fetch that waits for news.
-fn fetch(broker: &Broker, replica: i32, holds: Holds) -> FetchRequest {
+pub(super) fn fetch(broker: &Broker, replica: i32, holds: Holds) -> FetchRequest {
     let mut partition = FetchPartition {
         current_leader_epoch: 0,
         fetch_offset: holds.log_end,
@@ -95,14 +82,14 @@ fn fetch(broker: &Broker, replica: i32, holds: Holds) -> FetchRequest {
 }
 
 /// A follower fetches and does not wait.
-fn fetched(broker: &mut Broker, replica: i32, holds: Holds) -> PartitionData {
+pub(super) fn fetched(broker: &mut Broker, replica: i32, holds: Holds) -> PartitionData {
     let request = FetchRequest { max_wait_ms: 0, ..fetch(broker, replica, holds) };
     let response = broker.ask(V, &request);
     partitions(&response)[0].clone()
 }
 
 /// A producer with acks=all sends a record on a connection of its own.
-fn send_record(broker: &mut Broker, value: &str) -> ConnectionId {
+pub(super) fn send_record(broker: &mut Broker, value: &str) -> ConnectionId {
     let request = produce_request(-1, vec![(0, batch(broker, &[value], None))]);
     let producer = broker.connect();
     broker.send_on(producer, BY_NAME, &request);
@@ -173,14 +160,14 @@ fn a_fetch_that_waited_tells_nothing_old() {
     assert_eq!(answer_to(&mut broker, producer), Some((ErrorCode::None, 1)));
 }
 
-fn in_sync(broker: &Broker) -> Vec<i32> {
+pub(super) fn in_sync(broker: &Broker) -> Vec<i32> {
     let topic = broker.image.topic_named("t").expect("created");
     let partition = topic.partition(PartitionIndex(0)).expect("created");
     partition.isr.iter().map(|id| id.0).collect()
 }
 
 /// Seconds pass in which these followers, which have everything before `end`, fetch.
-fn pass(broker: &mut Broker, seconds: usize, followers: &[i32], end: i64) {
+pub(super) fn pass(broker: &mut Broker, seconds: usize, followers: &[i32], end: i64) {
     for _ in 0..seconds {
         broker.pass(1_000);
         for replica in followers {

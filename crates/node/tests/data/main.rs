@@ -9,6 +9,7 @@ mod busy;
 mod cleaning;
 mod closing;
 mod damage;
+mod discarding;
 mod fetch;
 mod follower;
 mod leader;
@@ -23,7 +24,7 @@ mod sessions;
 mod versions;
 
 use headwater_protocol::messages::create_topics::{
-    CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
 };
 use headwater_protocol::messages::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData,
@@ -49,17 +50,36 @@ fn broker_with_topic(configs: &[(&str, &str)]) -> Broker {
     broker
 }
 
-fn create(broker: &mut Broker, name: &str, partitions: i32, configs: &[(&str, &str)]) {
+fn topic_configs(configs: &[(&str, &str)]) -> Vec<CreatableTopicConfig> {
     let configs = configs.iter().map(|(name, value)| CreatableTopicConfig {
         name: (*name).into(),
         value: Some((*value).into()),
         ..CreatableTopicConfig::default()
     });
+    configs.collect()
+}
+
+/// A topic of one partition on these brokers.
+fn create_on(broker: &mut Broker, name: &str, replicas: &[i32], configs: &[(&str, &str)]) {
+    let assignment =
+        CreatableReplicaAssignment { broker_ids: replicas.to_vec(), ..Default::default() };
+    let topic = CreatableTopic {
+        name: name.into(),
+        num_partitions: -1,
+        replication_factor: -1,
+        assignments: vec![assignment],
+        configs: topic_configs(configs),
+        ..CreatableTopic::default()
+    };
+    create_topic(broker, topic);
+}
+
+fn create(broker: &mut Broker, name: &str, partitions: i32, configs: &[(&str, &str)]) {
     let topic = CreatableTopic {
         name: name.into(),
         num_partitions: partitions,
         replication_factor: 1,
-        configs: configs.collect(),
+        configs: topic_configs(configs),
         ..CreatableTopic::default()
     };
     create_topic(broker, topic);

@@ -40,7 +40,20 @@ impl Log {
         self.cleaned_to
     }
 
-    /// What may be compacted now. Cheap: closed segments are asked for their times once.
+    /// Whether compaction may have removed records in favour of newer ones at or behind `end`. A cut there would leave
+    /// their keys without any value.
+    pub fn may_be_compacted_behind(&self, end: EndOffset) -> bool {
+        // After a crash `cleaned_to` may be too small, but the active segment is never compacted.
+        let is_closed = self.active.as_ref().is_some_and(|active| end.0 < active.base);
+        end < self.cleaned_to.as_end() || self.config.cleanup_compact && is_closed
+    }
+
+    /// Whether a compaction, or the removal of a segment, works on the files beside the log.
+    pub fn has_work_beside(&self) -> bool {
+        self.cleaning.strong_count() > 0 || self.is_removing()
+    }
+
+    /// The part that may be compacted now. Cheap: closed segments are asked for their times once.
     ///
     /// # Errors
     /// When a segment's times cannot be read.

@@ -176,6 +176,8 @@ pub struct Cleaning {
     keys: Vec<(KeyHash, i64)>,
     scratch: Scratch,
     stats: CleaningStats,
+    keeps_markers: bool,
+    last_removed_marker: Option<Offset>,
     /// Names it to its map, and tells the log that it is there. It goes last, after the files.
     token: Arc<()>,
 }
@@ -229,6 +231,8 @@ impl Cleaning {
             keys: Vec::new(),
             scratch: Scratch::default(),
             stats: CleaningStats::default(),
+            keeps_markers: false,
+            last_removed_marker: None,
             token: Arc::default(),
         }
     }
@@ -244,7 +248,17 @@ impl Cleaning {
         self.place.pace.hurry();
     }
 
-    /// What it has done so far.
+    /// Lets expired tombstones and transaction markers stay, because another replica has yet to copy them.
+    pub fn keep_markers(&mut self) {
+        self.keeps_markers = true;
+    }
+
+    /// The last offset of the last batch that may have lost a tombstone or a transaction marker so far.
+    pub fn last_removed_marker(&self) -> Option<Offset> {
+        self.last_removed_marker
+    }
+
+    /// The work done so far.
     pub fn stats(&self) -> CleaningStats {
         self.stats
     }
@@ -442,6 +456,7 @@ impl Cleaning {
             mapped_to: self.mapped_to,
             producers: &self.producers,
             now_ms,
+            expired_ms: if self.keeps_markers { i64::MIN } else { now_ms },
             delete_retention_ms: self.config.delete_retention_ms,
         };
         let Copying { parts, output, .. } = &mut *copying;
@@ -460,6 +475,10 @@ impl Cleaning {
             let left = rules
                 .decide(&head, &batch, marker.as_ref(), transactions, &mut self.scratch)
                 .map_err(|error| reader.error(position, error))?;
+            let has_expired = head.delete_horizon_ms().is_some_and(|at| at <= rules.expired_ms);
+            if has_expired && head.count > 0 && !matches!(left, Left::Whole) {
+                self.last_removed_marker = Some(Offset(head.last));
+            }
             let records = match left {
                 Left::Nothing => {
                     output.leave_out(&head)?;

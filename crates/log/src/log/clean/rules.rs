@@ -34,6 +34,8 @@ pub(super) struct Rules<'a> {
     /// By id, of producers that the log remembers.
     pub producers: &'a BTreeMap<i64, LastBatch>,
     pub now_ms: i64,
+    /// Tombstones and markers go if their delete horizon is not later than this.
+    pub expired_ms: i64,
     pub delete_retention_ms: u64,
 }
 
@@ -90,7 +92,7 @@ impl Rules<'_> {
                     return batch.retained(&records, kept, horizon).map(Left::Changed);
                 }
                 (ends_nothing, horizon) => {
-                    ends_nothing && horizon.is_none_or(|horizon| horizon <= self.now_ms)
+                    ends_nothing && horizon.is_none_or(|horizon| horizon <= self.expired_ms)
                 }
             }
         } else {
@@ -116,7 +118,7 @@ impl Rules<'_> {
         candidates.clear();
         kept.clear();
         let horizon = head.delete_horizon_ms();
-        let tombstones_stay = horizon.is_none_or(|horizon| self.now_ms < horizon);
+        let tombstones_stay = horizon.is_none_or(|horizon| self.expired_ms < horizon);
         let records = batch.records(DECOMPRESSED_BYTES_MAX)?;
         records.walk(|record, place| {
             let is_tombstone = record.value.is_none();

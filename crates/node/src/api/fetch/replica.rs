@@ -174,10 +174,12 @@ impl Fetch {
         while let Some(id) = queue.pop_front() {
             let held = call.view.partitions.get(&id).ok_or(PartitionError::NotLeader);
             match held.and_then(|partition| partition.read_for_replica(&self.session, room)) {
-                Ok(ReplicaNews::Read(read)) => {
+                Ok(ReplicaNews::Read(read, removed)) => {
                     room.bytes = room.bytes.saturating_sub(read.records.bytes);
                     room.is_empty &= read.records.bytes == 0;
-                    self.mention(id, data(call, Ok(read)));
+                    let mut data = data(call, Ok(read));
+                    replica_fetch::set_removed_markers(&mut data, removed);
+                    self.mention(id, data);
                 }
                 Ok(ReplicaNews::NoRoom) => {
                     queue.push_front(id);

@@ -1,0 +1,126 @@
+//! Keeps the replicas on this broker and the metadata in agreement: tells the controller their folders, discards the logs
+//! that have to go, and lists the ones that the metadata does not know.
+
+use crate::facts::{Fact, Replica};
+use crate::folder::Folder;
+use crate::node::{HousekeepingError, Node, View};
+use crate::outbox::{Effect, Outbox, Pool};
+use crate::partition::{Chore, Partition};
+use headwater_log::FolderError;
+use headwater_metadata::command::{AssignReplicasToDirs, Command, ReplicaDirectory};
+use headwater_metadata::limits::RECORDS_PER_COMMAND_MAX;
+use headwater_types::{Now, TopicPartition};
+use parking_lot::Mutex;
+use std::sync::{Arc, Weak};
+
+/// How often the controller is told of folders at most, in ms: it may take that long to decide.
+const TELL_DIRECTORIES_EVERY_MS: u64 = 2_000;
+
+/// Logs that one task discards. Each takes a few syncs, and other background work waits meanwhile.
+const DISCARDS_AT_ONCE: usize = 64;
+
+/// The state between two rounds.
+#[derive(Default)]
+pub(crate) struct Chores(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    /// When the controller was last told of folders, on the monotonic clock.
+    directories_told_ms: Option<u64>,
+    /// Lives as long as the task that discards logs.
+    discarding: Weak<()>,
+    has_listed_strays: bool,
+}
+
+impl Node {
+    /// Tells each partition the time, and begins the work that is due for it.
+    pub(crate) fn tick_partitions(&self, view: &View, now: Now, out: &mut Outbox) {
+        let (mut misplaced, mut discarded, mut gone) = (Vec::new(), Vec::new(), Vec::new());
+        for (id, partition) in &view.partitions {
+            match partition.tick(now, out) {
+                Some(Chore::TellDirectory(directory)) => {
+                    misplaced.push(ReplicaDirectory { partition: *id, directory });
+                }
+                Some(Chore::Discard) => discarded.push(Arc::clone(partition)),
+                Some(Chore::Forget) => gone.push(partition),
+                None => {}
+            }
+        }
+        // Before that the metadata may be old.
+        if self.is_registered(&view.image) {
+            self.tell_directories(misplaced, now, out);
+            self.discard(discarded, now, out);
+            self.forget_partitions(&gone);
+        }
+    }
+
+    /// Tells the controller which folders hold replicas, where it believes otherwise (KIP-858).
+    fn tell_directories(&self, mut replicas: Vec<ReplicaDirectory>, now: Now, out: &mut Outbox) {
+        let told_ms = &mut self.chores.0.lock().directories_told_ms;
+        let is_recent = |at_ms| now.monotonic_ms.saturating_sub(at_ms) < TELL_DIRECTORIES_EVERY_MS;
+        if replicas.is_empty() || told_ms.is_some_and(is_recent) {
+            return;
+        }
+        *told_ms = Some(now.monotonic_ms);
+        replicas.truncate(RECORDS_PER_COMMAND_MAX);
+        let (broker, broker_epoch) = (self.me(), self.broker_epoch());
+        let command =
+            Command::AssignReplicasToDirs(AssignReplicasToDirs { broker, broker_epoch, replicas });
+        out.push(Effect::Command { reply_to: None, command });
+    }
+
+    fn discard(&self, mut partitions: Vec<Arc<Partition>>, now: Now, out: &mut Outbox) {
+        let discarding = &mut self.chores.0.lock().discarding;
+        if partitions.is_empty() || discarding.strong_count() > 0 {
+            return;
+        }
+        partitions.truncate(DISCARDS_AT_ONCE);
+        let under_way = Arc::new(());
+        *discarding = Arc::downgrade(&under_way);
+        let task = Box::new(move |out: &mut Outbox| {
+            partitions.iter().for_each(|partition| partition.discard(now, out));
+            drop(under_way);
+        });
+        out.push(Effect::Task { pool: Pool::Background, task });
+    }
+
+    /// Removes damaged replicas that have been replaced, and lists strays once. May block.
+    pub(crate) fn review_leftovers(&self) -> Result<(), HousekeepingError> {
+        if !self.is_registered(&self.view().image) {
+            return Ok(());
+        }
+        if !std::mem::replace(&mut self.chores.0.lock().has_listed_strays, true) {
+            self.folders().iter().for_each(|folder| self.list_strays(folder));
+        }
+        let errors = self.folders().iter().filter_map(|folder| self.remove_damaged(folder).err());
+        HousekeepingError::of(errors.collect())
+    }
+
+    fn remove_damaged(&self, folder: &Folder) -> Result<(), FolderError> {
+        let view = self.view();
+        let is_replaced = |id: TopicPartition| match view.partitions.get(&id) {
+            Some(partition) => partition.is_in_sync(),
+            None => view.image.topic(id.topic).is_some(),
+        };
+        let removed = folder.log_folder().remove_damaged(is_replaced)?;
+        for partition in removed.iter().filter_map(|id| view.partitions.get(id)) {
+            self.facts().note(Fact::ReplicaRepaired { replica: partition.replica() });
+        }
+        Ok(())
+    }
+
+    fn list_strays(&self, folder: &Folder) {
+        let view = self.view();
+        for found in folder.log_folder().found() {
+            // By name, because a new topic may have taken the place of the one that was found.
+            let topic = view.image.topic_named(&found.topic);
+            let is_held =
+                topic.and_then(|topic| view.partition(topic.id, found.partition.0)).is_some();
+            if !is_held && folder.disk().list(&found.folder).is_ok() {
+                let (topic, folder) = (Arc::from(&*found.topic), folder.path().to_owned());
+                let replica = Replica { topic, partition: found.partition, folder };
+                self.facts().note(Fact::StrayReplica { replica });
+            }
+        }
+    }
+}

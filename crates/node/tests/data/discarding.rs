@@ -1,0 +1,247 @@
+//! Replicas that give up their logs: reassigned ones, damaged ones, and those that may have missed a tombstone.
+
+use super::damage::damage;
+use super::follower::{
+    LEADER, answer, asked, ends, follower, follower_with, partition, placed, quiet, records, take,
+};
+use super::leader::{all, fetched, in_sync, leader, send_record};
+use super::{batch, fetch_request, partitions, produce_request, values};
+use crate::support::{Broker, ME};
+use headwater_log::{Disk, Fate};
+use headwater_metadata::command::{
+    AlterPartition, Command, PartitionAlteration, ReassignPartitions, Reassignment,
+};
+use headwater_metadata::image::PartitionImage;
+use headwater_node::replica_fetch::{removed_markers, set_removed_markers};
+use headwater_node::{DiscardReason, Fact, Outbox, PeerConnection};
+use headwater_protocol::messages::fetch::{EpochEndOffset, PartitionData};
+use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord, ValidBatch};
+use headwater_protocol::wire::Records;
+use headwater_replication::RemovedMarkers;
+use headwater_types::{BrokerId, EndOffset, ErrorCode, LeaderEpoch, Offset, PartitionIndex};
+use std::path::Path;
+
+fn ticks(broker: &mut Broker) {
+    for _ in 0..4 {
+        broker.pass(2_000);
+        broker.tick();
+    }
+}
+
+/// The ends of the names of the partition's folders: `0` for the replica, `delete` or `damaged`.
+fn folders(broker: &Broker) -> Vec<String> {
+    let entries = broker.disk.list(Path::new("/logs-0")).expect("there").into_iter();
+    let names = entries.filter(|entry| entry.name.starts_with("t-0"));
+    names.map(|entry| entry.name.rsplit('-').next().expect("a part").to_owned()).collect()
+}
+
+fn discards(broker: &Broker) -> Vec<DiscardReason> {
+    let reason = |fact| match fact {
+        Fact::LogDiscarded { reason, .. } => Some(reason),
+        _ => None,
+    };
+    broker.node.take_facts().into_iter().filter_map(reason).collect()
+}
+
+fn image(broker: &Broker) -> PartitionImage {
+    let topic = broker.image.topic_named("t").expect("created");
+    topic.partition(PartitionIndex(0)).expect("created").clone()
+}
+
+/// The leader, broker 2, changes the in-sync set.
+fn set_in_sync(broker: &mut Broker, members: &[BrokerId]) {
+    let PartitionImage { leader_epoch, partition_epoch, .. } = image(broker);
+    let partitions = vec![PartitionAlteration {
+        partition: partition(broker).id(),
+        leader_epoch,
+        partition_epoch,
+        new_isr: members.iter().map(|id| (*id, -1)).collect(),
+        leader_recovering: false,
+    }];
+    let broker_epoch = broker.image.broker(LEADER).expect("registered").epoch;
+    let alteration = AlterPartition { broker: LEADER, broker_epoch, partitions };
+    broker.command(Command::AlterPartition(alteration));
+    assert_eq!(image(broker).isr, members);
+}
+
+fn reassignment(replicas: &[BrokerId]) -> Command {
+    let (topic, replicas) = ("t".to_owned(), Some(replicas.to_vec()));
+    let partitions = vec![Reassignment { topic, partition: PartitionIndex(0), replicas }];
+    Command::ReassignPartitions(ReassignPartitions {
+        partitions,
+        allow_replication_factor_change: true,
+    })
+}
+
+/// The leader answers the newest fetch.
+fn send(broker: &mut Broker, data: PartitionData) {
+    broker.asks.reverse();
+    let ask = take(broker, PeerConnection::Records);
+    broker.asks.clear();
+    answer(broker, &ask, data);
+}
+
+/// The leader sends committed records.
+fn copy(broker: &mut Broker, offsets: std::ops::Range<i64>) {
+    for offset in offsets {
+        let data = records(placed(broker, "a", offset, 0), offset + 1);
+        send(broker, data);
+    }
+}
+
+#[test]
+fn a_replica_that_is_assigned_away_is_removed_and_can_come_back() {
+    let mut broker = follower();
+    for _ in 0..2 {
+        copy(&mut broker, 0..3);
+        broker.node.write_checkpoints().expect("written");
+        broker.command(reassignment(&[LEADER]));
+        ticks(&mut broker);
+        assert_eq!(
+            (folders(&broker), broker.node.view().partitions.size()),
+            (vec!["delete".into()], 0)
+        );
+        assert_eq!(discards(&broker), [DiscardReason::Reassigned]);
+        broker.command(reassignment(&[LEADER, ME]));
+        assert_eq!(ends(&broker), (0, 0));
+    }
+    copy(&mut broker, 0..1);
+    broker.restart(broker.disk.crash(|_| Fate::Lost));
+    assert_eq!((ends(&broker).0, partition(&broker).status().is_damaged), (1, false));
+}
+
+#[test]
+fn a_replica_that_comes_back_before_its_removal_keeps_its_log() {
+    let mut broker = follower();
+    copy(&mut broker, 0..3);
+    broker.hold_tasks(true);
+    broker.command(reassignment(&[LEADER]));
+    ticks(&mut broker);
+    broker.command(reassignment(&[LEADER, ME]));
+    broker.hold_tasks(false);
+    assert_eq!((ends(&broker), discards(&broker)), ((3, 3), vec![]));
+}
+
+#[test]
+fn a_replica_whose_removal_the_broker_has_not_seen_is_kept_and_listed() {
+    let mut broker = follower();
+    copy(&mut broker, 0..1);
+    broker.commit(&reassignment(&[LEADER])).expect("decided");
+    broker.kill_and_restart();
+    ticks(&mut broker);
+    for _ in 0..2 {
+        broker.node.keep_house(broker.now, &mut Outbox::new());
+    }
+    assert_eq!(folders(&broker), ["0"]);
+    assert!(matches!(broker.node.take_facts()[..], [Fact::StrayReplica { .. }]));
+}
+
+/// A leader of three committed batches, of which the second is damaged.
+fn damaged_leader() -> Broker {
+    let mut broker = leader(&[]);
+    for _ in 0..3 {
+        send_record(&mut broker, "a long value");
+    }
+    for replica in [2, 3] {
+        fetched(&mut broker, replica, all(3));
+    }
+    broker.node.close().expect("a clean stop");
+    damage(&broker, batch(&broker, &["a long value"], None).length());
+    broker.kill_and_restart();
+    broker
+}
+
+fn error_of_consumer(broker: &mut Broker) -> i16 {
+    partitions(&broker.ask(12, &fetch_request(&[(0, 1)])))[0].error_code
+}
+
+#[test]
+fn a_damaged_leader_hands_over_and_copies_its_log_anew() {
+    let mut broker = damaged_leader();
+    assert_eq!(error_of_consumer(&mut broker), ErrorCode::NotLeaderOrFollower.code());
+    ticks(&mut broker);
+    assert_eq!((image(&broker).leader, in_sync(&broker)), (Some(LEADER), vec![2, 3]));
+    assert_eq!(discards(&broker), [DiscardReason::Damaged]);
+    copy(&mut broker, 0..3);
+    broker.kill_and_restart();
+    broker.node.keep_house(broker.now, &mut Outbox::new());
+    assert_eq!(folders(&broker), ["0", "damaged"], "the copy is not in sync yet");
+    set_in_sync(&mut broker, &[LEADER, ME]);
+    broker.node.keep_house(broker.now, &mut Outbox::new());
+    assert_eq!(folders(&broker), ["0"]);
+    assert_eq!((ends(&broker).0, partition(&broker).status().is_damaged), (3, false));
+}
+
+#[test]
+fn the_last_replica_in_sync_keeps_its_damaged_log() {
+    let mut broker = damaged_leader();
+    for replica in [2, 3] {
+        broker.command(Command::FenceBroker(BrokerId(replica)));
+    }
+    assert_eq!(error_of_consumer(&mut broker), ErrorCode::CorruptMessage.code());
+    ticks(&mut broker);
+    assert_eq!((image(&broker).leader, discards(&broker)), (Some(ME), vec![]));
+}
+
+/// The leader has 100 records, and compaction has removed the one at `offset`.
+fn compacted(offset: i64, removed_end: i64, count: u64) -> PartitionData {
+    let empty = ValidBatch::placeholder(Offset(offset), Offset(offset), LeaderEpoch(0));
+    let mut data = records(Records::in_memory(empty.expect("a batch").into_bytes()), 100);
+    set_removed_markers(&mut data, RemovedMarkers { end: EndOffset(removed_end), count });
+    data
+}
+
+#[test]
+fn a_follower_that_may_have_missed_a_tombstone_copies_its_log_anew() {
+    let mut broker = follower();
+    copy(&mut broker, 0..2);
+    set_in_sync(&mut broker, &[LEADER]);
+    send(&mut broker, compacted(2, 2, 1));
+    assert_eq!(ends(&broker).0, 3, "it has seen the removed tombstones");
+    send(&mut broker, compacted(3, 50, 2));
+    ticks(&mut broker);
+    assert_eq!(discards(&broker), [DiscardReason::MissedMarkers]);
+    for offset in 0..4 {
+        send(&mut broker, compacted(offset, 50, 2));
+    }
+    assert_eq!(ends(&broker).0, 4, "the leader has removed nothing since the copy began");
+}
+
+#[test]
+fn a_cut_into_committed_records_of_a_compacted_log_discards_it() {
+    let mut broker = follower_with(&[("cleanup.policy", "compact")]);
+    copy(&mut broker, 0..3);
+    set_in_sync(&mut broker, &[LEADER]);
+    let diverging_epoch = EpochEndOffset { epoch: 0, end_offset: 2, ..EpochEndOffset::default() };
+    send(&mut broker, PartitionData { diverging_epoch, ..quiet() });
+    ticks(&mut broker);
+    assert_eq!(discards(&broker), [DiscardReason::CannotBeCut]);
+    assert_eq!(asked(&take(&mut broker, PeerConnection::Records)).fetch_offset, 0);
+}
+
+#[test]
+fn a_leader_keeps_tombstones_for_a_follower_that_catches_up() {
+    let mut broker = leader(&[("cleanup.policy", "compact"), ("delete.retention.ms", "0")]);
+    broker.command(Command::FenceBroker(BrokerId(3)));
+    let mut end = 0;
+    // Appends a tombstone, compacts, and returns the answer that broker 3 gets for the first offset.
+    let mut round = |broker: &mut Broker| {
+        let (mut tombstone, key) = (BatchBuilder::new(BatchOptions::default()), end.to_string());
+        let record = NewRecord { key: Some(key.as_bytes()), ..NewRecord::default() };
+        tombstone.push(record).expect("small");
+        let tombstone = Records::in_memory(tombstone.finish().expect("a batch").into_bytes());
+        broker.ask(9, &produce_request(1, vec![(0, tombstone)]));
+        end += 1;
+        fetched(broker, 2, all(end));
+        broker.compact_now("t").expect("compacted");
+        ticks(broker);
+        fetched(broker, 3, all(0))
+    };
+    for _ in 0..3 {
+        let data = round(&mut broker);
+        assert_eq!((values(&data)[0].0, removed_markers(&data)), (0, RemovedMarkers::default()));
+    }
+    broker.pass(600_000);
+    let data = round(&mut broker);
+    assert_eq!((values(&data)[0].0, removed_markers(&data).end), (3, EndOffset(3)));
+}
