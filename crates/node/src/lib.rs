@@ -46,6 +46,7 @@ mod producer_ids;
 pub mod quorum;
 pub mod replica_fetch;
 mod replica_session;
+mod replication_throttle;
 mod reply;
 mod request_counts;
 mod scrubbing;

@@ -21,6 +21,7 @@ use crate::preferred_leaders::LeadershipReviews;
 use crate::producer_ids::ProducerIds;
 use crate::quorum::{QuorumSource, QuorumStatus};
 use crate::replica_session::ReplicaSessions;
+use crate::replication_throttle::ReplicationThrottle;
 use crate::request_counts::RequestCounts;
 use crate::scrubbing::Scrubber;
 use crate::settings::{NetworkSettings, layers, topic_config};
@@ -91,6 +92,7 @@ pub struct Node {
     applying: Mutex<()>,
     pub(crate) sessions: FetchSessions,
     pub(crate) replica_sessions: ReplicaSessions,
+    pub(crate) leader_throttle: ReplicationThrottle,
     pub(crate) producer_ids: ProducerIds,
     pub(crate) groups: GroupCoordinator,
     facts: Arc<Facts>,
@@ -150,6 +152,7 @@ impl Node {
                 settings,
             }),
             applying: Mutex::new(()),
+            leader_throttle: ReplicationThrottle::default(),
             replica_sessions: ReplicaSessions::default(),
             producer_ids: ProducerIds::default(),
             groups: GroupCoordinator::new(start.seed, Arc::clone(&facts)),

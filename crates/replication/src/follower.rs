@@ -108,12 +108,19 @@ pub struct Follower {
     leaders_high_watermark: EndOffset,
     /// The leader's count of removals when this log was last known to have missed no marker.
     safe_removals: Option<u64>,
+    was_answered: bool,
 }
 
 impl Follower {
     /// A follower of the leader of `epoch`. `high_watermark` is the highest one known from before.
     pub fn new(epoch: LeaderEpoch, high_watermark: EndOffset) -> Self {
-        Self { epoch, high_watermark, leaders_high_watermark: high_watermark, safe_removals: None }
+        Self {
+            epoch,
+            high_watermark,
+            leaders_high_watermark: high_watermark,
+            safe_removals: None,
+            was_answered: false,
+        }
     }
 
     /// The epoch in which it follows.
@@ -126,7 +133,12 @@ impl Follower {
         self.high_watermark
     }
 
-    /// What to ask of the leader. The same fetch reports how far this replica holds the log.
+    /// Whether the leader has answered, and this replica has all records that were committed then.
+    pub fn has_caught_up(&self) -> bool {
+        self.was_answered && self.high_watermark >= self.leaders_high_watermark
+    }
+
+    /// The entry for the next fetch. The same fetch reports how far this replica holds the log.
     pub fn next_fetch(&self, log: LogPosition) -> FollowerFetch {
         FollowerFetch { epoch: self.epoch, log }
     }
@@ -148,6 +160,7 @@ impl Follower {
         match answer {
             FetchAnswer::Records { high_watermark, log_start } => {
                 self.leaders_high_watermark = self.leaders_high_watermark.max(high_watermark);
+                self.was_answered = true;
                 Step::Append { epoch_max: self.epoch, log_start }
             }
             FetchAnswer::Diverged(theirs) => {

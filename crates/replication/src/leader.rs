@@ -313,6 +313,13 @@ impl Leader {
         }
     }
 
+    /// The followers in sync from which a consumer can read at an offset.
+    pub fn followers_with(&self, offset: Offset) -> impl Iterator<Item = BrokerId> {
+        let has = move |one: &Follower| one.log_start <= offset && offset.as_end() <= one.ends.log;
+        let in_sync = self.in_sync.confirmed().iter().copied();
+        in_sync.filter(move |id| self.followers.get(id).is_some_and(has))
+    }
+
     /// Whether a follower that lacks committed records has fetched since a time.
     pub fn has_follower_behind(&self, since_ms: u64) -> bool {
         let mut alive = self.followers.values().filter(|one| one.fetched_ms >= Some(since_ms));

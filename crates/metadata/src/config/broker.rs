@@ -8,6 +8,10 @@ use super::spec::{Value, split_list};
 use super::topic::missing;
 use std::collections::BTreeMap;
 
+/// The value of `replica.selector.class` that Headwater has built in.
+pub(super) const RACK_AWARE_SELECTOR: &str =
+    "org.apache.kafka.common.replica.RackAwareReplicaSelector";
+
 /// The broker configs that running parts read. Times in ms, sizes in bytes.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
@@ -111,6 +115,12 @@ pub struct BrokerConfig {
     pub initial_broker_registration_timeout_ms: u64,
     /// `controlled.shutdown.enable`.
     pub controlled_shutdown_enable: bool,
+    /// `leader.replication.throttled.rate`, in bytes a second; `None` for no limit.
+    pub leader_replication_throttled_rate: Option<u64>,
+    /// `follower.replication.throttled.rate`, in bytes a second; `None` for no limit.
+    pub follower_replication_throttled_rate: Option<u64>,
+    /// Whether `replica.selector.class` sends consumers to a replica in their rack.
+    pub selects_replica_by_rack: bool,
     /// `replica.fetch.wait.max.ms`: of one fetch by a follower; never negative.
     pub replica_fetch_wait_max_ms: i32,
     /// `replica.fetch.max.bytes`: of one partition.
@@ -230,6 +240,8 @@ impl BrokerConfig {
         // Kafka's default would switch the system's own tuning off, which costs throughput.
         let buffer =
             |name: &str| layers.set_text(name).and_then(|_| usize::try_from(find.long(name)).ok());
+        let rate =
+            |name: &str| layers.set_text(name).and_then(|_| u64::try_from(find.long(name)).ok());
         let idle_ms = find.long("connections.max.idle.ms");
         BrokerConfig {
             num_partitions: find.int("num.partitions"),
@@ -280,11 +292,9 @@ impl BrokerConfig {
                 .ms("replica.high.watermark.checkpoint.interval.ms"),
             log_initial_task_delay_ms: find.ms("log.initial.task.delay.ms"),
             cordoned_log_dirs: split_list(find.text("cordoned.log.dirs")),
-            replica_alter_log_dirs_bytes_per_second: layers
-                .set_text("replica.alter.log.dirs.io.max.bytes.per.second")
-                .and_then(|_| {
-                    u64::try_from(find.long("replica.alter.log.dirs.io.max.bytes.per.second")).ok()
-                }),
+            replica_alter_log_dirs_bytes_per_second: rate(
+                "replica.alter.log.dirs.io.max.bytes.per.second",
+            ),
             num_recovery_threads_per_data_dir: find.count("num.recovery.threads.per.data.dir"),
             producer_id_expiration_ms: find.long("producer.id.expiration.ms"),
             producer_id_expiration_check_interval_ms: find
@@ -301,6 +311,10 @@ impl BrokerConfig {
             initial_broker_registration_timeout_ms: find
                 .ms("initial.broker.registration.timeout.ms"),
             controlled_shutdown_enable: find.bool("controlled.shutdown.enable"),
+            leader_replication_throttled_rate: rate("leader.replication.throttled.rate"),
+            follower_replication_throttled_rate: rate("follower.replication.throttled.rate"),
+            selects_replica_by_rack: find.text("replica.selector.class").trim()
+                == RACK_AWARE_SELECTOR,
             replica_fetch_wait_max_ms: find.int("replica.fetch.wait.max.ms").max(0),
             replica_fetch_max_bytes: find.int("replica.fetch.max.bytes"),
             replica_fetch_response_max_bytes: find.int("replica.fetch.response.max.bytes"),

@@ -23,7 +23,9 @@ use headwater_protocol::messages::fetch::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
 use headwater_protocol::wire::{Records, RecordsPart, Str};
-use headwater_types::{EndOffset, ErrorCode, LeaderEpoch, Offset, PartitionIndex, Ticket};
+use headwater_types::{
+    BrokerId, EndOffset, ErrorCode, LeaderEpoch, Offset, PartitionIndex, Ticket,
+};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -86,7 +88,9 @@ pub(super) fn handle(call: &mut Call<'_>, request: FetchRequest) -> Answer<Fetch
             Isolation::ReadUncommitted
         },
     };
-    let waiting = Waiting { plan, limits, registered: Vec::new() };
+    let selects = call.view.settings.selects_replica_by_rack && !request.rack_id.is_empty();
+    let rack = selects.then(|| owned(&request.rack_id));
+    let waiting = Waiting { plan, limits, rack, registered: Vec::new() };
     let wait_ms = i64::from(request.max_wait_ms).clamp(0, WAIT_MAX_MS);
     let reading = waiting.read(call);
     if !reading.unopened.is_empty() {
@@ -182,12 +186,20 @@ impl From<ErrorCode> for Refused {
 struct Waiting {
     plan: SessionPlan,
     limits: Limits,
+    /// The consumer's rack, if it may read from a follower there.
+    rack: Option<Str>,
     /// Where it is on the list.
     registered: Vec<Arc<Partition>>,
 }
 
-/// What was read of one partition, and the partition if it was found.
-type PartitionResult = (Option<Arc<Partition>>, Result<PartitionRead, Refused>);
+/// The outcome for one partition.
+struct PartitionResult {
+    /// The partition, if it was found.
+    partition: Option<Arc<Partition>>,
+    result: Result<PartitionRead, Refused>,
+    /// The replica that the consumer should read from instead.
+    nearer: Option<BrokerId>,
+}
 
 /// What one pass over the partitions brought, in the order of the plan.
 struct Reading {
@@ -207,7 +219,7 @@ impl Reading {
     }
 
     fn partitions(&self) -> impl Iterator<Item = &Arc<Partition>> {
-        self.results.iter().filter_map(|(partition, _)| partition.as_ref())
+        self.results.iter().filter_map(|one| one.partition.as_ref())
     }
 }
 
@@ -231,6 +243,7 @@ impl Waiting {
             // The first that has something gives at least one batch, or a reader whose limit is smaller
             // than a batch would never get on (KIP-74).
             let is_first = reading.bytes == 0;
+            let mut nearer = None;
             let result = match &found {
                 Ok(partition) => {
                     let request = ReadRequest {
@@ -241,7 +254,15 @@ impl Waiting {
                         current_epoch: wanted.current_leader_epoch,
                         last_fetched_epoch: wanted.last_fetched_epoch,
                     };
-                    let read = partition.read(&request, call.now);
+                    let read = match &self.rack {
+                        None => partition.read(&request, call.now),
+                        Some(rack) => {
+                            let read =
+                                partition.read_in_rack(&request, rack, &call.view.image, call.now);
+                            nearer = read.as_ref().ok().and_then(|(_, replica)| *replica);
+                            read.map(|(read, _)| read)
+                        }
+                    };
                     if matches!(read, Err(PartitionError::Opening)) {
                         reading.unopened.push(Arc::clone(partition));
                     }
@@ -252,13 +273,13 @@ impl Waiting {
             match &result {
                 Ok(read) => {
                     reading.bytes += read.records.bytes;
-                    reading.urgent |= read.divergence.is_some();
+                    reading.urgent |= read.divergence.is_some() || nearer.is_some();
                 }
                 // As in Kafka, an unknown partition is told of together with the others: a client with
                 // old metadata would ask for it again and again.
                 Err(refused) => reading.urgent |= found.is_ok() || !is_unknown(refused.error),
             }
-            reading.results.push((found.ok(), result));
+            reading.results.push(PartitionResult { partition: found.ok(), result, nearer });
         }
         reading
     }
@@ -266,13 +287,16 @@ impl Waiting {
     fn answer(&self, call: &mut Call<'_>, reading: Reading) -> FetchResponse {
         let mut topics: Vec<FetchableTopicResponse> = Vec::new();
         let mut hints = LeaderHints::default();
-        for (wanted, (partition, result)) in self.wanted().iter().zip(reading.results) {
+        for (wanted, PartitionResult { partition, result, nearer }) in
+            self.wanted().iter().zip(reading.results)
+        {
             let key = &wanted.key;
             if let Some(partition) = partition {
                 let bytes = result.as_ref().map_or(0, |read| read.records.bytes);
                 partition.count_answered(bytes, result.is_err());
             }
             let mut data = partition_data(call, result, self.limits.isolation);
+            data.preferred_read_replica = nearer.map_or(-1, |replica| replica.0);
             if call.api_version >= NAMES_LEADER_FROM && is_elsewhere(data.error_code) {
                 let topic = call.view.image.topic(key.topic_id);
                 let (leader_id, leader_epoch) =
@@ -306,7 +330,9 @@ impl Waiting {
             log_start: Offset(data.log_start_offset),
         };
         let has_records = data.records.as_ref().is_some_and(|records| records.length() > 0);
-        let must = data.error_code != ErrorCode::None.code() || data.diverging_epoch.epoch >= 0;
+        let must = data.error_code != ErrorCode::None.code()
+            || data.diverging_epoch.epoch >= 0
+            || data.preferred_read_replica >= 0;
         call.node.sessions.note(id, key, said, has_records, must) || always
     }
 }
@@ -447,7 +473,6 @@ fn partition_data(
             Isolation::ReadCommitted => Some(aborted.collect()),
             Isolation::ReadUncommitted => None,
         },
-        preferred_read_replica: -1,
         records: Some(records),
         ..PartitionData::default()
     }

@@ -25,7 +25,8 @@ use std::collections::{BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::sync::Arc;
 use thiserror::Error;
-use throttle::{Throttle, are_behind};
+pub(crate) use throttle::Throttle;
+use throttle::are_behind;
 
 /// Cleaners that work at a time, whatever `log.cleaner.threads` says.
 pub const CLEANERS_MAX: usize = 16;

@@ -6,7 +6,7 @@ const YIELDS_MS_MAX: u64 = 600_000;
 
 /// An allowance that grows with time.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(super) struct Throttle {
+pub(crate) struct Throttle {
     /// Below zero where more was taken than allowed.
     left_bytes: f64,
     as_of_ms: Option<u64>,
@@ -16,7 +16,7 @@ impl Throttle {
     /// Time has passed. What was not used within a second is not made up for.
     pub fn tick(&mut self, bytes_per_second: f64, now_ms: u64) {
         let passed_ms = self.as_of_ms.map_or(0, |as_of| now_ms.saturating_sub(as_of));
-        self.as_of_ms = Some(now_ms);
+        self.as_of_ms = self.as_of_ms.max(Some(now_ms));
         let gained = bytes_per_second * passed_ms as f64 / 1_000.0;
         self.left_bytes = (self.left_bytes + gained).min(bytes_per_second);
     }

@@ -12,6 +12,7 @@ use crate::fetch_session::{NO_SESSION, next_epoch};
 use crate::outbox::{Effect, Outbox};
 use crate::partition::Busy;
 use crate::replica_fetch;
+use crate::replication_throttle::ReplicationThrottle;
 use headwater_metadata::config::BrokerConfig;
 use headwater_protocol::messages::fetch::{FetchRequest, FetchResponse};
 use headwater_replication::FollowerFetch;
@@ -26,6 +27,9 @@ const PAUSE_MAX_MS: u64 = 1_000;
 
 /// How long a partition rests while another thread uses it, in ms.
 const BUSY_MS: u64 = 2;
+
+/// How long a partition rests while the throttle allows nothing, in ms.
+const THROTTLED_MS: u64 = 50;
 
 /// After so many errors in a row, about ten seconds, the operator is told.
 const ERRORS_LOGGED_AT: u32 = 15;
@@ -59,6 +63,8 @@ struct Followed {
     pause: Pause,
     /// Whether no fetch has named it yet.
     is_new: bool,
+    /// Whether the throttle counts the answer to its last fetch.
+    is_throttled: bool,
 }
 
 /// The positions that the leader was told and has not answered.
@@ -112,14 +118,24 @@ pub(crate) struct Fetcher {
     changed: BTreeSet<TopicPartition>,
     /// After the leader could not be reached.
     pause: Pause,
+    /// Shared by all fetchers.
+    throttle: Arc<ReplicationThrottle>,
 }
 
 impl Fetcher {
+    pub fn new(throttle: &Arc<ReplicationThrottle>) -> Self {
+        Self { throttle: Arc::clone(throttle), ..Self::default() }
+    }
+
     /// Follows a partition, or names it again because its metadata has changed.
     pub fn add(&mut self, id: TopicPartition, partition: &Held) {
         let is_new = !self.session.standing.contains_key(&id);
-        let followed =
-            Followed { partition: Arc::clone(partition), pause: Pause::default(), is_new };
+        let followed = Followed {
+            partition: Arc::clone(partition),
+            pause: Pause::default(),
+            is_new,
+            is_throttled: false,
+        };
         self.followed.insert(id, followed);
         self.due.insert(id);
     }
@@ -183,6 +199,8 @@ impl Fetcher {
     /// Names the due partitions that can be fetched now. Also returns when the first of the others can.
     fn name_due(&mut self, settings: &BrokerConfig, now: Now, out: &mut Outbox) -> (Topics, u64) {
         let (mut topics, mut resume_ms) = (Topics::default(), u64::MAX);
+        let allowance = self.throttle.allowance(settings.follower_replication_throttled_rate, now);
+        let mut allowance = allowance.map(|bytes| i32::try_from(bytes).unwrap_or(i32::MAX));
         self.due.append(&mut self.changed);
         self.due.retain(|id| {
             let Some(followed) = self.followed.get_mut(id) else { return false };
@@ -191,9 +209,20 @@ impl Fetcher {
                 return true;
             }
             match followed.partition.next_fetch(now, out) {
+                Ok(Some(next)) if next.is_throttled && allowance == Some(0) => {
+                    followed.is_new = false;
+                    followed.pause.until_ms = now.monotonic_ms.saturating_add(THROTTLED_MS);
+                    resume_ms = resume_ms.min(followed.pause.until_ms);
+                }
                 Ok(Some(next)) => {
                     followed.is_new = false;
-                    topics.push(*id, &next, settings.replica_fetch_max_bytes.max(1));
+                    followed.is_throttled = next.is_throttled && allowance.is_some();
+                    let mut bytes_max = settings.replica_fetch_max_bytes.max(1);
+                    if let Some(left) = allowance.as_mut().filter(|_| next.is_throttled) {
+                        bytes_max = bytes_max.min(*left);
+                        *left -= bytes_max;
+                    }
+                    topics.push(*id, &next, bytes_max);
                     self.session.standing.insert(*id, next.fetch);
                     return false;
                 }
@@ -303,6 +332,9 @@ impl Fetcher {
                 let id = TopicPartition { topic: topic.topic_id, partition };
                 // Each partition counts once.
                 if let Some((fetch, followed)) = positions.remove(&id).zip(self.followed.get(&id)) {
+                    if let Some(records) = data.records.as_ref().filter(|_| followed.is_throttled) {
+                        self.throttle.take(records.length());
+                    }
                     let partition = Arc::clone(&followed.partition);
                     mentions.push(Mention { partition, fetch, data });
                 }

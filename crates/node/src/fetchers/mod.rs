@@ -17,6 +17,7 @@ use crate::log_starts;
 use crate::node::{Node, View};
 use crate::outbox::{Effect, Outbox, Pool};
 use crate::partition::Partition;
+use crate::replication_throttle::ReplicationThrottle;
 use fetcher::Fetcher;
 use headwater_metadata::image::{Delta, Image};
 use headwater_protocol::messages::fetch::FetchResponse;
@@ -36,6 +37,7 @@ pub(crate) struct Fetchers {
     changed: Mutex<BTreeSet<TopicPartition>>,
     /// Partitions that have followed their leader's log start and not made it durable. A task is on its way for them.
     unwritten_starts: Mutex<BTreeMap<TopicPartition, Held>>,
+    throttle: Arc<ReplicationThrottle>,
 }
 
 impl Fetchers {
@@ -92,7 +94,10 @@ impl Fetchers {
                 }
             }
             if let (Some(leader), Some(held)) = (leader, held) {
-                fetchers.entry(leader).or_default().add(id, held);
+                fetchers
+                    .entry(leader)
+                    .or_insert_with(|| Fetcher::new(&self.throttle))
+                    .add(id, held);
                 leaders.insert(leader);
             }
         }

@@ -4,6 +4,7 @@ use super::phase::{LongTask, Phase, Serving};
 use super::{Partition, PartitionError, State};
 use crate::facts::{DiscardReason, Fact};
 use crate::outbox::Outbox;
+use crate::replication_throttle::is_listed;
 use crate::settings::durability;
 use headwater_log::{AppendError, FollowError};
 use headwater_protocol::records::ValidBatch;
@@ -23,6 +24,8 @@ pub(crate) struct NextFetch {
     pub fetch: FollowerFetch,
     /// The high watermark that this replica knows.
     pub high_watermark: EndOffset,
+    /// Whether the replica is catching up, and its topic lists it as throttled.
+    pub is_throttled: bool,
 }
 
 impl Partition {
@@ -57,7 +60,7 @@ impl Partition {
         }
         // The next look tries it again.
         let is_open = self.open_if_new(&mut state, now).is_ok();
-        Ok(state.next_fetch().filter(|_| is_open))
+        Ok(state.next_fetch(self).filter(|_| is_open))
     }
 
     /// The same, if the log is open.
@@ -65,7 +68,7 @@ impl Partition {
     /// # Errors
     /// The same.
     pub(crate) fn report(&self) -> Result<Option<NextFetch>, Busy> {
-        let next = self.state.try_lock().ok_or(Busy)?.next_fetch();
+        let next = self.state.try_lock().ok_or(Busy)?.next_fetch(self);
         Ok(next.filter(|_| !self.folder.load().has_failed()))
     }
 
@@ -194,11 +197,14 @@ impl State {
         self.image.leader.filter(|leader| is_replica && *leader != me)
     }
 
-    fn next_fetch(&self) -> Option<NextFetch> {
+    fn next_fetch(&self, Partition { id, me, .. }: &Partition) -> Option<NextFetch> {
         let (Phase::Serving(serving), None) = (&self.phase, self.discard) else { return None };
         let Role::Follower(follower) = &serving.role else { return None };
         let fetch = follower.next_fetch(position_of(serving));
-        Some(NextFetch { fetch, high_watermark: follower.high_watermark() })
+        let is_throttled = !self.image.isr.contains(me)
+            && !follower.has_caught_up()
+            && is_listed(&self.config.follower_replication_throttled_replicas, id.partition, *me);
+        Some(NextFetch { fetch, high_watermark: follower.high_watermark(), is_throttled })
     }
 }
 

@@ -6,6 +6,7 @@ use super::{Partition, PartitionError, PartitionRead, ReplicaRead, State, check_
 use crate::fetch_session::NO_SESSION;
 use crate::outbox::Outbox;
 use crate::replica_session::{ReplicaSession, Urgency};
+use crate::replication_throttle::is_listed;
 use crate::settings::durability;
 use headwater_log::{Log, ReadError, ReadLimit};
 use headwater_metadata::command::PartitionAlteration;
@@ -24,12 +25,16 @@ pub(crate) struct Room {
     pub bytes: usize,
     /// Whether the answer has no records yet. Then it takes one batch of any size (KIP-74).
     pub is_empty: bool,
+    /// The part of it that throttled replicas may take. `None` if there is no limit.
+    pub throttled_bytes: Option<usize>,
 }
 
 /// A partition's part of the answer to a follower.
 pub(crate) enum ReplicaNews {
     /// The answer says this, and the partition has left the session.
-    Read(PartitionRead, RemovedMarkers),
+    Read { read: PartitionRead, removed: RemovedMarkers, is_throttled: bool },
+    /// The throttle allows no records now.
+    Throttled,
     /// The next batch does not fit into this answer.
     NoRoom,
 }
@@ -79,10 +84,11 @@ impl Partition {
         waiters.wake_deleters(out);
         let urgency = if fetch.log.log_end < serving.log.log_end() {
             Some(Urgency::Now)
+        } else if read.high_watermark < serving.high_watermark() {
+            Some(read.commit_urgency)
         } else {
-            let is_outdated = read.high_watermark < serving.high_watermark()
-                || fetch.log.log_start < serving.log.log_start();
-            (is_outdated || session.id == NO_SESSION).then_some(Urgency::Later)
+            let has_news = fetch.log.log_start < serving.log.log_start();
+            (has_news || session.id == NO_SESSION).then_some(Urgency::Later)
         };
         waiters.followers.add(session, read, urgency, out);
         Ok(None)
@@ -103,10 +109,11 @@ impl Partition {
         session: &ReplicaSession,
         room: Room,
     ) -> Result<ReplicaNews, PartitionError> {
-        let State { phase, waiters, .. } = &mut *self.state.lock();
+        let State { phase, waiters, config, .. } = &mut *self.state.lock();
         let wanted = waiters.followers.of(session).ok_or(PartitionError::NotLeader)?.read;
-        let news = phase.serving().and_then(|serving| self.news_for(serving, &wanted, room));
-        if matches!(news, Ok(ReplicaNews::Read(..)) | Err(_)) {
+        let news =
+            phase.serving().and_then(|serving| self.news_for(serving, config, &wanted, room));
+        if matches!(news, Ok(ReplicaNews::Read { .. }) | Err(_)) {
             waiters.followers.remove(session);
         }
         news
@@ -115,15 +122,28 @@ impl Partition {
     fn news_for(
         &self,
         serving: &Serving,
+        config: &TopicConfig,
         wanted: &ReplicaRead,
         room: Room,
     ) -> Result<ReplicaNews, PartitionError> {
         check_epoch(serving.role.leader(), wanted.fetch.epoch)?;
         let (ends, from) = (serving.ends(), wanted.fetch.log.log_end);
         let mut read = ends.without_records(from.next());
+        // Producers may wait for a follower that has all committed records.
+        let allowance = room.throttled_bytes.filter(|_| {
+            from < ends.high_watermark
+                && is_listed(
+                    &config.leader_replication_throttled_replicas,
+                    self.id.partition,
+                    self.me,
+                )
+        });
         // A fetch for no bytes is only a report.
         if from < ends.log_end && wanted.bytes_max > 0 {
-            let max_bytes = wanted.bytes_max.min(room.bytes);
+            if allowance == Some(0) {
+                return Ok(ReplicaNews::Throttled);
+            }
+            let max_bytes = wanted.bytes_max.min(room.bytes).min(allowance.unwrap_or(usize::MAX));
             let limit = ReadLimit { max_bytes, at_least_one: room.is_empty, upper: ends.log_end };
             let records = serving.log.read(from.next(), limit);
             self.note_damage(&serving.log);
@@ -132,7 +152,11 @@ impl Partition {
                 return Ok(ReplicaNews::NoRoom);
             }
         }
-        Ok(ReplicaNews::Read(read, serving.removed_markers))
+        Ok(ReplicaNews::Read {
+            read,
+            removed: serving.removed_markers,
+            is_throttled: allowance.is_some(),
+        })
     }
 
     /// Reviews who is in sync, if this broker leads and there are other replicas. Gives the set to ask the

@@ -13,6 +13,7 @@ mod following;
 mod leading;
 mod lifecycle;
 mod moving;
+mod nearest;
 mod opening;
 mod phase;
 mod syncing;
@@ -45,7 +46,7 @@ pub(crate) use leading::{ReplicaNews, Room};
 pub use moving::FutureStatus;
 pub(crate) use moving::{Finish, Source};
 use parking_lot::Mutex;
-use phase::{LongTask, Phase};
+use phase::{LongTask, Phase, Serving};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use thiserror::Error;
@@ -505,27 +506,7 @@ impl Partition {
         self.open_if_new(state, now)?;
         let serving = state.phase.serving()?;
         check_epoch(serving.role.leader(), request.current_epoch)?;
-        let ends = serving.ends();
-        let divergence = divergence(&serving.log, request);
-        let mut read = PartitionRead { divergence, ..ends.without_records(request.offset) };
-        if read.divergence.is_some() {
-            return Ok(read);
-        }
-        let upper = match request.isolation {
-            Isolation::ReadUncommitted => ends.high_watermark,
-            Isolation::ReadCommitted => ends.last_stable,
-        };
-        let little = buggify::fires("partition: a read brings little");
-        let limit = ReadLimit {
-            max_bytes: if little { request.bytes_max.min(1) } else { request.bytes_max },
-            at_least_one: request.at_least_one,
-            upper,
-        };
-        read.records = serving.log.read_records(request.offset, limit)?;
-        if request.isolation == Isolation::ReadCommitted && read.records.bytes > 0 {
-            read.aborted = serving.log.aborted_transactions(request.offset..read.records.next)?;
-        }
-        Ok(read)
+        serving.read(request)
     }
 
     /// The ends of the log, as its leader sees them.
@@ -554,6 +535,33 @@ impl Partition {
         let is_end_unknown = leader.lags_behind_its_start();
         let ends = serving.ends();
         Ok(f(LogView { log: &mut serving.log, ends, epoch, is_end_unknown }))
+    }
+}
+
+impl Serving {
+    /// Reads committed records for a consumer.
+    fn read(&self, request: &ReadRequest) -> Result<PartitionRead, PartitionError> {
+        let ends = self.ends();
+        let divergence = divergence(&self.log, request);
+        let mut read = PartitionRead { divergence, ..ends.without_records(request.offset) };
+        if read.divergence.is_some() {
+            return Ok(read);
+        }
+        let upper = match request.isolation {
+            Isolation::ReadUncommitted => ends.high_watermark,
+            Isolation::ReadCommitted => ends.last_stable,
+        };
+        let little = buggify::fires("partition: a read brings little");
+        let limit = ReadLimit {
+            max_bytes: if little { request.bytes_max.min(1) } else { request.bytes_max },
+            at_least_one: request.at_least_one,
+            upper,
+        };
+        read.records = self.log.read_records(request.offset, limit)?;
+        if request.isolation == Isolation::ReadCommitted && read.records.bytes > 0 {
+            read.aborted = self.log.aborted_transactions(request.offset..read.records.next)?;
+        }
+        Ok(read)
     }
 }
 

@@ -111,7 +111,7 @@ impl Waiters {
         for reader in &mut self.readers {
             reader.wake(out);
         }
-        self.followers.notify(Urgency::Later, out);
+        self.followers.notify_of_commit(out);
         self.attend_to_groups(out);
         self.committed(high_watermark, out);
     }

@@ -14,6 +14,8 @@ pub(crate) struct ReplicaRead {
     pub fetch: FollowerFetch,
     /// The high watermark that the follower knows.
     pub high_watermark: EndOffset,
+    /// How soon it has to learn of a newer one. Consumers that read from the follower wait for that.
+    pub commit_urgency: Urgency,
     /// How much to read at most, in bytes.
     pub bytes_max: usize,
 }
@@ -78,6 +80,11 @@ impl Watches {
 
     pub fn iter(&self) -> impl Iterator<Item = &Watch> {
         self.0.iter()
+    }
+
+    /// The high watermark has moved.
+    pub fn notify_of_commit(&mut self, out: &mut Outbox) {
+        self.0.iter_mut().for_each(|watch| watch.notify(watch.read.commit_urgency, out));
     }
 
     /// The partition has news for all followers.

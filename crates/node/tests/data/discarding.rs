@@ -49,7 +49,7 @@ fn image(broker: &Broker) -> PartitionImage {
 }
 
 /// The leader, broker 2, changes the in-sync set.
-fn set_in_sync(broker: &mut Broker, members: &[BrokerId]) {
+pub(super) fn set_in_sync(broker: &mut Broker, members: &[BrokerId]) {
     let PartitionImage { leader_epoch, partition_epoch, .. } = image(broker);
     let partitions = vec![PartitionAlteration {
         partition: partition(broker).id(),
@@ -74,7 +74,7 @@ fn reassignment(replicas: &[BrokerId]) -> Command {
 }
 
 /// The leader answers the newest fetch.
-fn send(broker: &mut Broker, data: PartitionData) {
+pub(super) fn send(broker: &mut Broker, data: PartitionData) {
     broker.asks.reverse();
     let ask = take(broker, PeerConnection::Records);
     broker.asks.clear();
@@ -209,7 +209,7 @@ fn a_follower_that_may_have_missed_a_tombstone_copies_its_log_anew() {
 
 #[test]
 fn a_cut_into_committed_records_of_a_compacted_log_discards_it() {
-    let mut broker = follower_with(&[("cleanup.policy", "compact")]);
+    let mut broker = follower_with(Vec::new(), &[("cleanup.policy", "compact")]);
     copy(&mut broker, 0..3);
     set_in_sync(&mut broker, &[LEADER]);
     let diverging_epoch = EpochEndOffset { epoch: 0, end_offset: 2, ..EpochEndOffset::default() };

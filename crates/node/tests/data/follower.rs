@@ -1,7 +1,7 @@
 //! A broker that follows: the test plays the leader, broker 2.
 
 use super::{batch, create_on};
-use crate::support::{Broker, ME};
+use crate::support::{Broker, ME, Options};
 use headwater_metadata::command::Command;
 use headwater_node::{Ask, Fact, Partition, PeerConnection};
 use headwater_protocol::messages::fetch::{
@@ -16,12 +16,15 @@ pub(super) const LEADER: BrokerId = BrokerId(2);
 
 /// A broker that follows broker 2 in partition 0 of topic `t`.
 pub(super) fn follower() -> Broker {
-    follower_with(&[])
+    follower_with(Vec::new(), &[])
 }
 
-/// The same for a topic with configs.
-pub(super) fn follower_with(configs: &[(&str, &str)]) -> Broker {
-    let mut broker = Broker::start();
+/// The same with settings of the broker and configs of the topic.
+pub(super) fn follower_with(
+    settings: Vec<(&'static str, &'static str)>,
+    configs: &[(&str, &str)],
+) -> Broker {
+    let mut broker = Broker::start_with(Options { settings, ..Options::default() });
     broker.register(LEADER, vec![Uuid([200; 16])]);
     create_on(&mut broker, "t", &[LEADER.0, ME.0], configs);
     broker

@@ -15,12 +15,14 @@ mod follower;
 mod leader;
 mod lifecycle;
 mod moves;
+mod nearest;
 mod opening;
 mod ordering;
 mod own_sync;
 mod produce;
 mod roles;
 mod sessions;
+mod throttles;
 mod versions;
 
 use headwater_protocol::messages::create_topics::{

@@ -74,6 +74,8 @@ pub struct Broker {
     pub image: Image,
     /// Whether the controller answers.
     pub controller_answers: bool,
+    /// Whether each broker has a rack of its own. That is so if this one has `broker.rack`.
+    has_racks: bool,
     policy: Policy,
     connection: ConnectionId,
     requests: i32,
@@ -134,6 +136,7 @@ impl Broker {
         let connection =
             worker.connect(|id| RequestContext { connection: id, ..RequestContext::for_tests() });
         let mut broker = Self {
+            has_racks: node.server().rack.is_some(),
             node,
             worker,
             disk,
@@ -180,7 +183,7 @@ impl Broker {
                 security_protocol: SecurityProtocol::Plaintext,
             }],
             features: Vec::new(),
-            rack: None,
+            rack: self.has_racks.then(|| format!("rack-{broker}")),
             log_dirs,
             fenced: false,
         }));

@@ -4,10 +4,10 @@ use crate::config::spec::Check::*;
 
 configs! {
     ROWS =
-    Int "alter.log.dirs.replication.quota.window.num" = "11", AtLeast(1), Low, ReadOnly, Later:
-        "Samples over which moves between folders are throttled.";
+    Int "alter.log.dirs.replication.quota.window.num" = "11", AtLeast(1), Low, ReadOnly, Inapplicable:
+        "Samples over which moves between folders are throttled; Headwater keeps none.";
     Int "alter.log.dirs.replication.quota.window.size.seconds" = "1", AtLeast(1),
-        Low, ReadOnly, Later:
+        Low, ReadOnly, Inapplicable:
         "Length of such a sample.";
     Boolean "auto.leader.rebalance.enable" = "true", Any, High, ReadOnly, Works:
         "Whether a broker that has returned leads the partitions again whose first replica it has.";
@@ -15,13 +15,13 @@ configs! {
         "Replicas of a topic created without a number; not set, a topic gets as many as there are \
          nodes, up to 3.";
     Long "follower.replication.throttled.rate" = null, AtLeast(0),
-        Medium, ClusterWide, Later, internal:
-        "Bytes a second that throttled replicas catch up with.";
+        Medium, ClusterWide, Works, internal:
+        "Bytes a second that throttled replicas catch up with. Replicas in sync do not count.";
     Long "leader.imbalance.check.interval.seconds" = "300", AtLeast(1), High, ReadOnly, Works:
         "How often a broker looks for such partitions.";
     Long "leader.replication.throttled.rate" = null, AtLeast(0),
-        Medium, ClusterWide, Later, internal:
-        "Bytes a second that throttled replicas are served with.";
+        Medium, ClusterWide, Works, internal:
+        "Bytes a second that throttled replicas are served with. Replicas in sync do not count.";
     Int "min.insync.replicas" = "1", AtLeast(1), High, ClusterWide, Works:
         "Default of the topic config; one number for the whole cluster. A cluster of three or more \
          nodes begins with 2 unless it is set.";
@@ -46,15 +46,16 @@ configs! {
         "How often high watermarks are written down.";
     Long "replica.lag.time.max.ms" = "30000", Any, High, ReadOnly, Works:
         "A follower that has not caught up for this long is not in sync.";
-    String "replica.selector.class" = null, Any, Medium, ReadOnly, Later:
-        "Which replica a consumer is sent to.";
+    String "replica.selector.class" = null, Any, Medium, ReadOnly, Works:
+        "With `org.apache.kafka.common.replica.RackAwareReplicaSelector` a consumer reads from an \
+         in-sync replica in its `client.rack`. With any other value it reads from the leader.";
     Int "replica.socket.receive.buffer.bytes" = "65536", Any, High, ReadOnly, Later:
         "The system's receive buffer of connections to leaders.";
     Int "replica.socket.timeout.ms" = "30000", Any, High, ReadOnly, Works:
         "How long a follower waits for a leader's answer.";
-    Int "replication.quota.window.num" = "11", AtLeast(1), Low, ReadOnly, Later:
-        "Samples over which replication is throttled.";
-    Int "replication.quota.window.size.seconds" = "1", AtLeast(1), Low, ReadOnly, Later:
+    Int "replication.quota.window.num" = "11", AtLeast(1), Low, ReadOnly, Inapplicable:
+        "Samples over which replication is throttled; Headwater keeps none.";
+    Int "replication.quota.window.size.seconds" = "1", AtLeast(1), Low, ReadOnly, Inapplicable:
         "Length of such a sample.";
     Boolean "unclean.leader.election.enable" = "false", Any, High, ClusterWide, Works:
         "Default of the topic config.";

@@ -29,14 +29,14 @@ configs! {
     Long "flush.ms" = "9223372036854775807", AtLeast(0), Medium, ClusterWide, Works:
         "Force data to disk after this time, beyond what `durability` demands.";
     List "follower.replication.throttled.replicas" = "", ThrottledReplicas,
-        Medium, ClusterWide, Later:
+        Medium, ClusterWide, Works:
         "Replicas whose catching up is throttled, as partition:broker pairs, or `*` for all.";
     Int "index.interval.bytes" = "4096", AtLeast(0), Medium, ClusterWide, Works:
         "About how many bytes of records lie between two entries of the offset index.";
     Int "internal.segment.bytes" = null, Any, Medium, ClusterWide, Works, internal:
         "Segment size without the lower bound of `segment.bytes`; for tests.";
     List "leader.replication.throttled.replicas" = "", ThrottledReplicas,
-        Medium, ClusterWide, Later:
+        Medium, ClusterWide, Works:
         "Replicas whose serving to followers is throttled, as partition:broker pairs, or `*` for \
          all.";
     Long "local.retention.bytes" = "-2", AtLeast(-2), Medium, ClusterWide, Later:

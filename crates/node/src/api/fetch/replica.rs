@@ -21,6 +21,7 @@ use headwater_protocol::messages::fetch::{
 use headwater_protocol::wire::Str;
 use headwater_replication::{FollowerFetch, FollowerRun, LogPosition};
 use headwater_types::{EndOffset, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 pub(super) fn handle(call: &mut Call<'_>, request: &FetchRequest) -> Answer<FetchResponse> {
@@ -134,6 +135,10 @@ impl Fetch {
             partition: id,
             fetch: FollowerFetch { epoch: LeaderEpoch(named.current_leader_epoch), log },
             high_watermark: EndOffset(named.high_watermark),
+            commit_urgency: match call.view.settings.selects_replica_by_rack {
+                true => Urgency::Now,
+                false => Urgency::Later,
+            },
             bytes_max: usize::try_from(named.partition_max_bytes).unwrap_or(0).min(self.bytes_max),
         };
         let joined = self.find(call, id).and_then(|partition| {
@@ -170,17 +175,26 @@ impl Fetch {
 
     fn answer(&mut self, call: &mut Call<'_>) -> FetchResponse {
         let mut queue = self.session.take_news();
-        let mut room = Room { bytes: self.bytes_max, is_empty: true };
+        let mut throttled = VecDeque::new();
+        let (throttle, rate) =
+            (&call.node.leader_throttle, call.view.settings.leader_replication_throttled_rate);
+        let throttled_bytes = throttle.allowance(rate, call.now);
+        let mut room = Room { bytes: self.bytes_max, is_empty: true, throttled_bytes };
         while let Some(id) = queue.pop_front() {
             let held = call.view.partitions.get(&id).ok_or(PartitionError::NotLeader);
             match held.and_then(|partition| partition.read_for_replica(&self.session, room)) {
-                Ok(ReplicaNews::Read(read, removed)) => {
+                Ok(ReplicaNews::Read { read, removed, is_throttled }) => {
+                    if is_throttled {
+                        throttle.take(read.records.bytes);
+                        room.throttled_bytes = throttle.allowance(rate, call.now);
+                    }
                     room.bytes = room.bytes.saturating_sub(read.records.bytes);
                     room.is_empty &= read.records.bytes == 0;
                     let mut data = data(call, Ok(read));
                     replica_fetch::set_removed_markers(&mut data, removed);
                     self.mention(id, data);
                 }
+                Ok(ReplicaNews::Throttled) => throttled.push_back(id),
                 Ok(ReplicaNews::NoRoom) => {
                     queue.push_front(id);
                     break;
@@ -188,6 +202,7 @@ impl Fetch {
                 Err(error) => self.mention(id, data(call, Err(error.into()))),
             }
         }
+        self.session.put_back(throttled, Urgency::Later);
         self.session.put_back(queue, Urgency::Now);
         std::mem::take(&mut self.response)
     }

@@ -1,0 +1,58 @@
+//! Lets a consumer read from a replica in its own rack (KIP-392).
+//!
+//! The leader names that replica in place of records. A follower serves only what it knows to be committed, and only while
+//! it is in sync. In any doubt it sends the consumer back to the leader.
+
+use super::{Partition, PartitionError, PartitionRead, ReadRequest, State, check_epoch};
+use headwater_metadata::image::Image;
+use headwater_replication::Role;
+use headwater_types::{BrokerId, LeaderEpoch, Now};
+
+impl Partition {
+    /// Reads for a consumer in a rack. If another replica is nearer, there are no records, and that replica is named.
+    ///
+    /// # Errors
+    /// As [`Partition::read`].
+    pub(crate) fn read_in_rack(
+        &self,
+        request: &ReadRequest,
+        rack: &str,
+        cluster: &Image,
+        now: Now,
+    ) -> Result<(PartitionRead, Option<BrokerId>), PartitionError> {
+        let is_near = |id: BrokerId| {
+            cluster
+                .broker(id)
+                .is_some_and(|one| one.is_active() && one.rack.as_deref() == Some(rack))
+        };
+        let mut state = self.state.lock();
+        let State { phase, image, discard, .. } = &mut *state;
+        if let Ok(serving) = phase.serving() {
+            match &serving.role {
+                Role::Leader(leader) if !is_near(self.me) => {
+                    check_epoch(Some(leader), request.current_epoch)?;
+                    if let Some(near) =
+                        leader.followers_with(request.offset).find(|id| is_near(*id))
+                    {
+                        // The leader alone tells a consumer that its offset is wrong.
+                        let request = ReadRequest { bytes_max: 0, at_least_one: false, ..*request };
+                        let read = serving.read(&request)?;
+                        let near = read.divergence.is_none().then_some(near);
+                        return Ok((read, near));
+                    }
+                }
+                Role::Follower(follower) if image.isr.contains(&self.me) && discard.is_none() => {
+                    let is_current =
+                        [LeaderEpoch::NONE, follower.epoch()].contains(&request.current_epoch);
+                    let read = serving.read(request).ok();
+                    self.note_damage(&serving.log);
+                    let read = read.filter(|read| is_current && read.divergence.is_none());
+                    return Ok((read.ok_or(PartitionError::NotLeader)?, None));
+                }
+                Role::Leader(_) | Role::Follower(_) | Role::Unassigned { .. } => {}
+            }
+        }
+        drop(state);
+        Ok((self.read(request, now)?, None))
+    }
+}

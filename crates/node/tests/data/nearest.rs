@@ -1,0 +1,60 @@
+//! Consumers read from a replica in their rack.
+
+use super::discarding::{send, set_in_sync};
+use super::follower::{LEADER, follower_with, placed, quiet, records};
+use super::leader::{all, fetch, fetched, leader_with, send_record};
+use super::{fetch_request, partitions, values};
+use crate::support::Broker;
+use headwater_metadata::command::Command;
+use headwater_protocol::messages::fetch::{FetchRequest, PartitionData};
+use headwater_types::{BrokerId, ErrorCode};
+
+const BY_RACK: [(&str, &str); 2] = [
+    ("broker.rack", "rack-1"),
+    ("replica.selector.class", "org.apache.kafka.common.replica.RackAwareReplicaSelector"),
+];
+
+fn request(rack: &str, offset: i64) -> FetchRequest {
+    FetchRequest { rack_id: rack.into(), ..fetch_request(&[(0, offset)]) }
+}
+
+/// The error code, the preferred replica and the number of records.
+fn read(broker: &mut Broker, rack: &str, offset: i64) -> (i16, i32, usize) {
+    let response = broker.ask(12, &request(rack, offset));
+    let data = partitions(&response)[0];
+    (data.error_code, data.preferred_read_replica, values(data).len())
+}
+
+#[test]
+fn a_leader_names_a_follower_in_sync_in_the_consumers_rack() {
+    let mut broker = leader_with(BY_RACK.to_vec(), &[]);
+    send_record(&mut broker, "a");
+    let follower = broker.connect();
+    broker.send_on(follower, 18, &fetch(&broker, 2, all(1)));
+    fetched(&mut broker, 3, all(1));
+    let told = broker.answer_on::<FetchRequest>(follower, 18).expect("its consumers wait");
+    assert_eq!(partitions(&told)[0].high_watermark, 1);
+    assert_eq!(read(&mut broker, "rack-3", 0), (0, 3, 0));
+    assert_eq!(read(&mut broker, "rack-3", 2), (ErrorCode::OffsetOutOfRange.code(), -1, 0));
+    broker.command(Command::FenceBroker(BrokerId(3)));
+    for rack in ["", "rack-1", "rack-3", "rack-9"] {
+        assert_eq!(read(&mut broker, rack, 0), (0, -1, 1), "{rack}");
+    }
+}
+
+#[test]
+fn a_follower_serves_committed_records_while_it_is_in_sync() {
+    let mut broker = follower_with(BY_RACK.to_vec(), &[]);
+    let data = records(placed(&broker, "a", 0, 0), 0);
+    send(&mut broker, data);
+    broker.send(12, &request("rack-1", 0));
+    assert!(broker.answer::<FetchRequest>(12).is_none(), "the record is not committed");
+    send(&mut broker, PartitionData { high_watermark: 1, ..quiet() });
+    let response = broker.answer::<FetchRequest>(12).expect("now it is");
+    assert_eq!(values(partitions(&response)[0]), [(0, "a".to_owned())]);
+    let sent_back = (ErrorCode::NotLeaderOrFollower.code(), -1, 0);
+    assert_eq!(read(&mut broker, "rack-1", 2), sent_back);
+    assert_eq!(read(&mut broker, "", 0), sent_back);
+    set_in_sync(&mut broker, &[LEADER]);
+    assert_eq!(read(&mut broker, "rack-1", 0), sent_back);
+}
