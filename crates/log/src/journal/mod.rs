@@ -25,6 +25,7 @@ mod unsynced;
 pub use commit::{Commit, Reclaim};
 pub(crate) use frame::Fact;
 pub use replay::ReplaySummary;
+pub(crate) use replay::{SYNCS_FEW, sync_file_system};
 pub(crate) use unsynced::{Journalable, Unsynced};
 
 use crate::disk::{Disk, DiskError, DiskFile, DiskTask, NO_TOKEN, OpenMode};
@@ -233,21 +234,15 @@ impl Journal {
         &self.retained_bytes
     }
 
-    /// The log is cut: to be told before it is. `truncations` of the log were counted up before.
+    /// Logs are about to be cut: each fact is a [`Fact::Truncated`]. Their `truncations` were counted up before.
     ///
     /// # Errors
-    /// When it cannot be noted: the log must not be cut then.
-    pub fn truncate(
-        self: &Arc<Self>,
-        identity: &Arc<LogIdentity>,
-        segment: i64,
-        position: u64,
-        end: EndOffset,
-    ) -> Result<(), DiskError> {
-        self.books.lock().cut.insert(key_of(identity));
+    /// When it cannot be noted: the logs must not be cut then.
+    pub fn truncate(self: &Arc<Self>, cuts: &[(&Arc<LogIdentity>, Fact)]) -> Result<(), DiskError> {
+        self.books.lock().cut.extend(cuts.iter().map(|(identity, _)| key_of(identity)));
         // Also where there is nothing else of it: a log that ends before its checkpointed recovery
         // point is taken for damaged.
-        self.note(identity, Fact::Truncated { base: segment, position, end })
+        self.note_all(cuts)
     }
 
     /// Segments before `base` are removed: to be told before they are.
@@ -386,9 +381,14 @@ impl Journal {
     }
 
     fn note(self: &Arc<Self>, identity: &Arc<LogIdentity>, fact: Fact) -> Result<(), DiskError> {
-        let entry = Entry { identity, fact, data: &[] };
+        self.note_all(&[(identity, fact)])
+    }
+
+    fn note_all(self: &Arc<Self>, facts: &[(&Arc<LogIdentity>, Fact)]) -> Result<(), DiskError> {
+        let entries = facts.iter().map(|&(identity, fact)| Entry { identity, fact, data: &[] });
+        let entries: Vec<_> = entries.map(|entry| (entry, Vouch::default())).collect();
         let mut writer = self.writer.lock();
-        let began = self.write(&mut writer, &[(entry, Vouch::default())], Sync::Now)?;
+        let began = self.write(&mut writer, &entries, Sync::Now)?;
         drop(writer);
         self.after_write(began);
         Ok(())

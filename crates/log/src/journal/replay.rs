@@ -194,10 +194,10 @@ impl Journal {
 }
 
 /// Beyond so many files and folders one sync of the file system is faster.
-pub(super) const SYNCS_FEW: usize = 64;
+pub(crate) const SYNCS_FEW: usize = 64;
 
 /// Syncs the whole file system of a log folder; false where the system cannot do that.
-pub(super) fn sync_file_system(disk: &dyn Disk, root: &Path) -> Result<bool, DiskError> {
+pub(crate) fn sync_file_system(disk: &dyn Disk, root: &Path) -> Result<bool, DiskError> {
     match disk.run(&DiskTask::SyncFileSystem(root.to_owned())) {
         Err(error) if error.kind() == std::io::ErrorKind::Unsupported => Ok(false),
         done => done.map(|()| true),

@@ -37,6 +37,7 @@ mod sync;
 mod tail;
 mod time_index;
 mod truncate;
+mod truncations;
 mod txn_index;
 mod types;
 mod varint;

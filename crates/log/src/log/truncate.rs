@@ -1,20 +1,31 @@
 //! Cutting the end of a log off, when its records turn out not to be the leader's.
 //!
-//! Later segments go first, durably; only then the segment that holds the cut is shortened, so that
-//! a crash in between leaves a log without a gap. A truncation is durable when it returns.
+//! A truncation is durable when it returns. [`truncations`](super::truncations) has the order of its steps and syncs.
 
 use super::Log;
 use super::names::FileKind;
 use super::read::Walk;
 use super::scan::{Scanner, Step, WINDOW_LOOKUP};
 use super::segment::{Active, Segment, Written};
-use crate::disk::{DiskError, DiskTask, OpenMode};
+use crate::disk::{DiskError, DiskFile, DiskTask, OpenMode};
 use crate::error::{ChangeError, OpenError};
+use crate::journal::Fact;
 use headwater_types::{EndOffset, Offset};
 use parking_lot::Mutex;
 use std::io::ErrorKind;
-use std::sync::OnceLock;
+use std::path::PathBuf;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
+
+/// Where a log is to end.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Cut {
+    /// The segment that becomes the last one.
+    pub segment: i64,
+    /// Its bytes afterwards.
+    pub size: u64,
+    pub end: EndOffset,
+}
 
 impl Log {
     /// Cuts off every record at or behind `end` (and the whole batch that holds it), and forgets
@@ -26,24 +37,39 @@ impl Log {
     /// # Errors
     /// When a file cannot be read or changed.
     pub fn truncate_to(&mut self, end: EndOffset, now_ms: i64) -> Result<(), ChangeError> {
+        Self::truncate_all([(self, end)], now_ms)
+    }
+
+    /// Finds the place of a cut. `None` if no record is to go, or if all were and are gone now.
+    pub(super) fn plan_cut(
+        &mut self,
+        end: EndOffset,
+        now_ms: i64,
+    ) -> Result<Option<Cut>, ChangeError> {
         self.check_not_failed()?;
         if end >= self.log_end {
             // An epoch without records may be another one for the leader: as long as it stayed the two
             // would never agree (KAFKA-10706).
-            if !self.epochs.truncate_from_end(self.log_end) {
-                return Ok(());
-            }
-            self.epochs_dirty = true;
-            let written = self.write_epochs().and_then(|()| self.sync_now());
-            return written.map_err(|error| ChangeError::Offline(self.fail(error)));
+            self.epochs_dirty |= self.epochs.truncate_from_end(self.log_end);
+            return Ok(None);
         }
-        let first = self.segments().map(|(base, _)| base).next();
-        if first.is_some_and(|first| end.0 < first) || end.0 < self.log_start.0 {
-            return self.truncate_fully_and_start_at(end.next(), now_ms);
-        }
+        let holding = self.segments().map(|(base, _)| base).rfind(|base| *base <= end.0);
+        let Some(segment) = holding.filter(|_| end.0 >= self.log_start.0) else {
+            return self.truncate_fully_and_start_at(end.next(), now_ms).map(|()| None);
+        };
         self.end_swap().map_err(ChangeError::Offline)?;
-        let result = self.cut(end, now_ms);
-        self.after_change(result)
+        self.forget_positions();
+        // The rest ends before the batch that goes, or (where offsets are missing) somewhere in
+        // the segment: nobody must look for more after a crash.
+        let (size, end) = match self.find(segment, end.next()) {
+            Ok(Some(batch)) => (batch.position, end.min(EndOffset(batch.head.base))),
+            Ok(None) => (self.segment_size(segment), EndOffset(segment)),
+            Err(error) => return Err(ChangeError::Offline(self.change_failed(error.into()))),
+        };
+        self.sync.durable_end = self.sync.durable_end.min(end);
+        self.sync.recovery_point = self.sync.recovery_point.min(end);
+        self.cleaned_to = self.cleaned_to.min(end.next());
+        Ok(Some(Cut { segment, size, end }))
     }
 
     /// Drops everything and goes on at `start`. Durable when it returns.
@@ -85,46 +111,22 @@ impl Log {
         self.fail(error)
     }
 
-    fn cut(&mut self, end: EndOffset, now_ms: i64) -> Result<(), OpenError> {
-        self.forget_positions();
+    /// Returns the folder to sync.
+    pub(super) fn drop_segments_behind(&mut self, cut: Cut) -> PathBuf {
         let bases: Vec<i64> = self.segments().map(|(base, _)| base).collect();
-        let Some(last) = bases.iter().copied().rfind(|base| *base <= end.0) else {
-            // Nothing of it is to stay.
-            return self.restart_at(end.next(), now_ms);
-        };
-        // What is left ends before the batch that goes, or (where offsets are missing) somewhere in
-        // the segment: nobody must look for more after a crash.
-        let (size, end) = match self.find(last, end.next())? {
-            Some(batch) => (batch.position, end.min(EndOffset(batch.head.base))),
-            None => (self.segment_size(last), EndOffset(last)),
-        };
-        self.sync.durable_end = self.sync.durable_end.min(end);
-        self.sync.recovery_point = self.sync.recovery_point.min(end);
-        self.cleaned_to = self.cleaned_to.min(end.next());
-        if let Some(journal) = &self.journal {
-            journal.truncate(&self.identity, last, size, end)?;
-        }
-        for base in bases.iter().copied().filter(|base| *base > last).rev() {
+        for base in bases.into_iter().filter(|base| *base > cut.segment).rev() {
             self.drop_segment(base);
         }
-        if let Some(failure) = &self.failure {
-            return Err(OpenError::Disk(failure.clone()));
-        }
-        self.disk.run(&DiskTask::SyncFolder(self.folder.clone()))?;
-        self.disk.forget_shared(&self.path(last, FileKind::Log));
-        let file = self.disk.open(&self.path(last, FileKind::Log), OpenMode::ReadWrite)?;
-        file.set_length(size)?;
-        file.sync()?;
-        self.log_end = EndOffset(last);
-        self.reactivate(last, size, end, now_ms)?;
-        if self.log_end.0 < self.log_start.0 {
-            // The batch that held the cut also held the log's first record.
-            return self.restart_at(self.log_start, now_ms);
-        }
-        if let Some(active) = &mut self.active {
-            active.file = Some(file);
-        }
-        self.finish_cut()
+        self.folder.clone()
+    }
+
+    /// Returns the file to sync.
+    pub(super) fn shorten(&self, cut: Cut) -> Result<Arc<dyn DiskFile>, OpenError> {
+        let path = self.path(cut.segment, FileKind::Log);
+        self.disk.forget_shared(&path);
+        let file = self.disk.open(&path, OpenMode::ReadWrite)?;
+        file.set_length(cut.size)?;
+        Ok(file)
     }
 
     /// Makes a segment the active one, walking it for its indexes. Those of the active one are kept as far as they
@@ -150,7 +152,7 @@ impl Log {
             None => None,
         };
         let mut active = front.unwrap_or_else(|| Active::new(base, now_ms, &self.tail_budget));
-        let config = std::sync::Arc::clone(&self.config);
+        let config = Arc::clone(&self.config);
         let mut end = EndOffset(base);
         self.walk(base, active.size, |batch, _| {
             active.note(&[batch.head], batch.head.size, &config);
@@ -207,18 +209,26 @@ impl Log {
         self.aborted_in(base).unwrap_or_default()
     }
 
-    /// Brings everything else to the new end, durably.
-    fn finish_cut(&mut self) -> Result<(), OpenError> {
+    /// Brings everything else to the new end. The next sync makes that durable.
+    pub(super) fn finish_cut(&mut self, cut: Cut, now_ms: i64) -> Result<(), OpenError> {
+        self.log_end = EndOffset(cut.segment);
+        self.reactivate(cut.segment, cut.size, cut.end, now_ms)?;
+        if self.log_end.0 < self.log_start.0 {
+            // The batch that held the cut also held the log's first record.
+            return self.restart_at(self.log_start, now_ms);
+        }
+        let file = self.disk.open(&self.path(cut.segment, FileKind::Log), OpenMode::ReadWrite)?;
+        if let Some(active) = &mut self.active {
+            active.file = Some(file);
+        }
         self.epochs_dirty |= self.epochs.truncate_from_end(self.log_end);
-        self.write_epochs()?;
         let snapshots = self.snapshots()?;
         for at in snapshots.iter().filter(|at| **at > self.log_end.0) {
             self.disk.run(&DiskTask::Unlink(self.path(*at, FileKind::Snapshot)))?;
         }
         self.load_producers(self.log_end.0, self.log_end.0, &snapshots)?;
         self.sync.folders.insert(self.folder.clone());
-        self.sync_now()?;
-        self.sync.durable_end = self.log_end;
+        self.sync.durable_end = self.sync.durable_end.min(self.log_end);
         Ok(())
     }
 
@@ -240,7 +250,8 @@ impl Log {
         let had_files = !bases.is_empty();
         if let Some(journal) = &self.journal {
             // Until the new segment is there nothing is known to be.
-            journal.truncate(&self.identity, -1, 0, EndOffset(0))?;
+            let all = Fact::Truncated { base: -1, position: 0, end: EndOffset(0) };
+            journal.truncate(&[(&self.identity, all)])?;
         }
         for base in bases.into_iter().rev() {
             self.drop_segment(base);

@@ -1,8 +1,8 @@
-//! Carries out a leader's answer for one partition.
+//! Carries out a leader's answer.
 
 use super::Held;
 use crate::outbox::Outbox;
-use crate::partition::PartitionError;
+use crate::partition::{Cut, PartitionError, cut_all};
 use crate::replica_fetch;
 use headwater_protocol::messages::fetch::PartitionData;
 use headwater_protocol::records::{BatchError, ReceivedBatches, ValidBatch};
@@ -12,7 +12,7 @@ use headwater_types::{EndOffset, ErrorCode, LeaderEpoch, Now, Offset};
 
 /// Why a partition has not got on.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum FetchError {
+enum FetchError {
     #[error("the leader answers {}", .0.name())]
     Refused(ErrorCode),
     #[error("the leader's next batch cannot be copied: {0}")]
@@ -35,9 +35,27 @@ pub(super) struct Mention {
     pub data: PartitionData,
 }
 
+/// Appends to the logs or cuts them, and returns the outcome for each. May block on the disk.
+pub(super) fn carry_out(
+    mentions: Vec<Mention>,
+    now: Now,
+    out: &mut Outbox,
+) -> Vec<(Held, Result<(), String>)> {
+    let (mut outcomes, mut cuts) = (Vec::with_capacity(mentions.len()), Vec::new());
+    for mention in mentions {
+        let partition = Held::clone(&mention.partition);
+        match mention.take(now, out) {
+            Ok(Some(cut)) => cuts.push(cut),
+            taken => outcomes.push((partition, taken.map(drop).map_err(|error| error.to_string()))),
+        }
+    }
+    let outcome = cut_all(&mut cuts, now).map_err(|error| error.to_string());
+    outcomes.extend(cuts.into_iter().map(|cut| (cut.partition, outcome.clone())));
+    outcomes
+}
+
 impl Mention {
-    /// Appends to the log or cuts it. May block on the disk.
-    pub fn carry_out(self, now: Now, out: &mut Outbox) -> Result<(), FetchError> {
+    fn take(self, now: Now, out: &mut Outbox) -> Result<Option<Cut>, FetchError> {
         let removed = replica_fetch::removed_markers(&self.data);
         let (answer, batches) = read(self.data)?;
         Ok(self.partition.take_fetched(&self.fetch, answer, batches, removed, now, out)?)

@@ -180,18 +180,16 @@ impl Node {
             fetcher.begin_answer(connection, answer.ok(), now)
         };
         // Without the lock, because this writes to disk and takes the partitions' locks.
-        let outcomes =
-            mentions.into_iter().map(|one| (Arc::clone(&one.partition), one.carry_out(now, out)));
-        let outcomes: Vec<_> = outcomes.collect();
+        let outcomes = answer::carry_out(mentions, now, out);
         self.end_round(out);
         let mut fetchers = self.fetchers.by_leader.lock();
         let Some(fetcher) = fetchers.get_mut(&leader) else { return };
         for (partition, outcome) in outcomes {
             match outcome {
                 Ok(()) => fetcher.succeeded(connection, partition.id()),
-                Err(error) => {
+                Err(problem) => {
                     if fetcher.failed(partition.id(), now) {
-                        let (replica, problem) = (partition.replica(), error.to_string());
+                        let replica = partition.replica();
                         self.facts().note(Fact::FetchFailed { replica, leader, problem });
                     }
                 }

@@ -6,7 +6,7 @@ use crate::facts::{DiscardReason, Fact};
 use crate::outbox::Outbox;
 use crate::replication_throttle::is_listed;
 use crate::settings::durability;
-use headwater_log::{AppendError, FollowError};
+use headwater_log::{AppendError, FollowError, Log};
 use headwater_protocol::records::ValidBatch;
 use headwater_replication::{
     Durability, EpochEnd, FetchAnswer, FollowerFetch, LogPosition, RemovedMarkers, Role, Step,
@@ -26,6 +26,44 @@ pub(crate) struct NextFetch {
     pub high_watermark: EndOffset,
     /// Whether the replica is catching up, and its topic lists it as throttled.
     pub is_throttled: bool,
+}
+
+/// Logs that are cut with the same syncs at most. Each holds a few open files and its lock meanwhile.
+const CUT_AT_ONCE: usize = 200;
+
+/// A log that has left its leader's.
+pub(crate) struct Cut {
+    pub partition: Arc<Partition>,
+    /// The fetch that found it out.
+    fetch: FollowerFetch,
+    end: EndOffset,
+}
+
+/// Cuts logs with shared syncs. Only this function holds the locks of several partitions, and it takes them in the order
+/// of their ids.
+///
+/// # Errors
+/// The first error of any log. The others are cut all the same.
+pub(crate) fn cut_all(cuts: &mut [Cut], now: Now) -> Result<(), PartitionError> {
+    cuts.sort_by_key(|cut| cut.partition.id);
+    let place = |fetch: FollowerFetch| (fetch.epoch, fetch.log.log_end, fetch.log.latest_epoch);
+    let mut outcome = Ok(());
+    for together in cuts.chunks(CUT_AT_ONCE) {
+        let mut locked: Vec<_> =
+            together.iter().map(|cut| (cut, cut.partition.state.lock())).collect();
+        // The replica may have another role by now.
+        locked.retain(|(cut, state)| {
+            state
+                .next_fetch(&cut.partition)
+                .is_some_and(|next| place(next.fetch) == place(cut.fetch))
+        });
+        let logs = locked.iter_mut().filter_map(|(cut, state)| {
+            cut.partition.call_off_tasks(state);
+            Some((&mut state.phase.serving().ok()?.log, cut.end))
+        });
+        outcome = outcome.and(Log::truncate_all(logs, now.wall_ms));
+    }
+    Ok(outcome?)
 }
 
 impl Partition {
@@ -72,7 +110,7 @@ impl Partition {
         Ok(next.filter(|_| !self.folder.load().has_failed()))
     }
 
-    /// Carries out the leader's answer to `fetch`.
+    /// Carries out the leader's answer to `fetch`, except for a cut, which it returns for [`cut_all`].
     ///
     /// # Errors
     /// The log could not be changed. The follower may ask again later.
@@ -84,14 +122,14 @@ impl Partition {
         removed: RemovedMarkers,
         now: Now,
         out: &mut Outbox,
-    ) -> Result<(), PartitionError> {
+    ) -> Result<Option<Cut>, PartitionError> {
         let mut state = self.state.lock();
         let State { phase, config, waiters, image, discard: None, .. } = &mut *state else {
-            return Ok(());
+            return Ok(None);
         };
         let serving = phase.serving()?;
         let position = position_of(serving);
-        let Role::Follower(follower) = &mut serving.role else { return Ok(()) };
+        let Role::Follower(follower) = &mut serving.role else { return Ok(None) };
         let log = &mut serving.log;
         let end_of = |epoch| {
             log.epoch_end(epoch).map(|known| EpochEnd { epoch: known.epoch, end: known.end })
@@ -105,7 +143,7 @@ impl Partition {
                 if is_compacted(&batches, log.log_end()) {
                     if may_miss {
                         state.discard = Some(DiscardReason::MissedMarkers);
-                        return Ok(());
+                        return Ok(None);
                     }
                     serving.removed_markers.note(removed.end);
                 }
@@ -146,15 +184,14 @@ impl Partition {
                 state.discard = Some(DiscardReason::CannotBeCut);
             }
             Step::Truncate { end } => {
-                log.truncate_to(end, now.wall_ms)?;
-                self.call_off_tasks(&mut state);
+                return Ok(Some(Cut { partition: Arc::clone(self), fetch: *fetch, end }));
             }
             Step::StartAt { start } => {
                 log.truncate_fully_and_start_at(start, now.wall_ms)?;
                 self.call_off_tasks(&mut state);
             }
         }
-        Ok(())
+        Ok(None)
     }
 
     fn note_outcome(

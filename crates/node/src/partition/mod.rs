@@ -30,7 +30,7 @@ use cleaning::Compacting;
 pub(crate) use cleaning::Turn;
 pub use counters::{PartitionCounters, PartitionStatus};
 pub(crate) use discarding::Chore;
-pub(crate) use following::{Busy, NextFetch};
+pub(crate) use following::{Busy, Cut, NextFetch, cut_all};
 use headwater_log::{
     AbortedTransaction, AppendError, AppendOptions, Appended, ChangeError, DiskError, Log,
     OpenError, Read, ReadError, ReadLimit,

@@ -212,3 +212,35 @@ fn a_follower_reports_a_log_start_once_it_survives_a_crash() {
     broker.kill_and_restart();
     assert_eq!(partition(&broker).status().ends.map(|ends| ends.log_start), Some(Offset(1)));
 }
+
+#[test]
+fn the_cuts_of_one_answer_share_their_syncs_and_survive_a_power_cut() {
+    let mut broker = follower();
+    for number in 1..100 {
+        create_on(&mut broker, &format!("t{number}"), &[LEADER.0, ME.0], &[]);
+    }
+    broker.asks.clear();
+    broker.pass(20);
+    let answer_all = |broker: &mut Broker, data: PartitionData| {
+        let ask = take(broker, PeerConnection::Records);
+        let topics = ask.request.topics.iter().map(|topic| FetchableTopicResponse {
+            topic_id: topic.topic_id,
+            partitions: vec![data.clone()],
+            ..FetchableTopicResponse::default()
+        });
+        let response = FetchResponse { responses: topics.collect(), ..FetchResponse::default() };
+        broker.answered(&ask, Ok(response));
+    };
+    for offset in 0..2 {
+        let data = records(placed(&broker, "a", offset, 0), 0);
+        answer_all(&mut broker, data);
+    }
+    let before = broker.disk.syncs();
+    let diverging_epoch = EpochEndOffset { epoch: 0, end_offset: 1, ..EpochEndOffset::default() };
+    answer_all(&mut broker, PartitionData { diverging_epoch, ..quiet() });
+    assert_eq!(broker.disk.syncs() - before, 4);
+    broker.restart(broker.disk.crash(|_| headwater_log::Fate::Lost));
+    let view = broker.node.view();
+    let ends = view.partitions.values().map(|one| one.status().ends.map(|ends| ends.log_end));
+    assert_eq!(ends.collect::<Vec<_>>(), [Some(EndOffset(1)); 100]);
+}

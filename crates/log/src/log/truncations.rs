@@ -1,0 +1,104 @@
+//! The order in which logs are cut. Any number of logs of a folder share four syncs:
+//!
+//! 1. The journal notes the cuts, so that a replay does not restore the records.
+//! 2. The segments behind each cut go. They go first, so that a crash leaves no log with a gap.
+//! 3. The segment that holds the cut is shortened.
+//! 4. Epochs and producer snapshots follow.
+
+use super::Log;
+use super::truncate::Cut;
+use crate::disk::{DiskError, DiskFile, DiskTask};
+use crate::error::{ChangeError, OpenError};
+use crate::journal::{Commit, Fact, SYNCS_FEW, sync_file_system};
+use headwater_types::EndOffset;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// A log with its cut; `None` if only epochs without records go.
+type Member<'a> = (&'a mut Log, Option<Cut>);
+
+impl Log {
+    /// [`Log::truncate_to`] for many logs at once, as after a failover.
+    ///
+    /// # Errors
+    /// The first error of any log. The other logs are cut all the same.
+    pub fn truncate_all<'a>(
+        logs: impl IntoIterator<Item = (&'a mut Log, EndOffset)>,
+        now_ms: i64,
+    ) -> Result<(), ChangeError> {
+        let (mut members, mut outcome) = (Vec::new(), Ok(()));
+        for (log, end) in logs {
+            match log.plan_cut(end, now_ms) {
+                // A log without files gets its epochs with its first records.
+                Ok(None) if !log.epochs_dirty || log.active.is_none() => {}
+                Ok(cut) => members.push((log, cut)),
+                Err(error) => outcome = outcome.and(Err(error)),
+            }
+        }
+        members.sort_by(|(one, _), (other, _)| one.folder.cmp(&other.folder));
+        for together in members.chunk_by_mut(|(one, _), (other, _)| share_journal(one, other)) {
+            if let Err(error) = cut_together(together, now_ms) {
+                together.iter_mut().for_each(|(log, _)| drop(log.fail(error.clone())));
+            }
+        }
+        let failure = members.iter().find_map(|(log, _)| log.failure.clone());
+        outcome.and(failure.map_or(Ok(()), |failure| Err(ChangeError::Offline(failure))))
+    }
+}
+
+fn share_journal(one: &Log, other: &Log) -> bool {
+    matches!((&one.journal, &other.journal), (Some(one), Some(other)) if Arc::ptr_eq(one, other))
+}
+
+/// An error is one of all members. The error of one member becomes its failure.
+fn cut_together(members: &mut [Member<'_>], now_ms: i64) -> Result<(), DiskError> {
+    let Some((first, _)) = members.first() else { return Ok(()) };
+    let (disk, journal) = (Arc::clone(&first.disk), first.journal.clone());
+    let place = first.folder.parent().unwrap_or(&first.folder).to_owned();
+    let sync = |files: Vec<Arc<dyn DiskFile>>, folders: Vec<PathBuf>| {
+        let count = files.len() + folders.len();
+        if count == 0 || count > SYNCS_FEW && sync_file_system(&*disk, &place)? {
+            return Ok(());
+        }
+        disk.run(&DiskTask::Sync { files, folders })
+    };
+    let facts = members.iter().filter_map(|(log, cut)| {
+        let Cut { segment, size, end } = (*cut)?;
+        Some((&log.identity, Fact::Truncated { base: segment, position: size, end }))
+    });
+    let facts: Vec<_> = facts.collect();
+    if let Some(journal) = journal.as_ref().filter(|_| !facts.is_empty()) {
+        journal.truncate(&facts)?;
+    }
+    sync(Vec::new(), each_cut(members, |log, cut| Ok(log.drop_segments_behind(cut))))?;
+    sync(each_cut(members, |log, cut| log.shorten(cut)), Vec::new())?;
+    each_cut(members, |log, cut| log.finish_cut(cut, now_ms));
+    let mut syncing = Vec::new();
+    for (log, _) in members.iter_mut().filter(|(log, _)| log.failure.is_none()) {
+        match log.write_epochs() {
+            Ok(()) => syncing.extend(log.begin_last_sync().map(|plan| (log, plan))),
+            Err(error) => drop(log.fail(error)),
+        }
+    }
+    let mut plans = syncing.iter().map(|(_, plan)| plan.clone());
+    let synced = match &journal {
+        Some(journal) => disk.run(&DiskTask::Commit(Commit::closing(journal, plans.collect()))),
+        None => plans.try_for_each(|plan| plan.run(&*disk)),
+    };
+    for (log, plan) in syncing {
+        // The log keeps an error as its failure.
+        let _ = log.complete_sync(plan, synced.clone());
+    }
+    Ok(())
+}
+
+/// Does one step of each cut that has not failed, and collects the results.
+fn each_cut<T>(
+    members: &mut [Member<'_>],
+    step: impl Fn(&mut Log, Cut) -> Result<T, OpenError>,
+) -> Vec<T> {
+    let sound = members.iter_mut().filter(|(log, _)| log.failure.is_none());
+    sound
+        .filter_map(|(log, cut)| step(log, (*cut)?).map_err(|error| log.change_failed(error)).ok())
+        .collect()
+}
