@@ -35,7 +35,7 @@ pub type Task = Box<dyn FnOnce(&mut Outbox) + Send>;
 /// Which of the shell's I/O threads run a [`Task`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pool {
-    /// For the opening of logs, at most one task a partition: requests wait for them.
+    /// For the opening of logs and the reading of cold data, at most one task a partition: requests wait for them.
     Open,
     /// For what nobody waits for.
     Background,

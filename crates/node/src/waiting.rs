@@ -16,6 +16,8 @@ const JOB_WAIT_MAX_MS: i64 = 300_000;
 pub(crate) enum Condition {
     /// The log is open.
     Open,
+    /// A read of so many bytes from this offset meets no cold data.
+    Warm(Offset, usize),
     /// All records before this end are committed.
     Committed(EndOffset),
     /// All replicas that count have deleted the records before this offset.
@@ -64,13 +66,14 @@ pub(crate) fn after_job<R: Send + 'static, T: 'static>(
 
 /// Whether a condition is still open. If so, the partition wakes `ticket` when that may have changed.
 fn keeps_waiting(
-    call: &Call<'_>,
-    partition: &Partition,
+    call: &mut Call<'_>,
+    partition: &Arc<Partition>,
     condition: Condition,
     ticket: Ticket,
 ) -> bool {
     match condition {
         Condition::Open => partition.is_being_opened(),
+        Condition::Warm(from, bytes) => partition.wait_for_warm(from, bytes, ticket, call.out),
         Condition::Committed(end) => {
             partition.keep_waiting_for_commit(end, ticket);
             matches!(partition.is_committed(end), Ok(false))

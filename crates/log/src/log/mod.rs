@@ -8,6 +8,7 @@
 mod append;
 mod append_rules;
 mod clean;
+mod cold;
 mod damage;
 mod epoch_cache;
 mod epochs;
@@ -45,6 +46,7 @@ mod verified;
 
 pub(crate) use clean::finish_swaps;
 pub use clean::{CleanError, Cleanable, Cleaning, CleaningStats, CleaningStep, KeyMap, Taken};
+pub use cold::ColdChunk;
 pub use damage::Damage;
 pub(crate) use epoch_cache::Entry as EpochEntry;
 pub(crate) use lookup::INDEX_BYTES_MAX;

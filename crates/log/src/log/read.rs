@@ -42,7 +42,7 @@ struct Cursor {
 }
 
 impl Cursors {
-    fn find(&self, segment: i64, next: i64) -> Option<u64> {
+    pub fn find(&self, segment: i64, next: i64) -> Option<u64> {
         let recent = self.recent.lock();
         let found = recent.iter().find(|known| known.segment == segment && known.next == next);
         found.map(|known| known.position)

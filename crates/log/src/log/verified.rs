@@ -81,8 +81,13 @@ impl Verified {
         Self { appended_from, index_ascends, index_anew, ..left }
     }
 
+    /// How many bytes may be unchecked at most.
+    pub fn cold_bytes(&self) -> u64 {
+        self.appended_from.saturating_sub(self.prefix.load(Ordering::Acquire))
+    }
+
     /// Whether the batches that start in a part of a chunk were checked.
-    fn is_checked(&self, part: &Range<u64>) -> bool {
+    pub fn is_checked(&self, part: &Range<u64>) -> bool {
         part.start >= self.appended_from
             || part.end.min(self.appended_from) <= self.prefix.load(Ordering::Acquire)
             || self
@@ -169,7 +174,10 @@ impl Footing {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Extent {
     /// A part of a segment. Only compaction leaves gaps: one in another log is to be looked into.
-    Part,
+    Part {
+        /// The checksums of the batches between these positions were compared already.
+        summed: (u64, u64),
+    },
     /// A whole segment.
     Whole,
     /// A whole segment; what speaks against the epoch cache is only counted.
@@ -185,7 +193,7 @@ impl Log {
             let chunk_end = (start / CHUNK_BYTES + 1).saturating_mul(CHUNK_BYTES);
             let part = start..chunk_end.min(range.end);
             if !verified.is_checked(&part) {
-                self.check_chunk(segment, verified, &part)?;
+                self.check_chunk(segment, verified, &part, 0..0)?;
             }
             start = chunk_end;
         }
@@ -200,18 +208,20 @@ impl Log {
     }
 
     #[cold]
-    fn check_chunk(
+    pub(super) fn check_chunk(
         &self,
         segment: i64,
         verified: &Verified,
         part: &Range<u64>,
+        summed: Range<u64>,
     ) -> Result<(), ReadError> {
         let chunk = part.start / CHUNK_BYTES;
         let start = chunk * CHUNK_BYTES;
         let end = (start + CHUNK_BYTES).min(verified.appended_from);
         let footing = self.footing_at(segment, start)?;
+        let extent = Extent::Part { summed: (summed.start, summed.end) };
         let sound = match footing {
-            Some(footing) => self.inspect(segment, footing, end, Extent::Part)?.is_ok(),
+            Some(footing) => self.inspect(segment, footing, end, extent)?.is_ok(),
             None => false,
         };
         if sound && self.index_leads_to_batches(segment, footing, start..end)? {
@@ -278,7 +288,7 @@ impl Log {
         from: Footing,
         until: u64,
     ) -> Result<Result<Footing, Flaw>, DiskError> {
-        self.inspect(segment, from, until, Extent::Part)
+        self.inspect(segment, from, until, Extent::Part { summed: (0, 0) })
     }
 
     fn inspect(
@@ -326,13 +336,17 @@ impl Log {
             }
             let known = self.epochs.epoch_of(Offset(head.base));
             let against_cache = has_epoch && known.is_some_and(|known| known.0 != head.epoch);
-            if !scanner.checksum_is_right(&batch)? {
+            let is_summed = match extent {
+                Extent::Part { summed: (from, to) } => from <= batch.position && batch.end() <= to,
+                Extent::Whole | Extent::WholeWithoutCache => false,
+            };
+            if !is_summed && !scanner.checksum_is_right(&batch)? {
                 return flaw("its checksum is wrong");
             }
             // What goes up alone is as wrong as what goes down.
             let gap = head.base > at.end;
             if gap && !self.may_lack(at.end) {
-                if extent == Extent::Part {
+                if matches!(extent, Extent::Part { .. }) {
                     return flaw("there are no records in front of it");
                 }
                 first_gap.get_or_insert(at);

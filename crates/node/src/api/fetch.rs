@@ -9,7 +9,7 @@
 mod replica;
 
 use super::leader_hints::LeaderHints;
-use super::opening::once_open;
+use super::opening::OPEN_WAIT_MAX_MS;
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, Call};
 use crate::fetch_session::{FetchKey, NO_SESSION, Said, SessionPlan, SessionRequest, Wanted};
@@ -17,6 +17,7 @@ use crate::node::Node;
 use crate::outbox::Wake;
 use crate::parked::{Parked, Progress};
 use crate::partition::{Isolation, Partition, PartitionError, PartitionRead, ReadRequest};
+use crate::waiting::{Condition, Pending, wait_for};
 use headwater_log::ReadSlice;
 use headwater_protocol::messages::fetch::{
     AbortedTransaction, EpochEndOffset, FetchRequest, FetchResponse, FetchableTopicResponse,
@@ -38,6 +39,8 @@ const NAMES_LEADER_FROM: i16 = 16;
 /// Longest that a fetch may wait, whatever it asks for, in ms. Kafka has no bound here; a day keeps
 /// a mistaken request from holding its place for ever.
 const WAIT_MAX_MS: i64 = 86_400_000;
+/// How often a fetch waits for tasks: for the opening of logs, and then for their cold data.
+const DISK_WAITS_MAX: u8 = 2;
 /// The isolation level of those who see committed transactions only.
 const READ_COMMITTED: i8 = 1;
 
@@ -92,14 +95,32 @@ pub(super) fn handle(call: &mut Call<'_>, request: FetchRequest) -> Answer<Fetch
     let rack = selects.then(|| owned(&request.rack_id));
     let waiting = Waiting { plan, limits, rack, registered: Vec::new() };
     let wait_ms = i64::from(request.max_wait_ms).clamp(0, WAIT_MAX_MS);
-    let reading = waiting.read(call);
-    if !reading.unopened.is_empty() {
-        return once_open(call, reading.unopened, move |call| {
-            let reading = waiting.read(call);
-            answer_or_wait(call, waiting, reading, wait_ms)
-        });
+    once_readable(call, waiting, wait_ms, DISK_WAITS_MAX)
+}
+
+/// Lets tasks open logs and read cold data, so many times at most, and then goes on with the fetch.
+fn once_readable(
+    call: &mut Call<'_>,
+    waiting: Waiting,
+    wait_ms: i64,
+    disk_waits: u8,
+) -> Answer<FetchResponse> {
+    let reading = waiting.read(call, if disk_waits > 0 { Cold::Skip } else { Cold::Read });
+    if reading.pending.is_empty() || disk_waits == 0 {
+        return answer_or_wait(call, waiting, reading, wait_ms);
     }
-    answer_or_wait(call, waiting, reading, wait_ms)
+    let deadline_ms = call.now.deadline_after(OPEN_WAIT_MAX_MS);
+    wait_for(call, reading.pending, OPEN_WAIT_MAX_MS, move |call| {
+        let left = if call.now.monotonic_ms < deadline_ms { disk_waits - 1 } else { 0 };
+        once_readable(call, waiting, wait_ms, left)
+    })
+}
+
+/// How a pass over the partitions treats data that was not read since its log was opened.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Cold {
+    Skip,
+    Read,
 }
 
 fn answer_or_wait(
@@ -117,7 +138,7 @@ fn answer_or_wait(
         waiting.registered.push(Arc::clone(partition));
     }
     // What came in between the reading and the registration must not be slept through.
-    let reading = waiting.read(call);
+    let reading = waiting.read(call, Cold::Read);
     if reading.answers_at_once(&waiting.limits) {
         let response = waiting.answer(call, reading);
         waiting.retire(call.node, ticket);
@@ -207,8 +228,8 @@ struct Reading {
     bytes: usize,
     /// An error or a divergence, which is told at once.
     urgent: bool,
-    /// Partitions whose log is still to be opened.
-    unopened: Vec<Arc<Partition>>,
+    /// Partitions whose log is still to be opened, or whose cold data was skipped.
+    pending: Vec<Pending>,
 }
 
 impl Reading {
@@ -232,9 +253,9 @@ impl Waiting {
         }
     }
 
-    fn read(&self, call: &mut Call<'_>) -> Reading {
+    fn read(&self, call: &mut Call<'_>, cold: Cold) -> Reading {
         let mut reading =
-            Reading { results: Vec::new(), bytes: 0, urgent: false, unopened: Vec::new() };
+            Reading { results: Vec::new(), bytes: 0, urgent: false, pending: Vec::new() };
         for wanted in self.wanted() {
             let found = find(call, &wanted.key);
             let bytes_max = usize::try_from(wanted.bytes_max)
@@ -245,6 +266,16 @@ impl Waiting {
             let is_first = reading.bytes == 0;
             let mut nearer = None;
             let result = match &found {
+                Ok(partition)
+                    if cold == Cold::Skip && partition.is_cold(wanted.offset, bytes_max) =>
+                {
+                    reading
+                        .pending
+                        .push((Arc::clone(partition), Condition::Warm(wanted.offset, bytes_max)));
+                    // This pass is not answered. The bytes count, so that no task reads beyond the fetch's limit.
+                    reading.bytes += bytes_max;
+                    continue;
+                }
                 Ok(partition) => {
                     let request = ReadRequest {
                         offset: wanted.offset,
@@ -264,7 +295,7 @@ impl Waiting {
                         }
                     };
                     if matches!(read, Err(PartitionError::Opening)) {
-                        reading.unopened.push(Arc::clone(partition));
+                        reading.pending.push((Arc::clone(partition), Condition::Open));
                     }
                     read.map_err(|error| error.code_for_reader().into())
                 }
@@ -347,7 +378,7 @@ impl Parked for Waiting {
                 partition.wait_for_move(ticket);
             }
         }
-        let reading = self.read(call);
+        let reading = self.read(call, Cold::Read);
         if matches!(wake, Wake::Deadline) || reading.answers_at_once(&self.limits) {
             Progress::Done(self.answer(call, reading))
         } else {

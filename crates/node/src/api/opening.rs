@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 /// How long a request waits at most, in ms. Afterwards it is handled all the same, and told of what
 /// is not open yet that it should come again. Clients wait 30 s and more for an answer.
-const OPEN_WAIT_MAX_MS: i64 = 15_000;
+pub(super) const OPEN_WAIT_MAX_MS: i64 = 15_000;
 
 /// Handles a request once none of these partitions needs to be opened any more.
 pub(super) fn once_open<T: 'static>(

@@ -33,6 +33,8 @@ pub(crate) struct Room {
 pub(crate) enum ReplicaNews {
     /// The answer says this, and the partition has left the session.
     Read { read: PartitionRead, removed: RemovedMarkers, is_throttled: bool },
+    /// A task reads the records first, and then queues the partition again.
+    Cold,
     /// The throttle allows no records now.
     Throttled,
     /// The next batch does not fit into this answer.
@@ -105,12 +107,18 @@ impl Partition {
     /// # Errors
     /// The follower gets no records, and the partition has left the session.
     pub(crate) fn read_for_replica(
-        &self,
+        self: &Arc<Self>,
         session: &ReplicaSession,
         room: Room,
+        out: &mut Outbox,
     ) -> Result<ReplicaNews, PartitionError> {
-        let State { phase, waiters, config, .. } = &mut *self.state.lock();
-        let wanted = waiters.followers.of(session).ok_or(PartitionError::NotLeader)?.read;
+        let state = &mut *self.state.lock();
+        let wanted = state.waiters.followers.of(session).ok_or(PartitionError::NotLeader)?.read;
+        if self.begin_warming(state, wanted.fetch.log.log_end.next(), wanted.bytes_max, out) {
+            state.waiters.followers.dequeued(session);
+            return Ok(ReplicaNews::Cold);
+        }
+        let State { phase, waiters, config, .. } = state;
         let news =
             phase.serving().and_then(|serving| self.news_for(serving, config, &wanted, room));
         if matches!(news, Ok(ReplicaNews::Read { .. }) | Err(_)) {

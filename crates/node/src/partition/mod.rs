@@ -18,6 +18,7 @@ mod opening;
 mod phase;
 mod syncing;
 mod waiters;
+mod warming;
 mod watches;
 
 use crate::facts::{DiscardReason, Facts};
@@ -51,6 +52,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use thiserror::Error;
 use waiters::Waiters;
+use warming::Warming;
 pub(crate) use watches::ReplicaRead;
 
 /// Why a partition is out of service whose folder can no longer be written to.
@@ -226,6 +228,7 @@ struct State {
     config: Arc<TopicConfig>,
     waiters: Waiters,
     compacting: Compacting,
+    warming: Warming,
     counters: PartitionCounters,
 }
 
@@ -261,6 +264,7 @@ impl Partition {
                 config,
                 waiters: Waiters::default(),
                 compacting: Compacting::default(),
+                warming: Warming::default(),
                 counters: PartitionCounters::default(),
             }),
         }
@@ -495,6 +499,11 @@ impl Partition {
             }
             read => read,
         }
+    }
+
+    /// Whether a read would meet cold data: see [`warming`].
+    pub(crate) fn is_cold(&self, from: Offset, bytes: usize) -> bool {
+        self.state.lock().is_cold(from, bytes)
     }
 
     fn read_from(

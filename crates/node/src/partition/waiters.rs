@@ -12,7 +12,7 @@ use headwater_types::{EndOffset, Ticket};
 /// up wakes for a reader that is slow to look.
 #[derive(Debug, Default)]
 pub(super) struct Waiters {
-    /// Woken once, when the log is open.
+    /// Woken once, when a task has opened the log or read cold data.
     openers: Vec<Ticket>,
     producers: Vec<(EndOffset, Ticket)>,
     readers: Vec<Reader>,
@@ -42,7 +42,9 @@ impl Reader {
 impl Waiters {
     /// Wakes `ticket` once the log is open, or will not be.
     pub fn add_opener(&mut self, ticket: Ticket) {
-        self.openers.push(ticket);
+        if self.openers.last() != Some(&ticket) {
+            self.openers.push(ticket);
+        }
     }
 
     /// The log is open, or will not be. Those who came first are woken first, so that what one

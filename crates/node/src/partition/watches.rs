@@ -73,6 +73,14 @@ impl Watches {
         self.0.iter().find(|watch| watch.is_of(session))
     }
 
+    /// An answer has taken the partition from a session's queue and not mentioned it. The next news queues it again.
+    pub fn dequeued(&mut self, session: &ReplicaSession) {
+        self.0
+            .iter_mut()
+            .filter(|watch| watch.is_of(session))
+            .for_each(|watch| watch.queued = None);
+    }
+
     /// Forgets a session, and all that have ended.
     pub fn remove(&mut self, session: &ReplicaSession) {
         self.0.retain(|watch| !watch.is_of(session) && watch.session.strong_count() > 0);

@@ -8,6 +8,7 @@ mod support;
 mod busy;
 mod cleaning;
 mod closing;
+mod cold;
 mod damage;
 mod discarding;
 mod fetch;

@@ -182,7 +182,9 @@ impl Fetch {
         let mut room = Room { bytes: self.bytes_max, is_empty: true, throttled_bytes };
         while let Some(id) = queue.pop_front() {
             let held = call.view.partitions.get(&id).ok_or(PartitionError::NotLeader);
-            match held.and_then(|partition| partition.read_for_replica(&self.session, room)) {
+            match held
+                .and_then(|partition| partition.read_for_replica(&self.session, room, call.out))
+            {
                 Ok(ReplicaNews::Read { read, removed, is_throttled }) => {
                     if is_throttled {
                         throttle.take(read.records.bytes);
@@ -194,6 +196,7 @@ impl Fetch {
                     replica_fetch::set_removed_markers(&mut data, removed);
                     self.mention(id, data);
                 }
+                Ok(ReplicaNews::Cold) => {}
                 Ok(ReplicaNews::Throttled) => throttled.push_back(id),
                 Ok(ReplicaNews::NoRoom) => {
                     queue.push_front(id);

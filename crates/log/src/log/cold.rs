@@ -1,0 +1,109 @@
+//! Reads and checksums data for the first time without the log's lock.
+//!
+//! A read checks each chunk that was not checked since the log was opened (see [`verified`](super::verified)), and
+//! producers would wait for the disk meanwhile. So a broker first asks for the cold chunks of a read, checks them on
+//! another thread, and hands them back. The log then only compares headers, which are in the page cache.
+
+use super::Log;
+use super::scan::{Scanner, Step, WINDOW_WHOLE};
+use super::segment::relative;
+use super::verified::CHUNK_BYTES;
+use crate::disk::DiskFile;
+use crate::error::ReadError;
+use headwater_types::{Offset, buggify};
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+/// A segment with fewer unchecked bytes costs about one read of the disk, and the reader checks it itself.
+const COLD_BYTES_MIN: u64 = 128 * 1024;
+
+/// A part of a segment that was not checked since the log was opened.
+#[derive(Debug)]
+pub struct ColdChunk {
+    file: Arc<dyn DiskFile>,
+    segment: i64,
+    /// The bytes of the segment.
+    size: u64,
+    /// The positions at which the chunk's batches start.
+    part: Range<u64>,
+    /// The batches in here have right checksums. It begins at a batch in front of the chunk.
+    summed: Range<u64>,
+    /// The log, and how often its segments had changed.
+    origin: (Arc<super::LogIdentity>, u64),
+}
+
+impl ColdChunk {
+    /// Reads the chunk and compares its checksums. Needs no lock of the log. It stops at the first problem, which
+    /// [`Log::take_checked`] then meets again and reports.
+    pub fn check(&mut self) {
+        let mut scanner = Scanner::new(&*self.file, self.summed.end, self.size, WINDOW_WHOLE);
+        while self.summed.end < self.part.end
+            && let Ok(Step::Batch(batch)) = scanner.step()
+            && let Ok(true) = scanner.checksum_is_right(&batch)
+        {
+            self.summed.end = batch.end();
+        }
+    }
+}
+
+impl Log {
+    /// The first chunk that a read of so many bytes from an offset would have to check. `None` also if the files cannot be
+    /// read, because the read then reports that.
+    pub fn cold_chunk(&self, from: Offset, bytes: usize) -> Option<ColdChunk> {
+        let segment = match self.active.as_ref().filter(|active| active.base <= from.0) {
+            Some(active) if active.tail.from(from.0).is_some() => return None,
+            Some(active) => active.base,
+            None => *self.sealed.range(..=from.0).next_back()?.0,
+        };
+        let verified = self.verified(segment)?;
+        let is_small =
+            || verified.cold_bytes() < COLD_BYTES_MIN && !buggify::fires("log: data is cold");
+        if !self.log_end.covers(from) || verified.cold_bytes() == 0 || is_small() {
+            return None;
+        }
+        let start = match self.cursors.find(segment, from.0) {
+            Some(position) => position,
+            None => {
+                let entry = self.entry_by_offset(segment, relative(segment, from.0)?).ok()?;
+                entry.map_or(0, |entry| entry.position.into())
+            }
+        };
+        let size = self.segment_size(segment);
+        // A read also looks at the batch behind its last one, and at the last index entry.
+        let end = start.saturating_add(bytes as u64).saturating_add(CHUNK_BYTES).min(size);
+        let chunks = (start / CHUNK_BYTES..end.div_ceil(CHUNK_BYTES)).chain([size / CHUNK_BYTES]);
+        let mut parts =
+            chunks.map(|chunk| chunk * CHUNK_BYTES..size.min((chunk + 1) * CHUNK_BYTES));
+        let part = parts.find(|part| !part.is_empty() && !verified.is_checked(part))?;
+        let entry = self.entry_by_position(segment, part.start.saturating_sub(1)).ok()?;
+        let first = entry.map_or(0, |entry| entry.position.into());
+        let origin = (Arc::clone(&self.identity), self.segment_changes());
+        Some(ColdChunk {
+            file: self.log_file(segment).ok()?,
+            segment,
+            size,
+            part,
+            summed: first..first,
+            origin,
+        })
+    }
+
+    /// Ends the check of a chunk. If segments have changed meanwhile, the chunk stays cold.
+    ///
+    /// # Errors
+    /// When a file cannot be read.
+    pub fn take_checked(&self, chunk: ColdChunk) -> Result<(), ReadError> {
+        let ColdChunk { segment, part, summed, origin: (identity, changes), .. } = chunk;
+        let is_current =
+            Arc::ptr_eq(&identity, &self.identity) && changes == self.segment_changes();
+        match self.verified(segment).filter(|verified| is_current && !verified.is_checked(&part)) {
+            Some(verified) => self.check_chunk(segment, verified, &part, summed),
+            None => Ok(()),
+        }
+    }
+
+    fn segment_changes(&self) -> u64 {
+        self.removals.load(Ordering::SeqCst) + self.sync.truncations.load(Ordering::SeqCst)
+    }
+}

@@ -1,0 +1,60 @@
+//! A task reads and checks the data that was on disk when a log was opened.
+
+use super::damage::damage;
+use super::leader::{all, fetch, fetched, leader, send_record};
+use super::{broker_with_topic, fetch_request, partitions, values};
+use crate::support::{Broker, produce};
+use headwater_protocol::messages::fetch::FetchRequest;
+use headwater_types::ErrorCode;
+
+/// Restarts a broker, opens its logs, and holds the tasks that follow.
+fn restart(broker: &mut Broker) {
+    broker.node.close().expect("a clean stop");
+    broker.kill_and_restart();
+    broker.apply_retention();
+    broker.hold_tasks(true);
+}
+
+#[test]
+fn producers_go_on_while_a_task_checks_cold_data_and_finds_its_damage() {
+    let mut broker = broker_with_topic(&[]);
+    let sizes = [0; 4].map(|_| produce(&mut broker, "t", 0, 5_000));
+    restart(&mut broker);
+    damage(&broker, sizes[0]);
+    let consumer = broker.connect();
+    broker.send_on(consumer, 12, &fetch_request(&[(0, 0)]));
+    produce(&mut broker, "t", 0, 1);
+    assert!(broker.answer_on::<FetchRequest>(consumer, 12).is_none());
+    broker.do_one_task();
+    let response = broker.answer_on::<FetchRequest>(consumer, 12).expect("it was checked");
+    assert_eq!(values(partitions(&response)[0]).len(), 5_000, "the batch before the damage");
+    let response = broker.ask(12, &fetch_request(&[(0, 5_000)]));
+    assert_eq!(partitions(&response)[0].error_code, ErrorCode::CorruptMessage.code());
+}
+
+#[test]
+fn a_consumer_learns_that_cold_data_cannot_be_read() {
+    let mut broker = broker_with_topic(&[]);
+    produce(&mut broker, "t", 0, 20_000);
+    restart(&mut broker);
+    broker.fail_reads(true);
+    broker.hold_tasks(false);
+    let response = broker.ask(12, &fetch_request(&[(0, 0)]));
+    assert_eq!(partitions(&response)[0].error_code, ErrorCode::KafkaStorageError.code());
+}
+
+#[test]
+fn a_follower_gets_cold_data_with_the_fetch_that_waits_when_it_is_checked() {
+    let mut broker = leader(&[]);
+    send_record(&mut broker, &"a".repeat(200_000));
+    fetched(&mut broker, 3, all(1));
+    restart(&mut broker);
+    let first = FetchRequest { session_epoch: 0, ..fetch(&broker, 2, all(0)) };
+    let response = broker.ask(18, &first);
+    assert!(response.responses.is_empty());
+    let session_id = response.session_id;
+    broker.send(18, &FetchRequest { session_id, session_epoch: 1, topics: Vec::new(), ..first });
+    broker.do_one_task();
+    let response = broker.answer::<FetchRequest>(18).expect("it was checked");
+    assert_eq!(values(partitions(&response)[0]).len(), 1);
+}
