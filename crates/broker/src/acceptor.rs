@@ -13,7 +13,7 @@ use std::time::Duration;
 use thiserror::Error;
 use tokio::sync::Notify;
 
-/// How long to let things settle when accepting fails for want of file handles or memory.
+/// How long to wait while file handles, memory or places for connections are lacking.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// A listener could not be opened.
@@ -113,6 +113,7 @@ pub(crate) async fn accept(shared: Arc<Shared>, listener: BoundListener, stop: A
                 let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
                 let view = shared.node.view();
                 named_hosts.look_up(&view.settings.max_connections_per_ip_overrides).await;
+                wait_for_place(&shared).await;
                 let mut settings = shared.node.network_settings();
                 named_hosts.add_to(&mut settings);
                 deal(&shared, &name, (stream, peer), &settings);
@@ -122,6 +123,18 @@ pub(crate) async fn accept(shared: Arc<Shared>, listener: BoundListener, stop: A
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }
+    }
+}
+
+/// Waits until fewer than `max.connections` are open. Further connections stay in the listener's backlog, as in Kafka.
+async fn wait_for_place(shared: &Shared) {
+    let is_full = || shared.places.is_full(&shared.node.network_settings());
+    let kind = "connections that waited for max.connections";
+    if is_full() && shared.repeats.is_news(kind, shared.clock.monotonic_ms()) {
+        tracing::warn!("max.connections are open, so new connections wait until others close");
+    }
+    while is_full() {
+        tokio::time::sleep(ACCEPT_PAUSE).await;
     }
 }
 

@@ -59,6 +59,11 @@ impl Places {
         next.saturating_duration_since(now)
     }
 
+    /// Whether `max.connections` are open.
+    pub fn is_full(&self, settings: &NetworkSettings) -> bool {
+        self.counts.lock().all >= settings.connections_max
+    }
+
     /// Takes a place for a connection from `address`.
     pub fn take(&self, address: IpAddr, settings: &NetworkSettings) -> Result<Place, Refusal> {
         let mut counts = self.counts.lock();

@@ -200,3 +200,19 @@ async fn a_thousand_idle_connections_are_in_nobodys_way() {
     assert!(is_served(&active));
     broker.shutdown().await.expect("stopped cleanly");
 }
+
+#[test]
+fn a_connection_beyond_the_limit_waits_for_a_place() {
+    let broker = headwater_broker::testing::TestBroker::start_with([("max.connections", "1")]);
+    let [first, mut second] =
+        [0; 2].map(|_| TcpStream::connect(broker.bootstrap()).expect("it listens"));
+    second.write_all(&good_frame()).expect("sent");
+    assert!((0..100).all(|_| is_served(&first)));
+    second.set_nonblocking(true).expect("set");
+    let waits = second.read(&mut [0]).expect_err("neither answered nor closed");
+    assert_eq!(waits.kind(), std::io::ErrorKind::WouldBlock);
+    drop(first);
+    second.set_nonblocking(false).expect("set");
+    second.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    assert!(is_answered(&second));
+}
