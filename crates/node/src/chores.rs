@@ -99,7 +99,7 @@ impl Node {
     fn remove_damaged(&self, folder: &Folder) -> Result<(), FolderError> {
         let view = self.view();
         let is_replaced = |id: TopicPartition| match view.partitions.get(&id) {
-            Some(partition) => partition.is_in_sync(),
+            Some(partition) => partition.has_caught_up(),
             None => view.image.topic(id.topic).is_some(),
         };
         let removed = folder.log_folder().remove_damaged(is_replaced)?;

@@ -1,6 +1,6 @@
 //! The fields by which a replica of a partition names itself in a Fetch request.
 //!
-//! A follower fetches with Kafka's own request. Four tagged fields of Headwater's go with it, which no schema of
+//! A follower fetches with Kafka's own request. Five tagged fields of Headwater's go with it, which no schema of
 //! Kafka has (KIP-482):
 //!
 //! * The request carries the incarnation id of the broker's registration. The controller and the brokers know
@@ -9,6 +9,7 @@
 //!   which of them is the newer one.
 //! * Each partition carries how far the follower's log is on stable storage. Kafka has no such field, because
 //!   its replicas count what they have in the page cache.
+//! * A partition says if the follower's log is damaged, so that the leader sends no consumer there.
 //! * Each partition of the answer carries which tombstones compaction may have removed.
 
 use bytes::Bytes;
@@ -26,6 +27,8 @@ const INCARNATION_TAG: u32 = 10_000;
 const NUMBER_TAG: u32 = 10_001;
 /// Tag of the durable end in a partition: an int64, big endian.
 const DURABLE_END_TAG: u32 = 10_000;
+/// Tag that marks a partition as damaged: no bytes.
+const DAMAGED_TAG: u32 = 10_001;
 /// Tag of the removed markers in a partition of an answer: their end and their count, each an int64, big endian.
 const REMOVED_MARKERS_TAG: u32 = 10_000;
 
@@ -94,6 +97,16 @@ pub fn set_durable_end(partition: &mut FetchPartition, end: EndOffset) {
 pub fn durable_end(partition: &FetchPartition) -> Option<EndOffset> {
     let end = partition.unknown_tagged_fields.get(DURABLE_END_TAG)?;
     Some(EndOffset(i64::from_be_bytes(end.as_ref().try_into().ok()?)))
+}
+
+/// Tells the leader that the follower's log is damaged.
+pub fn set_damaged(partition: &mut FetchPartition) {
+    partition.unknown_tagged_fields.insert(DAMAGED_TAG, Bytes::new());
+}
+
+/// Whether the follower's log is damaged.
+pub fn is_damaged(partition: &FetchPartition) -> bool {
+    partition.unknown_tagged_fields.get(DAMAGED_TAG).is_some()
 }
 
 /// Tells the follower which markers compaction may have removed from the leader's log.

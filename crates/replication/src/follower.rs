@@ -45,6 +45,8 @@ pub struct LogPosition {
     pub durable_end: EndOffset,
     /// The latest epoch in the log, with or without records; [`LeaderEpoch::NONE`] if there is none.
     pub latest_epoch: LeaderEpoch,
+    /// Whether some of its records cannot be read.
+    pub is_damaged: bool,
 }
 
 /// What a follower asks of the leader.
@@ -178,8 +180,7 @@ impl Follower {
     /// the follower must not append batches that compaction has changed. To be called for each [`Step::Append`], with the
     /// offsets that the log holds before it.
     pub fn may_miss_markers(&mut self, held: Range<EndOffset>, removed: RemovedMarkers) -> bool {
-        // Compaction changes only committed records.
-        if held.is_empty() || held.end >= removed.end.min(self.leaders_high_watermark) {
+        if held.is_empty() || held.end >= removed.end {
             self.safe_removals = Some(removed.count);
         }
         self.safe_removals != Some(removed.count)

@@ -119,6 +119,7 @@ struct Follower {
     ends: Ends,
     /// It has deleted the records before this offset for good.
     log_start: Offset,
+    is_damaged: bool,
     /// Of the run of the broker that has fetched; `None` if it has not.
     broker_epoch: Option<i64>,
     /// The highest number of its fetches.
@@ -297,7 +298,7 @@ impl Leader {
         let report = FollowerReport { replica, log_end: log.log_end, durable_end: log.durable_end };
         let moved = self.reported(report);
         if let Some(follower) = self.followers.get_mut(&replica) {
-            follower.log_start = log.log_start;
+            (follower.log_start, follower.is_damaged) = (log.log_start, log.is_damaged);
             follower.note_fetch(self.durability, self.own.log, now_ms);
         }
         Ok(Fetched::InStep { moved })
@@ -315,7 +316,9 @@ impl Leader {
 
     /// The followers in sync from which a consumer can read at an offset.
     pub fn followers_with(&self, offset: Offset) -> impl Iterator<Item = BrokerId> {
-        let has = move |one: &Follower| one.log_start <= offset && offset.as_end() <= one.ends.log;
+        let has = move |one: &Follower| {
+            !one.is_damaged && one.log_start <= offset && offset.as_end() <= one.ends.log
+        };
         let in_sync = self.in_sync.confirmed().iter().copied();
         in_sync.filter(move |id| self.followers.get(id).is_some_and(has))
     }

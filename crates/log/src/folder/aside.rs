@@ -33,9 +33,7 @@ impl LogFolder {
     pub fn discard_log(&self, identity: &LogIdentity) -> Result<(), FolderError> {
         let name = deleted_name(&identity.topic, identity.partition, identity.topic_id);
         // An earlier log of the same partition may still have that name.
-        if self.has_folder(&name)? {
-            self.remove_folder(&name)?;
-        }
+        self.remove_if_there(&name)?;
         self.discard_as(identity, &name)
     }
 
@@ -69,6 +67,26 @@ impl LogFolder {
             }
         }
         Ok(removed)
+    }
+
+    /// Removes the damaged replica of one partition, if there is one.
+    ///
+    /// # Errors
+    /// When it cannot be removed.
+    pub fn remove_damaged_log(&self, identity: &LogIdentity) -> Result<(), FolderError> {
+        Ok(self.remove_if_there(&damaged_name(
+            &identity.topic,
+            identity.partition,
+            identity.topic_id,
+        ))?)
+    }
+
+    fn remove_if_there(&self, name: &str) -> Result<(), DiskError> {
+        match self.has_folder(name)?.then(|| self.remove_folder(name)) {
+            // Housekeeping may be removing it too.
+            Some(Err(error)) if !error.is_not_found() => Err(error),
+            _ => Ok(()),
+        }
     }
 
     fn discard_as(&self, identity: &LogIdentity, name: &str) -> Result<(), FolderError> {

@@ -273,6 +273,9 @@ impl Log {
             for at in self.snapshots()? {
                 self.disk.run(&DiskTask::Unlink(self.path(at, FileKind::Snapshot)))?;
             }
+        }
+        // Only the name of a segment tells the next start where an empty log begins.
+        if had_files || start > Offset(0) {
             self.begin_segment(start.0, now_ms)?;
             self.write_epochs()?;
             self.sync_now()?;

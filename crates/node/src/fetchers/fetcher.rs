@@ -246,7 +246,8 @@ impl Fetcher {
     }
 
     /// Tells the leader the positions that have changed, unless that is under way or the next fetch will tell them.
-    pub fn report(&mut self, leader: BrokerId, me: &Me, out: &mut Outbox) {
+    /// The end of a sync comes without the time.
+    pub fn report(&mut self, leader: BrokerId, me: &Me, now: Option<Now>, out: &mut Outbox) {
         if self.reports != Flight::Idle || self.records == Flight::Idle || !self.is_reachable() {
             return;
         }
@@ -258,7 +259,6 @@ impl Fetcher {
                     self.reported.insert(*id, next.fetch);
                 }
                 Some(Ok(None)) => drop(self.due.insert(*id)),
-                // The next fetch or report tells it.
                 Some(Err(Busy)) => return true,
                 None => {}
             }
@@ -267,6 +267,10 @@ impl Fetcher {
         if !self.reported.is_empty() {
             let request = topics.into_request(me, 0, 0);
             self.reports = self.ask(leader, PeerConnection::Reports, request, out);
+        } else if !self.changed.is_empty() {
+            // Only busy partitions are left, and a producer may wait for them.
+            let at_ms = now.map(|now| now.monotonic_ms.saturating_add(BUSY_MS));
+            out.push(Effect::Replicate { leader, at_ms });
         }
     }
 

@@ -122,6 +122,7 @@ impl Node {
         self.report_changes(out);
         if let Some(fetcher) = self.fetchers.by_leader.lock().get_mut(&leader) {
             fetcher.fetch(leader, &me, &view.settings, now, out);
+            fetcher.report(leader, &me, Some(now), out);
         }
     }
 
@@ -143,7 +144,7 @@ impl Node {
         let Some(me) = Me::of(&view.image, self.me(), self.incarnation()) else { return };
         for (leader, fetcher) in self.fetchers.by_leader.lock().iter_mut() {
             fetcher.note_changed(&changed);
-            fetcher.report(*leader, &me, out);
+            fetcher.report(*leader, &me, None, out);
         }
     }
 
@@ -200,7 +201,7 @@ impl Node {
         let Some(me) = Me::of(&view.image, self.me(), self.incarnation()) else { return };
         match connection {
             PeerConnection::Records => fetcher.fetch(leader, &me, &view.settings, now, out),
-            PeerConnection::Reports => fetcher.report(leader, &me, out),
+            PeerConnection::Reports => fetcher.report(leader, &me, Some(now), out),
         }
     }
 }

@@ -42,6 +42,9 @@ impl Topics {
             ..FetchPartition::default()
         };
         replica_fetch::set_durable_end(&mut partition, fetch.log.durable_end);
+        if fetch.log.is_damaged {
+            replica_fetch::set_damaged(&mut partition);
+        }
         match self.0.last_mut() {
             Some(topic) if topic.topic_id == id.topic => topic.partitions.push(partition),
             _ => self.0.push(FetchTopic {

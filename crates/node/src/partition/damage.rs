@@ -20,6 +20,7 @@ impl Partition {
     pub(super) fn note_damage(&self, log: &Log) {
         for damage in log.take_new_damage() {
             self.facts.note(Fact::LogDamaged { replica: self.replica(), damage });
+            self.notify_fetcher();
         }
     }
 }

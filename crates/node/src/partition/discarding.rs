@@ -109,9 +109,9 @@ impl Partition {
         is_due
     }
 
-    /// Whether the metadata counts this replica as in sync.
-    pub(crate) fn is_in_sync(&self) -> bool {
-        self.state.lock().image.isr.contains(&self.me)
+    /// Whether the replica has joined the in-sync set as a follower since the broker started, and is still in it.
+    pub(crate) fn has_caught_up(&self) -> bool {
+        self.state.lock().has_caught_up
     }
 }
 
@@ -120,6 +120,8 @@ impl State {
     pub(super) fn review_discard(&mut self, new: &PartitionImage, me: BrokerId) {
         let stays =
             new.leader_epoch == self.image.leader_epoch && reason_in(&self.image, me).is_none();
+        let joins = !self.image.isr.contains(&me) && new.leader != Some(me);
+        self.has_caught_up = new.isr.contains(&me) && (self.has_caught_up || joins);
         self.discard = reason_in(new, me).or(self.discard.filter(|_| stays));
     }
 

@@ -74,6 +74,13 @@ impl Partition {
         }
     }
 
+    /// Makes the log start durable, and then tells it to the leader.
+    pub(super) fn report_start(self: &Arc<Self>, out: &mut Outbox) {
+        if let Some(fetchers) = self.fetchers.upgrade() {
+            fetchers.write_start(self, out);
+        }
+    }
+
     /// The entry for the next fetch. `None` while this broker does not follow one, and until the log is
     /// open: its opening begins then, and ends with an [`Effect::Replicate`](crate::Effect::Replicate).
     ///
@@ -134,7 +141,7 @@ impl Partition {
         let end_of = |epoch| {
             log.epoch_end(epoch).map(|known| EpochEnd { epoch: known.epoch, end: known.end })
         };
-        let committed = follower.high_watermark();
+        let before = follower.clone();
         match follower.answered(fetch, answer, position, end_of) {
             Step::Ignore => {}
             Step::Append { epoch_max, log_start } => {
@@ -159,10 +166,8 @@ impl Partition {
                     let high_watermark = follower.high_watermark();
                     log.delete_records(log_start.min(high_watermark.next()), high_watermark)?;
                 }
-                if log_start.min(log.log_start()) > position.log_start
-                    && let Some(fetchers) = self.fetchers.upgrade()
-                {
-                    fetchers.write_start(self, out);
+                if log_start.min(log.log_start()) > position.log_start {
+                    self.report_start(out);
                 }
                 if durability(config) == Durability::Fsync {
                     self.list_if_dirty(serving);
@@ -175,12 +180,14 @@ impl Partition {
                     && !image.elr.contains(&self.me)
                     && (end < log.log_start().as_end()
                         || log.may_be_compacted_behind(end)
-                        || config.cleanup_policy.compact && end < committed) =>
+                        || config.cleanup_policy.compact && end < before.high_watermark()) =>
             {
+                *follower = before;
                 state.discard = Some(DiscardReason::CannotBeCut);
             }
             // The checkpoints and the journal know no start that goes back.
             Step::StartAt { start } if start < log.log_start() => {
+                *follower = before;
                 state.discard = Some(DiscardReason::CannotBeCut);
             }
             Step::Truncate { end } => {
@@ -258,6 +265,7 @@ fn position_of(Serving { log, durable_start, .. }: &Serving) -> LogPosition {
         log_start: log.log_start().min(*durable_start),
         log_end: log.log_end(),
         durable_end: log.durable_end(),
+        is_damaged: log.damage().is_some(),
         latest_epoch: log.latest_epoch().unwrap_or(LeaderEpoch::NONE),
     }
 }

@@ -112,6 +112,9 @@ impl Partition {
         };
         if count > 0 {
             self.facts.note(Fact::SegmentsRemoved { replica: self.replica(), count, bytes });
+            if self.state.lock().followed(self.me).is_some() {
+                self.report_start(out);
+            }
         }
         outcome
     }
@@ -202,7 +205,9 @@ impl Partition {
     fn delete_files(&self) -> Result<(), FolderError> {
         // The topic's id is drawn at random and never used again.
         let unique = Uuid(self.id.topic.0);
-        self.folder.load().log_folder().delete_log(&self.identity(), unique)
+        let (folder, identity) = (self.folder(), self.identity());
+        folder.log_folder().delete_log(&identity, unique)?;
+        folder.log_folder().remove_damaged_log(&identity)
     }
 
     /// What a folder's checkpoint is to say of it. `None` if the log is not open, so that the checkpoint

@@ -224,6 +224,8 @@ struct State {
     discard: Option<DiscardReason>,
     /// Whether the partition is offline because its files are too damaged to be opened.
     is_unusable: bool,
+    /// Whether the replica is in sync because it has caught up with another leader, and not by an election.
+    has_caught_up: bool,
     image: PartitionImage,
     config: Arc<TopicConfig>,
     waiters: Waiters,
@@ -260,6 +262,7 @@ impl Partition {
                 task: None,
                 discard: discarding::reason_in(&image, me),
                 is_unusable: false,
+                has_caught_up: false,
                 image,
                 config,
                 waiters: Waiters::default(),

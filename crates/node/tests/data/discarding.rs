@@ -138,7 +138,7 @@ fn a_replica_whose_removal_the_broker_has_not_seen_is_kept_and_listed() {
 
 /// A leader of three committed batches, of which the second is damaged.
 fn damaged_leader() -> Broker {
-    let mut broker = leader(&[]);
+    let mut broker = leader(&[("unclean.leader.election.enable", "true")]);
     for _ in 0..3 {
         send_record(&mut broker, "a long value");
     }
@@ -173,6 +173,20 @@ fn a_damaged_leader_hands_over_and_copies_its_log_anew() {
 }
 
 #[test]
+fn damaged_files_outlive_an_unclean_election_but_not_their_topic() {
+    let mut broker = damaged_leader();
+    error_of_consumer(&mut broker);
+    ticks(&mut broker);
+    for replica in [2, 3] {
+        broker.command(Command::FenceBroker(BrokerId(replica)));
+    }
+    broker.node.keep_house(broker.now, &mut Outbox::new());
+    assert_eq!((image(&broker).leader, folders(&broker)), (Some(ME), vec!["damaged".into()]));
+    broker.delete_topic("t");
+    assert_eq!(folders(&broker), [""; 0]);
+}
+
+#[test]
 fn the_last_replica_in_sync_keeps_its_damaged_log() {
     let mut broker = damaged_leader();
     for replica in [2, 3] {
@@ -198,7 +212,8 @@ fn a_follower_that_may_have_missed_a_tombstone_copies_its_log_anew() {
     set_in_sync(&mut broker, &[LEADER]);
     send(&mut broker, compacted(2, 2, 1));
     assert_eq!(ends(&broker).0, 3, "it has seen the removed tombstones");
-    send(&mut broker, compacted(3, 50, 2));
+    // A leader that has just restarted may know only an old high watermark.
+    send(&mut broker, PartitionData { high_watermark: 0, ..compacted(3, 50, 2) });
     ticks(&mut broker);
     assert_eq!(discards(&broker), [DiscardReason::MissedMarkers]);
     for offset in 0..4 {
@@ -214,6 +229,7 @@ fn a_cut_into_committed_records_of_a_compacted_log_discards_it() {
     set_in_sync(&mut broker, &[LEADER]);
     let diverging_epoch = EpochEndOffset { epoch: 0, end_offset: 2, ..EpochEndOffset::default() };
     send(&mut broker, PartitionData { diverging_epoch, ..quiet() });
+    assert_eq!(ends(&broker), (3, 3), "the next leader must not find the cut harmless");
     ticks(&mut broker);
     assert_eq!(discards(&broker), [DiscardReason::CannotBeCut]);
     assert_eq!(asked(&take(&mut broker, PeerConnection::Records)).fetch_offset, 0);

@@ -130,7 +130,9 @@ fn a_follower_begins_anew_where_the_leader_has_deleted_what_it_needs() {
     let ask = take(&mut broker, PeerConnection::Records);
     let error_code = ErrorCode::OffsetOutOfRange.code();
     answer(&mut broker, &ask, PartitionData { error_code, log_start_offset: 40, ..quiet() });
-    assert_eq!(ends(&broker), (40, 40));
+    broker.asks.clear();
+    broker.restart(broker.disk.crash(|_| headwater_log::Fate::Lost));
+    assert_eq!(ends(&broker), (40, 40), "as a leader it must not give offsets out again");
     let next = take(&mut broker, PeerConnection::Records);
     let data = records(placed(&broker, "a", 40, 0), 41);
     answer(&mut broker, &next, data);

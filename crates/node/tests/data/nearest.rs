@@ -37,7 +37,10 @@ fn a_leader_names_a_follower_in_sync_in_the_consumers_rack() {
     assert_eq!(read(&mut broker, "rack-3", 0), (0, 3, 0));
     assert_eq!(read(&mut broker, "rack-3", 2), (ErrorCode::OffsetOutOfRange.code(), -1, 0));
     broker.command(Command::FenceBroker(BrokerId(3)));
-    for rack in ["", "rack-1", "rack-3", "rack-9"] {
+    let mut damaged = fetch(&broker, 2, all(1));
+    headwater_node::replica_fetch::set_damaged(&mut damaged.topics[0].partitions[0]);
+    broker.send_on(follower, 18, &damaged);
+    for rack in ["", "rack-1", "rack-2", "rack-3", "rack-9"] {
         assert_eq!(read(&mut broker, rack, 0), (0, -1, 1), "{rack}");
     }
 }

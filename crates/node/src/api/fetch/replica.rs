@@ -130,6 +130,7 @@ impl Fetch {
             log_end: EndOffset(named.fetch_offset),
             durable_end: replica_fetch::durable_end(named).unwrap_or_default(),
             latest_epoch: LeaderEpoch(named.last_fetched_epoch),
+            is_damaged: replica_fetch::is_damaged(named),
         };
         let read = ReplicaRead {
             partition: id,
