@@ -237,6 +237,7 @@ fn the_cuts_of_one_answer_share_their_syncs_and_survive_a_power_cut() {
         let data = records(placed(&broker, "a", offset, 0), 0);
         answer_all(&mut broker, data);
     }
+    broker.disk.allow_file_system_syncs();
     let before = broker.disk.syncs();
     let diverging_epoch = EpochEndOffset { epoch: 0, end_offset: 1, ..EpochEndOffset::default() };
     answer_all(&mut broker, PartitionData { diverging_epoch, ..quiet() });

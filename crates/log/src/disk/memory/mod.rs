@@ -48,6 +48,11 @@ impl MemoryDisk {
         change(&mut self.state.lock().failures);
     }
 
+    /// Lets one sync cover a whole log folder, as Linux can. A new disk cannot, because such syncs would hide missing ones.
+    pub fn allow_file_system_syncs(&self) {
+        self.state.lock().syncs_file_system = true;
+    }
+
     /// Operations seen so far: the ordinal of the next one.
     pub fn operations(&self) -> u64 {
         self.state.lock().operations
@@ -222,7 +227,11 @@ impl Disk for MemoryDisk {
             DiskTask::Commit(commit) => commit.run(),
             DiskTask::Reclaim(reclaim) => reclaim.run(),
             DiskTask::SyncFileSystem(folder) => {
-                Err(DiskError::new("sync", folder, io::ErrorKind::Unsupported))
+                let mut state = self.state.lock();
+                match state.syncs_file_system {
+                    true => state.sync_below(folder),
+                    false => Err(DiskError::new("sync", folder, io::ErrorKind::Unsupported)),
+                }
             }
         }
     }

@@ -22,6 +22,8 @@ pub(super) struct State {
     pub operations: u64,
     pub syncs: u64,
     pub writes: u64,
+    /// Whether one sync can cover a whole log folder.
+    pub syncs_file_system: bool,
     /// Whether an operation met [`FailurePlan::all_from`].
     pub lost_power: bool,
     pub failures: FailurePlan,
@@ -46,6 +48,7 @@ impl Default for State {
             operations: 0,
             syncs: 0,
             writes: 0,
+            syncs_file_system: false,
             lost_power: false,
             failures: FailurePlan::default(),
             submitted: VecDeque::new(),
@@ -206,6 +209,23 @@ impl State {
         if let Some(trace) = &mut self.trace {
             trace.steps.push(TraceStep::FolderSynced(folder));
         }
+        Ok(())
+    }
+
+    /// Syncs a folder and all below it. That counts as one sync.
+    pub fn sync_below(&mut self, folder: &Path) -> Result<(), DiskError> {
+        let before = self.syncs;
+        let mut left: Vec<Node> = self.now.resolve(folder).into_iter().collect();
+        while let Some(node) = left.pop() {
+            match node {
+                Node::File(file) => self.sync_file(file, folder)?,
+                Node::Folder(id) => {
+                    left.extend(self.now.children(id).map(|(_, child)| child));
+                    self.sync_folder(id, folder)?;
+                }
+            }
+        }
+        self.syncs = before + 1;
         Ok(())
     }
 
