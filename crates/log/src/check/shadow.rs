@@ -52,7 +52,7 @@ impl Shadow {
         self.was_compacted |= i64::from(head.count) < head.last - head.base + 1;
         self.aborted.extend(self.producers.replay(head, marker));
         self.epochs.assign(head.epoch, head.base);
-        self.active.note(&[*head], head.size, &self.config);
+        self.active.note(head, &self.config);
     }
 
     /// Whether a line of a snapshot says what the batches between two offsets did. What happened

@@ -7,7 +7,7 @@
 
 use super::Log;
 use super::append_rules::PlacedBatch;
-use super::head::{HEAD_BYTES, Head};
+use super::head::HEAD_BYTES;
 use super::marker::Marker;
 use super::names::FileKind;
 use super::producer_state::{KnownBatch, Staged, Verdict};
@@ -321,18 +321,18 @@ impl Log {
         staged: Staged,
         now_ms: i64,
     ) -> u64 {
-        let heads: Vec<Head> = batches.iter().map(|batch| batch.head).collect();
+        let heads = || batches.iter().map(|batch| &batch.head);
         let aborted = self.producers.commit(staged);
         if let Some(active) = &mut self.active {
-            active.note(&heads, bytes, &self.config);
+            heads().for_each(|head| active.note(head, &self.config));
             active.aborted.extend(aborted);
             active.modified_ms = now_ms;
         }
-        for head in &heads {
+        for head in heads() {
             self.epochs_dirty |= self.epochs.assign(head.epoch, head.base);
             self.log_end = self.log_end.max(EndOffset::after(Offset(head.last)));
         }
-        let records = heads.iter().map(|head| u64::try_from(head.count).unwrap_or(0)).sum();
+        let records = heads().map(|head| u64::try_from(head.count).unwrap_or(0)).sum();
         self.sync.note_written(records, bytes, now_ms);
         records
     }

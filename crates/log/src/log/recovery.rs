@@ -436,7 +436,7 @@ impl Log {
             active.aborted.extend(replay(&mut self.producers, batch, scanner)?);
         }
         self.epochs_dirty |= self.epochs.assign(head.epoch, head.base);
-        active.note(&[*head], head.size, &self.config);
+        active.note(head, &self.config);
         self.log_end = EndOffset::after(Offset(head.last));
         Ok(())
     }
@@ -520,7 +520,7 @@ impl Log {
             if active.relative(batch.head.last).is_none() {
                 break;
             }
-            active.note(&[batch.head], batch.head.size, &config);
+            active.note(&batch.head, &config);
         }
         active.note_largest_timestamp();
         let kinds = [

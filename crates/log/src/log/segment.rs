@@ -105,12 +105,17 @@ impl Active {
     /// Whether a new segment must be begun before something is appended.
     pub fn must_roll(&self, incoming: &Incoming, config: &LogConfig, now_ms: i64) -> bool {
         let limit = u64::from(config.segment_bytes).saturating_sub(incoming.bytes as u64);
-        let entries_max = |entry_bytes| config.segment_index_bytes as usize / entry_bytes;
         self.size > limit
             || self.size > 0 && self.is_old(incoming.largest_timestamp, config, now_ms)
-            || self.offsets.len() >= entries_max(offset_index::ENTRY_BYTES)
-            || self.times.len() >= entries_max(time_index::ENTRY_BYTES)
+            || self.are_indexes_full(config)
             || self.relative(incoming.last).is_none()
+    }
+
+    /// The time index keeps its last place for the entry that closes the segment.
+    fn are_indexes_full(&self, config: &LogConfig) -> bool {
+        let entries_max = |entry_bytes| config.segment_index_bytes as usize / entry_bytes;
+        self.offsets.len() >= entries_max(offset_index::ENTRY_BYTES)
+            || self.times.len() + 1 >= entries_max(time_index::ENTRY_BYTES)
     }
 
     fn is_old(&self, largest_timestamp: i64, config: &LogConfig, now_ms: i64) -> bool {
@@ -133,25 +138,22 @@ impl Active {
         spread as i64 % limit
     }
 
-    /// Notes what was appended together, in the indexes too.
-    pub fn note(&mut self, heads: &[Head], bytes: usize, config: &LogConfig) {
-        let Some(last) = heads.last() else { return };
-        // The first batch with the largest timestamp counts.
-        for head in heads {
-            let largest = self.largest.map_or(-1, |(timestamp, _)| timestamp);
-            // One that was emptied has none to find.
-            if head.count > 0 && head.max_timestamp > largest {
-                self.largest = Some((head.max_timestamp, head.last));
-            }
-            let unindexed = head.unindexed_timestamp().unwrap_or(-1);
-            self.unindexed_timestamp = self.unindexed_timestamp.max(unindexed);
+    /// Notes a batch that was appended, in the indexes too.
+    pub fn note(&mut self, head: &Head, config: &LogConfig) {
+        // The first batch with the largest timestamp counts. One that was emptied has none to find.
+        if head.count > 0 && head.max_timestamp > self.largest_timestamp() {
+            self.largest = Some((head.max_timestamp, head.last));
         }
+        let unindexed = head.unindexed_timestamp().unwrap_or(-1);
+        self.unindexed_timestamp = self.unindexed_timestamp.max(unindexed);
         if self.size == 0 {
-            self.first_timestamp = heads.iter().map(Head::largest_timestamp).max();
+            self.first_timestamp = Some(head.largest_timestamp());
         }
-        if self.bytes_since_index > config.index_interval_bytes as usize {
-            let relative = self.relative(last.last);
-            // A recovery that begins at an entry for several batches walks them one by one.
+        if self.bytes_since_index > config.index_interval_bytes as usize
+            && !self.are_indexes_full(config)
+        {
+            let relative = self.relative(head.last);
+            // Earlier versions wrote one entry for several batches, and a recovery walks them one by one.
             let known = self.offsets.last().map(|last| last.relative);
             if let (Some(relative), Ok(position)) = (relative, u32::try_from(self.size))
                 && known.is_none_or(|known| known < relative)
@@ -161,8 +163,8 @@ impl Active {
             self.note_largest_timestamp();
             self.bytes_since_index = 0;
         }
-        self.bytes_since_index += bytes;
-        self.size += bytes as u64;
+        self.bytes_since_index += head.size;
+        self.size += head.size as u64;
     }
 
     /// Gives the time index its last entry, before the segment is closed.

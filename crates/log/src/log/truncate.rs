@@ -155,7 +155,7 @@ impl Log {
         let config = Arc::clone(&self.config);
         let mut end = EndOffset(base);
         self.walk(base, active.size, |batch, _| {
-            active.note(&[batch.head], batch.head.size, &config);
+            active.note(&batch.head, &config);
             end = EndOffset::after(Offset(batch.head.last));
             Ok(Walk::On)
         })?;

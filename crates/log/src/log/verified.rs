@@ -532,7 +532,7 @@ impl Log {
                 break;
             }
             model.size = batch.position;
-            model.note(&[batch.head], batch.head.size, &self.config);
+            model.note(&batch.head, &self.config);
         }
         if let Some(active) = self.active.as_ref().filter(|active| active.base == segment) {
             let _ = active.verified.index_anew.set(model.offsets);

@@ -182,3 +182,17 @@ fn the_old_calls_still_work() {
     let refused = log.append_as_follower(vec![placed(1, 1)], T0).unwrap_err();
     assert_eq!(refused.code(), ErrorCode::UnknownServerError);
 }
+
+#[test]
+fn a_follower_indexes_each_batch_as_its_leader_did() {
+    let config = LogConfig { segment_bytes: 1 << 20, index_interval_bytes: 100, ..small() };
+    let [mut leader, mut follower] = [0; 2].map(|_| new_log(config.clone()));
+    led(&mut leader.1, 1, 20);
+    let batches = (0..20).map(|base| placed(base, 1)).collect();
+    follower.1.append_fetched(batches, LeaderEpoch(1), T0).unwrap();
+    let [led, followed] = [leader, follower].map(|(disk, mut log)| {
+        log.close_clean().unwrap();
+        read_whole(&disk, &folder().join("00000000000000000000.index"), 1 << 20).unwrap().unwrap()
+    });
+    assert_eq!((followed.len(), followed), (19 * 8, led));
+}

@@ -173,7 +173,7 @@ impl Output {
     }
 
     fn add(&mut self, head: &Head, bytes: &[u8]) -> Result<(), DiskError> {
-        self.model.note(&[*head], head.size, &self.config);
+        self.model.note(head, &self.config);
         self.file.push(bytes)
     }
 
