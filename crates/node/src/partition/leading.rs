@@ -220,7 +220,7 @@ impl Partition {
     }
 }
 
-fn out_of_range(log: &Log, offset: Offset) -> ReadError {
+pub(super) fn out_of_range(log: &Log, offset: Offset) -> ReadError {
     ReadError::OutOfRange { offset, start: log.log_start(), end: log.log_end() }
 }
 

@@ -554,6 +554,10 @@ impl Serving {
     /// Reads committed records for a consumer.
     fn read(&self, request: &ReadRequest) -> Result<PartitionRead, PartitionError> {
         let ends = self.ends();
+        if self.log.latest_epoch().is_some_and(|latest| latest < request.last_fetched_epoch) {
+            // As in Kafka: the consumer's position is not one of this log.
+            return Err(leading::out_of_range(&self.log, request.offset).into());
+        }
         let divergence = divergence(&self.log, request);
         let mut read = PartitionRead { divergence, ..ends.without_records(request.offset) };
         if read.divergence.is_some() {

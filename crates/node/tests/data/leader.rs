@@ -453,3 +453,11 @@ fn a_follower_in_another_epoch_learns_that() {
         assert_eq!(partitions(&response)[0].error_code, error.code(), "epoch {epoch}");
     }
 }
+
+#[test]
+fn a_consumer_whose_last_record_is_of_an_unknown_epoch_is_out_of_range() {
+    let mut request = fetch_request(&[(0, 0)]);
+    request.topics[0].partitions[0].last_fetched_epoch = 7;
+    let response = leader(&[]).ask(12, &request);
+    assert_eq!(partitions(&response)[0].error_code, ErrorCode::OffsetOutOfRange.code());
+}
