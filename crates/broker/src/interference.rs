@@ -10,6 +10,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+/// How often a paused task looks whether it may go on.
+const LOOK_EVERY: Duration = Duration::from_millis(5);
+
 /// The wishes of a test. They outlive the broker, so that they hold for the next one on its folder.
 #[derive(Debug, Default)]
 pub(crate) struct Interference {
@@ -53,6 +56,13 @@ impl Interference {
 
     pub fn is_paused(&self) -> bool {
         self.paused.load(Ordering::Acquire)
+    }
+
+    /// Waits while the broker is paused.
+    pub async fn until_resumed(&self) {
+        while self.is_paused() {
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
     }
 
     pub fn kill(&self, killed: bool) {

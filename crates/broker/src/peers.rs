@@ -115,7 +115,11 @@ async fn serve(shared: &Weak<Shared>, mut errands: mpsc::UnboundedReceiver<Erran
 async fn carry(shared: Weak<Shared>, mut asks: mpsc::UnboundedReceiver<Box<Ask>>) {
     let (mut connection, mut last) = (None, 0);
     let mut next = next_ask(&mut asks, &mut last).await;
+    let Some(interference) = shared.upgrade().map(|shared| Arc::clone(&shared.interference)) else {
+        return;
+    };
     while let Some(ask) = next.take() {
+        interference.until_resumed().await;
         let Some(address) = shared.upgrade().map(|shared| shared.node.address_of(ask.broker))
         else {
             return;

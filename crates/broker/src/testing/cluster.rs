@@ -2,10 +2,15 @@
 
 use super::port::Port;
 use super::{TestBroker, must};
-use std::time::Duration;
+use headwater_metadata::image::Image;
+use headwater_types::{BrokerId, PartitionIndex};
+use std::time::{Duration, Instant};
 
 /// How often a cluster is asked whether it is complete.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
+
+/// A test that has waited so long for its cluster fails.
+const WAIT_MAX: Duration = Duration::from_secs(300);
 
 /// A cluster whose brokers a test controls, each like a [`TestBroker`] of its own. Dropped, it is gone with
 /// all its data.
@@ -18,7 +23,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(5);
 /// cluster.broker(2).kill();
 /// // ... the others go on, as long as most are left ...
 /// cluster.broker(2).restart();
-/// cluster.wait_until_active();
+/// cluster.wait_until_in_sync();
 /// ```
 ///
 /// Topics have as many replicas as there are brokers, at most three, unless a test wants another number.
@@ -65,15 +70,8 @@ impl TestCluster {
             ];
             TestBroker::new(own.into_iter().chain(settings.iter().copied()), Some(controller))
         });
-        let mut members: Vec<TestBroker> = members.collect();
-        // Each start waits for the other brokers.
-        std::thread::scope(|scope| {
-            for member in &mut members {
-                scope.spawn(|| member.restart());
-            }
-        });
-        let cluster = Self { brokers: members, _controllers: controllers };
-        cluster.wait_until_active();
+        let mut cluster = Self { brokers: members.collect(), _controllers: controllers };
+        cluster.start_stopped();
         cluster
     }
 
@@ -96,19 +94,74 @@ impl TestCluster {
         }
     }
 
-    /// Waits until all brokers that run know each other as active, and none of those that do not run.
-    pub fn wait_until_active(&self) {
-        let expected = self.brokers.iter().map(TestBroker::is_running).collect::<Vec<_>>();
-        for broker in &self.brokers {
-            while !broker.knows_active(&expected) {
-                std::thread::park_timeout(LOOK_EVERY);
+    /// Starts all brokers that are down, side by side, and waits until they are active.
+    ///
+    /// # Panics
+    /// A broker cannot be started.
+    #[track_caller]
+    pub fn start_stopped(&mut self) {
+        std::thread::scope(|scope| {
+            for broker in self.brokers.iter_mut().filter(|broker| broker.running.is_none()) {
+                scope.spawn(|| broker.restart());
             }
-        }
+        });
+        self.wait_until_active();
+    }
+
+    /// Puts the clocks of all brokers forward: see [`TestBroker::advance`]. Sessions at the controller do not age.
+    pub fn advance(&self, by: Duration) {
+        self.brokers.iter().for_each(|broker| broker.advance(by));
+    }
+
+    /// Waits until the brokers that run know each other as active, and all that are down or paused as fenced.
+    ///
+    /// # Panics
+    /// That has not happened after five minutes.
+    #[track_caller]
+    pub fn wait_until_active(&self) {
+        self.wait_until("agree on who is active", |image| {
+            (1..).zip(&self.brokers).all(|(node, broker)| {
+                image.broker(BrokerId(node)).is_some_and(|own| !own.fenced)
+                    == broker.image().is_some()
+            })
+        });
+    }
+
+    /// Also waits until all replicas on the active brokers are in sync.
+    ///
+    /// # Panics
+    /// That has not happened after five minutes.
+    #[track_caller]
+    pub fn wait_until_in_sync(&self) {
+        self.wait_until_active();
+        self.wait_until("get in sync", |image| {
+            let mut partitions = image.topics().flat_map(|topic| topic.partitions());
+            partitions.all(|(_, one)| {
+                one.replicas.iter().all(|id| one.isr.contains(id) || !image.is_active(*id))
+            })
+        });
     }
 
     /// The `node.id` of the broker that leads a partition. `None` if there is no leader.
     pub fn leader(&self, topic: &str, partition: i32) -> Option<usize> {
-        let leader = self.brokers.iter().find_map(|broker| broker.leader(topic, partition))?;
+        let images = self.brokers.iter().filter_map(TestBroker::image);
+        let newest = images.max_by_key(|image| image.position())?;
+        let leader = newest.topic_named(topic)?.partition(PartitionIndex(partition))?.leader?;
         usize::try_from(leader.0).ok()
+    }
+
+    /// Waits until the brokers that run have the same metadata, and it is as wanted.
+    #[track_caller]
+    fn wait_until(&self, goal: &str, is_reached: impl Fn(&Image) -> bool) {
+        let began = Instant::now();
+        loop {
+            let images: Vec<_> = self.brokers.iter().filter_map(TestBroker::image).collect();
+            let newest = images.iter().map(|image| image.position()).max();
+            if images.iter().all(|image| Some(image.position()) == newest && is_reached(image)) {
+                return;
+            }
+            assert!(began.elapsed() < WAIT_MAX, "the brokers do not {goal}; does a majority run?");
+            std::thread::park_timeout(LOOK_EVERY);
+        }
     }
 }

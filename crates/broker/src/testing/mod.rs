@@ -33,7 +33,6 @@ pub use cluster::TestCluster;
 pub use disk::DiskState;
 pub use files::demand_sound_files;
 pub use headwater_types::ErrorCode;
-use headwater_types::{BrokerId, PartitionIndex};
 pub use refusal::Api;
 pub(crate) use refusal::refuse;
 
@@ -42,6 +41,7 @@ use crate::mailbox::Message;
 use crate::options::BrokerOptions;
 use crate::{Broker, ServerConfig};
 use disk::{DiskFaults, FaultyDisk};
+use headwater_metadata::image::Image;
 use port::Port;
 use std::fmt::Display;
 use std::path::Path;
@@ -121,6 +121,11 @@ impl TestBroker {
         &self.bootstrap
     }
 
+    /// Where a running broker serves metrics and readiness, if it was started with `metrics.listener`.
+    pub fn metrics_address(&self) -> Option<std::net::SocketAddr> {
+        self.running.as_ref()?.metrics_address()
+    }
+
     /// Where the broker keeps its data.
     pub fn folder(&self) -> &Path {
         self.folder.path()
@@ -168,6 +173,7 @@ impl TestBroker {
     }
 
     /// Has the broker hang: connections stay open, and nothing is read from them nor sent on them.
+    /// In a cluster it sends no heartbeats and copies no records, but its controller goes on voting.
     pub fn pause(&self) {
         self.interference.pause(true);
     }
@@ -203,8 +209,20 @@ impl TestBroker {
         self.interference.kill(false);
     }
 
+    /// Kills the broker and empties its folder, as if its disk had been replaced.
+    ///
+    /// # Panics
+    /// There is no new folder.
+    #[track_caller]
+    pub fn lose_disk(&mut self) {
+        self.kill();
+        must("remove its folder", std::fs::remove_dir_all(self.folder()));
+        must("make a new folder", std::fs::create_dir(self.folder()));
+    }
+
     /// Starts the broker again on its folder and port, after a clean stop if it runs. The clocks stay
-    /// where they are, and so do the faults.
+    /// where they are, and so do the faults. In a cluster this waits for a majority of the brokers:
+    /// [`TestCluster::start_stopped`] starts several at once.
     ///
     /// # Panics
     /// It cannot be stopped or started.
@@ -231,23 +249,9 @@ impl TestBroker {
         })
     }
 
-    fn is_running(&self) -> bool {
-        self.running.is_some()
-    }
-
-    /// Whether a running broker takes those brokers for active that are, by `node.id` from 1 on.
-    fn knows_active(&self, expected: &[bool]) -> bool {
-        self.running.as_ref().and_then(Broker::image).is_none_or(|image| {
-            (1..).zip(expected).all(|(node, &is_active)| {
-                image.broker(BrokerId(node)).is_some_and(|broker| !broker.fenced) == is_active
-            })
-        })
-    }
-
-    /// The leader of a partition, as this broker knows it.
-    fn leader(&self, topic: &str, partition: i32) -> Option<BrokerId> {
-        let image = self.running.as_ref()?.image()?;
-        image.topic_named(topic)?.partition(PartitionIndex(partition))?.leader
+    /// The broker's metadata, unless it is down or paused.
+    fn image(&self) -> Option<Arc<Image>> {
+        self.running.as_ref().filter(|_| !self.interference.is_paused())?.image()
     }
 
     fn look_again(&self) {
