@@ -6,6 +6,7 @@
 use crate::acceptor::{BoundListener, ListenError, bind};
 use crate::metrics;
 use crate::options::{GetLogLevel, SetLogLevel};
+use crate::readiness;
 use crate::shared::Shared;
 use headwater_node::{CompactError, Outbox};
 use http_body_util::{BodyExt, Full, Limited};
@@ -120,9 +121,11 @@ async fn answer(
             }
             response
         }
-        // Alive is whoever can say so.
         (&Method::GET, "/healthz") => text(StatusCode::OK, "ok\n"),
-        (&Method::GET, "/readyz") => ready(&shared),
+        (&Method::GET, "/readyz") => match readiness::obstacle(&shared) {
+            Some(obstacle) => text(StatusCode::SERVICE_UNAVAILABLE, obstacle + "\n"),
+            None => text(StatusCode::OK, "ready\n"),
+        },
         (&Method::GET, "/log-level") => match log_level.get {
             Some(get) => text(StatusCode::OK, format!("{}\n", get())),
             None => text(StatusCode::NOT_IMPLEMENTED, "this program does not tell its level\n"),
@@ -139,30 +142,6 @@ async fn answer(
         ),
     };
     Ok(response)
-}
-
-/// Ready is a broker that is registered, whose controller runs and whose folders all work.
-fn ready(shared: &Shared) -> Response<Full<Bytes>> {
-    if let Some(failure) = shared.controller.get().and_then(|controller| controller.failure()) {
-        let told = format!("the controller has stopped: {failure}\n");
-        return text(StatusCode::SERVICE_UNAVAILABLE, told);
-    }
-    let registered = shared.node.view().image.is_active(shared.node.me());
-    let failed: Vec<_> = shared
-        .node
-        .folders()
-        .iter()
-        .filter(|folder| folder.has_failed())
-        .map(|folder| folder.path().display().to_string())
-        .collect();
-    if !registered {
-        text(StatusCode::SERVICE_UNAVAILABLE, "not registered yet\n")
-    } else if !failed.is_empty() {
-        let list = failed.join(", ");
-        text(StatusCode::SERVICE_UNAVAILABLE, format!("log folders out of service: {list}\n"))
-    } else {
-        text(StatusCode::OK, "ready\n")
-    }
 }
 
 async fn change_level(

@@ -5,6 +5,7 @@
 //! Answers of the controller take the same way as its metadata, so a request that is resumed sees what was
 //! decided for it.
 
+use crate::replica_changes::ReplicaChanges;
 use crate::shared::Shared;
 use headwater_controller::Committed;
 use parking_lot::Mutex;
@@ -21,7 +22,10 @@ enum Work {
 
 /// The thread, if this broker has one: a broker that decides alone needs none.
 #[derive(Default)]
-pub(crate) struct Applier(Mutex<Option<(Sender<Work>, JoinHandle<()>)>>);
+pub(crate) struct Applier {
+    thread: Mutex<Option<(Sender<Work>, JoinHandle<()>)>>,
+    pub replica_changes: ReplicaChanges,
+}
 
 impl Applier {
     /// Starts the thread. `follow` gives metadata to the node.
@@ -35,13 +39,13 @@ impl Applier {
         let thread = std::thread::Builder::new()
             .name("headwater-metadata".to_owned())
             .spawn(move || run(&weak, &work, follow))?;
-        *self.0.lock() = Some((sender, thread));
+        *self.thread.lock() = Some((sender, thread));
         Ok(())
     }
 
     /// Has the node learn of metadata.
     pub fn apply(&self, committed: Committed) {
-        if let Some((sender, _)) = &*self.0.lock() {
+        if let Some((sender, _)) = &*self.thread.lock() {
             // The thread ends only when it is stopped, or by a panic that was told.
             let _ = sender.send(Work::Apply(committed));
         }
@@ -49,7 +53,7 @@ impl Applier {
 
     /// Runs `work` once the node knows all metadata that was committed before.
     pub fn then(&self, work: impl FnOnce() + Send + 'static) {
-        let sender = self.0.lock().as_ref().map(|(sender, _)| sender.clone());
+        let sender = self.thread.lock().as_ref().map(|(sender, _)| sender.clone());
         match sender {
             Some(sender) => drop(sender.send(Work::Then(Box::new(work)))),
             None => work(),
@@ -58,7 +62,7 @@ impl Applier {
 
     /// Ends the thread when it has done what waits.
     pub fn stop(&self) {
-        let running = self.0.lock().take();
+        let running = self.thread.lock().take();
         if let Some((sender, thread)) = running {
             drop(sender);
             let _ = thread.join();
@@ -70,7 +74,10 @@ fn run(shared: &Weak<Shared>, work: &Receiver<Work>, follow: impl Fn(&Arc<Shared
     for work in work {
         let Some(shared) = shared.upgrade() else { return };
         let done = catch_unwind(AssertUnwindSafe(|| match work {
-            Work::Apply(committed) => follow(&shared, &committed),
+            Work::Apply(committed) => {
+                shared.applier.replica_changes.note(&shared.node, &committed.delta);
+                follow(&shared, &committed);
+            }
             Work::Then(work) => work(),
         }));
         if done.is_err() {

@@ -23,7 +23,7 @@ const HELP: &[(&str, &str)] = &[
     ("kafka_consumergroup_members", "Members of a group."),
     (
         "kafka_controller_controllerstats_uncleanleaderelections_total",
-        "Leaders that lacked records.",
+        "Elections of this broker that may have lost records.",
     ),
     ("kafka_controller_kafkacontroller_activebrokercount", "Brokers that serve."),
     (
@@ -188,12 +188,16 @@ const HELP: &[(&str, &str)] = &[
     ("kafka_server_replicamanager_offlinereplicacount", "Replicas in folders out of service."),
     ("kafka_server_replicamanager_partitioncount", "Partitions that this broker holds."),
     (
+        "kafka_server_replicamanager_reassigningpartitions",
+        "Partitions led here that move between brokers.",
+    ),
+    (
         "kafka_server_replicamanager_underminisrpartitioncount",
-        "Partitions with fewer in-sync replicas than acks=all needs.",
+        "Partitions led here with fewer in-sync replicas than acks=all needs.",
     ),
     (
         "kafka_server_replicamanager_underreplicatedpartitions",
-        "Partitions with a replica that is not in sync.",
+        "Partitions led here with a replica that is not in sync.",
     ),
     ("kafka_server_socketservermetrics_connection_count", "Open connections."),
     ("process_cpu_seconds_total", "Processor time of this process in seconds."),

@@ -1,13 +1,13 @@
 //! Metrics in Prometheus' text format, under the names that dashboards for Kafka use: those of the
 //! JMX beans in the spelling of the usual exporter.
 
+mod replicas;
+
 use crate::latency::{Latencies, MEASURED};
 use crate::metric_help::help;
 use crate::process;
 use crate::shared::Shared;
-use headwater_metadata::image::Image;
 use headwater_node::{GroupStatuses, OffsetStatus, Outbox, PartitionStatus};
-use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::sync::Arc;
@@ -69,6 +69,7 @@ pub(crate) fn render(shared: &Arc<Shared>) -> String {
     topics(&mut page, &statuses);
     partitions(&mut page, &statuses);
     cluster(&mut page, shared, &statuses);
+    replicas::render(&mut page, shared);
     cleaning(&mut page, shared);
     let mut out = Outbox::new();
     groups(&mut page, &shared.node.group_statuses(shared.clock.now(), &mut out));
@@ -124,65 +125,20 @@ fn partitions(page: &mut Page, statuses: &Statuses) {
 }
 
 fn cluster(page: &mut Page, shared: &Shared, statuses: &Statuses) {
-    let view = shared.node.view();
     let leaders = statuses.iter().filter(|(_, _, status)| status.is_leader).count();
     let damaged = statuses.iter().filter(|(_, _, status)| status.is_damaged).count();
     let offline = statuses.iter().filter(|(_, _, status)| status.is_offline).count();
-    let under_replicated = view
-        .image
-        .topics()
-        .flat_map(|topic| topic.partitions().map(|(_, partition)| partition.clone()))
-        .filter(|partition| partition.isr.len() < partition.replicas.len())
-        .count();
-    let leaderless = view
-        .image
-        .topics()
-        .flat_map(|topic| topic.partitions().map(|(_, partition)| partition.leader))
-        .filter(Option::is_none)
-        .count();
-    let (under_min, at_min) = min_in_sync(&view.image, view.settings.min_insync_replicas);
-    let not_preferred = view
-        .image
-        .topics()
-        .flat_map(|topic| topic.partitions().map(|(_, partition)| partition.has_preferred_leader()))
-        .filter(|is_preferred| !is_preferred)
-        .count();
-    let serving = view.image.brokers().filter(|broker| broker.is_active()).count();
-    let quorum = shared.node.quorum();
-    let is_controller = quorum.leader == Some(shared.node.me());
     let (sessions, session_partitions) = shared.node.fetch_sessions();
     for (name, value) in [
         ("kafka_server_replicamanager_partitioncount", statuses.len()),
         ("kafka_server_replicamanager_leadercount", leaders),
         ("kafka_server_replicamanager_offlinereplicacount", offline),
         ("headwater_log_damaged_partitions", damaged),
-        ("kafka_server_replicamanager_underreplicatedpartitions", under_replicated),
-        ("kafka_controller_kafkacontroller_activecontrollercount", usize::from(is_controller)),
-        ("kafka_controller_kafkacontroller_offlinepartitionscount", leaderless),
-        ("kafka_controller_kafkacontroller_globaltopiccount", view.image.topic_count()),
-        ("kafka_controller_kafkacontroller_globalpartitioncount", view.image.partition_count()),
-        ("kafka_controller_kafkacontroller_activebrokercount", serving),
-        (
-            "kafka_controller_kafkacontroller_fencedbrokercount",
-            view.image.broker_count().saturating_sub(serving),
-        ),
-        ("kafka_controller_kafkacontroller_preferredreplicaimbalancecount", not_preferred),
-        ("kafka_server_replicamanager_underminisrpartitioncount", under_min),
-        ("kafka_server_replicamanager_atminisrpartitioncount", at_min),
         ("kafka_server_fetchsessioncache_numincrementalfetchsessions", sessions),
         ("kafka_server_fetchsessioncache_numincrementalfetchpartitionscached", session_partitions),
     ] {
         page.head(name, "gauge");
         page.line(name, &[], value);
-    }
-    // With one broker neither can happen.
-    for name in [
-        "kafka_server_replicamanager_isrshrinks_total",
-        "kafka_server_replicamanager_isrexpands_total",
-        "kafka_controller_controllerstats_uncleanleaderelections_total",
-    ] {
-        page.head(name, "counter");
-        page.line(name, &[], 0);
     }
     let name = "headwater_log_scrubbed_bytes_total";
     page.head(name, "counter");
@@ -192,24 +148,6 @@ fn cluster(page: &mut Page, shared: &Shared, statuses: &Statuses) {
     page.head(name, "gauge");
     page.line(name, &[], failed);
     space(page, shared);
-}
-
-/// Partitions with fewer in-sync replicas than acks=all needs, and those with just as many.
-fn min_in_sync(image: &Image, of_brokers: Option<i32>) -> (usize, usize) {
-    let (mut under, mut at) = (0, 0);
-    for topic in image.topics() {
-        let own =
-            topic.configs.get("min.insync.replicas").and_then(|text| text.trim().parse().ok());
-        let wanted = usize::try_from(own.or(of_brokers).unwrap_or(1)).unwrap_or(1);
-        for (_, partition) in topic.partitions() {
-            match partition.isr.len().cmp(&partition.min_in_sync(wanted)) {
-                Ordering::Less => under += 1,
-                Ordering::Equal => at += 1,
-                Ordering::Greater => {}
-            }
-        }
-    }
-    (under, at)
 }
 
 /// How full the log folders' disks are, of those that can be asked.

@@ -4,7 +4,7 @@ use super::{GroupCoordinator, Hosted};
 use crate::node::View;
 use crate::outbox::{Effect, Outbox, Pool};
 use headwater_protocol::wire::Str;
-use headwater_types::{LeaderEpoch, Now};
+use headwater_types::Now;
 use std::sync::Arc;
 
 /// Offsets told one by one in all; behind them groups are told of without their offsets. A page of
@@ -76,8 +76,8 @@ impl GroupCoordinator {
                 let task = Box::new(move |out: &mut Outbox| partition.open_here(now, out));
                 out.push(Effect::Task { pool: Pool::Open, task });
             }
-            let end =
-                partition.and_then(|partition| partition.committed_end(LeaderEpoch::NONE).ok());
+            // A follower knows the high watermark too. Without a replica this broker cannot tell the lag.
+            let end = partition.and_then(|one| one.status().ends).map(|ends| ends.high_watermark);
             offset.lag = end.map(|end| end.0.saturating_sub(offset.committed).max(0));
         }
         all

@@ -18,7 +18,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} controllers are active instead of one"
-          description: "Without one no topic can be created and no leader be elected. `headwater cluster describe` shows who is there."
+          description: "Without one no topic can be created and no leader be elected. `headwater cluster health` shows which nodes are down."
 
       - alert: HeadwaterOfflinePartitions
         expr: |
@@ -37,6 +37,41 @@ groups:
         annotations:
           summary: "{{ $value }} partitions miss replicas"
           description: "Another failure may cost availability. `headwater topic describe --under-replicated` names them."
+
+      - alert: HeadwaterUnderMinIsr
+        expr: |
+          sum(kafka_server_replicamanager_underminisrpartitioncount{job="${JOB}"}) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} partitions are below min.insync.replicas"
+          description: "They commit no records. `headwater cluster health` names them and the brokers that are down."
+
+      - alert: HeadwaterBrokerFenced
+        expr: |
+          max(kafka_controller_kafkacontroller_fencedbrokercount{job="${JOB}"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} brokers are fenced"
+          description: "The controller does not hear them. Start them, or take them out with `headwater cluster drain` and `remove`."
+
+      - alert: HeadwaterIsrFlaps
+        expr: |
+          sum(increase(kafka_server_replicamanager_isrshrinks_total{job="${JOB}"}[5m])) > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "Replicas leave the ISR again and again"
+          description: "A disk or the network does not keep up. The leaders' logs name the broker."
+
+      - alert: HeadwaterUncleanElection
+        expr: |
+          increase(kafka_controller_controllerstats_uncleanleaderelections_total{job="${JOB}"}[15m]) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has won an unclean election"
+          description: "Acknowledged records may be lost. The broker's log names the partitions."
 
       - alert: HeadwaterLogFolderOffline
         expr: |

@@ -120,6 +120,55 @@ const ROWS: &[Row] = &[
         ],
     },
     Row {
+        title: "Replication",
+        panels: &[
+            Panel {
+                title: "Partitions",
+                unit: "none",
+                lines: &[
+                    (
+                        "sum(kafka_server_replicamanager_underminisrpartitioncount{$SCRAPED})",
+                        "below min.insync.replicas",
+                    ),
+                    (
+                        "sum(kafka_server_replicamanager_atminisrpartitioncount{$SCRAPED})",
+                        "at min.insync.replicas",
+                    ),
+                    (
+                        "sum(kafka_server_replicamanager_reassigningpartitions{$SCRAPED})",
+                        "that move",
+                    ),
+                    (
+                        "max(kafka_controller_kafkacontroller_preferredreplicaimbalancecount{$SCRAPED})",
+                        "without their preferred leader",
+                    ),
+                ],
+            },
+            Panel {
+                title: "Changes of the ISR",
+                unit: "ops",
+                lines: &[
+                    (
+                        "sum(rate(kafka_server_replicamanager_isrshrinks_total{$SCRAPED}[$__rate_interval]))",
+                        "replicas leave",
+                    ),
+                    (
+                        "sum(rate(kafka_server_replicamanager_isrexpands_total{$SCRAPED}[$__rate_interval]))",
+                        "replicas join",
+                    ),
+                ],
+            },
+            Panel {
+                title: "Active controller",
+                unit: "none",
+                lines: &[(
+                    "kafka_controller_kafkacontroller_activecontrollercount{$SCRAPED}",
+                    "{{instance}}",
+                )],
+            },
+        ],
+    },
+    Row {
         title: "Groups",
         panels: &[
             Panel {

@@ -1,0 +1,42 @@
+//! The answer of `/readyz`: whether this node does its whole part, so that the next one may be restarted.
+
+use crate::shared::Shared;
+use headwater_metadata::config::Role;
+use headwater_metadata::image::PartitionImage;
+
+/// Why the node is not ready, if it is not.
+pub(crate) fn obstacle(shared: &Shared) -> Option<String> {
+    if let Some(failure) = shared.controller.get().and_then(|controller| controller.failure()) {
+        return Some(format!("the controller has stopped: {failure}"));
+    }
+    let quorum = shared.node.quorum();
+    let is_alone = quorum.voters.iter().all(|voter| voter.node == shared.node.me());
+    if quorum.leader.is_none() && !is_alone {
+        return Some("no controller is active".to_owned());
+    }
+    shared.node.server().roles.contains(&Role::Broker).then(|| broker_obstacle(shared))?
+}
+
+fn broker_obstacle(shared: &Shared) -> Option<String> {
+    let (view, me) = (shared.node.view(), shared.node.me());
+    match view.image.broker(me) {
+        None => return Some("not registered yet".to_owned()),
+        Some(own) if !own.is_active() => return Some("fenced, or about to stop".to_owned()),
+        Some(_) => {}
+    }
+    let failed = shared.node.folders().iter().filter(|folder| folder.has_failed());
+    let failed: Vec<_> = failed.map(|folder| folder.path().display().to_string()).collect();
+    if !failed.is_empty() {
+        return Some(format!("log folders out of service: {}", failed.join(", ")));
+    }
+    // Without a leader a replica cannot catch up. No partition depends on a replica that is still being added.
+    let is_behind = |one: &PartitionImage| {
+        one.leader.is_some() && !one.isr.contains(&me) && one.original_replicas().contains(&me)
+    };
+    let mut behind = view.partitions.keys().filter_map(|id| {
+        let topic = view.image.topic(id.topic)?;
+        is_behind(topic.partition(id.partition)?).then_some((&topic.name, id.partition))
+    });
+    let (topic, index) = behind.next()?;
+    Some(format!("replicas that are not in sync: {topic}-{index} and {} more", behind.count()))
+}

@@ -1,0 +1,111 @@
+//! Logs and counts how the replicas of partitions change. Each change is told once, by the partition's leader.
+
+use headwater_metadata::image::{Delta, PartitionImage};
+use headwater_node::Node;
+use headwater_types::BrokerId;
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+/// Partitions that one line of the log names. A failover changes thousands in the same way.
+const NAMED_MAX: usize = 10;
+
+/// Counts since the broker started.
+#[derive(Debug, Default)]
+pub(crate) struct ReplicaChanges {
+    pub shrinks: AtomicU64,
+    pub expands: AtomicU64,
+    pub unclean_elections: AtomicU64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Change {
+    Elected,
+    ElectedUncleanly,
+    Left(BrokerId),
+    Joined(BrokerId),
+    Added(BrokerId),
+    Removed(BrokerId),
+}
+
+impl ReplicaChanges {
+    /// Logs one line for each kind of change in new metadata.
+    pub fn note(&self, node: &Node, delta: &Delta) {
+        let me = node.me();
+        // Until it has registered, the broker reads the metadata of its earlier runs.
+        if node
+            .view()
+            .image
+            .broker(me)
+            .is_none_or(|own| Some(own.incarnation_id) != node.incarnation())
+        {
+            return;
+        }
+        let mut found: BTreeMap<Change, (u64, Vec<String>)> = BTreeMap::new();
+        for topic in &delta.topics_changed {
+            for &index in &topic.partitions {
+                let new = topic.new.partition(index).filter(|new| new.leader == Some(me));
+                let Some((old, new)) = topic.old.partition(index).zip(new) else { continue };
+                for change in changes(old, new) {
+                    let (count, names) = found.entry(change).or_default();
+                    *count += 1;
+                    if names.len() < NAMED_MAX {
+                        names.push(format!("{}-{index}", topic.new.name));
+                    }
+                }
+            }
+        }
+        for (change, (count, names)) in found {
+            self.tell(change, count, &names.join(","));
+        }
+    }
+
+    fn tell(&self, change: Change, count: u64, partitions: &str) {
+        match change {
+            Change::Elected => {
+                tracing::info!(count, partitions, "this broker has become the leader")
+            }
+            Change::ElectedUncleanly => {
+                self.unclean_elections.fetch_add(count, Relaxed);
+                tracing::warn!(
+                    count,
+                    partitions,
+                    "unclean election: acknowledged records may be lost"
+                );
+            }
+            Change::Left(broker) => {
+                self.shrinks.fetch_add(count, Relaxed);
+                tracing::info!(%broker, count, partitions, "a replica has left the ISR");
+            }
+            Change::Joined(broker) => {
+                self.expands.fetch_add(count, Relaxed);
+                tracing::info!(%broker, count, partitions, "a replica has joined the ISR");
+            }
+            Change::Added(broker) => {
+                tracing::info!(%broker, count, partitions, "a reassignment has added a replica")
+            }
+            Change::Removed(broker) => {
+                tracing::info!(%broker, count, partitions, "a reassignment has removed a replica")
+            }
+        }
+    }
+}
+
+fn changes(old: &PartitionImage, new: &PartitionImage) -> Vec<Change> {
+    let mut changes = Vec::new();
+    if let Some(leader) = new.leader.filter(|_| new.leader != old.leader) {
+        let was_complete = old.isr.contains(&leader) || old.elr.contains(&leader);
+        let is_unclean = new.leader_recovering && !was_complete;
+        changes.push(if is_unclean { Change::ElectedUncleanly } else { Change::Elected });
+    }
+    changes.extend(
+        only_in(&old.isr, &new.isr).filter(|id| new.replicas.contains(id)).map(Change::Left),
+    );
+    changes.extend(only_in(&new.isr, &old.isr).map(Change::Joined));
+    changes.extend(only_in(&new.replicas, &old.replicas).map(Change::Added));
+    changes.extend(only_in(&old.replicas, &new.replicas).map(Change::Removed));
+    changes
+}
+
+fn only_in(one: &[BrokerId], other: &[BrokerId]) -> impl Iterator<Item = BrokerId> {
+    one.iter().copied().filter(|id| !other.contains(id))
+}
