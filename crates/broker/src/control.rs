@@ -141,8 +141,8 @@ impl Running {
         prepared: Prepared,
         stopped: &mut oneshot::Receiver<()>,
     ) -> Result<Started, StartError> {
-        let incarnation_id = prepared.incarnation_id;
-        if prepared.server.other_voters().next().is_none() {
+        let Prepared { incarnation_id, is_member, .. } = prepared;
+        if !is_member {
             headwater_node::start::check_directories(&prepared.shared.node)?;
             register(&prepared).await?;
         } else {
@@ -154,7 +154,7 @@ impl Running {
             }
         }
         let Prepared { shared, listeners, cluster_id, server, temporary, admin, .. } = prepared;
-        let has_others = server.other_voters().next().is_some();
+        let has_session = is_member && server.is_broker();
         let cluster_id = headwater_node::start::adopt_cluster(&shared.node, cluster_id)?;
         for index in 0..shared.mailboxes.len() {
             let index = u16::try_from(index).unwrap_or(u16::MAX);
@@ -170,7 +170,7 @@ impl Running {
         self.acceptors.extend(listeners.into_iter().map(|listener| {
             let (shared, stop) = (Arc::clone(&shared), Arc::clone(&self.stop_accepting));
             tokio::task::spawn_local(async move {
-                if has_others {
+                if has_session {
                     // The answer of a fenced broker may list no broker, and librdkafka does not ask again.
                     let _ = tokio::time::timeout(ACTIVE_TIMEOUT, until_active(&shared)).await;
                 }
@@ -181,7 +181,7 @@ impl Running {
         self.timers.push(tokio::task::spawn_local(tick(Arc::clone(&shared))));
         self.timers.push(tokio::task::spawn_local(keep_appointments(Arc::clone(&shared))));
         self.timers.push(tokio::task::spawn_local(housekeeping(Arc::clone(&shared))));
-        if has_others {
+        if has_session {
             let session = keep_session(Arc::clone(&shared), incarnation_id);
             self.timers.push(tokio::task::spawn_local(session));
             let folders = failed_folders::give_up(Arc::clone(&shared));
@@ -341,7 +341,7 @@ impl Running {
     /// Stops from the outside in: no new connections, the last answers, the metadata, the logs.
     async fn stop(self) -> Result<(), StopError> {
         let shared = Arc::clone(&self.shared);
-        let has_others = shared.node.server().other_voters().next().is_some();
+        let has_others = shared.node.view().image.members().count() > 1;
         if has_others && shared.fatal.get().is_none() && !shared.interference.is_killed() {
             hand_over(&shared).await;
         }

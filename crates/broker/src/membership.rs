@@ -60,11 +60,19 @@ pub(crate) async fn keep_session(shared: Arc<Shared>, incarnation_id: Uuid) {
     }
 }
 
-/// Waits until this broker is active in its cluster.
+/// Waits until this broker is active in its cluster, and the voters that are brokers have registered. Otherwise the
+/// first topics of a new cluster would get too few replicas.
 pub(crate) async fn until_active(shared: &Shared) {
-    while is_fenced(shared) {
+    while is_fenced(shared) || misses_voter(shared) {
         tokio::time::sleep(LOOK_EVERY).await;
     }
+}
+
+fn misses_voter(shared: &Shared) -> bool {
+    let image = &shared.node.view().image;
+    let is_missing =
+        |node| image.broker(node).is_none() && image.member(node).is_none_or(|one| one.is_broker);
+    shared.node.quorum().voters.iter().any(|voter| is_missing(voter.node))
 }
 
 fn is_fenced(shared: &Shared) -> bool {
@@ -97,6 +105,9 @@ pub(crate) async fn hand_over(shared: &Shared) {
     let Some(own) = own.filter(|own| Some(own.incarnation_id) == shared.node.incarnation()) else {
         return;
     };
+    if !view.settings.controlled_shutdown_enable {
+        return;
+    }
     let leaving = Command::ChangeBrokerState(ChangeBrokerState {
         broker: own.id,
         broker_epoch: own.epoch,

@@ -4,17 +4,19 @@
 //! Without other voters this node decides alone: its metadata is complete when the controller has started.
 //! With other voters the broker joins their cluster: it waits for an active controller, and registers there.
 
+use crate::acceptor::BoundListener;
 use crate::changes;
 use crate::shared::Shared;
-use crate::start::{Prepared, StartError};
+use crate::start::{Prepared, StartError, endpoints};
 use headwater_controller::core::SnapshotEvery;
+use headwater_controller::first_start::Profile;
 use headwater_controller::{
-    Committed, ControllerHandle, ControllerOptions, QuorumOptions, VoterStatus,
+    Committed, ControllerHandle, ControllerOptions, QuorumOptions, QuorumTimeouts, VoterStatus,
 };
 use headwater_log::Disk;
-use headwater_metadata::command::{Command, CommandError, CommandReply, CreateTopics};
-use headwater_metadata::config::{BrokerConfig, Layers, ServerConfig, VoterAddress};
-use headwater_metadata::image::{Endpoint, SecurityProtocol};
+use headwater_metadata::command::{Command, CommandError, CommandReply};
+use headwater_metadata::config::{BrokerConfig, Layers, ServerConfig};
+use headwater_metadata::image::{Endpoint, Image, Vote};
 use headwater_node::Outbox;
 use headwater_node::quorum::{QuorumReplica, QuorumSource, QuorumStatus};
 use headwater_node::start;
@@ -36,8 +38,8 @@ struct Source {
     controller: ControllerHandle,
     me: BrokerId,
     directory: DirectoryId,
-    /// Where the voters' controllers can be reached; empty where this node is the only one.
-    endpoints: Vec<(BrokerId, Vec<Endpoint>)>,
+    /// Where this node's controller can be reached, if it listens.
+    endpoint: Option<Endpoint>,
 }
 
 impl QuorumSource for QuorumView {
@@ -47,13 +49,11 @@ impl QuorumSource for QuorumView {
         let image = source.controller.image();
         let replica = |one: &VoterStatus| {
             let node = one.node();
-            let registered = image.broker(node).and_then(|broker| broker.log_dirs.first().copied());
+            let recorded = image.member(node).map(|member| member.directory);
+            let own = (node == source.me).then_some(source.directory);
             QuorumReplica {
                 node,
-                directory: match node == source.me {
-                    true => source.directory,
-                    false => registered.unwrap_or(DirectoryId::ZERO),
-                },
+                directory: recorded.or(own).unwrap_or(DirectoryId::ZERO),
                 log_end: one.log_end.0,
                 last_fetch_ms: -1,
                 last_caught_up_ms: -1,
@@ -65,7 +65,7 @@ impl QuorumSource for QuorumView {
             high_watermark: quorum.high_watermark.0,
             voters: quorum.voters.iter().map(replica).collect(),
             observers: quorum.observers.iter().map(replica).collect(),
-            endpoints: source.endpoints.clone(),
+            endpoints: source.endpoint.iter().map(|own| (source.me, vec![own.clone()])).collect(),
         }
     }
 }
@@ -97,10 +97,13 @@ pub(crate) fn start_controller(
     quorum: &QuorumView,
 ) -> Result<std::thread::JoinHandle<()>, StartError> {
     let controller_listener = prepared.controller_listener.take();
+    let member =
+        prepared.is_member.then(|| quorum_options(prepared, controller_listener)).transpose()?;
+    let endpoint = member.as_ref().and_then(|member| member.profile.endpoint.clone());
     let Prepared { shared, server, disk, cluster_id, incarnation_id, .. } = prepared;
     let options = controller_options(server, disk, cluster_id);
     let follower = Arc::clone(shared);
-    let (controller, thread) = match controller_listener {
+    let (controller, thread) = match member {
         None => {
             let on_committed = Box::new(move |committed: &Committed| {
                 // What comes before there is a controller to ask was committed by an earlier run.
@@ -109,7 +112,7 @@ pub(crate) fn start_controller(
             });
             ControllerHandle::start(options, on_committed)?
         }
-        Some(listener) => {
+        Some(member) => {
             let (me, incarnation_id) = (server.node_id, *incarnation_id);
             let apply = move |shared: &Arc<Shared>, committed: &Committed| {
                 // The node may ask the controller for something at once.
@@ -123,20 +126,7 @@ pub(crate) fn start_controller(
             shared.applier.start(shared, apply).map_err(StartError::Thread)?;
             let on_committed =
                 Box::new(move |committed: &Committed| follower.applier.apply(committed.clone()));
-            let voters = server.voters.iter();
-            let voters = voters.map(|(&node, address)| (node, format!("http://{address}")));
-            let settings = BrokerConfig::resolve(Layers::at_start(server));
-            let quorum = QuorumOptions {
-                voters: voters.collect(),
-                listener: listener.socket,
-                session_timeout: Duration::from_millis(settings.broker_session_timeout_ms),
-                cluster_id: shared
-                    .node
-                    .folders()
-                    .first()
-                    .and_then(|one| one.log_folder().cluster_id()),
-            };
-            ControllerHandle::start_member(options, quorum, on_committed)?
+            ControllerHandle::start_member(options, member, on_committed)?
         }
     };
     let directory = shared.node.folders().first().map_or(DirectoryId::ZERO, |one| one.id());
@@ -145,7 +135,7 @@ pub(crate) fn start_controller(
         controller: controller.clone(),
         me: server.node_id,
         directory,
-        endpoints: controller_endpoints(server),
+        endpoint,
     });
     let _ = shared.controller.set(controller);
     Ok(thread)
@@ -161,23 +151,47 @@ fn follow(shared: &Arc<Shared>, committed: &Committed, is_news: bool) {
     shared.deliver(&mut out);
 }
 
-/// Where clients are told that the voters' controllers are.
-fn controller_endpoints(server: &ServerConfig) -> Vec<(BrokerId, Vec<Endpoint>)> {
-    let Some(listener) = server.controller_listeners.first() else { return Vec::new() };
-    if server.other_voters().next().is_none() {
-        return Vec::new();
-    }
-    let protocol = SecurityProtocol::from_code(i32::from(listener.security_protocol.id()));
-    let endpoint = |(&node, address): (&BrokerId, &VoterAddress)| {
-        let endpoint = Endpoint {
-            name: Arc::from(listener.name.as_str()),
-            host: Arc::from(address.host.as_str()),
-            port: address.port,
-            security_protocol: protocol.unwrap_or(SecurityProtocol::Plaintext),
-        };
-        (node, vec![endpoint])
+/// How this node finds its quorum, and which part it takes in it.
+fn quorum_options(
+    prepared: &Prepared,
+    listener: Option<BoundListener>,
+) -> Result<QuorumOptions, StartError> {
+    let Prepared { shared, server, disk, .. } = prepared;
+    let settings = BrokerConfig::resolve(Layers::at_start(server));
+    let folders = shared.node.folders();
+    let of_metadata =
+        server.log_dirs.iter().zip(folders).find(|(path, _)| **path == server.metadata_log_dir);
+    let wants_vote = server.quorum.auto_join_enable || server.voters.contains_key(&server.node_id);
+    let profile = Profile {
+        directory: of_metadata.map_or(DirectoryId::ZERO, |(_, folder)| folder.id()),
+        endpoint: endpoints(server.advertised_controller.as_slice(), listener.as_slice()).pop(),
+        is_broker: server.is_broker(),
+        vote: match (server.is_controller(), wants_vote) {
+            (false, _) => Vote::Never,
+            (true, false) => Vote::OnRequest,
+            (true, true) => Vote::Wanted,
+        },
+        cluster_id: folders.iter().find_map(|one| one.log_folder().cluster_id()),
+        ..Profile::default()
     };
-    server.voters.iter().map(endpoint).collect()
+    let has_others = server.names_other_controllers();
+    let bootstrap = server.bootstrap_controllers.iter().filter(|_| has_others);
+    let ms = Duration::from_millis;
+    Ok(QuorumOptions {
+        voters: server.voters.iter().map(|(node, address)| (*node, address.to_string())).collect(),
+        bootstrap: bootstrap.map(ToString::to_string).collect(),
+        may_begin: !start::holds_partitions(server, &**disk)?,
+        listener: listener.map(|listener| listener.socket),
+        profile,
+        session_timeout: ms(settings.broker_session_timeout_ms),
+        timeouts: QuorumTimeouts {
+            fetch: ms(server.quorum.fetch_timeout_ms),
+            election: ms(server.quorum.election_timeout_ms),
+            election_backoff_max: ms(server.quorum.election_backoff_max_ms),
+            request: ms(server.quorum.request_timeout_ms),
+            retry_backoff: ms(server.quorum.retry_backoff_ms),
+        },
+    })
 }
 
 /// Makes this broker known to the cluster that it decides alone. When it returns, the node knows its own
@@ -195,21 +209,38 @@ pub(crate) async fn register(prepared: &Prepared) -> Result<(), StartError> {
 
 /// Joins the cluster of the other voters: waits until they have an active controller, checks the log folders
 /// against the cluster's metadata, and registers. When it returns, the node knows its own place in the
-/// cluster. The broker is fenced until its first heartbeats.
+/// cluster. The broker is fenced until its first heartbeats. A node that is only a controller does not register.
 ///
 /// Cancel-safe.
 pub(crate) async fn join(prepared: &Prepared) -> Result<(), StartError> {
-    let Prepared { shared, endpoints, incarnation_id, cluster_id, .. } = prepared;
+    let Prepared { shared, endpoints, incarnation_id, cluster_id, server, .. } = prepared;
     let Some(controller) = shared.controller.get() else { return Err(StartError::Panicked) };
-    // This changes nothing. Its answer comes when this node has all metadata that was committed before.
-    let nothing = CreateTopics { topics: Vec::new(), validate_only: true };
-    insist(shared, controller, &Command::CreateTopics(nothing)).await?;
-    // An answer may come without the metadata, if that takes long. The id of a cluster is its first entry.
-    while shared.node.view().image.cluster_id().is_none() {
+    // An answer may come before the metadata, if that takes long. The folders must not be judged by older metadata.
+    let committed = match insist(shared, controller, &Command::DescribeQuorum).await? {
+        CommandReply::Quorum(quorum) => quorum.high_watermark,
+        other => return Err(StartError::CannotJoin(format!("the controller answers {other:?}"))),
+    };
+    let is_current =
+        |image: &Image| image.cluster_id().is_some() && image.position().end >= committed;
+    while !is_current(&shared.node.view().image) {
         tokio::time::sleep(ASK_AGAIN).await;
     }
     start::adopt_cluster(&shared.node, cluster_id.clone())?;
+    let quorum = controller.quorum();
+    if quorum.voters.len() > 1 && !server.names_other_controllers() {
+        tracing::warn!(
+            "the quorum has other voters, and the settings name none of them: after the loss of its disk this node would \
+             begin a new cluster; list all controllers in controller.quorum.bootstrap.servers"
+        );
+    }
+    if !server.is_broker() {
+        return Ok(());
+    }
     start::check_directories(&shared.node)?;
+    let is_only_broker = shared.node.view().image.brokers().all(|one| one.id == server.node_id);
+    if is_only_broker && quorum.members().count() == 1 {
+        return register(prepared).await;
+    }
     let mut registration = start::registration(&shared.node, endpoints.clone(), *incarnation_id);
     registration.fenced = true;
     // The same incarnation may register twice, so a lost answer does no harm.
@@ -236,17 +267,17 @@ async fn insist(
     shared: &Shared,
     controller: &ControllerHandle,
     command: &Command,
-) -> Result<(), StartError> {
+) -> Result<CommandReply, StartError> {
     loop {
         match ask(controller, command.clone()).await {
-            Ok(_) => {
+            Ok(reply) => {
                 let (told, applied) = oneshot::channel();
                 shared.applier.then(move || {
                     let _ = told.send(());
                 });
                 // It ends without a word only where the broker cannot go on, and that is told elsewhere.
                 let _ = applied.await;
-                return Ok(());
+                return Ok(reply);
             }
             Err(error) if is_temporary(error.code) => tokio::time::sleep(ASK_AGAIN).await,
             Err(error) => return Err(StartError::Refused(error)),

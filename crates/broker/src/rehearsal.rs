@@ -6,8 +6,9 @@
 
 use crate::metadata::controller_options;
 use crate::start::{StartError, open_folders, random_u64};
+use headwater_controller::driver::OpenError;
 use headwater_controller::storage::METADATA_TOPIC;
-use headwater_controller::{Committed, ControllerHandle};
+use headwater_controller::{Committed, ControllerHandle, StartError as ControllerError};
 use headwater_log::{
     Disk, DiskError, DiskOptions, FolderError, MemoryDisk, OpenMode, RealDisk, read_whole,
 };
@@ -54,7 +55,7 @@ fn rehearse(server: Arc<ServerConfig>, disk: Arc<dyn Disk>) -> Result<(), StartE
         quorum: Arc::new(NoQuorum),
         seed: random_u64()?,
     }));
-    if server.other_voters().next().is_some() {
+    if server.names_other_controllers() {
         // The metadata is complete only once the other voters have elected a leader.
         return Ok(());
     }
@@ -65,7 +66,15 @@ fn rehearse(server: Arc<ServerConfig>, disk: Arc<dyn Disk>) -> Result<(), StartE
         follower.apply_image(Arc::clone(&committed.image), &committed.delta, &mut out);
     });
     let options = controller_options(&server, &disk, &cluster_id);
-    let (controller, thread) = ControllerHandle::start(options, on_committed)?;
+    let (controller, thread) = match ControllerHandle::start(options, on_committed) {
+        // Other nodes have joined this one.
+        Err(ControllerError::Open(OpenError::OtherVoters { .. }))
+            if server.uses_quorum_network() =>
+        {
+            return Ok(());
+        }
+        started => started?,
+    };
     let verdict = start::check_directories(&node)
         .and_then(|()| start::adopt_cluster(&node, cluster_id).map(drop));
     controller.shutdown();

@@ -17,7 +17,7 @@ use crate::shared::Shared;
 use headwater_log::{
     Completion, Disk, DiskOptions, FolderError, FolderOptions, LogFolder, RealDisk,
 };
-use headwater_metadata::config::{BrokerConfig, Layers, MetricsListener, ServerConfig};
+use headwater_metadata::config::{BrokerConfig, Layers, Listener, MetricsListener, ServerConfig};
 use headwater_metadata::image::{Endpoint, SecurityProtocol};
 use headwater_node::quorum::QuorumSource;
 use headwater_node::start::{self, OpenFoldersError, OpenedFolders};
@@ -63,7 +63,7 @@ pub enum StartError {
     /// The metadata cannot be read or written.
     #[error("the metadata cannot be used: {0}")]
     Controller(#[from] headwater_controller::StartError),
-    /// The controller cannot take part in the quorum of `controller.quorum.voters`.
+    /// The controller cannot take part in its quorum.
     #[error(transparent)]
     Quorum(#[from] headwater_controller::MemberError),
     /// The broker could not go on before it had joined its cluster.
@@ -108,8 +108,10 @@ pub(crate) struct Prepared {
     pub listeners: Vec<BoundListener>,
     /// The port of metrics and health, where there is one.
     pub admin: Option<BoundListener>,
-    /// Where the other voters reach this node's controller; `None` where there are none.
+    /// Where other nodes reach this node's controller, if they can.
     pub controller_listener: Option<BoundListener>,
+    /// Whether this node connects to a quorum or listens for one.
+    pub is_member: bool,
     pub endpoints: Vec<Endpoint>,
     /// The cluster's id, if the metadata names no other.
     pub cluster_id: String,
@@ -147,12 +149,8 @@ pub(crate) fn prepare(
         .as_ref()
         .map(|listener| open_admin(&server, listener))
         .transpose()?;
-    // A node that decides alone needs no controller listener.
-    let has_others = server.other_voters().next().is_some();
-    let controller_listener = server.controller_listeners.first().filter(|_| has_others);
-    let controller_listener = controller_listener
-        .map(|listener| bind(&listener.name, &listener.host, listener.port, backlog))
-        .transpose()?;
+    let controller_listener = open_controller_listener(&server, backlog)?;
+    let is_member = controller_listener.is_some() || !server.is_controller();
     let clock = Clock::start(Arc::clone(&options.interference.ahead_ms));
     let completes_to: Arc<OnceLock<Weak<Shared>>> = Arc::new(OnceLock::new());
     let disk: Arc<dyn Disk> = Arc::new(
@@ -207,12 +205,13 @@ pub(crate) fn prepare(
     });
     // The disk outlives nobody: it holds the shared parts weakly.
     let _ = completes_to.set(Arc::downgrade(&shared));
-    let endpoints = endpoints(&server, &listeners);
+    let endpoints = endpoints(&server.advertised_listeners, &listeners);
     Ok(Prepared {
         shared,
         listeners,
         admin,
         controller_listener,
+        is_member,
         endpoints,
         cluster_id,
         incarnation_id,
@@ -220,6 +219,21 @@ pub(crate) fn prepare(
         disk,
         temporary,
     })
+}
+
+/// Opens the port for other nodes. A node that may be a cluster of its own starts without that port if it must.
+fn open_controller_listener(
+    server: &ServerConfig,
+    backlog: i32,
+) -> Result<Option<BoundListener>, ListenError> {
+    let listener = server.controller_listeners.first().filter(|_| server.uses_quorum_network());
+    match listener.map(|one| bind(&one.name, &one.host, one.port, backlog)).transpose() {
+        Err(error) if server.is_broker() && !server.names_other_controllers() => {
+            tracing::warn!(%error, "the controller listener stays closed, so no other node can join this one");
+            Ok(None)
+        }
+        opened => opened,
+    }
 }
 
 /// Opens the port for metrics. Nobody has chosen the default one, so where another broker of this
@@ -309,11 +323,10 @@ pub(crate) fn open_folders(
     Ok((folders, cluster_id))
 }
 
-/// What clients are told of this broker's listeners: the advertised ones, with the bound port and
+/// The endpoints that others are told: the advertised ones, with the bound port and
 /// this machine's name where nothing else was said.
-fn endpoints(server: &ServerConfig, bound: &[BoundListener]) -> Vec<Endpoint> {
-    server
-        .advertised_listeners
+pub(crate) fn endpoints(advertised: &[Listener], bound: &[BoundListener]) -> Vec<Endpoint> {
+    advertised
         .iter()
         .map(|advertised| {
             let listener = bound.iter().find(|one| *one.name == *advertised.name);

@@ -5,6 +5,8 @@
 //!   everything a peer sends is checked before it gets there.
 //! - [`storage`]: where it lasts: the log `__cluster_metadata-0`, kept by `headwater-log`, a small
 //!   two-slot file for Raft's own state, and snapshots of the image.
+//! - [`first_start`]: how an empty folder begins a quorum or joins one.
+//! - [`recovery`]: how one survivor goes on after the loss of the majority.
 //! - `sessions`: which brokers live, told by their heartbeats.
 //! - [`driver`]: the two put together, without a thread, a clock or chance.
 //! - `shell` (feature `net`, on by default): the thread that runs it, behind a `ControllerHandle`.
@@ -49,12 +51,16 @@ pub mod first_start;
 #[cfg(feature = "net")]
 pub mod grpc;
 mod logger;
+pub mod recovery;
 mod sessions;
 #[cfg(feature = "net")]
 pub mod shell;
 pub mod storage;
 
-pub use self::core::{Committed, QuorumStatus, SnapshotEvery, VERSION_FEATURE, VoterStatus};
+pub use self::core::{
+    Committed, QuorumStatus, QuorumTimeouts, RaftMetrics, SnapshotEvery, VERSION_FEATURE,
+    VoterStatus,
+};
 pub use self::driver::{
     ControllerOptions, DiskJob, Driver, EndedJob, Membership, PieceJob, Surroundings,
 };

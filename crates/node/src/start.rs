@@ -67,6 +67,18 @@ pub fn check_folders(server: &ServerConfig, disk: &dyn Disk) -> Result<(), OpenF
     Ok(())
 }
 
+/// Whether a log folder holds partitions. Such a node must not begin a new cluster, even if its metadata folder is
+/// empty, because that cluster would not know the partitions.
+///
+/// # Errors
+/// A folder cannot be read.
+pub fn holds_partitions(server: &ServerConfig, disk: &dyn Disk) -> Result<bool, FolderError> {
+    server
+        .log_dirs
+        .iter()
+        .try_fold(false, |holds, folder| Ok(holds || survey_folder(disk, folder)?.partitions > 0))
+}
+
 /// Why a start must not use a log folder.
 fn unusable(
     server: &ServerConfig,
@@ -86,7 +98,8 @@ fn unusable(
             folder.folder.display()
         ));
     }
-    if is_orphaned {
+    // Other controllers have a copy of the metadata. Such a node only joins: see `holds_partitions`.
+    if is_orphaned && !(was_in_cluster && server.names_other_controllers()) {
         let cluster_id = folder.cluster_id.as_deref().unwrap_or("unknown");
         return Some(format!(
             "it belongs to cluster {cluster_id} and holds {} partitions, but there is no metadata log in \
@@ -220,7 +233,7 @@ pub fn policy(server: &ServerConfig) -> Policy {
     let settings = BrokerConfig::resolve(Layers::at_start(server));
     // The nodes of a new cluster register one after the other. A topic must not lack replicas for good because
     // somebody created it before all were there.
-    let nodes = server.other_voters().count() + 1;
+    let nodes = server.promised_brokers();
     let wanted = i16::try_from(nodes.min(DEFAULT_REPLICATION_FACTOR_MAX)).ok();
     let wanted = wanted.filter(|_| nodes > 1);
     Policy {

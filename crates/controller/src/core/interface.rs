@@ -24,7 +24,7 @@ pub const UNCOMMITTED_BYTES_MAX: u64 = 256 * 1024 * 1024;
 pub(crate) const WAITING_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 /// The feature whose level says which records there may be.
-pub const VERSION_FEATURE: &str = "headwater.version";
+pub const VERSION_FEATURE: &str = headwater_metadata::version::FEATURE;
 
 /// What a node knows of itself.
 #[derive(Clone)]
@@ -184,6 +184,9 @@ pub enum CoreError {
     /// What was found on disk does not go together.
     #[error("the metadata folder is damaged: {0}")]
     Inconsistent(String),
+    /// The quorum does not take this node as a member.
+    #[error("{0}")]
+    Excluded(String),
     /// The consensus library refused.
     #[error("consensus: {0}")]
     Raft(#[from] raft::Error),

@@ -18,6 +18,8 @@ pub(super) struct Known<'a> {
     pub(super) is_peer: &'a dyn Fn(u64) -> bool,
     /// The cluster, once known.
     pub(super) cluster_id: Option<&'a str>,
+    /// Whether all members knew the cluster before their first message.
+    pub(super) is_cluster_agreed: bool,
     /// The last index of its log.
     pub(super) last_index: u64,
     /// The index up to which its log is committed.
@@ -69,7 +71,7 @@ pub enum MessageError {
 fn check_address(message: &wire::RaftMessage, known: &Known<'_>) -> Result<(), MessageError> {
     // A new voter does not know its cluster before the first leader has named it.
     if let Some(cluster_id) = known.cluster_id
-        && !message.cluster_id.is_empty()
+        && (known.is_cluster_agreed || !message.cluster_id.is_empty())
         && message.cluster_id != cluster_id
     {
         return Err(MessageError::OtherCluster { found: message.cluster_id.clone() });
@@ -287,6 +289,7 @@ mod tests {
             own: 1,
             is_peer: &|id| id == 2,
             cluster_id: None,
+            is_cluster_agreed: false,
             last_index: 60,
             committed: 60,
             can_be_elected: true,

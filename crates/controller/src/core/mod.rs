@@ -8,13 +8,15 @@
 //! yet, so that many commands can share one write. Its answer waits until everything it saw is
 //! committed; that goes for refusals too, since they may rest on what is taken back.
 
-mod beginning;
+mod admission;
+mod contacts;
 mod copies;
 mod entries;
 mod entry;
 mod interface;
 mod message;
 mod parts;
+mod restored;
 mod status;
 mod succession;
 #[cfg(test)]
@@ -23,6 +25,7 @@ mod timeouts;
 mod voters;
 mod writes;
 
+pub use admission::Refusal;
 pub(crate) use entry::MEMBERS_MAX;
 pub use entry::{EntryKind, HardState, LogEntry, SnapshotMark};
 pub use interface::{
@@ -32,26 +35,27 @@ pub use interface::{
 pub use message::MessageError;
 #[cfg(feature = "net")]
 pub(crate) use parts::PROPOSED_BYTES_MAX;
-pub use status::{QuorumStatus, VoterStatus, raft_id_of};
+pub use status::{QuorumStatus, RaftMetrics, VoterStatus, raft_id_of};
+pub use timeouts::{QuorumTimeouts, TICK};
 
+use self::contacts::Contacts;
 use self::copies::Copies;
 use self::entries::Entries;
-use self::entry::{epoch, to_i64};
+use self::entry::epoch;
 use self::interface::WAITING_BYTES_MAX;
 use self::message::{Known, check, check_offer, to_wire};
 use self::parts::Unfinished;
+use self::restored::{apply_entry, check_restored, check_version};
 pub(crate) use self::status::node_of;
 use self::succession::Hurry;
-use self::timeouts::{ELECTION_TICKS, HEARTBEAT_TICKS, Timeouts};
+use self::timeouts::{HEARTBEAT_TICKS, Timeouts};
 pub(crate) use self::voters::raft_id_of_folder;
 use self::writes::{Step, Writes};
 use crate::generated::controller as wire;
 use headwater_metadata::command::{Command, CommandError, CommandReply};
-use headwater_metadata::decide::{DecideContext, Policy, decide};
+use headwater_metadata::decide::{DecideContext, decide};
 use headwater_metadata::image::{Image, ImageBuilder};
-use headwater_metadata::record::MetadataEntry;
-use headwater_types::{EndOffset, ErrorCode, buggify};
-use prost::Message as _;
+use headwater_types::{ErrorCode, buggify};
 use raft::eraftpb::{ConfState, MessageType};
 use raft::{Config, ProgressState, RawNode, SnapshotStatus, StateRole};
 use std::collections::VecDeque;
@@ -94,6 +98,9 @@ pub struct Core<T> {
     writes: Writes,
     snapshots: Snapshots,
     copies: Copies,
+    contacts: Contacts,
+    /// The term that Raft last wanted to be durable, and the step that writes it.
+    term_written: (u64, u64),
     unfinished: Unfinished,
     /// The cluster, where it was agreed upon before the first election.
     agreed_cluster: Option<String>,
@@ -135,22 +142,31 @@ impl<T> Core<T> {
     ///
     /// What was found does not go together.
     pub fn new(options: CoreOptions, restored: Restored) -> Result<Self, CoreError> {
+        Self::with_timeouts(options, restored, &QuorumTimeouts::default())
+    }
+
+    /// The same as [`Core::new`], with other timeouts than the defaults.
+    pub(crate) fn with_timeouts(
+        options: CoreOptions,
+        restored: Restored,
+        timeouts: &QuorumTimeouts,
+    ) -> Result<Self, CoreError> {
         check_restored(&options, &restored)?;
         check_version(&options.policy, &restored.image)?;
+        let committed = restored.committed_index();
         let Restored { mut hard_state, snapshot, image, entries } = restored;
         let conf_state = if snapshot.index == 0 {
             ConfState { voters: options.voters.clone(), ..ConfState::default() }
         } else {
             snapshot.conf_state()
         };
-        let last = entries.last().map_or(snapshot.index, |entry| entry.index);
-        // The file may lag behind the snapshot, for only a vote makes it be written.
-        hard_state.commit = hard_state.commit.clamp(snapshot.index, last);
+        hard_state.commit = committed;
+        let mut timeouts = Timeouts::new(options.seed, timeouts);
         let config = Config {
             id: options.raft_id,
-            election_tick: ELECTION_TICKS.0,
-            min_election_tick: ELECTION_TICKS.0,
-            max_election_tick: ELECTION_TICKS.1,
+            election_tick: timeouts.lease_ticks(),
+            min_election_tick: timeouts.lease_ticks(),
+            max_election_tick: usize::MAX,
             heartbeat_tick: HEARTBEAT_TICKS,
             applied: snapshot.index,
             max_size_per_msg: MESSAGE_BYTES_MAX,
@@ -160,18 +176,12 @@ impl<T> Core<T> {
             max_uncommitted_size: UNCOMMITTED_BYTES_MAX,
             ..Config::default()
         };
-        let alone = conf_state.voters == [options.raft_id];
         let snapshots =
             Snapshots { latest: snapshot.index, previous: snapshot.index, ..Snapshots::default() };
         let storage = Entries::new(hard_state, snapshot, conf_state, &entries);
         let mut node = RawNode::new(&config, storage, &crate::logger::raft_logger())?;
-        let mut timeouts = Timeouts::new(options.seed);
         timeouts.set(&mut node);
-        if alone {
-            node.campaign()?;
-            timeouts.set(&mut node);
-        }
-        Ok(Self {
+        let mut core = Self {
             node,
             timeouts,
             hurry: None,
@@ -183,10 +193,14 @@ impl<T> Core<T> {
             writes: Writes::default(),
             snapshots,
             copies: Copies::default(),
+            contacts: Contacts::default(),
+            term_written: (hard_state.term, 0),
             unfinished: Unfinished::default(),
             agreed_cluster: None,
             installing: None,
-        })
+        };
+        core.elect_sole_voter()?;
+        Ok(core)
     }
 
     /// What is committed and applied.
@@ -200,14 +214,16 @@ impl<T> Core<T> {
         self.agreed_cluster = Some(cluster_id);
     }
 
-    /// The cluster, once known.
+    /// The name of the cluster in messages, once known.
     pub fn cluster_id(&self) -> Option<&str> {
-        self.committed.cluster_id().map(|id| &**id).or(self.agreed_cluster.as_deref())
+        self.agreed_cluster.as_deref().or(self.committed.cluster_id().map(|id| &**id))
     }
 
     /// Whether this node leads and can decide commands. During a hand-over the next leader must take them.
     pub fn is_active(&self) -> bool {
-        self.newest.is_some() && self.node.raft.lead_transferee.is_none()
+        self.newest.is_some()
+            && self.node.raft.lead_transferee.is_none()
+            && self.node.raft.promotable()
     }
 
     /// Whether there are other voters or learners: then time matters.
@@ -216,39 +232,15 @@ impl<T> Core<T> {
         self.node.raft.prs().iter().any(|(&id, _)| id != own)
     }
 
-    /// The state of the quorum.
-    pub fn quorum(&self) -> QuorumStatus {
-        let raft = &self.node.raft;
-        let leads = raft.state == StateRole::Leader;
-        let voters = raft.prs().conf().voters().clone();
-        let status = |(&raft_id, progress): (&u64, &raft::Progress)| VoterStatus {
-            raft_id,
-            log_end: EndOffset(if leads { to_i64(progress.matched) } else { -1 }),
-        };
-        let (mut in_quorum, mut observers) = (Vec::new(), Vec::new());
-        for (id, progress) in raft.prs().iter() {
-            let list = if voters.contains(*id) { &mut in_quorum } else { &mut observers };
-            list.push(status((id, progress)));
-        }
-        in_quorum.sort_unstable_by_key(|voter| voter.raft_id);
-        observers.sort_unstable_by_key(|voter| voter.raft_id);
-        QuorumStatus {
-            leader: (raft.leader_id != 0).then_some(raft.leader_id),
-            epoch: epoch(raft.term),
-            high_watermark: EndOffset(to_i64(raft.raft_log.committed)),
-            voters: in_quorum,
-            observers,
-        }
-    }
-
     /// A tick of the clock has passed.
     pub fn handle_tick(&mut self) {
-        if self.is_installing() {
+        if !self.may_campaign() {
             return;
         }
         self.node.tick();
-        self.hurry_election();
-        self.let_followers_vote();
+        self.tick_succession();
+        self.contacts.tick();
+        self.tend_members();
         let members = self.node.raft.prs();
         self.copies.retain(|id| {
             members.get(id).is_some_and(|member| member.state == ProgressState::Snapshot)
@@ -270,11 +262,20 @@ impl<T> Core<T> {
             // The disk is too slow for this leader. It sends the entries again.
             return Ok(());
         }
-        if message.get_msg_type() == MessageType::MsgTimeoutNow && self.is_installing() {
+        if message.get_msg_type() == MessageType::MsgTimeoutNow && !self.may_campaign() {
             return Ok(());
         }
-        // What is stale is no error, and the rest was checked.
+        let (from, term) = (message.from, message.term);
+        let is_answer = matches!(
+            message.get_msg_type(),
+            MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse
+        );
+        // A stale message is no error, and all others were checked.
         let _ = self.node.step(message);
+        let raft = &self.node.raft;
+        if let Some(member) = raft.prs().get(from).filter(|_| is_answer && term == raft.term) {
+            self.contacts.heard(from, member.matched, raft.raft_log.committed);
+        }
         self.timeouts.set(&mut self.node);
         Ok(())
     }
@@ -303,7 +304,7 @@ impl<T> Core<T> {
 
     /// A member asks for a piece of the snapshot that this node has offered.
     pub fn handle_snapshot_request(&mut self, member: u64) {
-        if self.node.raft.state == StateRole::Leader {
+        if self.node.raft.state == StateRole::Leader && self.is_member(member) {
             self.copies.note(member);
         }
     }
@@ -341,8 +342,9 @@ impl<T> Core<T> {
         let log = &self.node.raft.raft_log;
         by(&Known {
             own: self.options.raft_id,
-            is_peer: &|id| self.is_of_member(id),
+            is_peer: &|id| self.is_peer(id),
             cluster_id: self.cluster_id(),
+            is_cluster_agreed: self.agreed_cluster.is_some(),
             last_index: log.last_index(),
             committed: log.committed,
             can_be_elected: self.node.raft.state != StateRole::Candidate
@@ -370,12 +372,24 @@ impl<T> Core<T> {
         command: &Command,
         world: &mut Environment<'_>,
     ) -> Result<(u64, Result<CommandReply, CommandError>), CommandError> {
-        let is_active = self.is_active();
-        let Some(newest) = self.newest.as_mut().filter(|_| is_active) else {
+        if !self.is_active() {
             return Err(not_controller());
-        };
+        }
         if self.waiting.len() >= WAITING_MAX {
             return Err(overloaded());
+        }
+        let changed = match command {
+            // It rests on no entry, because an operator needs it most when nothing is committed.
+            Command::DescribeQuorum => {
+                return Ok((0, Ok(CommandReply::Quorum(self.progress(world.now_ms)))));
+            }
+            Command::AddVoter(key) => Some(self.add_voter(*key)),
+            Command::RemoveVoter(key) => Some(self.remove_voter(*key)),
+            _ => None,
+        };
+        let newest = self.newest.as_mut().ok_or_else(not_controller)?;
+        if let Some(changed) = changed {
+            return Ok((newest.index, changed.map(|()| CommandReply::Done)));
         }
         let mut context = DecideContext::new(world.now_ms, world.ids, &self.options.policy);
         context.controller = node_of(self.options.raft_id);
@@ -402,7 +416,7 @@ impl<T> Core<T> {
     /// snapshots: what follows gives the log up for it.
     pub fn handle_snapshot(&mut self, from: u64, mark: SnapshotMark, image: Arc<Image>) {
         let raft = &self.node.raft;
-        if !self.is_of_member(from)
+        if !self.is_peer(from)
             || !mark.is_sound()
             || mark.index <= applied_index(&self.committed)
             || mark.term > raft.term
@@ -437,6 +451,10 @@ impl<T> Core<T> {
     /// one before needs.
     pub fn handle_snapshot_written(&mut self, mark: SnapshotMark) -> u64 {
         self.snapshots.writing = false;
+        if mark.index < self.snapshots.latest {
+            // A newer snapshot of a peer was installed meanwhile.
+            return self.snapshots.previous;
+        }
         self.snapshots.previous = self.snapshots.latest;
         self.snapshots.latest = mark.index;
         let keep_from = self.snapshots.previous;
@@ -459,12 +477,15 @@ impl<T> Core<T> {
     /// The controller cannot go on; the process has to stop.
     pub fn poll(&mut self, out: &mut Vec<Effect<T>>) -> Result<(), CoreError> {
         self.follow_role(out);
+        self.elect_sole_voter()?;
+        self.follow_role(out);
         out.append(&mut self.ready);
         self.begin_write(out);
         // A lone voter has nobody to talk to during a write.
         while (self.writes.are_done() || self.has_peers()) && self.node.has_ready() {
             self.poll_raft(out)?;
             self.begin_write(out);
+            self.elect_sole_voter()?;
             self.follow_role(out);
             out.append(&mut self.ready);
         }
@@ -476,23 +497,33 @@ impl<T> Core<T> {
         let mut ready = self.node.ready();
         let cluster_id = self.cluster_id().unwrap_or_default().to_owned();
         let wire = |message| to_wire(message, &cluster_id);
+        if self.node.raft.term != self.term_written.0 {
+            self.term_written = (self.node.raft.term, ready.number());
+        }
+        // A sole voter leads before its term is durable. If it sent entries to observers and then crashed, it would
+        // write other entries in the same term.
+        let is_term_durable = self.writes.is_durable(self.term_written.1);
+        let mut then = Vec::new();
         for message in ready.take_messages() {
             if message.get_msg_type() == MessageType::MsgSnapshot {
                 self.copies.note(message.to);
             }
-            out.push(Effect::Send(wire(message)));
+            match is_term_durable {
+                true => out.push(Effect::Send(wire(message))),
+                false => then.push(wire(message)),
+            }
         }
         let mut write = Write::default();
         if !ready.snapshot().get_metadata().index.eq(&0) {
             write.install = self.install(out);
+            check_version(&self.options.policy, &self.committed)?;
         }
         let committed = ready.take_committed_entries();
         let entries = ready.take_entries();
         write.entries = entries.iter().map(LogEntry::from_raft).collect();
         let hard_state = ready.hs().map(HardState::from_raft);
-        // A commit index alone may lag behind: it is found again.
-        write.hard_state = hard_state.filter(|_| ready.must_sync());
-        let mut then = Vec::new();
+        // A lone voter finds its commit index again. A member needs it to notice that its log was cut.
+        write.hard_state = hard_state.filter(|_| ready.must_sync() || self.has_peers());
         for message in ready.take_persisted_messages() {
             match message.get_msg_type() {
                 // The leader of a snapshot's time may be unknown.
@@ -552,7 +583,12 @@ impl<T> Core<T> {
         for entry in entries {
             self.snapshots.entries_since += 1;
             self.snapshots.bytes_since += entry.data.len() as u64;
-            self.apply_entry(entry, &mut builder)?;
+            let entry = LogEntry::from_raft(entry);
+            if let Some(change) = apply_entry(&entry, &mut self.unfinished, &mut builder)? {
+                let members = self.node.apply_conf_change(&change)?;
+                self.node.mut_store().set_members(members);
+                self.track_members();
+            }
         }
         let (image, delta) = builder.finish_with_delta(&self.committed, last.position());
         if delta.features {
@@ -575,38 +611,19 @@ impl<T> Core<T> {
         Ok(())
     }
 
-    fn apply_entry(
-        &mut self,
-        entry: &raft::eraftpb::Entry,
-        builder: &mut ImageBuilder,
-    ) -> Result<(), CoreError> {
-        let (index, term) = (entry.index, entry.term);
-        let unreadable = |reason: String| CoreError::Unreadable { index, reason };
-        match LogEntry::from_raft(entry).kind {
-            EntryKind::Metadata => {
-                let entry = MetadataEntry::decode(entry.data.clone())
-                    .map_err(|error| unreadable(error.to_string()))?;
-                for record in &self.unfinished.take(term, entry) {
-                    builder.apply(record).map_err(|error| CoreError::Apply { index, error })?;
-                }
-            }
-            EntryKind::Voters => {
-                let change = voters::decode(&entry.data)
-                    .ok_or_else(|| unreadable("it is no change of the voters".to_owned()))?;
-                let members = self.node.apply_conf_change(&change)?;
-                self.node.mut_store().set_members(members);
-            }
-            EntryKind::VotersJoint => {
-                let reason = "it changes several voters at once, which this version cannot";
-                return Err(unreadable(reason.to_owned()));
-            }
-        }
-        Ok(())
+    fn track_members(&mut self) {
+        let raft = &self.node.raft;
+        self.contacts.track(
+            raft.term,
+            raft.prs().iter().map(|(id, _)| *id),
+            raft.raft_log.committed,
+        );
     }
 
     /// Takes up or lays down the right to decide.
     fn follow_role(&mut self, out: &mut Vec<Effect<T>>) {
         if self.node.raft.state != StateRole::Leader {
+            self.contacts = Contacts::default();
             if self.newest.take().is_some() {
                 // The next leader may commit them or not.
                 out.extend(self.waiting.drain(..).map(|waiting| Effect::Answer {
@@ -616,6 +633,9 @@ impl<T> Core<T> {
             }
             return;
         }
+        if self.contacts.term() != self.node.raft.term {
+            self.track_members();
+        }
         let log = &self.node.raft.raft_log;
         // While nothing was proposed here, the last entry is the empty one with which this node
         // began to lead. Once all before it are applied, nothing of earlier leaders is missing.
@@ -624,7 +644,7 @@ impl<T> Core<T> {
             self.newest =
                 Some(Newest { image: Image::clone(&self.committed), index: log.last_index() });
             if self.committed.cluster_id().is_none() {
-                self.initialize_cluster();
+                self.decide_unasked(&Command::InitializeCluster(self.options.initialize.clone()));
             }
         }
     }
@@ -726,53 +746,4 @@ pub(crate) fn overloaded() -> CommandError {
         ErrorCode::ThrottlingQuotaExceeded,
         "The controller has too many commands in work; try again.",
     )
-}
-
-/// Refuses what a newer version wrote: records or fields that this one does not know would be lost
-/// without a word.
-fn check_version(policy: &Policy, image: &Image) -> Result<(), CoreError> {
-    let level = image.feature_level(VERSION_FEATURE);
-    let known = policy.features.iter().find(|(name, _)| &**name == VERSION_FEATURE);
-    match known {
-        Some((_, range)) if level > range.max_level => {
-            Err(CoreError::Newer { level, supported: range.max_level })
-        }
-        _ => Ok(()),
-    }
-}
-
-/// What the crate `raft` would abort upon.
-fn check_restored(options: &CoreOptions, restored: &Restored) -> Result<(), CoreError> {
-    let refuse = |reason: String| Err(CoreError::Inconsistent(reason));
-    if options.raft_id == 0 || options.voters.is_empty() {
-        return refuse("no Raft id, or no voters".to_owned());
-    }
-    if restored.snapshot.index > 0 && !restored.snapshot.is_sound() {
-        return refuse(format!("the snapshot's members are {:?}", restored.snapshot));
-    }
-    let mut expected = restored.snapshot.index;
-    let mut term = restored.snapshot.term;
-    for entry in &restored.entries {
-        expected += 1;
-        if entry.index != expected {
-            return refuse(format!("entry {} follows where {expected} should", entry.index));
-        }
-        if entry.term < term {
-            return refuse(format!("entry {} is of an earlier term than the one before", expected));
-        }
-        term = entry.term;
-    }
-    if restored.hard_state.term < term {
-        return refuse(format!(
-            "its log is of term {term}, its Raft state of term {}",
-            restored.hard_state.term
-        ));
-    }
-    if term > i32::MAX as u64 {
-        return refuse(format!("term {term} is out of range"));
-    }
-    if applied_index(&restored.image) != restored.snapshot.index {
-        return refuse("the snapshot's image is of another position".to_owned());
-    }
-    Ok(())
 }

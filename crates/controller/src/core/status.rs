@@ -1,6 +1,10 @@
 //! The state of the quorum as others are told.
 
+use super::entry::{epoch, to_i64};
+use super::{Core, TICK};
+use headwater_metadata::command::{MemberProgress, QuorumProgress, VoterKey};
 use headwater_types::{BrokerId, EndOffset, LeaderEpoch};
+use raft::StateRole;
 
 /// What DescribeQuorum tells.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -42,6 +46,100 @@ impl QuorumStatus {
     /// The node that leads, if one does.
     pub fn leader_node(&self) -> Option<BrokerId> {
         self.leader.map(node_of)
+    }
+}
+
+/// The state of this node's own copy of the metadata log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RaftMetrics {
+    /// Its role, by Kafka's name.
+    pub state: &'static str,
+    /// The node that it has voted for in this term.
+    pub vote: Option<BrokerId>,
+    /// The end of its log.
+    pub log_end: EndOffset,
+    /// The term of its last entry.
+    pub log_end_epoch: LeaderEpoch,
+    /// Whether it leads, and a change of the members is not committed yet.
+    pub is_changing_members: bool,
+}
+
+impl<T> Core<T> {
+    /// The state of the quorum.
+    pub fn quorum(&self) -> QuorumStatus {
+        let raft = &self.node.raft;
+        let leads = raft.state == StateRole::Leader;
+        let voters = raft.prs().conf().voters().clone();
+        let status = |(&raft_id, progress): (&u64, &raft::Progress)| VoterStatus {
+            raft_id,
+            log_end: EndOffset(if leads { to_i64(progress.matched) } else { -1 }),
+        };
+        let (mut in_quorum, mut observers) = (Vec::new(), Vec::new());
+        for (id, progress) in raft.prs().iter() {
+            let list = if voters.contains(*id) { &mut in_quorum } else { &mut observers };
+            list.push(status((id, progress)));
+        }
+        in_quorum.sort_unstable_by_key(VoterStatus::node);
+        observers.sort_unstable_by_key(VoterStatus::node);
+        QuorumStatus {
+            leader: (raft.leader_id != 0).then_some(raft.leader_id),
+            epoch: epoch(raft.term),
+            high_watermark: EndOffset(to_i64(raft.raft_log.committed)),
+            voters: in_quorum,
+            observers,
+        }
+    }
+
+    /// How far each member is, as this leader knows it.
+    pub(super) fn progress(&self, now_ms: i64) -> QuorumProgress {
+        let member = |status: &VoterStatus| {
+            let (id, node) = (status.raft_id, status.node());
+            let own = (id == self.options.raft_id).then_some(0);
+            let time = |ticks: usize| {
+                now_ms.saturating_sub(to_i64(ticks as u64 * TICK.as_millis() as u64))
+            };
+            let heard = own.or(self.contacts.since_heard(id));
+            let directory = self.committed.member(node).map(|known| known.directory);
+            MemberProgress {
+                key: VoterKey { node, directory: directory.unwrap_or_default() },
+                log_end: if heard.is_some() { status.log_end } else { EndOffset(-1) },
+                last_heard_ms: heard.map_or(-1, time),
+                last_caught_up_ms: own.or(self.contacts.since_caught_up(id)).map_or(-1, time),
+            }
+        };
+        let QuorumStatus { epoch, high_watermark, voters, observers, .. } = self.quorum();
+        QuorumProgress {
+            leader: node_of(self.options.raft_id),
+            epoch,
+            high_watermark,
+            voters: voters.iter().map(member).collect(),
+            observers: observers.iter().map(member).collect(),
+        }
+    }
+
+    /// The term, and the Raft id of the leader that this node hears.
+    pub(crate) fn leadership(&self) -> (u64, Option<u64>) {
+        let raft = &self.node.raft;
+        (raft.term, (raft.leader_id != raft::INVALID_ID).then_some(raft.leader_id))
+    }
+
+    pub(crate) fn metrics(&self) -> RaftMetrics {
+        let raft = &self.node.raft;
+        RaftMetrics {
+            state: match raft.state {
+                StateRole::Leader => "leader",
+                StateRole::Candidate => "candidate",
+                StateRole::PreCandidate => "prospective",
+                StateRole::Follower if raft.leader_id == raft::INVALID_ID => "unattached",
+                StateRole::Follower if raft.promotable() => "follower",
+                StateRole::Follower => "observer",
+            },
+            vote: (raft.vote != raft::INVALID_ID).then(|| node_of(raft.vote)),
+            log_end: EndOffset(to_i64(raft.raft_log.last_index())),
+            log_end_epoch: epoch(raft.raft_log.last_term()),
+            is_changing_members: raft.state == StateRole::Leader && raft.has_pending_conf(),
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 
 use super::{Core, node_of};
 use raft::StateRole;
+use std::cmp::Reverse;
 
 /// How often a node stands for election in a hurry. Afterwards it waits for its timeout as usual, because
 /// the others still hear the leader.
@@ -28,8 +29,10 @@ impl<T> Core<T> {
         let voters = raft.prs().conf().voters();
         let others =
             members.filter(|(id, _)| **id != self.options.raft_id && voters.contains(**id));
-        let living = others.filter(|(_, progress)| progress.recent_active);
-        let Some((&heir, _)) = living.max_by_key(|(_, progress)| progress.matched) else {
+        let living = others.filter(|(id, _)| self.lives(**id));
+        let rank = |id: u64, matched: u64| (matched, Reverse(self.contacts.silence(id)), id);
+        let Some((&heir, _)) = living.max_by_key(|(id, progress)| rank(**id, progress.matched))
+        else {
             return false;
         };
         self.node.transfer_leader(heir);
@@ -52,8 +55,50 @@ impl<T> Core<T> {
         self.hurry = Some(Hurry { ticks, attempts: ATTEMPTS_MAX });
     }
 
+    /// Whether the crate `raft` survives an election now. A sole voter wins at once, and a winner's log must be durable.
+    pub(super) fn may_campaign(&self) -> bool {
+        let raft = &self.node.raft;
+        let is_durable = raft.raft_log.persisted == raft.raft_log.last_index();
+        !self.is_installing()
+            && (is_durable || raft.state == StateRole::Leader || !self.is_sole_voter())
+    }
+
+    fn is_sole_voter(&self) -> bool {
+        self.node.raft.promotable() && self.node.raft.prs().is_singleton()
+    }
+
+    /// A sole voter needs no timeout. The crate `raft` ignores this while a committed change of the voters is not applied.
+    pub(super) fn elect_sole_voter(&mut self) -> raft::Result<()> {
+        if self.node.raft.state != StateRole::Leader && self.is_sole_voter() && self.may_campaign()
+        {
+            self.node.campaign()?;
+            self.timeouts.set(&mut self.node);
+        }
+        Ok(())
+    }
+
+    /// Acts on the timeouts that the crate `raft` does not have.
+    pub(super) fn tick_succession(&mut self) {
+        let raft = &mut self.node.raft;
+        let is_due = self.timeouts.has_passed(raft.election_elapsed);
+        match (raft.state, raft.promotable()) {
+            // This leader was removed from the voters.
+            (StateRole::Leader, false) if raft.lead_transferee.is_none() => drop(self.hand_over()),
+            (StateRole::Leader, _) => {}
+            // An observer would believe in a dead leader for ever.
+            (_, false) if is_due => raft.become_follower(raft.term, raft::INVALID_ID),
+            (_, false) => {}
+            (StateRole::Candidate | StateRole::PreCandidate, true) if is_due => {
+                raft.election_elapsed = 0;
+                // If it fails, the next timeout decides.
+                let _ = self.node.campaign();
+            }
+            (_, true) => self.hurry_election(),
+        }
+    }
+
     /// Stands for election if that is due because the leader is gone.
-    pub(super) fn hurry_election(&mut self) {
+    fn hurry_election(&mut self) {
         let Some(Hurry { ticks, attempts }) = self.hurry else { return };
         self.hurry = if self.node.raft.leader_id != raft::INVALID_ID || attempts == 0 {
             None

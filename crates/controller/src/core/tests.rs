@@ -3,7 +3,7 @@
 use super::*;
 use headwater_metadata::command::{CreateTopics, InitializeCluster, NewTopic, RegisterBroker};
 use headwater_metadata::decide::Policy;
-use headwater_types::{BrokerId, LeaderEpoch, Uuid};
+use headwater_types::{BrokerId, EndOffset, LeaderEpoch, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 
 fn options(raft_id: u64, voters: &[u64]) -> CoreOptions {
@@ -251,7 +251,7 @@ fn a_leader_whose_process_is_gone_is_replaced_at_once() {
     for id in (1..=3).filter(|&id| id != first) {
         quorum.node(id).core.handle_gone(first);
     }
-    quorum.tick(ELECTION_TICKS.0 - 1);
+    quorum.tick(Timeouts::new(0, &QuorumTimeouts::default()).lease_ticks() - 1);
     let second = quorum.leader().expect("a leader before the first one's lease ends");
     assert_ne!(second, first);
     // What is said of other members changes nothing.

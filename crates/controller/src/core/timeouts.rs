@@ -5,15 +5,52 @@
 
 use headwater_types::SplitMix64;
 use raft::{RawNode, StateRole, Storage};
+use std::time::Duration;
 
-/// Ticks without a leader before a node stands for election, at least and (not included) at most.
-/// A tick is 100 ms in the shell.
-pub(super) const ELECTION_TICKS: (usize, usize) = (10, 20);
+/// The length of a tick. All timeouts are rounded up to it.
+pub const TICK: Duration = Duration::from_millis(100);
+
+/// The `controller.quorum.*` timeouts. The defaults are Kafka's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct QuorumTimeouts {
+    /// `fetch.timeout.ms`: a voter without a leader stands for election after half of it to all of it.
+    pub fetch: Duration,
+    /// `election.timeout.ms`: how long a candidate waits for votes.
+    pub election: Duration,
+    /// `election.backoff.max.ms`: the longest random pause that a candidate adds.
+    pub election_backoff_max: Duration,
+    /// `request.timeout.ms`: how long a node waits for an answer that needs no commit.
+    pub request: Duration,
+    /// `retry.backoff.ms`: the first pause before a node connects again.
+    pub retry_backoff: Duration,
+}
+
+impl Default for QuorumTimeouts {
+    fn default() -> Self {
+        let ms = Duration::from_millis;
+        Self {
+            fetch: ms(2_000),
+            election: ms(1_000),
+            election_backoff_max: ms(1_000),
+            request: ms(2_000),
+            retry_backoff: ms(20),
+        }
+    }
+}
+
+/// The shortest lease of a leader, in ticks. It outlasts one lost heartbeat.
+const LEASE_TICKS_MIN: usize = 5;
+
+/// Timeouts are drawn from at least so many values, because voters with equal timeouts split their votes.
+const SPREAD_TICKS_MIN: usize = 3;
+
+/// Leases of silence after which a member's process counts as gone.
+const GONE_LEASES: usize = 9;
 
 /// Ticks between two heartbeats of a leader.
 pub(super) const HEARTBEAT_TICKS: usize = 2;
 
-const _: () = assert!(HEARTBEAT_TICKS * 3 < ELECTION_TICKS.0);
+const _: () = assert!(HEARTBEAT_TICKS * 2 < LEASE_TICKS_MIN);
 
 /// Ticks between two attempts of a node to be elected while the leader's process is known to be gone, at
 /// least and (not included) at most.
@@ -23,14 +60,27 @@ const HURRY_TICKS: (usize, usize) = (1, 5);
 #[derive(Debug)]
 pub(super) struct Timeouts {
     random: SplitMix64,
+    /// Ticks until a follower stands for election, at least and (not included) at most.
+    follower: (usize, usize),
+    /// The same for a candidate.
+    candidate: (usize, usize),
     current: usize,
     drawn_for: (u64, StateRole),
 }
 
 impl Timeouts {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(super) fn new(seed: u64, set: &QuorumTimeouts) -> Self {
+        let ticks = |time: Duration| {
+            u32::try_from(time.as_millis().div_ceil(TICK.as_millis())).unwrap_or(u32::MAX) as usize
+        };
+        let lease = ticks(set.fetch / 2).max(LEASE_TICKS_MIN);
+        let election = ticks(set.election).max(HEARTBEAT_TICKS);
+        let follower = (lease, 2 * lease);
+        let candidate =
+            (election, election + ticks(set.election_backoff_max).max(SPREAD_TICKS_MIN));
         let random = SplitMix64::new(seed);
-        let mut timeouts = Self { random, current: 0, drawn_for: (0, StateRole::Follower) };
+        let mut timeouts =
+            Self { random, follower, candidate, current: 0, drawn_for: (0, StateRole::Follower) };
         timeouts.draw();
         timeouts
     }
@@ -42,7 +92,22 @@ impl Timeouts {
             self.drawn_for = now;
             self.draw();
         }
-        node.raft.set_randomized_election_timeout(self.current);
+        node.raft.set_randomized_election_timeout(self.current.max(self.lease_ticks()));
+    }
+
+    /// Ticks after a leader's last message in which its followers vote for nobody else.
+    pub(super) fn lease_ticks(&self) -> usize {
+        self.follower.0
+    }
+
+    /// Ticks of silence after which a member's process counts as gone.
+    pub(super) fn gone_ticks(&self) -> usize {
+        GONE_LEASES * self.lease_ticks()
+    }
+
+    /// Whether the timeout in force has passed after so many ticks.
+    pub(super) fn has_passed(&self, ticks: usize) -> bool {
+        ticks >= self.current
     }
 
     /// The ticks until a node stands for election that knows that the leader is gone.
@@ -51,7 +116,10 @@ impl Timeouts {
     }
 
     fn draw(&mut self) {
-        self.current = self.draw_from(ELECTION_TICKS);
+        self.current = self.draw_from(match self.drawn_for.1 {
+            StateRole::Candidate | StateRole::PreCandidate => self.candidate,
+            StateRole::Follower | StateRole::Leader => self.follower,
+        });
     }
 
     fn draw_from(&mut self, (least, most): (usize, usize)) -> usize {

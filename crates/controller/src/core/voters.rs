@@ -1,82 +1,221 @@
-//! How a node whose metadata folder was lost becomes a voter again.
+//! Changes of the quorum's members: one at a time, and each is committed before the next is proposed.
 //!
-//! The new folder has forgotten the votes of the old one. So it is another voter, with another Raft id. Its way is made of
-//! single changes, and each one is committed before the next: the old folder leaves, the new one follows without a vote,
-//! and votes once it has the log.
+//! One entry holds Raft's change and the metadata record about the member, so both take effect together. A new member
+//! first observes, and votes only when it has the log.
 
-use super::{Core, node_of, raft_id_of};
+use super::{Core, node_of, not_controller, overloaded, raft_id_of};
 use crate::generated::controller::VoterChange;
-use headwater_types::{BrokerId, Uuid};
+use headwater_metadata::command::{CommandError, VoterKey};
+use headwater_metadata::image::{self, MemberImage, Vote};
+use headwater_metadata::record::{Kind, MetadataRecord, RemoveMemberRecord};
+use headwater_types::{BrokerId, ErrorCode, Uuid};
 use prost::Message as _;
-use raft::Progress;
 use raft::eraftpb::{ConfChange, ConfChangeType};
 
-/// The Raft id of a folder that has taken the place of the one with which its node began.
+/// Ticks of silence after which the leader forgets an observer that is only a controller: five minutes, as in Kafka.
+const OBSERVER_TICKS_MAX: usize = 3_000;
+
+/// The Raft id of a folder that has joined its quorum after the first start.
 pub(crate) fn raft_id_of_folder(node: BrokerId, folder: Uuid) -> u64 {
     let folder = crc32fast::hash(&folder.0).max(1);
     u64::from(folder) << 32 | raft_id_of(node)
 }
 
-/// Reads a change of the voters from an entry, if the consensus library can take it.
-pub(super) fn decode(data: &[u8]) -> Option<ConfChange> {
-    let VoterChange { kind, member } = VoterChange::decode(data).ok()?;
+/// Reads a change of the members from an entry, if the consensus library and the image can take it.
+pub(super) fn decode(data: &[u8]) -> Option<(ConfChange, Option<MetadataRecord>)> {
+    let VoterChange { kind, member, record } = VoterChange::decode(data).ok()?;
     let kinds =
         [ConfChangeType::AddNode, ConfChangeType::RemoveNode, ConfChangeType::AddLearnerNode];
     let kind = kinds.into_iter().find(|known| *known as u32 == kind)?;
     let mut change = ConfChange { node_id: member, ..ConfChange::default() };
     change.set_change_type(kind);
-    (member != 0).then_some(change)
+    let record = match record.is_empty() {
+        true => None,
+        false => Some(MetadataRecord::decode(record).ok().filter(is_about_member)?),
+    };
+    (member != 0).then_some((change, record))
+}
+
+fn is_about_member(record: &MetadataRecord) -> bool {
+    match &record.kind {
+        Some(Kind::Member(member)) => {
+            member.raft_id != 0 && MemberImage::from_record(member).is_ok()
+        }
+        kind => matches!(kind, Some(Kind::RemoveMember(_))),
+    }
 }
 
 impl<T> Core<T> {
-    /// A node's metadata folder is no member, and the node was a voter when the cluster began. If this node leads, and
-    /// the process with the node's other folder is gone, `raft_id` takes the place of that folder. Call it again until
-    /// the members include it. Returns whether another step was taken.
-    pub fn admit(&mut self, raft_id: u64) -> bool {
-        let node = node_of(raft_id);
-        let was_voter = self.options.voters.iter().any(|&id| node_of(id) == node);
-        if !self.is_active() || !was_voter || self.node.raft.prs().get(raft_id).is_some() {
-            return false;
+    /// Proposes that an observer votes.
+    pub(super) fn add_voter(&mut self, key: VoterKey) -> Result<(), CommandError> {
+        let VoterKey { node, directory } = key;
+        let invalid = |text| Err(CommandError::new(ErrorCode::InvalidRequest, text));
+        if self.member_of(node).is_some_and(|id| self.votes(id)) {
+            return Err(CommandError::new(
+                ErrorCode::DuplicateVoter,
+                format!("Node {node} is a voter already."),
+            ));
         }
-        let is_alive = |(id, member): (&u64, &Progress)| (*id, member.recent_active);
-        let other = self.node.raft.prs().iter().map(is_alive).find(|(id, _)| node_of(*id) == node);
-        let (kind, member) = match other {
-            // Another process with the same node id lives.
-            Some((_, true)) => return false,
-            Some((other, false)) => (ConfChangeType::RemoveNode, other),
-            None => (ConfChangeType::AddLearnerNode, raft_id),
+        let Some(member) = self.committed.member(node).cloned() else {
+            return invalid(format!("Node {node} does not observe the quorum. Start it first."));
         };
-        self.change_voters(kind, member)
+        if member.directory != directory {
+            let known = member.directory;
+            return invalid(format!("Node {node} has the directory id {known}, not {directory}."));
+        }
+        if member.vote == Vote::Never {
+            return invalid(format!(
+                "Node {node} cannot vote, because its process.roles lacks controller."
+            ));
+        }
+        if !self.can_vote(member.raft_id) {
+            let text = format!("Node {node} was not added, because it is silent or lags behind.");
+            return Err(CommandError::new(ErrorCode::RequestTimedOut, text));
+        }
+        self.set_member(ConfChangeType::AddNode, &MemberImage { vote: Vote::Wanted, ..member })
     }
 
-    /// Whether a Raft id is that of a member, or of another folder of a member's node: a new member has yet to learn
-    /// which folders have taken the place of others.
-    pub(super) fn is_of_member(&self, raft_id: u64) -> bool {
-        let members = self.node.raft.prs().iter().map(|(id, _)| *id);
-        members.chain(self.options.voters.iter().copied()).any(|id| node_of(id) == node_of(raft_id))
-    }
-
-    /// If this node leads, lets a member vote that has followed until now and has the log.
-    pub(super) fn let_followers_vote(&mut self) {
-        let committed = self.node.raft.raft_log.committed;
-        let has_log = |one: &Progress| one.recent_active && one.matched >= committed;
-        let members = self.node.raft.prs();
-        let learners = members.conf().learners().iter().copied();
-        let ready = learners.filter(|id| members.get(*id).is_some_and(has_log)).min();
-        if let Some(ready) = ready.filter(|_| self.is_active()) {
-            self.change_voters(ConfChangeType::AddNode, ready);
+    /// Proposes that a voter only observes. If it is this leader, it hands over once the change is committed.
+    pub(super) fn remove_voter(&mut self, key: VoterKey) -> Result<(), CommandError> {
+        let VoterKey { node, directory } = key;
+        let member = self.committed.member(node).cloned();
+        let is_named = member.as_ref().is_none_or(|member| member.directory == directory);
+        let Some(raft_id) = self.member_of(node).filter(|id| is_named && self.votes(*id)) else {
+            let text = format!("Node {node} with the directory id {directory} is no voter.");
+            return Err(CommandError::new(ErrorCode::VoterNotFound, text));
+        };
+        if !self.works_without(raft_id) {
+            let text = format!(
+                "Node {node} was not removed, because the quorum would have no living majority without it."
+            );
+            return Err(CommandError::new(ErrorCode::InvalidRequest, text));
+        }
+        match member {
+            Some(member) => {
+                let member = MemberImage { vote: Vote::Removed, ..member };
+                self.set_member(ConfChangeType::AddLearnerNode, &member)
+            }
+            None => self.forget_member(raft_id),
         }
     }
 
-    /// Proposes a change of the voters, unless another one is not committed yet. An earlier leader may have proposed it,
-    /// so the leader's own first entry must be committed, too.
-    fn change_voters(&mut self, kind: ConfChangeType, member: u64) -> bool {
-        if self.node.raft.has_pending_conf() || !self.node.raft.commit_to_current_term() {
-            return false;
+    /// Proposes the next change that needs no request, if one is due.
+    pub(super) fn tend_members(&mut self) {
+        if !self.can_change_members() {
+            return;
         }
-        let mut change = ConfChange { node_id: member, ..ConfChange::default() };
+        let image = std::sync::Arc::clone(&self.committed);
+        for member in image.members() {
+            let id = member.raft_id;
+            let proposed = if !self.is_member(id) {
+                // The folder that it replaces has left.
+                self.set_member(ConfChangeType::AddLearnerNode, member)
+            } else if self.votes(id) {
+                continue;
+            } else if member.vote == Vote::Wanted && self.can_vote(id) {
+                self.set_member(ConfChangeType::AddNode, member)
+            } else if self.has_left(member) {
+                self.forget_member(id)
+            } else {
+                continue;
+            };
+            // The next tick repeats a proposal that Raft has dropped.
+            return drop(proposed);
+        }
+    }
+
+    /// Whether an observer is gone for good. A registered broker is expected back.
+    fn has_left(&self, member: &MemberImage) -> bool {
+        let is_unregistered_broker = member.is_broker && member.vote != Vote::Wanted;
+        let limit =
+            if is_unregistered_broker { self.timeouts.gone_ticks() } else { OBSERVER_TICKS_MAX };
+        self.committed.broker(member.node).is_none()
+            && self.contacts.silence(member.raft_id) > limit
+    }
+
+    /// Whether a Raft id is that of a voter or an observer.
+    pub(crate) fn is_member(&self, raft_id: u64) -> bool {
+        self.node.raft.prs().get(raft_id).is_some()
+    }
+
+    /// Whether a Raft id is that of a voter.
+    pub(crate) fn votes(&self, raft_id: u64) -> bool {
+        self.node.raft.prs().conf().voters().contains(raft_id)
+    }
+
+    /// The Raft id with which a node is a member.
+    pub(super) fn member_of(&self, node: BrokerId) -> Option<u64> {
+        self.node.raft.prs().iter().map(|(id, _)| *id).find(|id| node_of(*id) == node)
+    }
+
+    /// Whether messages of a Raft id are taken. A node that lags does not know all members, so the name of the quorum
+    /// is proof enough where there is one.
+    pub(super) fn is_peer(&self, raft_id: u64) -> bool {
+        self.is_member(raft_id) || (raft_id != 0 && self.agreed_cluster.is_some())
+    }
+
+    /// Whether a member answers this leader.
+    pub(super) fn lives(&self, raft_id: u64) -> bool {
+        let is_recent = |ticks| ticks < self.timeouts.lease_ticks();
+        raft_id == self.options.raft_id || self.contacts.since_heard(raft_id).is_some_and(is_recent)
+    }
+
+    fn can_vote(&self, raft_id: u64) -> bool {
+        self.contacts
+            .since_caught_up(raft_id)
+            .is_some_and(|ticks| ticks < self.timeouts.lease_ticks())
+    }
+
+    /// Whether most of the other voters live.
+    pub(super) fn works_without(&self, raft_id: u64) -> bool {
+        let voters = self.node.raft.prs().conf().voters().ids();
+        let others: Vec<u64> = voters.iter().filter(|id| *id != raft_id).collect();
+        others.iter().filter(|id| self.lives(**id)).count() * 2 > others.len()
+    }
+
+    /// Whether this node leads and no change is under way. An earlier leader may have proposed one that this leader
+    /// lacks, so this leader's first entry must be committed, too.
+    pub(crate) fn can_change_members(&self) -> bool {
+        let raft = &self.node.raft;
+        self.is_active() && !raft.has_pending_conf() && raft.commit_to_current_term()
+    }
+
+    pub(super) fn set_member(
+        &mut self,
+        kind: ConfChangeType,
+        member: &MemberImage,
+    ) -> Result<(), CommandError> {
+        self.change_members(kind, member.raft_id, Kind::Member(member.to_record()))
+    }
+
+    fn forget_member(&mut self, raft_id: u64) -> Result<(), CommandError> {
+        let record = Kind::RemoveMember(RemoveMemberRecord { node_id: node_of(raft_id).0 });
+        self.change_members(ConfChangeType::RemoveNode, raft_id, record)
+    }
+
+    /// Proposes one change of Raft's members together with its record.
+    pub(super) fn change_members(
+        &mut self,
+        kind: ConfChangeType,
+        raft_id: u64,
+        record: Kind,
+    ) -> Result<(), CommandError> {
+        if !self.can_change_members() {
+            let text = "Another change of the quorum is not committed yet.";
+            return Err(CommandError::new(ErrorCode::RequestTimedOut, text));
+        }
+        self.allow_member_records()?;
+        let newest = self.newest.as_mut().ok_or_else(not_controller)?;
+        let record = MetadataRecord::from(record);
+        let after = image::apply(&newest.image, &record)
+            .map_err(|error| CommandError::new(ErrorCode::InvalidRequest, error.to_string()))?;
+        let context = record.encode_to_vec().into();
+        let mut change = ConfChange { node_id: raft_id, context, ..ConfChange::default() };
         change.set_change_type(kind);
-        self.node.propose_conf_change(Vec::new(), change).is_ok()
+        self.node.propose_conf_change(Vec::new(), change).map_err(|_| overloaded())?;
+        newest.index = self.node.raft.raft_log.last_index();
+        newest.image = after;
+        Ok(())
     }
 }
 
@@ -96,8 +235,10 @@ mod tests {
 
     #[test]
     fn only_changes_that_the_library_can_take_are_read() {
-        let change = |kind, member| decode(&VoterChange { kind, member }.encode_to_vec());
-        assert_eq!(change(1, 5).map(|change| change.node_id), Some(5));
+        let change = |kind, member| {
+            decode(&VoterChange { kind, member, ..Default::default() }.encode_to_vec())
+        };
+        assert_eq!(change(1, 5).map(|(change, _)| change.node_id), Some(5));
         assert_eq!(change(1, 0), None);
         assert_eq!(change(3, 5), None);
         assert_eq!(decode(&[0xff]), None);

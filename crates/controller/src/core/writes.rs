@@ -12,6 +12,8 @@ use crate::generated::controller as wire;
 pub(super) struct Writes {
     /// The last Raft step that the write under way covers.
     under_way: Option<u64>,
+    /// The last Raft step that is durable.
+    durable: u64,
     waiting: Option<Step>,
     /// Bytes of the entries of `waiting`.
     waiting_bytes: u64,
@@ -32,6 +34,11 @@ impl Writes {
     /// Whether everything that Raft wanted is durable.
     pub(super) fn are_done(&self) -> bool {
         self.under_way.is_none() && self.waiting.is_none()
+    }
+
+    /// Whether a Raft step is durable.
+    pub(super) fn is_durable(&self, number: u64) -> bool {
+        number <= self.durable
     }
 
     /// Bytes of entries that wait behind the write under way.
@@ -61,7 +68,9 @@ impl Writes {
         }
         let step = self.waiting.take()?;
         self.waiting_bytes = 0;
-        if !step.write.is_empty() {
+        if step.write.is_empty() {
+            self.durable = step.number;
+        } else {
             self.under_way = Some(step.number);
         }
         Some(step)
@@ -69,7 +78,8 @@ impl Writes {
 
     /// The write under way is durable. Gives the last step that it covers.
     pub(super) fn complete(&mut self) -> Option<u64> {
-        self.under_way.take()
+        self.durable = self.under_way.take()?;
+        Some(self.durable)
     }
 }
 

@@ -6,6 +6,7 @@
 //! goes on to send heartbeats while the disk works.
 
 mod copying;
+mod introductions;
 mod jobs;
 mod surroundings;
 #[cfg(test)]
@@ -15,17 +16,19 @@ pub use jobs::{DiskJob, EndedJob, PieceJob};
 pub use surroundings::Surroundings;
 
 use self::copying::{Copying, Me};
+use self::introductions::Introductions;
 use self::jobs::{Ended, Job, Pending};
 use crate::core::{
     Committed, Core, CoreError, CoreOptions, Effect, Environment, MessageError, QuorumStatus,
-    SnapshotEvery, SnapshotMark, node_of, not_controller, overloaded, raft_id_of,
+    QuorumTimeouts, RaftMetrics, Restored, SnapshotEvery, SnapshotMark, node_of, not_controller,
+    overloaded, raft_id_of,
 };
-use crate::first_start::{FolderRecord, RecordError, list};
+use crate::first_start::{FolderRecord, RecordError, Report, Stage, list};
 use crate::generated::controller::{RaftMessage, SnapshotChunk, SnapshotRequest};
 use crate::sessions::{Death, Heartbeat, SessionState, Sessions, Unheard, Verdict};
 use crate::storage::{
     METADATA_TOPIC, Opened, ReceivedSnapshot, SnapshotJob, SnapshotSource, Storage, StorageError,
-    WrittenSnapshot,
+    WrittenSnapshot, has_votes,
 };
 use headwater_log::Disk;
 use headwater_metadata::command::{
@@ -41,8 +44,8 @@ use std::sync::Arc;
 /// Partitions of an image whose snapshot takes a few milliseconds.
 const SNAPSHOT_INLINE_PARTITIONS: usize = 5_000;
 
-/// Brokers that may wait until it is clear which others live.
-const DEPARTURES_MAX: usize = 1_000;
+/// Commands that may wait until they can be decided.
+const DEFERRED_MAX: usize = 1_000;
 
 /// What a controller is started with.
 #[derive(Clone)]
@@ -77,15 +80,17 @@ pub struct Membership {
     pub raft_id: u64,
     /// The first voters of the quorum. A snapshot names those of its own time.
     pub voters: Vec<u64>,
-    /// The cluster's id, where the first voters have agreed on one.
-    pub cluster_id: Option<String>,
+    /// The report with which the node introduces itself. A lone voter without a listener has none.
+    pub report: Option<Report>,
+    /// The timeouts of elections.
+    pub timeouts: QuorumTimeouts,
 }
 
 impl Membership {
     /// The only voter of its quorum.
     pub fn alone(node: BrokerId) -> Self {
         let raft_id = raft_id_of(node);
-        Self { raft_id, voters: vec![raft_id], cluster_id: None }
+        Self { raft_id, voters: vec![raft_id], report: None, timeouts: QuorumTimeouts::default() }
     }
 }
 
@@ -100,8 +105,8 @@ pub enum OpenError {
     Record(#[from] RecordError),
     /// The folder belongs to a larger quorum, and the node was started as the only voter.
     #[error(
-        "the metadata folder {} belongs to a quorum with voters {}, and this node was started without \
-         them: list all voters in controller.quorum.voters", path.display(), list(others)
+        "the metadata folder {} belongs to a quorum with nodes {}, and this node was started without \
+         them: set controller.quorum.voters or controller.quorum.bootstrap.servers again", path.display(), list(others)
     )]
     OtherVoters {
         /// The folder.
@@ -117,12 +122,25 @@ pub enum OpenError {
     Core(#[from] CoreError),
 }
 
-/// A voter of a larger quorum must not elect itself: it would begin a second cluster.
-fn refuse_other_voters(options: &ControllerOptions) -> Result<(), OpenError> {
-    let path = options.log_folder.join(format!("{METADATA_TOPIC}-0"));
-    let record = FolderRecord::load(&*options.disk, &path)?;
-    let others = record.map(|record| record.other_voters(options.node)).unwrap_or_default();
-    if others.is_empty() { Ok(()) } else { Err(OpenError::OtherVoters { path, others }) }
+/// Opens the metadata folder.
+fn open_storage(
+    options: &ControllerOptions,
+    membership: &Membership,
+    now_ms: i64,
+) -> Result<(Storage, Restored), OpenError> {
+    let Opened { storage, restored, damaged_snapshots } =
+        Storage::open(Arc::clone(&options.disk), &options.log_folder, now_ms)?;
+    for snapshot in damaged_snapshots {
+        tracing::warn!(snapshot, "a metadata snapshot cannot be read, an older one is used");
+    }
+    let set = membership.report.as_ref().and_then(Report::quorum);
+    if membership.voters == [membership.raft_id]
+        && set.is_some_and(|set| set.recovered_term > restored.snapshot.term)
+    {
+        let text = "`headwater quorum recover` was interrupted; run it again";
+        return Err(CoreError::Inconsistent(text.to_owned()).into());
+    }
+    Ok((storage, restored))
 }
 
 /// Why a running controller cannot go on.
@@ -161,9 +179,10 @@ pub struct Driver<T> {
     checking: Option<u64>,
     /// Of brokers. A node that decides alone keeps none, because its own broker is the only one.
     sessions: Option<Sessions>,
-    /// Commands that take a broker out of in-sync sets. They wait until this new active controller knows which
-    /// other brokers live.
-    departures: Vec<(T, Command)>,
+    /// Commands that wait. A broker leaves in-sync sets when a new active controller knows which other brokers live.
+    /// A change of the voters waits for the one before.
+    deferred: Vec<(T, Command)>,
+    introductions: Introductions,
 }
 
 impl<T> std::fmt::Debug for Driver<T> {
@@ -184,9 +203,37 @@ impl<T> Driver<T> {
         seed: u64,
         world: &mut dyn Surroundings<Ticket = T>,
     ) -> Result<Self, OpenError> {
-        refuse_other_voters(&options)?;
-        let membership = Membership::alone(options.node);
-        Self::open_member(options, membership, seed, world)
+        let path = options.log_folder.join(format!("{METADATA_TOPIC}-0"));
+        let membership = match FolderRecord::load(&*options.disk, &path)? {
+            Some(FolderRecord {
+                folder,
+                stage: Stage::Prepared(set) | Stage::Committed(set),
+                ..
+            }) => set.membership(options.node, folder),
+            Some(_) | None => Membership::alone(options.node),
+        };
+        // A member of a larger quorum must not decide alone, because it would begin a second cluster.
+        let refuse_others = |members: BTreeSet<u64>| {
+            let others: BTreeSet<_> =
+                members.into_iter().filter(|id| *id != membership.raft_id).map(node_of).collect();
+            if others.is_empty() {
+                Ok(())
+            } else {
+                Err(OpenError::OtherVoters { path: path.clone(), others })
+            }
+        };
+        if !has_votes(&*options.disk, &path)? {
+            refuse_others(membership.voters.iter().copied().collect())?;
+        }
+        let (storage, restored) = open_storage(&options, &membership, world.now_ms())?;
+        refuse_others(restored.members(&membership.voters))?;
+        Self::restore(
+            options,
+            Membership { report: None, ..membership },
+            (storage, restored),
+            seed,
+            world,
+        )
     }
 
     /// Opens the folder of a member of a quorum. With other voters there is no leader yet when this
@@ -200,15 +247,18 @@ impl<T> Driver<T> {
         seed: u64,
         world: &mut dyn Surroundings<Ticket = T>,
     ) -> Result<Self, OpenError> {
-        let Opened { storage, restored, damaged_snapshots } =
-            Storage::open(Arc::clone(&options.disk), &options.log_folder, world.now_ms())?;
-        for damaged in damaged_snapshots {
-            tracing::warn!(
-                snapshot = damaged,
-                "a metadata snapshot cannot be read, an older one is used"
-            );
-        }
-        let Membership { raft_id, voters, cluster_id } = membership;
+        let opened = open_storage(&options, &membership, world.now_ms())?;
+        Self::restore(options, membership, opened, seed, world)
+    }
+
+    fn restore(
+        options: ControllerOptions,
+        membership: Membership,
+        (storage, restored): (Storage, Restored),
+        seed: u64,
+        world: &mut dyn Surroundings<Ticket = T>,
+    ) -> Result<Self, OpenError> {
+        let Membership { raft_id, voters, report, timeouts } = membership;
         let core_options = CoreOptions {
             raft_id,
             voters,
@@ -224,10 +274,11 @@ impl<T> Driver<T> {
             let delta = Arc::new(headwater_metadata::image::delta(&empty, &image));
             world.committed(&Committed { image, delta });
         }
-        let mut core = Core::new(core_options, restored)?;
-        if let Some(cluster_id) = cluster_id {
-            core.agree_on_cluster(cluster_id);
+        let mut core = Core::with_timeouts(core_options, restored, &timeouts)?;
+        if let Some(set) = report.as_ref().and_then(Report::quorum) {
+            core.agree_on_cluster(set.name());
         }
+        let introductions = Introductions::new(report, core.committed());
         let source = storage.snapshot_source();
         let mut driver = Self {
             core,
@@ -244,7 +295,8 @@ impl<T> Driver<T> {
             copying: Copying::default(),
             checking: None,
             sessions: None,
-            departures: Vec::new(),
+            deferred: Vec::new(),
+            introductions,
         };
         driver.work(world).map_err(|error| match error {
             DriveError::Storage(error) => OpenError::Storage(error),
@@ -258,11 +310,15 @@ impl<T> Driver<T> {
 
     /// Takes a command in; [`Driver::work`] carries it out, with others that came.
     pub fn take(&mut self, ticket: T, command: &Command, world: &mut dyn Surroundings<Ticket = T>) {
-        if let Some(leaving) = departing(command)
-            && !self.fence_the_dead(leaving)
-        {
-            return match self.departures.len() < DEPARTURES_MAX {
-                true => self.departures.push((ticket, command.clone())),
+        let must_wait = match command {
+            Command::AddVoter(_) | Command::RemoveVoter(_) => {
+                self.is_active() && !self.core.can_change_members()
+            }
+            _ => departing(command).is_some_and(|leaving| !self.fence_the_dead(leaving)),
+        };
+        if must_wait {
+            return match self.deferred.len() < DEFERRED_MAX {
+                true => self.deferred.push((ticket, command.clone())),
                 false => world.answer(ticket, Err(overloaded())),
             };
         }
@@ -302,11 +358,17 @@ impl<T> Driver<T> {
     pub fn tick(&mut self) {
         self.core.handle_tick();
         self.copying.tick();
+        if self.is_active() && (self.has_peers() || self.image().members().next().is_some()) {
+            // The next tick tries again.
+            let _ = self.admit_itself();
+        }
         let Some(sessions) = &mut self.sessions else { return };
         let image = self.core.is_active().then(|| Arc::clone(self.core.committed()));
         for (broker, death) in sessions.tick(image.as_deref()) {
             let known = image.as_ref().and_then(|image| image.broker(broker));
             match death {
+                // No other broker could take over.
+                _ if broker == node_of(self.raft_id) && !self.has_peers() => continue,
                 // It has said that it stops.
                 _ if known.is_some_and(|known| known.in_controlled_shutdown) => {}
                 Death::Silent => {
@@ -347,16 +409,6 @@ impl<T> Driver<T> {
                 }
                 Ok(SessionState::Fenced)
             }
-        }
-    }
-
-    /// The metadata folder of a voter's node is no member, for example because it is new. If this node leads, the folder
-    /// takes the place of the one that is gone, step by step; [`Driver::work`] carries a step out. Call it until the
-    /// quorum's members include `raft_id`.
-    pub fn admit(&mut self, raft_id: u64) {
-        if self.core.admit(raft_id) {
-            let node = node_of(raft_id);
-            tracing::info!(%node, "a voter has another metadata folder, which takes the place of the old one");
         }
     }
 
@@ -444,11 +496,14 @@ impl<T> Driver<T> {
     /// # Errors
     /// The controller cannot go on.
     pub fn work(&mut self, world: &mut dyn Surroundings<Ticket = T>) -> Result<(), DriveError> {
+        if let Some(reason) = self.introductions.failure.take() {
+            return Err(CoreError::Excluded(reason).into());
+        }
         if self.copying.is_late() {
             let me = self.me();
             self.copying.ask_again(&me, world);
         }
-        for (ticket, command) in std::mem::take(&mut self.departures) {
+        for (ticket, command) in std::mem::take(&mut self.deferred) {
             self.take(ticket, &command, world);
         }
         loop {
@@ -477,7 +532,10 @@ impl<T> Driver<T> {
                 self.write_due = Some(Pending { write, then });
                 self.use_folder(world)?;
             }
-            Effect::Publish(committed) => world.committed(&committed),
+            Effect::Publish(committed) => {
+                self.introductions.addresses.follow(&committed.image);
+                world.committed(&committed);
+            }
             Effect::Answer { ticket, outcome } => world.answer(ticket, outcome),
             Effect::Snapshot { mark, image } => {
                 self.snapshot_due = Some((mark, image));
@@ -680,6 +738,16 @@ impl<T> Driver<T> {
         self.core.quorum()
     }
 
+    /// The state of this node's own log.
+    pub fn metrics(&self) -> RaftMetrics {
+        self.core.metrics()
+    }
+
+    /// The name that messages of this quorum carry as their cluster id.
+    pub fn quorum_name(&self) -> &str {
+        self.core.cluster_id().unwrap_or_default()
+    }
+
     /// Whether another thread works on the folder. Its end must come in before the driver is closed.
     pub fn is_folder_away(&self) -> bool {
         self.storage.is_none()
@@ -695,8 +763,8 @@ impl<T> Driver<T> {
 
     /// Gives back everybody who waits: the controller ends without an answer for them.
     pub fn give_up(&mut self) -> impl Iterator<Item = T> {
-        let departures = std::mem::take(&mut self.departures);
-        departures.into_iter().map(|(ticket, _)| ticket).chain(self.core.give_up())
+        let deferred = std::mem::take(&mut self.deferred);
+        deferred.into_iter().map(|(ticket, _)| ticket).chain(self.core.give_up())
     }
 }
 

@@ -1,9 +1,10 @@
 //! The metadata folder at a first start: finds its record, or begins one.
 
-use super::{FolderRecord, RecordError, Stage};
-use crate::storage::{METADATA_TOPIC, StorageError, begin_votes, has_votes};
+use super::{FolderRecord, RecordError, Stage, Voter, VoterSet};
+use crate::core::{CoreError, raft_id_of};
+use crate::storage::{METADATA_TOPIC, Storage, StorageError, begin_votes, has_votes};
 use headwater_log::{Disk, DiskError, DiskTask};
-use headwater_types::Uuid;
+use headwater_types::{BrokerId, Uuid};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -25,14 +26,17 @@ pub enum FolderError {
     Storage(#[from] StorageError),
     /// It has votes, and no record of the voters that they belong to.
     #[error(
-        "the metadata folder {} does not name the other voters: a cluster of one node cannot grow yet, so list only \
-         this node in controller.quorum.voters; a node of a larger cluster joins it again with empty log folders",
+        "the metadata folder {} has lost its file voter-set, or belongs to another node.id: move it away, and this \
+         node copies the metadata from the others",
         path.display()
     )]
     VotersUnknown {
         /// The folder.
         path: PathBuf,
     },
+    /// Its log cannot be read.
+    #[error(transparent)]
+    Core(#[from] CoreError),
     /// A file operation failed.
     #[error(transparent)]
     Disk(#[from] DiskError),
@@ -40,14 +44,15 @@ pub enum FolderError {
 
 impl VoterFolder {
     /// Opens the metadata folder within a log folder. `new` gives the folder's id and the cluster id that
-    /// its node proposes; they are used where the folder has no record yet.
+    /// its node proposes; they are used where the folder has no record yet. The folder of a node that was alone
+    /// becomes the first voter of a quorum that can grow.
     ///
     /// # Errors
-    /// The record or the votes are damaged or missing, or the disk fails. A folder whose node has been the
-    /// only voter of its cluster is refused as well, because it looks like one that has lost its record.
+    /// The record or the votes are damaged or missing, or the disk fails.
     pub fn open(
         disk: Arc<dyn Disk>,
         log_folder: &Path,
+        node: BrokerId,
         new: (Uuid, String),
     ) -> Result<(Self, FolderRecord), FolderError> {
         let path = log_folder.join(format!("{METADATA_TOPIC}-0"));
@@ -60,7 +65,15 @@ impl VoterFolder {
                 return Err(StorageError::HardStateMissing { path: path.clone() }.into());
             }
             None | Some(Stage::Empty) if has_votes => {
-                return Err(FolderError::VotersUnknown { path: path.clone() });
+                if let Some(cluster_id) = voter_folder.cluster_of_one(log_folder, node)? {
+                    let voters = vec![Voter { node, folder: new.0 }];
+                    let set =
+                        VoterSet { cluster_id: cluster_id.clone(), voters, recovered_term: 0 };
+                    let record =
+                        FolderRecord { folder: new.0, cluster_id, stage: Stage::Committed(set) };
+                    voter_folder.save(&record)?;
+                    return Ok((voter_folder, record));
+                }
             }
             _ => {}
         }
@@ -73,6 +86,25 @@ impl VoterFolder {
         let record = FolderRecord { folder, cluster_id, stage: Stage::Empty };
         record.save(&**disk, path)?;
         Ok((voter_folder, record))
+    }
+
+    /// The id of the cluster that a node has decided alone in this folder. `None` if the log is empty, because a start
+    /// was interrupted.
+    fn cluster_of_one(
+        &self,
+        log_folder: &Path,
+        node: BrokerId,
+    ) -> Result<Option<String>, FolderError> {
+        let restored = Storage::open(Arc::clone(&self.disk), log_folder, 0)?.restored;
+        if restored.last_index() == 0 {
+            return Ok(None);
+        }
+        let own = [raft_id_of(node)];
+        let was_alone = restored.members(&own) == own.into() && own == [restored.hard_state.vote];
+        match restored.replay()?.cluster_id() {
+            Some(cluster_id) if was_alone => Ok(Some(cluster_id.to_string())),
+            _ => Err(FolderError::VotersUnknown { path: self.path.clone() }),
+        }
     }
 
     /// Writes a record durably. Before the folder may vote, the file of its votes is there, so that a
@@ -90,14 +122,12 @@ impl VoterFolder {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Voter, VoterSet};
     use super::*;
     use headwater_log::{Fate, MemoryDisk, OpenMode};
-    use headwater_types::BrokerId;
 
     fn open(disk: &MemoryDisk, id: u8) -> Result<(VoterFolder, FolderRecord), FolderError> {
         let new = (Uuid([id; 16]), format!("c{id}"));
-        VoterFolder::open(Arc::new(disk.clone()), Path::new("/data"), new)
+        VoterFolder::open(Arc::new(disk.clone()), Path::new("/data"), BrokerId(1), new)
     }
 
     #[test]
@@ -112,7 +142,8 @@ mod tests {
         let (folder, again) = open(&disk, 2).unwrap();
         assert_eq!(again, first, "it is durable before anybody hears of it");
         let voters = vec![Voter { node: BrokerId(1), folder: first.folder }];
-        let stage = Stage::Committed(VoterSet { cluster_id: "c1".into(), voters });
+        let stage =
+            Stage::Committed(VoterSet { cluster_id: "c1".into(), voters, recovered_term: 0 });
         let voting = FolderRecord { stage, ..first };
         folder.save(&voting).unwrap();
         let disk = disk.crash(|_| Fate::Lost);
@@ -123,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn votes_without_a_record_are_refused_and_an_aborted_start_is_none() {
+    fn an_interrupted_start_leaves_an_empty_folder() {
         let disk = MemoryDisk::new();
         let folder = Path::new("/data/__cluster_metadata-0");
         disk.create_folder(Path::new("/data")).unwrap();
@@ -132,10 +163,8 @@ mod tests {
         disk.open(&folder.join("raft-state"), OpenMode::Create).unwrap();
         assert_eq!(open(&disk, 1).unwrap().1.stage, Stage::Empty);
         begin_votes(&disk, folder).unwrap();
-        let error = open(&disk, 2).unwrap_err();
-        assert!(matches!(error, FolderError::VotersUnknown { .. }), "it was alone: {error}");
-        disk.run(&DiskTask::Unlink(folder.join("voter-set"))).unwrap();
-        let error = open(&disk, 3).unwrap_err();
-        assert!(matches!(error, FolderError::VotersUnknown { .. }), "the record is lost: {error}");
+        // Power failed between the two writes with which a folder joins.
+        let (_, record) = open(&disk, 2).unwrap();
+        assert_eq!((record.folder, record.stage), (Uuid([1; 16]), Stage::Empty));
     }
 }

@@ -9,8 +9,8 @@
 //!    writes down the set of all folder ids: it is *prepared*.
 //! 3. When every voter of the set is prepared for the same set, the node writes that down, and votes.
 //!
-//! A folder that comes later, because a disk was lost, does not take part in this. It waits until the quorum has taken it
-//! in as another voter.
+//! If the settings list addresses instead of voters, the nodes at these addresses are the listed voters. Any other
+//! folder takes no part in this. It waits until the leader of an existing quorum has added it.
 //!
 //! A folder is prepared for one set at most. So two sets that are both complete share no folder, and a
 //! second cluster can only begin after every disk of the first one was replaced.
@@ -20,42 +20,33 @@
 
 mod folder;
 mod record;
+mod report;
 #[cfg(test)]
 mod tests;
 
 pub use folder::{FolderError, VoterFolder};
 pub use record::{FolderRecord, RecordError, Stage, Voter, VoterSet};
+pub(crate) use report::REFUSALS_MAX;
+pub use report::{Profile, Report, View};
 
-use crate::core::raft_id_of_folder;
+use crate::core::{MEMBERS_MAX, Refusal, raft_id_of_folder};
+use crate::driver::Membership;
+use headwater_metadata::image::Endpoint;
 use headwater_types::BrokerId;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a listed voter says about itself.
+/// The nodes with which a node may begin a new cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Report {
-    /// The node.
-    pub node: BrokerId,
-    /// The voters that its configuration lists, itself included.
-    pub listed: BTreeSet<BrokerId>,
-    /// The record of its folder.
-    pub record: FolderRecord,
-    /// The Raft ids of the quorum's members, as far as it knows them.
-    pub members: BTreeSet<u64>,
+pub enum FirstVoters {
+    /// These nodes and itself: `controller.quorum.voters`.
+    Nodes(BTreeSet<BrokerId>),
+    /// The nodes at these addresses, if it is one of them: `controller.quorum.bootstrap.servers`.
+    At(BTreeSet<String>),
+    /// The node only joins a cluster that exists.
+    None,
 }
 
-impl Report {
-    /// The Raft id that the folder has or will have as a member of a quorum that exists. `None` if it may begin one
-    /// itself.
-    pub fn raft_id(&self) -> Option<u64> {
-        match &self.record.stage {
-            Stage::Empty => Some(raft_id_of_folder(self.node, self.record.folder)),
-            Stage::Committed(set) => Some(set.membership(self.node, self.record.folder).raft_id),
-            Stage::Prepared(_) => None,
-        }
-    }
-}
-
-/// What a node does next at a first start.
+/// The next step of a node at a first start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Next {
     /// Writes this record durably, then calls [`FirstStart::written`].
@@ -76,10 +67,7 @@ pub enum Obstacle {
     #[error("its controller.quorum.voters lists {}", list(.0))]
     OtherList(BTreeSet<BrokerId>),
     /// It has a cluster, and this node's empty folder is no voter of it.
-    #[error(
-        "it belongs to cluster {0:?} already, and this node's metadata folder is new: the cluster takes it in once \
-         it has noticed that the process with the old folder is gone"
-    )]
+    #[error("it belongs to cluster {0:?} already, whose active controller has to add this node")]
     HasCluster(String),
     /// It has not written the set down yet.
     #[error("it is not ready yet")]
@@ -105,7 +93,13 @@ pub(crate) fn list(nodes: &BTreeSet<BrokerId>) -> String {
 #[derive(Clone, Debug)]
 pub struct FirstStart {
     node: BrokerId,
+    /// Empty while this node would begin no cluster.
     listed: BTreeSet<BrokerId>,
+    /// The addresses of the first voters, and the node that has answered at each.
+    addresses: BTreeMap<String, Option<BrokerId>>,
+    profile: Profile,
+    /// The leader's last refusal, and how often in a row it has come.
+    refusal: Option<(Refusal, usize)>,
     record: FolderRecord,
     /// The newest report of each other voter.
     reports: BTreeMap<BrokerId, Report>,
@@ -113,15 +107,47 @@ pub struct FirstStart {
 
 impl FirstStart {
     /// Goes on from what the folder's record says. `listed` are the voters of the configuration.
-    pub fn new(node: BrokerId, mut listed: BTreeSet<BrokerId>, record: FolderRecord) -> Self {
-        listed.insert(node);
-        Self { node, listed, record, reports: BTreeMap::new() }
+    pub fn new(node: BrokerId, listed: BTreeSet<BrokerId>, record: FolderRecord) -> Self {
+        Self::with_profile(node, FirstVoters::Nodes(listed), record, Profile::default())
     }
 
-    /// What this node tells the others.
+    /// The same for a node with any settings.
+    pub fn with_profile(
+        node: BrokerId,
+        first: FirstVoters,
+        record: FolderRecord,
+        profile: Profile,
+    ) -> Self {
+        let (listed, addresses) = match first {
+            FirstVoters::Nodes(nodes) => {
+                (nodes.into_iter().chain([node]).collect(), BTreeMap::new())
+            }
+            FirstVoters::At(all) => {
+                (BTreeSet::new(), all.into_iter().map(|one| (one, None)).collect())
+            }
+            FirstVoters::None => Default::default(),
+        };
+        Self { node, listed, addresses, profile, refusal: None, record, reports: BTreeMap::new() }
+    }
+
+    /// This node's report for the others.
     pub fn report(&self) -> Report {
-        let (listed, record) = (self.listed.clone(), self.record.clone());
-        Report { node: self.node, listed, record, members: BTreeSet::new() }
+        let listed = match &self.record.stage {
+            Stage::Prepared(set) => set.voters.iter().map(|voter| voter.node).collect(),
+            Stage::Empty | Stage::Committed(_) => self.listed.clone(),
+        };
+        Report { listed, ..Report::new(self.node, self.record.clone(), self.profile.clone()) }
+    }
+
+    /// This node's place in the quorum of [`Next::Vote`].
+    pub fn membership(&self, set: &VoterSet) -> Membership {
+        Membership { report: Some(self.report()), ..set.membership(self.node, self.record.folder) }
+    }
+
+    /// The controllers that other nodes know. They must be asked too, because one of them may lead.
+    pub fn controllers(&self) -> BTreeMap<BrokerId, String> {
+        let newest = self.reports.values().max_by_key(|report| report.view.applied);
+        newest.map(|report| report.view.controllers.clone()).unwrap_or_default()
     }
 
     /// The other voters that must be asked.
@@ -132,8 +158,71 @@ impl FirstStart {
     /// Takes the answer of a voter in. It must answer a question that was asked later than the one
     /// before, or an old report could replace a newer one.
     pub fn take(&mut self, report: Report) {
-        if report.node != self.node && self.listed.contains(&report.node) {
+        if report.leads() {
+            let same =
+                self.refusal.take().filter(|(last, _)| Some(last) == report.refusal.as_ref());
+            let count = same.map_or(1, |(_, count)| count + 1);
+            self.refusal = report.refusal.clone().map(|refusal| (refusal, count));
+        }
+        let has_room = self.reports.len() < MEMBERS_MAX || self.reports.contains_key(&report.node);
+        if has_room && (report.node != self.node || report.quorum().is_some()) {
             self.reports.insert(report.node, report);
+        }
+    }
+
+    /// The same for an answer from a known address.
+    pub fn take_from(&mut self, address: &str, report: Report) {
+        // A single address may be a name for several nodes, and each of them could reach itself by it.
+        let is_unique = self.addresses.len() > 1
+            || self.profile.endpoint.as_ref().map(Endpoint::address).as_deref() == Some(address);
+        if let Some(found) = self.addresses.get_mut(address) {
+            let has_own_id = report.node == self.node && report.record.folder != self.record.folder;
+            *found = Some(report.node).filter(|_| !has_own_id);
+            let nodes: BTreeSet<_> = self.addresses.values().flatten().copied().collect();
+            let is_first =
+                is_unique && nodes.len() == self.addresses.len() && nodes.contains(&self.node);
+            self.listed = if is_first { nodes } else { BTreeSet::new() };
+        }
+        self.take(report);
+    }
+
+    /// Why this node must give up, if it must. To be asked before [`FirstStart::next`] is carried out.
+    pub fn failure(&self) -> Option<String> {
+        if let Some((Refusal::Unfit(reason), _) | (Refusal::InUse(reason), REFUSALS_MAX..)) =
+            &self.refusal
+        {
+            return Some(reason.clone());
+        }
+        let own = self.profile.cluster_id.as_ref()?;
+        let other = match self.next() {
+            Next::Vote(set)
+            | Next::Write(FolderRecord {
+                stage: Stage::Prepared(set) | Stage::Committed(set),
+                ..
+            }) => set.cluster_id,
+            _ => self.reports.values().find_map(Report::quorum)?.cluster_id.clone(),
+        };
+        (*own != other).then(|| format!(
+            "the log folders of this node belong to cluster {own}, and its controllers to cluster {other}: give \
+             all nodes folders with the same cluster id, or new ones"
+        ))
+    }
+
+    /// Why this node waits, in words. `obstacles` are those of [`Next::Wait`].
+    pub fn describe(&self, obstacles: &BTreeMap<BrokerId, Obstacle>) -> String {
+        if let Some((refusal, _)) = &self.refusal {
+            return refusal.to_string();
+        }
+        let silent = self.addresses.iter().filter(|(_, node)| node.is_none());
+        let silent = silent
+            .map(|(address, _)| format!("{address}: no controller with another node.id answers"));
+        let voters = obstacles.iter().map(|(node, obstacle)| format!("voter {node}: {obstacle}"));
+        let reasons: Vec<_> = voters.chain(silent).collect();
+        match (reasons.is_empty(), self.addresses.is_empty()) {
+            (false, _) => reasons.join("; "),
+            (true, true) => "this node only joins a cluster that exists, and no active controller answers".to_owned(),
+            (true, false) => "no active controller answers; this node begins a cluster only if controller.quorum.bootstrap.servers \
+                names each first voter once, and this node by its advertised address".to_owned(),
         }
     }
 
@@ -154,6 +243,14 @@ impl FirstStart {
         let (obstacles, stage) = match &self.record.stage {
             Stage::Committed(set) => return Next::Vote(set.clone()),
             Stage::Prepared(set) => (self.obstacles_to_commit(set), Stage::Committed(set.clone())),
+            Stage::Empty
+                if self.listed.is_empty()
+                    || self.reports.values().any(|one| one.quorum().is_some()) =>
+            {
+                let cluster =
+                    |one: &Report| Some(Obstacle::HasCluster(one.quorum()?.cluster_id.clone()));
+                return Next::Wait(self.obstacles(self.reports.keys().copied(), cluster));
+            }
             Stage::Empty => {
                 let set = self.proposal();
                 (self.obstacles_to_prepare(&set), Stage::Prepared(set))
@@ -169,11 +266,8 @@ impl FirstStart {
     /// The first voters of the quorum that has taken this node's new folder in, if one has.
     fn joined(&self) -> Option<VoterSet> {
         let own = raft_id_of_folder(self.node, self.record.folder);
-        let mut quorums = self.reports.values().filter(|report| report.members.contains(&own));
-        quorums.find_map(|report| match &report.record.stage {
-            Stage::Committed(set) => Some(set.clone()),
-            Stage::Empty | Stage::Prepared(_) => None,
-        })
+        let mut quorums = self.reports.values().filter(|report| report.view.members.contains(&own));
+        quorums.find_map(Report::quorum).cloned()
     }
 
     /// The set that follows from what is known. All nodes that know the same propose the same.
@@ -182,12 +276,17 @@ impl FirstStart {
         let all: BTreeMap<_, _> = self
             .reports
             .values()
+            .filter(|report| self.listed.contains(&report.node))
             .chain([&own])
             .map(|report| (report.node, &report.record))
             .collect();
         let cluster_id = all.values().next().map(|first| first.cluster_id.clone());
         let voters = all.iter().map(|(&node, record)| Voter { node, folder: record.folder });
-        VoterSet { cluster_id: cluster_id.unwrap_or_default(), voters: voters.collect() }
+        VoterSet {
+            cluster_id: cluster_id.unwrap_or_default(),
+            voters: voters.collect(),
+            recovered_term: 0,
+        }
     }
 
     fn obstacles_to_prepare(&self, proposal: &VoterSet) -> BTreeMap<BrokerId, Obstacle> {
@@ -198,6 +297,7 @@ impl FirstStart {
             false => proposal.voters.iter().any(|voter| !set.voters.contains(voter)),
         };
         self.obstacles(self.others(), |report| match &report.record.stage {
+            _ if report.listed.is_empty() => Some(Obstacle::NotReady),
             _ if report.listed != self.listed => Some(Obstacle::OtherList(report.listed.clone())),
             Stage::Committed(set) => Some(Obstacle::HasCluster(set.cluster_id.clone())),
             Stage::Prepared(set) if contradicts(set) => Some(Obstacle::OtherSet),

@@ -1,11 +1,11 @@
 //! What a metadata folder knows of its own place in a quorum, and the file that keeps it.
 
-use crate::core::{MEMBERS_MAX, raft_id_of, raft_id_of_folder};
+use super::{Profile, Report};
+use crate::core::{MEMBERS_MAX, QuorumTimeouts, raft_id_of, raft_id_of_folder};
 use crate::driver::Membership;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use headwater_log::{Disk, DiskError, read_whole, write_whole_durably};
 use headwater_types::{BrokerId, Uuid};
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// Name of the file, in the folder of the metadata partition.
@@ -36,6 +36,8 @@ pub struct VoterSet {
     pub cluster_id: String,
     /// In the order of their nodes, each node once.
     pub voters: Vec<Voter>,
+    /// The term with which `headwater quorum recover` began this quorum; 0 after a first start.
+    pub recovered_term: u64,
 }
 
 impl VoterSet {
@@ -43,12 +45,29 @@ impl VoterSet {
     /// lost one.
     pub fn membership(&self, node: BrokerId, folder: Uuid) -> Membership {
         let voters = self.voters.iter().map(|voter| raft_id_of(voter.node)).collect();
-        let cluster_id = Some(self.cluster_id.clone());
-        let raft_id = match self.voters.contains(&Voter { node, folder }) {
+        let stage = Stage::Committed(self.clone());
+        let record = FolderRecord { folder, cluster_id: self.cluster_id.clone(), stage };
+        Membership {
+            raft_id: self.raft_id(node, folder),
+            voters,
+            report: Some(Report::new(node, record, Profile::default())),
+            timeouts: QuorumTimeouts::default(),
+        }
+    }
+
+    pub(crate) fn raft_id(&self, node: BrokerId, folder: Uuid) -> u64 {
+        match self.voters.contains(&Voter { node, folder }) {
             true => raft_id_of(node),
             false => raft_id_of_folder(node, folder),
-        };
-        Membership { raft_id, voters, cluster_id }
+        }
+    }
+
+    /// The name of the quorum in messages. The cluster's id is not enough, because a recovered quorum keeps it, and an
+    /// operator may give it to a new cluster.
+    pub(crate) fn name(&self) -> String {
+        let mut hasher = crc32fast::Hasher::new();
+        self.voters.iter().for_each(|voter| hasher.update(&voter.folder.0));
+        format!("{}/{:08x}/{}", self.cluster_id, hasher.finalize(), self.recovered_term)
     }
 }
 
@@ -114,16 +133,6 @@ impl FolderRecord {
         Self::decode(content).map(Some).ok_or(RecordError::Damaged { path })
     }
 
-    /// The other voters of the set that the folder votes in, or is prepared for.
-    pub fn other_voters(&self, node: BrokerId) -> BTreeSet<BrokerId> {
-        match &self.stage {
-            Stage::Empty => BTreeSet::new(),
-            Stage::Prepared(set) | Stage::Committed(set) => {
-                set.voters.iter().map(|voter| voter.node).filter(|&voter| voter != node).collect()
-            }
-        }
-    }
-
     /// Writes the record durably.
     ///
     /// # Errors
@@ -144,12 +153,15 @@ impl FolderRecord {
             Stage::Committed(set) => (2, Some(set)),
         };
         body.put_u8(code);
-        if let Some(VoterSet { cluster_id, voters }) = set {
+        if let Some(VoterSet { cluster_id, voters, recovered_term }) = set {
             put_text(&mut body, cluster_id);
             body.put_u32(u32::try_from(voters.len()).unwrap_or(u32::MAX));
             for Voter { node, folder } in voters {
                 body.put_i32(node.0);
                 body.put_slice(&folder.0);
+            }
+            if *recovered_term > 0 {
+                body.put_u64(*recovered_term);
             }
         }
         let crc = crc32fast::hash(&body);
@@ -208,5 +220,6 @@ fn get_set(from: &mut Bytes) -> Option<VoterSet> {
     let voters = (0..count).map(voter).collect::<Option<Vec<_>>>()?;
     let in_order = voters.is_sorted_by(|one, next| one.node < next.node);
     let are_nodes = voters.iter().all(|voter| voter.node.0 >= 0);
-    (in_order && are_nodes).then_some(VoterSet { cluster_id, voters })
+    let recovered_term = if from.is_empty() { 0 } else { from.try_get_u64().ok()? };
+    (in_order && are_nodes).then_some(VoterSet { cluster_id, voters, recovered_term })
 }

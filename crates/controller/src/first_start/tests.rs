@@ -251,7 +251,7 @@ fn a_new_folder_waits_until_the_quorum_has_taken_it_in() {
     let mut random = SplitMix64::new(1);
     let listed: BTreeSet<_> = (0..3).map(BrokerId).collect();
     let voters = listed.iter().map(|&node| Voter { node, folder: Uuid([node.0 as u8 + 1; 16]) });
-    let set = VoterSet { cluster_id: "c".to_owned(), voters: voters.collect() };
+    let set = VoterSet { cluster_id: "c".to_owned(), voters: voters.collect(), recovered_term: 0 };
     let record = empty(&mut random);
     let folder = record.folder;
     let mut node = FirstStart::new(BrokerId(2), listed.clone(), record);
@@ -259,13 +259,15 @@ fn a_new_folder_waits_until_the_quorum_has_taken_it_in() {
         node: BrokerId(0),
         listed,
         record: FolderRecord { stage: Stage::Committed(set.clone()), ..empty(&mut random) },
-        members: [1, 2, 3].into(),
+        view: View { members: [1, 2, 3].into(), ..View::default() },
+        profile: Profile::default(),
+        refusal: None,
     };
     node.take(report.clone());
     assert!(matches!(node.next(), Next::Wait(_)));
     let own = set.membership(BrokerId(2), folder).raft_id;
     assert_ne!(own, 3);
-    report.members = [1, 2, own].into();
+    report.view.members = [1, 2, own].into();
     node.take(report);
     let Next::Write(record) = node.next() else { panic!("it belongs to the quorum") };
     assert_eq!(
@@ -274,4 +276,37 @@ fn a_new_folder_waits_until_the_quorum_has_taken_it_in() {
     );
     node.written(record);
     assert_eq!(node.next(), Next::Vote(set));
+}
+
+/// Lets nodes with bootstrap servers ask each other. `at` gives the node that one reaches at an address.
+fn first_voters(lists: &[&str], at: impl Fn(usize, char) -> usize) -> Vec<Option<usize>> {
+    let mut random = SplitMix64::new(1);
+    let node = |(node, list): (i32, &&str)| {
+        let first = FirstVoters::At(list.chars().map(String::from).collect());
+        FirstStart::with_profile(BrokerId(node), first, empty(&mut random), Profile::default())
+    };
+    let mut nodes: Vec<_> = (0..).zip(lists).map(node).collect();
+    for (node, list) in lists.iter().enumerate().cycle().take(5 * lists.len()) {
+        for address in list.chars() {
+            if let Some(report) = nodes.get(at(node, address)).map(FirstStart::report) {
+                nodes[node].take_from(&address.to_string(), report);
+            }
+        }
+        while let Next::Write(record) = nodes[node].next() {
+            nodes[node].written(record);
+        }
+    }
+    nodes.iter().map(|node| node.report().quorum().map(|set| set.voters.len())).collect()
+}
+
+#[test]
+fn bootstrap_servers_begin_one_cluster_or_none() {
+    let direct = |_, address: char| address.to_digit(10).unwrap() as usize;
+    assert_eq!(first_voters(&["012"; 4], direct), [Some(3), Some(3), Some(3), None]);
+    assert_eq!(first_voters(&["012"; 2], direct), [None; 2], "one does not answer");
+    assert_eq!(first_voters(&["01", "012", "12"], direct), [None; 3], "the lists differ");
+    assert_eq!(first_voters(&["12", "02", "01"], direct), [None; 3], "none names itself");
+    for list in ["x", "xy"] {
+        assert_eq!(first_voters(&[list; 3], |node, _| node), [None; 3], "each reaches itself");
+    }
 }

@@ -114,12 +114,19 @@ pub struct SnapshotChunk {
     #[prost(uint64, tag = "3")]
     pub total_bytes: u64,
 }
-/// What a listed voter says about itself at a first start.
+/// Asks for the Raft messages that are meant for an observer.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FollowRequest {
+    /// The cluster of the sender.
+    #[prost(string, tag = "1")]
+    pub cluster_id: ::prost::alloc::string::String,
+    /// The Raft id of the sender.
+    #[prost(uint64, tag = "2")]
+    pub from: u64,
+}
+/// A node's report about itself and its quorum.
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct VoterReport {
-    /// The node.
-    #[prost(int32, tag = "1")]
-    pub node_id: i32,
     /// The voters that its configuration lists.
     #[prost(int32, repeated, tag = "2")]
     pub listed: ::prost::alloc::vec::Vec<i32>,
@@ -129,9 +136,43 @@ pub struct VoterReport {
     /// The Raft ids of the quorum's members, as far as the voter knows them.
     #[prost(uint64, repeated, tag = "4")]
     pub members: ::prost::alloc::vec::Vec<u64>,
+    /// An encoded MemberRecord with the node's settings, without a Raft id.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub profile: ::prost::bytes::Bytes,
+    /// The cluster to which its log folders belong, if they name one.
+    #[prost(string, optional, tag = "6")]
+    pub cluster_id: ::core::option::Option<::prost::alloc::string::String>,
+    /// Its term.
+    #[prost(uint64, tag = "7")]
+    pub term: u64,
+    /// The Raft id of the leader that it hears; 0 for none.
+    #[prost(uint64, tag = "8")]
+    pub leader: u64,
+    /// The last entry that it has applied.
+    #[prost(uint64, tag = "9")]
+    pub applied: u64,
+    /// The controllers in its metadata.
+    #[prost(message, repeated, tag = "10")]
+    pub controllers: ::prost::alloc::vec::Vec<ControllerAddress>,
+    /// In a leader's answer: 0 the caller is a member, 1 it must wait, 2 its node id is in use, 3 it cannot join.
+    #[prost(uint32, tag = "11")]
+    pub refusal: u32,
+    /// The reason of the refusal.
+    #[prost(string, tag = "12")]
+    pub reason: ::prost::alloc::string::String,
+}
+/// Where a controller listens.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ControllerAddress {
+    /// The node.
+    #[prost(int32, tag = "1")]
+    pub node_id: i32,
+    /// `host:port`.
+    #[prost(string, tag = "2")]
+    pub address: ::prost::alloc::string::String,
 }
 /// A change of the voters in the metadata log, in the form of the consensus library's `ConfChange`.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VoterChange {
     /// 0 lets a member vote, 1 removes it, 2 has it follow without a vote.
     #[prost(uint32, tag = "2")]
@@ -139,6 +180,9 @@ pub struct VoterChange {
     /// Its Raft id.
     #[prost(uint64, tag = "3")]
     pub member: u64,
+    /// An encoded MetadataRecord about the member. It takes effect together with the change.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub record: ::prost::bytes::Bytes,
 }
 /// A command of a broker or, through it, of a client.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -358,7 +402,24 @@ pub mod quorum_client {
             req.extensions_mut().insert(GrpcMethod::new("headwater.controller.Quorum", "Snapshot"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// Asks a listed voter about its metadata folder, before the first election.
+        /// Carries Raft messages to the caller, which has no controller listener of its own.
+        pub async fn follow(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FollowRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::RaftMessage>>,
+            tonic::Status,
+        > {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/headwater.controller.Quorum/Follow");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("headwater.controller.Quorum", "Follow"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// Tells a controller about the caller, and asks about the controller and its quorum.
         pub async fn introduce(
             &mut self,
             request: impl tonic::IntoRequest<super::VoterReport>,
@@ -405,7 +466,17 @@ pub mod quorum_server {
             &self,
             request: tonic::Request<super::SnapshotRequest>,
         ) -> std::result::Result<tonic::Response<Self::SnapshotStream>, tonic::Status>;
-        /// Asks a listed voter about its metadata folder, before the first election.
+        /// Server streaming response type for the Follow method.
+        type FollowStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::RaftMessage, tonic::Status>,
+            > + std::marker::Send
+            + 'static;
+        /// Carries Raft messages to the caller, which has no controller listener of its own.
+        async fn follow(
+            &self,
+            request: tonic::Request<super::FollowRequest>,
+        ) -> std::result::Result<tonic::Response<Self::FollowStream>, tonic::Status>;
+        /// Tells a controller about the caller, and asks about the controller and its quorum.
         async fn introduce(
             &self,
             request: tonic::Request<super::VoterReport>,
@@ -546,6 +617,45 @@ pub mod quorum_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SnapshotSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/headwater.controller.Quorum/Follow" => {
+                    #[allow(non_camel_case_types)]
+                    struct FollowSvc<T: Quorum>(pub Arc<T>);
+                    impl<T: Quorum> tonic::server::ServerStreamingService<super::FollowRequest> for FollowSvc<T> {
+                        type Response = super::RaftMessage;
+                        type ResponseStream = T::FollowStream;
+                        type Future =
+                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FollowRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move { <T as Quorum>::follow(&inner, request).await };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FollowSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

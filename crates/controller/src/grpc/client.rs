@@ -1,9 +1,9 @@
 //! The side that calls.
 
 use super::{
-    CommandRequest, CommandResponse, HeartbeatRequest, HeartbeatResponse, MESSAGE_BYTES_MAX,
-    MetadataChunk, MetadataRequest, RaftMessage, STREAM_QUEUE_MAX, SnapshotChunk, SnapshotRequest,
-    VoterReport,
+    CommandRequest, CommandResponse, FollowRequest, HeartbeatRequest, HeartbeatResponse,
+    MESSAGE_BYTES_MAX, MetadataChunk, MetadataRequest, RaftMessage, STREAM_QUEUE_MAX,
+    SnapshotChunk, SnapshotRequest, VoterReport,
 };
 use crate::generated::controller::cluster_client::ClusterClient;
 use crate::generated::controller::quorum_client::QuorumClient;
@@ -91,6 +91,15 @@ impl Peer {
         let mut quorum = self.quorum.clone();
         let stream = async move { quorum.messages(Messages(receiver)).await.map(|_| ()) };
         (sender, stream)
+    }
+
+    /// Asks for the Raft messages that the peer has for this node.
+    ///
+    /// # Errors
+    ///
+    /// The peer cannot be reached.
+    pub async fn follow(&self, request: FollowRequest) -> Result<Streaming<RaftMessage>, Status> {
+        Ok(self.quorum.clone().follow(request).await?.into_inner())
     }
 
     /// Asks for a snapshot.

@@ -9,9 +9,9 @@ mod server;
 mod tests;
 
 pub use crate::generated::controller::{
-    CommandRequest, CommandResponse, HeartbeatRequest, HeartbeatResponse, MetadataChunk,
-    MetadataRequest, RaftEntry, RaftMessage, SnapshotChunk, SnapshotMark, SnapshotRequest,
-    VoterReport,
+    CommandRequest, CommandResponse, FollowRequest, HeartbeatRequest, HeartbeatResponse,
+    MetadataChunk, MetadataRequest, RaftEntry, RaftMessage, SnapshotChunk, SnapshotMark,
+    SnapshotRequest, VoterReport,
 };
 pub use client::Peer;
 pub use server::{Reply, Service, router};

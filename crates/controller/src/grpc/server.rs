@@ -1,9 +1,9 @@
 //! The side that is called.
 
 use super::{
-    CommandRequest, CommandResponse, HeartbeatRequest, HeartbeatResponse, MESSAGE_BYTES_MAX,
-    MetadataChunk, MetadataRequest, RaftMessage, STREAM_QUEUE_MAX, SnapshotChunk, SnapshotRequest,
-    VoterReport,
+    CommandRequest, CommandResponse, FollowRequest, HeartbeatRequest, HeartbeatResponse,
+    MESSAGE_BYTES_MAX, MetadataChunk, MetadataRequest, RaftMessage, STREAM_QUEUE_MAX,
+    SnapshotChunk, SnapshotRequest, VoterReport,
 };
 use crate::generated::controller::RaftAck;
 use crate::generated::controller::cluster_server::{Cluster, ClusterServer};
@@ -11,9 +11,19 @@ use crate::generated::controller::quorum_server::{Quorum, QuorumServer};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tonic::codegen::tokio_stream::Stream;
 use tonic::{Request, Response, Status, Streaming};
+
+/// Calls that one connection may have open. Further ones wait at the caller.
+const STREAMS_MAX: u32 = 256;
+
+/// Bytes of the headers of one call.
+const HEADER_BYTES_MAX: u32 = 8 * 1024;
+
+/// How often a silent caller is asked whether it lives, and how long its answer may take.
+const KEEP_ALIVE: Duration = Duration::from_secs(2);
 
 /// Where an answer goes; dropping it answers "unavailable".
 pub type Reply<T> = oneshot::Sender<Result<T, Status>>;
@@ -33,6 +43,14 @@ pub trait Service: Send + Sync + 'static {
         drop((report, reply));
     }
 
+    /// An observer without a listener wants its Raft messages; they go into `out`.
+    fn follow(&self, request: FollowRequest, out: mpsc::Sender<Result<RaftMessage, Status>>) {
+        drop((request, out));
+    }
+
+    /// A stream of Raft messages has ended with a message that is too large or cannot be decoded.
+    fn malformed(&self, _status: &Status) {}
+
     /// A broker registers.
     fn register(&self, request: CommandRequest, reply: Reply<CommandResponse>);
 
@@ -50,6 +68,10 @@ pub trait Service: Send + Sync + 'static {
 pub fn router<S: Service>(service: Arc<S>) -> tonic::transport::server::Router {
     let shared = Shared(service);
     tonic::transport::Server::builder()
+        .max_concurrent_streams(STREAMS_MAX)
+        .http2_max_header_list_size(HEADER_BYTES_MAX)
+        .http2_keepalive_interval(Some(KEEP_ALIVE))
+        .http2_keepalive_timeout(Some(KEEP_ALIVE))
         .add_service(QuorumServer::new(shared.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX))
         .add_service(ClusterServer::new(shared).max_decoding_message_size(MESSAGE_BYTES_MAX))
 }
@@ -82,13 +104,29 @@ async fn answered<T>(answer: oneshot::Receiver<Result<T, Status>>) -> Result<Res
 #[tonic::async_trait]
 impl<S: Service> Quorum for Shared<S> {
     type SnapshotStream = Pieces<SnapshotChunk>;
+    type FollowStream = Pieces<RaftMessage>;
+
+    async fn follow(
+        &self,
+        request: Request<FollowRequest>,
+    ) -> Result<Response<Self::FollowStream>, Status> {
+        let (sender, receiver) = mpsc::channel(STREAM_QUEUE_MAX);
+        self.0.follow(request.into_inner(), sender);
+        Ok(Response::new(Pieces(receiver)))
+    }
 
     async fn messages(
         &self,
         request: Request<Streaming<RaftMessage>>,
     ) -> Result<Response<RaftAck>, Status> {
         let mut messages = request.into_inner();
-        while let Some(message) = messages.message().await? {
+        // The error of a broken connection has a source.
+        let note = |status: &Status| {
+            if std::error::Error::source(status).is_none() {
+                self.0.malformed(status);
+            }
+        };
+        while let Some(message) = messages.message().await.inspect_err(note)? {
             if !self.0.raft_message(message) {
                 return Err(Status::resource_exhausted("too many messages wait"));
             }

@@ -1,7 +1,8 @@
 //! What the rest of a process holds of its controller.
 
+use super::gate::Refused;
 use super::runner::{self, StartError};
-use crate::core::{Committed, QuorumStatus};
+use crate::core::{Committed, QuorumStatus, RaftMetrics};
 use crate::driver::ControllerOptions;
 use crate::sessions::{Heartbeat, SessionState};
 use headwater_metadata::command::{Command, CommandError, CommandReply};
@@ -102,6 +103,8 @@ impl Drop for Caller {
 #[derive(Debug, Default)]
 pub(super) struct Shared {
     pub(super) quorum: Mutex<QuorumStatus>,
+    pub(super) metrics: Mutex<RaftMetrics>,
+    pub(super) refused: Refused,
     pub(super) image: Mutex<Arc<Image>>,
     /// The end of the metadata that this process has taken over.
     pub(super) applied: watch::Sender<i64>,
@@ -210,6 +213,16 @@ impl ControllerHandle {
     /// The state of the quorum, for DescribeQuorum.
     pub fn quorum(&self) -> QuorumStatus {
         lock(&self.shared.quorum).clone()
+    }
+
+    /// The state of this node's own metadata log.
+    pub fn metrics(&self) -> RaftMetrics {
+        *lock(&self.shared.metrics)
+    }
+
+    /// How often the controller has refused input of its peers.
+    pub fn refused_inputs(&self) -> u64 {
+        self.shared.refused.total()
     }
 
     /// Why the controller stopped by itself, if it did: a failing disk, or metadata that cannot be

@@ -1,41 +1,36 @@
-//! The connections of a controller to the other voters, both ways. Everything here has a bound: what
+//! The connections of a controller to the other members. Everything here has a bound: what
 //! does not fit is dropped, and Raft sends it again.
 
+use super::gate::{Gate, Input};
 use super::handle::{Request, SessionAnswer, stopped};
-use crate::core::{node_of, overloaded, raft_id_of, unknown_outcome};
-use crate::driver::EndedJob;
-use crate::first_start::{FolderRecord, Report};
+use crate::core::{MEMBERS_MAX, QuorumTimeouts, TICK, node_of, overloaded, unknown_outcome};
+use crate::first_start::Report;
 use crate::grpc::{
-    CommandRequest, CommandResponse, HeartbeatRequest, HeartbeatResponse, MetadataChunk,
-    MetadataRequest, Peer, RaftMessage, Reply, STREAM_QUEUE_MAX, Service, SnapshotChunk,
-    SnapshotRequest, VoterReport,
+    CommandRequest, CommandResponse, FollowRequest, HeartbeatRequest, HeartbeatResponse, Peer,
+    RaftMessage, STREAM_QUEUE_MAX, Service, SnapshotRequest,
 };
 use crate::sessions::{Heartbeat, SessionState};
-use headwater_metadata::command::{Command, CommandError, decode_outcome, encode_outcome};
-use headwater_types::{BrokerId, EndOffset, ErrorCode};
-use std::collections::BTreeMap;
+use headwater_metadata::command::{CommandError, decode_outcome};
+use headwater_metadata::image::{Image, Vote};
+use headwater_types::{BrokerId, ErrorCode};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, mpsc, watch};
-use tokio::task::AbortHandle;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tonic::Status;
 
-/// Messages of all peers that may wait for the controller.
-const INPUTS_MAX: usize = 1_024;
-
-/// How long a link waits before it connects again: at first, and at most.
-const PAUSE_MIN: Duration = Duration::from_millis(50);
+/// How long a link waits before it connects again: at least, and at most.
+const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// A stream that has lasted so long is connected again without a pause.
 const LASTED: Duration = Duration::from_secs(2);
 
-/// How often a voter asks the others at a first start.
-const ASK_EVERY: Duration = Duration::from_millis(200);
-
-/// How long it waits for an answer.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often a node introduces itself until it is confirmed.
+pub(super) const ASK_EVERY: Duration = TICK.saturating_mul(2);
 
 /// Forwarded commands that may wait for the leader's answer.
 const FORWARDS_MAX: usize = 1_000;
@@ -52,134 +47,174 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a command waits that another node did not take, before it is forwarded again.
 const FORWARD_AGAIN: Duration = Duration::from_millis(50);
 
-/// What comes to a controller from its peers and its disk.
-pub(super) enum Input {
-    /// A Raft message.
-    Message(RaftMessage),
-    /// A peer wants a piece of a snapshot.
-    Request(SnapshotRequest, mpsc::Sender<Result<SnapshotChunk, Status>>),
-    /// A piece of a snapshot that this node asked for, and the Raft id of its sender.
-    Piece(u64, SnapshotChunk),
-    /// A listed voter tells of its own folder, and asks about that of this node.
-    Introduced(Option<Report>, Reply<VoterReport>),
-    /// Another node forwards a command.
-    Command(Command, Reply<CommandResponse>),
-    /// The node to which this one forwarded a command did not take it.
-    NotTaken(Request),
-    /// A broker's heartbeat has come to this node as the active controller.
-    Heartbeat(Heartbeat, Reply<HeartbeatResponse>),
-    /// The port of a voter has refused a connection. The Raft id is that of its first folder.
-    Refused(u64),
-    /// What a listed voter says about its own.
-    Report(Report),
-    /// Disk work has ended.
-    Ended(EndedJob),
+/// The controllers that a node's settings name, as `host:port`.
+#[derive(Debug, Default)]
+pub(super) struct Configured {
+    /// These addresses win over those in the metadata.
+    pub(super) voters: BTreeMap<BrokerId, String>,
+    pub(super) bootstrap: BTreeSet<String>,
 }
 
-/// Puts what the server receives into the controller's queue.
-pub(super) struct Gate(mpsc::Sender<Input>);
-
-impl Service for Gate {
-    fn raft_message(&self, message: RaftMessage) -> bool {
-        self.0.try_send(Input::Message(message)).is_ok()
-    }
-
-    fn snapshot(&self, request: SnapshotRequest, out: mpsc::Sender<Result<SnapshotChunk, Status>>) {
-        // Without room the answer ends, and the peer asks again.
-        let _ = self.0.try_send(Input::Request(request, out));
-    }
-
-    fn introduce(&self, report: VoterReport, reply: Reply<VoterReport>) {
-        let _ = self.0.try_send(Input::Introduced(read_report(report), reply));
-    }
-
-    fn register(&self, _: CommandRequest, reply: Reply<CommandResponse>) {
-        let _ = reply.send(Err(Status::unimplemented("brokers do not register here yet")));
-    }
-
-    fn heartbeat(&self, request: HeartbeatRequest, reply: Reply<HeartbeatResponse>) {
-        let heartbeat = Heartbeat {
-            broker: BrokerId(request.broker_id),
-            epoch: request.broker_epoch,
-            applied: EndOffset(request.applied_offset),
-        };
-        // Without room the answer ends, and the broker sends another heartbeat.
-        let _ = self.0.try_send(Input::Heartbeat(heartbeat, reply));
-    }
-
-    fn submit(&self, request: CommandRequest, reply: Reply<CommandResponse>) {
-        match Command::decode(&request.command) {
-            // Without room the answer ends before the command was taken.
-            Ok(command) => drop(self.0.try_send(Input::Command(command, reply))),
-            Err(error) => {
-                let error = CommandError::new(ErrorCode::InvalidRequest, error.to_string());
-                let response = CommandResponse {
-                    reply: encode_outcome(&Err(error)).into(),
-                    ..Default::default()
-                };
-                let _ = reply.send(Ok(response));
-            }
-        }
-    }
-
-    fn metadata(&self, _: MetadataRequest, out: mpsc::Sender<Result<MetadataChunk, Status>>) {
-        let _ = out.try_send(Err(Status::unimplemented("metadata is not streamed yet")));
-    }
-}
-
-/// The other voters.
+/// The other members.
 pub(super) struct Links {
-    peers: BTreeMap<BrokerId, (Peer, mpsc::Sender<RaftMessage>)>,
-    inputs: mpsc::Sender<Input>,
-    tasks: Vec<AbortHandle>,
+    configured: Configured,
+    timeouts: QuorumTimeouts,
+    /// The address of each controller.
+    routes: BTreeMap<BrokerId, String>,
+    /// By address.
+    links: BTreeMap<String, Link>,
+    /// The streams that observers without a listener have opened, by Raft id.
+    observers: BTreeMap<u64, mpsc::Sender<Result<RaftMessage, Status>>>,
+    /// The name of this node's quorum, once it has one.
+    quorum_name: String,
+    /// This node's Raft id, if it has no listener and must ask for its messages.
+    follows_as: Option<u64>,
+    gate: Gate,
     /// A permit for each forwarded command.
     forwards: Arc<Semaphore>,
     /// Heartbeats have their own, so that no command holds them up.
     heartbeats: Arc<Semaphore>,
 }
 
-impl Drop for Links {
-    fn drop(&mut self) {
-        self.tasks.iter().for_each(AbortHandle::abort);
-    }
+/// The way to one controller. Its tasks end when it is dropped.
+struct Link {
+    peer: Peer,
+    queue: mpsc::Sender<RaftMessage>,
+    /// One introduction is under way at a time, so that answers come in their order.
+    asking: Arc<Semaphore>,
+    is_following: bool,
+    tasks: JoinSet<()>,
 }
 
 impl Links {
-    /// Connects to the other voters as soon as there is something to send. Must be called within a
-    /// runtime. Also gives what belongs into the server, and the queue of what comes in.
-    pub(super) fn open(peers: BTreeMap<BrokerId, Peer>) -> (Self, Gate, mpsc::Receiver<Input>) {
-        let (inputs, receiver) = mpsc::channel(INPUTS_MAX);
+    /// Connects to a controller as soon as there is something to send. Must be called within a runtime.
+    pub(super) fn open(configured: Configured, mut timeouts: QuorumTimeouts, gate: Gate) -> Self {
+        timeouts.retry_backoff = timeouts.retry_backoff.clamp(PAUSE_MIN, PAUSE_MAX);
+        timeouts.request = timeouts.request.max(TICK);
         let mut links = Self {
-            peers: BTreeMap::new(),
-            inputs: inputs.clone(),
-            tasks: Vec::new(),
+            configured,
+            timeouts,
+            routes: BTreeMap::new(),
+            links: BTreeMap::new(),
+            observers: BTreeMap::new(),
+            quorum_name: String::new(),
+            follows_as: None,
+            gate,
             forwards: Arc::new(Semaphore::new(FORWARDS_MAX)),
             heartbeats: Arc::new(Semaphore::new(HEARTBEATS_MAX)),
         };
-        for (node, peer) in peers {
-            let (sender, queue) = mpsc::channel(STREAM_QUEUE_MAX);
-            let raft_id = raft_id_of(node);
-            let carrying = carry(raft_id, peer.clone(), queue, inputs.clone());
-            links.tasks.push(tokio::spawn(carrying).abort_handle());
-            links.peers.insert(node, (peer, sender));
+        links.route(BTreeMap::new());
+        links
+    }
+
+    /// This node has become a member of a quorum.
+    pub(super) fn join(&mut self, quorum_name: String, follows_as: Option<u64>) {
+        (self.quorum_name, self.follows_as) = (quorum_name, follows_as);
+    }
+
+    /// Keeps links to exactly these controllers and the configured ones.
+    pub(super) fn route(&mut self, mut controllers: BTreeMap<BrokerId, String>) {
+        controllers.extend(self.configured.voters.clone());
+        self.routes = controllers;
+        let wanted: BTreeSet<_> = self.routes.values().chain(&self.configured.bootstrap).collect();
+        self.links.retain(|address, _| wanted.contains(address));
+        let pause = self.timeouts.retry_backoff;
+        for address in wanted {
+            // A controller with an unusable address stays silent. The node itself refuses to advertise one.
+            if !self.links.contains_key(address)
+                && let Ok(peer) = Peer::new(url(address))
+            {
+                let (queue, waiting) = mpsc::channel(STREAM_QUEUE_MAX);
+                let mut tasks = JoinSet::new();
+                tasks.spawn(carry(
+                    address.clone(),
+                    peer.clone(),
+                    waiting,
+                    self.gate.inputs.clone(),
+                    pause,
+                ));
+                let asking = Arc::new(Semaphore::new(1));
+                self.links.insert(
+                    address.clone(),
+                    Link { peer, queue, asking, is_following: false, tasks },
+                );
+            }
         }
-        (links, Gate(inputs), receiver)
+        let Some(from) = self.follows_as else { return };
+        for address in self.routes.values() {
+            if let Some(link) = self.links.get_mut(address).filter(|link| !link.is_following) {
+                link.is_following = true;
+                let request = FollowRequest { cluster_id: self.quorum_name.clone(), from };
+                link.tasks.spawn(follow(link.peer.clone(), request, self.gate.clone(), pause));
+            }
+        }
+    }
+
+    /// The controllers at an address.
+    pub(super) fn nodes_at(&self, address: &str) -> impl Iterator<Item = BrokerId> {
+        self.routes.iter().filter(move |(_, at)| *at == address).map(|(node, _)| *node)
+    }
+
+    fn link(&self, raft_id: u64) -> Option<&Link> {
+        self.links.get(self.routes.get(&node_of(raft_id))?)
+    }
+
+    fn observer(&self, raft_id: u64) -> Option<&mpsc::Sender<Result<RaftMessage, Status>>> {
+        self.observers.get(&raft_id).filter(|stream| !stream.is_closed())
+    }
+
+    /// Sends an observer's messages into a stream from now on. An open stream stays, because the second caller may run
+    /// on a copied folder.
+    pub(super) fn add_observer(
+        &mut self,
+        raft_id: u64,
+        stream: mpsc::Sender<Result<RaftMessage, Status>>,
+    ) {
+        self.observers.retain(|_, stream| !stream.is_closed());
+        if self.observers.len() < MEMBERS_MAX {
+            self.observers.entry(raft_id).or_insert(stream);
+        }
+    }
+
+    /// Tries the port of each active broker that should have a stream to this controller and has none.
+    pub(super) fn probe_brokers(&self, image: &Image) {
+        let absent = image
+            .members()
+            .filter(|one| one.vote == Vote::Never && self.observer(one.raft_id).is_none());
+        for member in absent {
+            let broker = image.broker(member.node).filter(|broker| !broker.fenced);
+            let Some(endpoint) = broker.and_then(|broker| broker.endpoints.first()) else {
+                continue;
+            };
+            let (address, raft_id, inputs) =
+                (endpoint.address(), member.raft_id, self.inputs().clone());
+            tokio::spawn(async move {
+                if let Ok(Err(error)) =
+                    tokio::time::timeout(PAUSE_MAX, TcpStream::connect(address)).await
+                    && error.kind() == std::io::ErrorKind::ConnectionRefused
+                {
+                    let _ = inputs.try_send(Input::BrokerGone(raft_id));
+                }
+            });
+        }
     }
 
     pub(super) fn send(&self, message: RaftMessage) {
-        if let Some((_, queue)) = self.peers.get(&node_of(message.to)) {
-            let _ = queue.try_send(message);
+        if let Some(stream) = self.observer(message.to) {
+            let _ = stream.try_send(Ok(message));
+        } else if let Some(link) = self.link(message.to) {
+            let _ = link.queue.try_send(message);
         }
     }
 
     /// Asks a voter for a piece of a snapshot.
     pub(super) fn fetch(&self, from: u64, request: SnapshotRequest) {
-        let Some((peer, _)) = self.peers.get(&node_of(from)) else { return };
-        let (peer, inputs) = (peer.clone(), self.inputs.clone());
+        let Some(Link { peer, .. }) = self.link(from) else { return };
+        let (peer, inputs, timeout) = (peer.clone(), self.inputs().clone(), self.timeouts.request);
         tokio::spawn(async move {
             let answer = async { peer.snapshot(request).await?.message().await };
             // The driver asks again for a piece that does not come.
-            if let Ok(Ok(Some(piece))) = tokio::time::timeout(ANSWER_TIMEOUT, answer).await {
+            if let Ok(Ok(Some(piece))) = tokio::time::timeout(timeout, answer).await {
                 let _ = inputs.send(Input::Piece(from, piece)).await;
             }
         });
@@ -194,15 +229,18 @@ impl Links {
         mut request: Request,
         mut applied: watch::Receiver<i64>,
     ) {
-        let Some((peer, _)) = self.peers.get(&node_of(leader)) else {
+        let Some(Link { peer, .. }) = self.link(leader) else {
             return request.caller.answer(Err(no_leader()));
         };
         let Ok(permit) = Arc::clone(&self.forwards).try_acquire_owned() else {
             return request.caller.answer(Err(overloaded()));
         };
-        let (peer, inputs) = (peer.clone(), self.inputs.clone());
-        let message =
-            CommandRequest { command: request.command.encode().into(), ..Default::default() };
+        let (peer, inputs) = (peer.clone(), self.inputs().clone());
+        let message = CommandRequest {
+            cluster_id: self.quorum_name.clone(),
+            command: request.command.encode().into(),
+            ..Default::default()
+        };
         request.caller.otherwise(unknown_outcome);
         tokio::spawn(async move {
             let response = tokio::time::timeout(FORWARD_TIMEOUT, peer.submit(message)).await;
@@ -230,13 +268,13 @@ impl Links {
 
     /// Sends a broker's heartbeat to the voter that leads.
     pub(super) fn heartbeat(&self, leader: u64, heartbeat: &Heartbeat, answer: SessionAnswer) {
-        let Some((peer, _)) = self.peers.get(&node_of(leader)) else {
+        let Some(Link { peer, .. }) = self.link(leader) else {
             return answer(Err(no_leader()));
         };
         let Ok(permit) = Arc::clone(&self.heartbeats).try_acquire_owned() else {
             return answer(Err(overloaded()));
         };
-        let peer = peer.clone();
+        let (peer, timeout) = (peer.clone(), self.timeouts.request);
         let request = HeartbeatRequest {
             broker_id: heartbeat.broker.0,
             broker_epoch: heartbeat.epoch,
@@ -244,7 +282,7 @@ impl Links {
             ..Default::default()
         };
         tokio::spawn(async move {
-            let response = tokio::time::timeout(ANSWER_TIMEOUT, peer.heartbeat(request)).await;
+            let response = tokio::time::timeout(timeout, peer.heartbeat(request)).await;
             answer(match response {
                 Ok(Ok(response)) => read_session(&response),
                 Ok(Err(_)) | Err(_) => Err(no_leader()),
@@ -255,45 +293,39 @@ impl Links {
 
     /// Where ends of disk work go.
     pub(super) fn inputs(&self) -> &mpsc::Sender<Input> {
-        &self.inputs
+        &self.gate.inputs
     }
 
-    /// Asks every other voter again and again about its folder, until the tasks are dropped. Each voter
-    /// is asked one question at a time, so that its answers come in their order.
-    pub(super) fn ask_all(&self, report: &VoterReport) -> Asking {
-        let ask = |(peer, _): &(Peer, _)| {
-            let (peer, inputs, report) = (peer.clone(), self.inputs.clone(), report.clone());
-            let asking = async move {
-                loop {
-                    let answer =
-                        tokio::time::timeout(ANSWER_TIMEOUT, peer.introduce(report.clone()));
-                    if let Ok(Ok(answer)) = answer.await
-                        && let Some(answer) = read_report(answer)
-                        && inputs.send(Input::Report(answer)).await.is_err()
-                    {
-                        return;
-                    }
-                    tokio::time::sleep(ASK_EVERY).await;
+    /// Introduces this node to every controller that has answered the introduction before.
+    pub(super) fn ask_all(&self, report: &Report) {
+        let (report, timeout) = (report.to_wire(), self.timeouts.request);
+        for (address, link) in &self.links {
+            let Ok(permit) = Arc::clone(&link.asking).try_acquire_owned() else { continue };
+            let (address, peer) = (address.clone(), link.peer.clone());
+            let (inputs, report) = (self.inputs().clone(), report.clone());
+            tokio::spawn(async move {
+                if let Ok(Ok(answer)) = tokio::time::timeout(timeout, peer.introduce(report)).await
+                    && let Some(answer) = Report::from_wire(answer)
+                {
+                    let _ = inputs.send(Input::Report(address, Box::new(answer))).await;
                 }
-            };
-            tokio::spawn(asking).abort_handle()
-        };
-        Asking(self.peers.values().map(ask).collect())
+                drop(permit);
+            });
+        }
     }
 }
 
-/// Questions that end when this is dropped.
-pub(super) struct Asking(Vec<AbortHandle>);
-
-impl Drop for Asking {
-    fn drop(&mut self) {
-        self.0.iter().for_each(AbortHandle::abort);
-    }
+/// The URL of the controller at `host:port`.
+pub(super) fn url(address: &str) -> String {
+    format!("http://{address}")
 }
 
 /// The answer where no active controller has taken a command.
 pub(super) fn no_leader() -> CommandError {
-    CommandError::new(ErrorCode::NotController, "There is no active controller at present.")
+    CommandError::new(
+        ErrorCode::NotController,
+        "There is no active controller at present. An election needs most of the voters.",
+    )
 }
 
 /// Whether the system of a peer has refused the connection: no process listens there, and nothing was sent.
@@ -324,35 +356,33 @@ fn read_session(response: &HeartbeatResponse) -> Result<SessionState, CommandErr
     }
 }
 
-/// A voter's report as it travels.
-pub(super) fn write_report(report: &Report) -> VoterReport {
-    VoterReport {
-        node_id: report.node.0,
-        listed: report.listed.iter().map(|node| node.0).collect(),
-        record: report.record.encode(),
-        members: report.members.iter().copied().collect(),
+/// Receives a controller's messages for this node, and connects again when the stream ends.
+async fn follow(peer: Peer, request: FollowRequest, gate: Gate, first_pause: Duration) {
+    let mut pause = first_pause;
+    loop {
+        if let Ok(mut messages) = peer.follow(request.clone()).await {
+            while let Ok(Some(message)) = messages.message().await {
+                // Raft sends again what finds no room.
+                gate.raft_message(message);
+                pause = first_pause;
+            }
+        }
+        tokio::time::sleep(pause).await;
+        pause = (pause * 2).min(PAUSE_MAX);
     }
-}
-
-fn read_report(report: VoterReport) -> Option<Report> {
-    Some(Report {
-        node: BrokerId(report.node_id),
-        listed: report.listed.into_iter().map(BrokerId).collect(),
-        record: FolderRecord::decode(report.record)?,
-        members: report.members.into_iter().collect(),
-    })
 }
 
 /// Carries messages to a peer, and connects again when the stream breaks. It does so even if there is no
 /// message: a port that refuses the connection shows at once that the peer's process is gone.
 async fn carry(
-    raft_id: u64,
+    address: String,
     peer: Peer,
     mut queue: mpsc::Receiver<RaftMessage>,
     inputs: mpsc::Sender<Input>,
+    first_pause: Duration,
 ) {
     let Some(mut next) = queue.recv().await.map(Some) else { return };
-    let mut pause = PAUSE_MIN;
+    let mut pause = first_pause;
     loop {
         let begun = Instant::now();
         let (sender, stream) = peer.messages();
@@ -371,10 +401,10 @@ async fn carry(
         };
         if end.is_err_and(|status| is_refused(&status)) {
             // Without room it is told after the next attempt.
-            let _ = inputs.try_send(Input::Refused(raft_id));
+            let _ = inputs.try_send(Input::Refused(address.clone()));
         }
         if begun.elapsed() > LASTED {
-            pause = PAUSE_MIN;
+            pause = first_pause;
         } else {
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(PAUSE_MAX);
@@ -390,7 +420,8 @@ async fn carry(
 mod tests {
     use super::super::handle::{Caller, Target};
     use super::*;
-    use headwater_metadata::command::{CommandReply, CreateTopics};
+    use crate::core::raft_id_of;
+    use headwater_metadata::command::{Command, CommandReply, CreateTopics};
     use std::net::TcpListener;
     use std::sync::mpsc::channel;
 
@@ -398,11 +429,13 @@ mod tests {
     fn forwarded_commands_are_bounded_and_all_are_answered() {
         // The leader accepts connections and never answers.
         let leader = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = format!("http://{}", leader.local_addr().unwrap());
+        let address = leader.local_addr().unwrap().to_string();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let entered = runtime.enter();
         let node = BrokerId(1);
-        let (links, _gate, _inputs) = Links::open([(node, Peer::new(address).unwrap())].into());
+        let (gate, _inputs) = Gate::open(Arc::default());
+        let configured = Configured { voters: [(node, address)].into(), ..Configured::default() };
+        let links = Links::open(configured, QuorumTimeouts::default(), gate);
         let command = Command::CreateTopics(CreateTopics::default());
         let (sender, answers) = channel();
         let forward = || {

@@ -1,14 +1,19 @@
-//! A controller with other voters: it listens for them, takes part in the first start, then runs.
+//! A node that talks to others: it begins a quorum or joins one, then runs as a voter or an observer.
 
+use super::gate::{Gate, Input, refuse};
 use super::handle::{Ask, ControllerHandle, OnCommitted, QUEUE_MAX, Shared, lock};
-use super::links::{Gate, Input, Links, write_report};
+use super::links::{ASK_EVERY, Configured, Links, url};
 use super::runner::{Runner, StartError, World, random_id};
-use crate::driver::{ControllerOptions, OpenError};
-use crate::first_start::{FirstStart, FolderError, Next, Obstacle, Stage, VoterFolder, VoterSet};
-use crate::grpc::{Peer, VoterReport, router};
+use crate::core::QuorumTimeouts;
+use crate::driver::{ControllerOptions, Membership, OpenError};
+use crate::first_start::{
+    FirstStart, FirstVoters, FolderError, Next, Profile, Stage, VoterFolder, VoterSet,
+};
+use crate::grpc::{Peer, router};
 use headwater_metadata::command::CommandError;
+use headwater_metadata::image::Endpoint;
 use headwater_types::{BrokerId, ErrorCode, Uuid};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::TcpListener;
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -16,18 +21,47 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tonic::transport::server::TcpIncoming;
 
-/// The voters of a quorum and how to reach them.
+/// How a node finds its quorum, and which part it takes in it.
 #[derive(Debug)]
 pub struct QuorumOptions {
-    /// The address of each voter in `controller.quorum.voters`, like `http://host:9093`. This node's own
-    /// is not used.
+    /// `host:port` of each voter in `controller.quorum.voters`. This node's own is not used.
     pub voters: BTreeMap<BrokerId, String>,
-    /// Where the other voters reach this node.
-    pub listener: TcpListener,
+    /// `host:port` of each of `controller.quorum.bootstrap.servers`.
+    pub bootstrap: BTreeSet<String>,
+    /// Whether an empty metadata folder may begin a cluster. Otherwise it only joins one.
+    pub may_begin: bool,
+    /// Where the other nodes reach this one. A node that is only a broker has no listener.
+    pub listener: Option<TcpListener>,
+    /// The node's description of itself.
+    pub profile: Profile,
     /// A broker without heartbeats for so long is fenced, while this node is the active controller.
     pub session_timeout: Duration,
-    /// The cluster to which the node's log folders belong already, if they do. The node votes in no other one.
-    pub cluster_id: Option<String>,
+    /// The timeouts of elections and requests.
+    pub timeouts: QuorumTimeouts,
+}
+
+impl QuorumOptions {
+    fn first_voters(&self) -> FirstVoters {
+        if !self.may_begin || self.listener.is_none() {
+            FirstVoters::None
+        } else if self.voters.is_empty() && !self.bootstrap.is_empty() {
+            FirstVoters::At(self.bootstrap.clone())
+        } else {
+            FirstVoters::Nodes(self.voters.keys().copied().collect())
+        }
+    }
+
+    fn check_addresses(&self, own: BrokerId) -> Result<(), MemberError> {
+        let voters =
+            self.voters.iter().filter(|(node, _)| **node != own).map(|(_, address)| address);
+        let advertised = self.profile.endpoint.as_ref().map(Endpoint::address);
+        voters.chain(&self.bootstrap).chain(&advertised).try_for_each(|address| {
+            Peer::check(&url(address)).map_err(|error| MemberError::Address {
+                address: address.clone(),
+                reason: error.to_string(),
+            })
+        })
+    }
 }
 
 /// A member of a quorum did not start.
@@ -37,13 +71,9 @@ pub enum MemberError {
     #[error(transparent)]
     Start(#[from] StartError),
     /// An address cannot be used.
-    #[error(
-        "the address {address:?} of voter {node} in controller.quorum.voters cannot be used: {reason}"
-    )]
+    #[error("the address {address:?} of a controller cannot be used: {reason}")]
     Address {
-        /// The voter.
-        node: BrokerId,
-        /// Its address.
+        /// The address.
         address: String,
         /// Why.
         reason: String,
@@ -53,7 +83,7 @@ pub enum MemberError {
     Listener(std::io::Error),
 }
 
-/// Why a member stopped before it was a voter.
+/// Why a member stopped before it belonged to a quorum.
 #[derive(Debug, thiserror::Error)]
 enum FirstStartError {
     #[error(transparent)]
@@ -62,18 +92,14 @@ enum FirstStartError {
     Open(#[from] OpenError),
     #[error("the controller's listener cannot be used: {0}")]
     Listener(#[from] std::io::Error),
-    #[error(
-        "the log folders of this node belong to cluster {own}, and the voters begin cluster {agreed}: give \
-         all nodes folders with the same cluster id, or new ones"
-    )]
-    OtherCluster { own: String, agreed: String },
+    #[error("{0}")]
+    Refused(String),
 }
 
 impl ControllerHandle {
-    /// Starts a controller whose quorum may have other voters. Without others it starts like
-    /// [`ControllerHandle::start`], and does not listen.
+    /// Starts a member of a quorum that other nodes can join.
     ///
-    /// With other voters this returns before there is a leader. Commands are refused until then.
+    /// This returns before there is a leader. Commands are refused until then.
     /// `on_committed` is called on the controller's thread.
     ///
     /// # Errors
@@ -85,25 +111,14 @@ impl ControllerHandle {
         quorum: QuorumOptions,
         on_committed: OnCommitted,
     ) -> Result<(Self, JoinHandle<()>), MemberError> {
-        let QuorumOptions { mut voters, listener, session_timeout, cluster_id } = quorum;
-        voters.remove(&options.node);
-        if voters.is_empty() {
-            return Ok(Self::start(options, on_committed)?);
+        quorum.check_addresses(options.node)?;
+        if let Some(listener) = &quorum.listener {
+            listener.set_nonblocking(true).map_err(MemberError::Listener)?;
         }
-        listener.set_nonblocking(true).map_err(MemberError::Listener)?;
         let (sender, requests) = mpsc::channel(QUEUE_MAX);
         let shared = Arc::new(Shared::default());
         let seed = getrandom::u64().map_err(StartError::Random)?;
-        let member = Member {
-            options,
-            voters,
-            listener,
-            session_timeout,
-            cluster_id,
-            seed,
-            shared: Arc::clone(&shared),
-        };
-        member.check_addresses()?;
+        let member = Member { options, quorum, seed, shared: Arc::clone(&shared) };
         let thread = std::thread::Builder::new()
             .name("headwater-controller".to_owned())
             .spawn(move || member.run(on_committed, requests))
@@ -112,35 +127,21 @@ impl ControllerHandle {
     }
 }
 
-/// A member that has not become a voter yet.
+/// A node that has not opened its metadata log yet.
 struct Member {
     options: ControllerOptions,
-    /// The addresses of the others.
-    voters: BTreeMap<BrokerId, String>,
-    listener: TcpListener,
-    session_timeout: Duration,
-    cluster_id: Option<String>,
+    quorum: QuorumOptions,
     seed: u64,
     shared: Arc<Shared>,
 }
 
 impl Member {
-    fn check_addresses(&self) -> Result<(), MemberError> {
-        for (&node, address) in &self.voters {
-            if let Err(error) = Peer::check(address) {
-                let (address, reason) = (address.clone(), error.to_string());
-                return Err(MemberError::Address { node, address, reason });
-            }
-        }
-        Ok(())
-    }
-
     fn run(self, on_committed: OnCommitted, mut requests: mpsc::Receiver<Ask>) {
         let shared = Arc::clone(&self.shared);
         let outcome = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let failure = match outcome {
             Ok(runtime) => {
-                let outcome = runtime.block_on(self.become_voter(on_committed, &mut requests));
+                let outcome = runtime.block_on(self.become_member(on_committed, &mut requests));
                 match outcome {
                     Ok(Some(runner)) => return runner.run_in(&runtime, requests),
                     Ok(None) => None,
@@ -156,31 +157,41 @@ impl Member {
         Runner::refuse_all(&mut requests);
     }
 
-    /// Takes part in the first start, and opens the folder once it may vote. `None` where the node is
+    /// Takes part in the first start, and opens the folder once it is a member. `None` where the node is
     /// stopped before.
-    async fn become_voter(
+    async fn become_member(
         self,
         on_committed: OnCommitted,
         requests: &mut mpsc::Receiver<Ask>,
     ) -> Result<Option<Runner>, FirstStartError> {
-        let Self { mut options, voters, listener, session_timeout, cluster_id, seed, shared } =
-            self;
-        let reachable = voters
-            .iter()
-            .filter_map(|(&node, address)| Some((node, Peer::new(address.clone()).ok()?)));
-        let (links, gate, mut inputs) = Links::open(reachable.collect());
-        serve(listener, gate)?;
-        let new = (Uuid(random_id()), options.initialize.cluster_id.clone());
+        let Self { mut options, quorum, seed, shared } = self;
+        let first = quorum.first_voters();
+        let QuorumOptions {
+            mut voters,
+            bootstrap,
+            listener,
+            profile,
+            session_timeout,
+            timeouts,
+            ..
+        } = quorum;
+        voters.remove(&options.node);
+        let (gate, mut inputs) = Gate::open(Arc::clone(&shared));
+        let mut links = Links::open(Configured { voters, bootstrap }, timeouts, gate.clone());
+        let listens = listener.is_some();
+        if let Some(listener) = listener {
+            serve(listener, gate)?;
+        }
+        let new = (Uuid::from_random(random_id()), options.initialize.cluster_id.clone());
         let (folder, record) =
-            VoterFolder::open(Arc::clone(&options.disk), &options.log_folder, new)?;
-        let (folder_id, listed) = (record.folder, voters.keys().copied().collect());
-        let first_start = FirstStart::new(options.node, listed, record);
-        let agreed =
-            agree(first_start, &folder, &links, &mut inputs, requests, &shared, cluster_id);
-        let Some((set, report)) = agreed.await? else { return Ok(None) };
+            VoterFolder::open(Arc::clone(&options.disk), &options.log_folder, options.node, new)?;
+        let mut first_start = FirstStart::with_profile(options.node, first, record, profile);
+        let agreed = agree(&mut first_start, &folder, &mut links, &mut inputs, requests, &shared);
+        let Some(set) = agreed.await? else { return Ok(None) };
         options.initialize.cluster_id = set.cluster_id.clone();
-        let membership = set.membership(options.node, folder_id);
-        let world = World::member(on_committed, shared, links, inputs, report);
+        let membership = Membership { timeouts, ..first_start.membership(&set) };
+        links.join(set.name(), (!listens).then_some(membership.raft_id));
+        let world = World::member(on_committed, shared, links, inputs);
         let mut runner = Runner::open_member(options, membership, seed, world)?;
         runner.keep_sessions(session_timeout);
         Ok(Some(runner))
@@ -189,7 +200,8 @@ impl Member {
 
 /// Serves the other voters until the runtime ends.
 fn serve(listener: TcpListener, gate: Gate) -> Result<(), std::io::Error> {
-    let incoming = TcpIncoming::from(tokio::net::TcpListener::from_std(listener)?);
+    let incoming =
+        TcpIncoming::from(tokio::net::TcpListener::from_std(listener)?).with_nodelay(Some(true));
     let server = router(Arc::new(gate)).serve_with_incoming(incoming);
     tokio::spawn(async move {
         if let Err(error) = server.await {
@@ -199,52 +211,55 @@ fn serve(listener: TcpListener, gate: Gate) -> Result<(), std::io::Error> {
     Ok(())
 }
 
-/// Asks the other voters until all agree on the first voters. Also gives the report for voters that ask
-/// later.
+/// Asks the controllers until this node has begun a quorum with them, or their quorum has added it.
 async fn agree(
-    mut first_start: FirstStart,
+    first_start: &mut FirstStart,
     folder: &VoterFolder,
-    links: &Links,
+    links: &mut Links,
     inputs: &mut mpsc::Receiver<Input>,
     requests: &mut mpsc::Receiver<Ask>,
     shared: &Shared,
-    own: Option<String>,
-) -> Result<Option<(VoterSet, VoterReport)>, FirstStartError> {
-    let _asking = links.ask_all(&write_report(&first_start.report()));
-    let mut told = BTreeMap::new();
+) -> Result<Option<VoterSet>, FirstStartError> {
+    let mut turns = tokio::time::interval(ASK_EVERY);
+    turns.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut told = String::new();
     loop {
-        match first_start.next() {
-            Next::Vote(set) => return Ok(Some((set, write_report(&first_start.report())))),
+        if let Some(reason) = first_start.failure() {
+            return Err(FirstStartError::Refused(reason));
+        }
+        let reason = match first_start.next() {
+            Next::Vote(set) => return Ok(Some(set)),
             Next::Write(record) => {
-                if let (Some(own), Stage::Prepared(set) | Stage::Committed(set)) =
-                    (&own, &record.stage)
-                    && *own != set.cluster_id
-                {
-                    let (own, agreed) = (own.clone(), set.cluster_id.clone());
-                    return Err(FirstStartError::OtherCluster { own, agreed });
-                }
                 folder.save(&record)?;
+                if let Stage::Prepared(set) = &record.stage {
+                    let voters: Vec<_> = set.voters.iter().map(|voter| voter.node.0).collect();
+                    tracing::info!(id = set.cluster_id, ?voters, "a new cluster begins");
+                }
                 first_start.written(record);
                 continue;
             }
-            Next::Wait(obstacles) => {
-                if obstacles != told {
-                    tracing::info!("the first start waits: {}", describe(&obstacles));
-                    told = obstacles;
+            Next::Wait(obstacles) => first_start.describe(&obstacles),
+        };
+        tokio::select! {
+            _ = turns.tick() => {
+                links.route(first_start.controllers());
+                links.ask_all(&first_start.report());
+                if reason != told {
+                    tracing::info!("the first start waits: {reason}");
+                    told = reason;
                 }
             }
-        }
-        tokio::select! {
             input = inputs.recv() => match input {
-                Some(Input::Report(report)) => first_start.take(report),
+                Some(Input::Report(address, report)) => first_start.take_from(&address, *report),
                 Some(Input::Introduced(_, reply)) => {
-                    let _ = reply.send(Ok(write_report(&first_start.report())));
+                    let _ = reply.send(Ok(first_start.report().to_wire()));
                 }
+                Some(Input::Command(_, reply, _)) => refuse(reply, waiting(&reason)),
                 // There is no quorum yet, so nothing else can be meant for it.
                 _ => {}
             },
             request = requests.recv() => match request {
-                Some(request) => request.refuse(waiting(&told)),
+                Some(request) => request.refuse(waiting(&reason)),
                 None => return Ok(None),
             },
             () = shared.stop.notified() => return Ok(None),
@@ -252,12 +267,9 @@ async fn agree(
     }
 }
 
-fn describe(obstacles: &BTreeMap<BrokerId, Obstacle>) -> String {
-    let describe = |(node, obstacle)| format!("voter {node}: {obstacle}");
-    obstacles.iter().map(describe).collect::<Vec<_>>().join("; ")
-}
-
-fn waiting(obstacles: &BTreeMap<BrokerId, Obstacle>) -> CommandError {
-    let text = format!("The controllers have not started yet. {}", describe(obstacles));
-    CommandError::new(ErrorCode::NotController, text)
+fn waiting(reason: &str) -> CommandError {
+    CommandError::new(
+        ErrorCode::NotController,
+        format!("The controllers have not started yet: {reason}"),
+    )
 }

@@ -1,12 +1,14 @@
 //! Three controllers in one process that talk over loopback.
 
 use crate::driver::ControllerOptions;
+use crate::first_start::Profile;
 use crate::{Committed, ControllerHandle, Heartbeat, QuorumOptions, SnapshotEvery};
 use headwater_log::{Disk, MemoryDisk};
 use headwater_metadata::command::{
     Command, CommandError, CommandReply, CreateTopics, InitializeCluster, NewTopic, RegisterBroker,
 };
 use headwater_metadata::decide::Policy;
+use headwater_metadata::image::{Endpoint, SecurityProtocol};
 use headwater_types::{BrokerId, EndOffset, ErrorCode, Uuid};
 use std::collections::BTreeMap;
 use std::net::TcpListener;
@@ -44,7 +46,7 @@ struct Quorum {
 impl Quorum {
     fn start() -> Self {
         let listeners: Vec<_> = (0..3).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-        let address = |listener: &TcpListener| format!("http://{}", listener.local_addr().unwrap());
+        let address = |listener: &TcpListener| listener.local_addr().unwrap().to_string();
         let voters = (0..).map(BrokerId).zip(listeners.iter().map(address)).collect();
         let (sender, committed) = mpsc::channel();
         let mut quorum = Self { nodes: BTreeMap::new(), committed, sender, voters };
@@ -71,9 +73,21 @@ impl Quorum {
         };
         let quorum = QuorumOptions {
             voters: self.voters.clone(),
-            listener,
-            session_timeout: Duration::from_secs(9),
-            cluster_id: None,
+            bootstrap: Default::default(),
+            may_begin: true,
+            profile: Profile {
+                endpoint: Some(Endpoint {
+                    name: "CONTROLLER".into(),
+                    host: "127.0.0.1".into(),
+                    port: listener.local_addr().unwrap().port(),
+                    security_protocol: SecurityProtocol::Plaintext,
+                }),
+                ..Profile::default()
+            },
+            listener: Some(listener),
+            // These brokers send no heartbeats.
+            session_timeout: Duration::from_secs(3_600),
+            timeouts: Default::default(),
         };
         let sender = self.sender.clone();
         let on_committed = Box::new(move |_: &Committed| {
@@ -220,6 +234,10 @@ fn a_node_with_a_new_disk_votes_again() {
     let (leader, _) = quorum.decide(&create("before"));
     let mut others = (0..3).map(BrokerId).filter(|node| *node != leader);
     let (lost, other) = (others.next().unwrap(), others.next().unwrap());
+    // With a known address the leader need not wait long for the old process.
+    while quorum.nodes[&leader].handle.image().member(lost).is_none() {
+        quorum.committed.recv().unwrap();
+    }
     quorum.nodes.remove(&lost).unwrap().stop();
     let port = quorum.voters[&lost].rsplit(':').next().unwrap();
     let listener = TcpListener::bind(("127.0.0.1", port.parse().unwrap())).unwrap();

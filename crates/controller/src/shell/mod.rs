@@ -1,5 +1,6 @@
 //! The thread that joins core and storage.
 
+mod gate;
 mod handle;
 mod links;
 mod member;

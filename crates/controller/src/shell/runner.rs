@@ -1,23 +1,24 @@
 //! The controller's own thread: takes commands in, drains what waits, and has the driver work.
 
+use super::gate::{Input, refuse};
 use super::handle::{Answer, Ask, OnCommitted, Request, Shared, Target, lock, stopped};
-use super::links::{Asking, Input, Links, no_leader, write_session};
-use crate::core::{Committed, overloaded, unknown_outcome};
+use super::links::{Links, no_leader, write_session};
+use crate::core::{
+    Committed, MessageError, QuorumStatus, TICK, VoterStatus, node_of, not_controller, overloaded,
+    raft_id_of, unknown_outcome,
+};
 use crate::driver::{
     ControllerOptions, DiskJob, DriveError, Driver, EndedJob, Membership, OpenError, PieceJob,
     Surroundings,
 };
-use crate::grpc::{CommandResponse, RaftMessage, SnapshotChunk, SnapshotRequest, VoterReport};
+use crate::grpc::{CommandResponse, RaftMessage, SnapshotChunk, SnapshotRequest};
 use crate::storage::{SnapshotJob, StorageError, WrittenSnapshot};
-use headwater_metadata::command::{CommandError, CommandReply, encode_outcome};
+use headwater_metadata::command::{Command, CommandError, CommandReply, encode_outcome};
 use headwater_types::ErrorCode;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
-
-/// How long a tick of Raft is.
-const TICK: Duration = Duration::from_millis(100);
 
 /// How often a write is tried again while the disk is full.
 const FULL_RETRY: Duration = Duration::from_millis(500);
@@ -28,7 +29,7 @@ const READS_MAX: usize = 16;
 /// Commands decided between two writes.
 const BATCH_MAX: usize = 1_000;
 
-/// Ticks without a leader after which a node tells the others of its folder: longer than an election takes.
+/// Ticks without a leader after which a node warns: longer than an election takes.
 const LEADERLESS_TICKS: u32 = 30;
 
 /// How long a leader that stops waits until another voter leads.
@@ -36,6 +37,9 @@ const HAND_OVER_MAX: Duration = Duration::from_secs(1);
 
 /// Commands that wait for an active controller.
 const LEADERLESS_MAX: usize = 1_000;
+
+/// The reason for refusing input that names another quorum.
+const OTHER_CLUSTER: &str = "from another cluster";
 
 /// A controller did not start.
 #[derive(Debug, thiserror::Error)]
@@ -73,33 +77,44 @@ pub(super) struct World {
 struct Peers {
     links: Links,
     inputs: mpsc::Receiver<Input>,
-    /// For voters that are still at their first start.
-    report: VoterReport,
     /// A permit for each piece of a snapshot that is being read.
     reads: Arc<Semaphore>,
-    /// Ticks without a leader. This node tells the others of itself then, because it may be no member any more.
+    /// Ticks without a leader.
     leaderless_ticks: u32,
-    telling: Option<Asking>,
+    /// Whether this node asks the others at the next tick. It does so at every second one.
+    asks_next: bool,
 }
 
 impl Peers {
-    /// A tick has passed, with or without a leader.
-    fn tick(&mut self, has_leader: bool) {
-        if has_leader {
-            if std::mem::take(&mut self.leaderless_ticks) > LEADERLESS_TICKS {
-                tracing::info!("there is an active controller again");
+    /// A tick has passed.
+    fn tick(&mut self, driver: &Driver<Answer>) {
+        self.route(driver);
+        if self.asks_next {
+            if let Some(report) = driver.question() {
+                self.links.ask_all(&report);
             }
-            self.telling = None;
-            return;
+            if driver.is_active() {
+                self.links.probe_brokers(driver.image());
+            }
         }
-        self.leaderless_ticks = self.leaderless_ticks.saturating_add(1);
-        if self.leaderless_ticks > LEADERLESS_TICKS && self.telling.is_none() {
+        self.asks_next = !self.asks_next;
+        self.leaderless_ticks = match driver.quorum().leader {
+            Some(_) => 0,
+            None => self.leaderless_ticks.saturating_add(1),
+        };
+        if self.leaderless_ticks == LEADERLESS_TICKS {
             tracing::warn!(
-                "there is no active controller, which needs most of the voters: until there is one, nothing changes in \
-                 the metadata, and no partition gets another leader"
+                controllers = ?driver.controllers().values(),
+                "there is no active controller, or it cannot reach this node. An election needs most of the voters. \
+                 Until then nothing changes in the metadata, and no partition gets another leader"
             );
-            self.telling = Some(self.links.ask_all(&self.report));
         }
+    }
+
+    fn route(&mut self, driver: &Driver<Answer>) {
+        let mut controllers = driver.controllers();
+        controllers.remove(&node_of(driver.raft_id()));
+        self.links.route(controllers);
     }
 
     /// Reads a piece of a snapshot on another thread. Without a permit the answer ends, and the peer asks
@@ -126,11 +141,9 @@ impl World {
         shared: Arc<Shared>,
         links: Links,
         inputs: mpsc::Receiver<Input>,
-        report: VoterReport,
     ) -> Self {
         let reads = Arc::new(Semaphore::new(READS_MAX));
-        let (leaderless_ticks, telling) = (0, None);
-        let peers = Some(Peers { links, inputs, report, reads, leaderless_ticks, telling });
+        let peers = Some(Peers { links, inputs, reads, leaderless_ticks: 0, asks_next: true });
         Self { peers, ..Self::alone(on_committed, shared) }
     }
 }
@@ -289,47 +302,47 @@ impl Runner {
         // It outlives a turn of the loop, because peers and ticks begin new turns all the time.
         let mut retry_at = Instant::now();
         loop {
-            // A quorum of one has nobody to be late for: no tick wakes an idle process.
-            let peers = self.driver.has_peers();
+            let (peers, is_connected) = (self.driver.has_peers(), self.world.peers.is_some());
             let shared = Arc::clone(&self.world.shared);
             let full = self.driver.stalled().is_some();
             if !full {
                 retry_at = Instant::now() + FULL_RETRY;
             }
             let first = tokio::select! {
-                // A member still passes commands on to the active controller.
-                request = requests.recv(), if !full || peers => request,
-                () = tokio::time::sleep_until(retry_at), if full => {
-                    // An active controller that cannot write learns of no decision, not even of its own.
-                    if self.driver.hand_over() {
-                        tracing::warn!("another controller is asked to lead: this one has no room for metadata");
-                    }
-                    self.driver.retry(&mut self.world)?;
-                    retry_at = Instant::now() + FULL_RETRY;
-                    self.tell();
-                    continue;
-                }
-                () = shared.stop.notified() => None,
-                written = finished(&mut self.world.snapshot) => {
-                    self.driver.snapshot_ended(written, now_ms());
-                    self.work()?;
-                    continue;
-                }
-                input = next_input(&mut self.world.peers) => {
-                    self.handle(input)?;
-                    self.work()?;
-                    continue;
-                }
-                _ = ticks.tick(), if peers => {
-                    self.driver.tick();
-                    if let Some(peers) = &mut self.world.peers {
-                        peers.tick(self.driver.quorum().leader.is_some());
-                    }
-                    self.look_for_leader();
-                    self.work()?;
-                    continue;
-                }
-            };
+                            // A member still passes commands on to the active controller.
+                            request = requests.recv(), if !full || peers => request,
+                            () = tokio::time::sleep_until(retry_at), if full => {
+                                // An active controller that cannot write learns of no decision, not even of its own.
+                                if self.driver.hand_over() {
+                                    tracing::warn!("another controller is asked to lead: this one has no room for metadata");
+                                }
+                                self.driver.retry(&mut self.world)?;
+                                retry_at = Instant::now() + FULL_RETRY;
+                                self.tell();
+                                continue;
+                            }
+                            () = shared.stop.notified() => None,
+                            written = finished(&mut self.world.snapshot) => {
+                                self.driver.snapshot_ended(written, now_ms());
+                                self.work()?;
+                                continue;
+                            }
+                            input = next_input(&mut self.world.peers) => {
+                                self.handle(input)?;
+                                self.work()?;
+                                continue;
+                            }
+                            // Without a listener no other node can come, so no tick wakes an idle process.
+            _ = ticks.tick(), if is_connected => {
+                                self.driver.tick();
+                                if let Some(peers) = &mut self.world.peers {
+                                    peers.tick(&self.driver);
+                                }
+                                self.look_for_leader();
+                                self.work()?;
+                                continue;
+                            }
+                        };
             let Some(first) = first else { return self.finish(requests).await };
             self.take_any(first);
             for _ in 1..BATCH_MAX {
@@ -384,10 +397,27 @@ impl Runner {
     fn handle(&mut self, input: Input) -> Result<(), DriveError> {
         let Self { driver, world, .. } = self;
         match input {
-            Input::Message(message) => {
-                let from = message.from;
+            Input::Message(message, _bytes) => {
                 if let Err(error) = driver.receive(message, world) {
-                    tracing::debug!(%error, from, "a message of a peer was refused");
+                    world.shared.refused.note(reason_of(&error), error);
+                }
+            }
+            Input::Follow(request, _) if request.cluster_id != driver.quorum_name() => {
+                world.shared.refused.note(OTHER_CLUSTER, request.cluster_id)
+            }
+            Input::Request(request, _) if request.cluster_id != driver.quorum_name() => {
+                world.shared.refused.note(OTHER_CLUSTER, request.cluster_id)
+            }
+            Input::Command(request, reply, _) if request.cluster_id != driver.quorum_name() => {
+                world.shared.refused.note(OTHER_CLUSTER, request.cluster_id);
+                refuse(reply, not_controller());
+            }
+            Input::Follow(request, stream) => {
+                // A voter gets its messages at its own address only.
+                let votes =
+                    driver.quorum().voters.iter().any(|voter| voter.raft_id == request.from);
+                if let Some(peers) = world.peers.as_mut().filter(|_| !votes) {
+                    peers.links.add_observer(request.from, stream);
                 }
             }
             Input::Request(request, answer) => {
@@ -398,16 +428,22 @@ impl Runner {
             }
             Input::Piece(from, piece) => driver.take_piece(from, piece, world)?,
             Input::Introduced(asking, reply) => {
-                if let Some(raft_id) = asking.and_then(|asking| asking.raft_id()) {
-                    driver.admit(raft_id);
+                if let Some(answer) = driver.answer_to(&asking) {
+                    let _ = reply.send(Ok(answer.to_wire()));
                 }
-                let report = world.peers.as_ref().map(|peers| VoterReport {
-                    members: driver.quorum().members().collect(),
-                    ..peers.report.clone()
-                });
-                let _ = reply.send(report.ok_or_else(|| tonic::Status::unavailable("no quorum")));
             }
-            Input::Command(command, reply) => {
+            Input::Command(request, reply, _bytes) => {
+                let command = match Command::decode(&request.command) {
+                    Ok(command) => command,
+                    Err(error) => {
+                        world.shared.refused.note("malformed", &error);
+                        refuse(
+                            reply,
+                            CommandError::new(ErrorCode::InvalidRequest, error.to_string()),
+                        );
+                        return Ok(());
+                    }
+                };
                 let shared = Arc::clone(&world.shared);
                 let answer = move |outcome: Result<_, _>| {
                     // The decision is committed here by now.
@@ -423,9 +459,18 @@ impl Runner {
             Input::Heartbeat(heartbeat, reply) => {
                 let _ = reply.send(Ok(write_session(driver.heartbeat(&heartbeat))));
             }
-            Input::Refused(peer) => driver.refused(peer),
-            // The first start is over.
-            Input::Report(_) => {}
+            Input::Refused(address) => {
+                for node in world.peers.iter().flat_map(|peers| peers.links.nodes_at(&address)) {
+                    driver.refused(raft_id_of(node));
+                }
+            }
+            Input::BrokerGone(raft_id) => driver.refused(raft_id),
+            Input::Report(_, report) => {
+                driver.take_report(*report);
+                if let Some(peers) = &mut world.peers {
+                    peers.route(driver);
+                }
+            }
             Input::Ended(job) => driver.job_ended(job, world)?,
         }
         Ok(())
@@ -486,7 +531,34 @@ impl Runner {
     }
 
     fn tell(&mut self) {
-        *lock(&self.world.shared.quorum) = self.driver.quorum();
+        let now = self.driver.quorum();
+        let before = std::mem::replace(&mut *lock(&self.world.shared.quorum), now.clone());
+        *lock(&self.world.shared.metrics) = self.driver.metrics();
+        if self.world.peers.is_some() {
+            log_changes(&before, &now);
+        }
+    }
+}
+
+fn log_changes(before: &QuorumStatus, now: &QuorumStatus) {
+    if let Some(node) = now.leader_node().filter(|_| now.leader != before.leader) {
+        tracing::info!(%node, epoch = now.epoch.0, "the quorum has an active controller");
+    }
+    if before.voters.len() != now.voters.len() || !before.members().eq(now.members()) {
+        let nodes = |all: &[VoterStatus]| all.iter().map(|one| one.node().0).collect::<Vec<_>>();
+        let (voters, observers) = (nodes(&now.voters), nodes(&now.observers));
+        tracing::info!(?voters, ?observers, "the quorum has these members");
+    }
+}
+
+/// The reason under which a refused message is counted and logged.
+fn reason_of(error: &MessageError) -> &'static str {
+    match error {
+        MessageError::OtherCluster { .. } => OTHER_CLUSTER,
+        MessageError::NotForUs { .. } => "for another node or an earlier folder of this one",
+        MessageError::NoPeer { .. } => "from no member",
+        MessageError::Kind { .. } => "malformed",
+        MessageError::Impossible { field, .. } => field,
     }
 }
 

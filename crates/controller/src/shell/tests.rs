@@ -258,6 +258,7 @@ fn a_voter_of_a_larger_quorum_does_not_start_alone() {
     alone.disk = Arc::new(disk.clone());
     let voter = |node| Voter { node: BrokerId(node), folder: Uuid([node as u8 + 1; 16]) };
     let set = |nodes: std::ops::Range<i32>| VoterSet {
+        recovered_term: 0,
         cluster_id: "c".into(),
         voters: nodes.map(voter).collect(),
     };
@@ -268,7 +269,7 @@ fn a_voter_of_a_larger_quorum_does_not_start_alone() {
             panic!("it started")
         };
         let text = error.to_string();
-        assert!(text.contains("a quorum with voters 1, 2"), "{text}");
+        assert!(text.contains("a quorum with nodes 1, 2"), "{text}");
         assert_eq!(disk.list(folder).unwrap().len(), 1, "nothing was written");
     }
     let stage = Stage::Committed(set(0..1));

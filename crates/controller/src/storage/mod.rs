@@ -308,11 +308,12 @@ impl Storage {
         Ok(SnapshotJob { disk: Arc::clone(&self.disk), folder: self.folder.clone(), mark, image })
     }
 
-    /// Takes a finished snapshot for its newest one.
+    /// Takes a finished snapshot among its own.
     pub fn adopt_snapshot(&mut self, written: WrittenSnapshot) {
         let WrittenSnapshot { file, .. } = written;
         self.snapshots.retain(|known| known.path != file.path);
         self.snapshots.push(file);
+        self.snapshots.sort();
     }
 
     /// Deletes the log up to an entry, and snapshots beyond the two newest.

@@ -44,7 +44,7 @@ pub(super) fn about(given: &Given) -> Vec<Doubt> {
     let replicas = "default.replication.factor";
     let nodes = given.nodes_count();
     let too_many = |count: &i64| usize::try_from(*count).is_ok_and(|count| count > nodes);
-    if let Some(count) = given.int(replicas).filter(too_many) {
+    if let Some(count) = given.int(replicas).filter(too_many).filter(|_| !given.is_size_open()) {
         let nodes = if nodes == 1 { "one node".to_owned() } else { format!("{nodes} nodes") };
         doubt(
             replicas,
@@ -56,13 +56,18 @@ pub(super) fn about(given: &Given) -> Vec<Doubt> {
     }
     let servers: BTreeSet<String> =
         split_list(given.text(BOOTSTRAP).unwrap_or_default()).into_iter().collect();
-    if servers.len() > 1 && given.text(VOTERS).is_none_or(str::is_empty) {
+    let is_remote =
+        |server: &String| !server.starts_with("localhost:") && !server.starts_with("127.");
+    let cannot_join = given.is_alone() && !given.has_controller_listener();
+    if (servers.len() > 1 || servers.iter().any(is_remote))
+        && cannot_join
+        && given.text(VOTERS).is_none_or(str::is_empty)
+    {
         doubt(
             BOOTSTRAP,
             format!(
-                "{BOOTSTRAP} names {} controllers, but this node begins a cluster of its own: to \
-                 join them, set {VOTERS} to all of them as id@host:port, the same on every node",
-                servers.len()
+                "{BOOTSTRAP} names controllers, but this node begins a cluster of its own: to join them, \
+                 give it a controller listener, or set process.roles=broker"
             ),
         );
     }

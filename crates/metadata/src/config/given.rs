@@ -6,13 +6,15 @@
 use super::demands;
 use super::doubts;
 use super::listeners::{
-    Listener, ListenerError, Ports, ProtocolMap, SecurityProtocol, parse_listeners,
-    parse_protocol_map,
+    Listener, ListenerError, Ports, SecurityProtocol, parse_listeners, parse_protocol_map,
 };
 use super::notes::{Warning, note};
 use super::problem::ConfigProblem;
 use super::protections;
-use super::quorum::{VOTERS, Voters, check_controller_listener, parse_voters};
+use super::quorum::{
+    BOOTSTRAP, QuorumSettings, VOTERS, VoterAddress, Voters, advertised_controller,
+    check_controller_listener, check_roles, parse_bootstrap, parse_voters,
+};
 use super::rules::{NOBODY_MAY_CONNECT, PER_IP, PER_IP_OVERRIDES, check_counts};
 use super::server::{
     DEFAULT_LOG_DIR, Faults, MetricsListener, Role, ServerConfig, ServerConfigError,
@@ -85,7 +87,7 @@ impl Given {
     }
 
     /// Whether a setting is on. A text that is neither true nor false counts as off, and is a fault of its own.
-    fn is_on(&self, name: &str) -> bool {
+    pub fn is_on(&self, name: &str) -> bool {
         let spec = ConfigTable::get().broker(name);
         let value = spec.and_then(|spec| spec.parse(self.text_or_default(name)).ok());
         value == Some(Value::Bool(true))
@@ -93,7 +95,20 @@ impl Given {
 
     /// Whether this node is a cluster of its own.
     pub fn is_alone(&self) -> bool {
-        self.nodes_count() <= 1
+        self.nodes_count() <= 1 && !self.is_size_open()
+    }
+
+    /// Whether the settings describe a cluster without telling the number of its brokers.
+    pub fn is_size_open(&self) -> bool {
+        let servers = split_list(self.text(BOOTSTRAP).unwrap_or_default()).len();
+        self.roles().len() == 1 || (servers > 1 && self.has_controller_listener())
+    }
+
+    pub fn has_controller_listener(&self) -> bool {
+        let names = split_list(self.text("controller.listener.names").unwrap_or_default());
+        let listeners = split_list(self.text_or_default("listeners"));
+        let mut listened = listeners.iter().filter_map(|one| one.split_once("://"));
+        listened.any(|(one, _)| names.iter().any(|name| name.eq_ignore_ascii_case(one)))
     }
 
     /// How many nodes the cluster has, as far as it is told.
@@ -131,10 +146,17 @@ impl Given {
         let node_id = found.keep(self.node_id());
         let voters = node_id.map(|node_id| found.keep(parse_voters(&self, node_id)));
         let voters = voters.unwrap_or_default();
-        let roles = found.keep(self.roles());
+        let roles = self.roles();
+        let bootstrap_controllers = found.keep(parse_bootstrap(&self));
         found.keep(self.check_connections());
-        let net = found.keep(self.network(node_id.unwrap_or(DEFAULT_NODE_ID), &voters));
-        if let ([first, ..], true) = (net.controllers.as_slice(), self.is_alone()) {
+        let net = found.keep(self.network(
+            node_id.unwrap_or(DEFAULT_NODE_ID),
+            &voters,
+            &bootstrap_controllers,
+        ));
+        let names_no_quorum =
+            voters.is_empty() && bootstrap_controllers.is_empty() && roles.len() > 1;
+        if let ([first, ..], true) = (net.controllers.as_slice(), names_no_quorum) {
             let listener = first.to_string();
             warnings.push(Warning::ControllerListener { listener, place: self.place("listeners") });
         }
@@ -143,6 +165,9 @@ impl Given {
             Some("") | None => log_dirs.first().cloned().unwrap_or_default(),
             Some(dir) => PathBuf::from(dir),
         };
+        // A controller has no partitions. Its metadata folder needs the lock and the identity of a log folder.
+        let log_dirs =
+            if roles.contains(&Role::Broker) { log_dirs } else { vec![metadata_log_dir.clone()] };
         let log_dirs_create = self.is_on("log.dirs.create.enable");
         let metrics_listener = found.keep(self.metrics_listener());
         let unmet = demands::unmet(&self);
@@ -156,6 +181,7 @@ impl Given {
         let (rack, cluster_id) = (filled("broker.rack"), filled("cluster.id"));
         let metrics_remote_changes = self.is_on("metrics.remote.changes");
         let doubts = [doubts::about(&self), unmet.doubts].concat();
+        let quorum = QuorumSettings::of(&self);
         self.fill_in_synonyms();
         let given =
             self.settings.into_iter().map(|(name, s)| (name.into(), s.value.into())).collect();
@@ -166,6 +192,9 @@ impl Given {
             listeners: net.listeners,
             advertised_listeners: net.advertised,
             controller_listeners: net.controllers,
+            advertised_controller: net.advertised_controller,
+            quorum,
+            bootstrap_controllers,
             voters,
             inter_broker_listener: net.inter_broker,
             log_dirs,
@@ -200,7 +229,7 @@ impl Given {
         }
     }
 
-    fn roles(&self) -> Result<BTreeSet<Role>, ServerConfigError> {
+    pub fn roles(&self) -> BTreeSet<Role> {
         let roles: BTreeSet<Role> = split_list(self.text("process.roles").unwrap_or_default())
             .iter()
             .filter_map(|role| match role.as_str() {
@@ -209,15 +238,7 @@ impl Given {
                 _ => None,
             })
             .collect();
-        if roles.is_empty() || roles.len() == 2 {
-            return Ok(BTreeSet::from([Role::Broker, Role::Controller]));
-        }
-        Err(ServerConfigError::NotYetSupported(format!(
-            "{}: process.roles={} is not yet supported: each node is both broker and controller, \
-             also in a cluster (remove process.roles, or set it to broker,controller)",
-            self.place("process.roles"),
-            self.text("process.roles").unwrap_or_default()
-        )))
+        if roles.is_empty() { BTreeSet::from([Role::Broker, Role::Controller]) } else { roles }
     }
 
     /// Somebody must be able to connect.
@@ -230,7 +251,12 @@ impl Given {
         Err(ServerConfigError::Value { place: self.place(PER_IP), problem })
     }
 
-    fn network(&self, node_id: BrokerId, voters: &Voters) -> Result<Network, ServerConfigError> {
+    fn network(
+        &self,
+        node_id: BrokerId,
+        voters: &Voters,
+        bootstrap: &BTreeSet<VoterAddress>,
+    ) -> Result<Network, ServerConfigError> {
         let controller_names: Vec<String> =
             split_list(self.text("controller.listener.names").unwrap_or_default())
                 .into_iter()
@@ -251,7 +277,8 @@ impl Given {
         )?;
         let (controllers, listeners): (Vec<Listener>, Vec<Listener>) =
             all.into_iter().partition(|listener| controller_names.contains(&listener.name));
-        if listeners.is_empty() {
+        check_roles(self, &listeners, &controllers)?;
+        if listeners.is_empty() && self.roles().contains(&Role::Broker) {
             return Err(ServerConfigError::Demand(
                 "There must be at least one broker listener in listeners; all of them are named \
                  in controller.listener.names."
@@ -266,23 +293,28 @@ impl Given {
             }
         }
         check_controller_listener(self, node_id, voters, &listeners, &controllers)?;
-        let advertised = self.advertised(&listeners, &controller_names, &protocols)?;
+        let advertised = match self.text("advertised.listeners") {
+            Some(text) => {
+                parse_listeners("advertised.listeners", text, &protocols, Ports::MayRepeat)?
+            }
+            None => listeners.clone(),
+        };
+        let advertised_controller = controllers.first().map(|listener| {
+            advertised_controller(listener, &advertised, voters.get(&node_id), bootstrap)
+        });
+        if listeners.is_empty() {
+            return Ok(Network { controllers, advertised_controller, ..Network::default() });
+        }
+        let advertised = Self::advertised_to_clients(advertised, &listeners, &controller_names)?;
         let inter_broker = self.inter_broker(&advertised)?;
-        Ok(Network { listeners, controllers, advertised, inter_broker })
+        Ok(Network { listeners, controllers, advertised, advertised_controller, inter_broker })
     }
 
-    fn advertised(
-        &self,
+    fn advertised_to_clients(
+        mut advertised: Vec<Listener>,
         listeners: &[Listener],
         controller_names: &[String],
-        protocols: &ProtocolMap,
     ) -> Result<Vec<Listener>, ServerConfigError> {
-        let mut advertised = match self.text("advertised.listeners") {
-            Some(text) => {
-                parse_listeners("advertised.listeners", text, protocols, Ports::MayRepeat)?
-            }
-            None => listeners.to_vec(),
-        };
         advertised.retain(|listener| !controller_names.contains(&listener.name));
         if advertised.iter().any(|listener| listener.host == "0.0.0.0") {
             return Err(ListenerError::NotRoutable.into());
@@ -434,5 +466,6 @@ struct Network {
     listeners: Vec<Listener>,
     controllers: Vec<Listener>,
     advertised: Vec<Listener>,
+    advertised_controller: Option<Listener>,
     inter_broker: String,
 }

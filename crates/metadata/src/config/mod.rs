@@ -42,7 +42,7 @@ pub use layers::{Layers, Overrides};
 pub use listeners::{Listener, ListenerError, SecurityProtocol};
 pub use notes::Warning;
 pub use problem::ConfigProblem;
-pub use quorum::VoterAddress;
+pub use quorum::{QuorumSettings, VoterAddress};
 pub use reference::reference_markdown;
 pub use rules::{BrokerScope, TableRules, validate_broker_configs};
 pub use server::{

@@ -42,7 +42,7 @@ pub enum Warning {
         /// What to do instead.
         instead: &'static str,
     },
-    /// A node without other voters does not listen for controllers.
+    /// A node whose settings name no quorum does not listen for controllers.
     ControllerListener {
         /// The listener.
         listener: String,

@@ -1,10 +1,8 @@
-//! The controllers that decide the metadata together: `controller.quorum.voters`.
-//!
-//! One voter is this node alone. With several, each node needs the same list and its own number in it.
+//! The controllers that decide the metadata together, as `controller.quorum.*` and `process.roles` name them.
 
 use super::given::Given;
 use super::listeners::Listener;
-use super::server::ServerConfigError;
+use super::server::{Role, ServerConfig, ServerConfigError};
 use super::spec::split_list;
 use headwater_types::BrokerId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,12 +34,143 @@ pub(super) type Voters = BTreeMap<BrokerId, VoterAddress>;
 pub(super) const VOTERS: &str = "controller.quorum.voters";
 pub(super) const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
 
-/// Reads `id@host:port,id@host:port`. This node must be one of them.
-pub(super) fn parse_voters(given: &Given, node_id: BrokerId) -> Result<Voters, ServerConfigError> {
-    let servers = split_list(given.text(BOOTSTRAP).unwrap_or_default());
-    if !servers.iter().all(|one| parse_address(one).is_some()) {
-        return Err(given.bad(BOOTSTRAP, "expected host:port, e.g. localhost:9093"));
+/// The settings `controller.quorum.*` that name no nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QuorumSettings {
+    /// `auto.join.enable`.
+    pub auto_join_enable: bool,
+    /// `election.backoff.max.ms`.
+    pub election_backoff_max_ms: u64,
+    /// `election.timeout.ms`.
+    pub election_timeout_ms: u64,
+    /// `fetch.timeout.ms`.
+    pub fetch_timeout_ms: u64,
+    /// `request.timeout.ms`.
+    pub request_timeout_ms: u64,
+    /// `retry.backoff.ms`.
+    pub retry_backoff_ms: u64,
+}
+
+impl QuorumSettings {
+    pub(super) fn of(given: &Given) -> Self {
+        // A value that is no duration is a fault of its own.
+        let ms = |name| given.int(name).map_or(0, i64::unsigned_abs);
+        Self {
+            auto_join_enable: given.is_on("controller.quorum.auto.join.enable"),
+            election_backoff_max_ms: ms("controller.quorum.election.backoff.max.ms"),
+            election_timeout_ms: ms("controller.quorum.election.timeout.ms"),
+            fetch_timeout_ms: ms("controller.quorum.fetch.timeout.ms"),
+            request_timeout_ms: ms("controller.quorum.request.timeout.ms"),
+            retry_backoff_ms: ms("controller.quorum.retry.backoff.ms"),
+        }
     }
+}
+
+impl ServerConfig {
+    /// Whether `process.roles` has `broker`.
+    pub fn is_broker(&self) -> bool {
+        self.roles.contains(&Role::Broker)
+    }
+
+    /// Whether `process.roles` has `controller`.
+    pub fn is_controller(&self) -> bool {
+        self.roles.contains(&Role::Controller)
+    }
+
+    /// Whether this node connects to a quorum or listens for one. Otherwise no other node can join it.
+    pub fn uses_quorum_network(&self) -> bool {
+        let names_quorum = !self.voters.is_empty() || !self.bootstrap_controllers.is_empty();
+        self.roles.len() == 1 || (names_quorum && !self.controller_listeners.is_empty())
+    }
+
+    /// Whether the settings name a controller that may be another node.
+    pub fn names_other_controllers(&self) -> bool {
+        let is_other = |address| !self.is_own_controller(address);
+        let has_others =
+            self.other_voters().next().is_some() || self.bootstrap_controllers.iter().any(is_other);
+        has_others && self.uses_quorum_network()
+    }
+
+    /// The number of brokers that the settings promise: the voters of a node with both roles, else one.
+    pub fn promised_brokers(&self) -> usize {
+        if self.roles.len() == 1 { 1 } else { self.voters.len().max(1) }
+    }
+
+    /// Whether an address is certainly that of this node's controller.
+    fn is_own_controller(&self, address: &VoterAddress) -> bool {
+        let is_loopback = |host: &str| {
+            host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+        };
+        let is_host_of = |own: &Listener| {
+            let both = [own.host.as_str(), address.host.as_str()];
+            own.host == address.host
+                || (is_wildcard(&own.host) && is_loopback(&address.host))
+                || (both.contains(&"localhost") && both.contains(&"127.0.0.1"))
+        };
+        let mut own =
+            self.controller_listeners.first().into_iter().chain(&self.advertised_controller);
+        own.any(|own| own.port == address.port && is_host_of(own))
+    }
+}
+
+fn is_wildcard(host: &str) -> bool {
+    host.is_empty() || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
+}
+
+/// Where other nodes reach a controller listener: as advertised, else as among the voters, else where it listens. A
+/// listener on all interfaces takes the bootstrap server that has its port and a host of this node's broker.
+pub(super) fn advertised_controller(
+    listener: &Listener,
+    advertised: &[Listener],
+    as_voter: Option<&VoterAddress>,
+    bootstrap: &BTreeSet<VoterAddress>,
+) -> Listener {
+    let named = advertised.iter().find(|one| one.name == listener.name && !is_wildcard(&one.host));
+    let is_own = |address: &&VoterAddress| {
+        is_wildcard(&listener.host)
+            && address.port == listener.port
+            && advertised.iter().any(|one| one.host == address.host)
+    };
+    let listed = as_voter.filter(|address| check_reachable(address).is_ok());
+    match (named, listed.or_else(|| bootstrap.iter().find(is_own)).cloned()) {
+        (Some(named), _) => named.clone(),
+        (None, Some(VoterAddress { host, port })) => Listener { host, port, ..listener.clone() },
+        (None, None) if is_wildcard(&listener.host) => {
+            Listener { host: String::new(), ..listener.clone() }
+        }
+        (None, None) => listener.clone(),
+    }
+}
+
+/// Reads `controller.quorum.bootstrap.servers`.
+pub(super) fn parse_bootstrap(given: &Given) -> Result<BTreeSet<VoterAddress>, ServerConfigError> {
+    let servers = split_list(given.text(BOOTSTRAP).unwrap_or_default());
+    let servers: Option<_> = servers.iter().map(|one| parse_address(one)).collect();
+    servers.ok_or_else(|| given.bad(BOOTSTRAP, "expected host:port, e.g. localhost:9093"))
+}
+
+/// A node with one role must have the listeners of that role alone, and must know its place.
+pub(super) fn check_roles(
+    given: &Given,
+    clients: &[Listener],
+    controllers: &[Listener],
+) -> Result<(), ServerConfigError> {
+    let is_unset = |name| given.text(name).is_none_or(str::is_empty);
+    let roles = given.roles();
+    let text = match (roles.contains(&Role::Broker), roles.contains(&Role::Controller)) {
+        (true, false) if is_unset(VOTERS) && is_unset(BOOTSTRAP) => format!("a node that is only a broker needs {BOOTSTRAP} or {VOTERS}"),
+        (true, false) if !controllers.is_empty() => "a node that is only a broker has no controller listener: remove it from listeners".to_owned(),
+        (false, true) if !clients.is_empty() || controllers.is_empty() => "a node that is only a controller needs listeners, all named in controller.listener.names".to_owned(),
+        (true, false) | (false, true) if is_unset("node.id") && is_unset("broker.id") => "a node with one role needs the line node.id=N with its number".to_owned(),
+        _ => return Ok(()),
+    };
+    Err(ServerConfigError::Demand(format!("{}: {text}", given.place("process.roles"))))
+}
+
+/// Reads `id@host:port,id@host:port`. A controller must be one of them, and any other node must not.
+pub(super) fn parse_voters(given: &Given, node_id: BrokerId) -> Result<Voters, ServerConfigError> {
+    let is_controller = given.roles().contains(&Role::Controller);
     let parts = split_list(given.text(VOTERS).unwrap_or_default());
     let mut voters = Voters::new();
     for part in &parts {
@@ -49,7 +178,7 @@ pub(super) fn parse_voters(given: &Given, node_id: BrokerId) -> Result<Voters, S
             return Err(given.bad(VOTERS, "expected id@host:port, e.g. 1@localhost:9093"));
         };
         // The address of a node that is alone is never used.
-        if parts.len() > 1 {
+        if parts.len() > 1 || !is_controller {
             check_reachable(&address).map_err(|why| given.bad(VOTERS, &why))?;
         }
         if voters.insert(id, address).is_some() {
@@ -60,7 +189,11 @@ pub(super) fn parse_voters(given: &Given, node_id: BrokerId) -> Result<Voters, S
     if addresses.len() != voters.len() {
         return Err(given.bad(VOTERS, "two voters have the same address"));
     }
-    if !voters.is_empty() && !voters.contains_key(&node_id) {
+    if !is_controller && voters.contains_key(&node_id) {
+        let why = format!("node {node_id} is only a broker, so it must not be one of the voters");
+        return Err(given.bad(VOTERS, &why));
+    }
+    if is_controller && !voters.is_empty() && !voters.contains_key(&node_id) {
         let ids: Vec<String> = voters.keys().map(ToString::to_string).collect();
         return Err(ServerConfigError::Demand(format!(
             "{}: If process.roles contains the 'controller' role, the node id {node_id} must be \

@@ -10,7 +10,7 @@ use super::layers::Overrides;
 use super::listeners::{Listener, ListenerError, SecurityProtocol};
 use super::notes::Warning;
 use super::problem::ConfigProblem;
-use super::quorum::VoterAddress;
+use super::quorum::{QuorumSettings, VoterAddress};
 use super::sources::{
     Place, Setting, SourceError, from_assignment, from_environment, from_kafka_environment,
     from_properties, from_toml, listeners_of_kafkas_images,
@@ -58,17 +58,22 @@ pub struct ServerConfig {
     pub node_id: BrokerId,
     /// `process.roles`; both where it is not given.
     pub roles: BTreeSet<Role>,
-    /// Where clients and other brokers are listened for; never empty.
+    /// Where clients and other brokers are listened for; empty only on a node that is no broker.
     pub listeners: Vec<Listener>,
-    /// Where clients are told to come to; never empty. A host may be empty (this machine's name)
-    /// and a port may be 0 (the one that was bound).
+    /// Where clients are told to come to; empty only on a node that is no broker. A host may be empty (this
+    /// machine's name) and a port may be 0 (the one that was bound).
     pub advertised_listeners: Vec<Listener>,
-    /// Listeners of controllers. Other voters are listened for on the first; a node that is alone
-    /// does not listen there.
+    /// Listeners of controllers. Other nodes connect to the first, if [`ServerConfig::uses_quorum_network`].
     pub controller_listeners: Vec<Listener>,
     /// `controller.quorum.voters`: the nodes that decide the metadata. Empty, or only this node, where
     /// it is alone.
     pub voters: BTreeMap<BrokerId, VoterAddress>,
+    /// Where other nodes are told that this node's controller is. Host and port are as in `advertised_listeners`.
+    pub advertised_controller: Option<Listener>,
+    /// `controller.quorum.bootstrap.servers`.
+    pub bootstrap_controllers: BTreeSet<VoterAddress>,
+    /// The other settings of the quorum.
+    pub quorum: QuorumSettings,
     /// The listener that brokers use between themselves.
     pub inter_broker_listener: String,
     /// `log.dirs`, or `log.dir`; never empty, no two alike.
@@ -308,6 +313,9 @@ impl Default for ServerConfig {
             advertised_listeners: vec![listener],
             controller_listeners: Vec::new(),
             voters: BTreeMap::new(),
+            advertised_controller: None,
+            quorum: QuorumSettings::of(&Given::new(BTreeMap::new())),
+            bootstrap_controllers: BTreeSet::new(),
             inter_broker_listener: "PLAINTEXT".to_owned(),
             log_dirs: vec![PathBuf::from(DEFAULT_LOG_DIR)],
             metadata_log_dir: PathBuf::from(DEFAULT_LOG_DIR),

@@ -24,7 +24,7 @@ fn java_hash(text: &str) -> i32 {
 pub(crate) fn offsets_topic(server: &ServerConfig, image: &Image) -> NewTopic {
     // All settings of this topic are read-only.
     let settings = BrokerConfig::resolve(Layers::at_start(server));
-    let nodes = image.broker_count().max(server.other_voters().count() + 1);
+    let nodes = image.broker_count().max(server.promised_brokers());
     let nodes = i16::try_from(nodes).unwrap_or(i16::MAX);
     let configs = [
         ("cleanup.policy", "compact".to_owned()),

@@ -158,7 +158,8 @@ impl Member {
     pub fn open(start: MemberStart, hands: &mut Hands<'_>) -> Result<Self, String> {
         let MemberStart { options, peers, registration, beat_every, session } = start;
         let new = (Uuid::from_random(hands.random.bytes()), options.initialize.cluster_id.clone());
-        let opened = VoterFolder::open(Arc::clone(&options.disk), &options.log_folder, new);
+        let opened =
+            VoterFolder::open(Arc::clone(&options.disk), &options.log_folder, options.node, new);
         let (folder, record) = opened.map_err(|error| error.to_string())?;
         let node = options.node;
         let cluster_id = options.initialize.cluster_id.clone();
@@ -283,8 +284,9 @@ impl Member {
         for number in late {
             self.unanswered(number, false, now);
         }
+        self.ask_for_reports(now);
         match &mut self.stage {
-            Stage::Agrees(_) => self.ask_for_reports(now),
+            Stage::Agrees(_) => {}
             Stage::Votes(driver) => {
                 driver.tick();
                 if driver.stalled().is_some() && self.retry_at <= now {
@@ -529,16 +531,10 @@ impl Member {
     /// Another controller wants something.
     fn serve(&mut self, pipe: PipeId, number: u64, body: Body, hands: &mut Hands<'_>) {
         let reply = match body {
-            Body::AskReport(asking) => {
-                let mut report = self.report.clone();
-                if let Stage::Votes(driver) = &mut self.stage {
-                    if let Some(raft_id) = asking.raft_id() {
-                        driver.admit(raft_id);
-                    }
-                    report.members = driver.quorum().members().collect();
-                }
-                Some(Body::Report(report))
-            }
+            Body::AskReport(asking) => match &mut self.stage {
+                Stage::Votes(driver) => driver.answer_to(&asking).map(Body::Report),
+                Stage::Agrees(_) => Some(Body::Report(self.report.clone())),
+            },
             Body::Raft(message) => {
                 self.drive(hands, |driver, world| {
                     // A message from before a restart may contradict what the node knows now.
@@ -572,7 +568,9 @@ impl Member {
         let now = hands.now;
         match (what, body) {
             (Question::Report, Body::Report(report)) => {
-                if let Stage::Agrees(parts) = &mut self.stage {
+                if let Stage::Votes(driver) = &mut self.stage {
+                    driver.take_report(report);
+                } else if let Stage::Agrees(parts) = &mut self.stage {
                     parts.0.take(report);
                     if let Err(reason) = self.agree(hands) {
                         hands.step.outputs.push(Output::Refuses(reason));
@@ -595,10 +593,18 @@ impl Member {
     }
 
     fn ask_for_reports(&mut self, now: Micros) {
+        let report = match &self.stage {
+            Stage::Agrees(_) => Some(self.report.clone()),
+            Stage::Votes(driver) => {
+                driver.question().filter(|_| (now / CONTROLLER_TICK).is_multiple_of(2))
+            }
+        };
+        let Some(report) = report else { return };
         for peer in self.links.peers() {
-            let is_asked = |asked: &Asked| asked.peer == peer;
+            let is_asked =
+                |asked: &Asked| asked.peer == peer && matches!(asked.what, Question::Report);
             if !self.asked.values().any(is_asked) {
-                self.ask(peer, Question::Report, Body::AskReport(self.report.clone()), now);
+                self.ask(peer, Question::Report, Body::AskReport(report.clone()), now);
             }
         }
     }

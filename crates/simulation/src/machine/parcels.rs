@@ -1,7 +1,7 @@
 //! What the controllers of a cluster tell each other, as bytes. Between real controllers gRPC carries it.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use headwater_controller::first_start::{FolderRecord, Report};
+use headwater_controller::first_start::Report;
 use headwater_controller::messages::{RaftMessage, SnapshotChunk, SnapshotRequest};
 use headwater_controller::{Heartbeat, SessionState};
 use headwater_metadata::command::{
@@ -57,11 +57,11 @@ impl Parcel {
             }
             Body::AskReport(report) => {
                 bytes.put_u8(1);
-                write_report(report)
+                report.encode()
             }
             Body::Report(report) => {
                 bytes.put_u8(2);
-                write_report(report)
+                report.encode()
             }
             Body::AskPiece(request) => {
                 bytes.put_u8(3);
@@ -119,8 +119,8 @@ impl Parcel {
         let number = bytes.try_get_u64().ok()?;
         let body = match bytes.try_get_u8().ok()? {
             0 => Body::Raft(RaftMessage::decode(bytes).ok()?),
-            1 => Body::AskReport(read_report(bytes)?),
-            2 => Body::Report(read_report(bytes)?),
+            1 => Body::AskReport(Report::decode(&bytes)?),
+            2 => Body::Report(Report::decode(&bytes)?),
             3 => Body::AskPiece(SnapshotRequest::decode(bytes).ok()?),
             4 => Body::Piece(SnapshotChunk::decode(bytes).ok()?),
             5 => Body::Submit(Command::decode(&bytes).ok()?),
@@ -147,24 +147,3 @@ impl Parcel {
 /// A session's states beside the codes of errors.
 const ACTIVE: i16 = 0;
 const FENCED: i16 = i16::MAX;
-
-fn write_report(report: &Report) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    bytes.put_i32(report.node.0);
-    bytes.put_u32(u32::try_from(report.listed.len()).unwrap_or(u32::MAX));
-    report.listed.iter().for_each(|node| bytes.put_i32(node.0));
-    bytes.put_u32(u32::try_from(report.members.len()).unwrap_or(u32::MAX));
-    report.members.iter().for_each(|member| bytes.put_u64(*member));
-    bytes.put_slice(&report.record.encode());
-    bytes
-}
-
-fn read_report(mut bytes: Bytes) -> Option<Report> {
-    let node = BrokerId(bytes.try_get_i32().ok()?);
-    let count = bytes.try_get_u32().ok()?;
-    let listed = (0..count).map(|_| bytes.try_get_i32().ok().map(BrokerId));
-    let listed = listed.collect::<Option<_>>()?;
-    let count = bytes.try_get_u32().ok()?;
-    let members = (0..count).map(|_| bytes.try_get_u64().ok()).collect::<Option<_>>()?;
-    Some(Report { node, listed, record: FolderRecord::decode(bytes)?, members })
-}

@@ -4,10 +4,9 @@
 //! After every event the judge checks what must always hold; at the end the cluster has to agree.
 
 use super::judge::Judge;
-use crate::core::{Committed, SnapshotEvery, node_of, raft_id_of, raft_id_of_folder};
-use crate::driver::{
-    ControllerOptions, DiskJob, Driver, EndedJob, Membership, PieceJob, Surroundings,
-};
+use crate::core::{Committed, SnapshotEvery, node_of, raft_id_of};
+use crate::driver::{ControllerOptions, DiskJob, Driver, EndedJob, PieceJob, Surroundings};
+use crate::first_start::{FolderRecord, Profile, Report, Stage, Voter, VoterSet};
 use crate::generated::controller::{RaftMessage, SnapshotChunk, SnapshotRequest};
 use crate::sessions::Heartbeat;
 use crate::storage::SnapshotJob;
@@ -16,6 +15,7 @@ use headwater_metadata::command::{
     Command, CommandError, CommandReply, CreateTopics, InitializeCluster, NewTopic, RegisterBroker,
 };
 use headwater_metadata::decide::Policy;
+use headwater_metadata::image::{Endpoint, SecurityProtocol};
 use headwater_types::{BrokerId, SplitMix64, Uuid};
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,6 +35,8 @@ pub(super) enum Parcel {
     Message(Vec<u8>),
     Request(Vec<u8>),
     Piece(Vec<u8>),
+    Question(Vec<u8>),
+    Answer(Vec<u8>),
 }
 
 pub(super) enum Event {
@@ -59,7 +61,7 @@ pub(super) enum Event {
 }
 
 /// The surroundings of one driver: they note what it wants.
-struct World {
+pub(super) struct World {
     now_ms: u64,
     random: SplitMix64,
     sent: Vec<(u64, Parcel)>,
@@ -111,13 +113,14 @@ impl Surroundings for World {
 }
 
 pub(super) struct Machine {
-    disk: MemoryDisk,
+    pub(super) disk: MemoryDisk,
     /// `None` while it is off.
     pub(super) driver: Option<Driver<u64>>,
     world: World,
     life: u64,
     /// Tells the folders apart that its node has had.
-    raft_id: u64,
+    folder: Uuid,
+    pub(super) profile: Profile,
     /// Whether the quorum has yet to take the folder in.
     is_outside: bool,
     /// The disk does nothing before this time.
@@ -142,9 +145,13 @@ pub(super) struct Cluster {
     pub(super) events_count: u64,
     pub(super) machines: BTreeMap<u64, Machine>,
     /// Links that carry nothing, each in one direction.
-    cut: BTreeSet<(u64, u64)>,
+    pub(super) cut: BTreeSet<(u64, u64)>,
     weather: Weather,
     pub(super) judge: Judge,
+    /// The voters with which the quorum began.
+    pub(super) first: VoterSet,
+    /// The outcome of the last [`Cluster::command`].
+    pub(super) outcome: Option<Result<CommandReply, CommandError>>,
     /// Topics by ticket, and those whose creation was answered.
     asked: u64,
     pub(super) acknowledged: BTreeSet<String>,
@@ -155,6 +162,14 @@ pub(super) struct Cluster {
 
 impl Cluster {
     pub(super) fn new(nodes: u64, seed: u64, weather: Weather) -> Self {
+        Self::growing(nodes, nodes, seed, weather)
+    }
+
+    /// So many of the nodes begin the quorum, and the others join it.
+    pub(super) fn growing(voters: u64, nodes: u64, seed: u64, weather: Weather) -> Self {
+        let first =
+            (1..=voters).map(|id| Voter { node: node_of(id), folder: Uuid([id as u8; 16]) });
+        let first = VoterSet { cluster_id: "c".into(), voters: first.collect(), recovered_term: 0 };
         let mut random = SplitMix64::new(seed);
         let machines = (1..=nodes).map(|id| {
             let disk = MemoryDisk::new();
@@ -169,8 +184,28 @@ impl Cluster {
                 answered: Vec::new(),
             };
             let disk = disk.crash(|_| Fate::Kept);
-            let (raft_id, is_outside, driver) = (id, false, None);
-            (id, Machine { disk, driver, world, life: 0, raft_id, is_outside, stalled_until_ms: 0 })
+            let (folder, is_outside, driver) = (Uuid([id as u8; 16]), id > voters, None);
+            let endpoint = Endpoint {
+                name: "CONTROLLER".into(),
+                host: "host".into(),
+                port: id as u16,
+                security_protocol: SecurityProtocol::Plaintext,
+            };
+            let profile =
+                Profile { endpoint: Some(endpoint), is_broker: false, ..Profile::default() };
+            (
+                id,
+                Machine {
+                    disk,
+                    driver,
+                    world,
+                    life: 0,
+                    folder,
+                    profile,
+                    is_outside,
+                    stalled_until_ms: 0,
+                },
+            )
         });
         let machines = machines.collect();
         let mut cluster = Self {
@@ -182,6 +217,8 @@ impl Cluster {
             cut: BTreeSet::new(),
             weather,
             judge: Judge::default(),
+            first,
+            outcome: None,
             asked: 0,
             acknowledged: BTreeSet::new(),
             snapshots_fetched: 0,
@@ -221,6 +258,15 @@ impl Cluster {
             Event::Tick(id) => {
                 self.after(TICK_MS, Event::Tick(id));
                 self.with(id, |driver, _| driver.tick());
+                let driver = self.machines[&id]
+                    .driver
+                    .as_ref()
+                    .filter(|_| (self.now_ms / TICK_MS).is_multiple_of(2));
+                if let Some(question) = driver.and_then(Driver::question) {
+                    for to in (1..=self.machines.len() as u64).filter(|to| *to != id) {
+                        self.send(id, to, Parcel::Question(question.encode()));
+                    }
+                }
             }
             Event::Deliver { from, to, parcel } => {
                 if !self.cut.contains(&(from, to)) {
@@ -272,6 +318,14 @@ impl Cluster {
                     let _ = driver.receive(message, world);
                 });
             }
+            Parcel::Question(bytes) => {
+                if let Some(answer) = self.introduce(to, &Report::decode(&bytes).unwrap()) {
+                    self.send(to, from, Parcel::Answer(answer.encode()));
+                }
+            }
+            Parcel::Answer(bytes) => {
+                self.with(to, |driver, _| driver.take_report(Report::decode(&bytes).unwrap()))
+            }
             Parcel::Request(bytes) => {
                 let request = SnapshotRequest::decode(&*bytes).unwrap();
                 let mut job = None;
@@ -283,23 +337,27 @@ impl Cluster {
             Parcel::Piece(bytes) => {
                 self.snapshots_fetched += 1;
                 let piece = SnapshotChunk::decode(&*bytes).unwrap();
-                let from = self.machines[&from].raft_id;
+                let from = self.raft_id(from);
                 self.with(to, |driver, world| driver.take_piece(from, piece, world).unwrap());
             }
         }
     }
 
     /// Lets a node do something and work, then looks at all that came of it.
-    fn with(&mut self, id: u64, act: impl FnOnce(&mut Driver<u64>, &mut World)) {
+    pub(super) fn with(&mut self, id: u64, act: impl FnOnce(&mut Driver<u64>, &mut World)) {
         let machine = self.machines.get_mut(&id).unwrap();
         let Some(driver) = &mut machine.driver else { return };
         machine.world.now_ms = self.now_ms;
         let (jobs, snapshots) = (machine.world.jobs.len(), machine.world.snapshots.len());
         let operations = machine.disk.operations();
+        let had_peers = driver.has_peers();
         act(driver, &mut machine.world);
         driver.work(&mut machine.world).unwrap();
         let operations = machine.disk.operations() - operations;
-        assert_eq!(operations, 0, "the thread that sends heartbeats waits for the disk");
+        assert!(
+            operations == 0 || !had_peers || !driver.has_peers(),
+            "the thread that sends heartbeats waits for the disk"
+        );
         self.judge.check(id, driver, &mut machine.world.committed);
         let life = machine.life;
         let jobs = machine.world.jobs.len() - jobs;
@@ -316,6 +374,9 @@ impl Cluster {
                 && topics.iter().all(Result::is_ok)
             {
                 self.acknowledged.insert(format!("t{ticket}"));
+            }
+            if ticket == 0 {
+                self.outcome = Some(outcome);
             }
         }
         for _ in 0..jobs {
@@ -348,7 +409,6 @@ impl Cluster {
         if self.machines[&id].driver.is_none() && !self.is_taken_in(id) {
             return self.after(200, Event::Start(id));
         }
-        let voters: Vec<u64> = self.machines.keys().copied().collect();
         let seed = self.random.draw();
         let machine = self.machines.get_mut(&id).unwrap();
         if machine.driver.is_some() {
@@ -363,14 +423,18 @@ impl Cluster {
             policy: Policy::free(),
             snapshot_every: SnapshotEvery { entries: 40, bytes: u64::MAX },
         };
-        let membership =
-            Membership { raft_id: machine.raft_id, voters, cluster_id: Some("c".into()) };
+        let mut membership = self.first.membership(node_of(id), machine.folder);
+        membership.report.as_mut().unwrap().profile = machine.profile.clone();
         let opened = Driver::open_member(options, membership, seed, &mut machine.world);
         let mut driver = opened.unwrap_or_else(|error| panic!("node {id}: {error}"));
         if let Some(ticks) = self.session_ticks {
             driver.keep_sessions(ticks);
         }
         machine.driver = Some(driver);
+        let (life, jobs, snapshots) =
+            (machine.life, machine.world.jobs.len(), machine.world.snapshots.len());
+        (0..jobs).for_each(|_| self.after(10, Event::JobEnds { node: id, life }));
+        (0..snapshots).for_each(|_| self.after(10, Event::SnapshotEnds { node: id, life }));
         self.with(id, |_, _| {});
     }
 
@@ -392,15 +456,32 @@ impl Cluster {
         });
     }
 
+    fn raft_id(&self, id: u64) -> u64 {
+        self.first.raft_id(node_of(id), self.machines[&id].folder)
+    }
+
+    pub(super) fn driver(&self, id: u64) -> &Driver<u64> {
+        self.machines[&id].driver.as_ref().unwrap()
+    }
+
+    /// The report of a machine's node with an empty folder.
+    pub(super) fn newcomer(&self, id: u64, folder: Uuid) -> Report {
+        let record = FolderRecord { folder, cluster_id: "new".into(), stage: Stage::Empty };
+        Report::new(node_of(id), record, self.machines[&id].profile.clone())
+    }
+
+    pub(super) fn introduce(&mut self, to: u64, report: &Report) -> Option<Report> {
+        let mut answer = None;
+        self.with(to, |driver, _| answer = driver.answer_to(report));
+        answer
+    }
+
     /// Asks the active controller to take a machine's folder in, and gives whether it is a member.
     fn is_taken_in(&mut self, id: u64) -> bool {
-        let Machine { raft_id, is_outside, .. } = self.machines[&id];
+        let Machine { folder, is_outside, .. } = self.machines[&id];
         let Some(leader) = self.leader().filter(|_| is_outside) else { return !is_outside };
-        let mut is_member = false;
-        self.with(leader, |driver, _| {
-            driver.admit(raft_id);
-            is_member = driver.quorum().members().any(|member| member == raft_id);
-        });
+        let answer = self.introduce(leader, &self.newcomer(id, folder)).unwrap();
+        let is_member = answer.view.members.contains(&self.raft_id(id));
         self.machines.get_mut(&id).unwrap().is_outside = !is_member;
         is_member
     }
@@ -409,20 +490,21 @@ impl Cluster {
     pub(super) fn replace_disk(
         &mut self,
         id: u64,
-        older: Option<(MemoryDisk, u64)>,
-    ) -> (MemoryDisk, u64) {
+        older: Option<(MemoryDisk, Uuid)>,
+    ) -> (MemoryDisk, Uuid) {
         self.cut_power(id);
         let mut folder = [0; 16];
         folder[..8].copy_from_slice(&self.random.draw().to_be_bytes());
         let machine = self.machines.get_mut(&id).unwrap();
-        let (disk, raft_id) = older.unwrap_or_else(|| {
+        // An older disk has a quorum, so it starts at once.
+        machine.is_outside = older.is_none();
+        let (disk, folder) = older.unwrap_or_else(|| {
             let disk = MemoryDisk::new();
             disk.create_folder(Path::new("/data")).unwrap();
-            (disk.crash(|_| Fate::Kept), raft_id_of_folder(node_of(id), Uuid(folder)))
+            (disk.crash(|_| Fate::Kept), Uuid(folder))
         });
         let lost = std::mem::replace(&mut machine.disk, disk);
-        let lost = (lost, std::mem::replace(&mut machine.raft_id, raft_id));
-        machine.is_outside = true;
+        let lost = (lost, std::mem::replace(&mut machine.folder, folder));
         self.after(100, Event::Start(id));
         lost
     }
@@ -432,7 +514,7 @@ impl Cluster {
         let Some(leader) = self.leader() else { return false };
         let quorum = self.machines[&leader].driver.as_ref().unwrap().quorum();
         let voters: BTreeSet<_> = quorum.voters.iter().map(|voter| voter.raft_id).collect();
-        voters == self.machines.values().map(|machine| machine.raft_id).collect()
+        voters == self.machines.keys().map(|id| self.raft_id(*id)).collect()
     }
 
     /// Power fails, perhaps in the middle of a write.

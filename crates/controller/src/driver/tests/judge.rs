@@ -8,7 +8,7 @@ use headwater_log::{Fate, MemoryDisk};
 use headwater_types::SplitMix64;
 use prost::Message as _;
 use raft::eraftpb::MessageType;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -20,6 +20,8 @@ const SAMPLE: u64 = 7;
 pub(super) struct Judge {
     /// Leaders by term.
     leaders: BTreeMap<u64, u64>,
+    /// Terms in which a leader has sent a message.
+    led: BTreeSet<u64>,
     /// Committed entries by index: term, and a hash of the content.
     entries: BTreeMap<u64, (u64, u64)>,
     /// Hashes of images by position.
@@ -66,7 +68,8 @@ impl Judge {
     ) {
         let RaftMessage { from, term, index, .. } = *message;
         let is = |kind: MessageType| message.kind == kind as u32;
-        let vote = if is(MessageType::MsgRequestVote) {
+        let leads = is(MessageType::MsgAppend) || is(MessageType::MsgHeartbeat);
+        let vote = if is(MessageType::MsgRequestVote) || (leads && self.led.insert(term)) {
             Some(from)
         } else if is(MessageType::MsgRequestVoteResponse) && !message.reject {
             Some(message.to)

@@ -3,6 +3,7 @@
 mod cluster;
 mod crash;
 mod judge;
+mod members;
 
 use self::cluster::{CALM, Cluster, Event, FAULTS_MS, Weather, register};
 use headwater_metadata::command::Command;

@@ -22,26 +22,26 @@ configs! {
         "Instrument of Kafka's own controller.";
     Int "controller.quorum.append.linger.ms" = "25", AtLeast(0), Medium, ReadOnly, Later:
         "How long the metadata leader waits for more to write at once.";
-    Boolean "controller.quorum.auto.join.enable" = "false", Any, Low, ReadOnly, Later:
-        "Whether a controller joins the quorum by itself.";
-    List "controller.quorum.bootstrap.servers" = "", Any, High, ReadOnly, Later:
-        "Controllers to ask for the quorum's members.";
-    Int "controller.quorum.election.backoff.max.ms" = "1000", AtLeast(0), High, ReadOnly, Later:
+    Boolean "controller.quorum.auto.join.enable" = "false", Any, Low, ReadOnly, Works:
+        "Whether a controller that observes the quorum becomes a voter by itself.";
+    List "controller.quorum.bootstrap.servers" = "", Any, High, ReadOnly, Works:
+        "Controllers to ask for the quorum, as host:port; if all of them are new, they begin a cluster.";
+    Int "controller.quorum.election.backoff.max.ms" = "1000", AtLeast(0), High, ReadOnly, Works:
         "The longest pause after an election that nobody won.";
-    Int "controller.quorum.election.timeout.ms" = "1000", AtLeast(0), High, ReadOnly, Later:
+    Int "controller.quorum.election.timeout.ms" = "1000", AtLeast(0), High, ReadOnly, Works:
         "How long a candidate waits for votes.";
     Int "controller.quorum.fetch.max.bytes" = "1048576", AtLeast(1), Low, ReadOnly, Later:
         "The most that a controller fetches at once.";
     Int "controller.quorum.fetch.snapshot.max.bytes" = "1048576", AtLeast(1), Low, ReadOnly, Later:
         "The most of a snapshot that a controller fetches at once.";
-    Int "controller.quorum.fetch.timeout.ms" = "2000", AtLeast(0), High, ReadOnly, Later:
-        "A controller that hears nothing of the leader this long stands for election.";
-    Int "controller.quorum.request.timeout.ms" = "2000", AtLeast(0), Medium, ReadOnly, Later:
+    Int "controller.quorum.fetch.timeout.ms" = "2000", AtLeast(0), High, ReadOnly, Works:
+        "A voter that hears no leader stands for election after half of this time to all of it.";
+    Int "controller.quorum.request.timeout.ms" = "2000", AtLeast(0), Medium, ReadOnly, Works:
         "How long controllers wait for each other's answers.";
-    Int "controller.quorum.retry.backoff.ms" = "20", AtLeast(0), Low, ReadOnly, Later:
-        "Pause before a controller asks again.";
+    Int "controller.quorum.retry.backoff.ms" = "20", AtLeast(0), Low, ReadOnly, Works:
+        "Pause before a controller connects again.";
     List "controller.quorum.voters" = "", Any, High, ReadOnly, Works:
-        "The controllers, as id@host:port, the same on every node; not set, this node is alone.";
+        "The controllers that vote, as id@host:port; the same on every node at the first start.";
     Int "initial.broker.registration.timeout.ms" = "60000", Any, Medium, ReadOnly, Works:
         "How long a starting broker tries to register.";
     Long "internal.metadata.delete.delay.millis" = "60000", Any,
@@ -73,7 +73,7 @@ configs! {
     Int "node.id" = "1", AtLeast(0), High, ReadOnly, Works:
         "The number of this node, its own in the cluster; 1 where not set.";
     List "process.roles" = required, AtLeastOneOf(&["broker", "controller"]), High, ReadOnly, Works:
-        "What this node does: `broker,controller`; one of them alone comes later.";
+        "The roles of this node: `broker`, `controller` or both.";
     Long "server.max.startup.time.ms" = "9223372036854775807", AtLeast(0),
         Medium, ReadOnly, Inapplicable, internal:
         "For Kafka's own tests.";

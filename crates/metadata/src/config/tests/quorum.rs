@@ -128,14 +128,14 @@ fn what_one_node_cannot_do_is_no_doubt_in_a_cluster() {
 
 /// Three such nodes would begin three clusters.
 #[test]
-fn several_controllers_without_voters_are_a_doubt() {
+fn controllers_without_a_listener_for_them_are_a_doubt() {
     let servers = "controller.quorum.bootstrap.servers=h1:9093,h2:9093,h3:9093";
     let told = doubts(&build(servers).unwrap());
     let [doubt] = &told[..] else { panic!("{told:?}") };
     assert!(doubt.contains("begins a cluster of its own"), "{doubt}");
-    assert!(doubt.contains("set controller.quorum.voters"), "{doubt}");
+    assert!(doubt.contains("give it a controller listener"), "{doubt}");
     for fine in [
-        "controller.quorum.bootstrap.servers=h1:9093,h1:9093",
+        "controller.quorum.bootstrap.servers=localhost:9093,localhost:9093",
         &format!("{servers}\ncontroller.quorum.voters=1@h1:9093"),
     ] {
         assert_eq!(doubts(&build(fine).unwrap()), [""; 0]);
@@ -150,4 +150,46 @@ fn waits_of_followers_must_fit_in_a_cluster() {
     assert!(error.contains("to prevent frequent changes in ISR"), "{error}");
     let error = member("replica.fetch.wait.max.ms=30001").unwrap_err();
     assert!(error.contains("to prevent unnecessary socket timeouts"), "{error}");
+}
+
+#[test]
+fn a_node_knows_its_own_address_among_the_bootstrap_servers() {
+    for (servers, line, has_others, host) in [
+        ("localhost:9093", "", false, ""),
+        ("localhost:9094", "", true, ""),
+        ("h2:9093", "", true, ""),
+        ("h2:9093", "advertised.listeners=PLAINTEXT://h2:9092", false, "h2"),
+        (
+            "h1:9093,c2:9093",
+            "advertised.listeners=PLAINTEXT://h2:9092,CONTROLLER://c2:9093",
+            true,
+            "c2",
+        ),
+    ] {
+        let lines = format!(
+            "controller.quorum.voters=\ncontroller.quorum.bootstrap.servers={servers}\n{line}"
+        );
+        let config = member(&lines).unwrap();
+        assert!(config.uses_quorum_network());
+        assert_eq!(config.names_other_controllers(), has_others, "{lines}");
+        assert_eq!(config.advertised_controller.unwrap().host, host, "{lines}");
+    }
+    assert!(!build("controller.quorum.voters=1@localhost:9093").unwrap().uses_quorum_network());
+}
+
+#[test]
+fn a_node_with_one_role_has_the_listeners_of_that_role() {
+    let broker = member("process.roles=broker\nnode.id=4\nlisteners=PLAINTEXT://:9092").unwrap();
+    assert!(broker.names_other_controllers() && !broker.is_controller());
+    assert_eq!((broker.promised_brokers(), doubts(&broker)), (1, Vec::new()));
+    let controller = member("process.roles=controller\nlisteners=CONTROLLER://:9093").unwrap();
+    assert!(controller.listeners.is_empty() && !controller.is_broker());
+    for (lines, expected) in [
+        ("process.roles=broker\nlisteners=PLAINTEXT://:9092", "must not be one of the voters"),
+        ("process.roles=broker\nnode.id=4", "has no controller listener"),
+        ("process.roles=controller", "all named in controller.listener.names"),
+    ] {
+        let error = member(lines).unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
 }

@@ -133,7 +133,7 @@ fn bad_values_say_where_and_why() {
         ("metrics.listener=h:99999", "expected host:port"),
         ("process.roles=foo", "String must be one of: broker, controller"),
         ("process.roles=", "Configuration 'process.roles' must not be empty."),
-        ("process.roles=broker", "not yet supported"),
+        ("process.roles=broker", "needs controller.quorum.bootstrap.servers"),
         ("node.id=-1", "Value must be at least 0"),
         ("broker.id=-2", "Value must be at least 0"),
         ("node.id=1\nbroker.id=-1", "You must set `node.id` to the same value as `broker.id`."),

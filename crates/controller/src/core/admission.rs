@@ -1,0 +1,140 @@
+//! The leader's answer to a node that introduces itself.
+//!
+//! A node id belongs to one metadata folder at a time. Another folder replaces that one only when its process is
+//! silent. The new folder has not cast the votes of the old one, so it has another Raft id and begins as an observer.
+
+use super::timeouts::HEARTBEAT_TICKS;
+use super::{Core, Environment, MEMBERS_MAX, not_controller};
+use headwater_metadata::command::{
+    Command, CommandError, FeatureUpdate, UpdateFeatures, UpgradeType,
+};
+use headwater_metadata::image::{MemberImage, Vote};
+use headwater_metadata::record::Kind;
+use headwater_metadata::version;
+use raft::eraftpb::ConfChangeType;
+
+/// Ticks within which a running member answers a heartbeat.
+const ANSWER_TICKS: usize = 2 * HEARTBEAT_TICKS;
+
+/// Why the leader does not confirm a node as a member.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    /// The node should ask again.
+    #[error("{0}")]
+    Wait(String),
+    /// Another process with the same node id answers. The node gives up if that lasts.
+    #[error("{0}")]
+    InUse(String),
+    /// The node cannot be a member with its settings or its version.
+    #[error("{0}")]
+    Unfit(String),
+}
+
+impl<T> Core<T> {
+    /// Confirms that the metadata describes a node as it describes itself. Otherwise proposes the next step towards
+    /// that. `hears_leader` says whether this leader's messages reach the process that asks.
+    pub(crate) fn admit(&mut self, asked: &MemberImage, hears_leader: bool) -> Result<(), Refusal> {
+        let holder = self.member_of(asked.node);
+        let is_member = holder == Some(asked.raft_id);
+        let was_voter = holder.is_some_and(|id| self.votes(id));
+        if let Some(holder) = holder.filter(|_| !(is_member && hears_leader)) {
+            self.check_silent(holder, asked)?;
+        }
+        self.check_fit(asked, holder)?;
+        let known = self.committed.member(asked.node);
+        let vote = match (asked.vote, known.map(|known| known.vote)) {
+            (Vote::Never, _) => Vote::Never,
+            (_, known) if was_voter || known == Some(Vote::Wanted) => Vote::Wanted,
+            (_, Some(Vote::Removed)) if is_member => Vote::Removed,
+            (asked, _) => asked,
+        };
+        let member = MemberImage { vote, ..asked.clone() };
+        if is_member && known == Some(&member) {
+            return Ok(());
+        }
+        let proposed = match holder {
+            Some(old) if !is_member && !self.works_without(old) => {
+                return Err(Refusal::Wait("most of the other voters do not answer".to_owned()));
+            }
+            Some(old) if !is_member => self.change_members(
+                ConfChangeType::RemoveNode,
+                old,
+                Kind::Member(member.to_record()),
+            ),
+            _ if was_voter => self.set_member(ConfChangeType::AddNode, &member),
+            _ => self.set_member(ConfChangeType::AddLearnerNode, &member),
+        };
+        let obstacle = proposed.err().and_then(|error| error.message);
+        Err(Refusal::Wait(obstacle.unwrap_or_else(|| "the quorum is adding this node".to_owned())))
+    }
+
+    /// Checks that the process which holds a node id is gone.
+    fn check_silent(&self, holder: u64, asked: &MemberImage) -> Result<(), Refusal> {
+        let node = asked.node;
+        let answers = self.contacts.since_heard(holder).is_some_and(|ticks| ticks <= ANSWER_TICKS);
+        if answers || holder == self.options.raft_id {
+            let advice = match holder == asked.raft_id {
+                true => {
+                    "this node's metadata folder is a copy of that node's; start with empty folders and another node.id"
+                }
+                false => "give this node another node.id, or stop that one",
+            };
+            return Err(Refusal::InUse(format!(
+                "node.id={node} is in use by a running node: {advice}"
+            )));
+        }
+        let known = self.committed.member(node).and_then(|known| known.endpoint.as_ref());
+        // Two processes cannot listen at one address.
+        let has_its_port = known.is_some() && known == asked.endpoint.as_ref();
+        let needed = match (holder == asked.raft_id, has_its_port) {
+            (true, true) => 0,
+            (true, false) | (false, true) => self.timeouts.lease_ticks(),
+            (false, false) => self.timeouts.gone_ticks(),
+        };
+        if self.contacts.silence(holder) < needed {
+            return Err(Refusal::Wait(format!(
+                "an earlier process with node.id={node} may still run"
+            )));
+        }
+        Ok(())
+    }
+
+    fn check_fit(&self, asked: &MemberImage, holder: Option<u64>) -> Result<(), Refusal> {
+        let MemberImage { node, version_max, .. } = asked;
+        let image = self.newest.as_ref().map_or(&*self.committed, |newest| &newest.image);
+        let level = image.feature_level(version::FEATURE).max(version::MEMBERS);
+        let reason = if *version_max < level {
+            format!(
+                "the cluster needs headwater.version {level}, and this node supports up to {version_max}: start a newer Headwater"
+            )
+        } else if asked.vote == Vote::Never && holder.is_some_and(|id| self.votes(id)) {
+            format!(
+                "node {node} is a voter, and process.roles lacks controller: run `headwater quorum remove {node}` first"
+            )
+        } else if holder.is_none() && self.node.raft.prs().iter().len() >= MEMBERS_MAX {
+            format!("the cluster has {MEMBERS_MAX} nodes, which is the limit")
+        } else {
+            return Ok(());
+        };
+        Err(Refusal::Unfit(reason))
+    }
+
+    /// Raises `headwater.version` before the first record about a member.
+    pub(super) fn allow_member_records(&mut self) -> Result<(), CommandError> {
+        let newest = self.newest.as_ref().ok_or_else(not_controller)?;
+        // A program that embeds the controller may run it without the feature.
+        if newest.image.feature_level(version::FEATURE) != version::FIRST {
+            return Ok(());
+        }
+        let update = FeatureUpdate {
+            name: version::FEATURE.to_owned(),
+            level: version::MEMBERS,
+            upgrade_type: UpgradeType::Upgrade,
+        };
+        let command =
+            Command::UpdateFeatures(UpdateFeatures { updates: vec![update], validate_only: false });
+        let (_, outcome) = self
+            .decide_and_propose(&command, &mut Environment { now_ms: 0, ids: &mut || [0; 16] })?;
+        outcome.map(drop)
+    }
+}

@@ -1,0 +1,76 @@
+//! When the leader has last heard each member, and when each last had all committed entries.
+//!
+//! The crate `raft` has the flag `recent_active`, but clears it for all members once per election timeout. So the flag
+//! cannot tell a living member from a dead one.
+
+use std::collections::BTreeMap;
+
+/// The leader's notes of one term. Times are ticks since the term began.
+#[derive(Debug, Default)]
+pub(super) struct Contacts {
+    term: u64,
+    now: usize,
+    members: BTreeMap<u64, Contact>,
+}
+
+#[derive(Debug)]
+struct Contact {
+    /// When the leader began to expect answers.
+    since: usize,
+    heard: Option<usize>,
+    caught_up: Option<usize>,
+    /// A commit index and its time. Under constant load a member may never hold the newest entry.
+    goal: (u64, usize),
+}
+
+impl Contacts {
+    /// Keeps notes on exactly these members, and drops the notes of an earlier term.
+    pub(super) fn track(&mut self, term: u64, members: impl Iterator<Item = u64>, committed: u64) {
+        if term != self.term {
+            *self = Self { term, ..Self::default() };
+        }
+        let mut known = std::mem::take(&mut self.members);
+        let new = || Contact {
+            since: self.now,
+            heard: None,
+            caught_up: None,
+            goal: (committed, self.now),
+        };
+        self.members = members.map(|id| (id, known.remove(&id).unwrap_or_else(new))).collect();
+    }
+
+    /// The term of the notes.
+    pub(super) fn term(&self) -> u64 {
+        self.term
+    }
+
+    pub(super) fn tick(&mut self) {
+        self.now += 1;
+    }
+
+    /// A member has answered, and has the log up to `matched`.
+    pub(super) fn heard(&mut self, member: u64, matched: u64, committed: u64) {
+        let Some(contact) = self.members.get_mut(&member) else { return };
+        contact.heard = Some(self.now);
+        let (goal, goal_time) = contact.goal;
+        if matched >= goal {
+            contact.caught_up = Some(if matched >= committed { self.now } else { goal_time });
+            contact.goal = (committed, self.now);
+        }
+    }
+
+    /// Ticks since a member's last answer, if it has given one.
+    pub(super) fn since_heard(&self, member: u64) -> Option<usize> {
+        Some(self.now - self.members.get(&member)?.heard?)
+    }
+
+    /// Ticks since a member last had all committed entries, if it had.
+    pub(super) fn since_caught_up(&self, member: u64) -> Option<usize> {
+        Some(self.now - self.members.get(&member)?.caught_up?)
+    }
+
+    /// Ticks for which the leader has waited for an answer of a member.
+    pub(super) fn silence(&self, member: u64) -> usize {
+        self.members.get(&member).map_or(0, |one| self.now - one.heard.unwrap_or(one.since))
+    }
+}

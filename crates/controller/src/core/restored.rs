@@ -1,0 +1,147 @@
+//! Checks of the snapshot and the log that a start finds on disk, and the facts that follow from them.
+
+use super::parts::Unfinished;
+use super::{
+    CoreError, CoreOptions, EntryKind, LogEntry, Restored, VERSION_FEATURE, applied_index, voters,
+};
+use headwater_metadata::decide::Policy;
+use headwater_metadata::image::{Image, ImageBuilder};
+use headwater_metadata::record::MetadataEntry;
+use prost::Message as _;
+use raft::eraftpb::{ConfChange, ConfChangeType};
+use std::collections::BTreeSet;
+
+impl Restored {
+    /// The index of the last entry.
+    pub(crate) fn last_index(&self) -> u64 {
+        self.entries.last().map_or(self.snapshot.index, |entry| entry.index)
+    }
+
+    /// The highest index that is known to be committed.
+    ///
+    /// The index on disk may lag. But a leader proposes a change of the members only when the one before is committed.
+    /// Without that fact a node could count votes among members that are two changes old, and their majority need not
+    /// overlap with today's.
+    pub(crate) fn committed_index(&self) -> u64 {
+        let proven = self.member_changes().nth_back(1).map_or(0, |entry| entry.index);
+        self.hard_state.commit.max(proven).clamp(self.snapshot.index, self.last_index())
+    }
+
+    fn member_changes(&self) -> impl DoubleEndedIterator<Item = &LogEntry> {
+        self.entries.iter().filter(|entry| entry.kind == EntryKind::Voters)
+    }
+
+    /// All Raft ids that may be members. `first` are the voters with which the quorum began.
+    pub(crate) fn members(&self, first: &[u64]) -> BTreeSet<u64> {
+        let mut members: BTreeSet<u64> = match self.snapshot.index {
+            0 => first.iter().copied().collect(),
+            _ => self.snapshot.voters.iter().chain(&self.snapshot.learners).copied().collect(),
+        };
+        let committed = self.committed_index();
+        for entry in self.member_changes() {
+            // An unreadable change is an error when it is applied.
+            let Some((change, _)) = voters::decode(&entry.data) else { continue };
+            if change.get_change_type() != ConfChangeType::RemoveNode {
+                members.insert(change.node_id);
+            } else if entry.index <= committed {
+                members.remove(&change.node_id);
+            }
+        }
+        members
+    }
+
+    /// The image with all entries, committed or not.
+    pub(crate) fn replay(&self) -> Result<Image, CoreError> {
+        let (mut builder, mut unfinished) = (ImageBuilder::new(&self.image), Unfinished::default());
+        for entry in &self.entries {
+            apply_entry(entry, &mut unfinished, &mut builder)?;
+        }
+        Ok(builder.finish(self.entries.last().map_or(self.image.position(), LogEntry::position)))
+    }
+}
+
+/// Applies the records of an entry. Gives its change of Raft's members, if it has one.
+pub(super) fn apply_entry(
+    entry: &LogEntry,
+    unfinished: &mut Unfinished,
+    builder: &mut ImageBuilder,
+) -> Result<Option<ConfChange>, CoreError> {
+    let index = entry.index;
+    let unreadable = |reason: &str| CoreError::Unreadable { index, reason: reason.to_owned() };
+    let (change, records) = match entry.kind {
+        EntryKind::Metadata => {
+            let part = MetadataEntry::decode(entry.data.clone())
+                .map_err(|error| unreadable(&error.to_string()))?;
+            (None, unfinished.take(entry.term, part))
+        }
+        EntryKind::Voters => {
+            let (change, record) = voters::decode(&entry.data)
+                .ok_or_else(|| unreadable("it is no change of the voters"))?;
+            (Some(change), Vec::from_iter(record))
+        }
+        EntryKind::VotersJoint => {
+            return Err(unreadable("it changes several voters at once, which this version cannot"));
+        }
+    };
+    for record in &records {
+        builder.apply(record).map_err(|error| CoreError::Apply { index, error })?;
+    }
+    Ok(change)
+}
+
+/// Refuses what a newer version wrote: records or fields that this one does not know would be lost
+/// without a word.
+pub(super) fn check_version(policy: &Policy, image: &Image) -> Result<(), CoreError> {
+    let level = image.feature_level(VERSION_FEATURE);
+    let known = policy.features.iter().find(|(name, _)| &**name == VERSION_FEATURE);
+    match known {
+        Some((_, range)) if level > range.max_level => {
+            Err(CoreError::Newer { level, supported: range.max_level })
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Refuses a state on which the crate `raft` would abort, or with which this node must not vote.
+pub(super) fn check_restored(options: &CoreOptions, restored: &Restored) -> Result<(), CoreError> {
+    let refuse = |reason: String| Err(CoreError::Inconsistent(reason));
+    if options.raft_id == 0 || options.voters.is_empty() {
+        return refuse("no Raft id, or no voters".to_owned());
+    }
+    if restored.snapshot.index > 0 && !restored.snapshot.is_sound() {
+        return refuse(format!("the snapshot's members are {:?}", restored.snapshot));
+    }
+    let mut expected = restored.snapshot.index;
+    let mut term = restored.snapshot.term;
+    for entry in &restored.entries {
+        expected += 1;
+        if entry.index != expected {
+            return refuse(format!("entry {} follows where {expected} should", entry.index));
+        }
+        if entry.term < term {
+            return refuse(format!("entry {} is of an earlier term than the one before", expected));
+        }
+        term = entry.term;
+    }
+    if restored.hard_state.term < term {
+        return refuse(format!(
+            "its log is of term {term}, its Raft state of term {}",
+            restored.hard_state.term
+        ));
+    }
+    // With a cut log this node could elect a leader that lacks committed entries.
+    let committed = restored.hard_state.commit;
+    if committed > expected && restored.members(&options.voters).len() > 1 {
+        return refuse(format!(
+            "its log ends with entry {expected}, but entry {committed} was committed; move the folder \
+             __cluster_metadata-0 away, and this node copies the metadata from the others"
+        ));
+    }
+    if term > i32::MAX as u64 {
+        return refuse(format!("term {term} is out of range"));
+    }
+    if applied_index(&restored.image) != restored.snapshot.index {
+        return refuse("the snapshot's image is of another position".to_owned());
+    }
+    Ok(())
+}

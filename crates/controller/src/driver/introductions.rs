@@ -1,0 +1,201 @@
+//! How a running member finds its leader and stays known to it.
+//!
+//! In each term a member introduces itself to the controllers until the leader confirms it. So the leader learns of new
+//! nodes, folders, addresses and versions, and the member learns of controllers that its own metadata lacks.
+
+use super::Driver;
+use crate::core::{MEMBERS_MAX, Refusal};
+use crate::first_start::{REFUSALS_MAX, Report, View, VoterSet};
+use headwater_metadata::image::{Image, Vote};
+use headwater_types::BrokerId;
+use std::collections::BTreeMap;
+
+/// The state of a member's introductions.
+#[derive(Debug, Default)]
+pub(super) struct Introductions {
+    /// This node's report without its view. A lone voter without a listener has none.
+    own: Option<Report>,
+    /// Why this node cannot go on.
+    pub(super) failure: Option<String>,
+    pub(super) addresses: Addresses,
+    /// The last term whose leader has confirmed this node.
+    confirmed: Option<u64>,
+    /// Answers in a row that say that this node does not belong here.
+    refusals: usize,
+    /// Whether the log says that a controller of another cluster answers.
+    told_stranger: bool,
+}
+
+/// `host:port` of the controllers.
+#[derive(Debug, Default)]
+pub(super) struct Addresses {
+    /// From the newest metadata that any node has shown, and the last entry of that metadata.
+    recorded: (BTreeMap<BrokerId, String>, u64),
+    /// From the nodes themselves. Each counts until the metadata changes the node's address.
+    told: BTreeMap<BrokerId, String>,
+}
+
+impl Addresses {
+    /// Takes the addresses of this node's own metadata.
+    pub(super) fn follow(&mut self, image: &Image) {
+        let controllers =
+            image.members().filter_map(|one| Some((one.node, one.endpoint.as_ref()?.address())));
+        self.record(controllers.collect(), u64::try_from(image.position().end.0).unwrap_or(0));
+    }
+
+    fn record(&mut self, controllers: BTreeMap<BrokerId, String>, applied: u64) {
+        if applied > self.recorded.1 {
+            self.told.retain(|node, _| controllers.get(node) == self.recorded.0.get(node));
+            self.recorded = (controllers, applied);
+        }
+    }
+
+    /// Takes the addresses of a report. The sender's own replaces a known one only if it `is_trusted`, because the
+    /// sender may run on a copied folder.
+    fn learn(&mut self, report: &Report, is_trusted: bool) {
+        self.record(report.view.controllers.clone(), report.view.applied);
+        let is_known =
+            self.recorded.0.contains_key(&report.node) || self.told.contains_key(&report.node);
+        if let Some(endpoint) = &report.profile.endpoint
+            && (is_trusted || !is_known)
+            && self.told.len() < MEMBERS_MAX
+        {
+            self.told.insert(report.node, endpoint.address());
+        }
+    }
+}
+
+impl<T> Driver<T> {
+    /// `host:port` of all controllers that this node knows.
+    pub fn controllers(&self) -> BTreeMap<BrokerId, String> {
+        let Addresses { recorded, told } = &self.introductions.addresses;
+        recorded.0.iter().chain(told).map(|(node, address)| (*node, address.clone())).collect()
+    }
+
+    /// The report that this node has to send to all controllers, if it has to. To be asked every second tick. Their
+    /// answers go to [`Driver::take_report`].
+    pub fn question(&self) -> Option<Report> {
+        let is_settled = match self.core.leadership() {
+            // Without peers it may have begun a cluster beside the one that its settings name.
+            (_, Some(leader)) if leader == self.raft_id => self.has_peers(),
+            (term, leader) => leader.is_some() && self.introductions.confirmed == Some(term),
+        };
+        if is_settled { None } else { self.report() }
+    }
+
+    fn report(&self) -> Option<Report> {
+        let (term, leader) = self.core.leadership();
+        let (controllers, applied) = self.introductions.addresses.recorded.clone();
+        let view =
+            View { term, leader, applied, members: self.quorum().members().collect(), controllers };
+        Some(Report { view, ..self.introductions.own.clone()? })
+    }
+
+    /// Answers a node that introduces itself. A leader also takes the next step that makes the node a member, and
+    /// [`Driver::work`] carries it out. A driver from [`Driver::open`] has no answer.
+    pub fn answer_to(&mut self, asking: &Report) -> Option<Report> {
+        let mut answer = self.report()?;
+        let own = answer.quorum()?;
+        let belongs = match asking.quorum() {
+            Some(theirs) => self.is_same_quorum(own, theirs),
+            None => asking.profile.cluster_id.as_ref().is_none_or(|id| *id == own.cluster_id),
+        };
+        let Some(raft_id) = asking.raft_id().filter(|_| belongs) else { return Some(answer) };
+        if asking.quorum().is_some() {
+            self.introductions.addresses.learn(asking, false);
+        }
+        let hears_leader = asking.view.leader == Some(self.raft_id);
+        let is_itself = raft_id == self.raft_id && hears_leader;
+        if answer.leads() && !is_itself {
+            let admitted = self
+                .admit_itself()
+                .and_then(|()| self.core.admit(&asking.member(raft_id), hears_leader));
+            answer.refusal = admitted.err();
+        }
+        Some(answer)
+    }
+
+    /// Keeps this leader's own record up to date.
+    pub(super) fn admit_itself(&mut self) -> Result<(), Refusal> {
+        let own = self.introductions.own.as_ref().filter(|_| self.core.is_active());
+        let changing = || Refusal::Wait("the active controller is changing".to_owned());
+        match self.core.admit(&own.ok_or_else(changing)?.member(self.raft_id), true) {
+            Err(Refusal::Unfit(reason)) => {
+                self.introductions.failure = Some(reason);
+                Err(changing())
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// Takes a controller's answer to [`Driver::question`]. If it excludes this node, [`Driver::work`] fails.
+    pub fn take_report(&mut self, answer: Report) {
+        let own = self.introductions.own.as_ref().and_then(Report::quorum).cloned();
+        let (Some(own), Some(theirs)) = (own, answer.quorum()) else { return };
+        if !self.is_same_quorum(&own, theirs) {
+            return self.meet_stranger(&own, theirs, &answer);
+        }
+        let is_leaderless = self.core.leadership().1.is_none();
+        let is_member = answer.raft_id().is_some_and(|id| self.core.is_member(id));
+        let state = &mut self.introductions;
+        state.addresses.learn(&answer, answer.leads() || (is_leaderless && is_member));
+        if !answer.leads() || (answer.view.leader == Some(self.raft_id) && !is_leaderless) {
+            return;
+        }
+        match answer.refusal {
+            None => (state.confirmed, state.refusals) = (Some(answer.view.term), 0),
+            Some(Refusal::InUse(reason)) if is_leaderless => state.count_refusal(reason),
+            Some(Refusal::InUse(_) | Refusal::Wait(_)) => state.refusals = 0,
+            Some(Refusal::Unfit(reason)) => state.failure = Some(reason),
+        }
+    }
+
+    /// Compares two quorums. If the other one has replaced this node's, this node must stop: its log may hold committed
+    /// entries that the cluster has given up.
+    fn is_same_quorum(&mut self, own: &VoterSet, theirs: &VoterSet) -> bool {
+        if theirs.cluster_id == own.cluster_id && theirs.recovered_term > own.recovered_term {
+            let text = "the quorum was recovered without this node: move the folder __cluster_metadata-0 out of its \
+                        log folder, and start the node again";
+            self.introductions.failure = Some(text.to_owned());
+        }
+        own == theirs
+    }
+
+    /// A controller of another quorum answers. This node gives way if that quorum works and its own does not.
+    fn meet_stranger(&mut self, own: &VoterSet, theirs: &VoterSet, answer: &Report) {
+        if theirs.cluster_id == own.cluster_id && theirs.recovered_term != own.recovered_term {
+            return;
+        }
+        let again = if theirs.cluster_id == own.cluster_id { ", which was begun anew" } else { "" };
+        let reason = format!(
+            "this node's metadata belongs to cluster {}, and controller {} belongs to cluster {}{again}: correct \
+             controller.quorum.*, or start with empty folders",
+            own.cluster_id, answer.node, theirs.cluster_id
+        );
+        let is_isolated = self.core.leadership().1.is_none() || !self.has_peers();
+        let state = &mut self.introductions;
+        if !std::mem::replace(&mut state.told_stranger, true) {
+            tracing::error!(reason, "a controller of another cluster answers");
+        }
+        let only_observes = state.own.as_ref().is_some_and(|own| own.profile.vote == Vote::Never);
+        let works = answer.leads() && (answer.view.members.len() > 1 || only_observes);
+        if works && is_isolated && state.confirmed.is_none() {
+            state.count_refusal(reason);
+        }
+    }
+}
+
+impl Introductions {
+    pub(super) fn new(own: Option<Report>, image: &Image) -> Self {
+        let mut addresses = Addresses::default();
+        addresses.follow(image);
+        Self { own, addresses, ..Self::default() }
+    }
+
+    fn count_refusal(&mut self, reason: String) {
+        self.refusals += 1;
+        if self.refusals >= REFUSALS_MAX {
+            self.failure = Some(reason);
+        }
+    }
+}

@@ -1,0 +1,241 @@
+//! Members that come, go and change their vote.
+
+use super::SEEDS;
+use super::cluster::{CALM, Cluster, Event, Weather};
+use crate::core::{Core, CoreOptions, Refusal, Restored, SnapshotEvery, node_of};
+use crate::first_start::{FolderRecord, Report, Stage, VoterFolder};
+use crate::recovery::{EPOCH_JUMP, PRODUCER_ID_JUMP, Recovery};
+use crate::storage::Storage;
+use headwater_log::Fate;
+use headwater_metadata::command::{Command, CommandReply, InitializeCluster, VoterKey};
+use headwater_metadata::decide::Policy;
+use headwater_metadata::image::Vote;
+use headwater_types::{ErrorCode, SplitMix64, Uuid};
+use std::path::Path;
+use std::sync::Arc;
+
+fn key(id: u64) -> VoterKey {
+    VoterKey { node: node_of(id), directory: Uuid([id as u8; 16]) }
+}
+
+fn decide(cluster: &mut Cluster, command: &Command) -> Result<CommandReply, ErrorCode> {
+    cluster.command(command);
+    cluster.run_for(1_500);
+    cluster.outcome.take().unwrap().map_err(|error| error.code)
+}
+
+fn voters(cluster: &Cluster) -> Vec<u64> {
+    let voters = cluster.driver(cluster.leader().unwrap()).quorum().voters;
+    voters.iter().map(|voter| voter.node().0 as u64 + 1).collect()
+}
+
+fn calm(voters: u64, nodes: u64) -> Cluster {
+    let mut cluster = Cluster::growing(voters, nodes, 1, CALM);
+    cluster.run_for(1_000);
+    while !cluster.all_vote() {
+        cluster.run_for(100);
+    }
+    cluster.run_for(1_000);
+    cluster
+}
+
+fn restored(cluster: &Cluster, id: u64) -> Restored {
+    let disk = cluster.machines[&id].disk.crash(|_| Fate::Kept);
+    Storage::open(Arc::new(disk), Path::new("/data"), 0).unwrap().restored
+}
+
+/// The options of the only first voter.
+fn first_voter() -> CoreOptions {
+    let initialize = InitializeCluster { cluster_id: "c".into(), features: Vec::new() };
+    CoreOptions {
+        raft_id: 1,
+        voters: vec![1],
+        seed: 0,
+        initialize,
+        policy: Policy::free(),
+        snapshot_every: SnapshotEvery::default(),
+    }
+}
+
+#[test]
+fn voters_change_while_leaders_change() {
+    let mut changes = 0;
+    for seed in 0..SEEDS {
+        println!("seed {seed}");
+        let mut random = SplitMix64::new(seed);
+        let weather = Weather { lost: 30, repeated: 30, late: 20, faults: true };
+        let nodes = 3 + seed % 3;
+        let mut cluster = Cluster::growing(1 + seed % 2 * 2, nodes, seed, weather);
+        for _ in 0..100 {
+            cluster.run_for(random.draw() % 600);
+            changes += usize::from(cluster.outcome.take() == Some(Ok(CommandReply::Done)));
+            let Some(leader) = cluster.leader() else { continue };
+            for _ in 0..2 {
+                let id = 1 + random.draw() % nodes;
+                let change = if voters(&cluster).contains(&id) {
+                    Command::RemoveVoter
+                } else {
+                    Command::AddVoter
+                };
+                cluster.command(&change(key(id)));
+            }
+            cluster.run_for(random.draw() % 60);
+            match random.draw() % 8 {
+                0 => {
+                    cluster.cut_power(leader);
+                    cluster.after(random.draw() % 2_000, Event::Start(leader));
+                }
+                1 => cluster.with(leader, |driver, _| _ = driver.hand_over()),
+                _ => {}
+            }
+        }
+        cluster.make_peace();
+    }
+    assert!(changes > 20, "only {changes} changes were made");
+}
+
+#[test]
+fn operators_add_and_remove_voters() {
+    let cluster = &mut Cluster::growing(1, 3, 1, CALM);
+    cluster.machines.get_mut(&2).unwrap().profile.vote = Vote::OnRequest;
+    cluster.machines.get_mut(&3).unwrap().profile.vote = Vote::Never;
+    cluster.run_for(3_000);
+    assert_eq!(voters(cluster), [1]);
+    let other_folder = |id| VoterKey { directory: Uuid([9; 16]), ..key(id) };
+    for (command, error) in [
+        (Command::AddVoter(key(1)), ErrorCode::DuplicateVoter),
+        (Command::AddVoter(other_folder(2)), ErrorCode::InvalidRequest),
+        (Command::AddVoter(key(3)), ErrorCode::InvalidRequest),
+        (Command::AddVoter(key(4)), ErrorCode::InvalidRequest),
+        (Command::RemoveVoter(key(1)), ErrorCode::InvalidRequest),
+        (Command::RemoveVoter(other_folder(1)), ErrorCode::VoterNotFound),
+        (Command::RemoveVoter(key(2)), ErrorCode::VoterNotFound),
+    ] {
+        assert_eq!(decide(cluster, &command), Err(error), "{command:?}");
+    }
+    cluster.cut_power(2);
+    cluster.run_for(1_500);
+    assert_eq!(decide(cluster, &Command::AddVoter(key(2))), Err(ErrorCode::RequestTimedOut));
+    // The judge checks that the sole voter sends nothing before its new term is durable.
+    cluster.cut_power(1);
+    cluster.machines.get_mut(&1).unwrap().stalled_until_ms = cluster.now_ms + 500;
+    (1..=2).for_each(|id| cluster.after(0, Event::Start(id)));
+    cluster.run_for(2_000);
+    assert_eq!(decide(cluster, &Command::AddVoter(key(2))), Ok(CommandReply::Done));
+    assert_eq!(decide(cluster, &Command::RemoveVoter(key(1))), Ok(CommandReply::Done));
+    cluster.make_peace();
+    assert_eq!(voters(cluster), [2], "the settings of node 1 do not bring it back");
+}
+
+#[test]
+fn a_removal_that_leaves_no_living_majority_is_refused() {
+    let cluster = &mut calm(1, 3);
+    cluster.cut_power(3);
+    cluster.run_for(1_500);
+    assert_eq!(decide(cluster, &Command::RemoveVoter(key(2))), Err(ErrorCode::InvalidRequest));
+    assert_eq!(decide(cluster, &Command::RemoveVoter(key(3))), Ok(CommandReply::Done));
+}
+
+#[test]
+fn a_node_id_stays_with_its_living_owner() {
+    let cluster = &mut calm(1, 3);
+    let twin = cluster.newcomer(2, Uuid([9; 16]));
+    let mut copy = cluster.introduce(2, &twin).unwrap();
+    copy.view.leader = None;
+    for _ in 0..300 {
+        cluster.run_for(7);
+        for report in [&twin, &copy] {
+            let refusal = cluster.introduce(1, report).unwrap().refusal;
+            assert!(matches!(refusal, Some(Refusal::InUse(_))), "{refusal:?}");
+        }
+    }
+    assert!(cluster.all_vote());
+}
+
+#[test]
+fn an_unfit_node_does_not_replace_a_dead_voter() {
+    let cluster = &mut calm(1, 3);
+    cluster.cut_power(3);
+    cluster.run_for(2_000);
+    let mut refusal = |change: fn(&mut Report)| {
+        let mut report = cluster.newcomer(3, Uuid([9; 16]));
+        change(&mut report);
+        let answer = cluster.introduce(1, &report).unwrap();
+        cluster.run_for(500);
+        assert!(cluster.all_vote());
+        answer.refusal
+    };
+    assert!(matches!(refusal(|one| one.profile.version_max = 1), Some(Refusal::Unfit(_))));
+    assert!(matches!(refusal(|one| one.profile.vote = Vote::Never), Some(Refusal::Unfit(_))));
+    refusal(|one| one.profile.cluster_id = Some("other".into()));
+}
+
+#[test]
+fn a_grown_node_does_not_lead_alone_when_its_commit_index_lags() {
+    let mut restored = restored(&calm(1, 3), 1);
+    assert_eq!(restored.snapshot.voters, [1]);
+    restored.hard_state.commit = 0;
+    let mut core = Core::<()>::new(first_voter(), restored).unwrap();
+    core.poll(&mut Vec::new()).unwrap();
+    assert_eq!(core.quorum().leader, None);
+}
+
+#[test]
+fn a_voter_whose_log_was_cut_does_not_start() {
+    let mut restored = restored(&calm(1, 3), 1);
+    restored.entries.truncate(restored.entries.len() - 3);
+    let error = Core::<()>::new(first_voter(), restored).unwrap_err();
+    assert!(error.to_string().contains("was committed"), "{error}");
+}
+
+#[test]
+fn a_member_without_its_record_is_no_cluster_of_one() {
+    // These machines never write the file `voter-set`.
+    let open = |nodes| {
+        let disk = calm(1, nodes).machines[&1].disk.crash(|_| Fate::Kept);
+        VoterFolder::open(
+            Arc::new(disk),
+            Path::new("/data"),
+            node_of(1),
+            (Uuid([5; 16]), "new".into()),
+        )
+    };
+    assert!(matches!(open(1).unwrap().1.stage, Stage::Committed(set) if set.cluster_id == "c"));
+    assert!(open(3).unwrap_err().to_string().contains("has lost its file voter-set"));
+}
+
+#[test]
+fn a_survivor_goes_on_with_counters_ahead_and_without_the_old_quorum() {
+    let cluster = &mut calm(3, 3);
+    let before = Arc::clone(cluster.driver(1).image());
+    cluster.cut_power(1);
+    let (disk, folder) =
+        (cluster.machines[&1].disk.clone(), Path::new("/data/__cluster_metadata-0"));
+    let record = cluster.first.membership(node_of(1), key(1).directory).report.unwrap().record;
+    record.save(&disk, folder).unwrap();
+    let recovery = Recovery::open(Arc::new(disk.clone()), Path::new("/data"), 0).unwrap();
+    recovery.carry_out(node_of(1), 0).unwrap();
+    let Stage::Committed(set) = FolderRecord::load(&disk, folder).unwrap().unwrap().stage else {
+        panic!()
+    };
+    cluster.first = set;
+    // The old majority goes on, and its messages reach the survivor.
+    cluster.cut.extend([(1, 2), (1, 3)]);
+    cluster.after(0, Event::Start(1));
+    cluster.run_for(4_000);
+    assert_eq!(voters(cluster), [1]);
+    let after = cluster.driver(1).image();
+    assert_eq!(after.next_producer_id(), before.next_producer_id() + PRODUCER_ID_JUMP);
+    assert_eq!(after.last_broker_epoch(), before.last_broker_epoch() + i64::from(EPOCH_JUMP));
+    assert!(before.topic_count() > 0 && after.topic_count() > before.topic_count());
+    for topic in before.topics() {
+        let (_, partition) = after.topic(topic.id).unwrap().partitions().next().unwrap();
+        assert_eq!((partition.leader_epoch.0, partition.partition_epoch), (EPOCH_JUMP, EPOCH_JUMP));
+    }
+    let question = cluster.driver(1).question().unwrap();
+    cluster.with(2, |driver, world| {
+        driver.answer_to(&question);
+        let error = driver.work(world).unwrap_err();
+        assert!(error.to_string().contains("recovered without this node"), "{error}");
+    });
+}

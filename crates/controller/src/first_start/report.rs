@@ -1,0 +1,202 @@
+//! The report with which nodes introduce themselves to each other.
+
+use super::{FolderRecord, Stage, VoterSet};
+use crate::core::{MEMBERS_MAX, Refusal, raft_id_of_folder};
+use crate::generated::controller::{ControllerAddress, VoterReport};
+use headwater_metadata::image::{Endpoint, MemberImage, Vote};
+use headwater_metadata::record::MemberRecord;
+use headwater_metadata::version;
+use headwater_types::{BrokerId, DirectoryId};
+use prost::Message as _;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Bytes of a profile, an address, a cluster id or a reason.
+const FIELD_BYTES_MAX: usize = 2_000;
+
+/// A node gives up after so many answers in a row that say that its node id is in use: about five seconds.
+pub(crate) const REFUSALS_MAX: usize = 25;
+
+/// A node's report about itself and its quorum.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Report {
+    /// The node.
+    pub node: BrokerId,
+    /// The voters with which it would begin a cluster, itself included. Empty if it would not, or does not know them yet.
+    pub listed: BTreeSet<BrokerId>,
+    /// The record of its folder.
+    pub record: FolderRecord,
+    /// Its settings.
+    pub profile: Profile,
+    /// Its quorum; empty before its first start is over.
+    pub view: View,
+    /// In a leader's answer: why the asking node is not confirmed as a member.
+    pub refusal: Option<Refusal>,
+}
+
+/// The settings of a node that matter to its quorum.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Profile {
+    /// The `directory.id` of `metadata.log.dir`. If it is zero, the id of the metadata folder stands in.
+    pub directory: DirectoryId,
+    /// Where others reach its controller.
+    pub endpoint: Option<Endpoint>,
+    /// Whether it is a broker.
+    pub is_broker: bool,
+    /// Whether it wants to vote.
+    pub vote: Vote,
+    /// The highest level of `headwater.version` that it supports.
+    pub version_max: i16,
+    /// The cluster to which its log folders belong, if they name one. The node joins no other.
+    pub cluster_id: Option<String>,
+}
+
+impl Default for Profile {
+    /// A broker and voter that tells no address.
+    fn default() -> Self {
+        Self {
+            directory: DirectoryId::ZERO,
+            endpoint: None,
+            is_broker: true,
+            vote: Vote::Wanted,
+            version_max: version::SUPPORTED.max_level,
+            cluster_id: None,
+        }
+    }
+}
+
+/// A quorum as one node knows it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct View {
+    /// The node's term.
+    pub term: u64,
+    /// The Raft id of the leader that it hears.
+    pub leader: Option<u64>,
+    /// The last entry that it has applied.
+    pub applied: u64,
+    /// The Raft ids of the members.
+    pub members: BTreeSet<u64>,
+    /// `host:port` of the controllers.
+    pub controllers: BTreeMap<BrokerId, String>,
+}
+
+impl Report {
+    /// The report of a node that knows no quorum.
+    pub fn new(node: BrokerId, record: FolderRecord, profile: Profile) -> Self {
+        Self {
+            node,
+            listed: BTreeSet::new(),
+            record,
+            profile,
+            view: View::default(),
+            refusal: None,
+        }
+    }
+
+    /// The Raft id that the folder has or will have as a member of a quorum that exists. `None` if it is about to
+    /// begin one.
+    pub fn raft_id(&self) -> Option<u64> {
+        match &self.record.stage {
+            Stage::Empty => Some(raft_id_of_folder(self.node, self.record.folder)),
+            Stage::Committed(set) => Some(set.raft_id(self.node, self.record.folder)),
+            Stage::Prepared(_) => None,
+        }
+    }
+
+    /// The first voters of the node's quorum, if it has one.
+    pub(crate) fn quorum(&self) -> Option<&VoterSet> {
+        match &self.record.stage {
+            Stage::Committed(set) => Some(set),
+            Stage::Empty | Stage::Prepared(_) => None,
+        }
+    }
+
+    /// Whether the node leads its quorum.
+    pub(crate) fn leads(&self) -> bool {
+        self.view.leader.is_some() && self.view.leader == self.raft_id()
+    }
+
+    /// The node as the metadata should describe it.
+    pub(crate) fn member(&self, raft_id: u64) -> MemberImage {
+        let Profile { directory, is_broker, vote, version_max, .. } = self.profile;
+        let directory = if directory.is_zero() { self.record.folder } else { directory };
+        let endpoint = self.profile.endpoint.clone();
+        MemberImage { node: self.node, raft_id, directory, endpoint, is_broker, vote, version_max }
+    }
+
+    /// The report as bytes.
+    pub fn encode(&self) -> Vec<u8> {
+        self.to_wire().encode_to_vec()
+    }
+
+    /// Reads a report; `None` if the bytes are none.
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        Self::from_wire(VoterReport::decode(bytes).ok()?)
+    }
+
+    pub(crate) fn to_wire(&self) -> VoterReport {
+        let controllers = self
+            .view
+            .controllers
+            .iter()
+            .map(|(node, address)| ControllerAddress { node_id: node.0, address: address.clone() });
+        VoterReport {
+            listed: self.listed.iter().map(|node| node.0).collect(),
+            record: self.record.encode(),
+            members: self.view.members.iter().copied().collect(),
+            profile: self.member(0).to_record().encode_to_vec().into(),
+            cluster_id: self.profile.cluster_id.clone(),
+            term: self.view.term,
+            leader: self.view.leader.unwrap_or(0),
+            applied: self.view.applied,
+            controllers: controllers.collect(),
+            refusal: match self.refusal {
+                None => 0,
+                Some(Refusal::Wait(_)) => 1,
+                Some(Refusal::InUse(_)) => 2,
+                Some(Refusal::Unfit(_)) => 3,
+            },
+            reason: self.refusal.as_ref().map(ToString::to_string).unwrap_or_default(),
+        }
+    }
+
+    pub(crate) fn from_wire(wire: VoterReport) -> Option<Self> {
+        let counts = [wire.listed.len(), wire.members.len(), wire.controllers.len()];
+        let texts = wire.controllers.iter().map(|one| &one.address).chain(&wire.cluster_id);
+        let mut sizes = texts.map(String::len).chain([wire.profile.len(), wire.reason.len()]);
+        if counts.iter().any(|count| *count > MEMBERS_MAX)
+            || sizes.any(|size| size > FIELD_BYTES_MAX)
+        {
+            return None;
+        }
+        let MemberImage { node, directory, endpoint, is_broker, vote, version_max, .. } =
+            MemberImage::from_record(&MemberRecord::decode(wire.profile).ok()?).ok()?;
+        let controllers =
+            wire.controllers.into_iter().map(|one| (BrokerId(one.node_id), one.address));
+        Some(Self {
+            node,
+            listed: wire.listed.into_iter().map(BrokerId).collect(),
+            record: FolderRecord::decode(wire.record)?,
+            profile: Profile {
+                directory,
+                endpoint,
+                is_broker,
+                vote,
+                version_max,
+                cluster_id: wire.cluster_id,
+            },
+            view: View {
+                term: wire.term,
+                leader: (wire.leader != 0).then_some(wire.leader),
+                applied: wire.applied,
+                members: wire.members.into_iter().collect(),
+                controllers: controllers.collect(),
+            },
+            refusal: match wire.refusal {
+                0 => None,
+                2 => Some(Refusal::InUse(wire.reason)),
+                3 => Some(Refusal::Unfit(wire.reason)),
+                _ => Some(Refusal::Wait(wire.reason)),
+            },
+        })
+    }
+}

@@ -1,0 +1,149 @@
+//! Makes one survivor the only voter of a quorum that has lost its majority.
+//!
+//! The lost voters may have committed decisions that the survivor lacks. Brokers and producers may hold epochs and ids
+//! from them, so all counters jump ahead. The new quorum has another name in its messages, so that no old member can
+//! mix its log with the new one.
+
+use crate::core::{CoreError, SnapshotMark, raft_id_of};
+use crate::first_start::{FolderRecord, RecordError, Stage, Voter, VoterSet};
+use crate::storage::{METADATA_TOPIC, Opened, Storage, StorageError};
+use headwater_log::Disk;
+use headwater_metadata::image::{Image, ImageBuilder};
+use headwater_metadata::record::Kind;
+use headwater_metadata::version;
+use headwater_types::{BrokerId, Uuid};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// How far the term, the metadata offset and all leader, partition and broker epochs jump.
+pub const EPOCH_JUMP: i32 = 1_000_000;
+
+/// How far producer ids jump.
+pub const PRODUCER_ID_JUMP: i64 = 1_000_000_000_000;
+
+/// A quorum cannot be recovered from a folder.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum RecoveryError {
+    /// The folder has no metadata of a quorum.
+    #[error("{} holds no metadata of a quorum", .0.display())]
+    NoQuorum(PathBuf),
+    /// A counter is too close to the end of its range.
+    #[error("an epoch or a producer id is too large to jump ahead")]
+    Exhausted,
+    /// The folder's record cannot be used.
+    #[error(transparent)]
+    Record(#[from] RecordError),
+    /// The log or a snapshot cannot be used.
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    /// The metadata cannot be read.
+    #[error(transparent)]
+    Core(#[from] CoreError),
+}
+
+/// The metadata of a survivor, before anything is changed. The caller must keep the node from running.
+#[derive(Debug)]
+pub struct Recovery {
+    disk: Arc<dyn Disk>,
+    storage: Storage,
+    folder: Uuid,
+    cluster_id: String,
+    image: Image,
+    term: u64,
+    last_index: u64,
+    committed_index: u64,
+}
+
+impl Recovery {
+    /// Reads the metadata folder within a log folder.
+    ///
+    /// # Errors
+    /// The folder belongs to no quorum, is damaged, or is newer than this program.
+    pub fn open(
+        disk: Arc<dyn Disk>,
+        log_folder: &Path,
+        now_ms: i64,
+    ) -> Result<Self, RecoveryError> {
+        let path = log_folder.join(format!("{METADATA_TOPIC}-0"));
+        let Some(FolderRecord { folder, stage: Stage::Committed(set), .. }) =
+            FolderRecord::load(&*disk, &path)?
+        else {
+            return Err(RecoveryError::NoQuorum(path));
+        };
+        let Opened { storage, restored, .. } =
+            Storage::open(Arc::clone(&disk), log_folder, now_ms)?;
+        let image = restored.replay()?;
+        let cluster_id = image.cluster_id().ok_or(RecoveryError::NoQuorum(path))?.to_string();
+        let (level, supported) =
+            (image.feature_level(version::FEATURE), version::SUPPORTED.max_level);
+        if level > supported {
+            return Err(CoreError::Newer { level, supported }.into());
+        }
+        let term = restored.hard_state.term.max(set.recovered_term);
+        let (last_index, committed_index) = (restored.last_index(), restored.committed_index());
+        Ok(Self { disk, storage, folder, cluster_id, image, term, last_index, committed_index })
+    }
+
+    /// The survivor's metadata. It includes the entries that are not known to be committed, because they may be.
+    pub fn image(&self) -> &Image {
+        &self.image
+    }
+
+    /// The number of entries that are not known to be committed.
+    pub fn unconfirmed_entries(&self) -> u64 {
+        self.last_index - self.committed_index
+    }
+
+    /// Makes `node` the only voter. If this is interrupted, the node refuses to start until it is repeated.
+    ///
+    /// # Errors
+    /// A counter cannot jump, or the disk fails.
+    pub fn carry_out(self, node: BrokerId, now_ms: i64) -> Result<(), RecoveryError> {
+        let Self { disk, mut storage, folder, cluster_id, image, term, last_index, .. } = self;
+        let jump = |number: u64| {
+            let jumped =
+                i32::try_from(number).ok().and_then(|number| number.checked_add(EPOCH_JUMP));
+            jumped.map(|number| u64::from(number.unsigned_abs())).ok_or(RecoveryError::Exhausted)
+        };
+        let (index, term) = (jump(last_index)?, jump(term)?);
+        let mut jumped = ImageBuilder::new(&Image::default());
+        for kind in image.to_records().filter_map(|record| record.kind) {
+            if !matches!(kind, Kind::Member(_)) {
+                let record = jump_ahead(kind).ok_or(RecoveryError::Exhausted)?.into();
+                jumped.apply(&record).map_err(|error| CoreError::Apply { index, error })?;
+            }
+        }
+        // The record goes first, because the new log must never be sent under the old name.
+        let set = VoterSet {
+            cluster_id: cluster_id.clone(),
+            voters: vec![Voter { node, folder }],
+            recovered_term: term,
+        };
+        FolderRecord { folder, cluster_id, stage: Stage::Committed(set) }
+            .save(&*disk, storage.folder())?;
+        // The next start finds a snapshot beyond the end of the log, and begins the log behind it.
+        let mark =
+            SnapshotMark { index, term, voters: vec![raft_id_of(node)], learners: Vec::new() };
+        storage.prepare_snapshot(mark, Arc::new(jumped.finish(image.position())), now_ms)?.run()?;
+        Ok(storage.close()?)
+    }
+}
+
+/// A record of a snapshot with its counters ahead. `None` if one would overflow.
+fn jump_ahead(mut kind: Kind) -> Option<Kind> {
+    match &mut kind {
+        Kind::Partition(partition) => {
+            partition.leader_epoch = partition.leader_epoch.checked_add(EPOCH_JUMP)?;
+            partition.partition_epoch = partition.partition_epoch.checked_add(EPOCH_JUMP)?;
+        }
+        Kind::BrokerEpoch(epochs) => {
+            epochs.last_epoch = epochs.last_epoch.checked_add(EPOCH_JUMP.into())?
+        }
+        Kind::ProducerIds(ids) => {
+            ids.next_producer_id = ids.next_producer_id.checked_add(PRODUCER_ID_JUMP)?
+        }
+        _ => {}
+    }
+    Some(kind)
+}

@@ -1,0 +1,200 @@
+//! The way into a controller: a queue with bounds, and the count of all input that was refused.
+
+use super::handle::{Request, Shared, lock};
+use crate::core::overloaded;
+use crate::driver::EndedJob;
+use crate::first_start::Report;
+use crate::grpc::{
+    CommandRequest, CommandResponse, FollowRequest, HeartbeatRequest, HeartbeatResponse,
+    MESSAGE_BYTES_MAX, MetadataChunk, MetadataRequest, RaftMessage, Reply, Service, SnapshotChunk,
+    SnapshotRequest, VoterReport,
+};
+use crate::sessions::Heartbeat;
+use headwater_metadata::command::{CommandError, encode_outcome};
+use headwater_types::{BrokerId, EndOffset};
+use prost::Message as _;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tonic::Status;
+
+/// Inputs of all peers that may wait for the controller.
+const INPUTS_MAX: usize = 4_096;
+
+/// Bytes of the Raft messages and commands among them.
+const INPUT_BYTES_MAX: usize = 4 * MESSAGE_BYTES_MAX;
+
+/// Bytes of a request for a snapshot or for messages. The largest names every member.
+const REQUEST_BYTES_MAX: usize = 32 * 1024;
+
+/// Characters of a refusal's detail in the log, because it may quote a peer.
+const DETAIL_CHARS_MAX: usize = 300;
+
+/// How often input of peers was refused, by reason.
+#[derive(Debug, Default)]
+pub(super) struct Refused(Mutex<BTreeMap<&'static str, u64>>);
+
+impl Refused {
+    /// Counts a refusal. Only the first one of each reason is logged.
+    pub(super) fn note(&self, reason: &'static str, detail: impl std::fmt::Display) {
+        let mut counts = lock(&self.0);
+        let count = counts.entry(reason).or_default();
+        *count += 1;
+        if *count == 1 {
+            let detail: String = detail.to_string().chars().take(DETAIL_CHARS_MAX).collect();
+            tracing::warn!(
+                reason,
+                detail,
+                "the controller refused input of a peer; further cases are only counted"
+            );
+        }
+    }
+
+    pub(super) fn total(&self) -> u64 {
+        lock(&self.0).values().sum()
+    }
+}
+
+/// Input from a controller's peers and its disk. A permit stands for the bytes of its input.
+pub(super) enum Input {
+    /// A Raft message.
+    Message(RaftMessage, OwnedSemaphorePermit),
+    /// An observer without a listener wants its Raft messages.
+    Follow(FollowRequest, mpsc::Sender<Result<RaftMessage, Status>>),
+    /// A peer wants a piece of a snapshot.
+    Request(SnapshotRequest, mpsc::Sender<Result<SnapshotChunk, Status>>),
+    /// A piece of a snapshot that this node asked for, and the Raft id of its sender.
+    Piece(u64, SnapshotChunk),
+    /// A node introduces itself.
+    Introduced(Box<Report>, Reply<VoterReport>),
+    /// Another node forwards a command.
+    Command(CommandRequest, Reply<CommandResponse>, OwnedSemaphorePermit),
+    /// The node to which this one forwarded a command did not take it.
+    NotTaken(Request),
+    /// A broker's heartbeat has come to this node as the active controller.
+    Heartbeat(Heartbeat, Reply<HeartbeatResponse>),
+    /// The controller port at this address has refused a connection.
+    Refused(String),
+    /// The client port of the broker with this Raft id has refused a connection.
+    BrokerGone(u64),
+    /// The answer of the controller at an address to this node's introduction.
+    Report(String, Box<Report>),
+    /// Disk work has ended.
+    Ended(EndedJob),
+}
+
+/// Puts what the server receives into the controller's queue.
+#[derive(Clone)]
+pub(super) struct Gate {
+    pub(super) inputs: mpsc::Sender<Input>,
+    bytes: Arc<Semaphore>,
+    shared: Arc<Shared>,
+}
+
+impl Gate {
+    pub(super) fn open(shared: Arc<Shared>) -> (Self, mpsc::Receiver<Input>) {
+        let (inputs, receiver) = mpsc::channel(INPUTS_MAX);
+        (Self { inputs, bytes: Arc::new(Semaphore::new(INPUT_BYTES_MAX)), shared }, receiver)
+    }
+
+    /// Reserves room for an input of so many bytes.
+    fn reserve(&self, bytes: usize) -> Option<(mpsc::Permit<'_, Input>, OwnedSemaphorePermit)> {
+        let bytes = Arc::clone(&self.bytes)
+            .try_acquire_many_owned(u32::try_from(bytes).unwrap_or(u32::MAX));
+        let room = self.inputs.try_reserve().ok().zip(bytes.ok());
+        if room.is_none() && !self.inputs.is_closed() {
+            self.shared.refused.note("flood", "too much input waits");
+        }
+        room
+    }
+
+    /// Queues a small input. Without room its answer ends, and the peer asks again.
+    fn offer(&self, input: Input) {
+        if let Some((place, _)) = self.reserve(0) {
+            place.send(input);
+        }
+    }
+}
+
+impl Service for Gate {
+    fn raft_message(&self, message: RaftMessage) -> bool {
+        let Some((place, bytes)) = self.reserve(message.encoded_len()) else { return false };
+        place.send(Input::Message(message, bytes));
+        true
+    }
+
+    fn malformed(&self, status: &Status) {
+        self.shared.refused.note("malformed", status.message());
+    }
+
+    fn follow(&self, request: FollowRequest, out: mpsc::Sender<Result<RaftMessage, Status>>) {
+        match request.encoded_len() <= REQUEST_BYTES_MAX {
+            true => self.offer(Input::Follow(request, out)),
+            false => self.shared.refused.note("malformed", "a request for messages"),
+        }
+    }
+
+    fn snapshot(&self, request: SnapshotRequest, out: mpsc::Sender<Result<SnapshotChunk, Status>>) {
+        match request.encoded_len() <= REQUEST_BYTES_MAX {
+            true => self.offer(Input::Request(request, out)),
+            false => self.shared.refused.note("malformed", "a request for a snapshot"),
+        }
+    }
+
+    fn introduce(&self, report: VoterReport, reply: Reply<VoterReport>) {
+        match Report::from_wire(report) {
+            Some(report) => self.offer(Input::Introduced(Box::new(report), reply)),
+            None => self.shared.refused.note("malformed", "an introduction"),
+        }
+    }
+
+    fn register(&self, _: CommandRequest, reply: Reply<CommandResponse>) {
+        let _ = reply.send(Err(Status::unimplemented("brokers register by Submit")));
+    }
+
+    fn heartbeat(&self, request: HeartbeatRequest, reply: Reply<HeartbeatResponse>) {
+        let heartbeat = Heartbeat {
+            broker: BrokerId(request.broker_id),
+            epoch: request.broker_epoch,
+            applied: EndOffset(request.applied_offset),
+        };
+        self.offer(Input::Heartbeat(heartbeat, reply));
+    }
+
+    fn submit(&self, request: CommandRequest, reply: Reply<CommandResponse>) {
+        match self.reserve(request.encoded_len()) {
+            Some((place, bytes)) => place.send(Input::Command(request, reply, bytes)),
+            None => refuse(reply, overloaded()),
+        }
+    }
+
+    fn metadata(&self, _: MetadataRequest, out: mpsc::Sender<Result<MetadataChunk, Status>>) {
+        let _ = out.try_send(Err(Status::unimplemented("observers copy the metadata by Follow")));
+    }
+}
+
+/// Answers a forwarded command that was not taken.
+pub(super) fn refuse(reply: Reply<CommandResponse>, error: CommandError) {
+    let outcome = encode_outcome(&Err(error)).into();
+    let _ = reply.send(Ok(CommandResponse { reply: outcome, ..Default::default() }));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::grpc::RaftEntry;
+
+    #[test]
+    fn a_flood_is_refused_and_counted_until_there_is_room() {
+        let shared = Arc::new(Shared::default());
+        let (gate, mut inputs) = Gate::open(Arc::clone(&shared));
+        let entry = RaftEntry { data: vec![0; INPUT_BYTES_MAX / 100].into(), ..Default::default() };
+        let large = RaftMessage { entries: vec![entry], ..Default::default() };
+        assert_eq!((0..110).filter(|_| gate.raft_message(large.clone())).count(), 99);
+        assert_eq!(shared.refused.total(), 11);
+        drop(inputs.try_recv());
+        assert!(gate.raft_message(large));
+        let small = (0..INPUTS_MAX).filter(|_| gate.raft_message(RaftMessage::default()));
+        assert_eq!(small.count(), INPUTS_MAX - 99);
+    }
+}
