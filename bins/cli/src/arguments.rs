@@ -3,7 +3,7 @@
 use crate::client_settings::ClientSettings;
 use crate::commands::{
     cluster, completions, config, consume, dev, generate, group, log, manual, partition, perf,
-    produce, profile, topic,
+    produce, profile, quorum, topic,
 };
 use crate::time::parse_duration;
 use clap::{Arg, Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
@@ -105,6 +105,9 @@ pub enum Command {
     /// Describe the cluster, check its health, and take nodes out
     #[command(subcommand)]
     Cluster(cluster::Command),
+    /// Describe the metadata quorum, change its voters, and recover it
+    #[command(subcommand)]
+    Quorum(quorum::Command),
     /// Write records: lines, JSON lines or whole files
     Produce(produce::Produce),
     /// Read records and print them

@@ -13,6 +13,7 @@ pub mod partition;
 pub mod perf;
 pub mod produce;
 pub mod profile;
+pub mod quorum;
 pub mod topic;
 
 use crate::arguments::{Arguments, Command};
@@ -31,6 +32,7 @@ pub fn run(arguments: Arguments) -> Result<(), Failures> {
         Command::Config(command) => config::run(&global()?, command),
         Command::Group(command) => group::run(&global()?, command),
         Command::Cluster(command) => cluster::run(&global()?, command),
+        Command::Quorum(command) => quorum::run(&given, command),
         Command::Produce(command) => command.run(&global()?),
         Command::Consume(command) => command.run(&global()?),
         Command::Perf(command) => perf::run(&global()?, command),

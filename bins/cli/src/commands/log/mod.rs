@@ -12,11 +12,13 @@ mod entry;
 mod files;
 mod format;
 mod indexes;
-mod offline;
+pub mod offline;
 mod recover;
 mod repair;
 mod sink;
 mod verify;
+
+pub use adopt::lock;
 
 use crate::arguments::Global;
 use crate::exit::Failures;

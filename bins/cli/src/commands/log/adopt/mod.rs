@@ -8,7 +8,9 @@ mod locks;
 mod metadata;
 mod plan;
 
-use self::locks::{lock, lock_for_reading, lock_sources};
+pub use locks::lock;
+
+use self::locks::{lock_for_reading, lock_sources};
 use self::metadata::Metadata;
 use self::plan::{Found, How, OpenTransaction, TopicPlan, Wanted};
 use super::offline::{self, Offline};
