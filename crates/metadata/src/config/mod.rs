@@ -31,6 +31,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod topic;
+mod typed;
 
 pub use broker::BrokerConfig;
 pub use describe::{

@@ -7,6 +7,7 @@
 use super::layers::{Layers, Overrides, default_value};
 use super::spec::Value;
 use super::table::ConfigTable;
+use super::typed::{Source, Typed, typed_config};
 
 /// What happens to data as it ages; `cleanup.policy`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -65,80 +66,59 @@ pub enum RecordValidation {
     Full,
 }
 
-/// Every config of one topic, as it is in force. Times in ms, sizes in bytes.
-#[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
-pub struct TopicConfig {
-    /// `cleanup.policy`; neither means that data is kept forever.
-    pub cleanup_policy: CleanupPolicy,
-    /// `compression.type`.
-    pub compression_type: CompressionType,
-    /// `compression.gzip.level`; -1 is the codec's own default.
-    pub compression_gzip_level: i32,
-    /// `compression.lz4.level`.
-    pub compression_lz4_level: i32,
-    /// `compression.zstd.level`.
-    pub compression_zstd_level: i32,
-    /// `delete.retention.ms`: how long a tombstone stays readable.
-    pub delete_retention_ms: i64,
-    /// `file.delete.delay.ms`.
-    pub file_delete_delay_ms: i64,
-    /// `flush.messages`.
-    pub flush_messages: i64,
-    /// `flush.ms`.
-    pub flush_ms: i64,
-    /// `follower.replication.throttled.replicas`.
-    pub follower_replication_throttled_replicas: Vec<String>,
-    /// `index.interval.bytes`.
-    pub index_interval_bytes: i32,
-    /// `leader.replication.throttled.replicas`.
-    pub leader_replication_throttled_replicas: Vec<String>,
-    /// `local.retention.bytes`; -2 follows `retention.bytes`.
-    pub local_retention_bytes: i64,
-    /// `local.retention.ms`; -2 follows `retention.ms`.
-    pub local_retention_ms: i64,
-    /// `max.compaction.lag.ms`.
-    pub max_compaction_lag_ms: i64,
-    /// `max.message.bytes`: the largest batch, as stored, with its 12 bytes of log overhead.
-    pub max_message_bytes: i32,
-    /// `message.timestamp.after.max.ms`: how far ahead of the broker's clock a record may be.
-    pub message_timestamp_after_max_ms: i64,
-    /// `message.timestamp.before.max.ms`: how far behind.
-    pub message_timestamp_before_max_ms: i64,
-    /// `message.timestamp.type`.
-    pub message_timestamp_type: TimestampType,
-    /// `min.cleanable.dirty.ratio`, 0 to 1.
-    pub min_cleanable_dirty_ratio: f64,
-    /// `min.compaction.lag.ms`.
-    pub min_compaction_lag_ms: i64,
-    /// `min.insync.replicas`.
-    pub min_insync_replicas: i32,
-    /// `preallocate`.
-    pub preallocate: bool,
-    /// `remote.log.copy.disable`.
-    pub remote_log_copy_disable: bool,
-    /// `remote.log.delete.on.disable`.
-    pub remote_log_delete_on_disable: bool,
-    /// `remote.storage.enable`.
-    pub remote_storage_enable: bool,
-    /// `retention.bytes`; -1 keeps everything.
-    pub retention_bytes: i64,
-    /// `retention.ms`; -1 keeps everything.
-    pub retention_ms: i64,
-    /// `segment.bytes`, or `internal.segment.bytes` where that is set.
-    pub segment_bytes: i32,
-    /// `segment.index.bytes`.
-    pub segment_index_bytes: i32,
-    /// `segment.jitter.ms`.
-    pub segment_jitter_ms: i64,
-    /// `segment.ms`.
-    pub segment_ms: i64,
-    /// `unclean.leader.election.enable`.
-    pub unclean_leader_election_enable: bool,
-    /// `durability`.
-    pub durability: Durability,
-    /// `record.validation`.
-    pub record_validation: RecordValidation,
+typed_config! {
+    /// Every config of one topic, as it is in force. Times in ms, sizes in bytes.
+    #[derive(Clone, Debug, PartialEq)]
+    #[non_exhaustive]
+    pub struct TopicConfig from Finder<'_> {
+        /// Neither means that data is kept forever.
+        cleanup_policy: CleanupPolicy = "cleanup.policy", cleanup_policy;
+        compression_type: CompressionType = "compression.type", compression_type;
+        /// -1 is the codec's own default.
+        compression_gzip_level: i32 = "compression.gzip.level";
+        compression_lz4_level: i32 = "compression.lz4.level";
+        compression_zstd_level: i32 = "compression.zstd.level";
+        /// How long a tombstone stays readable.
+        delete_retention_ms: i64 = "delete.retention.ms";
+        file_delete_delay_ms: i64 = "file.delete.delay.ms";
+        flush_messages: i64 = "flush.messages";
+        flush_ms: i64 = "flush.ms";
+        follower_replication_throttled_replicas: Vec<String> = "follower.replication.throttled.replicas";
+        index_interval_bytes: i32 = "index.interval.bytes";
+        leader_replication_throttled_replicas: Vec<String> = "leader.replication.throttled.replicas";
+        /// -2 follows `retention.bytes`.
+        local_retention_bytes: i64 = "local.retention.bytes";
+        /// -2 follows `retention.ms`.
+        local_retention_ms: i64 = "local.retention.ms";
+        max_compaction_lag_ms: i64 = "max.compaction.lag.ms";
+        /// The largest batch, as stored, with its 12 bytes of log overhead.
+        max_message_bytes: i32 = "max.message.bytes";
+        /// How far ahead of the broker's clock a record may be.
+        message_timestamp_after_max_ms: i64 = "message.timestamp.after.max.ms";
+        /// How far behind.
+        message_timestamp_before_max_ms: i64 = "message.timestamp.before.max.ms";
+        message_timestamp_type: TimestampType = "message.timestamp.type", message_timestamp_type;
+        /// 0 to 1.
+        min_cleanable_dirty_ratio: f64 = "min.cleanable.dirty.ratio";
+        min_compaction_lag_ms: i64 = "min.compaction.lag.ms";
+        min_insync_replicas: i32 = "min.insync.replicas";
+        preallocate: bool = "preallocate";
+        remote_log_copy_disable: bool = "remote.log.copy.disable";
+        remote_log_delete_on_disable: bool = "remote.log.delete.on.disable";
+        remote_storage_enable: bool = "remote.storage.enable";
+        /// -1 keeps everything.
+        retention_bytes: i64 = "retention.bytes";
+        /// -1 keeps everything.
+        retention_ms: i64 = "retention.ms";
+        /// `internal.segment.bytes` replaces it if that is set.
+        segment_bytes: i32 = "segment.bytes", segment_bytes;
+        segment_index_bytes: i32 = "segment.index.bytes";
+        segment_jitter_ms: i64 = "segment.jitter.ms";
+        segment_ms: i64 = "segment.ms";
+        unclean_leader_election_enable: bool = "unclean.leader.election.enable";
+        durability: Durability = "durability", durability;
+        record_validation: RecordValidation = "record.validation", record_validation;
+    }
 }
 
 /// A broker config that gives a topic config its default, and what one of its units is in the
@@ -209,13 +189,14 @@ pub(super) fn broker_names(topic_config: &str) -> &'static [BrokerName] {
 }
 
 /// Where values of one topic are looked up.
+#[derive(Clone, Copy)]
 struct Finder<'a> {
     layers: Layers<'a>,
     overrides: &'a Overrides,
 }
 
-impl Finder<'_> {
-    fn value(&self, name: &str) -> Option<Value> {
+impl Source for Finder<'_> {
+    fn find(&self, name: &str) -> Option<Value> {
         let spec = ConfigTable::get().topic(name)?;
         self.overrides
             .get(name)
@@ -223,52 +204,6 @@ impl Finder<'_> {
             .or_else(|| inherited(self.layers, name))
             .or_else(|| default_value(spec))
     }
-
-    fn long(&self, name: &str) -> i64 {
-        match self.value(name) {
-            Some(Value::Int(n)) => n,
-            _ => missing(name),
-        }
-    }
-
-    fn int(&self, name: &str) -> i32 {
-        i32::try_from(self.long(name)).unwrap_or(i32::MAX)
-    }
-
-    fn bool(&self, name: &str) -> bool {
-        match self.value(name) {
-            Some(Value::Bool(b)) => b,
-            _ => missing(name),
-        }
-    }
-
-    fn double(&self, name: &str) -> f64 {
-        match self.value(name) {
-            Some(Value::Double(d)) => d,
-            _ => missing(name),
-        }
-    }
-
-    fn list(&self, name: &str) -> Vec<String> {
-        match self.value(name) {
-            Some(Value::List(parts)) => parts,
-            _ => missing(name),
-        }
-    }
-
-    fn text(&self, name: &str) -> String {
-        match self.value(name) {
-            Some(Value::Text(text)) => text,
-            _ => missing(name),
-        }
-    }
-}
-
-/// For a name that the table does not have, or has with another type: a slip of ours that
-/// [`TopicConfig::resolve`]'s first test finds.
-pub(super) fn missing<T: Default>(name: &str) -> T {
-    debug_assert!(false, "the table lacks {name}, or a default of the expected type");
-    T::default()
 }
 
 /// What the broker's layers say about a topic config.
@@ -285,69 +220,48 @@ pub(super) fn inherited(layers: Layers<'_>, topic_config: &str) -> Option<Value>
 impl TopicConfig {
     /// What is in force for a topic with these overrides.
     pub fn resolve(layers: Layers<'_>, overrides: &Overrides) -> TopicConfig {
-        let find = Finder { layers, overrides };
-        let policy = find.list("cleanup.policy");
-        let internal_segment_bytes = match find.value("internal.segment.bytes") {
-            Some(Value::Int(n)) => i32::try_from(n).ok(),
-            _ => None,
-        };
-        TopicConfig {
-            cleanup_policy: CleanupPolicy {
-                compact: policy.iter().any(|p| p.eq_ignore_ascii_case("compact")),
-                delete: policy.iter().any(|p| p.eq_ignore_ascii_case("delete")),
-            },
-            compression_type: match find.text("compression.type").as_str() {
-                "uncompressed" => CompressionType::Uncompressed,
-                "gzip" => CompressionType::Gzip,
-                "snappy" => CompressionType::Snappy,
-                "lz4" => CompressionType::Lz4,
-                "zstd" => CompressionType::Zstd,
-                _ => CompressionType::Producer,
-            },
-            compression_gzip_level: find.int("compression.gzip.level"),
-            compression_lz4_level: find.int("compression.lz4.level"),
-            compression_zstd_level: find.int("compression.zstd.level"),
-            delete_retention_ms: find.long("delete.retention.ms"),
-            file_delete_delay_ms: find.long("file.delete.delay.ms"),
-            flush_messages: find.long("flush.messages"),
-            flush_ms: find.long("flush.ms"),
-            follower_replication_throttled_replicas: find
-                .list("follower.replication.throttled.replicas"),
-            index_interval_bytes: find.int("index.interval.bytes"),
-            leader_replication_throttled_replicas: find
-                .list("leader.replication.throttled.replicas"),
-            local_retention_bytes: find.long("local.retention.bytes"),
-            local_retention_ms: find.long("local.retention.ms"),
-            max_compaction_lag_ms: find.long("max.compaction.lag.ms"),
-            max_message_bytes: find.int("max.message.bytes"),
-            message_timestamp_after_max_ms: find.long("message.timestamp.after.max.ms"),
-            message_timestamp_before_max_ms: find.long("message.timestamp.before.max.ms"),
-            message_timestamp_type: match find.text("message.timestamp.type").as_str() {
-                "LogAppendTime" => TimestampType::LogAppendTime,
-                _ => TimestampType::CreateTime,
-            },
-            min_cleanable_dirty_ratio: find.double("min.cleanable.dirty.ratio"),
-            min_compaction_lag_ms: find.long("min.compaction.lag.ms"),
-            min_insync_replicas: find.int("min.insync.replicas"),
-            preallocate: find.bool("preallocate"),
-            remote_log_copy_disable: find.bool("remote.log.copy.disable"),
-            remote_log_delete_on_disable: find.bool("remote.log.delete.on.disable"),
-            remote_storage_enable: find.bool("remote.storage.enable"),
-            retention_bytes: find.long("retention.bytes"),
-            retention_ms: find.long("retention.ms"),
-            segment_bytes: internal_segment_bytes.unwrap_or_else(|| find.int("segment.bytes")),
-            segment_index_bytes: find.int("segment.index.bytes"),
-            segment_jitter_ms: find.long("segment.jitter.ms"),
-            segment_ms: find.long("segment.ms"),
-            unclean_leader_election_enable: find.bool("unclean.leader.election.enable"),
-            durability: match find.text("durability").as_str() {
-                "replicated" => Durability::Replicated,
-                _ => Durability::Fsync,
-            },
-            record_validation: match find.text("record.validation").as_str() {
-                "header" => RecordValidation::Header,
-                _ => RecordValidation::Full,
-            },
-        }
+        Self::read(Finder { layers, overrides })
+    }
+}
+
+fn cleanup_policy(from: Finder<'_>, name: &str) -> CleanupPolicy {
+    let policies: Vec<String> = from.get(name);
+    let has = |wanted| policies.iter().any(|policy| policy.eq_ignore_ascii_case(wanted));
+    CleanupPolicy { compact: has("compact"), delete: has("delete") }
+}
+
+fn segment_bytes(from: Finder<'_>, name: &str) -> i32 {
+    from.find("internal.segment.bytes").and_then(i32::from_value).unwrap_or_else(|| from.get(name))
+}
+
+fn compression_type(from: Finder<'_>, name: &str) -> CompressionType {
+    match from.get::<String>(name).as_str() {
+        "uncompressed" => CompressionType::Uncompressed,
+        "gzip" => CompressionType::Gzip,
+        "snappy" => CompressionType::Snappy,
+        "lz4" => CompressionType::Lz4,
+        "zstd" => CompressionType::Zstd,
+        _ => CompressionType::Producer,
+    }
+}
+
+fn message_timestamp_type(from: Finder<'_>, name: &str) -> TimestampType {
+    match from.get::<String>(name).as_str() {
+        "LogAppendTime" => TimestampType::LogAppendTime,
+        _ => TimestampType::CreateTime,
+    }
+}
+
+fn durability(from: Finder<'_>, name: &str) -> Durability {
+    match from.get::<String>(name).as_str() {
+        "replicated" => Durability::Replicated,
+        _ => Durability::Fsync,
+    }
+}
+
+fn record_validation(from: Finder<'_>, name: &str) -> RecordValidation {
+    match from.get::<String>(name).as_str() {
+        "header" => RecordValidation::Header,
+        _ => RecordValidation::Full,
     }
 }
