@@ -28,6 +28,7 @@ pub(crate) async fn keep_session(shared: Arc<Shared>, incarnation_id: Uuid) {
     let Some(controller) = shared.controller.get().cloned() else { return };
     let mut last = None;
     loop {
+        shared.interference.until_resumed().await;
         let begun = Instant::now();
         let view = shared.node.view();
         let own = view.image.broker(shared.node.me());

@@ -1,7 +1,7 @@
 //! A cluster to prove a client against, whoever made it.
 
 use crate::kafka::Kafka;
-use headwater_broker::testing::TestBroker;
+use headwater_broker::testing::{TestBroker, TestCluster};
 use headwater_client::core::admin::{CreateTopics, NewTopic};
 use headwater_client::{AdminClient, Client, ClientConfig, parse_bootstrap};
 use std::time::Duration;
@@ -10,6 +10,8 @@ use std::time::Duration;
 pub enum Cluster {
     /// Ours, in this process.
     Headwater(TestBroker),
+    /// Three of ours, in this process.
+    Replicated(TestCluster),
     /// Apache Kafka.
     Kafka(Kafka),
 }
@@ -29,6 +31,7 @@ impl Cluster {
     pub fn bootstrap(&self) -> String {
         match self {
             Self::Headwater(broker) => broker.bootstrap().to_owned(),
+            Self::Replicated(cluster) => cluster.bootstrap(),
             Self::Kafka(kafka) => kafka.bootstrap().to_owned(),
         }
     }
@@ -42,6 +45,7 @@ impl Cluster {
     pub async fn create_topic(&self, name: &str, partitions: i32) {
         let replicas = match self {
             Self::Headwater(_) => 1,
+            Self::Replicated(_) => 3,
             Self::Kafka(kafka) => i16::try_from(kafka.nodes()).unwrap(),
         };
         let new = NewTopic {
@@ -69,6 +73,10 @@ impl Cluster {
             Self::Headwater(broker) => {
                 broker.kill();
                 broker.restart();
+            }
+            Self::Replicated(cluster) => {
+                (1..=3).for_each(|node| cluster.broker(node).kill());
+                cluster.start_stopped();
             }
             Self::Kafka(kafka) => {
                 let nodes = 0..kafka.nodes();

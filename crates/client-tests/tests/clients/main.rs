@@ -7,3 +7,4 @@ mod cuts;
 mod disturbances;
 mod given_up;
 mod leaders;
+mod three_nodes;
