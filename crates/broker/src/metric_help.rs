@@ -161,6 +161,14 @@ const HELP: &[(&str, &str)] = &[
         "Produce requests that failed.",
     ),
     ("kafka_server_brokertopicmetrics_messagesin_total", "Records that were produced."),
+    (
+        "kafka_server_brokertopicmetrics_replicationbytesin_total",
+        "Bytes that were copied from leaders.",
+    ),
+    (
+        "kafka_server_brokertopicmetrics_replicationbytesout_total",
+        "Bytes that were sent to followers.",
+    ),
     ("kafka_server_brokertopicmetrics_totalfetchrequests_total", "Fetches."),
     ("kafka_server_brokertopicmetrics_totalproducerequests_total", "Produce requests."),
     (
@@ -178,6 +186,10 @@ const HELP: &[(&str, &str)] = &[
         "Share of their time that workers wait for work, from 0 to 1.",
     ),
     ("kafka_server_kafkaserver_brokerstate", "3 while the broker serves."),
+    (
+        "kafka_server_replicafetchermanager_maxlag",
+        "The most committed records that a follower here lacks.",
+    ),
     (
         "kafka_server_replicamanager_atminisrpartitioncount",
         "Partitions with as many in-sync replicas as acks=all needs.",

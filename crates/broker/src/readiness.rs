@@ -1,7 +1,6 @@
 //! The answer of `/readyz`: whether this node does its whole part, so that the next one may be restarted.
 
 use crate::shared::Shared;
-use headwater_metadata::config::Role;
 use headwater_metadata::image::PartitionImage;
 
 /// Why the node is not ready, if it is not.
@@ -14,7 +13,7 @@ pub(crate) fn obstacle(shared: &Shared) -> Option<String> {
     if quorum.leader.is_none() && !is_alone {
         return Some("no controller is active".to_owned());
     }
-    shared.node.server().roles.contains(&Role::Broker).then(|| broker_obstacle(shared))?
+    shared.node.server().is_broker().then(|| broker_obstacle(shared))?
 }
 
 fn broker_obstacle(shared: &Shared) -> Option<String> {

@@ -70,7 +70,7 @@ pub use node::{HousekeepingError, Node, NodeStart, View};
 pub use outbox::{Effect, Job, JobOutcome, Outbox, Pool, Task, Wake};
 pub use partition::{
     Ends, FutureStatus, Isolation, Partition, PartitionCounters, PartitionError, PartitionRead,
-    PartitionStatus, Promise, ReadRequest,
+    PartitionStatus, Promise, ReadRequest, ReplicationCounters,
 };
 pub use reply::{Reply, ReplyPart};
 pub use settings::NetworkSettings;

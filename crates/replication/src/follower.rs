@@ -140,6 +140,12 @@ impl Follower {
         self.was_answered && self.high_watermark >= self.leaders_high_watermark
     }
 
+    /// How many offsets this replica's high watermark is behind the one that the leader has told last.
+    pub fn lag(&self) -> u64 {
+        u64::try_from(self.leaders_high_watermark.0.saturating_sub(self.high_watermark.0))
+            .unwrap_or(0)
+    }
+
     /// The entry for the next fetch. The same fetch reports how far this replica holds the log.
     pub fn next_fetch(&self, log: LogPosition) -> FollowerFetch {
         FollowerFetch { epoch: self.epoch, log }

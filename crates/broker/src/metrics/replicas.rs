@@ -51,6 +51,25 @@ pub(super) fn render(page: &mut Page, shared: &Shared) {
         page.head(name, "counter");
         page.line(name, &[], value.load(Relaxed));
     }
+    copying(page, shared);
+}
+
+fn copying(page: &mut Page, shared: &Shared) {
+    let (mut bytes_in, mut bytes_out, mut lag_max) = (0, 0, None);
+    for partition in shared.node.view().partitions.values() {
+        let counters = partition.replication_counters();
+        bytes_in += counters.bytes_in;
+        bytes_out += counters.bytes_out;
+        lag_max = lag_max.max(partition.follower_lag());
+    }
+    for (name, kind, value) in [
+        ("kafka_server_brokertopicmetrics_replicationbytesin_total", "counter", bytes_in),
+        ("kafka_server_brokertopicmetrics_replicationbytesout_total", "counter", bytes_out),
+        ("kafka_server_replicafetchermanager_maxlag", "gauge", lag_max.unwrap_or(0)),
+    ] {
+        page.head(name, kind);
+        page.line(name, &[], value);
+    }
 }
 
 fn count(shared: &Shared) -> Counts {

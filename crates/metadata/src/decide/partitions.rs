@@ -12,9 +12,6 @@ use crate::record::Kind;
 use headwater_types::{BrokerId, DirectoryId, ErrorCode, TopicPartition};
 use std::collections::BTreeSet;
 
-/// Kafka's id for the folder of a replica that has lost its records.
-pub(super) const LOST: DirectoryId = headwater_types::Uuid(1u128.to_be_bytes());
-
 pub(super) fn alter(
     out: &mut Emitter,
     command: &AlterPartition,
@@ -150,7 +147,7 @@ fn plan_directory(
     let mut transition =
         Transition::new(image, partition, ElectionRules::of(image, topic, context));
     transition.set_directory(broker, replica.directory);
-    if replica.directory == LOST && before != LOST {
+    if replica.directory == DirectoryId::LOST && before != DirectoryId::LOST {
         // The broker wants to discard a damaged log, so another replica must be known to have all records.
         if partition.isr.iter().all(|&id| id == broker) {
             return Err(ErrorCode::NotEnoughReplicas);

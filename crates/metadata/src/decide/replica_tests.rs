@@ -244,14 +244,14 @@ fn a_replica_of_a_failed_folder_is_not_elected_from_another_folder() {
 fn a_damaged_replica_is_given_up_only_while_another_is_in_sync() {
     let mut cluster = Cluster::with(&[1, 2, 3]);
     cluster
-        .assign(3, partitions::LOST)
+        .assign(3, Uuid::LOST)
         .unwrap()
-        .assign(3, partitions::LOST)
+        .assign(3, Uuid::LOST)
         .unwrap()
         .is("1,2,3 leader 1 isr 1,2");
     assert_eq!(cluster.state().leader_epoch.0, 1);
-    cluster.assign(1, partitions::LOST).unwrap().is("1,2,3 leader 2 isr 2");
-    assert_eq!(cluster.assign(2, partitions::LOST).err(), Some(ErrorCode::NotEnoughReplicas));
+    cluster.assign(1, Uuid::LOST).unwrap().is("1,2,3 leader 2 isr 2");
+    assert_eq!(cluster.assign(2, Uuid::LOST).err(), Some(ErrorCode::NotEnoughReplicas));
     cluster.in_sync(&[1, 2]).is("1,2,3 leader 2 isr 2");
     cluster.assign(1, broker(1).log_dirs[0]).unwrap().in_sync(&[1, 2]).is("1,2,3 leader 2 isr 1,2");
 }

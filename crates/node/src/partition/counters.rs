@@ -3,6 +3,7 @@
 use super::phase::Phase;
 use super::{Ends, Partition, PartitionError};
 use headwater_log::{AppendError, Appended};
+use headwater_replication::Role;
 
 /// Counts since the broker started. Kept under the partition's lock, so counting costs nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -63,7 +64,36 @@ pub struct PartitionStatus {
     pub segments: Option<usize>,
 }
 
+/// The copying between this replica and the others, since the broker started.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ReplicationCounters {
+    /// Bytes that came from leaders.
+    pub bytes_in: u64,
+    /// Bytes that went to followers.
+    pub bytes_out: u64,
+}
+
 impl Partition {
+    /// Counts records in an answer to a follower.
+    pub(crate) fn count_replicated(&self, bytes: usize) {
+        if bytes > 0 {
+            self.state.lock().replicated.bytes_out += bytes as u64;
+        }
+    }
+
+    /// How much was copied.
+    pub fn replication_counters(&self) -> ReplicationCounters {
+        self.state.lock().replicated
+    }
+
+    /// How many committed records this replica lacks, if it follows a leader.
+    pub fn follower_lag(&self) -> Option<u64> {
+        let Phase::Serving(serving) = &self.state.lock().phase else { return None };
+        let Role::Follower(follower) = &serving.role else { return None };
+        Some(follower.lag())
+    }
+
     /// Counts an answer to a reader. Reads themselves are not counted: a fetch that waits reads
     /// again and again, and only the last of it is answered.
     pub fn count_answered(&self, bytes: usize, failed: bool) {

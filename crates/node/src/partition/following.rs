@@ -131,6 +131,8 @@ impl Partition {
         out: &mut Outbox,
     ) -> Result<Option<Cut>, PartitionError> {
         let mut state = self.state.lock();
+        state.replicated.bytes_in +=
+            batches.iter().map(|batch| batch.size_bytes() as u64).sum::<u64>();
         let State { phase, config, waiters, image, discard: None, .. } = &mut *state else {
             return Ok(None);
         };

@@ -29,7 +29,7 @@ use crate::replica_session::Urgency;
 use arc_swap::ArcSwap;
 use cleaning::Compacting;
 pub(crate) use cleaning::Turn;
-pub use counters::{PartitionCounters, PartitionStatus};
+pub use counters::{PartitionCounters, PartitionStatus, ReplicationCounters};
 pub(crate) use discarding::Chore;
 pub(crate) use following::{Busy, Cut, NextFetch, cut_all};
 use headwater_log::{
@@ -232,6 +232,7 @@ struct State {
     compacting: Compacting,
     warming: Warming,
     counters: PartitionCounters,
+    replicated: ReplicationCounters,
 }
 
 impl Partition {
@@ -269,6 +270,7 @@ impl Partition {
                 compacting: Compacting::default(),
                 warming: Warming::default(),
                 counters: PartitionCounters::default(),
+                replicated: ReplicationCounters::default(),
             }),
         }
     }

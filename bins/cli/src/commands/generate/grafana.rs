@@ -159,6 +159,19 @@ const ROWS: &[Row] = &[
                 ],
             },
             Panel {
+                title: "Bytes copied from leaders",
+                unit: "Bps",
+                lines: &[(
+                    "rate(kafka_server_brokertopicmetrics_replicationbytesin_total{$SCRAPED}[$__rate_interval])",
+                    "{{instance}}",
+                )],
+            },
+            Panel {
+                title: "Largest lag of a follower",
+                unit: "none",
+                lines: &[("kafka_server_replicafetchermanager_maxlag{$SCRAPED}", "{{instance}}")],
+            },
+            Panel {
                 title: "Active controller",
                 unit: "none",
                 lines: &[(

@@ -182,8 +182,9 @@ impl Fetch {
         let throttled_bytes = throttle.allowance(rate, call.now);
         let mut room = Room { bytes: self.bytes_max, is_empty: true, throttled_bytes };
         while let Some(id) = queue.pop_front() {
-            let held = call.view.partitions.get(&id).ok_or(PartitionError::NotLeader);
+            let held = call.view.partitions.get(&id);
             match held
+                .ok_or(PartitionError::NotLeader)
                 .and_then(|partition| partition.read_for_replica(&self.session, room, call.out))
             {
                 Ok(ReplicaNews::Read { read, removed, is_throttled }) => {
@@ -191,6 +192,7 @@ impl Fetch {
                         throttle.take(read.records.bytes);
                         room.throttled_bytes = throttle.allowance(rate, call.now);
                     }
+                    held.inspect(|partition| partition.count_replicated(read.records.bytes));
                     room.bytes = room.bytes.saturating_sub(read.records.bytes);
                     room.is_empty &= read.records.bytes == 0;
                     let mut data = data(call, Ok(read));
