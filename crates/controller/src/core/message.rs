@@ -67,6 +67,16 @@ pub enum MessageError {
     },
 }
 
+/// The field of a heartbeat that lies beyond this node's log.
+const COMMIT_INDEX: &str = "commit index";
+
+impl MessageError {
+    /// Whether a leader says that this node has acknowledged entries which it lacks.
+    pub(crate) fn shows_lost_entries(&self) -> bool {
+        matches!(self, Self::Impossible { field: COMMIT_INDEX, .. })
+    }
+}
+
 /// Whether a message is for this node, from a member of its quorum, and of its cluster.
 fn check_address(message: &wire::RaftMessage, known: &Known<'_>) -> Result<(), MessageError> {
     // A new voter does not know its cluster before the first leader has named it.
@@ -139,7 +149,7 @@ pub(super) fn check(
         _ if !message.entries.is_empty() => return Err(impossible("entry")),
         // A leader says to each follower only what that one has acknowledged.
         MessageType::MsgHeartbeat if message.commit > known.last_index => {
-            return Err(impossible("commit index"));
+            return Err(impossible(COMMIT_INDEX));
         }
         MessageType::MsgAppendResponse if !message.reject && message.index > known.last_index => {
             return Err(impossible("index"));

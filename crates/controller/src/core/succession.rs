@@ -55,6 +55,13 @@ impl<T> Core<T> {
         self.hurry = Some(Hurry { ticks, attempts: ATTEMPTS_MAX });
     }
 
+    /// A new quorum has no leader to wait for, so its first voter stands for election at once.
+    pub(crate) fn hurry_first_election(&mut self) {
+        if self.node.raft.term == 0 && self.options.voters.first() == Some(&self.options.raft_id) {
+            self.hurry = Some(Hurry { ticks: 1, attempts: ATTEMPTS_MAX });
+        }
+    }
+
     /// Whether the crate `raft` survives an election now. A sole voter wins at once, and a winner's log must be durable.
     pub(super) fn may_campaign(&self) -> bool {
         let raft = &self.node.raft;
@@ -69,7 +76,12 @@ impl<T> Core<T> {
 
     /// A sole voter needs no timeout. The crate `raft` ignores this while a committed change of the voters is not applied.
     pub(super) fn elect_sole_voter(&mut self) -> raft::Result<()> {
-        if self.node.raft.state != StateRole::Leader && self.is_sole_voter() && self.may_campaign()
+        let raft = &self.node.raft;
+        let is_replaying = self.has_peers() && raft.raft_log.applied < raft.raft_log.committed;
+        if raft.state != StateRole::Leader
+            && self.is_sole_voter()
+            && self.may_campaign()
+            && !is_replaying
         {
             self.node.campaign()?;
             self.timeouts.set(&mut self.node);

@@ -4,7 +4,7 @@
 //! nodes, folders, addresses and versions, and the member learns of controllers that its own metadata lacks.
 
 use super::Driver;
-use crate::core::{MEMBERS_MAX, Refusal};
+use crate::core::{MEMBERS_MAX, MessageError, Refusal};
 use crate::first_start::{REFUSALS_MAX, Report, View, VoterSet};
 use headwater_metadata::image::{Image, Vote};
 use headwater_types::BrokerId;
@@ -22,6 +22,8 @@ pub(super) struct Introductions {
     confirmed: Option<u64>,
     /// Answers in a row that say that this node does not belong here.
     refusals: usize,
+    /// Heartbeats in a row that commit entries which this node lacks.
+    heartbeats_ahead: usize,
     /// Whether the log says that a controller of another cluster answers.
     told_stranger: bool,
 }
@@ -190,6 +192,20 @@ impl Introductions {
         let mut addresses = Addresses::default();
         addresses.follow(image);
         Self { own, addresses, ..Self::default() }
+    }
+
+    /// Notices a folder that has gone back in time. It has forgotten entries and perhaps votes, so it must not vote.
+    /// A single message proves nothing, because it may be malformed.
+    pub(super) fn note_heartbeat(&mut self, outcome: &Result<(), MessageError>) {
+        match outcome {
+            Ok(()) => self.heartbeats_ahead = 0,
+            Err(error) => self.heartbeats_ahead += usize::from(error.shows_lost_entries()),
+        }
+        if self.heartbeats_ahead >= REFUSALS_MAX {
+            let text = "the metadata log lacks entries that this node has acknowledged, as a backup would: move the \
+                        folder __cluster_metadata-0 away, and this node copies the metadata from the others";
+            self.failure = Some(text.to_owned());
+        }
     }
 
     fn count_refusal(&mut self, reason: String) {

@@ -37,6 +37,7 @@ use headwater_metadata::command::{
 use headwater_metadata::decide::Policy;
 use headwater_metadata::image::{BrokerImage, Image};
 use headwater_types::BrokerId;
+use raft::eraftpb::MessageType;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -277,6 +278,7 @@ impl<T> Driver<T> {
         let mut core = Core::with_timeouts(core_options, restored, &timeouts)?;
         if let Some(set) = report.as_ref().and_then(Report::quorum) {
             core.agree_on_cluster(set.name());
+            core.hurry_first_election();
         }
         let introductions = Introductions::new(report, core.committed());
         let source = storage.snapshot_source();
@@ -365,12 +367,17 @@ impl<T> Driver<T> {
         let Some(sessions) = &mut self.sessions else { return };
         let image = self.core.is_active().then(|| Arc::clone(self.core.committed()));
         for (broker, death) in sessions.tick(image.as_deref()) {
-            let known = image.as_ref().and_then(|image| image.broker(broker));
+            let Some(known) = image.as_ref().and_then(|image| image.broker(broker)) else {
+                continue;
+            };
+            // Without peers no other broker could take over.
+            let is_alone = broker == node_of(self.raft_id) && !self.has_peers();
+            if is_alone || !self.change_state(known, BrokerStateChange::Fence) {
+                continue;
+            }
             match death {
-                // No other broker could take over.
-                _ if broker == node_of(self.raft_id) && !self.has_peers() => continue,
                 // It has said that it stops.
-                _ if known.is_some_and(|known| known.in_controlled_shutdown) => {}
+                _ if known.in_controlled_shutdown => {}
                 Death::Silent => {
                     tracing::warn!(%broker, "a broker is fenced: its session has ended")
                 }
@@ -378,17 +385,17 @@ impl<T> Driver<T> {
                     tracing::warn!(%broker, "a broker is fenced: its port refuses connections");
                 }
             }
-            if let Some(known) = known {
-                self.change_state(known, BrokerStateChange::Fence);
-            }
         }
     }
 
-    /// Changes a broker's state, unless another incarnation of the broker is about to be registered.
-    fn change_state(&mut self, known: &BrokerImage, change: BrokerStateChange) {
+    /// Changes a broker's state, unless another incarnation of the broker is about to be registered. Gives
+    /// whether that has proposed anything new.
+    fn change_state(&mut self, known: &BrokerImage, change: BrokerStateChange) -> bool {
         let (broker, broker_epoch) = (known.id, known.epoch);
         let command = ChangeBrokerState { broker, broker_epoch, change };
+        let before = self.metrics().log_end;
         self.core.decide_unasked(&Command::ChangeBrokerState(command));
+        self.metrics().log_end > before
     }
 
     /// A broker says that it lives. Gives the broker's state; [`Driver::work`] carries out what follows.
@@ -437,7 +444,12 @@ impl<T> Driver<T> {
     ) -> Result<(), MessageError> {
         let from = message.from;
         if message.snapshot.is_none() {
-            self.core.handle_message(message)?;
+            let is_heartbeat = message.kind == MessageType::MsgHeartbeat as u32;
+            let outcome = self.core.handle_message(message);
+            if is_heartbeat {
+                self.introductions.note_heartbeat(&outcome);
+            }
+            outcome?;
             self.heard(from);
             return Ok(());
         }

@@ -4,6 +4,7 @@
 //! of messages here, queues at the [`Service`] that takes them. A quorum of one starts none of it.
 
 mod client;
+mod listener;
 mod server;
 #[cfg(test)]
 mod tests;
@@ -14,6 +15,7 @@ pub use crate::generated::controller::{
     SnapshotRequest, VoterReport,
 };
 pub use client::Peer;
+pub(crate) use listener::connections;
 pub use server::{Reply, Service, router};
 
 use crate::core::PROPOSED_BYTES_MAX;

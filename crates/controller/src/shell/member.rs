@@ -4,12 +4,12 @@ use super::gate::{Gate, Input, refuse};
 use super::handle::{Ask, ControllerHandle, OnCommitted, QUEUE_MAX, Shared, lock};
 use super::links::{ASK_EVERY, Configured, Links, url};
 use super::runner::{Runner, StartError, World, random_id};
-use crate::core::QuorumTimeouts;
+use crate::core::{MEMBERS_MAX, QuorumTimeouts};
 use crate::driver::{ControllerOptions, Membership, OpenError};
 use crate::first_start::{
     FirstStart, FirstVoters, FolderError, Next, Profile, Stage, VoterFolder, VoterSet,
 };
-use crate::grpc::{Peer, router};
+use crate::grpc::{Peer, connections, router};
 use headwater_metadata::command::CommandError;
 use headwater_metadata::image::Endpoint;
 use headwater_types::{BrokerId, ErrorCode, Uuid};
@@ -19,7 +19,9 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tonic::transport::server::TcpIncoming;
+
+/// Connections to the controller listener. Each member has two, and one of an earlier process may linger.
+const CONNECTIONS_MAX: usize = 3 * MEMBERS_MAX;
 
 /// How a node finds its quorum, and which part it takes in it.
 #[derive(Debug)]
@@ -180,7 +182,7 @@ impl Member {
         let mut links = Links::open(Configured { voters, bootstrap }, timeouts, gate.clone());
         let listens = listener.is_some();
         if let Some(listener) = listener {
-            serve(listener, gate)?;
+            serve(listener, gate, Arc::clone(&shared))?;
         }
         let new = (Uuid::from_random(random_id()), options.initialize.cluster_id.clone());
         let (folder, record) =
@@ -198,10 +200,11 @@ impl Member {
     }
 }
 
-/// Serves the other voters until the runtime ends.
-fn serve(listener: TcpListener, gate: Gate) -> Result<(), std::io::Error> {
+/// Serves the other nodes until the runtime ends.
+fn serve(listener: TcpListener, gate: Gate, shared: Arc<Shared>) -> Result<(), std::io::Error> {
+    let refused = move || shared.refused.note("flood", "too many connections");
     let incoming =
-        TcpIncoming::from(tokio::net::TcpListener::from_std(listener)?).with_nodelay(Some(true));
+        connections(tokio::net::TcpListener::from_std(listener)?, CONNECTIONS_MAX, refused);
     let server = router(Arc::new(gate)).serve_with_incoming(incoming);
     tokio::spawn(async move {
         if let Err(error) = server.await {

@@ -4,7 +4,7 @@
 //! After every event the judge checks what must always hold; at the end the cluster has to agree.
 
 use super::judge::Judge;
-use crate::core::{Committed, SnapshotEvery, node_of, raft_id_of};
+use crate::core::{Committed, QuorumTimeouts, SnapshotEvery, node_of, raft_id_of};
 use crate::driver::{ControllerOptions, DiskJob, Driver, EndedJob, PieceJob, Surroundings};
 use crate::first_start::{FolderRecord, Profile, Report, Stage, Voter, VoterSet};
 use crate::generated::controller::{RaftMessage, SnapshotChunk, SnapshotRequest};
@@ -148,6 +148,7 @@ pub(super) struct Cluster {
     pub(super) cut: BTreeSet<(u64, u64)>,
     weather: Weather,
     pub(super) judge: Judge,
+    pub(super) timeouts: QuorumTimeouts,
     /// The voters with which the quorum began.
     pub(super) first: VoterSet,
     /// The outcome of the last [`Cluster::command`].
@@ -217,6 +218,7 @@ impl Cluster {
             cut: BTreeSet::new(),
             weather,
             judge: Judge::default(),
+            timeouts: QuorumTimeouts::default(),
             first,
             outcome: None,
             asked: 0,
@@ -425,6 +427,7 @@ impl Cluster {
         };
         let mut membership = self.first.membership(node_of(id), machine.folder);
         membership.report.as_mut().unwrap().profile = machine.profile.clone();
+        membership.timeouts = self.timeouts;
         let opened = Driver::open_member(options, membership, seed, &mut machine.world);
         let mut driver = opened.unwrap_or_else(|error| panic!("node {id}: {error}"));
         if let Some(ticks) = self.session_ticks {
@@ -595,6 +598,11 @@ impl Cluster {
         });
     }
 
+    /// Clients ask for nothing more.
+    pub(super) fn stop_asking(&mut self) {
+        self.events.retain(|_, event| !matches!(event, Event::Ask));
+    }
+
     /// Everything works again, and the cluster has to agree.
     pub(super) fn make_peace(&mut self) {
         self.weather = CALM;
@@ -606,7 +614,7 @@ impl Cluster {
         let before = self.acknowledged.len();
         self.run_for(PEACE_MS);
         assert!(self.acknowledged.len() > before + 10, "nothing is answered in peace");
-        self.events.retain(|_, event| !matches!(event, Event::Ask));
+        self.stop_asking();
         self.run_for(2_000);
         let images: Vec<_> = self
             .machines

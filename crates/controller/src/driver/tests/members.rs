@@ -13,6 +13,7 @@ use headwater_metadata::image::Vote;
 use headwater_types::{ErrorCode, SplitMix64, Uuid};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 fn key(id: u64) -> VoterKey {
     VoterKey { node: node_of(id), directory: Uuid([id as u8; 16]) }
@@ -238,4 +239,41 @@ fn a_survivor_goes_on_with_counters_ahead_and_without_the_old_quorum() {
         let error = driver.work(world).unwrap_err();
         assert!(error.to_string().contains("recovered without this node"), "{error}");
     });
+}
+
+#[test]
+#[should_panic(expected = "was interrupted; run it again")]
+fn a_survivor_does_not_start_before_its_counters_have_jumped() {
+    let cluster = &mut calm(3, 3);
+    cluster.cut_power(1);
+    // A recovery has written the folder's record, and no snapshot.
+    cluster.first.voters.truncate(1);
+    cluster.first.recovered_term = EPOCH_JUMP as u64;
+    cluster.after(0, Event::Start(1));
+    cluster.run_for(1);
+}
+
+#[test]
+#[should_panic(expected = "lacks entries that this node has acknowledged")]
+fn a_voter_on_a_backup_of_its_folder_stops() {
+    let cluster = &mut calm(1, 3);
+    let backup = cluster.machines[&3].disk.crash(|_| Fate::Kept);
+    cluster.run_for(2_000);
+    // With a new entry the leader would find the gap and fill it.
+    cluster.stop_asking();
+    cluster.run_for(500);
+    cluster.replace_disk(3, Some((backup, key(3).directory)));
+    cluster.run_for(10_000);
+}
+
+#[test]
+fn voters_wait_for_a_silent_leader_as_long_as_their_settings_say() {
+    let cluster = &mut Cluster::new(3, 1, CALM);
+    cluster.timeouts.fetch = Duration::from_secs(10);
+    cluster.run_for(900);
+    cluster.cut_power(cluster.leader().expect("the first election waits for no timeout"));
+    cluster.run_for(4_500);
+    assert_eq!(cluster.leader(), None);
+    cluster.run_for(8_000);
+    assert!(cluster.leader().is_some());
 }
