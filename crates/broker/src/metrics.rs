@@ -1,6 +1,7 @@
 //! Metrics in Prometheus' text format, under the names that dashboards for Kafka use: those of the
 //! JMX beans in the spelling of the usual exporter.
 
+mod raft;
 mod replicas;
 
 use crate::latency::{Latencies, MEASURED};
@@ -70,6 +71,7 @@ pub(crate) fn render(shared: &Arc<Shared>) -> String {
     partitions(&mut page, &statuses);
     cluster(&mut page, shared, &statuses);
     replicas::render(&mut page, shared);
+    raft::render(&mut page, shared);
     cleaning(&mut page, shared);
     let mut out = Outbox::new();
     groups(&mut page, &shared.node.group_statuses(shared.clock.now(), &mut out));

@@ -1,13 +1,15 @@
-//! Three brokers of one process that form a cluster.
+//! Nodes of one process that form a cluster.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, reason = "tests")]
 
+use headwater_broker::testing::TestCluster;
 use headwater_broker::{Broker, ServerConfig};
 use headwater_client::core::admin::{
-    CreateTopics, DescribeCluster, NewTopic, PartitionDescription,
+    AddRaftVoter, CreateTopics, DescribeCluster, NewTopic, PartitionDescription, QuorumDescription,
+    RemoveRaftVoter, UpdateFeatures, UpgradeType,
 };
 use headwater_client::{AdminClient, Client, ClientConfig, parse_bootstrap};
-use headwater_types::BrokerId;
+use headwater_types::{BrokerId, ErrorCode};
 use socket2::{Domain, Protocol, Socket, Type};
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -27,6 +29,27 @@ impl Ports {
             (node, (port, socket))
         };
         Self((1..=3).map(take).collect())
+    }
+
+    /// A node that finds its quorum by the addresses of the first `servers` controllers.
+    fn dynamic(&self, node: i32, roles: &str, servers: i32, folder: &TempDir) -> ServerConfig {
+        let address = |node| format!("127.0.0.1:{}", self.0[&node].0);
+        let listeners = roles.split(',').map(|role| match role {
+            "broker" => "PLAINTEXT://127.0.0.1:0".to_owned(),
+            _ => format!("CONTROLLER://{}", address(node)),
+        });
+        let servers: Vec<_> = (1..=servers).map(address).collect();
+        ServerConfig::embedded()
+            .set("node.id", &node.to_string())
+            .set("process.roles", roles)
+            .set("listeners", &listeners.collect::<Vec<_>>().join(","))
+            .set("controller.listener.names", "CONTROLLER")
+            .set("controller.quorum.bootstrap.servers", &servers.join(","))
+            .set("controller.quorum.auto.join.enable", "true")
+            .set("log.dirs", folder.path().to_str().unwrap())
+            .set("worker.threads", "1")
+            .build()
+            .unwrap()
     }
 
     /// As a configuration file of Apache Kafka has it.
@@ -107,4 +130,109 @@ async fn a_broker_that_waits_for_the_others_can_be_stopped() {
         let started = Broker::start_until(ports.config(1, &folder), std::future::ready(())).await;
         assert!(started.unwrap().is_none());
     }
+}
+
+/// Waits until exactly these nodes vote, and one of them leads.
+async fn wait_for_voters(admin: &AdminClient, expected: &[i32]) -> QuorumDescription {
+    loop {
+        let quorum = admin.describe_quorum().await.unwrap();
+        let voters: Vec<i32> = quorum.voters.iter().map(|voter| voter.id.0).collect();
+        if voters == expected && voters.contains(&quorum.leader.0) {
+            return quorum;
+        }
+    }
+}
+
+async fn create(admin: &AdminClient, name: &str) {
+    let call = CreateTopics {
+        topics: [(name.to_owned(), NewTopic::default())].into(),
+        ..Default::default()
+    };
+    admin.create_topics(call).await.remove(name).unwrap().unwrap();
+}
+
+#[tokio::test]
+async fn a_single_node_grows_to_three() {
+    let ports = Ports::take();
+    let folders: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
+    let alone = ServerConfig::embedded()
+        .set("log.dirs", folders[0].path().to_str().unwrap())
+        .build()
+        .unwrap();
+    let one = Broker::start(alone.clone()).await.unwrap();
+    create(&admin(&one), "old").await;
+    let cluster_id = one.cluster_id().to_owned();
+    one.shutdown().await.unwrap();
+
+    let start = |node: usize| {
+        Broker::start(ports.dynamic(node as i32 + 1, "broker,controller", 3, &folders[node]))
+    };
+    let (one, two, three) = tokio::join!(start(0), start(1), start(2));
+    let (one, two, three) = (one.unwrap(), two.unwrap(), three.unwrap());
+    assert_eq!([two.cluster_id(), three.cluster_id()], [&cluster_id; 2]);
+    wait_for_voters(&admin(&three), &[1, 2, 3]).await;
+    one.shutdown().await.unwrap();
+    let last = admin(&three);
+    assert_eq!(partition(&last, "old").await.replicas, [BrokerId(1)]);
+    assert_ne!(wait_for_voters(&last, &[1, 2, 3]).await.leader, BrokerId(1));
+    let error = Broker::start(alone).await.unwrap_err().to_string();
+    assert!(error.contains("a quorum with nodes 2, 3"), "{error}");
+    tokio::try_join!(two.shutdown(), three.shutdown()).unwrap();
+}
+
+#[tokio::test]
+async fn controllers_and_brokers_are_separate_nodes_with_ids_of_their_own() {
+    let ports = Ports::take();
+    let folders: Vec<TempDir> = (0..4).map(|_| tempfile::tempdir().unwrap()).collect();
+    let start =
+        |node, roles, folder: usize| Broker::start(ports.dynamic(node, roles, 2, &folders[folder]));
+    let (one, two, broker) = tokio::try_join!(
+        start(1, "controller", 0),
+        start(2, "controller", 1),
+        start(7, "broker", 2)
+    )
+    .unwrap();
+    assert!(one.addresses().is_empty());
+    let client = admin(&broker);
+    wait_for_active(&client, &[7]).await;
+    assert_eq!(wait_for_voters(&client, &[1, 2]).await.observers[0].id, BrokerId(7));
+    let error = start(7, "broker", 3).await.unwrap_err().to_string();
+    assert!(error.contains("node.id=7 is in use"), "{error}");
+    create(&client, "t").await;
+    assert_eq!(partition(&client, "t").await.replicas, [BrokerId(7)]);
+    broker.shutdown().await.unwrap();
+    tokio::try_join!(one.shutdown(), two.shutdown()).unwrap();
+}
+
+#[tokio::test]
+async fn the_only_voter_is_replaced_through_a_broker_without_a_vote() {
+    let mut cluster = TestCluster::start(1);
+    assert_eq!((cluster.add_broker(), cluster.add_combined()), (2, 3));
+    let config = ClientConfig::new(parse_bootstrap(cluster.broker(2).bootstrap()).unwrap());
+    let admin = AdminClient::on(Client::new(config));
+    let quorum = wait_for_voters(&admin, &[1]).await;
+    let (old, new) = (&quorum.voters[0], &quorum.observers[1]);
+    admin
+        .add_raft_voter(AddRaftVoter {
+            id: new.id,
+            directory: new.directory,
+            endpoints: Vec::new(),
+        })
+        .await
+        .unwrap();
+    admin
+        .remove_raft_voter(RemoveRaftVoter { id: old.id, directory: old.directory })
+        .await
+        .unwrap();
+    wait_for_voters(&admin, &[3]).await;
+    // The settings of broker 2 name no other controller than this one.
+    cluster.broker(1).kill();
+    cluster.broker(2).restart();
+    cluster.wait_until_active();
+    admin.unregister_broker(old.id).await.unwrap();
+    let levels = [("headwater.version".to_owned(), 1)].into();
+    let downgrade =
+        UpdateFeatures { levels, upgrade_type: UpgradeType::UnsafeDowngrade, validate_only: false };
+    let error = admin.update_features(downgrade).await.unwrap_err();
+    assert_eq!(error.error_code(), Some(ErrorCode::InvalidUpdateVersion));
 }

@@ -31,7 +31,9 @@ const WAIT_MAX: Duration = Duration::from_secs(300);
 pub struct TestCluster {
     brokers: Vec<TestBroker>,
     /// Held, so that nobody else gets the ports while their broker is down.
-    _controllers: Vec<Port>,
+    controllers: Vec<Port>,
+    /// The settings of all brokers.
+    settings: Vec<(String, String)>,
 }
 
 impl TestCluster {
@@ -70,9 +72,51 @@ impl TestCluster {
             ];
             TestBroker::new(own.into_iter().chain(settings.iter().copied()), Some(controller))
         });
-        let mut cluster = Self { brokers: members.collect(), _controllers: controllers };
+        let settings =
+            settings.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect();
+        let mut cluster = Self { brokers: members.collect(), controllers, settings };
         cluster.start_stopped();
         cluster
+    }
+
+    /// Starts another node that is only a broker, and gives its `node.id`.
+    ///
+    /// # Panics
+    /// It cannot be started.
+    #[track_caller]
+    pub fn add_broker(&mut self) -> usize {
+        self.add("broker", None)
+    }
+
+    /// Starts another node that is broker and controller, and gives its `node.id`. It observes the quorum until it is
+    /// added to the voters, or joins them by itself if the cluster has `controller.quorum.auto.join.enable=true`.
+    ///
+    /// # Panics
+    /// It cannot be started.
+    #[track_caller]
+    pub fn add_combined(&mut self) -> usize {
+        self.add("broker,controller", Some(must("get a port", Port::take())))
+    }
+
+    #[track_caller]
+    fn add(&mut self, roles: &str, controller: Option<Port>) -> usize {
+        let address = |port: &Port| format!("127.0.0.1:{}", port.number);
+        let listener = controller.as_ref().map(|port| format!("CONTROLLER://{}", address(port)));
+        let servers = self.controllers.iter().map(address).collect::<Vec<_>>().join(",");
+        let id = (self.brokers.len() + 1).to_string();
+        let own = [
+            ("node.id", id.as_str()),
+            ("process.roles", roles),
+            ("controller.quorum.bootstrap.servers", &servers),
+            ("controller.listener.names", "CONTROLLER"),
+        ];
+        let common = self.settings.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let mut broker = TestBroker::new(own.into_iter().chain(common), listener);
+        broker.restart();
+        self.brokers.push(broker);
+        self.controllers.extend(controller);
+        self.wait_until_active();
+        self.brokers.len()
     }
 
     /// What `bootstrap.servers` of a client is to be: all brokers.

@@ -108,3 +108,39 @@ fn unsupported(who: &str, range: Option<FeatureRange>, level: i16) -> Option<Str
         Some(format!("{who} only supports versions {}-{}", range.min_level, range.max_level))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::Policy;
+    use super::super::tests::World;
+    use super::*;
+    use crate::command::Command;
+    use crate::record::MemberRecord;
+
+    #[test]
+    fn a_level_waits_for_a_controller_that_lacks_it() {
+        let features = vec![(version::FEATURE.into(), FeatureRange { min_level: 1, max_level: 3 })];
+        let policy = Policy { features, ..Policy::free() };
+        let upgrade = |version_max| {
+            let mut world = World::default();
+            let member =
+                Kind::Member(MemberRecord { node_id: 7, version_max, ..Default::default() });
+            world.image = crate::image::apply(&world.image, &member.into()).unwrap();
+            let update = FeatureUpdate {
+                name: version::FEATURE.into(),
+                level: 3,
+                upgrade_type: UpgradeType::Upgrade,
+            };
+            world.run_under(
+                Command::UpdateFeatures(UpdateFeatures {
+                    updates: vec![update],
+                    validate_only: false,
+                }),
+                &policy,
+            )
+        };
+        let error = upgrade(2).unwrap_err().to_string();
+        assert!(error.ends_with("Node 7 only supports versions 1-2"), "{error}");
+        assert_eq!(upgrade(3), Ok(CommandReply::Done));
+    }
+}

@@ -1,0 +1,32 @@
+//! This node's place in the metadata quorum, under the names of Kafka's `raft-metrics`.
+
+use super::Page;
+use crate::shared::Shared;
+use headwater_types::BrokerId;
+
+pub(super) fn render(page: &mut Page, shared: &Shared) {
+    let Some(controller) = shared.controller.get() else { return };
+    let (quorum, own) = (controller.quorum(), controller.metrics());
+    let node = |node: Option<BrokerId>| node.map_or(-1, |node| i64::from(node.0));
+    let count = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
+    for (name, value) in [
+        ("kafka_server_raftmetrics_current_epoch", quorum.epoch.0.into()),
+        ("kafka_server_raftmetrics_current_leader", node(quorum.leader_node())),
+        ("kafka_server_raftmetrics_current_vote", node(own.vote)),
+        ("kafka_server_raftmetrics_high_watermark", quorum.high_watermark.0),
+        ("kafka_server_raftmetrics_log_end_epoch", own.log_end_epoch.0.into()),
+        ("kafka_server_raftmetrics_log_end_offset", own.log_end.0),
+        ("kafka_server_raftmetrics_number_of_observers", count(quorum.observers.len())),
+        ("kafka_server_raftmetrics_number_of_voters", count(quorum.voters.len())),
+        ("kafka_server_raftmetrics_uncommitted_voter_change", own.is_changing_members.into()),
+    ] {
+        page.head(name, "gauge");
+        page.line(name, &[], value);
+    }
+    let state = "kafka_server_raftmetrics_current_state";
+    page.head(state, "gauge");
+    page.line(state, &[("current_state", own.state)], 1);
+    let refused = "headwater_controller_refused_inputs_total";
+    page.head(refused, "counter");
+    page.line(refused, &[], controller.refused_inputs());
+}
