@@ -7,6 +7,7 @@ use super::configs::overrides_of;
 use super::support::{ANSWERED_MAX, Refusal, outcome, refusal_at_once, refusal_of, repeated};
 use crate::authorizer::Operation;
 use crate::call::{Answer, AwaitCommand, Call};
+use crate::groups::{OFFSETS_TOPIC, offsets_topic};
 use crate::outbox::Wake;
 use crate::settings::{described_topic, layers};
 use crate::topic_name::awaits_coordinator;
@@ -15,8 +16,8 @@ use headwater_metadata::command::{
 };
 use headwater_metadata::image::Configs;
 use headwater_protocol::messages::create_topics::{
-    CreatableTopic, CreatableTopicConfigs, CreatableTopicResult, CreateTopicsRequest,
-    CreateTopicsResponse,
+    CreatableTopic, CreatableTopicConfig, CreatableTopicConfigs, CreatableTopicResult,
+    CreateTopicsRequest, CreateTopicsResponse,
 };
 use headwater_protocol::wire::Str;
 use headwater_types::{BrokerId, ErrorCode, PartitionIndex};
@@ -37,7 +38,7 @@ pub(super) fn handle(
     let mut waiting = Waiting { results: Vec::new(), asked: Vec::new() };
     let mut command = CreateTopics { topics: Vec::new(), validate_only: request.validate_only };
     let mut answered = BTreeSet::new();
-    for topic in request.topics {
+    for mut topic in request.topics {
         if twice.contains(&topic.name) {
             if answered.insert(topic.name.clone()) {
                 let text = Str::from_static("Duplicate topic name.");
@@ -48,6 +49,9 @@ pub(super) fn handle(
             let refusal = (ErrorCode::InvalidTopicException, Some(Str::from_static(text)));
             waiting.results.push(refused(topic.name, refusal));
         } else if may_create(call, &topic.name) {
+            if &*topic.name == OFFSETS_TOPIC {
+                fill_in(&mut topic, offsets_topic(call.node.server(), &call.view.image));
+            }
             waiting.asked.push(Asked {
                 place: waiting.results.len(),
                 configs: overrides_of(topic.configs.iter().map(|set| (&set.name, &set.value))),
@@ -80,6 +84,25 @@ fn widest(topics: &[CreatableTopic]) -> usize {
 
 fn may_create(call: &Call<'_>, name: &str) -> bool {
     call.allows_on_cluster(Operation::Create) || call.allows_on_topic(Operation::Create, name)
+}
+
+/// Takes all that the request leaves open from `defaults`. With the defaults of ordinary topics, retention
+/// would delete a coordinator's state.
+fn fill_in(topic: &mut CreatableTopic, defaults: NewTopic) {
+    if topic.assignments.is_empty() {
+        if topic.num_partitions == -1 {
+            topic.num_partitions = defaults.partitions;
+        }
+        if topic.replication_factor == -1 {
+            topic.replication_factor = defaults.replication_factor;
+        }
+    }
+    for (name, value) in defaults.configs {
+        if !topic.configs.iter().any(|given| *given.name == *name) {
+            let (name, value) = (Str::from(name), value.map(Str::from));
+            topic.configs.push(CreatableTopicConfig { name, value, ..Default::default() });
+        }
+    }
 }
 
 fn new_topic(topic: CreatableTopic) -> NewTopic {

@@ -444,3 +444,22 @@ fn where_deletion_is_off_nothing_is_deleted() {
     assert_eq!(code_at(&mut broker, 3), ErrorCode::TopicDeletionDisabled);
     assert_eq!(broker.image.topic_count(), 1);
 }
+
+#[test]
+fn the_offsets_topic_has_its_own_defaults_when_a_client_creates_it() {
+    let name = "__consumer_offsets";
+    for (asked, partitions, segment_bytes) in [
+        (topic(name, -1, -1), 7, "104857600"),
+        (assigned(name, -1, -1, 0, crate::support::ME.0), 1, "104857600"),
+        (with_config(name, "segment.bytes", Some("2000000")), 1, "2000000"),
+    ] {
+        let settings = vec![("offsets.topic.num.partitions", "7")];
+        let mut broker = Broker::start_with(Options { settings, ..Options::default() });
+        let created = broker.ask(7, &request(vec![asked])).topics.remove(0);
+        assert_eq!((created.error_code, created.num_partitions), (0, partitions));
+        let configs = created.configs.unwrap();
+        let value = |name: &str| configs.iter().find(|one| &*one.name == name)?.value.as_deref();
+        assert_eq!(value("cleanup.policy"), Some("compact"));
+        assert_eq!(value("segment.bytes"), Some(segment_bytes));
+    }
+}
