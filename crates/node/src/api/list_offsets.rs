@@ -26,6 +26,17 @@ const KNOWS_NOT_AVAILABLE_FROM: i16 = 5;
 /// The replica id of consumers.
 const CONSUMER: i32 = -1;
 
+/// How far the sender may see.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Isolation {
+    /// A consumer that reads committed transactions only.
+    LastStable,
+    /// Any other consumer.
+    HighWatermark,
+    /// A replica, or a tool that compares replicas.
+    LogEnd,
+}
+
 /// What a timestamp in the request stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Target {
@@ -127,8 +138,11 @@ fn answer(call: &mut Call<'_>, request: ListOffsetsRequest) -> Answer<ListOffset
             }
         }
     }
-    let committed_only =
-        request.replica_id == CONSUMER && request.isolation_level == READ_COMMITTED;
+    let isolation = match (request.replica_id, request.isolation_level) {
+        (CONSUMER, READ_COMMITTED) => Isolation::LastStable,
+        (CONSUMER, _) => Isolation::HighWatermark,
+        _ => Isolation::LogEnd,
+    };
     let topics = request
         .topics
         .iter()
@@ -140,7 +154,7 @@ fn answer(call: &mut Call<'_>, request: ListOffsetsRequest) -> Answer<ListOffset
                 } else if twice.contains(&(topic.name.clone(), partition.partition_index)) {
                     Err(ErrorCode::InvalidRequest)
                 } else {
-                    find(call, &topic.name, partition, committed_only)
+                    find(call, &topic.name, partition, isolation)
                 };
                 response(call.api_version, partition.partition_index, found)
             });
@@ -158,7 +172,7 @@ fn find(
     call: &Call<'_>,
     topic: &str,
     partition: &ListOffsetsPartition,
-    committed_only: bool,
+    isolation: Isolation,
 ) -> Result<Found, ErrorCode> {
     let target = Target::parse(partition.timestamp, call.api_version)
         .ok_or(ErrorCode::UnsupportedVersion)?;
@@ -166,8 +180,8 @@ fn find(
     let epoch = LeaderEpoch(partition.current_leader_epoch);
     let (found, is_end_unknown) = held
         .with_log(epoch, call.now, |view| {
-            let is_end_unknown = view.is_end_unknown;
-            (look_up(view, target, committed_only), is_end_unknown)
+            let is_end_unknown = view.is_end_unknown && isolation != Isolation::LogEnd;
+            (look_up(view, target, isolation), is_end_unknown)
         })
         .map_err(|error| code_of(&error))?;
     let found = found.map_err(|error| code_of(&error))?;
@@ -182,8 +196,12 @@ fn find(
     Ok(found)
 }
 
-fn look_up(view: LogView<'_>, target: Target, committed_only: bool) -> Result<Found, ReadError> {
-    let visible_end = if committed_only { view.ends.last_stable } else { view.ends.high_watermark };
+fn look_up(view: LogView<'_>, target: Target, isolation: Isolation) -> Result<Found, ReadError> {
+    let visible_end = match isolation {
+        Isolation::LastStable => view.ends.last_stable,
+        Isolation::HighWatermark => view.ends.high_watermark,
+        Isolation::LogEnd => view.ends.log_end,
+    };
     let found = match target {
         Target::Latest => Found { offset: visible_end.0, timestamp: -1, epoch: view.epoch },
         Target::Earliest | Target::EarliestLocal => Found {

@@ -199,3 +199,17 @@ fn a_partition_named_very_often_is_answered_once() {
     assert!(broker.answer::<FetchRequest>(V).is_some());
     assert_eq!(broker.worker.parked_count(), 0);
 }
+
+#[test]
+fn list_offsets_shows_uncommitted_records_to_replicas_only() {
+    let mut broker = super::leader::leader(&[]);
+    super::leader::send_record(&mut broker, "a");
+    for (replica_id, latest, by_time) in [(-1, 0, -1), (2, 1, 0), (-2, 1, 0)] {
+        for (timestamp, offset) in [(-1, latest), (0, by_time)] {
+            let mut request = ListOffsetsRequest { replica_id, ..super::latest(0) };
+            request.topics[0].partitions[0].timestamp = timestamp;
+            broker.send(7, &request);
+            assert_eq!(super::end(&mut broker), Some((0, offset)), "{replica_id} at {timestamp}");
+        }
+    }
+}
