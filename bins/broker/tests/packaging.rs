@@ -147,3 +147,15 @@ fn the_unit_takes_a_file_as_the_broker_does() {
         assert!(stdout(&of_a_vendor).contains("of-the-file"), "{}", stdout(&of_a_vendor));
     }
 }
+
+#[test]
+fn the_brokers_user_owns_the_folders_for_data() {
+    let image = packaged("Containerfile");
+    let owned = image.lines().find(|line| line.contains("-o 10001")).unwrap();
+    for folder in ["/image/data", "/image/var/lib/kafka", "/image/var/lib/kafka/data"] {
+        assert!(owned.split(' ').any(|word| word == folder), "{folder}");
+    }
+    let unit = packaged("headwater-broker.service");
+    let user = unit.lines().find_map(|line| line.strip_prefix("User=")).unwrap();
+    assert!(unit.contains(&format!("runuser -u {user} -- headwater log format")));
+}
