@@ -4,7 +4,8 @@
 use crate::advice;
 use headwater_broker::ServerConfig;
 use rustix::fs::{Access, access};
-use std::path::Path;
+use rustix::io::Errno;
+use std::path::{Path, PathBuf};
 
 /// Looks at every folder of the configuration.
 ///
@@ -39,6 +40,38 @@ fn check_one(folder: &Path) -> Result<(), String> {
     }
     access(there, Access::WRITE_OK | Access::EXEC_OK).map_err(|error| {
         format!("the log folder {shown} cannot be written: {}: {error}", there.display())
+    })?;
+    match first_denied(folder, &|path, wanted| access(path, wanted) == Err(Errno::ACCESS)) {
+        None => Ok(()),
+        Some(path) => Err(format!(
+            "the log folder {shown} cannot be used: this user has no permission for {}. If a tool \
+             ran as root there, give the folder back to the broker's user with `chown -R`",
+            path.display()
+        )),
+    }
+}
+
+/// The first file in a log folder that a start must write and may not. Other entries, such as
+/// `lost+found`, may belong to anybody.
+fn first_denied(folder: &Path, is_denied: &dyn Fn(&Path, Access) -> bool) -> Option<PathBuf> {
+    let entries = |folder: &Path| {
+        std::fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path())
+    };
+    let read_write = Access::READ_OK | Access::WRITE_OK;
+    entries(folder).find_map(|path| {
+        let name = path.file_name()?.to_str()?;
+        if name == ".lock" {
+            return is_denied(&path, read_write).then_some(path);
+        }
+        // A start survives a partition that it cannot open, but it needs the metadata log.
+        if name != "__cluster_metadata-0" {
+            return None;
+        }
+        if is_denied(&path, read_write | Access::EXEC_OK) {
+            return Some(path);
+        }
+        let is_segment = |file: &PathBuf| file.extension().is_some_and(|ending| ending == "log");
+        entries(&path).filter(is_segment).find(|file| is_denied(file, read_write))
     })
 }
 
@@ -57,5 +90,23 @@ mod tests {
         for of_file in [file.clone(), file.join("below")] {
             assert!(check_one(&of_file).unwrap_err().ends_with("file is a file"));
         }
+    }
+
+    #[test]
+    fn files_of_another_user_count_if_a_start_writes_them() {
+        let folder = tempfile::tempdir().unwrap();
+        for (name, counts) in [
+            (".lock", true),
+            ("__cluster_metadata-0/00000000000000000000.log", true),
+            ("lost+found/a.log", false),
+        ] {
+            let file = folder.path().join(name);
+            std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+            std::fs::write(&file, "").unwrap();
+            // Real permissions would not stop a test that runs as root.
+            let denied = first_denied(folder.path(), &|path, _| path == file);
+            assert_eq!(denied, counts.then_some(file));
+        }
+        assert_eq!(check_one(folder.path()), Ok(()));
     }
 }
