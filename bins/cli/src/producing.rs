@@ -63,7 +63,10 @@ impl ProducerSettings {
 /// No broker can be reached, or the settings do not make sense.
 pub async fn start(admin: &AdminClient, config: ProducerConfig) -> Result<Producer, Failures> {
     admin.client().refresh(&MetadataRequestFor::NoTopics).await.map_err(AdminError::from)?;
-    Producer::new(config).map_err(|error| Failure::usage(error).into())
+    let producer = Producer::new(config).map_err(Failure::usage)?;
+    // A client reports outages only of brokers that it knows, and the first record may come much later.
+    producer.client().refresh(&MetadataRequestFor::NoTopics).await.map_err(AdminError::from)?;
+    Ok(producer)
 }
 
 /// How long a command waits for its last records: as long as each of them has by itself

@@ -315,3 +315,26 @@ async fn who_waits_hears_that_the_broker_is_away_and_back() {
     assert!(reader.wait().unwrap().success());
     broker.shutdown().await.unwrap();
 }
+
+#[tokio::test]
+async fn produce_reports_an_outage_that_began_before_its_first_record() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = broker_on(folder.path(), "127.0.0.1:0").await;
+    let address = broker.bootstrap();
+    let mut writer =
+        headwater(&broker, "produce t --json-lines").stdin(Stdio::piped()).spawn().unwrap();
+    let mut input = writer.stdin.take().unwrap();
+    let mut heard = BufReader::new(writer.stderr.take().unwrap()).lines();
+    // Empty lines are no records. A pipe holds fewer, so the command has started when they are written.
+    input.write_all(&vec![b'\n'; 200_000]).unwrap();
+    broker.shutdown().await.unwrap();
+    input.write_all(b"{\"value\":\"first\"}\n").unwrap();
+    let away = heard.next().unwrap().unwrap();
+    assert!(away.contains(&address) && away.ends_with("trying again"), "{away}");
+    let broker = broker_on(folder.path(), &address).await;
+    let back = heard.next().unwrap().unwrap();
+    assert!(back.ends_with("is back"), "{back}");
+    drop(input);
+    assert!(writer.wait().unwrap().success());
+    broker.shutdown().await.unwrap();
+}
