@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "helpers of tests")]
 
+use headwater_broker::testing::demand_sound_files;
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -67,7 +68,19 @@ impl Running {
 
     fn stop(mut self, signal: Signal) -> Option<i32> {
         self.signal(signal);
-        self.child.wait().unwrap().code()
+        self.wait()
+    }
+
+    /// Waits for the exit code. A clean stop must leave nothing for `headwater log verify` to find.
+    fn wait(&mut self) -> Option<i32> {
+        let code = self.child.wait().unwrap().code();
+        if code == Some(0) {
+            for (_, folder) in self.greeting.lines().filter_map(|line| line.split_once("stores in"))
+            {
+                demand_sound_files(Path::new(folder.trim()));
+            }
+        }
+        code
     }
 }
 
@@ -344,6 +357,7 @@ fn the_log_tells_what_has_happened() {
     running.signal(Signal::TERM);
     let mut said = String::new();
     running.child.stderr.as_mut().unwrap().read_to_string(&mut said).unwrap();
+    assert_eq!(running.wait(), Some(0));
     let count = |words: &str| said.lines().filter(|line| line.contains(words)).count();
     assert_eq!(count("the broker has started"), 1, "{said}");
     assert_eq!(count("a topic was created topic=\"orders\""), 1, "{said}");
