@@ -56,7 +56,7 @@ pub struct Arguments {
     #[arg(long)]
     pub check: bool,
 
-    /// What to log to standard error: off, error, warn, info, debug, trace; for single parts as in
+    /// The level of the log on standard error: off, error, warn, info, debug, trace; for single parts as in
     /// info,headwater_node=debug
     #[arg(long, value_name = "LEVEL", default_value = crate::logging::DEFAULT, env = "HEADWATER_LOG_LEVEL")]
     pub log_level: String,
@@ -64,9 +64,10 @@ pub struct Arguments {
 
 /// The file that stands without an option where none is taken, as `kafka-server-start` has it.
 pub fn stray_file(error: &clap::Error) -> Option<&str> {
+    let is_file = |word: &str| word.ends_with(".properties") || Path::new(word).is_file();
     match error.get(ContextKind::InvalidArg) {
         Some(ContextValue::String(word))
-            if error.kind() == ErrorKind::UnknownArgument && Path::new(word).is_file() =>
+            if error.kind() == ErrorKind::UnknownArgument && is_file(word) =>
         {
             Some(word)
         }

@@ -388,7 +388,8 @@ fn a_configuration_file_without_its_option_is_explained() {
     let output = run(folder.path(), &["server.properties"]);
     assert_eq!(code(&output), 2);
     assert!(stderr(&output).contains("--config server.properties"), "{}", stderr(&output));
-    assert!(!stderr(&run(folder.path(), &["none.properties"])).contains("--config none"));
+    assert!(stderr(&run(folder.path(), &["none.properties"])).contains("--config none"));
+    assert!(!stderr(&run(folder.path(), &["start"])).contains("--config start"));
 }
 
 #[test]
