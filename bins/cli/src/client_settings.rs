@@ -27,7 +27,7 @@ impl ClientSettings {
     /// # Errors
     /// It cannot be read, or has a setting that no client has, or one that this program cannot honour.
     pub fn read(path: &Path) -> Result<Self, Failure> {
-        let text = std::fs::read_to_string(path)
+        let text = crate::text_file::read(path)
             .map_err(|error| Failure::usage(format!("{}: {error}", path.display())))?;
         Self::parse(&text).map_err(|error| Failure::usage(format!("{}: {error}", path.display())))
     }

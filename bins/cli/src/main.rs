@@ -17,6 +17,7 @@ mod output;
 mod producing;
 mod progress;
 mod signals;
+mod text_file;
 mod time;
 
 use std::process::ExitCode;

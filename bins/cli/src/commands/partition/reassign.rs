@@ -119,9 +119,8 @@ struct PlannedPartition {
 
 fn read_plan(path: &Path) -> Result<Targets, Failure> {
     let wrong = |problem: &dyn Display| Failure::usage(format!("{}: {problem}", path.display()));
-    let file = std::fs::File::open(path).map_err(|error| wrong(&error))?;
-    let plan: PlanFile =
-        serde_json::from_reader(std::io::BufReader::new(file)).map_err(|error| wrong(&error))?;
+    let text = crate::text_file::read(path).map_err(|error| wrong(&error))?;
+    let plan: PlanFile = serde_json::from_str(&text).map_err(|error| wrong(&error))?;
     let mut targets = Targets::new();
     for one in plan.partitions {
         let key = PartitionKey::new(one.topic, one.partition);

@@ -80,7 +80,7 @@ impl Profiles {
     /// # Errors
     /// It cannot be read, or makes no sense.
     pub fn read(path: &Path) -> Result<Self, Failures> {
-        match std::fs::read_to_string(path) {
+        match crate::text_file::read(path) {
             Ok(text) => Self::parse(&text).map_err(|error| wrong(path, error)),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(Self::default()),
             Err(error) => Err(wrong(path, error)),

@@ -13,7 +13,7 @@ use std::path::Path;
 /// When the file cannot be read, a line says no offset, or all lines are of other groups.
 pub fn read(path: &Path, group: &str) -> Result<BTreeMap<PartitionKey, i64>, Failure> {
     let failed = |error| Failure::failed(format!("{}: {error}", path.display()));
-    let text = std::fs::read_to_string(path).map_err(failed)?;
+    let text = crate::text_file::read(path).map_err(failed)?;
     let plan = parse(&text, group).map_err(|line| {
         Failure::failed(format!("{} line {line}: write TOPIC,PARTITION,OFFSET", path.display()))
     })?;
