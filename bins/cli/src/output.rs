@@ -73,6 +73,9 @@ impl From<&AdminError> for JsonError {
     }
 }
 
+/// The status of a row that has failed.
+const FAILED: &str = "failed";
+
 /// Rows under headings, each column as wide as its widest cell.
 #[derive(Debug)]
 pub struct Table {
@@ -111,7 +114,7 @@ impl Table {
     pub fn write_outcomes(&self, out: &mut dyn Write) -> io::Result<()> {
         let status = self.headings.iter().position(|heading| *heading == "STATUS");
         let status = |row: &Vec<String>| status.and_then(|at| row.get(at)).cloned();
-        if self.rows.iter().all(|row| status(row).as_deref() == Some("failed")) {
+        if self.rows.iter().all(|row| status(row).as_deref() == Some(FAILED)) {
             return Ok(());
         }
         self.write(out)
@@ -122,6 +125,11 @@ impl Table {
     /// # Errors
     /// When `out` cannot be written.
     pub fn write(&self, out: &mut dyn Write) -> io::Result<()> {
+        self.write_with(&alarming(FAILED), out)
+    }
+
+    /// Writes the table with `failed` in place of that status.
+    fn write_with(&self, failed: &str, out: &mut dyn Write) -> io::Result<()> {
         let right = |heading: &str| heading.starts_with('>');
         let title = |heading: &&'static str| heading.trim_start_matches('>').to_owned();
         let titles: Vec<String> = self.headings.iter().map(title).collect();
@@ -138,6 +146,7 @@ impl Table {
             for ((cell, &width), heading) in row.iter().zip(&widths).zip(&self.headings) {
                 let space = " ".repeat(width.saturating_sub(cell.chars().count()));
                 let (before, after) = if right(heading) { (&*space, "") } else { ("", &*space) };
+                let cell = if *heading == "STATUS" && cell == FAILED { failed } else { cell };
                 line.extend([before, cell, after, "  "]);
             }
             writeln!(out, "{}", line.trim_end())?;
@@ -219,7 +228,7 @@ mod tests {
             table.row([topic.to_owned(), status.to_owned()]);
             let mut out = Vec::new();
             table.write_outcomes(&mut out).unwrap();
-            String::from_utf8(out).unwrap()
+            String::from_utf8(out).unwrap().replace(&alarming(FAILED), FAILED)
         };
         assert_eq!(written("a", "failed"), "");
         assert_eq!(written("b", "created"), "TOPIC  STATUS\na      failed\nb      created\n");
@@ -239,5 +248,14 @@ mod tests {
         let mut out = Vec::new();
         Table::new(["NAME", ">N"]).write(&mut out).unwrap();
         assert_eq!(String::from_utf8(out).unwrap(), "NAME  N\n");
+    }
+
+    #[test]
+    fn only_a_status_is_coloured_and_columns_keep_their_width() {
+        let mut table = Table::new(["STATUS", "TOPIC"]);
+        table.row([FAILED.to_owned(), FAILED.to_owned()]);
+        let mut out = Vec::new();
+        table.write_with("<failed>", &mut out).unwrap();
+        assert_eq!(String::from_utf8(out).unwrap(), "STATUS  TOPIC\n<failed>  failed\n");
     }
 }

@@ -90,6 +90,9 @@ async fn every_shell_completes_commands_and_names() {
     let address = broker.bootstrap();
     let commands = completed(&["group", "re"], &address, nowhere);
     assert_eq!(commands, ["reset-offsets"]);
+    assert_eq!(completed(&["produce", "t", "--acks", "a"], &address, nowhere), ["all"]);
+    assert_eq!(completed(&["produce", "t", "--compression", "z"], &address, nowhere), ["zstd"]);
+    assert_eq!(completed(&["consume", "t", "--from", "b"], &address, nowhere), ["beginning"]);
     printed(&["topic", "create", "orders", "payments", "-b", &address], nowhere);
     assert_eq!(completed(&["consume", "o"], &address, nowhere), ["orders"]);
     // The command line's word on the cluster counts.

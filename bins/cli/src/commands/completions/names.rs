@@ -18,12 +18,18 @@ const PATIENCE: Duration = Duration::from_secs(1);
 pub fn offered_in(command: Command) -> Command {
     // Nobody completes the name of a new topic.
     let is_new = command.get_name() == "create";
+    let is_consume = command.get_name() == "consume";
+    let counts_acks = command.get_name() == "end-to-end";
     let is_profile = command.get_name() == "profile";
     let command = command.mut_args(|argument| match argument.get_id().as_str() {
         _ if !argument.get_action().takes_values() => argument,
         "topic" | "topics" if !is_new => offering(argument, topics),
         "group" | "groups" => offering(argument, groups),
         "profile" => offering(argument, profiles),
+        "acks" if counts_acks => offering_words(argument, &["1", "-1"]),
+        "acks" => offering_words(argument, &["0", "1", "all"]),
+        "compression" => offering_words(argument, &["none", "gzip", "snappy", "lz4", "zstd"]),
+        "from" if is_consume => offering_words(argument, &["beginning", "end"]),
         _ => argument,
     });
     command.mut_subcommands(|command| match is_profile {
@@ -37,6 +43,11 @@ pub fn offered_in(command: Command) -> Command {
 
 fn offering(argument: Arg, names: fn() -> Vec<String>) -> Arg {
     let candidates = move || names().into_iter().map(CompletionCandidate::new).collect();
+    argument.add(ArgValueCandidates::new(candidates))
+}
+
+fn offering_words(argument: Arg, words: &'static [&'static str]) -> Arg {
+    let candidates = move || words.iter().map(CompletionCandidate::new).collect();
     argument.add(ArgValueCandidates::new(candidates))
 }
 
