@@ -6,6 +6,7 @@ use crate::commands::{
     produce, profile, quorum, topic,
 };
 use crate::time::parse_duration;
+use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
@@ -143,6 +144,7 @@ const NOT_OFFERED: &[(&[&str], &[&str])] = &[
     (&["log"], &["bootstrap_server", "command_config"]),
     (&["log", "adopt"], &["timeout"]),
     (&["log", "dump"], &["timeout"]),
+    (&["log", "format"], &["timeout"]),
     (&["log", "recover"], &["timeout"]),
     (&["log", "repair"], &["timeout"]),
     (&["log", "verify"], &["timeout"]),
@@ -159,7 +161,7 @@ impl Arguments {
     /// # Errors
     /// It makes no sense, or asks for help.
     pub fn read() -> Result<Self, clap::Error> {
-        Self::from_arg_matches(&Self::shape().try_get_matches()?)
+        Self::from_arg_matches(&Self::shape().try_get_matches().map_err(with_tip)?)
     }
 
     /// The command line's shape.
@@ -173,6 +175,19 @@ impl Arguments {
         }
         command
     }
+}
+
+/// Names `--from` to users of kcat and rpk, where `-o` is the offset.
+fn with_tip(mut error: clap::Error) -> clap::Error {
+    let text = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
+    let (option, value) = (text(ContextKind::InvalidArg), text(ContextKind::InvalidValue));
+    let is_place = ["beginning", "start", "end", "earliest", "latest"].contains(&value.as_str())
+        || value.parse::<i64>().is_ok();
+    if option.starts_with("--output") && is_place {
+        let tip = "'--from' says where 'headwater consume' begins";
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+    }
+    error
 }
 
 /// Gives further options to the command behind a path of names.
@@ -229,5 +244,16 @@ mod tests {
         let help = Arguments::shape().try_get_matches_from(["headwater", "log", "dump", "--help"]);
         let help = help.unwrap_err().to_string();
         assert!(help.contains("--output") && !help.contains("--bootstrap-server"), "{help}");
+    }
+
+    #[test]
+    fn help_names_the_options_that_apply() {
+        let said = |line: &str| {
+            with_tip(Arguments::shape().try_get_matches_from(line.split(' ')).unwrap_err())
+                .to_string()
+        };
+        assert!(said("headwater consume t -o beginning").contains("--from"));
+        assert!(!said("headwater consume t -o yaml").contains("--from"));
+        assert!(!said("headwater log format -h").contains("--timeout"));
     }
 }
