@@ -472,6 +472,8 @@ impl Refusal {
             ErrorCode::InvalidReplicationFactor => {
                 "ask for at most as many replicas as there are live brokers (`headwater cluster describe`)"
             }
+            // A broker also refuses names that are reserved or collide with others.
+            ErrorCode::InvalidTopicException if self.subject.has_valid_topic_name() => return None,
             ErrorCode::InvalidTopicException => {
                 "a topic's name has 1 to 249 letters, digits, dots, underscores and hyphens"
             }
@@ -572,5 +574,32 @@ fn last_text(last: &Option<Box<AdminError>>) -> String {
     match last {
         Some(error) => format!("; last failure: {error}"),
         None => String::new(),
+    }
+}
+
+impl Subject {
+    fn has_valid_topic_name(&self) -> bool {
+        let (Self::Topic(name) | Self::Partition { topic: name, .. }) = self else { return false };
+        (1..=249).contains(&name.len())
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rule_for_names_is_given_only_for_names_that_break_it() {
+        for (name, breaks) in [("a b", true), ("", true), ("__transaction_state", false)] {
+            let refusal = Refusal {
+                api: ApiKey::CreateTopics,
+                broker: None,
+                subject: Subject::Topic(name.to_owned()),
+                code: ErrorCode::InvalidTopicException.code(),
+                message: None,
+            };
+            assert_eq!(refusal.remedy().is_some(), breaks, "{name}");
+        }
     }
 }
