@@ -46,8 +46,7 @@
 //!
 //! # Transactions
 //!
-//! There are none yet, and `transactional.id` is refused. `TransactionalProducer` shows what they
-//! will look like.
+//! There are none yet, and `transactional.id` is refused.
 
 pub mod calls;
 pub mod core;

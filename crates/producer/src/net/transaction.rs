@@ -30,6 +30,7 @@ use std::convert::Infallible;
 /// # }
 /// ```
 #[derive(Debug)]
+#[doc(hidden)]
 pub struct TransactionalProducer {
     never: Infallible,
 }
@@ -56,6 +57,7 @@ impl TransactionalProducer {
 /// A transaction that is open. Dropped, it will be aborted.
 #[derive(Debug)]
 #[must_use = "a transaction that is not committed is aborted"]
+#[doc(hidden)]
 pub struct Transaction<'a> {
     producer: &'a mut TransactionalProducer,
 }
@@ -106,6 +108,7 @@ impl Transaction<'_> {
 /// Who reads in a group, for [`Transaction::commit_offsets`]. A consumer will say it of itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[doc(hidden)]
 pub struct GroupMember {
     /// `group.id`
     pub group: String,
