@@ -4,6 +4,7 @@
 use crate::arguments::Global;
 use crate::commands::config::parse_pair;
 use crate::exit::{Failure, Failures};
+use crate::output::counted;
 use crate::signals::Signals;
 use clap::Args;
 use headwater_client::AdminClient;
@@ -124,7 +125,9 @@ impl Failed {
     pub fn add_unsent(&mut self, records: u64) {
         if records > 0 {
             self.records += records;
-            self.told.push(Failure::failed(format!("{records} records were read and not sent")));
+            let text =
+                format!("the command read {} that it did not send", counted(records, "record"));
+            self.told.push(Failure::failed(text));
         }
     }
 
@@ -211,5 +214,20 @@ pub fn parse_rate(text: &str) -> Result<f64, String> {
     match text.parse() {
         Ok(rate) if rate > 0.0 && f64::is_finite(rate) => Ok(rate),
         _ => Err("must be a number of records a second, above 0".to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use headwater_producer::CloseError;
+
+    #[test]
+    fn one_record_is_singular() {
+        let mut failed = Failed::default();
+        failed.add_unsent(1);
+        assert!(failed.told.first().unwrap().to_string().contains("1 record that"));
+        assert!(CloseError { records: 1 }.to_string().starts_with("1 record was"));
+        assert!(CloseError { records: 2 }.to_string().starts_with("2 records were"));
     }
 }

@@ -29,7 +29,7 @@ impl Progress {
 
     /// Work on so many records begins.
     pub fn records(what: &'static str, total: u64) -> Self {
-        Self::counted(what, total, |count| format!("{count} records"))
+        Self::counted(what, total, |count| crate::output::counted(count, "record"))
     }
 
     fn counted(what: &'static str, total: u64, shown: fn(u64) -> String) -> Self {

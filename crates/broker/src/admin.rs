@@ -176,8 +176,8 @@ async fn compact(shared: &Arc<Shared>, request: Request<Incoming>) -> Response<F
     shared.deliver(&mut out);
     match asked {
         Ok(partitions) => {
-            let told =
-                format!("{partitions} partitions are compacted as soon as a cleaner is free");
+            let subject = if partitions == 1 { "partition is" } else { "partitions are" };
+            let told = format!("{partitions} {subject} compacted as soon as a cleaner is free");
             text(StatusCode::OK, format!("{told}\n"))
         }
         Err(error @ CompactError::UnknownTopic) => {

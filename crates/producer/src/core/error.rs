@@ -90,7 +90,7 @@ pub enum ProduceError {
     #[error("{0}")]
     TopicRefused(Refusal),
     /// The topic has no such partition.
-    #[error("topic {topic} has {partitions} partitions, and none with the number {partition}")]
+    #[error("topic {topic} has {partitions} partition{}, and none with the number {partition}", if *.partitions == 1 { "" } else { "s" })]
     UnknownPartition {
         /// The topic's name.
         topic: String,

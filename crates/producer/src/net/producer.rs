@@ -56,7 +56,7 @@ pub enum TrySendError {
 
 /// [`Producer::close`] was not done in time.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{records} records were not acknowledged when the producer was closed")]
+#[error("{records} {} not acknowledged when the producer was closed", if *.records == 1 { "record was" } else { "records were" })]
 pub struct CloseError {
     /// Records that were given up; some may have been written all the same.
     pub records: u64,
