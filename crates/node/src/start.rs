@@ -79,6 +79,11 @@ pub fn holds_partitions(server: &ServerConfig, disk: &dyn Disk) -> Result<bool, 
         .try_fold(false, |holds, folder| Ok(holds || survey_folder(disk, folder)?.partitions > 0))
 }
 
+/// `1 partition`, `2 partitions`.
+fn counted_partitions(count: usize) -> String {
+    format!("{count} partition{}", if count == 1 { "" } else { "s" })
+}
+
 /// Why a start must not use a log folder.
 fn unusable(
     server: &ServerConfig,
@@ -102,9 +107,9 @@ fn unusable(
     if is_orphaned && !(was_in_cluster && server.names_other_controllers()) {
         let cluster_id = folder.cluster_id.as_deref().unwrap_or("unknown");
         return Some(format!(
-            "it belongs to cluster {cluster_id} and holds {} partitions, but there is no metadata log in \
+            "it belongs to cluster {cluster_id} and holds {}, but there is no metadata log in \
              {}. If the disk of that folder is not mounted, mount it. A new cluster needs empty log folders",
-            folder.partitions,
+            counted_partitions(folder.partitions),
             metadata.folder.display()
         ));
     }
@@ -149,14 +154,15 @@ pub fn check_directories(node: &Node) -> Result<(), FolderError> {
     // The folder that the broker has not registered before is the one that took the other's place.
     let suspect = node.folders().iter().find(|folder| !registered.contains(&folder.id()));
     let file = suspect.or(node.folders().first()).map(|folder| folder.path().to_owned());
-    let (count, first) = (partitions.len(), partitions.first().cloned().unwrap_or_default());
+    let (count, first) =
+        (counted_partitions(partitions.len()), partitions.first().cloned().unwrap_or_default());
     Err(FolderError::Foreign {
         file: file.unwrap_or_default(),
         problem: format!(
             "the log folder with directory.id={directory} is missing from log.dirs; it holds {count} \
-             partitions of this broker ({first} is one). If its disk is not mounted, mount it. If it \
+             of this broker ({first} is one). If its disk is not mounted, mount it. If it \
              is lost, `headwater log format FOLDER --directory-id {directory}` lets an empty folder \
-             take its place: its partitions begin anew, without their records"
+             take its place: its partitions start empty"
         ),
     })
 }
