@@ -73,7 +73,7 @@ pub(crate) fn tell(facts: Vec<Fact>) {
                 partition = replica.partition.0,
                 folder = %replica.folder.display(),
                 %damage,
-                "a log is damaged: the broker copies it anew if another replica is in sync, and otherwise \
+                "a log is damaged: the broker copies it again if another replica is in sync, and otherwise \
                  serves all but the damaged records until a repair (headwater log repair)"
             ),
             Fact::LogUnusable { replica, problem } => tracing::error!(
@@ -128,7 +128,7 @@ pub(crate) fn tell(facts: Vec<Fact>) {
                 partition = replica.partition.0,
                 folder = %replica.folder.display(),
                 problem,
-                "a log cannot be compacted and grows until the broker starts anew, or somebody asks \
+                "a log cannot be compacted and grows until the broker restarts, or somebody asks \
                  for it (headwater log compact)"
             ),
             Fact::FolderFull { folder, problem } => tracing::warn!(
@@ -138,7 +138,7 @@ pub(crate) fn tell(facts: Vec<Fact>) {
             ),
             Fact::FolderHasRoom { folder } => tracing::info!(
                 folder = %folder.display(),
-                "a log folder has room again"
+                "appends succeed again in a log folder that was full"
             ),
             Fact::LeaderUnreachable { leader, problem } => tracing::warn!(
                 leader = leader.0,

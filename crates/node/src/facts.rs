@@ -174,14 +174,14 @@ pub enum Fact {
 pub enum DiscardReason {
     #[error("the replica was assigned to another broker")]
     Reassigned,
-    #[error("the log is damaged, and is copied anew from the leader")]
+    #[error("the log is damaged, and is copied again from the leader")]
     Damaged,
     #[error(
-        "the leader may have removed tombstones that this replica lacks, so the log is copied anew"
+        "the leader may have removed tombstones that this replica lacks, so the log is copied again"
     )]
     MissedMarkers,
     #[error(
-        "the leader's log differs where this one is compacted or deleted, so it is copied anew"
+        "the leader's log differs where this one is compacted or deleted, so it is copied again"
     )]
     CannotBeCut,
 }
