@@ -118,7 +118,7 @@ async fn start(
 /// The reason why the start was refused is told to whoever asked for it; this is only about the folders.
 fn tell_of_refused(closed: Result<(), FolderError>) {
     if let Err(error) = closed {
-        tracing::warn!(%error, "what was started could not be stopped cleanly");
+        tracing::warn!(%error, "the parts that had started did not stop cleanly");
     }
 }
 

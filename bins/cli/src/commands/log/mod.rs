@@ -31,7 +31,7 @@ pub enum Command {
     Dump(dump::Dump),
     /// Prove that logs are what they should be; changes nothing
     Verify(verify::Verify),
-    /// Take damage out of logs and make anew what can be told from them
+    /// Take damage out of logs and rebuild their indexes
     Repair(repair::Repair),
     /// Do what an unclean start would do, without a broker
     Recover(recover::Recover),
