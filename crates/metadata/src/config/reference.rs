@@ -8,12 +8,12 @@ use std::fmt::Write;
 const INTRODUCTION: &str = "\
 # Configuration
 
-This page is generated from the table of configs (`cargo xtask codegen` writes it anew).
+This page is generated from the table of configs (`cargo xtask codegen` rewrites it).
 
 ## How to set things
 
 Everything has a default: `headwater-broker` without a file and without options is a working
-broker. What it can be told, the strongest first:
+broker. Settings come from these sources, the strongest first:
 
 | where | example |
 |---|---|
@@ -43,7 +43,7 @@ each dot: `HEADWATER_LOG_DIRS` is `log.dirs`. Two underscores are an underscore,
 broker does not start.
 
 An unknown name gets a warning with the name that was probably meant; with `--strict` it is an error.
-`--check` looks at everything, names all that is wrong, and exits: what it accepts, a start accepts.
+`--check` looks at everything, names all that is wrong, and exits. If it passes, a start accepts the settings too.
 
 A setting that protects the cluster and is not built yet (an authorizer, a policy, a listener with TLS
 or SASL) is refused, never passed over.
@@ -51,7 +51,7 @@ or SASL) is refused, never passed over.
 Configs of topics, groups and client-metrics subscriptions, and the broker configs marked *while
 running*, are changed with `kafka-configs`, `headwater config alter` or any other admin client.
 
-## What the columns mean
+## The columns
 
 **Changes**: *at start* (from file, environment or command line), *while running* (for all brokers or
 one), or *while running, one broker*.
@@ -66,7 +66,7 @@ pub fn reference_markdown() -> String {
     let mut page = INTRODUCTION.to_owned();
     let table = ConfigTable::get();
     page.push_str(
-        "\n## Topics\n\nWhat a topic does not set, it inherits from the broker config named.\n\n",
+        "\n## Topics\n\nIf a topic does not set a config, it inherits the broker config named.\n\n",
     );
     page.push_str("| name | type | default | valid | inherits | status | what it does |\n");
     page.push_str("|---|---|---|---|---|---|---|\n");

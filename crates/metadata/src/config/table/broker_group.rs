@@ -30,7 +30,7 @@ configs! {
         "The shortest session timeout that a group may set.";
     Int "group.consumer.regex.refresh.interval.ms" = "600000", AtLeast(10000),
         Medium, ReadOnly, Works, internal:
-        "How often topic patterns of groups are matched anew.";
+        "How often topic patterns of groups are matched again.";
     Int "group.consumer.session.timeout.ms" = "45000", AtLeast(1), Medium, ReadOnly, Works:
         "A consumer-group member that is silent this long is taken out.";
     Int "group.coordinator.append.linger.ms" = "-1", AtLeast(-1), Medium, ReadOnly, Inapplicable:
@@ -160,7 +160,7 @@ configs! {
         "Buffers that Kafka's share coordinators keep.";
     Int "share.coordinator.cold.partition.snapshot.interval.ms" = "300000", AtLeast(1),
         Low, ReadOnly, Later, internal:
-        "How often the state of quiet share partitions is written anew.";
+        "How often the state of quiet share partitions is rewritten.";
     Int "share.coordinator.load.buffer.size" = "5242880", AtLeast(1), High, ReadOnly, Inapplicable:
         "Batch size when Kafka loads share state.";
     Int "share.coordinator.snapshot.update.records.per.snapshot" = "500", Between(0, 500),

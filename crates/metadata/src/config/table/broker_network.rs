@@ -5,7 +5,7 @@ use crate::config::spec::Check::*;
 configs! {
     ROWS =
     List "advertised.listeners" = null, NonEmptyList, High, ReadOnly, Works:
-        "What clients are told to connect to, where that differs from `listeners`.";
+        "The addresses that clients are told to connect to, if they differ from `listeners`.";
     Long "connections.max.idle.ms" = "600000", Any, Medium, ReadOnly, Works:
         "Close connections that were silent for this long.";
     List "controller.listener.names" = required, NonEmptyList, High, ReadOnly, Works:
@@ -29,7 +29,7 @@ configs! {
         Low, PerBroker, Works:
         "Which protocol each listener name speaks; so far only PLAINTEXT.";
     List "listeners" = "PLAINTEXT://127.0.0.1:9092", NonEmptyList, High, PerBroker, Works:
-        "What to listen on, as NAME://host:port separated by commas; an empty host is every \
+        "Addresses to listen on, as NAME://host:port separated by commas; an empty host is every \
          interface, port 0 a free one, IPv6 stands in brackets.";
     Int "max.connection.creation.rate" = "2147483647", AtLeast(0), Medium, ClusterWide, Works:
         "New connections a second at most.";

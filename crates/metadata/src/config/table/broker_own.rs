@@ -26,7 +26,7 @@ configs! {
     Long "log.scrub.bytes.per.second" = "1048576", AtLeast(0), Low, ClusterWide, Works, own:
         "How much of the closed segments is read again each second, and every batch checked, to \
          find data that has rotted while nobody read it; 0 turns it off. It reads through the page \
-         cache: what is cached is not read from the disk.";
+         cache: cached data is not read from the disk.";
     String "metrics.listener" = "127.0.0.1:9404", Any, Medium, ReadOnly, Works, own:
         "Where `/metrics`, `/healthz` and `/readyz` answer, as host:port; empty turns them off.";
     Boolean "metrics.remote.changes" = "true", Any, Medium, ReadOnly, Works, own:

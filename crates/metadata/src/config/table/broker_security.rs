@@ -92,7 +92,7 @@ configs! {
         "The key that assertions are signed with.";
     Password "sasl.oauthbearer.assertion.private.key.passphrase" = null, Any,
         Medium, ReadOnly, Later:
-        "What unlocks that key.";
+        "The password of that key.";
     String "sasl.oauthbearer.assertion.template.file" = null, Any, Medium, ReadOnly, Later:
         "A file with fixed parts of assertions.";
     String "sasl.oauthbearer.client.credentials.client.id" = null, Any, Medium, ReadOnly, Later:
@@ -105,9 +105,9 @@ configs! {
     List "sasl.oauthbearer.expected.audience" = "", Any, High, ReadOnly, Later:
         "Audiences that a token may be for.";
     String "sasl.oauthbearer.expected.issuer" = null, Any, High, ReadOnly, Later:
-        "Who must have issued a token.";
+        "The issuer that a token must name.";
     Long "sasl.oauthbearer.jwks.endpoint.refresh.ms" = "3600000", Any, Low, ReadOnly, Later:
-        "How often the provider's keys are fetched anew.";
+        "How often the provider's keys are refreshed.";
     Long "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms" = "10000", Any, Low, ReadOnly, Later:
         "The longest pause before keys are fetched again.";
     Long "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms" = "100", Any, Low, ReadOnly, Later:
@@ -123,11 +123,11 @@ configs! {
         Medium, ReadOnly, Inapplicable:
         "A Java class that checks tokens.";
     String "sasl.oauthbearer.scope.claim.name" = "scope", Any, Low, ReadOnly, Later:
-        "What the scope is called in tokens.";
+        "The name of the scope claim in tokens.";
     String "sasl.oauthbearer.scope" = null, Any, Medium, ReadOnly, Later:
         "The scope to ask the token provider for.";
     String "sasl.oauthbearer.sub.claim.name" = "sub", Any, Low, ReadOnly, Later:
-        "What the subject is called in tokens.";
+        "The name of the subject claim in tokens.";
     String "sasl.oauthbearer.token.endpoint.url" = null, Any, Medium, ReadOnly, Later:
         "Where tokens are fetched.";
     Class "sasl.server.callback.handler.class" = null, Any, Medium, ReadOnly, Inapplicable:
@@ -156,7 +156,7 @@ configs! {
     Class "ssl.engine.factory.class" = null, Any, Low, PerBroker, Inapplicable:
         "A Java class.";
     Password "ssl.key.password" = null, Any, Medium, PerBroker, Later:
-        "What unlocks the private key.";
+        "The password of the private key.";
     String "ssl.keymanager.algorithm" = "SunX509", Any, Medium, PerBroker, Inapplicable:
         "Part of Java's TLS.";
     Password "ssl.keystore.certificate.chain" = null, Any, Medium, PerBroker, Later:
@@ -166,7 +166,7 @@ configs! {
     String "ssl.keystore.location" = null, Any, Medium, PerBroker, Later:
         "The file with certificates and key.";
     Password "ssl.keystore.password" = null, Any, Medium, PerBroker, Later:
-        "What unlocks that file.";
+        "The password of that file.";
     String "ssl.keystore.type" = "JKS", Any, Medium, PerBroker, Later:
         "The format of that file.";
     String "ssl.principal.mapping.rules" = "DEFAULT", Any, Low, ReadOnly, Later:
@@ -184,7 +184,7 @@ configs! {
     String "ssl.truststore.location" = null, Any, Medium, PerBroker, Later:
         "The file with trusted certificates.";
     Password "ssl.truststore.password" = null, Any, Medium, PerBroker, Later:
-        "What unlocks that file.";
+        "The password of that file.";
     String "ssl.truststore.type" = "JKS", Any, Medium, PerBroker, Later:
         "The format of that file.";
 }

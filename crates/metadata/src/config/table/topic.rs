@@ -5,7 +5,7 @@ use crate::config::spec::Check::*;
 configs! {
     ROWS =
     List "cleanup.policy" = "delete", SomeOf(&["compact", "delete"]), Medium, ClusterWide, Works:
-        "What becomes of old data: `delete` drops old segments, `compact` keeps the newest record \
+        "The policy for old data: `delete` drops old segments, `compact` keeps the newest record \
          of each key; both may be combined, and an empty list keeps everything.";
     Int "compression.gzip.level" = "-1", GzipLevel, Medium, ClusterWide, Works:
         "How hard gzip tries, 1 to 9; -1 leaves it to the codec.";
@@ -45,7 +45,7 @@ configs! {
         "With tiered storage: how long data stays on local disk; -2 follows `retention.ms`.";
     Long "max.compaction.lag.ms" = "9223372036854775807", AtLeast(1), Medium, ClusterWide, Works:
         "A log in which a record has waited for so long is compacted, however little there is to do. \
-         What was written last waits until more is.";
+         The newest records wait until more are written.";
     Int "max.message.bytes" = "1048588", AtLeast(0), Medium, ClusterWide, Works:
         "The largest batch that is accepted, as it arrives and as it would be stored.";
     Long "message.timestamp.after.max.ms" = "3600000", AtLeast(0), Medium, ClusterWide, Works:
