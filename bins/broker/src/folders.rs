@@ -7,6 +7,9 @@ use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use std::path::{Path, PathBuf};
 
+/// The folder of the metadata log.
+const METADATA_LOG: &str = "__cluster_metadata-0";
+
 /// Looks at every folder of the configuration.
 ///
 /// # Errors
@@ -22,6 +25,19 @@ pub fn check(server: &ServerConfig) -> Result<(), String> {
         return Err(unusable.join("\n"));
     }
     headwater_broker::check_log_folders(server).map_err(|error| advice::with_remedy(&error))
+}
+
+/// Rehearses the start if the broker has metadata and a new log folder. That folder may be the mount point
+/// of a missing disk, and a real start writes into it before it has read the metadata that says so.
+///
+/// # Errors
+/// The reason for which the start would be refused.
+pub fn check_new_folders(server: &ServerConfig) -> Result<(), String> {
+    let is_new = |folder: &PathBuf| !folder.join("meta.properties").exists();
+    if server.metadata_log_dir.join(METADATA_LOG).exists() && server.log_dirs.iter().any(is_new) {
+        headwater_broker::check_log_folders(server).map_err(|error| advice::with_remedy(&error))?;
+    }
+    Ok(())
 }
 
 /// A folder that is missing will be made, in the nearest one above it that is there.
@@ -64,7 +80,7 @@ fn first_denied(folder: &Path, is_denied: &dyn Fn(&Path, Access) -> bool) -> Opt
             return is_denied(&path, read_write).then_some(path);
         }
         // A start survives a partition that it cannot open, but it needs the metadata log.
-        if name != "__cluster_metadata-0" {
+        if name != METADATA_LOG {
             return None;
         }
         if is_denied(&path, read_write | Access::EXEC_OK) {

@@ -99,6 +99,7 @@ fn run(arguments: &Arguments) -> Result<Outcome, Failure> {
         return Ok(Outcome::Stopped);
     }
     open_files::raise_limit();
+    folders::check_new_folders(&server).map_err(|text| Failure::new(Outcome::CannotStart, text))?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| {
         Failure::new(Outcome::CannotStart, format!("the system refuses to run us: {error}"))

@@ -206,6 +206,11 @@ fn check_refuses_the_log_folders_that_a_start_refuses() {
         assert_eq!(code(&begun), 3, "{settings}");
         assert_eq!(stderr(&begun), stderr(&check), "{settings}");
     }
+    let left: Vec<_> = files_below(&at("empty")).into_keys().collect();
+    assert_eq!(left, [at("empty/.gitkeep")], "a mount point stays empty");
+    let grown =
+        start(program(folder.path()).args(FREE_PORTS).args(["--set", "log.dirs=a,b,empty"]));
+    assert_eq!(grown.stop(Signal::TERM), Some(0), "a folder can be added");
 }
 
 #[test]
