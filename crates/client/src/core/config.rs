@@ -53,7 +53,10 @@ impl ClientConfig {
     pub fn new(bootstrap: Vec<Address>) -> Self {
         Self {
             bootstrap,
-            connection: ConnectionConfig::default(),
+            connection: ConnectionConfig {
+                idle_ms_max: super::limits::ADMIN_IDLE_MS_MAX,
+                ..ConnectionConfig::default()
+            },
             connect_timeout: Duration::from_secs(10),
             connect_timeout_max: Duration::from_secs(30),
             request_timeout: Duration::from_secs(30),

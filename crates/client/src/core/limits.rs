@@ -25,6 +25,9 @@ pub const THROTTLE_MS_MAX: u64 = 60_000;
 /// Kafka's brokers allow.
 pub const IDLE_MS_MAX: u64 = 9 * 60 * 1_000;
 
+/// The same for an admin client, as in Java.
+pub const ADMIN_IDLE_MS_MAX: u64 = 5 * 60 * 1_000;
+
 /// Topics that one Metadata, CreateTopics or DescribeTopicPartitions request names.
 pub const KEYS_PER_REQUEST_MAX: usize = 1_000;
 

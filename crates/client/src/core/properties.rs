@@ -223,6 +223,7 @@ mod tests {
         assert_eq!(config.reconnect_backoff, BackoffPolicy { initial_ms: 7, max_ms: 70 });
         assert_eq!(config.connect_timeout_max, Duration::from_millis(99));
         assert_eq!(config.backoff, BackoffPolicy::default(), "that is for requests");
+        assert_eq!(ClientConfig::new(Vec::new()).connection.idle_ms_max, 300_000);
         assert_eq!(idle_ms("-1"), Ok(u64::MAX));
     }
 

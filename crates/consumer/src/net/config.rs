@@ -67,7 +67,11 @@ impl ConsumerConfig {
     /// [`ConfigError::Bootstrap`] where that is no address.
     pub fn new(bootstrap: &str) -> Result<Self, ConfigError> {
         Ok(Self {
-            client: ClientConfig::new(parse_bootstrap(bootstrap)?),
+            // A consumer keeps idle connections longer than an admin client.
+            client: ClientConfig {
+                connection: Default::default(),
+                ..ClientConfig::new(parse_bootstrap(bootstrap)?)
+            },
             settings: Settings::default(),
             nameless: None,
         })

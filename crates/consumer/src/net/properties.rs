@@ -122,7 +122,8 @@ pub(super) fn read<K: AsRef<str>, V: AsRef<str>>(
     properties: impl IntoIterator<Item = (K, V)>,
 ) -> Result<ConsumerConfig, ConfigError> {
     let mut config = ConsumerConfig {
-        client: ClientConfig::new(Vec::new()),
+        // A consumer keeps idle connections longer than an admin client.
+        client: ClientConfig { connection: Default::default(), ..ClientConfig::new(Vec::new()) },
         settings: Settings::default(),
         nameless: None,
     };
