@@ -138,7 +138,7 @@ async fn serve(server: ServerConfig, log_level: logging::Level) -> Result<Outcom
             systemd::notify("STOPPING=1");
             return Err(Failure::new(
                 Outcome::Died,
-                format!("{error}; what was acknowledged is safe, the next start recovers the rest"),
+                format!("{error}; acknowledged records are safe, the next start recovers the rest"),
             ));
         }
     }
@@ -152,12 +152,12 @@ async fn serve(server: ServerConfig, log_level: logging::Level) -> Result<Outcom
             }
             Err(error) => Err(Failure::new(
                 Outcome::UncleanStop,
-                format!("{error}; what was acknowledged is safe, the next start recovers the rest"),
+                format!("{error}; acknowledged records are safe, the next start recovers the rest"),
             )),
         },
         () = signals.stop() => Err(Failure::new(
             Outcome::Hurried,
-            "stopped at once; what was acknowledged is safe, the next start recovers the rest",
+            "stopped at once; acknowledged records are safe, the next start recovers the rest",
         )),
     }
 }

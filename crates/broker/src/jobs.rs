@@ -140,7 +140,7 @@ impl Crew {
             self.idle.fetch_sub(1, Ordering::Relaxed);
             self.queued.fetch_sub(1, Ordering::Relaxed);
             if catch_unwind(AssertUnwindSafe(work)).is_err() {
-                tracing::error!("what an I/O job came to could not be told");
+                tracing::error!("the result of an I/O job could not be delivered");
             }
             self.idle.fetch_add(1, Ordering::Relaxed);
         }

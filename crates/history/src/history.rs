@@ -118,7 +118,7 @@ impl fmt::Display for Misuse {
         match self {
             Self::Unknown(id) => write!(f, "no {id} was invoked"),
             Self::EndedBefore(id) => write!(f, "{id} has ended before"),
-            Self::AnotherShape(id) => write!(f, "{id}: what was seen does not fit its parts"),
+            Self::AnotherShape(id) => write!(f, "{id}: the result does not fit its parts"),
         }
     }
 }
@@ -176,7 +176,7 @@ impl History {
     ///
     /// # Errors
     ///
-    /// The operation is unknown or has ended, or what was seen does not fit it; the history is as
+    /// The operation is unknown or has ended, or the result does not fit it; the history is as
     /// it was.
     pub fn complete(&mut self, id: OperationId, time: u64, outcome: Outcome) -> Result<(), Misuse> {
         let row = self.operations.get_mut(id.0 as usize).ok_or(Misuse::Unknown(id))?;

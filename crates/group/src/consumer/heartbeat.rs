@@ -321,11 +321,11 @@ fn check(
     } else if request.rack_id.as_deref().is_some_and(blank) {
         "RackId is there and says nothing"
     } else if epoch == JOINS && request.rebalance_timeout_ms == -1 {
-        "who joins must tell its RebalanceTimeoutMs"
+        "a joining member must send its RebalanceTimeoutMs"
     } else if epoch == JOINS && request.topic_partitions.as_ref().is_none_or(|it| !it.is_empty()) {
-        "who joins must have given up all TopicPartitions, and say so"
+        "a joining member must send an empty TopicPartitions list"
     } else if epoch == JOINS && !subscribes {
-        "who joins must say by SubscribedTopicNames or SubscribedTopicRegex what it reads"
+        "a joining member must send SubscribedTopicNames or SubscribedTopicRegex"
     } else if epoch == WILL_BE_BACK && request.instance_id.is_none() {
         "only a member with an InstanceId can leave for a while"
     } else if epoch < WILL_BE_BACK {

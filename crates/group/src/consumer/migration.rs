@@ -188,7 +188,7 @@ fn assigned_partitions(
         return Ok(BTreeSet::new());
     }
     let (assignment, _): (ConsumerProtocolAssignment, _) =
-        read(member.assignment.clone()).map_err(|_| "what a member says in it is illegible")?;
+        read(member.assignment.clone()).map_err(|_| "a member's assignment cannot be decoded")?;
     if assignment.user_data.is_some_and(|data| !data.is_empty()) {
         return Err("a custom assignor gives its members more than partitions");
     }
@@ -210,7 +210,7 @@ fn member_metadata(
     let spoken = protocol.or(member.protocols.first().map(|(name, _)| name));
     let told = member.metadata(spoken.map(|name| &**name).unwrap_or_default());
     let (subscription, _): (ConsumerProtocolSubscription, _) =
-        read(told).map_err(|_| "what a member says in it is illegible")?;
+        read(told).map_err(|_| "a member's subscription cannot be decoded")?;
     let topics: BTreeSet<Str> = subscription.topics.iter().cloned().collect();
     let protocols = member.protocols.iter().map(|(name, metadata)| ClassicProtocol {
         name: name.clone(),

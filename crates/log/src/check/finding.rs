@@ -74,11 +74,11 @@ impl Meaning {
             Self::TornTail => {
                 "harmless: a write that was not finished; the next start cuts or completes it"
             }
-            Self::Rebuildable => "harmless: made anew from the log",
+            Self::Rebuildable => "harmless: rebuilt from the log",
             Self::WrongHeader => "damage: the records are whole, their header is not",
             Self::Unreadable => "the bytes are as they were appended, but no reader can use them",
             Self::Damaged => "damage: these are not the bytes that were written",
-            Self::Missing => "damage: what was once on stable storage is gone",
+            Self::Missing => "damage: data that was once on stable storage is gone",
         }
     }
 }

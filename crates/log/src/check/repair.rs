@@ -85,7 +85,7 @@ impl fmt::Display for RepairStep {
                     None => write!(f, ": {problem}"),
                 }
             }
-            Self::Rebuild { file } => write!(f, "make {} anew", file.display()),
+            Self::Rebuild { file } => write!(f, "rebuild {}", file.display()),
             Self::Remove { file } => write!(f, "remove {}", file.display()),
             Self::FinishSwap { file } => write!(f, "put {} in its place", file.display()),
         }
@@ -107,7 +107,7 @@ impl fmt::Display for NewEnd {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { at, lost, begins_anew } = self;
         match begins_anew {
-            true => write!(f, "begin anew, empty, at offset {at}: {lost} are lost"),
+            true => write!(f, "start empty at offset {at}: {lost} are lost"),
             false => write!(f, "go on at offset {at}: {lost} are lost"),
         }
     }

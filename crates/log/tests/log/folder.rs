@@ -299,7 +299,7 @@ fn a_repair_lets_a_log_whose_folder_is_gone_begin_anew() {
             let path = Path::new("/data/orders-3");
             let plan = plan_repair(&disk, path, &around, &mut |_| {}).unwrap();
             let new_end = plan.new_end().unwrap();
-            let what = "begin anew, empty, at offset 6: offsets 0..5 are lost";
+            let what = "start empty at offset 6: offsets 0..5 are lost";
             assert_eq!(new_end.to_string(), what);
             assert_eq!((plan.lost(), plan.left()), (vec![new_end.lost], &[][..]));
             let mended = plan.execute(&disk, &mut |_| {}).unwrap();

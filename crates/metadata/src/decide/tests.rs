@@ -212,7 +212,7 @@ fn topics_that_names_fall_upon_keep_their_partitions() {
         let CommandReply::PartitionsCreated(mut results) = reply else { panic!("{reply:?}") };
         let refused = results.remove(0).err().map(|error| (error.code, error.message.unwrap()));
         let text = format!(
-            "The number of partitions of {name} cannot be changed: what it keeps would not be found again."
+            "The number of partitions of {name} cannot be changed: its records would not be found again."
         );
         let expected = (name != "orders").then_some((ErrorCode::InvalidPartitions, text));
         assert_eq!(refused, expected);

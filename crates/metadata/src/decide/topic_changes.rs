@@ -79,7 +79,7 @@ fn plan_more(
     // Kafka takes them and counts its partitions at start: then most groups begin anew, at once or later.
     if INTERNAL_TOPICS.contains(&&*more.name) {
         return refuse(format!(
-            "The number of partitions of {} cannot be changed: what it keeps would not be found \
+            "The number of partitions of {} cannot be changed: its records would not be found \
              again.",
             more.name
         ));

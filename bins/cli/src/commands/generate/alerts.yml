@@ -79,7 +79,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Broker {{ $labels.instance }} has lost {{ $value }} log folders"
-          description: "A write or a sync has failed there. The broker's log says which; mend the disk, then start the broker anew."
+          description: "A write or a sync has failed there. The broker's log says which; mend the disk, then restart the broker."
 
       - alert: HeadwaterLogFolderFillsUp
         expr: |

@@ -23,7 +23,7 @@ pub struct FormatFolder {
     #[arg(long, value_name = "ID", default_value_t = 1, value_parser = clap::value_parser!(i32).range(0..))]
     node_id: i32,
 
-    /// Take the place of a log folder that is lost: its partitions begin anew, without their records
+    /// Take the place of a log folder that is lost: its partitions start empty
     #[arg(long, value_name = "ID")]
     directory_id: Option<DirectoryId>,
 }

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 /// Does what an unclean start would do, without a broker.
 ///
-/// Torn tails are cut, indexes, snapshots and epochs are made anew, and the folder is left as by a
+/// Torn tails are cut, indexes, snapshots and epochs are rebuilt, and the folder is left as by a
 /// clean stop: Apache Kafka's tools read it, and the next start has nothing to recover. The broker
 /// must be stopped.
 #[derive(Debug, Args)]

@@ -28,7 +28,7 @@ const UNKNOWN: u8 = 3;
 /// and changes nothing.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Exit codes: 0 nothing is wrong, 1 what was found costs no record, 2 damage, 3 something could not be checked."
+    after_help = "Exit codes: 0 nothing is wrong, 1 the findings cost no record, 2 damage, 3 something could not be checked."
 )]
 pub struct Verify {
     /// Log folders, folders of partitions, or single segments

@@ -98,7 +98,7 @@ impl Check<'_> {
             match wrong {
                 Some(line) => {
                     let problem = format!(
-                        "what it says of producer {} is not what the log holds before offset {at}",
+                        "its state of producer {} differs from the log before offset {at}",
                         line.producer
                     );
                     let path = file_path(&self.folder, at, FileKind::Snapshot);
