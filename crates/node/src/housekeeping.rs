@@ -39,8 +39,18 @@ impl Node {
         let retention = self.apply_retention(now, out);
         // Checkpoints first: the folder of a deleted partition is proof that nobody misses its records, until
         // they are promised no more. Each goes on where the other cannot.
-        let outcomes = [self.write_checkpoints(), self.remove_deleted(), self.review_leftovers()];
+        let outcomes = [
+            self.write_checkpoints(),
+            self.remove_deleted(),
+            self.review_leftovers(),
+            self.release_idle_files(),
+        ];
         let folders = outcomes.into_iter().filter_map(Result::err).collect();
         HousekeepingFailures { retention, folders }
+    }
+
+    fn release_idle_files(&self) -> Result<(), HousekeepingError> {
+        let outcomes = self.folders().iter().map(|folder| folder.log_folder().release_idle_files());
+        HousekeepingError::of(outcomes.filter_map(Result::err).collect())
     }
 }

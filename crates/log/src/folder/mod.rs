@@ -443,6 +443,14 @@ impl LogFolder {
         DiskTask::Commit(Commit::closing(&self.journal, plans.into_iter().cloned().collect()))
     }
 
+    /// Lets the journal close the files that were not written since the last call, if they are many. May take long.
+    ///
+    /// # Errors
+    /// When a sync fails, which is final for the folder.
+    pub fn release_idle_files(&self) -> Result<(), FolderError> {
+        Ok(self.journal.release_idle_files()?)
+    }
+
     /// Room on its file system.
     ///
     /// # Errors

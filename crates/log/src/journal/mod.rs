@@ -19,6 +19,7 @@
 pub(crate) mod commit;
 mod frame;
 mod halves;
+mod idle;
 mod replay;
 mod unsynced;
 
@@ -128,6 +129,8 @@ struct Books {
     cut: BTreeSet<Key>,
     /// Counts additions to `vouched`.
     additions: u64,
+    /// That count at the last look for idle files.
+    additions_reviewed: u64,
     /// Which of the two is being written.
     current: Half,
     /// Partitions that are gone: a commit that was under way says nothing of them any more.

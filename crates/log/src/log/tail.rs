@@ -16,8 +16,9 @@ pub(crate) const COPIED_BYTES_MAX: usize = 16 * 1024;
 const BATCHES_MAX: usize = 128;
 /// Bytes of batches held.
 const HELD_BYTES_MAX: usize = 64 * 1024;
-/// The first block of a log; later ones double until [`BLOCK_BYTES_MAX`].
-const BLOCK_BYTES_MIN: usize = 4 * 1024;
+/// The first block of a log; later ones double until [`BLOCK_BYTES_MAX`]. It is small, because a broker may have
+/// thousands of logs that get a record now and then.
+const BLOCK_BYTES_MIN: usize = 128;
 const BLOCK_BYTES_MAX: usize = 32 * 1024;
 
 /// A batch at the end of the log.
@@ -145,6 +146,7 @@ impl Tail {
     /// Gives all memory back.
     pub fn release(&mut self) {
         self.clear();
+        self.batches = VecDeque::new();
         self.block = BytesMut::new();
         self.block_bytes = 0;
     }

@@ -438,3 +438,18 @@ fn a_clean_stop_syncs_all_that_the_journal_vouches_for_at_once() {
     let syncs = counts.syncs_count() - before;
     assert!(syncs < LOGS as u64 / 2, "{syncs} syncs of single files");
 }
+
+#[test]
+fn the_files_of_many_idle_logs_are_synced_once_in_their_own_places() {
+    let mut world = World::new(300, 1 << 20);
+    world.disk.allow_file_system_syncs();
+    world.append_to_all();
+    world.commit();
+    let syncs = [0; 3].map(|_| {
+        let before = world.disk.syncs();
+        world.folder.release_idle_files().unwrap();
+        world.disk.syncs() - before
+    });
+    assert_eq!(syncs, [0, 1, 0], "just written, idle, closed");
+    assert_eq!(world.after(Fate::Lost).ends(), [1; 300]);
+}
