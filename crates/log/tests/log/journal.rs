@@ -453,3 +453,42 @@ fn the_files_of_many_idle_logs_are_synced_once_in_their_own_places() {
     assert_eq!(syncs, [0, 1, 0], "just written, idle, closed");
     assert_eq!(world.after(Fate::Lost).ends(), [1; 300]);
 }
+
+#[test]
+fn a_power_cut_while_a_log_is_discarded_and_filled_again_leaves_the_old_or_the_new_one() {
+    let mut ends = std::collections::BTreeSet::new();
+    let discards = [LogFolder::discard_log, LogFolder::discard_damaged_log];
+    for (discard, step) in
+        discards.into_iter().flat_map(|one| (0..100).map(move |step| (one, step)))
+    {
+        let mut world = World::new(2, 1 << 20);
+        (0..3).for_each(|_| world.append_to_all());
+        let recovery_point = world.logs[1].close_clean().unwrap().recovery_point;
+        let checkpoint = PartitionCheckpoint { recovery_point, ..Default::default() };
+        world.folder.write_checkpoints(&[(of(1), checkpoint)]).unwrap();
+        world.append_to_all();
+        world.commit();
+        let config = Arc::clone(world.logs.pop().unwrap().config());
+        let cut_at = world.disk.operations() + step;
+        world.disk.plan_failures(|plan| plan.all_from = Some(cut_at));
+        let was_discarded = discard(&world.folder, &of(1)).is_ok();
+        let fill = || {
+            let mut log = world.folder.open_log(of(1), config, T0).ok()?;
+            append(&mut log, &records(1, 50)).ok()?;
+            world.disk.run(&world.folder.commit_task(&log.begin_sync())).ok()
+        };
+        let allowed: &[i64] = match was_discarded.then(fill) {
+            None => &[4, 0],
+            Some(None) => &[0, 1],
+            Some(Some(())) => &[1],
+        };
+        for fate in [Fate::Lost, Fate::Kept] {
+            let after = World::on(world.disk.crash(|_| fate), 2, world.journal_bytes);
+            let (end, damage) = (after.ends()[1], after.logs[1].damage());
+            assert!(allowed.contains(&end) && damage.is_none(), "{step}: {end} {damage:?}");
+            assert_eq!(after.ends()[0], 4);
+            ends.insert(end);
+        }
+    }
+    assert_eq!(ends, [0, 1, 4].into());
+}
