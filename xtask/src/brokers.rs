@@ -6,7 +6,7 @@
 use crate::commands;
 use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
-use std::io::{BufRead, BufReader, Read};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -77,9 +77,51 @@ impl Broker {
         let port = free_port(port)?;
         let process = match kind {
             Kind::Headwater(binary) => headwater(binary, port, folder.path(), settings)?,
-            Kind::Kafka(tool) => kafka(tool, port, folder.path(), settings)?,
+            Kind::Kafka(tool) => kafka(tool, port, 1, folder.path(), settings)?,
         };
         Ok(Self { process, port, folder })
+    }
+
+    /// Starts a cluster of so many nodes. For Apache Kafka the one result stands for all of them.
+    ///
+    /// # Errors
+    ///
+    /// As [`Broker::start`].
+    pub fn start_cluster(
+        kind: &Kind,
+        port: u16,
+        nodes: u16,
+        settings: &[Setting<'_>],
+    ) -> Result<Vec<Self>> {
+        if nodes == 1 {
+            return Ok(vec![Self::start(kind, port, settings)?]);
+        }
+        if let Kind::Kafka(tool) = kind {
+            let (port, folder) = (free_port(port)?, Arc::new(tempfile::tempdir()?));
+            let process = kafka(tool, port, nodes, folder.path(), settings)?;
+            return Ok(vec![Self { process, port, folder }]);
+        }
+        let mut ports: Vec<u16> = Vec::new();
+        for _ in 0..nodes {
+            ports.push(free_port(ports.last().map_or(port, |last| last + 10))?);
+        }
+        let voters = (1..).zip(&ports).map(|(id, port)| format!("{id}@127.0.0.1:{}", port + 1));
+        let voters = voters.collect::<Vec<_>>().join(",");
+        let start = |(id, &port): (u16, &u16)| {
+            let id = id.to_string();
+            let listeners =
+                format!("PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{}", port + 1);
+            let own = [
+                ("node.id", id.as_str()),
+                ("listeners", &listeners),
+                ("controller.listener.names", "CONTROLLER"),
+                ("controller.quorum.voters", &voters),
+            ];
+            Self::start(kind, port, &[settings, &own].concat())
+        };
+        let brokers: Vec<Self> = (1..).zip(&ports).map(start).collect::<Result<_>>()?;
+        ports.into_iter().try_for_each(wait_for_answer)?;
+        Ok(brokers)
     }
 
     /// HOST:PORT for clients.
@@ -243,9 +285,27 @@ fn stop_child(
     Ok((!status.success()).then(|| format!("the broker stopped with {status}")))
 }
 
-fn kafka(tool: &Path, port: u16, folder: &Path, settings: &[Setting<'_>]) -> Result<Process> {
+/// A member of a cluster listens at once, but answers only when it has joined.
+fn wait_for_answer(port: u16) -> Result<()> {
+    const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0, 0];
+    let mut stream = TcpStream::connect(("127.0.0.1", port))?;
+    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.write_all(&API_VERSIONS)?;
+    stream
+        .read_exact(&mut [0; 4])
+        .with_context(|| format!("the broker on port {port} has not joined"))
+}
+
+fn kafka(
+    tool: &Path,
+    port: u16,
+    nodes: u16,
+    folder: &Path,
+    settings: &[Setting<'_>],
+) -> Result<Process> {
     let mut command = Command::new(tool);
     command.arg("start").arg("--dir").arg(folder).arg("--port").arg(port.to_string());
+    command.arg("--nodes").arg(nodes.to_string());
     for (key, value) in settings {
         command.arg(format!("{key}={value}"));
         if *key == "node.id" {
@@ -255,7 +315,12 @@ fn kafka(tool: &Path, port: u16, folder: &Path, settings: &[Setting<'_>]) -> Res
     }
     quietly(&mut command)?;
     let pids = std::fs::read_to_string(folder.join("pids"))?;
-    let pid = pids.trim().parse().context("reading Kafka's process id")?;
+    let pid = pids
+        .split_whitespace()
+        .next()
+        .unwrap_or_default()
+        .parse()
+        .context("reading Kafka's process id")?;
     Ok(Process::Kafka { tool: tool.to_owned(), pid })
 }
 

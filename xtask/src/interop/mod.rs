@@ -214,11 +214,11 @@ fn on_its_broker(plan: &Plan, round: &Round, port: u16) -> Result<Outcome> {
     let began = Instant::now();
     let kafka = Kind::Kafka(plan.suites.join("apache-kafka"));
     let kind = if round.on_kafka { Some(&kafka) } else { plan.kind.as_ref() };
-    let broker = match kind {
-        Some(kind) => Some(Broker::start(kind, port, round.settings)?),
-        None => None,
+    let brokers = match kind {
+        Some(kind) => Broker::start_cluster(kind, port, round.nodes, round.settings)?,
+        None => Vec::new(),
     };
-    let bootstrap = match (&broker, &plan.bootstrap) {
+    let bootstrap = match (brokers.first(), &plan.bootstrap) {
         (Some(broker), _) => broker.bootstrap(),
         (None, Some(bootstrap)) => bootstrap.clone(),
         (None, None) => bail!("no broker"),
@@ -228,7 +228,7 @@ fn on_its_broker(plan: &Plan, round: &Round, port: u16) -> Result<Outcome> {
     let mut log = File::create(plan.state.join("logs").join(format!("{}.txt", round.name)))?;
     let values = round.each.map_or(&[""][..], |(_, values)| values);
     for value in values {
-        let mut command = command(plan, round, &bootstrap, broker.as_ref())?;
+        let mut command = command(plan, round, &bootstrap, brokers.first())?;
         if let Some((key, _)) = round.each {
             command.env(key, value);
         }
@@ -239,7 +239,7 @@ fn on_its_broker(plan: &Plan, round: &Round, port: u16) -> Result<Outcome> {
             .extend(complaints.into_iter().map(|what| format!("{what} {value}").trim().to_owned()));
     }
     let mut resident = String::new();
-    if let Some(broker) = broker {
+    for broker in brokers {
         let ending = broker.stop()?;
         wrong.extend(ending.complaint);
         if let Some(mb) = ending.resident_mb {

@@ -12,6 +12,8 @@ pub struct Round {
     pub bounded: bool,
     /// What the broker is started with.
     pub settings: &'static [Setting<'static>],
+    /// How many nodes its cluster has.
+    pub nodes: u16,
     pub program: Program,
     /// Whether it is always Apache Kafka that it runs against: our client is under test.
     pub on_kafka: bool,
@@ -60,6 +62,7 @@ pub(super) const BASE: Round = Round {
     name: "",
     bounded: true,
     settings: FOUR,
+    nodes: 1,
     program: Program::Suite(""),
     on_kafka: false,
     words: &[],
@@ -71,6 +74,19 @@ pub(super) const BASE: Round = Round {
 /// A part of librdkafka's suite, three tests at a time.
 const LIBRDKAFKA: Round =
     Round { words: &["--parallel", "3", "--limit", "200"], limit_s: 600, ..BASE };
+
+/// Another project's suite on three nodes. Too long for the gate.
+const REPLICATED: Round = Round {
+    bounded: false,
+    nodes: 3,
+    settings: &[
+        ("num.partitions", "4"),
+        ("default.replication.factor", "3"),
+        ("group.initial.rebalance.delay.ms", "1000"),
+    ],
+    limit_s: 900,
+    ..LIBRDKAFKA
+};
 
 /// librdkafka's core set without 0055, which begins a transaction.
 const LIBRDKAFKA_CORE: &str = "0001-0003,0005,0007,0008,0011-0013,0015,0017,0020-0022,0031,0034-0036,\
@@ -152,6 +168,46 @@ pub const ROUNDS: &[Round] = &[
         program: Program::KafkaTools { script: "round_java_tools.py" },
         limit_s: 600,
         ..BASE
+    },
+    Round {
+        name: "cluster-tools",
+        nodes: 3,
+        program: Program::KafkaTools { script: "round_cluster_tools.py" },
+        limit_s: 600,
+        ..BASE
+    },
+    Round {
+        name: "franz-go-replicated",
+        program: Program::Suite("kgo-suite"),
+        words: &[
+            "run",
+            "--bootstrap",
+            "{bootstrap}",
+            "--set",
+            "core,groups",
+            "--rf",
+            "3",
+            "--records",
+            "20000",
+            "--log",
+            "{scratch}",
+        ],
+        skips: &["TestIssueProduceBrokerTooOldFailsRecords"],
+        ..REPLICATED
+    },
+    Round {
+        name: "librdkafka-core-replicated",
+        program: Program::Librdkafka(LIBRDKAFKA_CORE),
+        ..REPLICATED
+    },
+    Round {
+        name: "librdkafka-groups-replicated",
+        program: Program::Librdkafka(LIBRDKAFKA_GROUPS),
+        skips: &[
+            "0045_subscribe_update_topic_remove",
+            "0045_subscribe_update_non_exist_and_partchange",
+        ],
+        ..REPLICATED
     },
     Round {
         name: "franz-go",
