@@ -349,6 +349,7 @@ fn the_log_tells_what_has_happened() {
     let folder = tempfile::tempdir().unwrap();
     let mut command = program(folder.path());
     command.env("HEADWATER_LOG_LEVEL", "info").args(FREE_PORTS);
+    command.args(["--set", "metrics.listener=127.0.0.1:0"]);
     let mut running = start(command.args(["--set", "default.replication.factor=3"]));
     assert!(!ask(&running, &create_topic("orders")).is_empty());
     for _ in 0..3 {
@@ -359,6 +360,8 @@ fn the_log_tells_what_has_happened() {
     assert!(!ask(&running, metadata).is_empty());
     // The controller takes up one thing after the other.
     assert!(!ask(&running, &create_topic("last")).is_empty());
+    let (_, page) = http(&running, "GET", "/metrics", "");
+    assert!(page.contains("\nheadwater_topic_auto_creation_failures_total 1\n"), "{page}");
     running.signal(Signal::TERM);
     let mut said = String::new();
     running.child.stderr.as_mut().unwrap().read_to_string(&mut said).unwrap();

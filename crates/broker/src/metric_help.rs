@@ -11,11 +11,15 @@ const HELP: &[(&str, &str)] = &[
     ("headwater_consumergroup_info", "Always 1; the labels have the group's type and state."),
     ("headwater_log_damaged_partitions", "Partitions whose log is damaged and needs a repair."),
     ("headwater_log_dir_total_bytes", "Size of the disk that a log folder lies on."),
-    ("headwater_log_dir_usable_bytes", "What is free on the disk that a log folder lies on."),
+    ("headwater_log_dir_usable_bytes", "Free bytes on the disk that a log folder lies on."),
     ("headwater_log_scrubbed_bytes_total", "Bytes of closed segments that were checked again."),
     (
         "headwater_network_refused_connections_total",
         "Connections that were refused, or closed because of what came over them.",
+    ),
+    (
+        "headwater_topic_auto_creation_failures_total",
+        "Automatic creations of topics that the controller has refused.",
     ),
     ("kafka_consumergroup_current_offset", "The next offset that a group will read."),
     ("kafka_consumergroup_lag", "Committed records that a group has not read."),
@@ -84,7 +88,7 @@ const HELP: &[(&str, &str)] = &[
     ),
     (
         "kafka_log_logcleanermanager_uncleanable_bytes",
-        "What waits in logs that cannot be compacted.",
+        "Bytes that wait in logs that cannot be compacted.",
     ),
     (
         "kafka_log_logcleanermanager_uncleanable_partitions_count",

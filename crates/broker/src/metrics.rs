@@ -312,6 +312,9 @@ fn requests(page: &mut Page, shared: &Shared) {
     let name = "headwater_network_refused_connections_total";
     page.head(name, "counter");
     page.line(name, &[], shared.refused.load(Relaxed));
+    let name = "headwater_topic_auto_creation_failures_total";
+    page.head(name, "counter");
+    page.line(name, &[], shared.uncreated.load(Relaxed));
     let name = "kafka_network_requestchannel_requestqueuesize";
     page.head(name, "gauge");
     page.line(name, &[], 0);

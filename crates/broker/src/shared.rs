@@ -66,6 +66,8 @@ pub(crate) struct Shared {
     pub peers: Peers,
     /// Connections that were refused, or closed because of what came over them.
     pub refused: AtomicU64,
+    /// Automatic creations of topics that the controller has refused.
+    pub uncreated: AtomicU64,
     /// What was told of those, and of topics that could not be created.
     pub repeats: Repeats,
     /// Why the broker cannot go on, if it cannot.
@@ -195,6 +197,7 @@ impl Shared {
             if error.code == ErrorCode::TopicAlreadyExists {
                 continue;
             }
+            self.uncreated.fetch_add(1, Ordering::Relaxed);
             let what = format!("failed automatic creations of topics ({})", error.code.name());
             if self.repeats.is_news(&what, self.clock.monotonic_ms()) {
                 tracing::warn!(topic, %error, "a topic could not be created automatically");

@@ -200,6 +200,7 @@ pub(crate) fn prepare(
         appointments: Appointments::default(),
         peers: Peers::default(),
         refused: AtomicU64::new(0),
+        uncreated: AtomicU64::new(0),
         repeats: Repeats::default(),
         fatal: OnceLock::new(),
     });
