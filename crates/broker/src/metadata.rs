@@ -1,8 +1,8 @@
 //! The broker and its controller: how committed metadata reaches the node, and how the broker makes
 //! itself known.
 //!
-//! Without other voters this node decides alone: its metadata is complete when the controller has started.
-//! With other voters the broker joins their cluster: it waits for an active controller, and registers there.
+//! Without a quorum in its settings this node decides alone: its metadata is complete when the controller has started.
+//! Otherwise the broker waits for an active controller, and registers there.
 
 use crate::acceptor::BoundListener;
 use crate::changes;
@@ -209,7 +209,8 @@ pub(crate) async fn register(prepared: &Prepared) -> Result<(), StartError> {
 
 /// Joins the cluster of the other voters: waits until they have an active controller, checks the log folders
 /// against the cluster's metadata, and registers. When it returns, the node knows its own place in the
-/// cluster. The broker is fenced until its first heartbeats. A node that is only a controller does not register.
+/// cluster. A broker with peers is fenced until its first heartbeats. A node that is only a controller does not
+/// register.
 ///
 /// Cancel-safe.
 pub(crate) async fn join(prepared: &Prepared) -> Result<(), StartError> {
@@ -238,18 +239,16 @@ pub(crate) async fn join(prepared: &Prepared) -> Result<(), StartError> {
     }
     start::check_directories(&shared.node)?;
     let is_only_broker = shared.node.view().image.brokers().all(|one| one.id == server.node_id);
-    if is_only_broker && quorum.members().count() == 1 {
-        return register(prepared).await;
-    }
+    let is_alone = is_only_broker && quorum.members().count() == 1;
     let mut registration = start::registration(&shared.node, endpoints.clone(), *incarnation_id);
-    registration.fenced = true;
+    registration.fenced = !is_alone;
     // The same incarnation may register twice, so a lost answer does no harm.
     insist(shared, controller, &Command::RegisterBroker(registration)).await?;
     while !is_registered(prepared) {
         tokio::time::sleep(ASK_AGAIN).await;
     }
     // The broker is fenced, so no replica of an empty folder can have been elected yet.
-    if let Some(lost) = start::lost_directories(&shared.node) {
+    if let Some(lost) = start::lost_directories(&shared.node).filter(|_| !is_alone) {
         insist(shared, controller, &Command::LoseDirectories(lost)).await?;
     }
     start::note_begun(&shared.node)?;

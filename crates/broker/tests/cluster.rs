@@ -236,3 +236,20 @@ async fn the_only_voter_is_replaced_through_a_broker_without_a_vote() {
     let error = admin.update_features(downgrade).await.unwrap_err();
     assert_eq!(error.error_code(), Some(ErrorCode::InvalidUpdateVersion));
 }
+
+#[tokio::test]
+async fn a_single_node_that_listens_for_others_serves_when_it_has_started() {
+    let (ports, folder) = (Ports::take(), tempfile::tempdir().unwrap());
+    for round in 0..10 {
+        let broker =
+            Broker::start(ports.dynamic(1, "broker,controller", 1, &folder)).await.unwrap();
+        let client = admin(&broker);
+        create(&client, &format!("t{round}")).await;
+        assert_eq!(partition(&client, "t0").await.leader, Some(BrokerId(1)));
+        let versions = client.broker_versions().await.unwrap();
+        let own =
+            versions.finalized_features().0.iter().find(|one| &*one.name == "headwater.version");
+        assert_eq!(own.unwrap().max, 1, "the first release can still open the folder");
+        broker.shutdown().await.unwrap();
+    }
+}
