@@ -52,15 +52,18 @@ where
 {
     let bootstrap = parse_bootstrap(&global.bootstrap_server)
         .map_err(|error| Failure::usage(format!("--bootstrap-server: {error}")))?;
+    // A name may stand for several addresses, and the first may swallow every packet.
+    let connect_timeout = (global.timeout / 3).min(CONNECT_TIMEOUT_MAX);
+    // A frozen broker accepts connections and says nothing. It must leave time for the next bootstrap server.
+    let first_answer = if bootstrap.len() > 1 { connect_timeout } else { global.timeout };
     let mut config = ClientConfig {
         connection: ConnectionConfig {
             client_id: Some(Str::from_static("headwater-cli")),
             software_name: Str::from_static("headwater-cli"),
-            negotiation_timeout_ms: u64::try_from(global.timeout.as_millis()).unwrap_or(u64::MAX),
+            negotiation_timeout_ms: u64::try_from(first_answer.as_millis()).unwrap_or(u64::MAX),
             ..Default::default()
         },
-        // A name may stand for several addresses, and the first may swallow every packet.
-        connect_timeout: (global.timeout / 3).min(CONNECT_TIMEOUT_MAX),
+        connect_timeout,
         request_timeout: global.timeout,
         call_timeout: global.timeout,
         attempts_max,

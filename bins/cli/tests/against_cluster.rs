@@ -194,3 +194,12 @@ fn a_node_is_drained_stopped_and_removed() {
     assert_eq!(kinds(&cluster.json("cluster health --wait")), [""; 0]);
     cluster.refuses("cluster remove 4", "no node 4");
 }
+
+#[test]
+fn health_names_a_first_bootstrap_server_that_hangs() {
+    let mut cluster = Cluster::start(3);
+    cluster.0.broker(1).pause();
+    let health = cluster.ends_with(1, "cluster health");
+    let down = kinds(&health).iter().position(|kind| *kind == "broker_down").unwrap();
+    assert_eq!(health["findings"][down]["subjects"][0], "1");
+}

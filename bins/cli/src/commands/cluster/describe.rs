@@ -2,14 +2,15 @@
 
 use crate::arguments::Format;
 use crate::exit::{Failure, Failures};
+use crate::layout::PROBE_TIMEOUT;
 use crate::output::{JsonError, Table, conclude};
 use crate::progress::shown_bytes;
 use clap::Args;
 use headwater_client::AdminClient;
-use headwater_client::core::BrokerVersions;
 use headwater_client::core::admin::{
     BrokerDescription, ClusterDescription, DescribeCluster, DescribeLogDirs, LogDirDescription,
 };
+use headwater_client::core::{BrokerVersions, Disposition};
 use headwater_types::BrokerId;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -68,7 +69,14 @@ struct Feature {
 impl Describe {
     pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
         let call = DescribeCluster { include_fenced: self.fenced };
-        let cluster = admin.describe_cluster(call).await?;
+        let mut cluster = admin.describe_cluster(call).await?;
+        // With a quorum, a broker names any broker that forwards to the controller.
+        match tokio::time::timeout(PROBE_TIMEOUT, admin.describe_quorum()).await {
+            Ok(Ok(quorum)) => cluster.controller = Some(quorum.leader),
+            // The cluster has ZooKeeper, or the user may not describe the quorum.
+            Ok(Err(error)) if error.disposition() != Disposition::Retriable => {}
+            Ok(Err(_)) | Err(_) => cluster.controller = None,
+        }
         let versions = admin.broker_versions().await?;
         let mut failures = Vec::new();
         let mut report = report(&cluster, &versions);

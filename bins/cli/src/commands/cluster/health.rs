@@ -66,6 +66,8 @@ impl Health {
 }
 
 async fn survey(admin: &AdminClient) -> Result<Survey, Failures> {
+    // The search for a broker that answers must not count against the controller.
+    admin.describe_cluster(Default::default()).await?;
     let of_controller = async { tokio::try_join!(admin.describe_quorum(), moving(admin)) };
     let (quorum, moving) = match tokio::time::timeout(PROBE_TIMEOUT, of_controller).await {
         Ok(Ok((quorum, moving))) => (Some(quorum), moving),

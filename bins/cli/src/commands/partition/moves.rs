@@ -19,6 +19,9 @@ use std::io::{self, Write};
 /// broker's metadata may be a moment behind.
 const LOOKS_ASTRAY_MAX: u32 = 10;
 
+/// Looks in a row that must fail before the command stops waiting.
+const LOOKS_FAILED_MAX: u32 = 5;
+
 /// Whether and how a plan is carried out.
 #[derive(Debug, Args)]
 pub struct Execution {
@@ -140,7 +143,7 @@ impl<'a> Moves<'a> {
     async fn wait(&mut self, format: Format) -> Result<Layout, Failures> {
         let mut told = String::new();
         loop {
-            let layout = Layout::read(self.admin).await?;
+            let layout = self.look().await?;
             self.settle(&layout);
             if self.with(Status::Moving).next().is_none() {
                 return Ok(layout);
@@ -156,6 +159,17 @@ impl<'a> Moves<'a> {
             }
             tokio::time::sleep(LOOK_EVERY).await;
         }
+    }
+
+    /// Reads the layout. A failover of the controller must not end a wait of hours.
+    async fn look(&self) -> Result<Layout, Failures> {
+        for _ in 1..LOOKS_FAILED_MAX {
+            if let Ok(layout) = Layout::read(self.admin).await {
+                return Ok(layout);
+            }
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+        Layout::read(self.admin).await
     }
 
     fn settle(&mut self, layout: &Layout) {
