@@ -6,6 +6,7 @@ mod cluster;
 use crate::agenda::{MS, Micros};
 use crate::claims::Claims;
 use crate::client::RECORD_KEYS;
+use crate::faults::Hazard;
 use crate::invariants::{Invariants, Sight};
 use crate::network::MachineId;
 use crate::progress::Progress;
@@ -123,6 +124,8 @@ pub struct Oracle {
     machines: usize,
     /// The newest metadata that any of several machines has applied.
     image: Option<Arc<Image>>,
+    /// The risk that the topics of a cluster are set up for.
+    hazard: Option<Hazard>,
     /// Partitions that have had an unclean election.
     unclean: BTreeSet<TopicPartition>,
     /// Partitions in whose only good copy bits may have changed.
@@ -229,6 +232,11 @@ impl Oracle {
         for key in keys {
             self.history.deleted_below(key, Offset(i64::MAX));
         }
+    }
+
+    /// The id of a topic whose deletion was asked for and not confirmed.
+    pub fn going(&self, name: &str) -> Option<TopicId> {
+        self.going.get(name).copied()
     }
 
     /// A topic's deletion was confirmed.

@@ -16,7 +16,7 @@ use crate::machine::{Alarm, End, Ended, Machine, Output, Reaction};
 use crate::network::{
     Arrival, ClientId, Ends, MachineId, Network, Party, Piece, PipeId, Port, Side,
 };
-use crate::oracle::{Oracle, Tally, Violation};
+use crate::oracle::{Oracle, Tally, TopicKind, Violation};
 use crate::plan::{MachinePlan, Plan};
 use crate::random::Random;
 use crate::trace::Trace;
@@ -122,8 +122,8 @@ pub struct Simulation {
     arrivals: Vec<Arrival>,
     /// How often all that the brokers keep was looked at.
     sweeps: u32,
-    /// The machine that has lost its disk, until the cluster has recovered from that.
-    emptied: Option<MachineId>,
+    /// The machine that has lost committed records, until the cluster has recovered from that.
+    impaired: Option<MachineId>,
     /// The machines that stay away while the others are healed.
     away: Vec<MachineId>,
 }
@@ -139,6 +139,7 @@ impl Simulation {
         let mut agenda = Agenda::default();
         if let Some(cluster) = &plan.cluster {
             agenda.at(SURVEY_EVERY, Event::Survey);
+            oracle.set_hazard(cluster.hazard);
             // A broker that is silent is missed only after its session.
             aftermath += cluster.session + ELECTIONS;
             oracle.trouble(aftermath);
@@ -202,7 +203,7 @@ impl Simulation {
             happened: Vec::new(),
             arrivals: Vec::new(),
             sweeps: 0,
-            emptied: None,
+            impaired: None,
             away: Vec::new(),
             agenda,
             plan,
@@ -550,11 +551,17 @@ impl Simulation {
         else {
             return;
         };
+        let Some(machine) = self.machines.get(id.0) else { return };
         let topic = self.oracle.topic(&replica.topic).map(|topic| topic.id);
         let place = topic.and_then(|topic| self.oracle.partition(topic, replica.partition.0));
-        let Some(key) = place.map(|place| place.key) else { return };
-        let lies = self.machines.get(id.0).is_some_and(Machine::lies);
-        if !self.oracle.is_flipped(key) && !lies {
+        if machine.has_decayed(&replica.topic, replica.partition)
+            || place.is_some_and(|place| self.oracle.is_flipped(place.key))
+        {
+            if self.oracle.is_cluster() {
+                // The repair begins now, however old the damage is.
+                self.oracle.trouble(self.agenda.now() + self.aftermath);
+            }
+        } else if !machine.lies() && (place.is_some() || TopicKind::of(&replica.topic).is_none()) {
             self.oracle
                 .violated("what nobody has damaged is not called damaged", format!("{fact:?}"));
         }

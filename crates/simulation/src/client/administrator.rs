@@ -29,7 +29,7 @@ use headwater_protocol::messages::incremental_alter_configs::{
 };
 use headwater_protocol::messages::metadata::{MetadataRequest, MetadataResponse};
 use headwater_protocol::wire::Str;
-use headwater_types::ErrorCode;
+use headwater_types::{ErrorCode, TopicId};
 
 /// How long a command may take, in ms, as the broker is told.
 pub(super) const TIMEOUT_MS: i32 = 5_000;
@@ -150,8 +150,11 @@ impl Administrator {
                 if !self.unwanted.contains(name) {
                     self.unwanted.push(name.clone());
                 }
+                // In a cluster a request that has timed out may arrive when the name belongs to the next topic.
+                let id = desk.oracle.going(name).filter(|_| desk.oracle.is_cluster());
                 let topics = vec![DeleteTopicState {
-                    name: Some(Str::from(name.as_str())),
+                    name: id.is_none().then(|| Str::from(name.as_str())),
+                    topic_id: id.unwrap_or_default(),
                     ..DeleteTopicState::default()
                 }];
                 let request = DeleteTopicsRequest {
@@ -194,6 +197,10 @@ impl Administrator {
         if let Some(hazard) = self.hazard {
             replicas = draw_replica_count(hazard, desk.oracle.machines(), desk.random);
             configs.extend(draw_protection(hazard, desk.random));
+            if desk.random.per_mille(300) {
+                configs.push(("leader.replication.throttled.replicas", "*".to_owned()));
+                configs.push(("follower.replication.throttled.replicas", "*".to_owned()));
+            }
             if Oracle::allows_unclean_elections(name) && desk.random.per_mille(500) {
                 configs.push(("unclean.leader.election.enable", "true".to_owned()));
             }
@@ -266,7 +273,9 @@ impl Administrator {
         self.look = false;
         for topic in &response.topics {
             let Some(name) = &topic.name else { continue };
-            if desk.oracle.is_deleted(topic.topic_id) {
+            // Another broker than the one that has confirmed the deletion may have older metadata.
+            let is_old = desk.oracle.is_cluster() && !is_in_newest_metadata(topic.topic_id, desk);
+            if desk.oracle.is_deleted(topic.topic_id) && !is_old {
                 let what = format!("{name} {}", topic.topic_id);
                 desk.oracle.violated("a deleted topic does not come back", what);
             }
@@ -313,11 +322,17 @@ impl Administrator {
                 let Some(response) = desk.read::<DeleteTopicsResponse>(answer) else { return };
                 let code = response.responses.first().map_or(-1, |topic| topic.error_code);
                 let code = ErrorCode::from_code(code);
-                if matches!(code, Some(ErrorCode::None | ErrorCode::UnknownTopicOrPartition)) {
+                let unknown = [ErrorCode::UnknownTopicOrPartition, ErrorCode::UnknownTopicId];
+                // A broker with old metadata does not know a new topic either.
+                let going = desk.oracle.going(&name);
+                let exists = going.is_some_and(|id| is_in_newest_metadata(id, desk));
+                if code.is_some_and(|code| {
+                    code == ErrorCode::None || (unknown.contains(&code) && !exists)
+                }) {
                     self.unwanted.retain(|unwanted| *unwanted != name);
                     desk.oracle.topic_deleted(&name);
                 }
-                expect(code, &[ErrorCode::UnknownTopicOrPartition], "DeleteTopics", desk);
+                expect(code, &unknown, "DeleteTopics", desk);
             }
             Task::Trim(key, below) => {
                 let Some(response) = desk.read::<DeleteRecordsResponse>(answer) else { return };
@@ -362,6 +377,10 @@ impl Administrator {
     }
 }
 
+fn is_in_newest_metadata(topic: TopicId, desk: &Desk<'_>) -> bool {
+    desk.oracle.image().is_some_and(|image| image.topic(topic).is_some())
+}
+
 /// How many replicas a partition gets: mostly three.
 pub(super) fn draw_replica_count(hazard: Hazard, machines: usize, random: &mut Random) -> usize {
     let count = random.pick(&[1, 2, 2, 3, 3, 3, 3, 3, 4, 5]).copied().unwrap_or(3);
@@ -371,7 +390,7 @@ pub(super) fn draw_replica_count(hazard: Hazard, machines: usize, random: &mut R
 /// Settings with which a topic survives a hazard.
 fn draw_protection(hazard: Hazard, random: &mut Random) -> [(&'static str, String); 2] {
     let min_in_sync = random.pick(&[1, 1, 2, 2, 2, 3]).copied().unwrap_or(2);
-    let is_unsynced = hazard == Hazard::Kills && random.per_mille(600);
+    let is_unsynced = hazard.allows_unsynced() && random.per_mille(600);
     [
         ("min.insync.replicas", hazard.copies_min().max(min_in_sync).to_string()),
         ("durability", if is_unsynced { "replicated" } else { "fsync" }.to_owned()),
@@ -421,6 +440,7 @@ pub(super) fn expect(
         ErrorCode::NotLeaderOrFollower,
         ErrorCode::UnknownTopicOrPartition,
         ErrorCode::InvalidReplicationFactor,
+        ErrorCode::ReplicaNotAvailable,
     ];
     let is_late = |code: &ErrorCode| desk.oracle.is_cluster() && soon.contains(code);
     if !code.is_some_and(|code| always.contains(&code) || may.contains(&code) || is_late(&code)) {

@@ -1,5 +1,5 @@
-//! The operator of a cluster. It carries out those faults of the plan that are requests: elections, reassignments and
-//! their cancellation. It sends each request once.
+//! The operator of a cluster. It carries out those faults of the plan that are requests: elections, reassignments,
+//! their cancellation, and changes of the voters. It sends each request once, but insists on giving a vote back.
 
 use super::administrator::{TIMEOUT_MS, ask, draw_replica_count, expect};
 use super::desk::{Desk, Role, Workload};
@@ -10,13 +10,17 @@ use crate::network::MachineId;
 use crate::oracle::Oracle;
 use crate::random::Random;
 use headwater_client::core::Answer;
-use headwater_metadata::image::Image;
+use headwater_metadata::image::{Image, Vote};
+use headwater_protocol::messages::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
 use headwater_protocol::messages::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ReassignablePartition,
     ReassignableTopic,
 };
 use headwater_protocol::messages::elect_leaders::{
     ElectLeadersRequest, ElectLeadersResponse, TopicPartitions,
+};
+use headwater_protocol::messages::remove_raft_voter::{
+    RemoveRaftVoterRequest, RemoveRaftVoterResponse,
 };
 use headwater_types::{BrokerId, ErrorCode};
 use std::collections::{BTreeMap, VecDeque};
@@ -33,6 +37,8 @@ pub struct Operator {
     /// In the order of their times.
     orders: VecDeque<(Micros, Order)>,
     under_way: Option<Order>,
+    /// From then on all controllers are to vote again.
+    demoted_until: Micros,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -41,6 +47,8 @@ enum Order {
     Reassign { seed: u64 },
     Drain(BrokerId),
     Cancel,
+    Demote { node: BrokerId, until: Micros },
+    Promote(BrokerId),
 }
 
 impl Operator {
@@ -55,18 +63,45 @@ impl Operator {
                     orders.extend(cancel_after.map(|after| (at + after, Order::Cancel)));
                 }
                 FaultKind::Drain => orders.push((*at, Order::Drain(MachineId(*machine).broker()))),
+                FaultKind::Demote { time } => {
+                    orders.push((
+                        *at,
+                        Order::Demote { node: MachineId(*machine).broker(), until: at + time },
+                    ));
+                }
                 _ => {}
             }
         }
         orders.sort_by_key(|(at, _)| *at);
-        Self { hazard, orders: orders.into(), under_way: None }
+        Self { hazard, orders: orders.into(), under_way: None, demoted_until: 0 }
     }
 
     fn send(&self, order: Order, desk: &mut Desk<'_>) -> bool {
         let Some(image) = desk.oracle.image().cloned() else { return false };
         let brokers: Vec<BrokerId> = image.brokers().map(|broker| broker.id).collect();
         let all = Known::all(&image);
+        let directory =
+            |node| image.member(node).map(|member| member.directory).unwrap_or_default();
         let request = match order {
+            Order::Demote { node, .. } => {
+                let request = RemoveRaftVoterRequest {
+                    cluster_id: None,
+                    voter_id: node.0,
+                    voter_directory_id: directory(node),
+                    ..Default::default()
+                };
+                return ask(&request, desk);
+            }
+            Order::Promote(node) => {
+                let request = AddRaftVoterRequest {
+                    cluster_id: None,
+                    timeout_ms: TIMEOUT_MS,
+                    voter_id: node.0,
+                    voter_directory_id: directory(node),
+                    ..Default::default()
+                };
+                return ask(&request, desk);
+            }
             Order::Elect { is_unclean } => return ask(&election(&image, is_unclean), desk),
             Order::Reassign { seed } => {
                 let mut random = Random::new(seed);
@@ -133,14 +168,21 @@ fn reassignment<'a>(
 
 /// All error codes in the answer to an order.
 fn codes(order: Order, answer: Answer, desk: &mut Desk<'_>) -> Option<Vec<i16>> {
-    if let Order::Elect { .. } = order {
-        let response = desk.read::<ElectLeadersResponse>(answer)?;
-        let all = response.replica_election_results.iter().flat_map(|one| &one.partition_result);
-        return Some(all.map(|one| one.error_code).chain([response.error_code]).collect());
-    }
-    let response = desk.read::<AlterPartitionReassignmentsResponse>(answer)?;
-    let all = response.responses.iter().flat_map(|topic| &topic.partitions);
-    Some(all.map(|one| one.error_code).chain([response.error_code]).collect())
+    Some(match order {
+        Order::Elect { .. } => {
+            let response = desk.read::<ElectLeadersResponse>(answer)?;
+            let all =
+                response.replica_election_results.iter().flat_map(|one| &one.partition_result);
+            all.map(|one| one.error_code).chain([response.error_code]).collect()
+        }
+        Order::Reassign { .. } | Order::Drain(_) | Order::Cancel => {
+            let response = desk.read::<AlterPartitionReassignmentsResponse>(answer)?;
+            let all = response.responses.iter().flat_map(|topic| &topic.partitions);
+            all.map(|one| one.error_code).chain([response.error_code]).collect()
+        }
+        Order::Demote { .. } => vec![desk.read::<RemoveRaftVoterResponse>(answer)?.error_code],
+        Order::Promote(_) => vec![desk.read::<AddRaftVoterResponse>(answer)?.error_code],
+    })
 }
 
 impl Workload for Operator {
@@ -163,6 +205,9 @@ impl Workload for Operator {
                 ErrorCode::EligibleLeadersNotAvailable,
             ],
             Order::Reassign { .. } | Order::Drain(_) => &[],
+            // The controller keeps a voter without which no majority lives.
+            Order::Demote { .. } => &[ErrorCode::VoterNotFound, ErrorCode::InvalidRequest],
+            Order::Promote(_) => &[ErrorCode::DuplicateVoter],
             // A cancellation is refused if only new replicas have all records.
             Order::Cancel => {
                 &[ErrorCode::NoReassignmentInProgress, ErrorCode::InvalidReplicaAssignment]
@@ -179,13 +224,30 @@ impl Workload for Operator {
     }
 
     fn wake(&mut self, desk: &mut Desk<'_>) {
-        let Some(&(at, order)) = self.orders.front() else { return };
-        if at <= desk.now() && self.under_way.is_none() && self.send(order, desk) {
-            desk.oracle.count_operation();
-            self.orders.pop_front();
-            self.under_way = Some(order);
-        }
         desk.wake_after_ms(LOOK_EVERY_MS);
+        let due = self.orders.front().filter(|(at, _)| *at <= desk.now()).map(|(_, order)| *order);
+        let demoted = || {
+            let image = desk.oracle.image().filter(|_| self.demoted_until <= desk.now())?;
+            let member = image.members().find(|member| member.vote == Vote::Removed)?;
+            Some(Order::Promote(member.node))
+        };
+        let Some(order) = due.or_else(demoted) else { return };
+        if self.under_way.is_some() || !self.send(order, desk) {
+            return;
+        }
+        desk.oracle.count_operation();
+        self.under_way = Some(order);
+        if due.is_some() {
+            self.orders.pop_front();
+        }
+        if let Order::Demote { until, .. } = order {
+            self.demoted_until = until;
+        }
+    }
+
+    /// It stays connected, because a request that has timed out may still take a vote away.
+    fn is_done(&self) -> bool {
+        false
     }
 
     fn wind_down(&mut self) {

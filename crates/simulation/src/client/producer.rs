@@ -72,6 +72,8 @@ pub struct Producer {
 struct Target {
     place: Partition,
     next_sequence: i32,
+    /// How many batches were made for it.
+    batches: usize,
     /// Not answered yet, in the order of their sequences.
     queue: VecDeque<Batch>,
     in_flight: usize,
@@ -85,6 +87,8 @@ struct Target {
 
 #[derive(Debug)]
 struct Batch {
+    /// Its place among the batches of its target.
+    number: usize,
     operation: OperationId,
     first: u64,
     count: u64,
@@ -151,7 +155,9 @@ impl Producer {
         let Some(target) = self.targets.get_mut(&index) else { return };
         // What comes behind damage that nobody has met yet cannot be read once somebody has.
         let weak = self.plan.acks != -1 || target.place.kind == TopicKind::Victim;
-        if target.queue.len() >= IN_FLIGHT_MAX || target.gone {
+        // A broker recognises the last five batches. One may time out while those behind it succeed.
+        let since_oldest = target.queue.front().map_or(0, |oldest| target.batches - oldest.number);
+        if since_oldest >= IN_FLIGHT_MAX || target.gone {
             return;
         }
         let count = desk.random.between(1, self.plan.records_max + 1);
@@ -170,7 +176,17 @@ impl Producer {
         operation.flags.idempotent = self.plan.idempotent;
         let operation = desk.oracle.invoke(self.plan.process, operation);
         target.next_sequence += i32::try_from(count).unwrap_or(0);
-        target.queue.push_back(Batch { operation, first, count, bytes, sent: false, sent_at: 0 });
+        let number = target.batches;
+        target.batches += 1;
+        target.queue.push_back(Batch {
+            number,
+            operation,
+            first,
+            count,
+            bytes,
+            sent: false,
+            sent_at: 0,
+        });
         self.send(index, desk);
     }
 
@@ -185,6 +201,7 @@ impl Producer {
         let target = Target {
             place: (*place).clone(),
             next_sequence: 0,
+            batches: 0,
             queue: VecDeque::new(),
             in_flight: 0,
             leader: None,
@@ -215,8 +232,7 @@ impl Producer {
         }
         let leader = desk.oracle.leader(target.place.id, target.place.index);
         if target.in_flight > 0 && target.leader != leader {
-            // A new leader accepts any first batch of a producer that it does not know. If that were not the
-            // producer's first one, the earlier ones would be refused for good.
+            // Answers of two leaders would not come in the order of the batches.
             return;
         }
         target.leader = leader;
@@ -226,7 +242,12 @@ impl Producer {
             TopicKind::Passing => best,
             _ => i16::try_from(desk.random.between(9, best as u64 + 1)).unwrap_or(best),
         };
-        for place in 0..target.queue.len() {
+        // A broker accepts any batch of a producer that it does not know. If it refused the first one for want of
+        // replicas and took the second, it would refuse the first for good.
+        let is_unknown = self.plan.idempotent
+            && desk.oracle.is_cluster()
+            && target.queue.front().is_some_and(|oldest| oldest.number == 0);
+        for place in 0..if is_unknown { 1 } else { target.queue.len() } {
             let Some(batch) = target.queue.get_mut(place).filter(|batch| !batch.sent) else {
                 continue;
             };
@@ -334,6 +355,14 @@ impl Producer {
             }
             Some(ErrorCode::KafkaStorageError) if target.place.kind == TopicKind::Victim => {
                 // It may have been damaged for good.
+                self.give_up(index, desk);
+            }
+            Some(error)
+                if is_retriable(error)
+                    && desk.oracle.is_cluster()
+                    && desk.oracle.is_flipped(target.place.key) =>
+            {
+                // No replica can copy a damaged leader, so too few may be in sync for good.
                 self.give_up(index, desk);
             }
             Some(error) if is_retriable(error) => self.unknown(index, operation, desk),

@@ -330,6 +330,7 @@ impl Reader {
                 place.over |= self.plan.is_final;
                 return;
             }
+            Some(ErrorCode::CorruptMessage) if desk.oracle.may_report_damage() => return,
             Some(ErrorCode::KafkaStorageError | ErrorCode::NotLeaderOrFollower) => return,
             other => {
                 let what = format!("{key}: {other:?}");
@@ -340,7 +341,8 @@ impl Reader {
         }
         place.high_watermark = data.high_watermark;
         if desk.oracle.is_cluster() {
-            place.floor = desk.oracle.committed_before(key).max(desk.oracle.told_before(key));
+            let known = desk.oracle.committed_before(key).max(desk.oracle.told_before(key));
+            place.floor = if desk.oracle.is_rotten(key) { 0 } else { known };
         } else {
             desk.oracle.see(&Sight::HighWatermark {
                 reader: self.plan.process,

@@ -1,11 +1,10 @@
 //! Where a disk may be damaged: only where another good copy is left.
 //!
-//! What Headwater is told to keep it must keep, unless all copies are destroyed. So bits change, and
-//! writes go astray, only
-//! in files that can be made anew from others, and in topics whose readers expect to lose what was
-//! there (and only that: whatever they do read must be right).
+//! Headwater must keep a record unless all its copies are destroyed. So [`spared`] damages only files that can be made
+//! anew from others, and topics whose readers expect to lose records; those that they do read must be right. [`decay`]
+//! damages any topic, on a machine whose records all have another replica.
 
-use crate::oracle::TopicKind;
+use crate::oracle::{Oracle, TopicKind};
 use crate::random::Random;
 use headwater_log::{Disk, MemoryDisk, OpenMode};
 use std::path::{Path, PathBuf};
@@ -16,7 +15,7 @@ const UNCOVERED_BYTES: u64 = 16;
 /// What a disk writes as a whole.
 const SECTOR_BYTES: u64 = 512;
 
-/// A partition whose only copy was damaged.
+/// A partition whose records were damaged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
     /// The topic's name.
@@ -30,7 +29,7 @@ pub struct Damage {
 pub struct Rotten {
     /// The files, and the bit of each.
     pub files: Vec<(PathBuf, u64)>,
-    /// Partitions that have lost their only copy.
+    /// Partitions whose copy on this disk has lost records.
     pub lost: Vec<Damage>,
 }
 
@@ -42,6 +41,29 @@ const SPARED_TIME: [&str; 1] = ["replication-offset-checkpoint"];
 
 /// Changes bits where that is allowed.
 pub fn spared(disk: &MemoryDisk, bits: u64, random: &mut Random) -> Rotten {
+    change_bits(disk, bits, may_rot, random)
+}
+
+/// Changes bits in the segments of all topics without unclean elections.
+pub fn decay(disk: &MemoryDisk, bits: u64, random: &mut Random) -> Rotten {
+    let has_copy = |of: Damage| {
+        of.topic != "__cluster_metadata" && !Oracle::allows_unclean_elections(&of.topic)
+    };
+    let is_segment = |path: &Path| path.extension().is_some_and(|ending| ending == "log");
+    change_bits(
+        disk,
+        bits,
+        |path| is_segment(path) && partition_of(path).is_some_and(has_copy),
+        random,
+    )
+}
+
+fn change_bits(
+    disk: &MemoryDisk,
+    bits: u64,
+    may_rot: impl Fn(&Path) -> bool,
+    random: &mut Random,
+) -> Rotten {
     let files: Vec<_> = disk.files().into_iter().filter(|(_, length)| *length > 0).collect();
     let candidates: Vec<_> = files.iter().filter(|(path, _)| may_rot(path)).collect();
     let mut rotten = Rotten::default();

@@ -4,7 +4,7 @@
 mod atlas;
 mod swarm;
 
-pub use atlas::{Damage, Rotten, spared};
+pub use atlas::{Damage, Rotten, decay, spared};
 pub use swarm::draw;
 
 use crate::agenda::{Micros, SECOND};
@@ -170,6 +170,27 @@ pub enum FaultKind {
     },
     /// An operator moves all replicas off the machine.
     Drain,
+    /// An operator takes the machine's controller from the voters, and adds it again.
+    Demote {
+        /// How long it only observes.
+        time: Micros,
+    },
+    /// The machine loses power, and with it committed records that were not synced. This is left out until the cluster
+    /// has recovered from the last one.
+    LostTail {
+        /// How long until it is started again.
+        down: Micros,
+        /// What becomes of what was not synced.
+        seed: u64,
+    },
+    /// The machine loses power, and bits have changed in records of any topic when it comes back. Other machines have
+    /// good copies, so no client may lose anything.
+    Decay {
+        /// How many bits.
+        bits: u64,
+        /// Which ones, and what becomes of what was not synced.
+        seed: u64,
+    },
 }
 
 /// The risk that the topics of a cluster are set up for. No setting protects against all faults at once, so a run
@@ -182,20 +203,37 @@ pub enum Hazard {
     PowerCuts,
     /// Machines also lose their disks, one at a time. Each record is committed on two replicas at least.
     LostDisks,
+    /// Machines lose their power, and records rot on one of them. Each is committed on two replicas at least.
+    Decay,
+    /// One machine at a time loses its power, and all other stops are clean. Topics may have `durability=replicated`.
+    /// Each record is committed on two replicas at least (KIP-966).
+    LostTails,
 }
 
 impl Hazard {
     /// The least number of replicas, and the least `min.insync.replicas`.
     pub fn copies_min(self) -> u64 {
-        if self == Self::LostDisks { 2 } else { 1 }
+        if matches!(self, Self::Kills | Self::PowerCuts) { 1 } else { 2 }
+    }
+
+    /// Whether topics may have `durability=replicated`.
+    pub fn allows_unsynced(self) -> bool {
+        matches!(self, Self::Kills | Self::LostTails)
     }
 }
 
 impl Fault {
     /// The part of the fault that topics survive which are set up for a hazard; `None` where nothing is left of it.
     pub fn within(self, hazard: Hazard) -> Option<Self> {
-        let keeps_power = hazard == Hazard::Kills;
+        let keeps_power = hazard.allows_unsynced();
+        let one_crash = hazard == Hazard::LostTails;
         let kind = match self.kind {
+            // The cluster cannot tell a kill from a power cut. On a full disk no stop is clean.
+            FaultKind::Kill { down, .. } if one_crash => FaultKind::Stop { down },
+            FaultKind::FullDisk { .. } if one_crash => return None,
+            FaultKind::PowerCut { down, seed, .. } if one_crash => {
+                FaultKind::LostTail { down, seed }
+            }
             FaultKind::PowerCut { operations, down, again, .. } if keeps_power => {
                 FaultKind::Kill { operations, down, again }
             }
@@ -205,8 +243,12 @@ impl Fault {
                 return None;
             }
             FaultKind::Emptied { .. } if hazard != Hazard::LostDisks => return None,
-            // The controller does not reassign replicas yet.
-            FaultKind::Reassign { .. } | FaultKind::Drain => return None,
+            // Two voters cannot go on when one of them is lost.
+            FaultKind::Demote { .. } if hazard == Hazard::LostDisks => return None,
+            // Damage can stay unnoticed for long, so it always hits the same machine.
+            FaultKind::Decay { .. } => {
+                return (hazard == Hazard::Decay).then_some(Self { machine: 0, ..self });
+            }
             other => other,
         };
         Some(Self { kind, ..self })
@@ -222,6 +264,7 @@ impl FaultKind {
             Self::Stop { down }
             | Self::Blackout { down, .. }
             | Self::Roll { down, .. }
+            | Self::LostTail { down, .. }
             | Self::Emptied { down, .. } => down,
             Self::SlowDisk { time } => time + SLOW_COMMANDS_TIME,
             Self::Pause { time }
@@ -230,9 +273,10 @@ impl FaultKind {
             | Self::Clog { time, .. }
             | Self::Link { time, .. }
             | Self::Split { time, .. }
+            | Self::Demote { time }
             | Self::Island { time } => time,
             Self::FailedSync { replaced_after, .. } => replaced_after + REPLACE_TIME,
-            Self::Rot { .. } => REPLACE_TIME,
+            Self::Rot { .. } | Self::Decay { .. } => REPLACE_TIME,
             Self::Clock { .. }
             | Self::Reset { .. }
             | Self::Elect { .. }

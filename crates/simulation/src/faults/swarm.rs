@@ -10,7 +10,7 @@ use crate::network::Side;
 use crate::random::Random;
 
 /// Kinds of faults, and how many there are of each in an hour of a run that has it.
-const RATES: [(Kind, u64); 21] = [
+const RATES: [(Kind, u64); 23] = [
     (Kind::Kill, 110),
     (Kind::PowerCut, 60),
     (Kind::Stop, 20),
@@ -32,6 +32,8 @@ const RATES: [(Kind, u64); 21] = [
     (Kind::Elect, 60),
     (Kind::Reassign, 90),
     (Kind::Drain, 15),
+    (Kind::Demote, 40),
+    (Kind::Decay, 90),
 ];
 
 /// How many of a thousand faults of a cluster follow the last one so soon that it has not recovered, and how soon.
@@ -63,6 +65,8 @@ enum Kind {
     Elect,
     Reassign,
     Drain,
+    Demote,
+    Decay,
 }
 
 impl Kind {
@@ -79,6 +83,8 @@ impl Kind {
                 | Self::Elect
                 | Self::Reassign
                 | Self::Drain
+                | Self::Demote
+                | Self::Decay
         )
     }
 }
@@ -93,6 +99,8 @@ pub fn draw(seed: u64, machines: usize, from: Micros, until: Micros) -> Vec<Faul
         .filter(|(kind, _)| match kind {
             // What a run is for; it may lack one of them.
             Kind::Kill | Kind::PowerCut => random.per_mille(850),
+            // Only runs with the matching hazard keep these.
+            Kind::Emptied | Kind::Decay => true,
             _ => random.per_mille(550),
         })
         .collect();
@@ -165,6 +173,8 @@ fn make(kind: Kind, random: &mut Random) -> FaultKind {
             FaultKind::Reassign { seed, cancel_after }
         }
         Kind::Drain => FaultKind::Drain,
+        Kind::Demote => FaultKind::Demote { time },
+        Kind::Decay => FaultKind::Decay { bits: random.between(1, 8), seed },
     }
 }
 

@@ -17,6 +17,7 @@ pub use process::{Line, Output, Process};
 pub use replicas::Replica;
 
 use crate::agenda::{MS, Micros, SECOND};
+use crate::faults::{self, Damage, Rotten};
 use crate::network::{MachineId, PipeId, Port};
 use crate::random::Random;
 use bytes::Bytes;
@@ -26,7 +27,7 @@ use headwater_controller::storage::SnapshotJob;
 use headwater_log::{Completion, Disk, DiskError, DiskTask, Fate, MemoryDisk};
 use headwater_metadata::config::ServerConfig;
 use headwater_node::{ConnectionId, Fact, Node, Outbox, Ticket, Wake};
-use headwater_types::BrokerId;
+use headwater_types::{BrokerId, PartitionIndex};
 use peers::Lane;
 use process::Step;
 use std::collections::BTreeMap;
@@ -216,6 +217,8 @@ pub struct Machine {
     told_of_failure: bool,
     /// While the broker hands over before it stops: how long it is down then.
     stops_for: Option<Micros>,
+    /// Partitions in whose replicas here bits were changed, while other machines kept good copies.
+    decayed: Vec<Damage>,
 }
 
 impl Machine {
@@ -239,6 +242,7 @@ impl Machine {
             capacity: None,
             told_of_failure: false,
             stops_for: None,
+            decayed: Vec::new(),
         }
     }
 
@@ -287,6 +291,23 @@ impl Machine {
         };
         self.replace_disk(disk);
         Ok(())
+    }
+
+    /// Changes bits in any replicas, while no broker runs.
+    pub fn decay(&mut self, bits: u64, random: &mut Random) -> Rotten {
+        let rotten = faults::decay(&self.disk, bits, random);
+        self.decayed.extend_from_slice(&rotten.lost);
+        rotten
+    }
+
+    /// Whether [`Machine::decay`] has ever damaged a replica.
+    pub fn has_decayed(&self, topic: &str, partition: PartitionIndex) -> bool {
+        self.decayed.iter().any(|one| one.topic == topic && one.partition == partition.0)
+    }
+
+    /// Whether it has damaged any.
+    pub fn decays(&self) -> bool {
+        !self.decayed.is_empty()
     }
 
     /// How the machine is set up.
@@ -592,7 +613,12 @@ impl Machine {
             return;
         }
         // Of a log that was damaged on purpose retention takes nothing, and says so.
-        for failure in step.failures.iter().filter(|failure| !failure.contains("/victim-")) {
+        let is_damaged = |failure: &str| {
+            let is_named =
+                |one: &Damage| failure.contains(&format!("/{}-{}", one.topic, one.partition));
+            failure.contains("/victim-") || self.decayed.iter().any(is_named)
+        };
+        for failure in step.failures.iter().filter(|failure| !is_damaged(failure)) {
             reaction.broken.push(("a sound disk does what it is asked to", failure.clone()));
         }
         let failed = self.process.as_ref().and_then(Process::failed_folder);

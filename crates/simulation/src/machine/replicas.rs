@@ -118,6 +118,9 @@ fn read(topic: String, log: &Log) -> Result<Replica, String> {
         }
         from = read.next;
     }
+    if let Some(damage) = log.damage() {
+        return Err(format!("{damage:?}"));
+    }
     replica.epochs.dedup();
     Ok(replica)
 }

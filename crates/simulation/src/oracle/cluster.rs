@@ -2,6 +2,7 @@
 
 use super::{Oracle, TopicKind};
 use crate::client::UNCLEAN_TABLE;
+use crate::faults::Hazard;
 use crate::invariants::{Known, Sight};
 use crate::network::MachineId;
 use headwater_metadata::image::Image;
@@ -35,16 +36,32 @@ impl Oracle {
     fn elected_uncleanly(&mut self, partition: Known<'_>) {
         let Known { topic, id, .. } = partition;
         if !Self::allows_unclean_elections(topic) {
-            self.violated(
-                "an election is clean unless somebody allows another",
-                partition.to_string(),
-            );
+            // With `durability=replicated` a killed replica is not eligible, so a partition may be left with its last
+            // leader (KIP-966). That election counts as unclean, and must lose nothing all the same.
+            if self.hazard != Some(Hazard::Kills) {
+                self.violated(
+                    "an election is clean unless somebody allows another",
+                    partition.to_string(),
+                );
+            }
+            return;
         }
         self.unclean.insert(id);
         let key = self.partition(id.topic, id.partition.0).map(|place| place.key);
         if let Some(key) = key.filter(|key| !self.is_rotten(*key)) {
             self.excuse(key);
         }
+    }
+
+    /// Names the risk that the topics are set up for.
+    pub fn set_hazard(&mut self, hazard: Hazard) {
+        self.hazard = Some(hazard);
+    }
+
+    /// Whether a fetch may get CORRUPT_MESSAGE although a good copy exists. A damaged leader answers so while a fault
+    /// leaves it as the only replica in sync.
+    pub fn may_report_damage(&self) -> bool {
+        self.hazard == Some(Hazard::Decay) && !self.is_calm_for(0)
     }
 
     /// Whether the clients of a topic expect to lose records in an unclean election.

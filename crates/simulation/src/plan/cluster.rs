@@ -27,11 +27,13 @@ impl ClusterPlan {
         let mut random = Random::named(seed, "cluster");
         let session_ms = random.between(2_000, 9_000);
         let hazard = match random.below(10) {
-            0..3 => Hazard::Kills,
-            3..7 => Hazard::PowerCuts,
-            // The quorum must be able to go on without the voter that is lost.
+            0..2 => Hazard::Kills,
+            // The other hazards need a majority of machines that have lost nothing.
             _ if machines < 3 => Hazard::PowerCuts,
-            _ => Hazard::LostDisks,
+            2..5 => Hazard::PowerCuts,
+            5..7 => Hazard::LostDisks,
+            7..9 => Hazard::Decay,
+            _ => Hazard::LostTails,
         };
         let mut one_of = |values: &[u64]| random.pick(values).copied().unwrap_or_default();
         let common = vec![
@@ -40,6 +42,8 @@ impl ClusterPlan {
             ("replica.lag.time.max.ms", one_of(&[2_000, session_ms, 30_000])),
             ("replica.fetch.max.bytes", one_of(&[2_000, 50_000, 1 << 20])),
             ("replica.fetch.response.max.bytes", one_of(&[20_000, 10 << 20])),
+            ("leader.replication.throttled.rate", one_of(&[300_000, 10 << 20])),
+            ("follower.replication.throttled.rate", one_of(&[300_000, 10 << 20])),
             ("leader.imbalance.check.interval.seconds", one_of(&[5, 20, 300])),
         ];
         Self {
@@ -62,6 +66,10 @@ impl ClusterPlan {
             ("listeners", format!("PLAINTEXT://{host}:9092,CONTROLLER://{host}:9093")),
             ("controller.listener.names", "CONTROLLER".to_owned()),
             ("controller.quorum.voters", voters.join(",")),
+            (
+                "replica.selector.class",
+                "org.apache.kafka.common.replica.RackAwareReplicaSelector".to_owned(),
+            ),
         ];
         let rack = id.0.checked_rem(self.racks);
         settings.extend(rack.map(|rack| ("broker.rack", format!("rack-{rack}"))));

@@ -4,16 +4,19 @@
 use super::{Event, Simulation};
 use crate::agenda::{MS, Micros, SECOND};
 use crate::client::{Reader, ReaderPlan, Role, Single};
-use crate::faults::REPLACE_TIME;
+use crate::faults::{Fault, FaultKind, Hazard, REPLACE_TIME};
 use crate::machine::{Alarm, End, Machine};
 use crate::network::{ClientId, MachineId};
 use crate::random::Random;
 use headwater_history::{Key, Process};
+use headwater_metadata::image::Vote;
 
 /// How long everything may take to come to rest once faults are over.
 const REST_TIME_MAX: Micros = 120 * SECOND;
 /// How long a majority of the machines may take to settle without the others.
 const MAJORITY_TIME_MAX: Micros = 60 * SECOND;
+/// How long faults may hold up a request of the operator.
+const ORDER_TIME_MAX: Micros = 40 * SECOND;
 /// How often it is looked whether everything has come to rest.
 const LOOK_EVERY: Micros = 200 * MS;
 /// Numbers of the final readers in the history.
@@ -41,8 +44,10 @@ impl Simulation {
             Phase::Faults => {
                 self.heal(now);
                 match self.plan.cluster.as_ref().and_then(|cluster| cluster.minority_away) {
-                    Some(time) => self.take_minority_away(now + time, now),
-                    None => self.wind_down(now),
+                    Some(time) if !self.may_lack_voters(now) => {
+                        self.take_minority_away(now + time, now)
+                    }
+                    _ => self.wind_down(now),
                 }
             }
             Phase::Majority(until) => {
@@ -96,17 +101,32 @@ impl Simulation {
         }
     }
 
-    /// Ends the brokers of the largest minority. A machine that has lost its disk belongs to it, because it may have
-    /// no vote yet.
+    /// Whether the operator has taken a vote away, or its request may still arrive. Then a majority of the machines
+    /// need not be one of the voters.
+    fn may_lack_voters(&self, now: Micros) -> bool {
+        let is_recent = |fault: &Fault| {
+            matches!(fault.kind, FaultKind::Demote { .. }) && fault.at + ORDER_TIME_MAX > now
+        };
+        let mut members = self.oracle.image().into_iter().flat_map(|image| image.members());
+        self.happened.iter().any(is_recent) || members.any(|member| member.vote == Vote::Removed)
+    }
+
+    /// Ends the brokers of the largest minority. A machine that has lost records belongs to it, because it counts
+    /// as a failed one already.
     fn take_minority_away(&mut self, until: Micros, now: Micros) {
         let mut away: Vec<MachineId> = self.machine_ids().collect();
-        away.sort_by_cached_key(|id| (self.emptied != Some(*id), self.random.draw()));
+        let decays = |id: &MachineId| self.machines.get(id.0).is_some_and(Machine::decays);
+        away.sort_by_cached_key(|id| {
+            (self.impaired != Some(*id) && !decays(id), self.random.draw())
+        });
         away.truncate((away.len() - 1) / 2);
         self.trace.say(now, || format!("FAULT {away:?} stay away"));
         for &id in &away {
-            let end = match !self.keeps_power() && self.random.per_mille(500) {
-                true => End::PowerCut { seed: self.random.draw() },
-                false => End::Kill,
+            let end = match self.hazard() {
+                Hazard::LostTails => End::Stop,
+                Hazard::Kills => End::Kill,
+                _ if self.random.per_mille(500) => End::Kill,
+                _ => End::PowerCut { seed: self.random.draw() },
             };
             self.end(id, end, 2 * MAJORITY_TIME_MAX, now);
         }

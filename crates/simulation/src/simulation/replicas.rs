@@ -8,7 +8,7 @@ use crate::machine::{Machine, Replica};
 use crate::network::MachineId;
 use crate::oracle::TopicKind;
 use headwater_metadata::image::{Image, TopicImage};
-use headwater_types::EndOffset;
+use headwater_types::{BrokerId, EndOffset};
 
 impl Simulation {
     /// A machine may have applied metadata.
@@ -36,8 +36,8 @@ impl Simulation {
     /// Looks at the ends of all open logs.
     pub(super) fn survey(&mut self, now: Micros) {
         let Some(image) = self.oracle.image().cloned() else { return };
-        if self.emptied.is_some() && self.away.is_empty() && self.unsettled().is_none() {
-            self.emptied = None;
+        if self.impaired.is_some() && self.away.is_empty() && self.unsettled().is_none() {
+            self.impaired = None;
         }
         for id in self.accountable(&image) {
             let Some(node) = self.machines.get(id.0).and_then(Machine::node) else { continue };
@@ -54,6 +54,7 @@ impl Simulation {
                 });
                 if !self.oracle.has_rotten(partition.id.topic)
                     && !self.oracle.was_unclean(partition.id)
+                    && !self.has_decayed(broker, &partition)
                 {
                     self.oracle.see(&Sight::Running { partition, broker, log_end, high_watermark });
                 }
@@ -61,24 +62,29 @@ impl Simulation {
         }
     }
 
-    /// The machines whose replicas must be as the metadata says. The controller learns of a lost disk only when the
+    /// The machines whose replicas must be as the metadata says. The controller learns of lost records only when the
     /// broker returns.
     fn accountable(&self, image: &Image) -> Vec<MachineId> {
         self.machine_ids()
-            .filter(|id| self.emptied != Some(*id) || self.is_active(*id, image))
+            .filter(|id| self.impaired != Some(*id) || self.is_active(*id, image))
             .collect()
     }
 
-    /// Whether no machine of this run loses its power.
-    pub(super) fn keeps_power(&self) -> bool {
-        self.plan.cluster.as_ref().is_some_and(|cluster| cluster.hazard == Hazard::Kills)
+    /// The risk that the topics are set up for.
+    pub(super) fn hazard(&self) -> Hazard {
+        self.plan.cluster.as_ref().map_or(Hazard::PowerCuts, |cluster| cluster.hazard)
+    }
+
+    fn has_decayed(&self, broker: BrokerId, partition: &Known<'_>) -> bool {
+        let machine = MachineId::of_broker(broker).and_then(|id| self.machines.get(id.0));
+        machine.is_some_and(|machine| machine.has_decayed(partition.topic, partition.id.partition))
     }
 
     /// Compares the replicas on all disks while faults go on.
     pub(super) fn compare_replicas(&mut self, now: Micros) {
         self.compare(
             |_| true,
-            Moment { power_is_lost: !self.keeps_power(), is_at_rest: false },
+            Moment { power_is_lost: !self.hazard().allows_unsynced(), is_at_rest: false },
             now,
         );
     }
@@ -89,7 +95,7 @@ impl Simulation {
             topic.configs.get("durability").is_none_or(|value| **value == *"fsync")
         };
         self.compare(is_synced, Moment { power_is_lost: true, is_at_rest: true }, now);
-        if self.keeps_power() {
+        if self.hazard().allows_unsynced() {
             self.compare(
                 |topic| !is_synced(topic),
                 Moment { power_is_lost: false, is_at_rest: true },
@@ -122,10 +128,15 @@ impl Simulation {
                 continue;
             }
             let mut replicas = Vec::new();
-            for (broker, disk) in
-                disks.iter().filter(|(broker, _)| partition.state.replicas.contains(broker))
-            {
+            for (broker, disk) in &disks {
+                if !partition.state.replicas.contains(broker) {
+                    continue;
+                }
+                let has_decayed = self.has_decayed(*broker, &partition);
                 match disk.get(&id) {
+                    _ if has_decayed && !moment.is_at_rest => {}
+                    // The broker has not read the damaged part yet.
+                    Some(Err(_)) if has_decayed => {}
                     Some(Ok(replica)) => replicas.push((*broker, replica)),
                     Some(Err(problem)) => {
                         let what = format!("{partition} on broker {broker}: {problem}");

@@ -2,6 +2,7 @@
 
 use super::Simulation;
 use crate::invariants::Known;
+use crate::machine::Machine;
 use crate::network::MachineId;
 use headwater_metadata::image::Image;
 use headwater_types::BrokerId;
@@ -22,8 +23,23 @@ impl Simulation {
                 return Some(format!("{} is not both an active broker and a voter", id.host()));
             }
         }
-        let unsettled = self.undamaged(image).find(|partition| !self.is_settled(partition))?;
-        Some(format!("{unsettled} has not settled"))
+        self.undamaged(image).find_map(|partition| match self.is_settled(&partition) {
+            true => self.stale_replica(&partition),
+            false => Some(format!("{partition} has not settled")),
+        })
+    }
+
+    /// A replica that its broker has yet to remove or to repair, in words.
+    fn stale_replica(&self, partition: &Known<'_>) -> Option<String> {
+        partition.state.leader?;
+        self.machines.iter().filter_map(Machine::node).find_map(|node| {
+            let (broker, status) = (node.me(), node.view().partitions.get(&partition.id)?.status());
+            let problem = match partition.state.replicas.contains(&broker) {
+                true => (status.is_damaged || status.is_offline).then_some("is out of order")?,
+                false => "is not removed",
+            };
+            Some(format!("{partition} {problem} on broker {broker}"))
+        })
     }
 
     fn is_settled(&self, partition: &Known<'_>) -> bool {

@@ -8,12 +8,13 @@ use crate::network::{ClientId, MachineId, Party, Side};
 use crate::random::Random;
 
 impl Simulation {
-    /// Whether the cluster must survive a fault now. It need not survive the loss of two disks at once, nor that of
-    /// one before its first start is over.
+    /// Whether the cluster must survive a fault now. It need not survive the loss of records on two machines at
+    /// once, nor that of a disk before its first start is over.
     pub(super) fn is_survivable(&self, fault: &Fault) -> bool {
         let has_begun =
             self.oracle.image().is_some_and(|image| image.broker_count() == self.machines.len());
-        !matches!(fault.kind, FaultKind::Emptied { .. }) || (has_begun && self.emptied.is_none())
+        !matches!(fault.kind, FaultKind::Emptied { .. } | FaultKind::LostTail { .. })
+            || (has_begun && self.impaired.is_none())
     }
 
     /// Has a fault happen.
@@ -84,15 +85,28 @@ impl Simulation {
             }
             FaultKind::Emptied { keeps_metadata, down } => {
                 self.end(id, End::Kill, down, now);
-                self.emptied = Some(id);
+                self.impaired = Some(id);
                 if let Some(Err(error)) =
                     self.machines.get_mut(id.0).map(|one| one.empty(keeps_metadata))
                 {
                     self.oracle.violated("the simulation is sound", error.to_string());
                 }
             }
+            FaultKind::LostTail { down, seed } => {
+                self.end(id, End::PowerCut { seed }, down, now);
+                self.impaired = Some(id);
+            }
+            FaultKind::Decay { bits, seed } => {
+                self.end(id, End::PowerCut { seed }, REPLACE_TIME, now);
+                let Some(machine) = self.machines.get_mut(id.0) else { return };
+                let rotten = machine.decay(bits, &mut Random::named(seed, "rot"));
+                self.trace.say(now, || format!("bits changed in {:?}", rotten.files));
+            }
             // The operator sends these.
-            FaultKind::Elect { .. } | FaultKind::Reassign { .. } | FaultKind::Drain => {}
+            FaultKind::Elect { .. }
+            | FaultKind::Reassign { .. }
+            | FaultKind::Drain
+            | FaultKind::Demote { .. } => {}
             FaultKind::Blackout { down, seed } => {
                 let mut random = Random::named(seed, "blackout");
                 for id in self.machine_ids() {

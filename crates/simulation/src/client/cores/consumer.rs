@@ -12,8 +12,8 @@ use crate::agenda::{MS, Micros, SECOND};
 use crate::invariants::Sight;
 use crate::oracle::{Partition, TopicKind};
 use headwater_client::calls::{Brokers, UnderWay};
-use headwater_client::core::Disposition;
 use headwater_client::core::admin::PartitionKey;
+use headwater_client::core::{AdminError, CallError, Disposition, Unroutable};
 use headwater_consumer::calls::{Lanes, carry_out};
 use headwater_consumer::core::{
     Action, Call, CommitId, Consumer, Next, Outcome, Pattern, Rebalance, Topics,
@@ -22,7 +22,7 @@ use headwater_consumer::{
     ConsumerError, GroupSettings, OffsetReset, Record, Settings, StartAt, TopicPartition,
 };
 use headwater_history::{Key, Operation, OperationId, Process, Start, Value};
-use headwater_types::Offset;
+use headwater_types::{ErrorCode, Offset};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -337,7 +337,9 @@ impl ConsumerProgram {
             }
             Next::Error(error) => {
                 // A cluster that was never reached may be none, and the program is told.
-                let passes = error.disposition() == Disposition::Retriable;
+                let passes = error.disposition() == Disposition::Retriable
+                    || (scene.oracle.is_cluster() && is_not_known(&error))
+                    || (scene.oracle.may_report_damage() && is_corrupt(&error));
                 if !passes || scene.oracle.is_calm_for(PATIENCE) {
                     self.complain("a sound consumer is not refused", &error, scene);
                 }
@@ -535,9 +537,23 @@ fn settings(plan: &ConsumerPlan, seed: u64) -> Settings {
         poll_records_max: plan.records_max,
         poll_interval_max_ms: plan.poll_interval_max_ms,
         metadata_age_max_ms: 10_000,
+        // No broker is in the last of these racks.
+        rack: (plan.machines > 1).then(|| format!("rack-{}", seed % 4)),
         seed,
         ..Settings::default()
     }
+}
+
+/// A broker that is cut off from its controller does not know new topics and partitions.
+fn is_not_known(error: &ConsumerError) -> bool {
+    let ConsumerError::Call(AdminError::Call(CallError::Unroutable(cause))) = error else {
+        return false;
+    };
+    matches!(cause, Unroutable::UnknownTopic { .. } | Unroutable::UnknownPartition { .. })
+}
+
+fn is_corrupt(error: &ConsumerError) -> bool {
+    matches!(error, ConsumerError::Refused(refusal) if refusal.code == ErrorCode::CorruptMessage.code())
 }
 
 fn place_of(partition: &TopicPartition, scene: &Scene<'_>) -> Option<Partition> {

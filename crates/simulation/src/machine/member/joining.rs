@@ -5,17 +5,18 @@ use super::{Hands, Member, Stage};
 use crate::machine::controller::Waiter;
 use crate::machine::process::{Decided, Output};
 use headwater_log::FolderError;
-use headwater_metadata::command::{Command, CreateTopics};
+use headwater_metadata::command::{Command, CommandReply};
 use headwater_node::{Node, start};
-use headwater_types::ErrorCode;
+use headwater_types::{EndOffset, ErrorCode};
 
 /// How far a broker has come with joining its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Joining {
     Begins,
-    /// It has asked for something that changes nothing, to learn all metadata.
+    /// It has asked how far the metadata is committed.
     Learns,
-    Learned,
+    /// It waits until it has applied the metadata up to there.
+    Learned(EndOffset),
     Registers,
     Registered,
     /// It has told the controller which of its folders are empty.
@@ -49,11 +50,10 @@ impl Member {
     fn next_step(&self, node: &Node) -> Result<(Joining, Option<Command>), FolderError> {
         let view = node.view();
         Ok(match self.joining {
-            Joining::Begins => {
-                let nothing = CreateTopics { topics: Vec::new(), validate_only: true };
-                (Joining::Learns, Some(Command::CreateTopics(nothing)))
-            }
-            Joining::Learned if view.image.cluster_id().is_some() => {
+            Joining::Begins => (Joining::Learns, Some(Command::DescribeQuorum)),
+            Joining::Learned(end)
+                if view.image.cluster_id().is_some() && view.image.position().end >= end =>
+            {
                 start::adopt_cluster(node, self.cluster_id.clone())?;
                 start::check_directories(node)?;
                 (Joining::Registers, Some(Command::RegisterBroker(self.registration.clone())))
@@ -83,9 +83,13 @@ impl Member {
 
     /// The controller has answered the command of a step, or the answer is lost.
     pub(super) fn joined_further(&mut self, outcome: Decided, hands: &mut Hands<'_>) {
+        let committed = match &outcome {
+            Ok(CommandReply::Quorum(quorum)) => quorum.high_watermark,
+            _ => EndOffset(0),
+        };
         let (before, after) = match self.joining {
-            Joining::Learns => (Joining::Begins, Joining::Learned),
-            Joining::Registers => (Joining::Learned, Joining::Registered),
+            Joining::Learns => (Joining::Begins, Joining::Learned(committed)),
+            Joining::Registers => (Joining::Learned(committed), Joining::Registered),
             Joining::LosesFolders => (Joining::Registered, Joining::FoldersLost),
             Joining::GivesUpFolders => (Joining::Serves, Joining::Serves),
             other => (other, other),
