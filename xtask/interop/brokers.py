@@ -16,6 +16,7 @@ from pathlib import Path
 from harness import Skip, bootstrap, run
 
 BINARY = os.environ.get("HEADWATER_BROKER")
+CLI = os.environ.get("HEADWATER_CLI")
 FIRST_PORT = int(bootstrap().rsplit(":", 1)[1]) + 5
 
 
@@ -30,6 +31,7 @@ class Broker:
         if not BINARY:
             raise Skip("HEADWATER_BROKER names no binary")
         self.port, self.at = port, f"127.0.0.1:{port}"
+        self.data = Path(folder) / "data"
         self.output = open(Path(folder) / "output.txt", "a+", encoding="utf-8", errors="replace")
         self.process = subprocess.Popen(
             [BINARY, "--set", f"listeners=PLAINTEXT://{self.at}", "--set", f"log.dirs={folder}/data",
@@ -50,9 +52,15 @@ class Broker:
         self.output.seek(0)
         return self.output.read()
 
-    def stop(self, number=signal.SIGTERM):
+    def stop(self, number=signal.SIGTERM, verify=True):
+        """Gives the exit code. A clean stop must leave nothing for `headwater log verify` to find."""
         self.process.send_signal(number)
-        return self.process.wait(30)
+        status = self.process.wait(30)
+        if status == 0 and verify and CLI:
+            done = subprocess.run([CLI, "log", "verify", self.data], capture_output=True, text=True,
+                                  env=clean_environment(), timeout=120)
+            assert done.returncode == 0, f"log verify after a clean stop: {done.stdout}{done.stderr}"
+        return status
 
     def memory_mb(self, field="VmHWM"):
         """What the process has resident (VmRSS), or had at most (VmHWM)."""

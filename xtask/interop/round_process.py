@@ -233,7 +233,8 @@ def a_full_disk_is_an_error_and_loses_nothing():
                 done = subprocess.run(command, input=flood, capture_output=True, text=True, timeout=90)
                 assert "Delivery failed" in done.stderr or done.returncode != 0, done.stderr[-500:]
                 assert broker.process.poll() is None, broker.said()[-1000:]
-                broker.stop()
+                # A full disk may have no room for indexes and checkpoints.
+                broker.stop(verify=False)
             subprocess.run(["mount", "-o", "remount,size=64m", str(data)], check=True)
             with Broker(folder).listening() as broker:
                 equal(len(read(broker.at, "kept")), 1000)

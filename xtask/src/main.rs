@@ -23,6 +23,7 @@ mod release;
 mod simulate;
 mod steps;
 mod tidy;
+mod verify;
 
 use anyhow::Result;
 use arguments::Arguments;

@@ -111,6 +111,12 @@ impl Cluster {
         self.members.iter_mut().try_for_each(Victim::ended)
     }
 
+    /// Stops all, and has the command line `cli` verify their log folders.
+    pub fn stop_and_verify(&mut self, cli: &Path) -> Result<()> {
+        self.stop()?;
+        self.data().iter().try_for_each(|data| crate::verify::log_folder(cli, data))
+    }
+
     /// SIGSTOP for all.
     pub fn freeze(&self) -> Result<()> {
         self.members.iter().try_for_each(Victim::freeze)

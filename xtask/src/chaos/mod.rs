@@ -18,7 +18,7 @@ mod tally;
 mod victim;
 
 use crate::arguments::Arguments;
-use crate::{brokers, commands};
+use crate::{brokers, commands, verify};
 use anyhow::{Context, Result, bail};
 use chapters::{Chapter, Choice};
 use clients::Programs;
@@ -41,7 +41,7 @@ cargo xtask chaos --brokers 3 [OPTIONS]
   --only CHAPTER   one kind of topic: one, twenty, many, rolled, retention, compacted, large, recreated
   --partitions P   of every topic that is loaded, instead of 1 to 300
   --dump           Apache Kafka's own kafka-dump-log over the folder at the end
-  --broker PATH    our broker's binary (default: built in release mode)
+  --broker PATH    our broker's binary, with `headwater` beside it (default: built in release mode)
   --port N         first port to try (default 19860)
 ";
 
@@ -75,6 +75,7 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     let binary = arguments.value("--broker")?;
     let port = arguments.value("--port")?.map_or(Ok(19860), |port| port.parse())?;
     arguments.finish()?;
+    let cli = verify::command_line(binary.as_deref())?;
     let binary = match binary {
         Some(path) => Path::new(&path).canonicalize()?,
         None => brokers::built("headwater-broker")?,
@@ -84,7 +85,10 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
         None => Length::Rounds(rounds),
     };
     let seed = seed.unwrap_or_else(commands::seed_from_clock);
-    play(&Plan { binary, brokers, port, seed, chapters: choice.chapters()?, with_dump }, length)
+    play(
+        &Plan { binary, cli, brokers, port, seed, chapters: choice.chapters()?, with_dump },
+        length,
+    )
 }
 
 /// Members of a cluster that goes on without one of them.
@@ -92,6 +96,8 @@ const BROKERS: std::ops::RangeInclusive<usize> = 3..=9;
 
 struct Plan {
     binary: PathBuf,
+    /// The command line, which verifies the log folders.
+    cli: PathBuf,
     brokers: usize,
     port: u16,
     seed: u64,
@@ -110,6 +116,7 @@ const GATE_SEED: u64 = 1;
 pub fn bounded(binary: &Path, port: u16) -> Result<()> {
     let plan = Plan {
         binary: binary.to_owned(),
+        cli: verify::command_line(binary.to_str())?,
         brokers: 1,
         port,
         seed: GATE_SEED,
@@ -130,7 +137,7 @@ fn play(plan: &Plan, length: impl FnOnce(Instant) -> Length) -> Result<()> {
     println!("seed {}, in {}", plan.seed, folder.path().display());
     let began = Instant::now();
     let mut run = Run::new(cluster, programs, plan.seed, length(began), plan.chapters.clone());
-    let outcome = run.play().and_then(|()| {
+    let outcome = run.play(&plan.cli).and_then(|()| {
         replicas::compare(&data)?;
         if plan.with_dump { data.iter().try_for_each(|data| dump::check(data)) } else { Ok(()) }
     });

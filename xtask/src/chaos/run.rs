@@ -116,7 +116,7 @@ impl Run {
     /// # Errors
     ///
     /// Something was lost, or the broker or a client did not do its part.
-    pub fn play(&mut self) -> Result<()> {
+    pub fn play(&mut self, cli: &Path) -> Result<()> {
         self.start()?;
         // Every kind of chapter once in the shortest run that has one round for each.
         let each = match self.length {
@@ -135,10 +135,10 @@ impl Run {
         }
         println!("everything once more");
         self.read_all().context("after the last kill")?;
-        self.cluster.stop()?;
+        self.cluster.stop_and_verify(cli)?;
         self.start()?;
         self.read_all().context("after a clean stop")?;
-        self.cluster.stop()
+        self.cluster.stop_and_verify(cli)
     }
 
     fn is_over(&self) -> bool {
