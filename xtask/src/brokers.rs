@@ -3,7 +3,7 @@
 //! A broker here is a process with a folder of its own that is removed with it. Dropping one that
 //! was not stopped kills it, so that a failed chore leaves nothing behind.
 
-use crate::commands;
+use crate::{commands, verify};
 use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -154,6 +154,22 @@ impl Broker {
     /// Ends it as `kill -9` does.
     pub fn kill(self) {
         drop(self);
+    }
+
+    /// As [`Broker::stop`]. If our broker stops cleanly, the command line `cli` verifies its log folder.
+    ///
+    /// # Errors
+    ///
+    /// As [`Broker::stop`].
+    pub fn stop_and_verify(self, cli: Option<&Path>) -> Result<Ending> {
+        let cli = cli.filter(|_| matches!(self.process, Process::Headwater { .. }));
+        let (_kept, data) = (Arc::clone(&self.folder), self.data());
+        let mut ending = self.stop()?;
+        if let (Some(cli), None) = (cli, &ending.complaint) {
+            ending.complaint =
+                verify::log_folder(cli, &data).err().map(|error| format!("{error:#}"));
+        }
+        Ok(ending)
     }
 
     /// Asks it to stop, and says how that went.

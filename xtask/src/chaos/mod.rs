@@ -113,10 +113,10 @@ const GATE_SEED: u64 = 1;
 /// # Errors
 ///
 /// As [`run()`].
-pub fn bounded(binary: &Path, port: u16) -> Result<()> {
+pub fn bounded(binary: &Path, cli: &Path, port: u16) -> Result<()> {
     let plan = Plan {
         binary: binary.to_owned(),
-        cli: verify::command_line(binary.to_str())?,
+        cli: cli.to_owned(),
         brokers: 1,
         port,
         seed: GATE_SEED,

@@ -11,7 +11,7 @@ mod rounds;
 
 use crate::arguments::Arguments;
 use crate::brokers::{self, Broker, Kind};
-use crate::{chaos, commands};
+use crate::{chaos, commands, verify};
 use anyhow::{Context, Result, bail};
 use outcome::{Counts, Line};
 use rounds::{Program, Round};
@@ -34,7 +34,7 @@ cargo xtask interop [OPTIONS]
   --bootstrap H:P     against a broker that runs already
   --against kafka     against Apache Kafka, which judges the rounds themselves
   --broker PATH       our broker's binary (default: built in release mode)
-  --cli PATH          our command line's binary (default: built in release mode)
+  --cli PATH          our command line's binary (default: beside --broker, or built in release mode)
   --port N            first port to try (default 19800)
   --fire SECONDS      how long groups are under fire (default 40)
   --verbose           every test's line, not only those of failures and skips
@@ -101,7 +101,7 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     let suites = brokers::suites()?;
     let suites = suites.canonicalize().unwrap_or(suites);
     let chosen = choose(only.as_deref(), bounded)?;
-    let kind = match (&bootstrap, against.as_deref(), binary) {
+    let kind = match (&bootstrap, against.as_deref(), &binary) {
         (Some(_), None, None) => None,
         (None, Some("kafka"), None) => Some(Kind::Kafka(suites.join("apache-kafka"))),
         (None, None, Some(path)) => Some(Kind::Headwater(Path::new(&path).canonicalize()?)),
@@ -110,6 +110,9 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     };
     let cli = match cli {
         Some(path) => Some(Path::new(&path).canonicalize()?),
+        None if matches!(kind, Some(Kind::Headwater(_))) => {
+            Some(verify::command_line(binary.as_deref())?)
+        }
         None if chosen.iter().any(|round| needs_command_line(&round.program)) => {
             Some(brokers::built("headwater")?)
         }
@@ -122,7 +125,8 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     match &plan.kind {
         // The same clients' libraries, against a broker that does not live long.
         Some(Kind::Headwater(binary)) if bounded && only.is_none() => {
-            chaos::bounded(binary, plan.port.saturating_add(60))
+            let cli = plan.cli.as_deref().context("no command line")?;
+            chaos::bounded(binary, cli, plan.port.saturating_add(60))
         }
         _ => Ok(()),
     }
@@ -240,7 +244,7 @@ fn on_its_broker(plan: &Plan, round: &Round, port: u16) -> Result<Outcome> {
     }
     let mut resident = String::new();
     for broker in brokers {
-        let ending = broker.stop()?;
+        let ending = broker.stop_and_verify(plan.cli.as_deref())?;
         wrong.extend(ending.complaint);
         if let Some(mb) = ending.resident_mb {
             resident = format!(", broker at most {mb} MB resident");
