@@ -137,7 +137,8 @@ pub fn check_directories(node: &Node) -> Result<(), FolderError> {
     let gone = registered.iter().find(|known| !present.contains(known)).copied();
     let mut missing: BTreeMap<DirectoryId, Vec<String>> = BTreeMap::new();
     for topic in view.image.topics() {
-        for (partition, image) in topic.partitions().filter(|(_, image)| image.replicas.len() == 1)
+        for (partition, image) in
+            topic.partitions().filter(|(_, image)| image.has_only_copy_on(node.me()))
         {
             let told = image.directory_of(node.me());
             let Some(directory) = told.filter(|told| !told.is_zero()).or(told.and(gone)) else {

@@ -172,7 +172,7 @@ pub(super) fn unfence(
     if registration.fenced {
         registration.fenced = false;
         out.emit(Kind::Broker(registration.to_record()))?;
-        welcome(out, context)?;
+        welcome(out, broker, context)?;
     }
     Ok(CommandReply::Done)
 }
@@ -224,9 +224,13 @@ fn registered(image: &Image, broker: BrokerId) -> Result<BrokerImage, CommandErr
 }
 
 /// Lets a broker that has become active lead and hold what waits for it.
-fn welcome(out: &mut Emitter, context: &DecideContext<'_>) -> Result<(), CommandError> {
+fn welcome(
+    out: &mut Emitter,
+    broker: BrokerId,
+    context: &DecideContext<'_>,
+) -> Result<(), CommandError> {
     change_partitions(out, context, |_, partition| partition.leader.is_none(), |_| {})?;
-    grow_internal_topics(out, context)
+    grow_internal_topics(out, broker, context)
 }
 
 /// Takes the leaderships and in-sync places of a broker that is not active any more.
@@ -256,5 +260,5 @@ fn restart(
         |_, partition| partition.leader == Some(broker),
         |transition| transition.restart_leader = true,
     )?;
-    welcome(out, context)
+    welcome(out, broker, context)
 }

@@ -71,9 +71,13 @@ fn begin(transition: &mut Transition<'_>, target: &[BrokerId]) {
     let old = transition.old;
     let original = old.original_replicas();
     let mut adding: Vec<_> = target.iter().copied().filter(|id| !original.contains(id)).collect();
-    // An incomplete copy for an earlier target goes at once.
+    // A copy for an earlier target goes at once, unless the partition depends on it.
+    let in_sync = original.iter().filter(|id| old.isr.contains(id)).count();
+    let is_short = in_sync < old.min_in_sync(transition.rules.min_in_sync);
     let mut removing = old.replicas.clone();
-    removing.retain(|id| !target.contains(id) && (original.contains(id) || is_electable(old, id)));
+    removing.retain(|id| {
+        !target.contains(id) && (original.contains(id) || is_short && is_electable(old, id))
+    });
     adding.sort_unstable();
     removing.sort_unstable();
     transition.set_replicas([target, &removing].concat());
@@ -92,9 +96,12 @@ fn cancel(
         return Err(CommandError::new(ErrorCode::NoReassignmentInProgress, text));
     }
     transition.set_replicas(old.original_replicas());
+    let allows_loss = transition.rules.unclean;
     let new = transition.finish();
-    let has_leader = new.as_ref().is_some_and(|new| new.leader.is_some());
-    if !has_leader && old.adding_replicas.iter().any(|id| is_electable(old, id)) {
+    let leader = new.as_ref().and_then(|new| new.leader);
+    let is_safe =
+        leader.is_some_and(|id| allows_loss || old.isr.contains(&id) || old.elr.contains(&id));
+    if !is_safe && old.adding_replicas.iter().any(|id| is_electable(old, id)) {
         let text = format!(
             "Unable to revert partition assignment for {}:{} because it would require an unclean \
              leader election.",
@@ -111,13 +118,18 @@ fn is_electable(partition: &PartitionImage, replica: &BrokerId) -> bool {
     isr.contains(replica) || elr.contains(replica) || last_known_elr.contains(replica)
 }
 
-/// Adds replicas to internal topics that were created while the cluster had too few brokers.
+/// Adds replicas to internal topics that were created while the cluster had too few brokers. If `newcomer` holds
+/// a part of a topic already, it has only restarted, and the topic stays as the operator has left it.
 pub(super) fn grow_internal_topics(
     out: &mut Emitter,
+    newcomer: BrokerId,
     context: &DecideContext<'_>,
 ) -> Result<(), CommandError> {
     for (name, setting) in INTERNAL_TOPICS.into_iter().zip(INTERNAL_REPLICATION_FACTORS) {
         let Some(topic) = out.image().topic_named(name).cloned() else { continue };
+        if topic.partitions().any(|(_, one)| one.replicas.contains(&newcomer)) {
+            continue;
+        }
         let set = context.policy.configs.set_at_start(setting);
         let wanted = set.and_then(|text| text.trim().parse().ok());
         let wanted = wanted.unwrap_or(DEFAULT_REPLICATION_FACTOR_MAX);

@@ -307,7 +307,8 @@ fn old_replicas_stay_until_all_new_ones_are_in_sync() {
 fn a_reassignment_does_not_end_below_the_minimum() {
     let mut cluster = Cluster::with(&[1, 2, 3]);
     cluster.reassign(&[4, 2, 3]).in_sync(&[1, 4]).is("4,2,3,1 +4 -1 leader 1 isr 1,4");
-    cluster.in_sync(&[1, 2, 4]).is("4,2,3 leader 4 isr 2,4");
+    cluster.fence(&[1]).is("4,2,3,1 +4 -1 leader 4 isr 4 elr 1");
+    cluster.in_sync(&[2, 4]).is("4,2,3 leader 4 isr 2,4");
 }
 
 #[test]
@@ -341,6 +342,37 @@ fn the_only_complete_replica_survives_a_cancel_and_another_target() {
     assert_eq!(cluster.fence(&[2]).cancel().err(), Some(ErrorCode::InvalidReplicaAssignment));
     cluster.reassign(&[1]).is("1,2 -2 elr 2");
     cluster.unfence(2).in_sync(&[1, 2]).is("1 leader 1 isr 1");
+}
+
+#[test]
+fn a_cancel_does_not_fall_back_to_a_last_leader_that_has_crashed() {
+    let mut cluster = Cluster::with(&[1, 2, 3]);
+    cluster.reassign(&[4, 5, 3]).in_sync(&[1, 4]).fence(&[4, 1]).return_from_crash(1, false);
+    assert_eq!(cluster.cancel().err(), Some(ErrorCode::InvalidReplicaAssignment));
+}
+
+#[test]
+fn a_spare_copy_for_an_earlier_target_does_not_become_an_original() {
+    let mut cluster = Cluster::with(&[1, 2]);
+    cluster.reassign(&[3, 4]).in_sync(&[1, 2, 3]).reassign(&[1, 5]);
+    cluster.cancel().unwrap().is("1,2 leader 1 isr 1,2");
+}
+
+#[test]
+fn a_restart_does_not_grow_an_internal_topic() {
+    let (mut cluster, name) = (Cluster::with(&[1]), INTERNAL_TOPICS[0]);
+    let topics = vec![NewTopic { partitions: 5, replication_factor: 2, ..create(name) }];
+    cluster.run(Command::CreateTopics(CreateTopics { topics, validate_only: false }));
+    cluster.fence(&[2]).unfence(2);
+    assert_eq!(cluster.0.image.topic_named(name).unwrap().replication_factor(), 2);
+}
+
+#[test]
+fn a_single_replica_is_the_only_copy_until_a_new_one_is_in_sync() {
+    let mut cluster = Cluster::with(&[1]);
+    assert!(cluster.reassign(&[1, 2, 3]).state().has_only_copy_on(BrokerId(1)));
+    assert!(!cluster.state().has_only_copy_on(BrokerId(2)));
+    assert!(!cluster.in_sync(&[1, 2]).state().has_only_copy_on(BrokerId(1)));
 }
 
 #[test]

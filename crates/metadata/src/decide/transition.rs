@@ -114,7 +114,7 @@ impl<'a> Transition<'a> {
         Some(new)
     }
 
-    /// Removes the old replicas of a reassignment, once the partition is as safe without them.
+    /// Removes the old replicas of a reassignment, once the partition is safe without them.
     fn complete_reassignment(&mut self) {
         let new = &self.new;
         if !new.is_reassigning() || !new.adding_replicas.iter().all(|id| new.isr.contains(id)) {
@@ -124,7 +124,7 @@ impl<'a> Transition<'a> {
         let needed = if new.adding_replicas.len() < new.removing_replicas.len() {
             target.len()
         } else {
-            new.min_in_sync(self.rules.min_in_sync).min(new.isr.len())
+            new.min_in_sync(self.rules.min_in_sync)
         };
         if target.iter().filter(|id| new.isr.contains(id)).count() >= needed {
             self.set_replicas(target);

@@ -105,6 +105,12 @@ impl PartitionImage {
         configured.min(replicas)
     }
 
+    /// Whether a broker has the only replica, apart from incomplete ones that a reassignment adds.
+    pub fn has_only_copy_on(&self, broker: BrokerId) -> bool {
+        self.original_replicas() == [broker]
+            && self.isr.iter().chain(&self.elr).all(|&id| id == broker)
+    }
+
     /// Whether a reassignment runs.
     pub fn is_reassigning(&self) -> bool {
         !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()

@@ -306,7 +306,9 @@ impl Partition {
     pub fn min_in_sync(&self) -> usize {
         let state = self.state.lock();
         let configured = usize::try_from(state.config.min_insync_replicas).unwrap_or(1);
-        state.image.min_in_sync(configured)
+        // The controller may have been started with a higher minimum. Nothing commits while it keeps replicas eligible.
+        let to_commit = if state.image.elr.is_empty() { 0 } else { state.image.isr.len() + 1 };
+        state.image.min_in_sync(configured).max(to_commit)
     }
 
     /// Appends batches as the leader. The gain is visible to readers once it is committed.
