@@ -106,6 +106,23 @@ impl Layout {
             .map(|(key, _)| key)
     }
 
+    /// Takes brokers that do not answer for fenced, because the controller needs a moment to notice. Gives the failed
+    /// log folders of the others, each as `broker:path`.
+    pub async fn probe(&mut self, admin: &AdminClient) -> Vec<String> {
+        let answers = self.log_dirs(admin, Vec::new()).await;
+        let mut failed_folders = Vec::new();
+        for (id, broker) in &mut self.brokers {
+            match answers.get(id) {
+                Some(Ok(folders)) => {
+                    let failed = folders.iter().filter(|folder| folder.error.is_some());
+                    failed_folders.extend(failed.map(|folder| format!("{id}:{}", folder.path)));
+                }
+                Some(Err(_)) | None => broker.fenced = true,
+            }
+        }
+        failed_folders
+    }
+
     /// The log folders of the active brokers that answer in time, with these replicas.
     pub async fn log_dirs(
         &self,

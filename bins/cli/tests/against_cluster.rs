@@ -189,7 +189,7 @@ fn a_node_is_drained_stopped_and_removed() {
     assert_eq!((&moved["replicas"], &moved["offsets"]["latest"]), (&json!([3, 1, 2]), &json!(100)));
     cluster.json("topic create later -p 8");
     cluster.refuses("cluster remove 4 --execute", "still runs");
-    cluster.stop(4);
+    cluster.0.broker(4).stop();
     cluster.json("cluster remove 4 --execute");
     assert_eq!(kinds(&cluster.json("cluster health --wait")), [""; 0]);
     cluster.refuses("cluster remove 4", "no node 4");

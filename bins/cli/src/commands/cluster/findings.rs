@@ -60,6 +60,11 @@ struct Partition {
 }
 
 impl Partition {
+    /// A leader that has just died does not count, if another replica is about to take over.
+    fn is_offline(&self) -> bool {
+        self.leader.is_none() || self.in_sync.is_empty()
+    }
+
     fn is_complete(&self) -> bool {
         self.replicas.iter().all(|id| self.in_sync.contains(id))
     }
@@ -139,14 +144,14 @@ impl Survey {
                 severity: Severity::Critical,
                 kind: "no_leader",
                 message: "partitions without a leader",
-                subjects: self.partitions(|one| one.leader.is_none()),
+                subjects: self.partitions(|one| one.is_offline()),
                 remedy: "start their brokers; if those are lost, see `headwater partition elect --unclean`".into(),
             },
             Finding {
                 severity: Severity::Critical,
                 kind: "under_min_isr",
                 message: "partitions below min.insync.replicas",
-                subjects: self.partitions(|one| one.leader.is_some() && one.in_sync.len() < one.minimum),
+                subjects: self.partitions(|one| !one.is_offline() && one.in_sync.len() < one.minimum),
                 remedy: "start their brokers; until then these partitions commit no records".into(),
             },
         ]
@@ -270,7 +275,7 @@ impl Survey {
         let (told, replicas) = (self.layout.partitions.get(key)?, self.layout.original(key));
         let is_up = |id: &BrokerId| self.layout.is_active(*id);
         Some(Partition {
-            leader: told.leader.filter(is_up),
+            leader: told.leader,
             preferred: told.replicas.first().copied(),
             in_sync: told.in_sync.iter().copied().filter(is_up).collect(),
             minimum: self.minimums.get(&key.topic).copied().unwrap_or(1).min(replicas.len()),

@@ -79,18 +79,7 @@ async fn survey(admin: &AdminClient) -> Result<Survey, Failures> {
         Ok(Err(_)) | Err(_) => Default::default(),
     };
     let mut layout = Layout { moving, ..Layout::read_without_controller(admin).await? };
-    let folders = layout.log_dirs(admin, Vec::new()).await;
-    let mut failed_folders = Vec::new();
-    for (id, broker) in &mut layout.brokers {
-        match folders.get(id) {
-            Some(Ok(folders)) => {
-                let failed = folders.iter().filter(|folder| folder.error.is_some());
-                failed_folders.extend(failed.map(|folder| format!("{id}:{}", folder.path)));
-            }
-            // The controller may not have noticed yet that the broker is down.
-            Some(Err(_)) | None => broker.fenced = true,
-        }
-    }
+    let failed_folders = layout.probe(admin).await;
     let minimums = config_values(admin, layout.topics(), "min.insync.replicas").await?.into_iter();
     let minimums =
         minimums.filter_map(|(topic, value)| Some((topic.name, value.parse().ok()?))).collect();

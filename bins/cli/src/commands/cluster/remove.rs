@@ -32,7 +32,8 @@ struct Report {
 
 impl Remove {
     pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
-        let (id, layout) = (BrokerId(self.node), Layout::read(admin).await?);
+        let (id, mut layout) = (BrokerId(self.node), Layout::read(admin).await?);
+        layout.probe(admin).await;
         check_unused(&layout, id)?;
         let voter = admin.describe_quorum().await?.voters.into_iter().find(|voter| voter.id == id);
         let broker = layout.brokers.contains_key(&id);

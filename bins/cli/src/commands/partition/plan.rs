@@ -72,41 +72,64 @@ impl<'a> Planner<'a> {
         Ok(targets)
     }
 
-    /// Evens out the numbers of replicas and preferred leaders among the open brokers.
+    /// Evens out the numbers of replicas and preferred leaders among the open brokers: within each topic, because
+    /// topics differ in size, and then over all topics.
     pub fn balance(&self, keys: &[PartitionKey]) -> Targets {
         let mut targets: Targets =
             keys.iter().map(|key| (key.clone(), self.layout.target(key))).collect();
-        let mut load = self.load(keys);
-        // Each step adds a rack or makes the counts more even, so both loops end.
-        while targets.values_mut().filter_map(|replicas| self.move_one(replicas, &mut load)).count()
-            > 0
-        {}
-        let mut leaders =
-            self.count(targets.values().filter_map(|replicas| replicas.first().copied()));
-        while targets.values_mut().filter_map(|replicas| pass_lead(replicas, &mut leaders)).count()
-            > 0
-        {}
+        self.even_out(&mut targets, usize::MAX, |replicas, shares| self.move_one(replicas, shares));
+        self.even_out(&mut targets, 1, pass_lead);
         targets
     }
 
+    /// Counts the first `places` replicas of each partition, and repeats `step` until it changes nothing. That ends,
+    /// because each step adds a rack or makes the counts more even.
+    fn even_out(
+        &self,
+        targets: &mut Targets,
+        places: usize,
+        step: impl Fn(&mut [BrokerId], &Shares<'_>) -> Option<(BrokerId, BrokerId)>,
+    ) {
+        let mut held: BTreeMap<String, Vec<BrokerId>> = BTreeMap::new();
+        for (key, replicas) in &*targets {
+            held.entry(key.topic.clone()).or_default().extend(replicas.iter().take(places));
+        }
+        let mut all = self.count(held.values().flatten().copied());
+        let mut topics: BTreeMap<_, _> =
+            held.into_iter().map(|(topic, ids)| (topic, self.count(ids.into_iter()))).collect();
+        let mut has_changed = true;
+        while std::mem::take(&mut has_changed) {
+            for (key, replicas) in &mut *targets {
+                if let Some(topic) = topics.get_mut(&key.topic)
+                    && let Some((from, to)) = step(replicas, &Shares { topic, all: &all })
+                {
+                    shift(topic, from, to);
+                    shift(&mut all, from, to);
+                    has_changed = true;
+                }
+            }
+        }
+    }
+
     /// Moves one replica of a partition, if that adds a rack or relieves a fuller broker.
-    fn move_one(&self, replicas: &mut [BrokerId], load: &mut Counts) -> Option<()> {
+    fn move_one(
+        &self,
+        replicas: &mut [BrokerId],
+        shares: &Shares<'_>,
+    ) -> Option<(BrokerId, BrokerId)> {
         let racks_after = |from, to| {
             let moved = replicas.iter().map(|&id| if id == from { to } else { id });
             moved.map(|id| self.layout.rack(id)).collect::<BTreeSet<_>>().len()
         };
-        let (holders, others): (Vec<_>, Vec<_>) =
-            load.iter().partition(|(id, _)| replicas.contains(id));
-        let moves = holders.iter().flat_map(|&(&from, more)| {
-            others
-                .iter()
-                .map(move |&(&to, fewer)| ((racks_after(from, to), more - fewer), from, to))
+        let others = without(&self.open, replicas);
+        let pairs = replicas.iter().flat_map(|&from| others.iter().map(move |&to| (from, to)));
+        let moves = pairs.filter_map(|(from, to)| {
+            Some(((racks_after(from, to), shares.gap(from, to)?), from, to))
         });
         let (_, from, to) =
-            moves.max().filter(|&(gain, from, _)| gain > (racks_after(from, from), 1))?;
+            moves.max().filter(|&(gain, from, _)| gain > (racks_after(from, from), EVEN))?;
         *replicas.iter_mut().find(|id| **id == from)? = to;
-        shift(load, from, to);
-        Some(())
+        Some((from, to))
     }
 
     fn most_dispensable(
@@ -151,16 +174,31 @@ fn shift(counts: &mut Counts, from: BrokerId, to: BrokerId) {
     counts.entry(to).and_modify(|count| *count += 1);
 }
 
-/// Prefers another replica as leader, if its broker leads at least two partitions fewer.
-fn pass_lead(replicas: &mut [BrokerId], leaders: &mut Counts) -> Option<()> {
+/// The counts of one topic and of all.
+struct Shares<'a> {
+    topic: &'a Counts,
+    all: &'a Counts,
+}
+
+/// The largest gap that a move would not make smaller.
+const EVEN: (i64, i64) = (1, 1);
+
+impl Shares<'_> {
+    /// How many more one broker has than another: of the topic, and of all. `None` unless both are open.
+    fn gap(&self, from: BrokerId, to: BrokerId) -> Option<(i64, i64)> {
+        let gap = |counts: &Counts| Some(counts.get(&from)? - counts.get(&to)?);
+        gap(self.topic).zip(gap(self.all))
+    }
+}
+
+/// Prefers another replica as leader, if its broker leads fewer partitions.
+fn pass_lead(replicas: &mut [BrokerId], shares: &Shares<'_>) -> Option<(BrokerId, BrokerId)> {
     let from = *replicas.first()?;
-    let most = *leaders.get(&from)?;
-    let counted =
-        replicas.iter().enumerate().filter_map(|(at, id)| Some((*leaders.get(id)?, at, *id)));
-    let (_, place, to) = counted.min().filter(|(fewest, _, _)| most - fewest > 1)?;
+    let gaps =
+        replicas.iter().enumerate().filter_map(|(at, &to)| Some((shares.gap(from, to)?, at, to)));
+    let (_, place, to) = gaps.max().filter(|&(gap, ..)| gap > EVEN)?;
     replicas.swap(0, place);
-    shift(leaders, from, to);
-    Some(())
+    Some((from, to))
 }
 
 fn extend(
@@ -230,6 +268,17 @@ mod tests {
         let balanced =
             Layout::example("aaaa", &targets.iter().map(Vec::as_slice).collect::<Vec<_>>());
         assert_eq!(numbers(planner(&balanced).0.balance(&keys)), targets);
+    }
+
+    #[test]
+    fn a_new_broker_gets_its_share_of_every_topic() {
+        let mut layout = Layout::example("aa", &[&[1][..]; 4]);
+        let one = layout.partitions.values().next().unwrap().clone();
+        for (topic, index) in [("u", 0), ("u", 1), ("v", 0), ("w", 0)] {
+            layout.partitions.insert(PartitionKey::new(topic, index), one.clone());
+        }
+        let (planner, keys) = planner(&layout);
+        assert_eq!(numbers(planner.balance(&keys)).concat(), [2, 2, 1, 1, 2, 1, 2, 1]);
     }
 
     #[test]
