@@ -17,6 +17,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use std::convert::Infallible;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
@@ -122,6 +123,11 @@ async fn answer(
             response
         }
         (&Method::GET, "/healthz") => text(StatusCode::OK, "ok\n"),
+        (&Method::GET, "/readyz") | (&Method::POST, "/compact")
+            if !shared.has_started.load(Ordering::Acquire) =>
+        {
+            text(StatusCode::SERVICE_UNAVAILABLE, "the node has not joined its cluster yet\n")
+        }
         (&Method::GET, "/readyz") => match readiness::obstacle(&shared) {
             Some(obstacle) => text(StatusCode::SERVICE_UNAVAILABLE, obstacle + "\n"),
             None => text(StatusCode::OK, "ready\n"),

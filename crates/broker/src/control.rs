@@ -16,6 +16,7 @@ use headwater_log::FolderError;
 use headwater_node::Outbox;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
@@ -138,10 +139,23 @@ impl Running {
     async fn start(
         &mut self,
         options: &BrokerOptions,
-        prepared: Prepared,
+        mut prepared: Prepared,
         stopped: &mut oneshot::Receiver<()>,
     ) -> Result<Started, StartError> {
         let Prepared { incarnation_id, is_member, .. } = prepared;
+        // Probes must get an answer while the node waits for its quorum.
+        let metrics = prepared.admin.as_ref().map(|listener| listener.address);
+        if let Some(listener) = prepared.admin.take() {
+            let log_level =
+                LogLevel { get: options.get_log_level.clone(), set: options.set_log_level.clone() };
+            let changes = match prepared.server.metrics_remote_changes {
+                true => Changes::FromAnywhere,
+                false => Changes::FromThisMachine,
+            };
+            let serving =
+                crate::admin::serve(Arc::clone(&prepared.shared), listener, log_level, changes);
+            self.timers.push(tokio::task::spawn_local(serving));
+        }
         if !is_member {
             headwater_node::start::check_directories(&prepared.shared.node)?;
             register(&prepared).await?;
@@ -153,7 +167,7 @@ impl Running {
                 _ = stopped => return Err(StartError::Abandoned),
             }
         }
-        let Prepared { shared, listeners, cluster_id, server, temporary, admin, .. } = prepared;
+        let Prepared { shared, listeners, cluster_id, server, temporary, .. } = prepared;
         let has_session = is_member && server.is_broker();
         let cluster_id = headwater_node::start::adopt_cluster(&shared.node, cluster_id)?;
         for index in 0..shared.mailboxes.len() {
@@ -177,7 +191,6 @@ impl Running {
                 accept(shared, listener, stop).await;
             })
         }));
-        let metrics = admin.as_ref().map(|listener| listener.address);
         self.timers.push(tokio::task::spawn_local(tick(Arc::clone(&shared))));
         self.timers.push(tokio::task::spawn_local(keep_appointments(Arc::clone(&shared))));
         self.timers.push(tokio::task::spawn_local(housekeeping(Arc::clone(&shared))));
@@ -187,16 +200,7 @@ impl Running {
             let folders = failed_folders::give_up(Arc::clone(&shared));
             self.timers.push(tokio::task::spawn_local(folders));
         }
-        if let Some(listener) = admin {
-            let log_level =
-                LogLevel { get: options.get_log_level.clone(), set: options.set_log_level.clone() };
-            let changes = match server.metrics_remote_changes {
-                true => Changes::FromAnywhere,
-                false => Changes::FromThisMachine,
-            };
-            let serving = crate::admin::serve(Arc::clone(&shared), listener, log_level, changes);
-            self.timers.push(tokio::task::spawn_local(serving));
-        }
+        shared.has_started.store(true, Ordering::Release);
         Ok(Started {
             addresses,
             metrics,

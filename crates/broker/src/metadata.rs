@@ -13,7 +13,7 @@ use headwater_controller::first_start::Profile;
 use headwater_controller::{
     Committed, ControllerHandle, ControllerOptions, QuorumOptions, QuorumTimeouts, VoterStatus,
 };
-use headwater_log::Disk;
+use headwater_log::{Disk, FolderError, survey_folder};
 use headwater_metadata::command::{Command, CommandError, CommandReply};
 use headwater_metadata::config::{BrokerConfig, Layers, ServerConfig};
 use headwater_metadata::image::{Endpoint, Image, Vote};
@@ -151,6 +151,15 @@ fn follow(shared: &Arc<Shared>, committed: &Committed, is_news: bool) {
     shared.deliver(&mut out);
 }
 
+/// Whether a log folder has served a cluster. Such a node must not begin a new one, even if its metadata folder is
+/// empty, because that cluster would have the old id and none of the topics.
+fn was_in_cluster(server: &ServerConfig, disk: &dyn Disk) -> Result<bool, FolderError> {
+    server.log_dirs.iter().try_fold(false, |was, path| {
+        let folder = survey_folder(disk, path)?;
+        Ok(was || folder.partitions > 0 || (folder.cluster_id.is_some() && folder.has_own_files))
+    })
+}
+
 /// How this node finds its quorum, and which part it takes in it.
 fn quorum_options(
     prepared: &Prepared,
@@ -180,7 +189,7 @@ fn quorum_options(
     Ok(QuorumOptions {
         voters: server.voters.iter().map(|(node, address)| (*node, address.to_string())).collect(),
         bootstrap: bootstrap.map(ToString::to_string).collect(),
-        may_begin: !start::holds_partitions(server, &**disk)?,
+        may_begin: !was_in_cluster(server, &**disk)?,
         listener: listener.map(|listener| listener.socket),
         profile,
         session_timeout: ms(settings.broker_session_timeout_ms),

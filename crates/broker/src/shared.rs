@@ -18,7 +18,7 @@ use headwater_node::{Effect, Node, Outbox, Pool, Wake};
 use headwater_types::{BrokerId, ErrorCode};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 /// Why a connection was refused.
@@ -52,6 +52,8 @@ pub(crate) struct Shared {
     pub idleness: Idleness,
     pub controller: OnceLock<ControllerHandle>,
     pub applier: Applier,
+    /// Set when the node has joined its cluster and serves.
+    pub has_started: AtomicBool,
     pub jobs: Jobs,
     /// Opens logs.
     pub opening: Jobs,

@@ -27,7 +27,7 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, OnceLock, Weak};
 use thiserror::Error;
 
@@ -191,6 +191,7 @@ pub(crate) fn prepare(
         idleness: Idleness::default(),
         controller: OnceLock::new(),
         applier: Applier::default(),
+        has_started: AtomicBool::new(false),
         jobs,
         moving,
         cleaning,
@@ -228,7 +229,11 @@ fn open_controller_listener(
     backlog: i32,
 ) -> Result<Option<BoundListener>, ListenError> {
     let listener = server.controller_listeners.first().filter(|_| server.uses_quorum_network());
-    match listener.map(|one| bind(&one.name, &one.host, one.port, backlog)).transpose() {
+    let loopback = server.controller_loopback();
+    match listener
+        .map(|one| bind(&one.name, loopback.unwrap_or(&one.host), one.port, backlog))
+        .transpose()
+    {
         Err(error) if server.is_broker() && !server.names_other_controllers() => {
             tracing::warn!(%error, "the controller listener stays closed, so no other node can join this one");
             Ok(None)

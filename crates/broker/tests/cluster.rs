@@ -253,3 +253,15 @@ async fn a_single_node_that_listens_for_others_serves_when_it_has_started() {
         broker.shutdown().await.unwrap();
     }
 }
+
+#[tokio::test]
+async fn a_node_that_has_lost_its_metadata_never_begins_a_cluster() {
+    let (ports, folder) = (Ports::take(), tempfile::tempdir().unwrap());
+    let config = |servers| ports.dynamic(1, "broker,controller", servers, &folder);
+    Broker::start(config(1)).await.unwrap().shutdown().await.unwrap();
+    std::fs::remove_dir_all(folder.path().join("__cluster_metadata-0")).unwrap();
+    // This start waits for the others, and leaves the file `voter-set`.
+    assert!(Broker::start_until(config(3), std::future::ready(())).await.unwrap().is_none());
+    let error = Broker::start(config(1)).await.unwrap_err().to_string();
+    assert!(error.contains("there is no metadata log"), "{error}");
+}

@@ -5,6 +5,7 @@
 //! mix its log with the new one.
 
 use crate::core::{CoreError, SnapshotMark, raft_id_of};
+use crate::driver::Membership;
 use crate::first_start::{FolderRecord, RecordError, Stage, Voter, VoterSet};
 use crate::storage::{METADATA_TOPIC, Opened, Storage, StorageError};
 use headwater_log::Disk;
@@ -28,6 +29,9 @@ pub enum RecoveryError {
     /// The folder has no metadata of a quorum.
     #[error("{} holds no metadata of a quorum", .0.display())]
     NoQuorum(PathBuf),
+    /// The metadata folder is not the one with which the node is a member.
+    #[error("this metadata folder does not belong to node {0}")]
+    OtherNode(BrokerId),
     /// A counter is too close to the end of its range.
     #[error("an epoch or a producer id is too large to jump ahead")]
     Exhausted,
@@ -47,6 +51,7 @@ pub enum RecoveryError {
 pub struct Recovery {
     disk: Arc<dyn Disk>,
     storage: Storage,
+    node: BrokerId,
     folder: Uuid,
     cluster_id: String,
     image: Image,
@@ -59,10 +64,11 @@ impl Recovery {
     /// Reads the metadata folder within a log folder.
     ///
     /// # Errors
-    /// The folder belongs to no quorum, is damaged, or is newer than this program.
+    /// The folder belongs to no quorum or to another node, is damaged, or is newer than this program.
     pub fn open(
         disk: Arc<dyn Disk>,
         log_folder: &Path,
+        node: BrokerId,
         now_ms: i64,
     ) -> Result<Self, RecoveryError> {
         let path = log_folder.join(format!("{METADATA_TOPIC}-0"));
@@ -73,6 +79,10 @@ impl Recovery {
         };
         let Opened { storage, restored, .. } =
             Storage::open(Arc::clone(&disk), log_folder, now_ms)?;
+        let Membership { raft_id, voters, .. } = set.membership(node, folder);
+        if !voters.contains(&raft_id) && !restored.members(&voters).contains(&raft_id) {
+            return Err(RecoveryError::OtherNode(node));
+        }
         let image = restored.replay()?;
         let cluster_id = image.cluster_id().ok_or(RecoveryError::NoQuorum(path))?.to_string();
         let (level, supported) =
@@ -82,7 +92,17 @@ impl Recovery {
         }
         let term = restored.hard_state.term.max(set.recovered_term);
         let (last_index, committed_index) = (restored.last_index(), restored.committed_index());
-        Ok(Self { disk, storage, folder, cluster_id, image, term, last_index, committed_index })
+        Ok(Self {
+            disk,
+            storage,
+            node,
+            folder,
+            cluster_id,
+            image,
+            term,
+            last_index,
+            committed_index,
+        })
     }
 
     /// The survivor's metadata. It includes the entries that are not known to be committed, because they may be.
@@ -95,12 +115,13 @@ impl Recovery {
         self.last_index - self.committed_index
     }
 
-    /// Makes `node` the only voter. If this is interrupted, the node refuses to start until it is repeated.
+    /// Makes the survivor the only voter. If this is interrupted, the node refuses to start until it is repeated.
     ///
     /// # Errors
     /// A counter cannot jump, or the disk fails.
-    pub fn carry_out(self, node: BrokerId, now_ms: i64) -> Result<(), RecoveryError> {
-        let Self { disk, mut storage, folder, cluster_id, image, term, last_index, .. } = self;
+    pub fn carry_out(self, now_ms: i64) -> Result<(), RecoveryError> {
+        let Self { disk, mut storage, node, folder, cluster_id, image, term, last_index, .. } =
+            self;
         let jump = |number: u64| {
             let jumped =
                 i32::try_from(number).ok().and_then(|number| number.checked_add(EPOCH_JUMP));

@@ -168,12 +168,17 @@ impl<T> Driver<T> {
         if theirs.cluster_id == own.cluster_id && theirs.recovered_term != own.recovered_term {
             return;
         }
-        let again = if theirs.cluster_id == own.cluster_id { ", which was begun anew" } else { "" };
-        let reason = format!(
-            "this node's metadata belongs to cluster {}, and controller {} belongs to cluster {}{again}: correct \
-             controller.quorum.*, or start with empty folders",
-            own.cluster_id, answer.node, theirs.cluster_id
-        );
+        let (id, node) = (&own.cluster_id, answer.node);
+        let reason = match &theirs.cluster_id {
+            other if other == id => format!(
+                "controller {node} has other metadata than this node under the same cluster id {id}, because one of \
+                 them has begun anew: keep all folders, and look for a metadata folder that is lost or not mounted"
+            ),
+            other => format!(
+                "this node's metadata belongs to cluster {id}, and controller {node} belongs to cluster {other}: \
+                 correct controller.quorum.* or log.dirs on the node that is in the wrong cluster"
+            ),
+        };
         let is_isolated = self.core.leadership().1.is_none() || !self.has_peers();
         let state = &mut self.introductions;
         if !std::mem::replace(&mut state.told_stranger, true) {

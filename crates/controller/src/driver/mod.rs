@@ -35,7 +35,7 @@ use headwater_metadata::command::{
     BrokerStateChange, ChangeBrokerState, Command, CommandError, InitializeCluster,
 };
 use headwater_metadata::decide::Policy;
-use headwater_metadata::image::{BrokerImage, Image};
+use headwater_metadata::image::{BrokerImage, Image, Vote};
 use headwater_types::BrokerId;
 use raft::eraftpb::MessageType;
 use std::collections::BTreeSet;
@@ -260,6 +260,7 @@ impl<T> Driver<T> {
         world: &mut dyn Surroundings<Ticket = T>,
     ) -> Result<Self, OpenError> {
         let Membership { raft_id, voters, report, timeouts } = membership;
+        let is_only_member = restored.members(&voters) == [raft_id].into();
         let core_options = CoreOptions {
             raft_id,
             voters,
@@ -279,6 +280,10 @@ impl<T> Driver<T> {
         if let Some(set) = report.as_ref().and_then(Report::quorum) {
             core.agree_on_cluster(set.name());
             core.hurry_first_election();
+        }
+        if is_only_member && report.as_ref().is_some_and(|own| own.profile.vote == Vote::Never) {
+            let text = "this node is the only voter: add controller to its process.roles";
+            return Err(CoreError::Excluded(text.to_owned()).into());
         }
         let introductions = Introductions::new(report, core.committed());
         let source = storage.snapshot_source();

@@ -97,6 +97,8 @@ pub struct FirstStart {
     listed: BTreeSet<BrokerId>,
     /// The addresses of the first voters, and the node that has answered at each.
     addresses: BTreeMap<String, Option<BrokerId>>,
+    /// Whether a single address leads to this machine alone.
+    is_address_local: bool,
     profile: Profile,
     /// The leader's last refusal, and how often in a row it has come.
     refusal: Option<(Refusal, usize)>,
@@ -127,7 +129,16 @@ impl FirstStart {
             }
             FirstVoters::None => Default::default(),
         };
-        Self { node, listed, addresses, profile, refusal: None, record, reports: BTreeMap::new() }
+        Self {
+            node,
+            listed,
+            addresses,
+            is_address_local: false,
+            profile,
+            refusal: None,
+            record,
+            reports: BTreeMap::new(),
+        }
     }
 
     /// This node's report for the others.
@@ -170,10 +181,16 @@ impl FirstStart {
         }
     }
 
-    /// The same for an answer from a known address.
+    /// The only address of [`FirstVoters::At`] leads to this machine alone, although this node advertises another one.
+    pub fn trust_single_address(&mut self) {
+        self.is_address_local = true;
+    }
+
+    /// [`FirstStart::take`] for an answer from a known address.
     pub fn take_from(&mut self, address: &str, report: Report) {
         // A single address may be a name for several nodes, and each of them could reach itself by it.
         let is_unique = self.addresses.len() > 1
+            || self.is_address_local
             || self.profile.endpoint.as_ref().map(Endpoint::address).as_deref() == Some(address);
         if let Some(found) = self.addresses.get_mut(address) {
             let has_own_id = report.node == self.node && report.record.folder != self.record.folder;

@@ -14,7 +14,7 @@ use headwater_metadata::command::CommandError;
 use headwater_metadata::image::Endpoint;
 use headwater_types::{BrokerId, ErrorCode, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::TcpListener;
+use std::net::{TcpListener, ToSocketAddrs, UdpSocket};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -46,7 +46,8 @@ impl QuorumOptions {
     fn first_voters(&self) -> FirstVoters {
         if !self.may_begin || self.listener.is_none() {
             FirstVoters::None
-        } else if self.voters.is_empty() && !self.bootstrap.is_empty() {
+        } else if self.voters.len() <= 1 && !self.bootstrap.is_empty() {
+            // A node that has grown may still list itself as the only voter.
             FirstVoters::At(self.bootstrap.clone())
         } else {
             FirstVoters::Nodes(self.voters.keys().copied().collect())
@@ -178,6 +179,8 @@ impl Member {
             ..
         } = quorum;
         voters.remove(&options.node);
+        let is_only_local =
+            bootstrap.len() == 1 && bootstrap.iter().all(|address| is_local(address));
         let (gate, mut inputs) = Gate::open(Arc::clone(&shared));
         let mut links = Links::open(Configured { voters, bootstrap }, timeouts, gate.clone());
         let listens = listener.is_some();
@@ -188,6 +191,9 @@ impl Member {
         let (folder, record) =
             VoterFolder::open(Arc::clone(&options.disk), &options.log_folder, options.node, new)?;
         let mut first_start = FirstStart::with_profile(options.node, first, record, profile);
+        if is_only_local {
+            first_start.trust_single_address();
+        }
         let agreed = agree(&mut first_start, &folder, &mut links, &mut inputs, requests, &shared);
         let Some(set) = agreed.await? else { return Ok(None) };
         options.initialize.cluster_id = set.cluster_id.clone();
@@ -198,6 +204,13 @@ impl Member {
         runner.keep_sessions(session_timeout);
         Ok(Some(runner))
     }
+}
+
+/// Whether `host:port` resolves to interfaces of this machine only. A socket can be bound to no other address.
+fn is_local(address: &str) -> bool {
+    address.to_socket_addrs().is_ok_and(|mut all| {
+        all.all(|one| one.ip().is_loopback() || UdpSocket::bind((one.ip(), 0)).is_ok())
+    })
 }
 
 /// Serves the other nodes until the runtime ends.

@@ -14,6 +14,9 @@ pub(super) const OWN_FILES: &str = ".headwater-";
 /// The file in which the controller of Apache Kafka keeps its vote.
 const KAFKA_QUORUM_STATE: &str = "quorum-state";
 
+/// Files that a controller writes before it has any metadata.
+const BEFORE_THE_LOG: [&str; 2] = ["voter-set", "raft-state"];
+
 /// Which controller wrote the metadata log of a folder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MetadataLog {
@@ -69,7 +72,10 @@ fn metadata_log(disk: &dyn Disk, folder: &Path) -> Result<MetadataLog, DiskError
     let entries = list(disk, &folder.join(format!("{METADATA_TOPIC}-0")))?;
     Ok(if entries.iter().any(|entry| entry.name == KAFKA_QUORUM_STATE) {
         MetadataLog::Kafka
-    } else if entries.is_empty() {
+    } else if entries
+        .iter()
+        .all(|entry| BEFORE_THE_LOG.iter().any(|name| entry.name.starts_with(name)))
+    {
         MetadataLog::Missing
     } else {
         MetadataLog::Headwater

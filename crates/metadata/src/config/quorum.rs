@@ -92,6 +92,14 @@ impl ServerConfig {
         has_others && self.uses_quorum_network()
     }
 
+    /// The loopback host on which the controller listens instead of all interfaces. The usual file of a single node
+    /// names its controller by such a host only, and its user does not expect a port that takes new members.
+    pub fn controller_loopback(&self) -> Option<&str> {
+        let own = self.advertised_controller.as_ref().filter(|own| is_loopback(&own.host))?;
+        let is_single = self.is_broker() && !self.names_other_controllers();
+        (is_single && is_wildcard(&self.controller_listeners.first()?.host)).then_some(&own.host)
+    }
+
     /// The number of brokers that the settings promise: the voters of a node with both roles, else one.
     pub fn promised_brokers(&self) -> usize {
         if self.roles.len() == 1 { 1 } else { self.voters.len().max(1) }
@@ -99,9 +107,6 @@ impl ServerConfig {
 
     /// Whether an address is certainly that of this node's controller.
     fn is_own_controller(&self, address: &VoterAddress) -> bool {
-        let is_loopback = |host: &str| {
-            host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
-        };
         let is_host_of = |own: &Listener| {
             let both = [own.host.as_str(), address.host.as_str()];
             own.host == address.host
@@ -114,12 +119,17 @@ impl ServerConfig {
     }
 }
 
+fn is_loopback(host: &str) -> bool {
+    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+}
+
 fn is_wildcard(host: &str) -> bool {
     host.is_empty() || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
 }
 
 /// Where other nodes reach a controller listener: as advertised, else as among the voters, else where it listens. A
-/// listener on all interfaces takes the bootstrap server that has its port and a host of this node's broker.
+/// listener on all interfaces takes the bootstrap server that has its port and a loopback host or one of this
+/// node's broker.
 pub(super) fn advertised_controller(
     listener: &Listener,
     advertised: &[Listener],
@@ -130,7 +140,8 @@ pub(super) fn advertised_controller(
     let is_own = |address: &&VoterAddress| {
         is_wildcard(&listener.host)
             && address.port == listener.port
-            && advertised.iter().any(|one| one.host == address.host)
+            && (bootstrap.iter().all(|one| is_loopback(&one.host))
+                || advertised.iter().any(|one| one.host == address.host))
     };
     let listed = as_voter.filter(|address| check_reachable(address).is_ok());
     match (named, listed.or_else(|| bootstrap.iter().find(is_own)).cloned()) {

@@ -6,7 +6,7 @@ use crate::exit::{Failure, Failures};
 use crate::output::{counted, joined, print};
 use clap::Args;
 use headwater_controller::recovery::Recovery;
-use headwater_log::check::folder_identity;
+use headwater_log::check::{FolderIdentity, folder_identity};
 use headwater_types::BrokerId;
 use serde::Serialize;
 use std::io::{self, IsTerminal, Write};
@@ -49,15 +49,24 @@ impl Recover {
         let disk = offline::disk()?;
         let identity = folder_identity(&*disk, &self.folder).map_err(Failure::failed)?;
         let unused = || Failure::failed(format!("no node has run on {}", self.folder.display()));
-        let node = identity.ok_or_else(unused)?.node;
+        let FolderIdentity { node, cluster_id, .. } = identity.ok_or_else(unused)?;
         let _lock = lock(&*disk, &self.folder)?;
         let metadata = self.metadata_dir.as_ref().unwrap_or(&self.folder);
+        let is_apart = metadata.canonicalize().ok() != self.folder.canonicalize().ok();
+        let _metadata_lock = is_apart.then(|| lock(&*disk, metadata)).transpose()?;
         let recovery =
-            Recovery::open(disk, metadata, offline::now_ms()).map_err(Failure::failed)?;
+            Recovery::open(disk, metadata, node, offline::now_ms()).map_err(Failure::failed)?;
         let mut report = plan(&recovery, node);
+        if let Some(own) = cluster_id.filter(|own| *own != report.cluster_id) {
+            let text = format!(
+                "the log folder belongs to cluster {own}, the metadata to {}",
+                report.cluster_id
+            );
+            return Err(Failure::failed(text).into());
+        }
         let asks = !self.execute && io::stdin().is_terminal() && io::stderr().is_terminal();
         if self.execute || (asks && is_confirmed(&report).map_err(Failure::failed)?) {
-            recovery.carry_out(node, offline::now_ms()).map_err(Failure::failed)?;
+            recovery.carry_out(offline::now_ms()).map_err(Failure::failed)?;
             report.recovered = true;
         }
         print(format, &report, |report, out| {
@@ -123,7 +132,7 @@ fn write_plan(report: &Report, out: &mut dyn Write) -> io::Result<()> {
     }
     writeln!(
         out,
-        "\nStop all nodes first. Recover only one: that with the highest epoch, then the highest end.\n"
+        "\nStop all nodes first. Recover one controller: that with the highest epoch, then the highest end.\n"
     )
 }
 

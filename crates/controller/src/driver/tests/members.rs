@@ -214,8 +214,9 @@ fn a_survivor_goes_on_with_counters_ahead_and_without_the_old_quorum() {
         (cluster.machines[&1].disk.clone(), Path::new("/data/__cluster_metadata-0"));
     let record = cluster.first.membership(node_of(1), key(1).directory).report.unwrap().record;
     record.save(&disk, folder).unwrap();
-    let recovery = Recovery::open(Arc::new(disk.clone()), Path::new("/data"), 0).unwrap();
-    recovery.carry_out(node_of(1), 0).unwrap();
+    let open = |id| Recovery::open(Arc::new(disk.clone()), Path::new("/data"), node_of(id), 0);
+    assert!(open(2).unwrap_err().to_string().contains("does not belong to node 1"));
+    open(1).unwrap().carry_out(0).unwrap();
     let Stage::Committed(set) = FolderRecord::load(&disk, folder).unwrap().unwrap().stage else {
         panic!()
     };
@@ -276,4 +277,12 @@ fn voters_wait_for_a_silent_leader_as_long_as_their_settings_say() {
     assert_eq!(cluster.leader(), None);
     cluster.run_for(8_000);
     assert!(cluster.leader().is_some());
+}
+
+#[test]
+#[should_panic(expected = "add controller to its process.roles")]
+fn the_only_voter_does_not_start_as_a_broker_alone() {
+    let cluster = &mut Cluster::new(1, 1, CALM);
+    cluster.machines.get_mut(&1).unwrap().profile.vote = Vote::Never;
+    cluster.run_for(1);
 }

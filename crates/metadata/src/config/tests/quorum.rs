@@ -155,7 +155,7 @@ fn waits_of_followers_must_fit_in_a_cluster() {
 #[test]
 fn a_node_knows_its_own_address_among_the_bootstrap_servers() {
     for (servers, line, has_others, host) in [
-        ("localhost:9093", "", false, ""),
+        ("localhost:9093", "", false, "localhost"),
         ("localhost:9094", "", true, ""),
         ("h2:9093", "", true, ""),
         ("h2:9093", "advertised.listeners=PLAINTEXT://h2:9092", false, "h2"),
@@ -172,6 +172,7 @@ fn a_node_knows_its_own_address_among_the_bootstrap_servers() {
         let config = member(&lines).unwrap();
         assert!(config.uses_quorum_network());
         assert_eq!(config.names_other_controllers(), has_others, "{lines}");
+        assert_eq!(config.controller_loopback(), Some(host).filter(|host| *host == "localhost"));
         assert_eq!(config.advertised_controller.unwrap().host, host, "{lines}");
     }
     assert!(!build("controller.quorum.voters=1@localhost:9093").unwrap().uses_quorum_network());
