@@ -69,19 +69,19 @@ struct Feature {
 impl Describe {
     pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
         let call = DescribeCluster { include_fenced: self.fenced };
-        let mut cluster = admin.describe_cluster(call).await?;
-        // With a quorum, a broker names any broker that forwards to the controller.
-        match tokio::time::timeout(PROBE_TIMEOUT, admin.describe_quorum()).await {
-            Ok(Ok(quorum)) => cluster.controller = Some(quorum.leader),
-            // The cluster has ZooKeeper, or the user may not describe the quorum.
-            Ok(Err(error)) if error.disposition() != Disposition::Retriable => {}
-            Ok(Err(_)) | Err(_) => cluster.controller = None,
-        }
+        let cluster = admin.describe_cluster(call).await?;
         let versions = admin.broker_versions().await?;
         let mut failures = Vec::new();
         let mut report = report(&cluster, &versions);
         if self.log_dirs {
             add_log_dirs(admin, &mut report, &mut failures).await;
+        }
+        // With a quorum, a broker names any broker that forwards to the controller.
+        match tokio::time::timeout(PROBE_TIMEOUT, admin.describe_quorum()).await {
+            Ok(Ok(quorum)) => report.controller = Some(quorum.leader.0),
+            // The cluster has ZooKeeper, or the user may not describe the quorum.
+            Ok(Err(error)) if error.disposition() != Disposition::Retriable => {}
+            Ok(Err(_)) | Err(_) => report.controller = None,
         }
         conclude(format, failures, &report, table)
     }

@@ -38,9 +38,9 @@ struct Report {
 
 impl Health {
     pub async fn run(self, admin: &AdminClient, global: &Global) -> Result<(), Failures> {
-        let began = Instant::now();
+        let (began, mut admin) = (Instant::now(), admin.clone());
         let report = loop {
-            let report = match survey(admin).await {
+            let report = match survey(&mut admin).await {
                 Ok(survey) => Ok(self.judge(&survey)?),
                 Err(failures) => Err(failures),
             };
@@ -65,7 +65,7 @@ impl Health {
     }
 }
 
-async fn survey(admin: &AdminClient) -> Result<Survey, Failures> {
+async fn survey(admin: &mut AdminClient) -> Result<Survey, Failures> {
     // The search for a broker that answers must not count against the controller.
     admin.describe_cluster(Default::default()).await?;
     let of_controller = async { tokio::try_join!(admin.describe_quorum(), moving(admin)) };
@@ -78,6 +78,10 @@ async fn survey(admin: &AdminClient) -> Result<Survey, Failures> {
         }
         Ok(Err(_)) | Err(_) => Default::default(),
     };
+    if quorum.is_none() {
+        // A request that still waits for the controller holds up all later ones on its connection.
+        *admin = AdminClient::on(admin.client().with_own_connections());
+    }
     let mut layout = Layout { moving, ..Layout::read_without_controller(admin).await? };
     let failed_folders = layout.probe(admin).await;
     let minimums = config_values(admin, layout.topics(), "min.insync.replicas").await?.into_iter();
