@@ -6,7 +6,7 @@ use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Wri
 
 message!(AddOffsetsToTxnRequest, 0..=4, Some(3), AddOffsetsToTxn => AddOffsetsToTxnResponse
     { error_code [code] });
-message!(AddOffsetsToTxnResponse, 0..=4, Some(3));
+message!(AddOffsetsToTxnResponse, 0..=4, Some(3); throttle_time_ms);
 
 /// Kafka's `AddOffsetsToTxnRequest`, versions 0 to 4.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use crate::message::message;
 use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Writer, absent};
 
 message!(AddPartitionsToTxnRequest, 0..=5, Some(3), AddPartitionsToTxn => AddPartitionsToTxnResponse);
-message!(AddPartitionsToTxnResponse, 0..=5, Some(3));
+message!(AddPartitionsToTxnResponse, 0..=5, Some(3); throttle_time_ms);
 
 /// Kafka's `AddPartitionsToTxnRequest`, versions 0 to 5.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use headwater_types::Uuid;
 
 message!(AddRaftVoterRequest, 0..=1, Some(0), AddRaftVoter => AddRaftVoterResponse
     { error_code [code] error_message [message or empty] });
-message!(AddRaftVoterResponse, 0..=1, Some(0));
+message!(AddRaftVoterResponse, 0..=1, Some(0); throttle_time_ms);
 
 /// Kafka's `AddRaftVoterRequest`, versions 0 to 1.
 #[derive(Clone, Debug, PartialEq, Eq)]

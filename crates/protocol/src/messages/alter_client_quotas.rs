@@ -5,7 +5,7 @@ use crate::message::message;
 use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Writer};
 
 message!(AlterClientQuotasRequest, 0..=1, Some(1), AlterClientQuotas => AlterClientQuotasResponse);
-message!(AlterClientQuotasResponse, 0..=1, Some(1));
+message!(AlterClientQuotasResponse, 0..=1, Some(1); throttle_time_ms);
 
 /// Kafka's `AlterClientQuotasRequest`, versions 0 to 1.
 #[derive(Clone, Debug, Default, PartialEq)]

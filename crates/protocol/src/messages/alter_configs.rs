@@ -5,7 +5,7 @@ use crate::message::message;
 use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Writer};
 
 message!(AlterConfigsRequest, 0..=2, Some(2), AlterConfigs => AlterConfigsResponse);
-message!(AlterConfigsResponse, 0..=2, Some(2));
+message!(AlterConfigsResponse, 0..=2, Some(2); throttle_time_ms);
 
 /// Kafka's `AlterConfigsRequest`, versions 0 to 2.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Wri
 message!(AlterPartitionReassignmentsRequest, 0..=1, Some(0), AlterPartitionReassignments => AlterPartitionReassignmentsResponse {
     allow_replication_factor_change [copy allow_replication_factor_change] error_code [code] error_message [message or empty]
 });
-message!(AlterPartitionReassignmentsResponse, 0..=1, Some(0));
+message!(AlterPartitionReassignmentsResponse, 0..=1, Some(0); throttle_time_ms);
 
 /// Kafka's `AlterPartitionReassignmentsRequest`, versions 0 to 1.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use crate::message::message;
 use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Writer};
 
 message!(AlterReplicaLogDirsRequest, 1..=2, Some(2), AlterReplicaLogDirs => AlterReplicaLogDirsResponse);
-message!(AlterReplicaLogDirsResponse, 1..=2, Some(2));
+message!(AlterReplicaLogDirsResponse, 1..=2, Some(2); throttle_time_ms);
 
 /// Kafka's `AlterReplicaLogDirsRequest`, versions 1 to 2.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use headwater_types::Uuid;
 
 message!(AlterShareGroupOffsetsRequest, 0..=0, Some(0), AlterShareGroupOffsets => AlterShareGroupOffsetsResponse
     { error_code [code] error_message [message] });
-message!(AlterShareGroupOffsetsResponse, 0..=0, Some(0));
+message!(AlterShareGroupOffsetsResponse, 0..=0, Some(0); throttle_time_ms);
 
 /// Kafka's `AlterShareGroupOffsetsRequest`, version 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

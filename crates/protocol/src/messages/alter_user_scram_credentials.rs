@@ -6,7 +6,7 @@ use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Wri
 use bytes::Bytes;
 
 message!(AlterUserScramCredentialsRequest, 0..=0, Some(0), AlterUserScramCredentials => AlterUserScramCredentialsResponse);
-message!(AlterUserScramCredentialsResponse, 0..=0, Some(0));
+message!(AlterUserScramCredentialsResponse, 0..=0, Some(0); throttle_time_ms);
 
 /// Kafka's `AlterUserScramCredentialsRequest`, version 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use crate::message::message;
 use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Writer};
 
 message!(ApiVersionsRequest, 0..=4, Some(3), ApiVersions => ApiVersionsResponse { error_code [code] });
-message!(ApiVersionsResponse, 0..=4, Some(3));
+message!(ApiVersionsResponse, 0..=4, Some(3); throttle_time_ms);
 
 /// Kafka's `ApiVersionsRequest`, versions 0 to 4.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -10,7 +10,7 @@ message!(ConsumerGroupDescribeRequest, 0..=1, Some(0), ConsumerGroupDescribe => 
         error_code [code] error_message [message] group_id [it]
     }]
 });
-message!(ConsumerGroupDescribeResponse, 0..=1, Some(0));
+message!(ConsumerGroupDescribeResponse, 0..=1, Some(0); throttle_time_ms);
 
 /// Kafka's `ConsumerGroupDescribeRequest`, versions 0 to 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

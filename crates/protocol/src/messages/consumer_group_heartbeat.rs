@@ -7,7 +7,7 @@ use headwater_types::Uuid;
 
 message!(ConsumerGroupHeartbeatRequest, 0..=1, Some(0), ConsumerGroupHeartbeat => ConsumerGroupHeartbeatResponse
     { error_code [code] error_message [message] });
-message!(ConsumerGroupHeartbeatResponse, 0..=1, Some(0));
+message!(ConsumerGroupHeartbeatResponse, 0..=1, Some(0); throttle_time_ms);
 
 /// Kafka's `ConsumerGroupHeartbeatRequest`, versions 0 to 1.
 #[derive(Clone, Debug, PartialEq, Eq)]

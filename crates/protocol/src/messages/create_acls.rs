@@ -9,7 +9,7 @@ message!(CreateAclsRequest, 1..=3, Some(2), CreateAcls => CreateAclsResponse {
         error_code [code] error_message [message or empty]
     }]
 });
-message!(CreateAclsResponse, 1..=3, Some(2));
+message!(CreateAclsResponse, 1..=3, Some(2); throttle_time_ms);
 
 /// Kafka's `CreateAclsRequest`, versions 1 to 3.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use bytes::Bytes;
 message!(CreateDelegationTokenRequest, 1..=3, Some(2), CreateDelegationToken => CreateDelegationTokenResponse {
     error_code [code] issue_timestamp_ms [value -1] expiry_timestamp_ms [value -1] max_timestamp_ms [value -1]
 });
-message!(CreateDelegationTokenResponse, 1..=3, Some(2));
+message!(CreateDelegationTokenResponse, 1..=3, Some(2); throttle_time_ms);
 
 /// Kafka's `CreateDelegationTokenRequest`, versions 1 to 3.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use crate::message::message;
 use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Writer};
 
 message!(CreatePartitionsRequest, 0..=3, Some(2), CreatePartitions => CreatePartitionsResponse);
-message!(CreatePartitionsResponse, 0..=3, Some(2));
+message!(CreatePartitionsResponse, 0..=3, Some(2); throttle_time_ms);
 
 /// Kafka's `CreatePartitionsRequest`, versions 0 to 3.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

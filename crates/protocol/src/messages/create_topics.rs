@@ -10,7 +10,7 @@ message!(CreateTopicsRequest, 2..=7, Some(5), CreateTopics => CreateTopicsRespon
         name [copy name] error_code [code] error_message [message or empty]
     }]
 });
-message!(CreateTopicsResponse, 2..=7, Some(5));
+message!(CreateTopicsResponse, 2..=7, Some(5); throttle_time_ms);
 
 /// Kafka's `CreateTopicsRequest`, versions 2 to 7.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,7 +9,7 @@ message!(DeleteAclsRequest, 1..=3, Some(2), DeleteAcls => DeleteAclsResponse {
         error_code [code] error_message [message or empty]
     }]
 });
-message!(DeleteAclsResponse, 1..=3, Some(2));
+message!(DeleteAclsResponse, 1..=3, Some(2); throttle_time_ms);
 
 /// Kafka's `DeleteAclsRequest`, versions 1 to 3.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

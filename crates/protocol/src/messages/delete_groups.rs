@@ -7,7 +7,7 @@ use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Wri
 message!(DeleteGroupsRequest, 0..=2, Some(2), DeleteGroups => DeleteGroupsResponse {
     results [each groups_names DeletableGroupResult { group_id [it] error_code [code] }]
 });
-message!(DeleteGroupsResponse, 0..=2, Some(2));
+message!(DeleteGroupsResponse, 0..=2, Some(2); throttle_time_ms);
 
 /// Kafka's `DeleteGroupsRequest`, versions 0 to 2.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

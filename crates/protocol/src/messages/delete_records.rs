@@ -5,7 +5,7 @@ use crate::message::message;
 use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Writer};
 
 message!(DeleteRecordsRequest, 0..=2, Some(2), DeleteRecords => DeleteRecordsResponse);
-message!(DeleteRecordsResponse, 0..=2, Some(2));
+message!(DeleteRecordsResponse, 0..=2, Some(2); throttle_time_ms);
 
 /// Kafka's `DeleteRecordsRequest`, versions 0 to 2.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use headwater_types::Uuid;
 
 message!(DeleteShareGroupOffsetsRequest, 0..=0, Some(0), DeleteShareGroupOffsets => DeleteShareGroupOffsetsResponse
     { error_code [code] error_message [message] });
-message!(DeleteShareGroupOffsetsResponse, 0..=0, Some(0));
+message!(DeleteShareGroupOffsetsResponse, 0..=0, Some(0); throttle_time_ms);
 
 /// Kafka's `DeleteShareGroupOffsetsRequest`, version 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -10,7 +10,7 @@ message!(DeleteTopicsRequest, 1..=6, Some(4), DeleteTopics => DeleteTopicsRespon
         name [copy name] topic_id [copy topic_id] error_code [code] error_message [message]
     }]
 });
-message!(DeleteTopicsResponse, 1..=6, Some(4));
+message!(DeleteTopicsResponse, 1..=6, Some(4); throttle_time_ms);
 
 /// Kafka's `DeleteTopicsRequest`, versions 1 to 6.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

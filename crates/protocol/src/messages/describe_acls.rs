@@ -6,7 +6,7 @@ use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Wri
 
 message!(DescribeAclsRequest, 1..=3, Some(2), DescribeAcls => DescribeAclsResponse
     { error_code [code] error_message [message or empty] });
-message!(DescribeAclsResponse, 1..=3, Some(2));
+message!(DescribeAclsResponse, 1..=3, Some(2); throttle_time_ms);
 
 /// Kafka's `DescribeAclsRequest`, versions 1 to 3.
 #[derive(Clone, Debug, PartialEq, Eq)]

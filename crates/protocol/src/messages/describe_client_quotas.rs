@@ -6,7 +6,7 @@ use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Wri
 
 message!(DescribeClientQuotasRequest, 0..=1, Some(1), DescribeClientQuotas => DescribeClientQuotasResponse
     { error_code [code] error_message [message or empty] entries [value None] });
-message!(DescribeClientQuotasResponse, 0..=1, Some(1));
+message!(DescribeClientQuotasResponse, 0..=1, Some(1); throttle_time_ms);
 
 /// Kafka's `DescribeClientQuotasRequest`, versions 0 to 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Wri
 
 message!(DescribeClusterRequest, 0..=2, Some(0), DescribeCluster => DescribeClusterResponse
     { error_code [code] error_message [message] });
-message!(DescribeClusterResponse, 0..=2, Some(0));
+message!(DescribeClusterResponse, 0..=2, Some(0); throttle_time_ms);
 
 /// Kafka's `DescribeClusterRequest`, versions 0 to 2.
 #[derive(Clone, Debug, PartialEq, Eq)]

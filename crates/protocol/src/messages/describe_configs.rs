@@ -5,7 +5,7 @@ use crate::message::message;
 use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Writer, absent};
 
 message!(DescribeConfigsRequest, 1..=4, Some(4), DescribeConfigs => DescribeConfigsResponse);
-message!(DescribeConfigsResponse, 1..=4, Some(4));
+message!(DescribeConfigsResponse, 1..=4, Some(4); throttle_time_ms);
 
 /// Kafka's `DescribeConfigsRequest`, versions 1 to 4.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

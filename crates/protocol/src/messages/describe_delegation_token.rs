@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 message!(DescribeDelegationTokenRequest, 1..=3, Some(2), DescribeDelegationToken => DescribeDelegationTokenResponse
     { error_code [code] });
-message!(DescribeDelegationTokenResponse, 1..=3, Some(2));
+message!(DescribeDelegationTokenResponse, 1..=3, Some(2); throttle_time_ms);
 
 /// Kafka's `DescribeDelegationTokenRequest`, versions 1 to 3.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use bytes::Bytes;
 message!(DescribeGroupsRequest, 0..=6, Some(5), DescribeGroups => DescribeGroupsResponse {
     groups [each groups DescribedGroup { error_code [code] error_message [message] group_id [it] }]
 });
-message!(DescribeGroupsResponse, 0..=6, Some(5));
+message!(DescribeGroupsResponse, 0..=6, Some(5); throttle_time_ms);
 
 /// Kafka's `DescribeGroupsRequest`, versions 0 to 6.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use crate::message::message;
 use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Writer};
 
 message!(DescribeLogDirsRequest, 1..=5, Some(2), DescribeLogDirs => DescribeLogDirsResponse);
-message!(DescribeLogDirsResponse, 1..=5, Some(2));
+message!(DescribeLogDirsResponse, 1..=5, Some(2); throttle_time_ms);
 
 /// Kafka's `DescribeLogDirsRequest`, versions 1 to 5.
 #[derive(Clone, Debug, PartialEq, Eq)]

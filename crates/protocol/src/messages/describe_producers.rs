@@ -5,7 +5,7 @@ use crate::message::message;
 use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Writer};
 
 message!(DescribeProducersRequest, 0..=0, Some(0), DescribeProducers => DescribeProducersResponse);
-message!(DescribeProducersResponse, 0..=0, Some(0));
+message!(DescribeProducersResponse, 0..=0, Some(0); throttle_time_ms);
 
 /// Kafka's `DescribeProducersRequest`, version 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

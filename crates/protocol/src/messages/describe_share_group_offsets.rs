@@ -6,7 +6,7 @@ use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Wri
 use headwater_types::Uuid;
 
 message!(DescribeShareGroupOffsetsRequest, 0..=1, Some(0), DescribeShareGroupOffsets => DescribeShareGroupOffsetsResponse);
-message!(DescribeShareGroupOffsetsResponse, 0..=1, Some(0));
+message!(DescribeShareGroupOffsetsResponse, 0..=1, Some(0); throttle_time_ms);
 
 /// Kafka's `DescribeShareGroupOffsetsRequest`, versions 0 to 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use headwater_types::Uuid;
 message!(DescribeTopicPartitionsRequest, 0..=0, Some(0), DescribeTopicPartitions => DescribeTopicPartitionsResponse {
     topics [each topics DescribeTopicPartitionsResponseTopic { error_code [code] name [copy name] }]
 });
-message!(DescribeTopicPartitionsResponse, 0..=0, Some(0));
+message!(DescribeTopicPartitionsResponse, 0..=0, Some(0); throttle_time_ms);
 
 /// Kafka's `DescribeTopicPartitionsRequest`, version 0.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use crate::message::message;
 use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Writer};
 
 message!(DescribeTransactionsRequest, 0..=0, Some(0), DescribeTransactions => DescribeTransactionsResponse);
-message!(DescribeTransactionsResponse, 0..=0, Some(0));
+message!(DescribeTransactionsResponse, 0..=0, Some(0); throttle_time_ms);
 
 /// Kafka's `DescribeTransactionsRequest`, version 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Wri
 
 message!(DescribeUserScramCredentialsRequest, 0..=0, Some(0), DescribeUserScramCredentials => DescribeUserScramCredentialsResponse
     { error_code [code] error_message [message or empty] });
-message!(DescribeUserScramCredentialsResponse, 0..=0, Some(0));
+message!(DescribeUserScramCredentialsResponse, 0..=0, Some(0); throttle_time_ms);
 
 /// Kafka's `DescribeUserScramCredentialsRequest`, version 0.
 #[derive(Clone, Debug, PartialEq, Eq)]

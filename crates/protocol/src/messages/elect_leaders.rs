@@ -5,7 +5,7 @@ use crate::message::message;
 use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Writer, absent};
 
 message!(ElectLeadersRequest, 0..=2, Some(2), ElectLeaders => ElectLeadersResponse);
-message!(ElectLeadersResponse, 0..=2, Some(2));
+message!(ElectLeadersResponse, 0..=2, Some(2); throttle_time_ms);
 
 /// Kafka's `ElectLeadersRequest`, versions 0 to 2.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use crate::message::message;
 use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Writer};
 
 message!(EndTxnRequest, 0..=5, Some(3), EndTxn => EndTxnResponse { error_code [code] });
-message!(EndTxnResponse, 0..=5, Some(3));
+message!(EndTxnResponse, 0..=5, Some(3); throttle_time_ms);
 
 /// Kafka's `EndTxnRequest`, versions 0 to 5.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

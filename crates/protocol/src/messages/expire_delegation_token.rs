@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 message!(ExpireDelegationTokenRequest, 1..=2, Some(2), ExpireDelegationToken => ExpireDelegationTokenResponse
     { error_code [code] expiry_timestamp_ms [value -1] });
-message!(ExpireDelegationTokenResponse, 1..=2, Some(2));
+message!(ExpireDelegationTokenResponse, 1..=2, Some(2); throttle_time_ms);
 
 /// Kafka's `ExpireDelegationTokenRequest`, versions 1 to 2.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -16,7 +16,7 @@ message!(FetchRequest, 4..=18, Some(12), Fetch => FetchResponse {
         }]
     }]
 });
-message!(FetchResponse, 4..=18, Some(12));
+message!(FetchResponse, 4..=18, Some(12); throttle_time_ms);
 
 /// Kafka's `FetchRequest`, versions 4 to 18.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -10,7 +10,7 @@ message!(FindCoordinatorRequest, 0..=6, Some(3), FindCoordinator => FindCoordina
         key [it] node_id [value -1] port [value -1] error_code [code] error_message [message or empty]
     }]
 });
-message!(FindCoordinatorResponse, 0..=6, Some(3));
+message!(FindCoordinatorResponse, 0..=6, Some(3); throttle_time_ms);
 
 /// Kafka's `FindCoordinatorRequest`, versions 0 to 6.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

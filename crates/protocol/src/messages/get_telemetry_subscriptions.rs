@@ -7,7 +7,7 @@ use headwater_types::Uuid;
 
 message!(GetTelemetrySubscriptionsRequest, 0..=0, Some(0), GetTelemetrySubscriptions => GetTelemetrySubscriptionsResponse
     { error_code [code] });
-message!(GetTelemetrySubscriptionsResponse, 0..=0, Some(0));
+message!(GetTelemetrySubscriptionsResponse, 0..=0, Some(0); throttle_time_ms);
 
 /// Kafka's `GetTelemetrySubscriptionsRequest`, version 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

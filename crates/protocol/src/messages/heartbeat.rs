@@ -5,7 +5,7 @@ use crate::message::message;
 use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Writer, absent};
 
 message!(HeartbeatRequest, 0..=4, Some(4), Heartbeat => HeartbeatResponse { error_code [code] });
-message!(HeartbeatResponse, 0..=4, Some(4));
+message!(HeartbeatResponse, 0..=4, Some(4); throttle_time_ms);
 
 /// Kafka's `HeartbeatRequest`, versions 0 to 4.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

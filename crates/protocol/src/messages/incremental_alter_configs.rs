@@ -5,7 +5,7 @@ use crate::message::message;
 use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Writer};
 
 message!(IncrementalAlterConfigsRequest, 0..=1, Some(1), IncrementalAlterConfigs => IncrementalAlterConfigsResponse);
-message!(IncrementalAlterConfigsResponse, 0..=1, Some(1));
+message!(IncrementalAlterConfigsResponse, 0..=1, Some(1); throttle_time_ms);
 
 /// Kafka's `IncrementalAlterConfigsRequest`, versions 0 to 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Wri
 
 message!(InitProducerIdRequest, 0..=5, Some(2), InitProducerId => InitProducerIdResponse
     { error_code [code] producer_epoch [value -1] });
-message!(InitProducerIdResponse, 0..=5, Some(2));
+message!(InitProducerIdResponse, 0..=5, Some(2); throttle_time_ms);
 
 /// Kafka's `InitProducerIdRequest`, versions 0 to 5.
 #[derive(Clone, Debug, PartialEq, Eq)]

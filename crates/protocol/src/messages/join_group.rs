@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 message!(JoinGroupRequest, 0..=9, Some(6), JoinGroup => JoinGroupResponse
     { error_code [code] member_id [copy member_id] });
-message!(JoinGroupResponse, 0..=9, Some(6));
+message!(JoinGroupResponse, 0..=9, Some(6); throttle_time_ms);
 
 /// Kafka's `JoinGroupRequest`, versions 0 to 9.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use crate::message::message;
 use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Writer, absent};
 
 message!(LeaveGroupRequest, 0..=5, Some(4), LeaveGroup => LeaveGroupResponse { error_code [code] });
-message!(LeaveGroupResponse, 0..=5, Some(4));
+message!(LeaveGroupResponse, 0..=5, Some(4); throttle_time_ms);
 
 /// Kafka's `LeaveGroupRequest`, versions 0 to 5.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

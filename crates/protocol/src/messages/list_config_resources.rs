@@ -6,7 +6,7 @@ use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Wri
 
 message!(ListConfigResourcesRequest, 0..=1, Some(0), ListConfigResources => ListConfigResourcesResponse
     { error_code [code] });
-message!(ListConfigResourcesResponse, 0..=1, Some(0));
+message!(ListConfigResourcesResponse, 0..=1, Some(0); throttle_time_ms);
 
 /// Kafka's `ListConfigResourcesRequest`, versions 0 to 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

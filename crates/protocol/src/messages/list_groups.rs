@@ -5,7 +5,7 @@ use crate::message::message;
 use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Writer, absent};
 
 message!(ListGroupsRequest, 0..=5, Some(3), ListGroups => ListGroupsResponse { error_code [code] });
-message!(ListGroupsResponse, 0..=5, Some(3));
+message!(ListGroupsResponse, 0..=5, Some(3); throttle_time_ms);
 
 /// Kafka's `ListGroupsRequest`, versions 0 to 5.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -12,7 +12,7 @@ message!(ListOffsetsRequest, 1..=11, Some(6), ListOffsets => ListOffsetsResponse
         }]
     }]
 });
-message!(ListOffsetsResponse, 1..=11, Some(6));
+message!(ListOffsetsResponse, 1..=11, Some(6); throttle_time_ms);
 
 /// Kafka's `ListOffsetsRequest`, versions 1 to 11.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

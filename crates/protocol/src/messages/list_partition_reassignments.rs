@@ -6,7 +6,7 @@ use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Wri
 
 message!(ListPartitionReassignmentsRequest, 0..=0, Some(0), ListPartitionReassignments => ListPartitionReassignmentsResponse
     { error_code [code] error_message [message or empty] });
-message!(ListPartitionReassignmentsResponse, 0..=0, Some(0));
+message!(ListPartitionReassignmentsResponse, 0..=0, Some(0); throttle_time_ms);
 
 /// Kafka's `ListPartitionReassignmentsRequest`, version 0.
 #[derive(Clone, Debug, PartialEq, Eq)]

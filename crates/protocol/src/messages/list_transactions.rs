@@ -6,7 +6,7 @@ use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Wri
 
 message!(ListTransactionsRequest, 0..=2, Some(0), ListTransactions => ListTransactionsResponse
     { error_code [code] });
-message!(ListTransactionsResponse, 0..=2, Some(0));
+message!(ListTransactionsResponse, 0..=2, Some(0); throttle_time_ms);
 
 /// Kafka's `ListTransactionsRequest`, versions 0 to 2.
 #[derive(Clone, Debug, PartialEq, Eq)]

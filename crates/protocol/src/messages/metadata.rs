@@ -6,7 +6,7 @@ use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Wri
 use headwater_types::Uuid;
 
 message!(MetadataRequest, 0..=13, Some(9), Metadata => MetadataResponse);
-message!(MetadataResponse, 0..=13, Some(9));
+message!(MetadataResponse, 0..=13, Some(9); throttle_time_ms);
 
 /// Kafka's `MetadataRequest`, versions 0 to 13.
 #[derive(Clone, Debug, PartialEq, Eq)]

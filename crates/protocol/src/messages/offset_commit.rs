@@ -13,7 +13,7 @@ message!(OffsetCommitRequest, 2..=10, Some(8), OffsetCommit => OffsetCommitRespo
         }]
     }]
 });
-message!(OffsetCommitResponse, 2..=10, Some(8));
+message!(OffsetCommitResponse, 2..=10, Some(8); throttle_time_ms);
 
 /// Kafka's `OffsetCommitRequest`, versions 2 to 10.
 #[derive(Clone, Debug, PartialEq, Eq)]

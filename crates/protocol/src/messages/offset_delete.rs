@@ -5,7 +5,7 @@ use crate::message::message;
 use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, Writer};
 
 message!(OffsetDeleteRequest, 0..=0, None, OffsetDelete => OffsetDeleteResponse { error_code [code] });
-message!(OffsetDeleteResponse, 0..=0, None);
+message!(OffsetDeleteResponse, 0..=0, None; throttle_time_ms);
 
 /// Kafka's `OffsetDeleteRequest`, version 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

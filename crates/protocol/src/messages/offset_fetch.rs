@@ -9,7 +9,7 @@ message!(OffsetFetchRequest, 1..=10, Some(6), OffsetFetch => OffsetFetchResponse
     error_code [code unless groups]
     groups [each groups OffsetFetchResponseGroup { group_id [copy group_id] error_code [code] }]
 });
-message!(OffsetFetchResponse, 1..=10, Some(6));
+message!(OffsetFetchResponse, 1..=10, Some(6); throttle_time_ms);
 
 /// Kafka's `OffsetFetchRequest`, versions 1 to 10.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use crate::message::message;
 use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Writer};
 
 message!(OffsetForLeaderEpochRequest, 2..=4, Some(4), OffsetForLeaderEpoch => OffsetForLeaderEpochResponse);
-message!(OffsetForLeaderEpochResponse, 2..=4, Some(4));
+message!(OffsetForLeaderEpochResponse, 2..=4, Some(4); throttle_time_ms);
 
 /// Kafka's `OffsetForLeaderEpochRequest`, versions 2 to 4.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -15,7 +15,7 @@ message!(ProduceRequest, 3..=13, Some(9), Produce => ProduceResponse {
         }]
     }]
 });
-message!(ProduceResponse, 3..=13, Some(9));
+message!(ProduceResponse, 3..=13, Some(9); throttle_time_ms);
 
 /// Kafka's `ProduceRequest`, versions 3 to 13.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use headwater_types::Uuid;
 
 message!(PushTelemetryRequest, 0..=0, Some(0), PushTelemetry => PushTelemetryResponse
     { error_code [code] });
-message!(PushTelemetryResponse, 0..=0, Some(0));
+message!(PushTelemetryResponse, 0..=0, Some(0); throttle_time_ms);
 
 /// Kafka's `PushTelemetryRequest`, version 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

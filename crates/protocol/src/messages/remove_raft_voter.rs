@@ -7,7 +7,7 @@ use headwater_types::Uuid;
 
 message!(RemoveRaftVoterRequest, 0..=0, Some(0), RemoveRaftVoter => RemoveRaftVoterResponse
     { error_code [code] error_message [message or empty] });
-message!(RemoveRaftVoterResponse, 0..=0, Some(0));
+message!(RemoveRaftVoterResponse, 0..=0, Some(0); throttle_time_ms);
 
 /// Kafka's `RemoveRaftVoterRequest`, version 0.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 message!(RenewDelegationTokenRequest, 1..=2, Some(2), RenewDelegationToken => RenewDelegationTokenResponse
     { error_code [code] expiry_timestamp_ms [value -1] });
-message!(RenewDelegationTokenResponse, 1..=2, Some(2));
+message!(RenewDelegationTokenResponse, 1..=2, Some(2); throttle_time_ms);
 
 /// Kafka's `RenewDelegationTokenRequest`, versions 1 to 2.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use headwater_types::Uuid;
 
 message!(ShareAcknowledgeRequest, 1..=2, Some(1), ShareAcknowledge => ShareAcknowledgeResponse
     { error_code [code] error_message [message] });
-message!(ShareAcknowledgeResponse, 1..=2, Some(1));
+message!(ShareAcknowledgeResponse, 1..=2, Some(1); throttle_time_ms);
 
 /// Kafka's `ShareAcknowledgeRequest`, versions 1 to 2.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use headwater_types::Uuid;
 
 message!(ShareFetchRequest, 1..=2, Some(1), ShareFetch => ShareFetchResponse
     { error_code [code] error_message [message] });
-message!(ShareFetchResponse, 1..=2, Some(1));
+message!(ShareFetchResponse, 1..=2, Some(1); throttle_time_ms);
 
 /// Kafka's `ShareFetchRequest`, versions 1 to 2.
 #[derive(Clone, Debug, PartialEq, Eq)]

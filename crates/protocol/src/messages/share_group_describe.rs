@@ -6,7 +6,7 @@ use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Wri
 use headwater_types::Uuid;
 
 message!(ShareGroupDescribeRequest, 1..=1, Some(1), ShareGroupDescribe => ShareGroupDescribeResponse);
-message!(ShareGroupDescribeResponse, 1..=1, Some(1));
+message!(ShareGroupDescribeResponse, 1..=1, Some(1); throttle_time_ms);
 
 /// Kafka's `ShareGroupDescribeRequest`, version 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

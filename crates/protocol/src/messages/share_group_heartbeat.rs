@@ -7,7 +7,7 @@ use headwater_types::Uuid;
 
 message!(ShareGroupHeartbeatRequest, 1..=1, Some(1), ShareGroupHeartbeat => ShareGroupHeartbeatResponse
     { error_code [code] error_message [message] });
-message!(ShareGroupHeartbeatResponse, 1..=1, Some(1));
+message!(ShareGroupHeartbeatResponse, 1..=1, Some(1); throttle_time_ms);
 
 /// Kafka's `ShareGroupHeartbeatRequest`, version 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

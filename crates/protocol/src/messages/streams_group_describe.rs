@@ -5,7 +5,7 @@ use crate::message::message;
 use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Writer};
 
 message!(StreamsGroupDescribeRequest, 0..=0, Some(0), StreamsGroupDescribe => StreamsGroupDescribeResponse);
-message!(StreamsGroupDescribeResponse, 0..=0, Some(0));
+message!(StreamsGroupDescribeResponse, 0..=0, Some(0); throttle_time_ms);
 
 /// Kafka's `StreamsGroupDescribeRequest`, version 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

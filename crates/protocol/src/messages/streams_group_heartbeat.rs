@@ -6,7 +6,7 @@ use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Wri
 
 message!(StreamsGroupHeartbeatRequest, 0..=0, Some(0), StreamsGroupHeartbeat => StreamsGroupHeartbeatResponse
     { error_code [code] error_message [message] });
-message!(StreamsGroupHeartbeatResponse, 0..=0, Some(0));
+message!(StreamsGroupHeartbeatResponse, 0..=0, Some(0); throttle_time_ms);
 
 /// Kafka's `StreamsGroupHeartbeatRequest`, version 0.
 #[derive(Clone, Debug, PartialEq, Eq)]

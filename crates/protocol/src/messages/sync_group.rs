@@ -6,7 +6,7 @@ use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Wri
 use bytes::Bytes;
 
 message!(SyncGroupRequest, 0..=5, Some(4), SyncGroup => SyncGroupResponse { error_code [code] });
-message!(SyncGroupResponse, 0..=5, Some(4));
+message!(SyncGroupResponse, 0..=5, Some(4); throttle_time_ms);
 
 /// Kafka's `SyncGroupRequest`, versions 0 to 5.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use crate::message::message;
 use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Writer, absent};
 
 message!(TxnOffsetCommitRequest, 0..=5, Some(3), TxnOffsetCommit => TxnOffsetCommitResponse);
-message!(TxnOffsetCommitResponse, 0..=5, Some(3));
+message!(TxnOffsetCommitResponse, 0..=5, Some(3); throttle_time_ms);
 
 /// Kafka's `TxnOffsetCommitRequest`, versions 0 to 5.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Wri
 
 message!(UnregisterBrokerRequest, 0..=0, Some(0), UnregisterBroker => UnregisterBrokerResponse
     { error_code [code] error_message [message or empty] });
-message!(UnregisterBrokerResponse, 0..=0, Some(0));
+message!(UnregisterBrokerResponse, 0..=0, Some(0); throttle_time_ms);
 
 /// Kafka's `UnregisterBrokerRequest`, version 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

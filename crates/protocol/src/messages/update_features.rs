@@ -6,7 +6,7 @@ use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Wri
 
 message!(UpdateFeaturesRequest, 0..=2, Some(0), UpdateFeatures => UpdateFeaturesResponse
     { error_code [code] error_message [message or empty] });
-message!(UpdateFeaturesResponse, 0..=2, Some(0));
+message!(UpdateFeaturesResponse, 0..=2, Some(0); throttle_time_ms);
 
 /// Kafka's `UpdateFeaturesRequest`, versions 0 to 2.
 #[derive(Clone, Debug, PartialEq, Eq)]
