@@ -67,18 +67,6 @@ pub fn check_folders(server: &ServerConfig, disk: &dyn Disk) -> Result<(), OpenF
     Ok(())
 }
 
-/// Whether a log folder holds partitions. Such a node must not begin a new cluster, even if its metadata folder is
-/// empty, because that cluster would not know the partitions.
-///
-/// # Errors
-/// A folder cannot be read.
-pub fn holds_partitions(server: &ServerConfig, disk: &dyn Disk) -> Result<bool, FolderError> {
-    server
-        .log_dirs
-        .iter()
-        .try_fold(false, |holds, folder| Ok(holds || survey_folder(disk, folder)?.partitions > 0))
-}
-
 /// `1 partition`, `2 partitions`.
 fn counted_partitions(count: usize) -> String {
     format!("{count} partition{}", if count == 1 { "" } else { "s" })
@@ -103,7 +91,7 @@ fn unusable(
             folder.folder.display()
         ));
     }
-    // Other controllers have a copy of the metadata. Such a node only joins: see `holds_partitions`.
+    // Other controllers have a copy of the metadata. Such a node only joins, and never begins a cluster.
     if is_orphaned && !(was_in_cluster && server.names_other_controllers()) {
         let cluster_id = folder.cluster_id.as_deref().unwrap_or("unknown");
         return Some(format!(
