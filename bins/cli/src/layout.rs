@@ -143,7 +143,12 @@ impl Layout {
 
 /// Asks for the running reassignments.
 pub async fn moving(admin: &AdminClient) -> Result<Moving, AdminError> {
-    admin.list_partition_reassignments(ListPartitionReassignments::default()).await
+    let list = || admin.list_partition_reassignments(ListPartitionReassignments::default());
+    match list().await {
+        // The controller may have died with the request.
+        Err(error) if error.error_code() == Some(ErrorCode::RequestTimedOut) => list().await,
+        outcome => outcome,
+    }
 }
 
 /// The value of one config, for each of the resources where it is not empty.

@@ -203,3 +203,12 @@ fn health_names_a_first_bootstrap_server_that_hangs() {
     let down = kinds(&health).iter().position(|kind| *kind == "broker_down").unwrap();
     assert_eq!(health["findings"][down]["subjects"][0], "1");
 }
+
+#[test]
+fn a_broker_that_has_just_died_is_drained() {
+    let mut cluster = Cluster::start(3);
+    cluster.json("topic create t --assignment 1:2");
+    cluster.0.broker(2).kill();
+    cluster.json("cluster drain 2 --execute");
+    assert_eq!(cluster.partition("t")["replicas"], json!([1, 3]));
+}

@@ -23,7 +23,8 @@ pub struct Drain {
 
 impl Drain {
     pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
-        let (broker, layout) = (BrokerId(self.broker), Layout::read(admin).await?);
+        let (broker, mut layout) = (BrokerId(self.broker), Layout::read(admin).await?);
+        layout.probe(admin).await;
         if !layout.brokers.contains_key(&broker) && layout.held_by(broker).next().is_none() {
             return Err(no_such_node(broker));
         }

@@ -54,7 +54,8 @@ pub struct Reassign {
 
 impl Reassign {
     pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
-        let layout = Layout::read(admin).await?;
+        let mut layout = Layout::read(admin).await?;
+        layout.probe(admin).await;
         let keys = self.selection.keys(&layout)?;
         let targets = self.targets(admin, &layout, &keys).await?;
         let moves = Moves::plan(admin, &layout, targets).await;

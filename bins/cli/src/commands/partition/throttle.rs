@@ -52,7 +52,8 @@ struct Row {
 
 impl Throttle {
     pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
-        let layout = Layout::read(admin).await?;
+        let mut layout = Layout::read(admin).await?;
+        layout.probe(admin).await;
         let mut values = match self.rate {
             Some(_) if layout.moving.is_empty() => {
                 let remedy = "give --throttle to `headwater partition reassign` or `headwater cluster drain`";
