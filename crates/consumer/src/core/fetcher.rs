@@ -319,6 +319,11 @@ impl Fetcher {
                     // A follower may lag behind: its leader knows.
                     return;
                 }
+                if assigned.doubts_leader(wish.leader_epoch, now_ms) {
+                    assigned.resume_ms = rest_ms;
+                    news.outdated.insert(at.topic.to_string());
+                    return;
+                }
                 if !is_done_so_far {
                     assigned.resume_ms = rest_ms;
                     return;

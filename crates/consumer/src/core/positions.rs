@@ -13,6 +13,10 @@ use headwater_client::core::{AdminError, Refusal};
 use headwater_types::{BrokerId, LeaderEpoch};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// How long a consumer waits for a leader that is as new as its position, in ms. None comes if the topic was created
+/// anew, because epochs begin at 0 again then.
+const NEWER_LEADER_WAIT_MS: u64 = 30_000;
+
 /// An offset, and the epoch of the record in front of it (-1 where it is not known).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
@@ -54,6 +58,8 @@ pub(super) struct Assigned {
     pub processed: Option<Place>,
     /// What the group knows.
     pub committed: Option<i64>,
+    /// The position's epoch that an older leader has called out of range, and when it first did so.
+    doubted: Option<(i32, u64)>,
     /// The application wants no records for now.
     pub paused: bool,
     /// The partition is about to go: no more records are given out.
@@ -130,6 +136,7 @@ impl Positions {
             next: None,
             processed: None,
             committed: None,
+            doubted: None,
             paused: false,
             leaving: false,
             resume_ms: 0,
@@ -341,6 +348,18 @@ impl Assigned {
         self.processed = Some(place);
     }
 
+    /// The leader of `leader_epoch` says that the position is out of range. Returns whether to wait for a newer leader
+    /// instead of a reset: a deposed leader lacks the records of later epochs, which another member may have committed.
+    pub(super) fn doubts_leader(&mut self, leader_epoch: i32, now_ms: u64) -> bool {
+        let Fetching::At(Place { epoch, .. }) = self.fetching else { return false };
+        if !(0..epoch).contains(&leader_epoch) {
+            return false;
+        }
+        self.doubted.take_if(|(doubted, _)| *doubted != epoch);
+        let (_, since_ms) = *self.doubted.get_or_insert((epoch, now_ms));
+        now_ms.saturating_sub(since_ms) < NEWER_LEADER_WAIT_MS
+    }
+
     fn ask_again(&mut self, again_ms: u64) {
         if let Fetching::From { asked, .. } = &mut self.fetching {
             *asked = None;
@@ -426,6 +445,22 @@ mod tests {
         assert_eq!(positions.lookups(0), None, "only a seek helps now");
         positions.go_to(&source(), StartAt::Offset(7));
         assert_eq!(positions.get(&source()).unwrap().fetching, Fetching::At(Place::at(7)));
+    }
+
+    #[test]
+    fn a_leader_that_is_older_than_the_position_is_doubted_for_a_while() {
+        let mut positions = Positions::new(OffsetReset::Earliest);
+        positions.add(source(), StartAt::Offset(0));
+        let assigned = positions.get_mut(&source()).unwrap();
+        assigned.begin(Place { offset: 26, epoch: 1 });
+        assert_eq!(
+            [-1, 0, 1, 2].map(|epoch| assigned.doubts_leader(epoch, 5)),
+            [false, true, false, false]
+        );
+        assert!(assigned.doubts_leader(0, NEWER_LEADER_WAIT_MS + 4));
+        assert!(!assigned.doubts_leader(0, NEWER_LEADER_WAIT_MS + 5));
+        assigned.begin(Place { offset: 40, epoch: 2 });
+        assert!(assigned.doubts_leader(1, NEWER_LEADER_WAIT_MS + 5), "another election");
     }
 
     #[test]
