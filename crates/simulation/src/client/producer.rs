@@ -231,6 +231,10 @@ impl Producer {
             return;
         }
         let leader = desk.oracle.leader(target.place.id, target.place.index);
+        if self.plan.idempotent && leader.is_none() && !desk.oracle.is_gone(target.place.id) {
+            // A deposed leader lacks batches that its successor has acknowledged, so it refuses the next one.
+            return;
+        }
         if target.in_flight > 0 && target.leader != leader {
             // Answers of two leaders would not come in the order of the batches.
             return;
