@@ -2,13 +2,14 @@
 //! where the real rule stands, and seeds are run until one fails.
 //!
 //! The list is `xtask/simulate/mutants.toml`. Nothing of it is known to the simulation, which draws
-//! faults and loads as always.
+//! faults and loads as always. An entry only says how many machines its bug needs: `machines`, else one.
 
 use super::EXAMPLE;
 use super::jobs::{self, Ended, Job, Line};
 use crate::commands;
 use crate::mutants::{self, Copy, Mutant};
 use anyhow::{Result, bail};
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -41,22 +42,29 @@ pub fn run(names: &[String], jobs: u64, time: Duration) -> Result<()> {
     println!("{} mutants in {}", mutants.len(), copy.source.display());
     let program = copy.built("examples/simulate");
     build(&copy)?;
-    let (found, runs) = hunt(&program, jobs, SOUND_SEEDS.div_ceil(jobs), SOUND_TIME_MAX)?;
-    match found {
-        Some(found) => bail!("seeds fail without any change: {found}"),
-        None if runs < SOUND_SEEDS => bail!("only {runs} seeds were run without any change"),
-        None => println!("sound    {runs} seeds without any change"),
+    for machines in mutants.iter().map(machines_of).collect::<BTreeSet<_>>() {
+        let (found, runs) =
+            hunt(&program, machines, jobs, SOUND_SEEDS.div_ceil(jobs), SOUND_TIME_MAX)?;
+        match found {
+            Some(found) => bail!("seeds fail without any change: {found}"),
+            None if runs < SOUND_SEEDS => bail!("only {runs} seeds were run without any change"),
+            None => println!("sound    {runs} seeds with --machines {machines} without any change"),
+        }
     }
-    mutants::try_all(&copy, &mutants, |_| {
+    mutants::try_all(&copy, &mutants, |mutant| {
         build(&copy)?;
         let began = Instant::now();
-        let (found, runs) = hunt(&program, jobs, SEEDS_MAX, time)?;
+        let (found, runs) = hunt(&program, machines_of(mutant), jobs, SEEDS_MAX, time)?;
         let seconds = began.elapsed().as_secs();
         if found.is_none() {
             println!("  {runs} seeds in {seconds} s");
         }
         Ok(found.map(|found| format!("after {runs} seeds and {seconds} s: {found}")))
     })
+}
+
+fn machines_of(mutant: &Mutant) -> &str {
+    mutant.field("machines").unwrap_or("1")
 }
 
 fn build(copy: &Copy) -> Result<()> {
@@ -67,11 +75,22 @@ fn build(copy: &Copy) -> Result<()> {
 }
 
 /// Runs seeds until one fails; what was found, and how many were run.
-fn hunt(program: &Path, jobs: u64, seeds: u64, time: Duration) -> Result<(Option<String>, u64)> {
+fn hunt(
+    program: &Path,
+    machines: &str,
+    jobs: u64,
+    seeds: u64,
+    time: Duration,
+) -> Result<(Option<String>, u64)> {
     let until = Instant::now() + time;
     let each = (0..jobs).map(|number| {
         let from = number * SEEDS_MAX;
-        Job { from, seeds, minutes: None, words: Vec::new() }
+        Job {
+            from,
+            seeds,
+            minutes: None,
+            words: vec!["--machines".to_owned(), machines.to_owned()],
+        }
     });
     let mut running = jobs::start(program, each.collect())?;
     let mut runs = 0;
