@@ -22,9 +22,15 @@ cargo xtask gate [OPTIONS]
 /// The seed of all property tests.
 const PROPERTY_SEED: &str = "20241223";
 
-/// Simulated runs. With `--twice` each of the first ones is run again and compared.
-const SEEDS: &str = "120";
-const SEEDS_TWICE: &str = "10";
+/// Simulated runs: the step's name, the machines, the first seed, the number of seeds, and further options. With
+/// `--twice` each seed is run again and compared.
+const SIMULATIONS: [(&str, &str, &str, &str, &[&str]); 5] = [
+    ("simulate 1", "1", "10", "50", &[]),
+    ("simulate 3", "3", "10", "40", &[]),
+    ("simulate 5", "5", "50", "10", &[]),
+    ("simulate 1 twice", "1", "0", "10", &["--twice"]),
+    ("simulate 3 twice", "3", "0", "10", &["--twice"]),
+];
 
 /// Runs of each protocol of the log whose crash states are tried.
 const CRASH_RUNS: &str = "2";
@@ -114,7 +120,7 @@ fn own_steps() -> Result<Vec<Step>> {
     let mut tests = cargo(&["test", "--workspace", "--locked", "--no-fail-fast"])?;
     tests.env("PROPTEST_RNG_SEED", PROPERTY_SEED);
     let sound: &[&str] = &["format", "style", "generated code"];
-    Ok(vec![
+    let mut steps = vec![
         cores("format", &[], cargo(&["fmt", "--all", "--check"])?),
         cores("style", &[], chore(&["tidy"])?),
         cores("generated code", &[], chore(&["codegen", "--check"])?),
@@ -129,17 +135,14 @@ fn own_steps() -> Result<Vec<Step>> {
             &["optimised build"],
             chore(&["crash", "--runs", CRASH_RUNS, "--flips", CRASH_FLIPS])?,
         ),
-        cores(
-            "simulate",
-            &["optimised build"],
-            chore(&["simulate", "--machines", "1", "--seeds", SEEDS, "--from", SEEDS_TWICE])?,
-        ),
-        cores(
-            "simulate twice",
-            &["optimised build"],
-            chore(&["simulate", "--machines", "1", "--seeds", SEEDS_TWICE, "--twice"])?,
-        ),
-    ])
+    ];
+    for (name, machines, from, seeds, options) in SIMULATIONS {
+        let mut command =
+            chore(&["simulate", "--machines", machines, "--from", from, "--seeds", seeds])?;
+        command.args(options);
+        steps.push(cores(name, &["optimised build"], command));
+    }
+    Ok(steps)
 }
 
 /// The profile of the simulator is optimised and has debug assertions, which see what real clients do.
