@@ -71,6 +71,10 @@ impl ClusterPlan {
                 "org.apache.kafka.common.replica.RackAwareReplicaSelector".to_owned(),
             ),
         ];
+        if self.hazard.copies_min() > 1 {
+            // Otherwise the offsets topic commits on one replica once a reassignment has left it two.
+            settings.push(("min.insync.replicas", self.hazard.copies_min().to_string()));
+        }
         let rack = id.0.checked_rem(self.racks);
         settings.extend(rack.map(|rack| ("broker.rack", format!("rack-{rack}"))));
         settings.extend(self.common.iter().map(|(name, value)| (*name, value.to_string())));
