@@ -231,7 +231,9 @@ impl Producer {
             return;
         }
         let leader = desk.oracle.leader(target.place.id, target.place.index);
-        if self.plan.idempotent && leader.is_none() && !desk.oracle.is_gone(target.place.id) {
+        let may_be_lost =
+            desk.oracle.is_gone(target.place.id) || desk.oracle.is_flipped(target.place.key);
+        if self.plan.idempotent && leader.is_none() && !may_be_lost {
             // A deposed leader lacks batches that its successor has acknowledged, so it refuses the next one.
             return;
         }

@@ -330,6 +330,12 @@ impl Reader {
                 place.over |= self.plan.is_final;
                 return;
             }
+            Some(ErrorCode::NotLeaderOrFollower) if desk.oracle.is_flipped(key) => {
+                // One copy was damaged, and the other may be lost with its disk.
+                let leader = desk.oracle.leader(place.partition.id, place.partition.index);
+                place.over |= self.plan.is_final && leader.is_none();
+                return;
+            }
             Some(ErrorCode::CorruptMessage) if desk.oracle.may_report_damage() => return,
             Some(ErrorCode::KafkaStorageError | ErrorCode::NotLeaderOrFollower) => return,
             other => {

@@ -664,6 +664,7 @@ impl Process {
                 side.worker.disconnect(&self.node, id);
             }
         }
+        let has_joined = self.serves();
         let mut closed = Ok(());
         let can_decide = match &self.controller {
             Controller::Alone(driver) => driver.stalled().is_none(),
@@ -694,7 +695,9 @@ impl Process {
             let own = member.links().pipes().into_iter().chain(self.peers.pipes());
             step.outputs.extend(own.map(Output::Close));
         }
-        self.node.close().map_err(|error| error.to_string())?;
+        // As in the shell, a start that is abandoned must not hide the crash before it.
+        let logs = if has_joined { self.node.close() } else { self.node.close_refused() };
+        logs.map_err(|error| error.to_string())?;
         closed
     }
 }
