@@ -146,6 +146,14 @@ impl Broker {
         }
     }
 
+    /// The processes of all nodes that it stands for.
+    pub fn pids(&self) -> Vec<u32> {
+        match std::fs::read_to_string(self.folder.path().join("pids")) {
+            Ok(of_kafka) => of_kafka.split_whitespace().flat_map(str::parse).collect(),
+            Err(_) => self.pid().into_iter().collect(),
+        }
+    }
+
     /// A line of `/proc/PID/status`, in MB.
     pub fn memory_mb(&self, field: &str) -> Option<u64> {
         memory_mb(self.pid()?, field)

@@ -5,6 +5,7 @@
 //! taken on. The figure of a cell is the broker's own CPU time, which repeats on a busy machine far
 //! better than the clock does.
 
+mod cluster;
 mod first_produce;
 
 use crate::arguments::Arguments;
@@ -24,6 +25,9 @@ cargo xtask bench [OPTIONS]
   --scale F       multiplies the amount of data (default 1.0)
   --warm S        seconds of load before measuring (default 30)
   --skip-kafka    only ours: start, memory
+  --nodes N       compares clusters of N nodes, with the CPU time of all nodes
+  --idle          only ours: what 10,000 idle partitions cost each node
+  --cli PATH      our command line, for --idle (default: built in release mode)
   --broker PATH   our broker's binary (default: built in release mode)
   --port N        first port to try (default 19800)
 ";
@@ -56,7 +60,16 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
         Some(path) => Path::new(&path).canonicalize()?,
         None => brokers::built("headwater-broker")?,
     };
+    let nodes: u16 = arguments.value("--nodes")?.map_or(Ok(1), |nodes| nodes.parse())?;
+    let (is_idle, cli) = (arguments.flag("--idle"), arguments.value("--cli")?);
     arguments.finish()?;
+    if is_idle {
+        let cli = cli.map_or_else(|| brokers::built("headwater"), |path| Ok(path.into()))?;
+        return cluster::idle(&binary, &cli, port, nodes);
+    }
+    if nodes > 1 {
+        return cluster::beside_kafka(&binary, port, nodes, &words);
+    }
 
     let size = std::fs::metadata(&binary)?.len();
     println!("\n| what | ours |\n| --- | --- |");
@@ -78,7 +91,11 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     std::thread::park_timeout(Duration::from_secs(3));
     println!("| resident when idle | {} MB |", ours.memory_mb("VmRSS").unwrap_or(0));
     if !skip_kafka {
-        compare(&ours, port, &words)?;
+        let tool = Kind::Kafka(brokers::suites()?.join("apache-kafka"));
+        let kafka = Broker::start(&tool, port.saturating_add(50), &[("num.partitions", "4")])?;
+        let resident = kafka.memory_mb("VmRSS").unwrap_or(0);
+        println!("| Apache Kafka, resident when idle | {resident} MB |");
+        compare(std::slice::from_ref(&ours), &[kafka], &words)?;
     }
     let ending = ours.stop()?;
     println!("\nours: at most {} MB resident", ending.resident_mb.unwrap_or(0));
@@ -108,22 +125,18 @@ fn start_to_first_acknowledged(binary: &Path, port: u16, prepared: bool) -> Resu
     Ok(took)
 }
 
-fn compare(ours: &Broker, port: u16, words: &[String]) -> Result<()> {
+fn compare(ours: &[Broker], kafka: &[Broker], words: &[String]) -> Result<()> {
     let suites = brokers::suites()?;
     let tool = suites.join("side-by-side");
     if !tool.is_file() {
         bail!("no side-by-side in {} (HEADWATER_SUITES names the folder)", suites.display());
     }
-    let kafka = Broker::start(
-        &Kind::Kafka(suites.join("apache-kafka")),
-        port.saturating_add(50),
-        &[("num.partitions", "4")],
-    )?;
-    println!("| Apache Kafka, resident when idle | {} MB |", kafka.memory_mb("VmRSS").unwrap_or(0));
     let mut command = Command::new(tool);
-    for (name, broker) in [("ours", ours), ("kafka", &kafka)] {
-        let pid = broker.pid().context("a running broker")?;
-        command.arg("--broker").arg(format!("{name}={}:{pid}", broker.bootstrap()));
+    for (name, cluster) in [("ours", ours), ("kafka", kafka)] {
+        let pids: Vec<_> =
+            cluster.iter().flat_map(Broker::pids).map(|pid| pid.to_string()).collect();
+        let bootstrap = cluster.first().context("a running broker")?.bootstrap();
+        command.arg("--broker").arg(format!("{name}={bootstrap}:{}", pids.join(",")));
     }
     command.args(words).stdin(Stdio::null()).stdout(Stdio::piped());
     println!("\n+ {}\n", commands::show(&command));
@@ -140,7 +153,6 @@ fn compare(ours: &Broker, port: u16, words: &[String]) -> Result<()> {
     }
     println!("\n{}", notes.join("\n"));
     let status = child.wait()?;
-    kafka.stop()?;
     if status.success() { Ok(()) } else { bail!("the comparison: {status}") }
 }
 
