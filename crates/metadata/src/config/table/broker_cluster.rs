@@ -42,7 +42,7 @@ configs! {
         "Pause before a controller connects again.";
     List "controller.quorum.voters" = "", Any, High, ReadOnly, Works:
         "The controllers that vote, as id@host:port; the same on every node at the first start.";
-    Int "initial.broker.registration.timeout.ms" = "60000", Any, Medium, ReadOnly, Works:
+    Int "initial.broker.registration.timeout.ms" = "60000", Any, Medium, ReadOnly, Later:
         "How long a starting broker tries to register.";
     Long "internal.metadata.delete.delay.millis" = "60000", Any,
         Low, ReadOnly, Inapplicable, internal:

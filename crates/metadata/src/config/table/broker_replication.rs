@@ -32,7 +32,7 @@ configs! {
     Long "replica.alter.log.dirs.io.max.bytes.per.second" = null, AtLeast(0),
         Medium, ClusterWide, Works, internal:
         "Bytes a second that moves between folders take.";
-    Int "replica.fetch.backoff.ms" = "1000", AtLeast(0), Medium, ReadOnly, Works:
+    Int "replica.fetch.backoff.ms" = "1000", AtLeast(0), Medium, ReadOnly, Later:
         "Pause after a fetch from a leader that failed.";
     Int "replica.fetch.max.bytes" = "1048576", AtLeast(0), Medium, ReadOnly, Works:
         "The most that a follower fetches of one partition at once.";
@@ -51,7 +51,7 @@ configs! {
          in-sync replica in its `client.rack`. With any other value it reads from the leader.";
     Int "replica.socket.receive.buffer.bytes" = "65536", Any, High, ReadOnly, Later:
         "The system's receive buffer of connections to leaders.";
-    Int "replica.socket.timeout.ms" = "30000", Any, High, ReadOnly, Works:
+    Int "replica.socket.timeout.ms" = "30000", Any, High, ReadOnly, Later:
         "How long a follower waits for a leader's answer.";
     Int "replication.quota.window.num" = "11", AtLeast(1), Low, ReadOnly, Inapplicable:
         "Samples over which replication is throttled; Headwater keeps none.";
