@@ -212,3 +212,23 @@ fn a_broker_that_has_just_died_is_drained() {
     cluster.json("cluster drain 2 --execute");
     assert_eq!(cluster.partition("t")["replicas"], json!([1, 3]));
 }
+
+#[test]
+fn a_broker_that_returns_empty_while_health_is_judged_does_not_count_as_in_sync() {
+    // The throttle keeps the empty replica from catching up.
+    let mut cluster =
+        Cluster(TestCluster::start_with(3, [("follower.replication.throttled.rate", "0")]));
+    cluster.json(
+        "topic create t --assignment 1:2:3 --config follower.replication.throttled.replicas=*",
+    );
+    cluster.json("perf produce t --records 100");
+    cluster.json("cluster health --wait");
+    cluster.0.broker(3).kill();
+    let mut health = Command::new(env!("CARGO_BIN_EXE_headwater"));
+    health.args(["cluster", "health", "-b", cluster.0.broker(1).bootstrap()]);
+    let health = health.stdout(Stdio::piped()).spawn().unwrap();
+    cluster.0.broker(3).lose_disk();
+    cluster.0.broker(3).restart();
+    let output = health.wait_with_output().unwrap();
+    assert!(!output.status.success(), "{output:?}");
+}

@@ -84,6 +84,8 @@ async fn survey(admin: &mut AdminClient) -> Result<Survey, Failures> {
     }
     let mut layout = Layout { moving, ..Layout::read_without_controller(admin).await? };
     let failed_folders = layout.probe(admin).await;
+    // The probe may have waited for a broker that was restarting, and that has left its in-sync sets meanwhile.
+    layout.partitions = Layout::read_without_controller(admin).await?.partitions;
     let minimums = config_values(admin, layout.topics(), "min.insync.replicas").await?.into_iter();
     let minimums =
         minimums.filter_map(|(topic, value)| Some((topic.name, value.parse().ok()?))).collect();
