@@ -329,7 +329,7 @@ async fn an_idle_connection_is_closed_and_opened_again_when_it_is_needed() {
     let admin = AdminClient::on(client(&brokers, &["one:1"]));
     admin.describe_cluster(DescribeCluster::default()).await.unwrap();
     let connection = admin.client().connection(Route::AnyBroker).await.unwrap();
-    tokio::time::advance(539 * SECOND).await;
+    tokio::time::advance(299 * SECOND).await;
     tokio::task::yield_now().await;
     assert!(!connection.is_closed());
     tokio::time::advance(2 * SECOND).await;
