@@ -22,6 +22,10 @@ const WRITERS_MAX: i32 = 8;
 /// Records of a batch: another number each time.
 const BATCH_RECORDS: [u64; 5] = [1, 7, 2, 20, 5];
 
+/// After this time a writer connects with a new client. If a leader changes before rskafka has connected to it, rskafka
+/// keeps its cached metadata and asks the old leader for ever.
+const CONNECT_PATIENCE: Duration = Duration::from_secs(15);
+
 const USAGE: &str = "\
 chaos_rskafka load BOOTSTRAP TOPIC PARTITIONS PRODUCER VALUE_BYTES PER_SECOND RECORD_KEYS
 chaos_rskafka read BOOTSTRAP TOPIC PARTITIONS";
@@ -91,11 +95,19 @@ async fn load(load: Load) -> Outcome {
 
 /// Writes to every partition whose number leaves `writer` when divided by `writers`.
 async fn write(load: &Load, writer: i32, writers: i32, stop: &AtomicBool) -> Outcome {
-    let client = client(&load.bootstrap).await?;
-    let mut partitions = Vec::new();
-    for partition in (writer..load.partitions).step_by(writers.unsigned_abs() as usize) {
-        partitions.push((partition_client(&client, &load.topic, partition).await?, 0_u64));
-    }
+    let connect = || async {
+        let client = client(&load.bootstrap).await?;
+        let mut partitions = Vec::new();
+        for partition in (writer..load.partitions).step_by(writers.unsigned_abs() as usize) {
+            partitions.push((partition_client(&client, &load.topic, partition).await?, 0_u64));
+        }
+        Ok::<_, String>(partitions)
+    };
+    let mut partitions = loop {
+        if let Ok(connected) = tokio::time::timeout(CONNECT_PATIENCE, connect()).await {
+            break connected?;
+        }
+    };
     let producer = load.producer + writer.unsigned_abs();
     let mut pace = Pace::new(load.per_second / writers.unsigned_abs());
     let mut sizes = BATCH_RECORDS.iter().cycle();
