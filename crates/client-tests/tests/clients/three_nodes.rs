@@ -285,7 +285,7 @@ async fn records_arrive_at_least_once_with_acks_all_and_at_most_once_without_ret
             idempotence: false,
             ..ProducerConfig::new(cluster.bootstrap())
         };
-        // Whatever the acks, a record that a consumer has seen must stay.
+        // With any acks, a record that a consumer has seen must stay.
         let early = Producer::new(config.clone()).unwrap();
         write(&early, &topic, -1..0).await;
         until(async || read(&cluster, &topic, 0, StartAt::Earliest).await == [-1]).await;

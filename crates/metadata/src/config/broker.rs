@@ -150,7 +150,7 @@ typed_config! {
 pub const LISTEN_BACKLOG: i32 = 1024;
 
 impl BrokerConfig {
-    /// What is in force on a broker with these layers.
+    /// The settings in force on a broker with these layers.
     pub fn resolve(layers: Layers<'_>) -> BrokerConfig {
         Self::read(layers)
     }

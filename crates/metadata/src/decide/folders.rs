@@ -1,4 +1,4 @@
-//! What becomes of replicas whose log folder has failed, is gone, or was not closed cleanly.
+//! Decides about replicas whose log folder has failed, is gone, or was not closed cleanly.
 //!
 //! The only replica of a partition always keeps its place, because no other one has records that it lacks. Its broker
 //! does not start if that replica is missing.

@@ -47,7 +47,7 @@ pub enum FaultKind {
         down: Micros,
         /// It ends once more in the next start, at this disk operation.
         again: Option<u64>,
-        /// What becomes of what was not synced.
+        /// The fate of the data that was not synced.
         seed: u64,
     },
     /// The broker is stopped, and started again.
@@ -132,7 +132,7 @@ pub enum FaultKind {
     Blackout {
         /// How long until the last of them is started again.
         down: Micros,
-        /// What becomes of what was not synced.
+        /// The fate of the data that was not synced.
         seed: u64,
     },
     /// A minority of the machines and the others do not reach each other. Clients reach all of them.
@@ -180,7 +180,7 @@ pub enum FaultKind {
     LostTail {
         /// How long until it is started again.
         down: Micros,
-        /// What becomes of what was not synced.
+        /// The fate of the data that was not synced.
         seed: u64,
     },
     /// The machine loses power, and bits have changed in records of any topic when it comes back. Other machines have

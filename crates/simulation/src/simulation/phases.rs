@@ -143,7 +143,7 @@ impl Simulation {
             let life = self.machines.get(id.0).map_or(0, Machine::life);
             self.agenda.at(now, Event::Alarm(id, Alarm::Start { life }));
         }
-        // What was sent to a machine that was gone waits until its time is over.
+        // A request to a machine that was gone waits until it times out.
         self.oracle.trouble(now + self.aftermath);
         for id in 0..self.clients.len() {
             if let Some(client) = self.clients.get_mut(id) {
@@ -184,7 +184,7 @@ impl Simulation {
         is_at_rest
     }
 
-    /// What the keys that a text names stand for.
+    /// Explains the keys that a text names.
     pub(super) fn names_in(&self, text: &str) -> String {
         let mut names = String::new();
         let mut words = text.split(|letter: char| !letter.is_alphanumeric());
@@ -220,7 +220,7 @@ impl Simulation {
         self.schedule_wake(id);
     }
 
-    /// What holds when nothing goes on.
+    /// The rules for a cluster at rest.
     fn check_rest(&mut self) {
         for process in self.machines.iter_mut().filter_map(Machine::process) {
             let (parked, in_flight) = (process.parked(), process.in_flight());

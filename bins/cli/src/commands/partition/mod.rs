@@ -13,7 +13,7 @@ use crate::layout::Layout;
 use clap::{Args, Subcommand};
 use headwater_client::core::admin::PartitionKey;
 
-/// What to do with partitions.
+/// The commands for partitions.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Move replicas between brokers, change their number, or show the running moves
