@@ -190,6 +190,33 @@ fn a_producer_goes_on_after_its_records_are_gone() {
 }
 
 #[test]
+fn a_producer_may_repeat_five_compacted_batches_after_a_restart() {
+    let send = |log: &mut Log, sequence| put(log, &[("a", Some("1"))], stamped(7, 0, sequence));
+    for restarts_before in [false, true] {
+        let (disk, mut log) = new_log(compacted());
+        let restart = |mut log: Log| {
+            let closed = log.close_clean().unwrap();
+            open_on(&disk, compacted(), OpenKind::AfterCleanStop(closed)).unwrap()
+        };
+        for sequence in 0..9 {
+            send(&mut log, sequence);
+        }
+        close(&mut log, &disk);
+        if restarts_before {
+            log = restart(log);
+        }
+        clean(&mut log, &mut map(), NOW).unwrap();
+        assert_eq!(found(&log), expect(&[(8, "a")]));
+        assert_eq!(batches(&log).len(), 6, "one stands for the first four");
+        let mut log = restart(log);
+        for sequence in 4..9 {
+            let repeated = send(&mut log, sequence);
+            assert_eq!((repeated.duplicate, repeated.first), (true, Offset(sequence.into())));
+        }
+    }
+}
+
+#[test]
 fn aborted_records_go_at_once_and_markers_after_their_time() {
     let (disk, mut log) = new_log(compacted());
     let sent = |id, sequence| BatchOptions { transactional: true, ..stamped(id, 0, sequence) };

@@ -28,7 +28,7 @@ use swap::Swapping;
 pub use swap::Taken;
 pub(crate) use swap::finish_swaps;
 
-pub(super) use rules::LastBatch;
+pub(super) use rules::LastBatches;
 
 use super::epoch_cache::EpochCache;
 use super::marker::Marker;
@@ -161,7 +161,7 @@ pub struct Cleaning {
     dirty: Range<i64>,
     /// The map knows the keys before it; `<= dirty.end`.
     mapped_to: i64,
-    producers: BTreeMap<i64, LastBatch>,
+    producers: BTreeMap<i64, LastBatches>,
     epochs: Arc<EpochCache>,
     /// What the active segment knew of aborted transactions.
     aborted_last: Vec<AbortedTransaction>,
@@ -363,6 +363,9 @@ impl Cleaning {
         }
         for ReadBatch { head, position, batch, .. } in reader.read()? {
             self.stats.map_bytes_read += head.size as u64;
+            if let Some(last) = self.producers.get_mut(&head.producer) {
+                last.note(&head);
+            }
             let is_known = head.last < self.dirty.start;
             if is_known || head.is_control() || self.transactions.aborts(&head) {
                 self.mapped_to = self.mapped_to.max(head.last.saturating_add(1));

@@ -1,11 +1,11 @@
-//! What of a batch stays: Kafka's rules for compacted topics.
+//! Decides which records of a batch stay, by Kafka's rules for compacted topics.
 //!
 //! * Of each key the newest record stays, and whatever is newer than what the map knows.
 //! * A tombstone that is the newest stays until the delete horizon of its batch, which is set by the first
 //!   compaction that comes across it (KIP-534).
 //! * Records of aborted transactions go. Markers stay as [`Transactions`] says.
-//! * The last batch of a producer that the log remembers stays, if need be without records: a restart
-//!   finds the producer's epoch and sequence there.
+//! * The last five batches of a producer that the log remembers stay, if need be without records. The producer may
+//!   repeat any of them to a broker that has restarted or copied the log. Apache Kafka keeps only the last one.
 //! * Records without a key were written before the topic was compacted, and go.
 
 use super::key_map::{KeyHash, KeyMap};
@@ -13,26 +13,60 @@ use super::transactions::Transactions;
 use crate::batch::{BatchError, DECOMPRESSED_BYTES_MAX, Selection, ValidBatch};
 use crate::log::head::Head;
 use crate::log::marker::Marker;
+use crate::log::producer_state::BATCHES_MAX;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// A producer's last batch.
+/// The batches by which a log knows a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LastBatch {
-    /// It ends with this offset.
-    Records(i64),
-    /// Nothing but a marker of this epoch is known.
-    Marker(i16),
+pub(crate) enum LastBatches {
+    /// Batches of records.
+    Records {
+        epoch: i16,
+        /// The first offset of the newest one.
+        newest: i64,
+        /// The first offset of the oldest one. `None` if a snapshot named only the newest.
+        oldest: Option<i64>,
+        /// Stands in for `oldest`: the last batches that the search for keys has met, oldest first. Unused places are 0, so
+        /// that all batches stay until five were met.
+        seen: [i64; BATCHES_MAX],
+    },
+    /// The log knows only a marker.
+    Marker { epoch: i16 },
 }
 
-/// What decides about records.
+impl LastBatches {
+    /// The search for keys has met a batch of the producer.
+    pub(super) fn note(&mut self, head: &Head) {
+        if let Self::Records { seen, .. } = self
+            && !head.is_control()
+        {
+            seen.rotate_left(1);
+            let [.., newest] = seen;
+            *newest = head.base;
+        }
+    }
+
+    fn contain(&self, head: &Head) -> bool {
+        match *self {
+            Self::Records { epoch, newest, oldest, seen: [seen, ..] } => {
+                // Compaction sees only transactions that have ended, and their batches are not repeated.
+                let from = if head.is_transactional() { newest } else { oldest.unwrap_or(seen) };
+                !head.is_control() && head.producer_epoch == epoch && head.base >= from
+            }
+            Self::Marker { epoch } => head.is_control() && head.producer_epoch == epoch,
+        }
+    }
+}
+
+/// The inputs of the rules.
 #[derive(Debug)]
 pub(super) struct Rules<'a> {
     pub map: &'a KeyMap,
     /// The map knows all keys before it.
     pub mapped_to: i64,
     /// By id, of producers that the log remembers.
-    pub producers: &'a BTreeMap<i64, LastBatch>,
+    pub producers: &'a BTreeMap<i64, LastBatches>,
     pub now_ms: i64,
     /// Tombstones and markers go if their delete horizon is not later than this.
     pub expired_ms: i64,
@@ -57,7 +91,7 @@ struct Candidate {
     is_tombstone: bool,
 }
 
-/// What is left of a batch.
+/// The rest of a batch.
 #[derive(Debug)]
 pub(super) enum Left {
     /// All of it: its bytes stay as they are.
@@ -157,14 +191,9 @@ impl Rules<'_> {
         batch.retained(&records, kept, new_horizon).map(Left::Changed)
     }
 
-    /// What is left of a batch whose records are gone.
+    /// The rest of a batch whose records are gone.
     fn left_for_producer(&self, head: &Head, batch: &ValidBatch) -> Result<Left, BatchError> {
-        let is_last = match self.producers.get(&head.producer) {
-            Some(LastBatch::Records(last)) => head.last == *last,
-            Some(LastBatch::Marker(epoch)) => head.is_control() && head.producer_epoch == *epoch,
-            None => false,
-        };
-        match is_last {
+        match self.producers.get(&head.producer).is_some_and(|last| last.contain(head)) {
             // A marker without its record would not say of which epoch the producer is.
             true if head.count == 0 || head.is_control() => Ok(Left::Whole),
             true => batch.emptied().map(Left::Changed),

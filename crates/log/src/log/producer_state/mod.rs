@@ -9,7 +9,7 @@ mod snapshot;
 pub(crate) use entry::{BATCHES_MAX, KnownBatch, ProducerEntry};
 pub(crate) use snapshot::{Line, first_sequence, parse as parse_snapshot};
 
-use super::clean::LastBatch;
+use super::clean::LastBatches;
 use super::head::Head;
 use super::marker::Marker;
 use super::types::{AbortedTransaction, ActiveProducer, Origin};
@@ -236,11 +236,20 @@ impl Producers {
         });
     }
 
-    /// What a compaction must leave of each producer.
-    pub fn last_batches(&self) -> BTreeMap<i64, LastBatch> {
+    /// The batches that a compaction must leave of each producer.
+    pub fn last_batches(&self) -> BTreeMap<i64, LastBatches> {
         let last = |entry: &ProducerEntry| match entry.batches.newest() {
-            Some(newest) => LastBatch::Records(newest.last.0),
-            None => LastBatch::Marker(entry.epoch),
+            None => LastBatches::Marker { epoch: entry.epoch },
+            Some(newest) => LastBatches::Records {
+                epoch: entry.epoch,
+                newest: newest.first.0,
+                oldest: entry
+                    .batches
+                    .oldest()
+                    .filter(|_| !entry.history_unknown)
+                    .map(|oldest| oldest.first.0),
+                seen: [0; BATCHES_MAX],
+            },
         };
         self.by_id.iter().map(|(producer, entry)| (*producer, last(entry))).collect()
     }
