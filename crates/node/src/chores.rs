@@ -5,12 +5,13 @@ use crate::facts::{Fact, Replica};
 use crate::folder::Folder;
 use crate::node::{HousekeepingError, Node, View};
 use crate::outbox::{Effect, Outbox, Pool};
-use crate::partition::{Chore, Partition};
+use crate::partition::{Chore, Partition, Ticked};
 use headwater_log::FolderError;
 use headwater_metadata::command::{AssignReplicasToDirs, Command, ReplicaDirectory};
 use headwater_metadata::limits::RECORDS_PER_COMMAND_MAX;
 use headwater_types::{Now, TopicPartition};
 use parking_lot::Mutex;
+use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
 /// How often the controller is told of folders at most, in ms: it may take that long to decide.
@@ -36,18 +37,29 @@ impl Node {
     /// Tells each partition the time, and begins the work that is due for it.
     pub(crate) fn tick_partitions(&self, view: &View, now: Now, out: &mut Outbox) {
         let (mut misplaced, mut discarded, mut gone) = (Vec::new(), Vec::new(), Vec::new());
-        for (id, partition) in &view.partitions {
-            match partition.tick(now, out) {
-                Some(Chore::TellDirectory(directory)) => {
-                    misplaced.push(ReplicaDirectory { partition: *id, directory });
-                }
-                Some(Chore::Discard) => discarded.push(Arc::clone(partition)),
-                Some(Chore::Forget) => gone.push(partition),
-                None => {}
-            }
-        }
         // Before that the metadata may be old.
-        if self.is_registered(&view.image) {
+        let is_registered = self.is_registered(&view.image);
+        self.unsynced.review(self.folders(), out, |listed, out| {
+            let mut wanted = BTreeSet::new();
+            for (id, partition) in &view.partitions {
+                let Ticked { chore, is_unsynced } =
+                    partition.tick(listed.contains(&id.topic), now, out);
+                if is_unsynced {
+                    wanted.insert(id.topic);
+                }
+                match chore {
+                    Some(Chore::TellDirectory(directory)) => {
+                        misplaced.push(ReplicaDirectory { partition: *id, directory });
+                    }
+                    Some(Chore::Discard) => discarded.push(Arc::clone(partition)),
+                    Some(Chore::Forget) => gone.push(partition),
+                    None => {}
+                }
+            }
+            // A fenced broker may not have told the controller the list of its last run yet.
+            view.image.broker(self.me()).filter(|me| is_registered && !me.fenced).map(|_| wanted)
+        });
+        if is_registered {
             self.tell_directories(misplaced, now, out);
             self.discard(discarded, now, out);
             self.forget_partitions(&gone);

@@ -53,6 +53,7 @@ mod scrubbing;
 mod settings;
 pub mod start;
 pub mod topic_name;
+mod unsynced;
 mod waiting;
 mod worker;
 

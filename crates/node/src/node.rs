@@ -25,6 +25,7 @@ use crate::replication_throttle::ReplicationThrottle;
 use crate::request_counts::RequestCounts;
 use crate::scrubbing::Scrubber;
 use crate::settings::{NetworkSettings, layers, topic_config};
+use crate::unsynced::UnsyncedTopics;
 use arc_swap::ArcSwap;
 use headwater_log::{
     CleanStop, Completion, DiskError, FolderError, LogIdentity, PartitionCheckpoint,
@@ -101,6 +102,7 @@ pub struct Node {
     pub(crate) leadership: LeadershipReviews,
     pub(crate) moves: Arc<Moves>,
     pub(crate) chores: Chores,
+    pub(crate) unsynced: UnsyncedTopics,
     scrubber: Arc<Scrubber>,
     cleaners: Arc<Cleaners>,
     requests: RequestCounts,
@@ -141,6 +143,7 @@ impl Node {
         Self {
             me: start.me,
             server: start.server,
+            unsynced: UnsyncedTopics::new(folders.all()),
             folders,
             authorizer: start.authorizer,
             quorum: start.quorum,

@@ -1,6 +1,6 @@
 //! The fields by which a replica of a partition names itself in a Fetch request.
 //!
-//! A follower fetches with Kafka's own request. Five tagged fields of Headwater's go with it, which no schema of
+//! A follower fetches with Kafka's own request. Some tagged fields of Headwater's go with it, which no schema of
 //! Kafka has (KIP-482):
 //!
 //! * The request carries the incarnation id of the broker's registration. The controller and the brokers know
@@ -10,6 +10,8 @@
 //! * Each partition carries how far the follower's log is on stable storage. Kafka has no such field, because
 //!   its replicas count what they have in the page cache.
 //! * A partition says if the follower's log is damaged, so that the leader sends no consumer there.
+//! * A partition says if the follower works with `durability=fsync`. If only the leader does, the answer says so. Both may
+//!   learn of a change at different times, and the higher durability counts.
 //! * Each partition of the answer carries which tombstones compaction may have removed.
 
 use bytes::Bytes;
@@ -29,6 +31,8 @@ const NUMBER_TAG: u32 = 10_001;
 const DURABLE_END_TAG: u32 = 10_000;
 /// Tag that marks a partition as damaged: no bytes.
 const DAMAGED_TAG: u32 = 10_001;
+/// Tag of a partition whose records count only when they are synced, in a request or in an answer: no bytes.
+const SYNC_TAG: u32 = 10_002;
 /// Tag of the removed markers in a partition of an answer: their end and their count, each an int64, big endian.
 const REMOVED_MARKERS_TAG: u32 = 10_000;
 
@@ -107,6 +111,26 @@ pub fn set_damaged(partition: &mut FetchPartition) {
 /// Whether the follower's log is damaged.
 pub fn is_damaged(partition: &FetchPartition) -> bool {
     partition.unknown_tagged_fields.get(DAMAGED_TAG).is_some()
+}
+
+/// Tells the leader that only the follower's synced records count.
+pub fn set_syncs(partition: &mut FetchPartition) {
+    partition.unknown_tagged_fields.insert(SYNC_TAG, Bytes::new());
+}
+
+/// Whether only the follower's synced records count.
+pub fn syncs(partition: &FetchPartition) -> bool {
+    partition.unknown_tagged_fields.get(SYNC_TAG).is_some()
+}
+
+/// Tells the follower that the leader waits for its sync.
+pub fn set_wants_sync(data: &mut PartitionData) {
+    data.unknown_tagged_fields.insert(SYNC_TAG, Bytes::new());
+}
+
+/// Whether the leader waits for the follower's sync.
+pub fn wants_sync(data: &PartitionData) -> bool {
+    data.unknown_tagged_fields.get(SYNC_TAG).is_some()
 }
 
 /// Tells the follower which markers compaction may have removed from the leader's log.

@@ -13,7 +13,7 @@ use headwater_metadata::config::{BrokerConfig, Layers, ServerConfig, TableRules}
 use headwater_metadata::decide::{DEFAULT_REPLICATION_FACTOR_MAX, Policy};
 use headwater_metadata::image::{Endpoint, FeatureRange};
 use headwater_metadata::version;
-use headwater_types::{DirectoryId, TopicPartition, Uuid};
+use headwater_types::{DirectoryId, TopicId, TopicPartition, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
@@ -243,18 +243,26 @@ pub fn policy(server: &ServerConfig) -> Policy {
 /// Names the log folders that may lack records: empty ones, and those without the proof of a clean stop. The broker
 /// must tell the controller after it has registered and before its first heartbeat.
 pub fn lost_directories(node: &Node) -> Option<LoseDirectories> {
-    let broker_epoch = node.view().image.broker(node.me())?.epoch;
+    let image = Arc::clone(&node.view().image);
+    let broker_epoch = image.broker(node.me())?.epoch;
     let ids_of = |select: fn(&LogFolder) -> bool| -> Vec<_> {
         node.folders().iter().filter(|one| select(one.log_folder())).map(|one| one.id()).collect()
     };
     let directories = ids_of(LogFolder::begins_anew);
     // `headwater log recover` leaves a proof without an epoch. It cannot bring back what the crash has lost.
     let crashed = ids_of(|folder| folder.clean_stop().is_none_or(|proof| proof.broker_epoch < 0));
+    let may_be_unsynced = |topic: &TopicId| {
+        let mut folders = node.folders().iter().filter(|one| crashed.contains(&one.id()));
+        folders
+            .any(|one| one.log_folder().unsynced_at_open().is_none_or(|list| list.contains(topic)))
+    };
+    let unsynced = image.topics().map(|topic| topic.id).filter(may_be_unsynced).collect();
     (!directories.is_empty() || !crashed.is_empty()).then(|| LoseDirectories {
         broker: node.me(),
         broker_epoch,
         directories,
         crashed,
+        unsynced,
         syncs_by_default: Layers::at_start(node.server()).text("durability") == Some("fsync"),
     })
 }

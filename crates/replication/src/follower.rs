@@ -45,6 +45,8 @@ pub struct LogPosition {
     pub durable_end: EndOffset,
     /// The latest epoch in the log, with or without records; [`LeaderEpoch::NONE`] if there is none.
     pub latest_epoch: LeaderEpoch,
+    /// Whether the replica syncs all that it appends. Then only its synced records count, whatever the leader's durability.
+    pub syncs: bool,
     /// Whether some of its records cannot be read.
     pub is_damaged: bool,
 }

@@ -7,7 +7,7 @@
 //! Invariants, checked in debug builds after every step: the high watermark never moves back and
 //! never passes the leader's own log end.
 
-use crate::follower::{EpochEnd, FollowerFetch};
+use crate::follower::{EpochEnd, FollowerFetch, LogPosition};
 use crate::in_sync::{InSync, InSyncAnswer, InSyncLimits, InSyncTerms, InSyncWish};
 use headwater_types::{BrokerId, EndOffset, LeaderEpoch, Offset};
 use std::collections::BTreeMap;
@@ -95,12 +95,15 @@ pub enum FetchRefused {
 struct Ends {
     log: EndOffset,
     durable: EndOffset,
+    /// [`LogPosition::syncs`].
+    syncs: bool,
 }
 
 impl Ends {
     fn counted(self, durability: Durability) -> EndOffset {
         match durability {
             Durability::Fsync => self.durable,
+            Durability::Replicated if self.syncs => self.durable,
             Durability::Replicated => self.log,
         }
     }
@@ -207,7 +210,7 @@ impl Leader {
             start: start.log_end,
             deleted_before: Offset(0),
             durability: start.durability,
-            own: Ends { log: start.log_end, durable: start.durable_end },
+            own: Ends { log: start.log_end, durable: start.durable_end, syncs: false },
             followers: BTreeMap::new(),
             in_sync: InSync::new(start.me, &start.in_sync, terms),
             reviewed_since_ms: None,
@@ -259,7 +262,12 @@ impl Leader {
     ///
     /// A report may go back: a follower that was truncated holds less than it did.
     pub fn reported(&mut self, report: FollowerReport) -> Option<EndOffset> {
+        self.take_report(report, false)
+    }
+
+    fn take_report(&mut self, report: FollowerReport, syncs: bool) -> Option<EndOffset> {
         let ends = Ends {
+            syncs,
             log: report.log_end.min(self.own.log),
             durable: report.durable_end.min(report.log_end).min(self.own.log),
         };
@@ -296,7 +304,7 @@ impl Leader {
         }
         let FollowerRun { replica, .. } = by;
         let report = FollowerReport { replica, log_end: log.log_end, durable_end: log.durable_end };
-        let moved = self.reported(report);
+        let moved = self.take_report(report, log.syncs);
         if let Some(follower) = self.followers.get_mut(&replica) {
             (follower.log_start, follower.is_damaged) = (log.log_start, log.is_damaged);
             follower.note_fetch(self.durability, self.own.log, now_ms);
@@ -451,6 +459,11 @@ impl Leader {
     /// Which end counts.
     pub fn durability(&self) -> Durability {
         self.durability
+    }
+
+    /// Whether a follower has to be told to sync, because it works with a lower durability than this leader.
+    pub fn wants_sync_of(&self, follower: &LogPosition) -> bool {
+        self.durability == Durability::Fsync && !follower.syncs
     }
 
     /// Whether the high watermark cannot reach `end` before another replica has, or has joined.

@@ -17,6 +17,7 @@ mod names;
 mod properties;
 mod survey;
 mod turn;
+mod unsynced;
 
 pub use future::FutureLog;
 pub(crate) use names::parse_partition_metadata;
@@ -156,6 +157,7 @@ pub struct LogFolder {
     path: PathBuf,
     _lock: Box<dyn LockGuard>,
     clean_stop: Option<CleanStop>,
+    unsynced_at_open: Option<BTreeSet<TopicId>>,
     found: Vec<FoundPartition>,
     /// Partition folders that somebody opens, renames or takes away. Taken before the locks below.
     names: HeldNames,
@@ -215,6 +217,7 @@ impl LogFolder {
             files.write(&*disk, path)?;
             checkpoints.note_written(files);
         }
+        let unsynced_at_open = unsynced::load(&*disk, path)?;
         // Last: a folder that cannot be opened keeps it.
         let clean_stop = take_clean_stop(&*disk, path)?;
         let state = Mutex::new(State {
@@ -228,6 +231,7 @@ impl LogFolder {
             path: path.to_owned(),
             _lock: lock,
             clean_stop,
+            unsynced_at_open,
             found,
             names: HeldNames::default(),
             checkpoint_turn: Mutex::default(),

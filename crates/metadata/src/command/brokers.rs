@@ -1,7 +1,7 @@
 //! Commands about brokers and features.
 
 use crate::image::{Endpoint, FeatureRange};
-use headwater_types::{BrokerId, DirectoryId, Uuid};
+use headwater_types::{BrokerId, DirectoryId, TopicId, Uuid};
 
 /// Makes a broker's incarnation known. Sent again by the same incarnation, it keeps its epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,6 +61,8 @@ pub struct LoseDirectories {
     pub directories: Vec<DirectoryId>,
     /// Folders without the proof of a clean stop. They may lack records that were not synced.
     pub crashed: Vec<DirectoryId>,
+    /// Topics whose committed records may not have been synced at the crash, whatever their durability is now.
+    pub unsynced: Vec<TopicId>,
     /// Whether the broker was started with `durability=fsync`.
     pub syncs_by_default: bool,
 }

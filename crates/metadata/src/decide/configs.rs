@@ -70,7 +70,7 @@ pub(super) fn incremental_alter(
 }
 
 /// Which replicas may lead a partition depends on them.
-const ELECTION_CONFIGS: [&str; 3] = [MIN_IN_SYNC, UNCLEAN_ELECTION, DURABILITY];
+const ELECTION_CONFIGS: [&str; 2] = [MIN_IN_SYNC, UNCLEAN_ELECTION];
 const DURABILITY: &str = "durability";
 const MIN_IN_SYNC: &str = "min.insync.replicas";
 const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
@@ -110,11 +110,10 @@ fn alter_all(
         };
         match outcome {
             Ok((existing, planned)) => {
-                let before = out.image().clone();
                 emit_changes(out, resource, &existing, &planned)?;
                 let is_changed = |name: &str| existing.get(name) != planned.configs.get(name);
                 if ELECTION_CONFIGS.iter().any(|name| is_changed(name)) {
-                    follow_configs(out, &before, resource, context)?;
+                    follow_configs(out, resource, context)?;
                 }
                 results.push((resource.clone(), Ok(())));
             }
@@ -297,13 +296,12 @@ fn check_exists(image: &Image, resource: &ConfigResource) -> Result<(), CommandE
     }
 }
 
-/// Fits the leaders and eligible replicas to changed configs. `before` is the image without the change.
+/// Fits the leaders and eligible replicas to changed configs.
 ///
 /// With a smaller minimum the leader commits records that eligible replicas lack. With unclean elections a partition
 /// without a leader gets one at once.
 fn follow_configs(
     out: &mut Emitter,
-    before: &Image,
     resource: &ConfigResource,
     context: &DecideContext<'_>,
 ) -> Result<(), CommandError> {
@@ -313,23 +311,11 @@ fn follow_configs(
         ConfigResourceKind::Broker => image.topics().collect(),
         ConfigResourceKind::ClientMetrics | ConfigResourceKind::Group => Vec::new(),
     };
-    let by_default = context.policy.configs.set_at_start(DURABILITY).is_none_or(|one| syncs(&one));
-    let may_have_crashed =
-        |id| image.broker(id).is_none_or(|one| one.fenced && !one.in_controlled_shutdown);
     for topic in topics {
-        let earlier = before.topic(topic.id).unwrap_or(topic);
         let select = |one: &PartitionImage| {
             one.leader.is_none() || !one.elr.is_empty() || one.is_reassigning()
         };
-        change_topic(out, context, topic, select, |transition| {
-            let old = transition.old;
-            let is_raised = !is_synced(before, earlier, old, by_default)
-                && is_synced(&image, topic, old, by_default);
-            if is_raised && old.replicas.len() > 1 {
-                // A broker that is down has not synced, and its crash would not count at its return.
-                transition.new.elr.retain(|&id| !may_have_crashed(id));
-            }
-        })?;
+        change_topic(out, context, topic, select, |_| {})?;
     }
     Ok(())
 }
@@ -352,7 +338,7 @@ pub(super) fn record_common_minimum(
         value,
         ..ConfigRecord::default()
     }))?;
-    follow_configs(out, &before, &all, context)
+    follow_configs(out, &all, context)
 }
 
 /// Lets a later broker with the id of a removed one take replicas. Only the broker itself could lift its cordon.

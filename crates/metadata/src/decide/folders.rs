@@ -10,6 +10,7 @@ use super::{DecideContext, Emitter};
 use crate::command::{CommandError, CommandReply, LoseDirectories};
 use crate::image::{BrokerImage, PartitionImage};
 use headwater_types::{BrokerId, DirectoryId};
+use std::collections::BTreeSet;
 
 /// A broker has started. Its replicas in log folders that it no longer has begin anew, without their records.
 pub(super) fn begin_anew(
@@ -66,12 +67,14 @@ pub(super) fn lose_directories(
         |transition| transition.lose_log(broker),
     )?;
     let image = out.image().clone();
+    let unsynced: BTreeSet<_> = command.unsynced.iter().collect();
     change_partitions(
         out,
         context,
         |topic, partition| {
             may_be_in(partition, &command.crashed)
-                && !is_synced(&image, topic, partition, command.syncs_by_default)
+                && (unsynced.contains(&topic.id)
+                    || !is_synced(&image, topic, partition, command.syncs_by_default))
         },
         |transition| transition.lose_tail(broker),
     )?;

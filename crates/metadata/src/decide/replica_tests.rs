@@ -82,6 +82,7 @@ impl Cluster {
             broker_epoch: self.epoch_of(id),
             directories: Vec::new(),
             crashed: broker(id).log_dirs,
+            unsynced: Vec::new(),
             syncs_by_default,
         }));
         self.unfence(id)
@@ -221,7 +222,16 @@ fn the_last_leader_returns_if_all_eligible_replicas_have_crashed() {
 fn a_raised_durability_does_not_vouch_for_an_earlier_crash() {
     let mut cluster = Cluster::with(&[1, 2, 3]);
     cluster.set("durability", "replicated").fence(&[1, 2]).set("durability", "fsync");
-    cluster.fence(&[3]).return_from_crash(2, true).is("1,2,3 elr 3");
+    let crashed = LoseDirectories {
+        broker: BrokerId(2),
+        broker_epoch: cluster.epoch_of(2),
+        directories: Vec::new(),
+        crashed: broker(2).log_dirs,
+        unsynced: vec![cluster.place().topic],
+        syncs_by_default: true,
+    };
+    cluster.fence(&[3]).run(Command::LoseDirectories(crashed));
+    cluster.unfence(2).is("1,2,3 elr 3");
 }
 
 #[test]

@@ -726,6 +726,7 @@ fn a_folder_that_took_the_place_of_a_lost_one_has_no_eligible_replicas() {
         broker_epoch: 0,
         directories,
         crashed: Vec::new(),
+        unsynced: Vec::new(),
         syncs_by_default: true,
     };
     let stale = world.run(Command::LoseDirectories(lose.clone())).unwrap_err();

@@ -108,6 +108,8 @@ pub struct LoseDirectories {
     pub crashed: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
     #[prost(bool, tag = "5")]
     pub syncs_by_default: bool,
+    #[prost(bytes = "vec", repeated, tag = "6")]
+    pub unsynced: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
 }
 /// Moves partitions to other brokers, or cancels such moves.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -2,7 +2,7 @@
 
 use super::Held;
 use crate::outbox::Outbox;
-use crate::partition::{Cut, PartitionError, cut_all};
+use crate::partition::{Cut, Fetched, PartitionError, cut_all};
 use crate::replica_fetch;
 use headwater_protocol::messages::fetch::PartitionData;
 use headwater_protocol::records::{BatchError, ReceivedBatches, ValidBatch};
@@ -57,8 +57,10 @@ pub(super) fn carry_out(
 impl Mention {
     fn take(self, now: Now, out: &mut Outbox) -> Result<Option<Cut>, FetchError> {
         let removed = replica_fetch::removed_markers(&self.data);
+        let wants_sync = replica_fetch::wants_sync(&self.data);
         let (answer, batches) = read(self.data)?;
-        Ok(self.partition.take_fetched(&self.fetch, answer, batches, removed, now, out)?)
+        let fetched = Fetched { answer, batches, removed, wants_sync };
+        Ok(self.partition.take_fetched(&self.fetch, fetched, now, out)?)
     }
 }
 

@@ -42,6 +42,9 @@ impl Topics {
             ..FetchPartition::default()
         };
         replica_fetch::set_durable_end(&mut partition, fetch.log.durable_end);
+        if fetch.log.syncs {
+            replica_fetch::set_syncs(&mut partition);
+        }
         if fetch.log.is_damaged {
             replica_fetch::set_damaged(&mut partition);
         }

@@ -5,7 +5,6 @@ use super::{Partition, PartitionError, State};
 use crate::facts::{DiscardReason, Fact};
 use crate::outbox::Outbox;
 use crate::replication_throttle::is_listed;
-use crate::settings::durability;
 use headwater_log::{AppendError, FollowError, Log};
 use headwater_protocol::records::ValidBatch;
 use headwater_replication::{
@@ -26,6 +25,15 @@ pub(crate) struct NextFetch {
     pub high_watermark: EndOffset,
     /// Whether the replica is catching up, and its topic lists it as throttled.
     pub is_throttled: bool,
+}
+
+/// A leader's answer for one partition.
+pub(crate) struct Fetched {
+    pub answer: FetchAnswer,
+    pub batches: Vec<ValidBatch>,
+    pub removed: RemovedMarkers,
+    /// Whether the leader counts only synced records, though this replica's durability is lower.
+    pub wants_sync: bool,
 }
 
 /// Logs that are cut with the same syncs at most. Each holds a few open files and its lock meanwhile.
@@ -124,20 +132,19 @@ impl Partition {
     pub(crate) fn take_fetched(
         self: &Arc<Self>,
         fetch: &FollowerFetch,
-        answer: FetchAnswer,
-        batches: Vec<ValidBatch>,
-        removed: RemovedMarkers,
+        Fetched { answer, batches, removed, wants_sync }: Fetched,
         now: Now,
         out: &mut Outbox,
     ) -> Result<Option<Cut>, PartitionError> {
         let mut state = self.state.lock();
         state.replicated.bytes_in +=
             batches.iter().map(|batch| batch.size_bytes() as u64).sum::<u64>();
+        let durability = state.durability();
         let State { phase, config, waiters, image, discard: None, .. } = &mut *state else {
             return Ok(None);
         };
         let serving = phase.serving()?;
-        let position = position_of(serving);
+        let position = position_of(serving, durability);
         let Role::Follower(follower) = &mut serving.role else { return Ok(None) };
         let log = &mut serving.log;
         let end_of = |epoch| {
@@ -171,7 +178,7 @@ impl Partition {
                 if log_start.min(log.log_start()) > position.log_start {
                     self.report_start(out);
                 }
-                if durability(config) == Durability::Fsync {
+                if position.syncs || wants_sync {
                     self.list_if_dirty(serving);
                 }
                 self.note_outcome(appended, now)?;
@@ -246,7 +253,7 @@ impl State {
     fn next_fetch(&self, Partition { id, me, .. }: &Partition) -> Option<NextFetch> {
         let (Phase::Serving(serving), None) = (&self.phase, self.discard) else { return None };
         let Role::Follower(follower) = &serving.role else { return None };
-        let fetch = follower.next_fetch(position_of(serving));
+        let fetch = follower.next_fetch(position_of(serving, self.durability()));
         let is_throttled = !self.image.isr.contains(me)
             && !follower.has_caught_up()
             && is_listed(&self.config.follower_replication_throttled_replicas, id.partition, *me);
@@ -262,11 +269,15 @@ fn is_compacted(batches: &[ValidBatch], mut end: EndOffset) -> bool {
     })
 }
 
-fn position_of(Serving { log, durable_start, .. }: &Serving) -> LogPosition {
+fn position_of(
+    Serving { log, durable_start, .. }: &Serving,
+    durability: Durability,
+) -> LogPosition {
     LogPosition {
         log_start: log.log_start().min(*durable_start),
         log_end: log.log_end(),
         durable_end: log.durable_end(),
+        syncs: durability == Durability::Fsync,
         is_damaged: log.damage().is_some(),
         latest_epoch: log.latest_epoch().unwrap_or(LeaderEpoch::NONE),
     }

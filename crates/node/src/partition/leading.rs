@@ -7,14 +7,13 @@ use crate::fetch_session::NO_SESSION;
 use crate::outbox::Outbox;
 use crate::replica_session::{ReplicaSession, Urgency};
 use crate::replication_throttle::is_listed;
-use crate::settings::durability;
 use headwater_log::{Log, ReadError, ReadLimit};
 use headwater_metadata::command::PartitionAlteration;
 use headwater_metadata::config::TopicConfig;
 use headwater_metadata::image::{Image, PartitionImage};
 use headwater_replication::{
-    EpochEnd, FetchRefused, Fetched, FollowerRun, InSyncAnswer, InSyncLimits, InSyncTerms,
-    InSyncWish, RemovedMarkers, Role,
+    Durability, EpochEnd, FetchRefused, Fetched, FollowerRun, InSyncAnswer, InSyncLimits,
+    InSyncTerms, InSyncWish, RemovedMarkers, Role,
 };
 use headwater_types::{BrokerId, LeaderEpoch, Now, Offset};
 use std::sync::Arc;
@@ -32,7 +31,7 @@ pub(crate) struct Room {
 /// A partition's part of the answer to a follower.
 pub(crate) enum ReplicaNews {
     /// The answer says this, and the partition has left the session.
-    Read { read: PartitionRead, removed: RemovedMarkers, is_throttled: bool },
+    Read { read: PartitionRead, removed: RemovedMarkers, wants_sync: bool, is_throttled: bool },
     /// A task reads the records first, and then queues the partition again.
     Cold,
     /// The throttle allows no records now.
@@ -83,13 +82,15 @@ impl Partition {
             }
             Err(refused) => return Err(refusal(refused, fetch.epoch, current)),
         }
+        let waits_for_sync =
+            leader.wants_sync_of(&fetch.log) && fetch.log.durable_end < fetch.log.log_end;
         waiters.wake_deleters(out);
         let urgency = if fetch.log.log_end < serving.log.log_end() {
             Some(Urgency::Now)
         } else if read.high_watermark < serving.high_watermark() {
             Some(read.commit_urgency)
         } else {
-            let has_news = fetch.log.log_start < serving.log.log_start();
+            let has_news = waits_for_sync || fetch.log.log_start < serving.log.log_start();
             (has_news || session.id == NO_SESSION).then_some(Urgency::Later)
         };
         waiters.followers.add(session, read, urgency, out);
@@ -134,7 +135,7 @@ impl Partition {
         wanted: &ReplicaRead,
         room: Room,
     ) -> Result<ReplicaNews, PartitionError> {
-        check_epoch(serving.role.leader(), wanted.fetch.epoch)?;
+        let leader = check_epoch(serving.role.leader(), wanted.fetch.epoch)?;
         let (ends, from) = (serving.ends(), wanted.fetch.log.log_end);
         let mut read = ends.without_records(from.next());
         // Producers may wait for a follower that has all committed records.
@@ -163,6 +164,7 @@ impl Partition {
         Ok(ReplicaNews::Read {
             read,
             removed: serving.removed_markers,
+            wants_sync: leader.wants_sync_of(&wanted.fetch.log),
             is_throttled: allowance.is_some(),
         })
     }
@@ -250,12 +252,13 @@ pub(super) fn leads_on(
     me: BrokerId,
     image: &PartitionImage,
     config: &TopicConfig,
+    durability: Durability,
 ) -> bool {
     let Some(leader) = role.leader_mut() else { return false };
     if image.leader != Some(me) || image.leader_epoch != leader.epoch() {
         return false;
     }
-    leader.durability_changed(durability(config));
+    leader.durability_changed(durability);
     leader.follow_metadata(&image.isr, terms(image, config));
     true
 }

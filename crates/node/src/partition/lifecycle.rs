@@ -7,7 +7,7 @@ use super::{Chore, Partition, PartitionError, State};
 use crate::facts::Fact;
 use crate::folder::Folder;
 use crate::outbox::{Effect, JobOutcome, Outbox};
-use crate::settings::durability;
+use crate::replica_session::Urgency;
 use headwater_log::{
     ChangeError, DiskError, FolderError, LeadError, Log, LogIdentity, PartitionCheckpoint, SyncPlan,
 };
@@ -22,6 +22,14 @@ use std::sync::Arc;
 pub(crate) struct Closing {
     /// Makes durable what was written for it.
     pub plan: Option<SyncPlan>,
+}
+
+/// The result of [`Partition::tick`].
+pub(crate) struct Ticked {
+    /// The work that is due.
+    pub chore: Option<Chore>,
+    /// Whether the topic must be on the list of [`crate::unsynced`].
+    pub is_unsynced: bool,
 }
 
 impl Partition {
@@ -42,18 +50,23 @@ impl Partition {
             state.call_off_compaction();
         }
         state.review_discard(new_image, self.me);
+        let durability = state.listing.durability(new_image, &new_config);
+        if durability != state.durability() {
+            state.waiters.followers.notify(Urgency::Now, out);
+        }
         let State { phase, image, config, waiters, .. } = &mut *state;
         if let Phase::Serving(serving) = phase {
             if *config != new_config {
                 serving.log.set_config(self.log_config(&new_config));
             }
             let before = serving.high_watermark();
-            if leads_on(&mut serving.role, self.me, new_image, &new_config) {
+            if leads_on(&mut serving.role, self.me, new_image, &new_config, durability) {
                 if image.isr != new_image.isr {
                     waiters.in_sync_changed(out);
                 }
             } else {
-                serving.role = role_of(self.me, new_image, &new_config, &mut serving.log, before);
+                serving.role =
+                    role_of(self.me, new_image, &new_config, durability, &mut serving.log, before);
                 waiters.wake_all(out);
             }
             let after = serving.high_watermark();
@@ -61,7 +74,7 @@ impl Partition {
                 waiters.moved(after, out);
             }
             // The topic may count only synced records from now on, and nobody has asked for a sync of the last ones.
-            if durability(&new_config) == Durability::Fsync {
+            if durability == Durability::Fsync {
                 self.list_if_dirty(serving);
             }
         }
@@ -69,9 +82,12 @@ impl Partition {
         *config = new_config;
     }
 
-    /// Asks for a sync if `flush.messages` or `flush.ms` want one. Returns the work that is due.
-    pub(crate) fn tick(self: &Arc<Self>, now: Now, out: &mut Outbox) -> Option<Chore> {
-        let mut state = self.state.try_lock()?;
+    /// Asks for a sync if `flush.messages` or `flush.ms` want one. `is_listed` says whether the topic is on the list of
+    /// [`crate::unsynced`].
+    pub(crate) fn tick(self: &Arc<Self>, is_listed: bool, now: Now, out: &mut Outbox) -> Ticked {
+        let Some(mut state) = self.state.try_lock() else {
+            return Ticked { chore: None, is_unsynced: is_listed };
+        };
         // A replica that they wait for may have died.
         state.waiters.wake_deleters(out);
         if self.folder.load().has_failed() {
@@ -82,7 +98,8 @@ impl Partition {
         {
             self.list(serving);
         }
-        self.chore(&state)
+        let is_unsynced = self.review_listing(&mut state, is_listed, out);
+        Ticked { chore: self.chore(&state), is_unsynced }
     }
 
     /// Removes what is too old, too much or deleted. May block on the disk, and opens a log that has
@@ -282,6 +299,7 @@ pub(super) fn role_of(
     me: BrokerId,
     image: &PartitionImage,
     config: &TopicConfig,
+    durability: Durability,
     log: &mut Log,
     known: EndOffset,
 ) -> Role {
@@ -297,7 +315,7 @@ pub(super) fn role_of(
     let start = LeaderStart {
         me,
         epoch: image.leader_epoch,
-        durability: durability(config),
+        durability,
         in_sync: image.isr.clone(),
         log_end: log.log_end(),
         durable_end: log.durable_end(),

@@ -9,6 +9,7 @@ mod counters;
 mod damage;
 mod deleting;
 mod discarding;
+mod durability;
 mod following;
 mod leading;
 mod lifecycle;
@@ -31,7 +32,8 @@ use cleaning::Compacting;
 pub(crate) use cleaning::Turn;
 pub use counters::{PartitionCounters, PartitionStatus, ReplicationCounters};
 pub(crate) use discarding::Chore;
-pub(crate) use following::{Busy, Cut, NextFetch, cut_all};
+use durability::Listing;
+pub(crate) use following::{Busy, Cut, Fetched, NextFetch, cut_all};
 use headwater_log::{
     AbortedTransaction, AppendError, AppendOptions, Appended, ChangeError, DiskError, Log,
     OpenError, Read, ReadError, ReadLimit,
@@ -44,6 +46,7 @@ use headwater_types::{
     BrokerId, EndOffset, LeaderEpoch, Now, Offset, Ticket, TopicPartition, buggify,
 };
 pub(crate) use leading::{ReplicaNews, Room};
+pub(crate) use lifecycle::Ticked;
 pub use moving::FutureStatus;
 pub(crate) use moving::{Finish, Source};
 use parking_lot::Mutex;
@@ -226,6 +229,7 @@ struct State {
     is_unusable: bool,
     /// Whether the replica is in sync because it has caught up with another leader, and not by an election.
     has_caught_up: bool,
+    listing: Listing,
     image: PartitionImage,
     config: Arc<TopicConfig>,
     waiters: Waiters,
@@ -264,6 +268,7 @@ impl Partition {
                 discard: discarding::reason_in(&image, me),
                 is_unusable: false,
                 has_caught_up: false,
+                listing: Listing::default(),
                 image,
                 config,
                 waiters: Waiters::default(),

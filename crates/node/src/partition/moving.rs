@@ -164,13 +164,15 @@ impl Partition {
 
     /// Ends the time in which a move had the log. The metadata may have changed meanwhile.
     fn put_back(self: &Arc<Self>, state: &mut State, mut next: Phase, out: &mut Outbox) {
+        let durability = state.durability();
         let State { phase, image, config, waiters, .. } = state;
         match &mut next {
             Phase::Serving(serving) => {
                 let before = serving.high_watermark();
                 serving.log.set_config(self.log_config(config));
-                if !leads_on(&mut serving.role, self.me, image, config) {
-                    serving.role = role_of(self.me, image, config, &mut serving.log, before);
+                if !leads_on(&mut serving.role, self.me, image, config, durability) {
+                    serving.role =
+                        role_of(self.me, image, config, durability, &mut serving.log, before);
                 }
                 if let Some(leader) = serving.role.leader_mut() {
                     // The copy was synced.

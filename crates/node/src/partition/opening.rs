@@ -138,7 +138,8 @@ impl Partition {
             self.facts.note(Fact::LogRecovered { replica: self.replica(), recovered });
         }
         let known = self.folder.load().log_folder().high_watermark(log.identity());
-        let role = role_of(self.me, &state.image, &state.config, &mut log, known);
+        let role =
+            role_of(self.me, &state.image, &state.config, state.durability(), &mut log, known);
         Phase::Serving(Box::new(Serving::new(log, role)))
     }
 

@@ -11,6 +11,7 @@ mod closing;
 mod cold;
 mod damage;
 mod discarding;
+mod durability;
 mod fetch;
 mod follower;
 mod leader;

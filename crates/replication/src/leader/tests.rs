@@ -86,6 +86,7 @@ const LIMITS: InSyncLimits =
 fn fetch(leader: &mut Leader, replica: BrokerId, end: i64, now_ms: u64) {
     let log = LogPosition {
         log_start: Offset(0),
+        syncs: false,
         is_damaged: false,
         log_end: EndOffset(end),
         durable_end: EndOffset(end),

@@ -60,6 +60,7 @@ impl Log {
     fn position(&self) -> LogPosition {
         LogPosition {
             log_start: Default::default(),
+            syncs: false,
             is_damaged: false,
             log_end: end(self.records.len()),
             durable_end: end(self.durable),

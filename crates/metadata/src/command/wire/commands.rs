@@ -183,6 +183,7 @@ impl Wire for LoseDirectories {
             broker_epoch: self.broker_epoch,
             directories: write_all(&self.directories),
             crashed: write_all(&self.crashed),
+            unsynced: write_all(&self.unsynced),
             syncs_by_default: self.syncs_by_default,
         }
     }
@@ -193,6 +194,7 @@ impl Wire for LoseDirectories {
             broker_epoch: message.broker_epoch,
             directories: read_all(message.directories)?,
             crashed: read_all(message.crashed)?,
+            unsynced: read_all(message.unsynced)?,
             syncs_by_default: message.syncs_by_default,
         })
     }

@@ -73,6 +73,7 @@ fn commands() -> Vec<Command> {
             broker_epoch: 7,
             directories: vec![ID, Uuid::ZERO],
             crashed: vec![ID],
+            unsynced: vec![Uuid([8; 16])],
             syncs_by_default: true,
         }),
         change_state(BrokerStateChange::Fence),

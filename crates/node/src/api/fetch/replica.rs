@@ -130,6 +130,7 @@ impl Fetch {
             log_end: EndOffset(named.fetch_offset),
             durable_end: replica_fetch::durable_end(named).unwrap_or_default(),
             latest_epoch: LeaderEpoch(named.last_fetched_epoch),
+            syncs: replica_fetch::syncs(named),
             is_damaged: replica_fetch::is_damaged(named),
         };
         let read = ReplicaRead {
@@ -187,7 +188,7 @@ impl Fetch {
                 .ok_or(PartitionError::NotLeader)
                 .and_then(|partition| partition.read_for_replica(&self.session, room, call.out))
             {
-                Ok(ReplicaNews::Read { read, removed, is_throttled }) => {
+                Ok(ReplicaNews::Read { read, removed, wants_sync, is_throttled }) => {
                     if is_throttled {
                         throttle.take(read.records.bytes);
                         room.throttled_bytes = throttle.allowance(rate, call.now);
@@ -197,6 +198,9 @@ impl Fetch {
                     room.is_empty &= read.records.bytes == 0;
                     let mut data = data(call, Ok(read));
                     replica_fetch::set_removed_markers(&mut data, removed);
+                    if wants_sync {
+                        replica_fetch::set_wants_sync(&mut data);
+                    }
                     self.mention(id, data);
                 }
                 Ok(ReplicaNews::Cold) => {}

@@ -1,0 +1,33 @@
+//! `.headwater-unsynced`: the ids of the topics whose committed records a crash may take from this folder, one a line.
+
+use super::LogFolder;
+use crate::disk::{Disk, DiskError, read_whole, write_whole_durably};
+use headwater_types::TopicId;
+use std::collections::BTreeSet;
+use std::path::Path;
+
+const FILE: &str = ".headwater-unsynced";
+/// Room for a million topics.
+const FILE_BYTES_MAX: u64 = 32 << 20;
+
+pub(super) fn load(disk: &dyn Disk, folder: &Path) -> Result<Option<BTreeSet<TopicId>>, DiskError> {
+    let bytes = read_whole(disk, &folder.join(FILE), FILE_BYTES_MAX)?.unwrap_or_default();
+    Ok(String::from_utf8_lossy(&bytes).lines().map(|line| line.parse().ok()).collect())
+}
+
+impl LogFolder {
+    /// The topics of the last [`list_unsynced`](Self::list_unsynced) before the folder was opened. `None` if the list is
+    /// damaged.
+    pub fn unsynced_at_open(&self) -> Option<&BTreeSet<TopicId>> {
+        self.unsynced_at_open.as_ref()
+    }
+
+    /// Durably lists the topics whose records may be committed before this folder has synced them.
+    ///
+    /// # Errors
+    /// The file cannot be written. After a crash it then holds the old list or the new one.
+    pub fn list_unsynced(&self, topics: &BTreeSet<TopicId>) -> Result<(), DiskError> {
+        let text: String = topics.iter().map(|topic| format!("{topic}\n")).collect();
+        write_whole_durably(&*self.disk, &self.path.join(FILE), text.as_bytes())
+    }
+}

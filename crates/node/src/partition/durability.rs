@@ -1,0 +1,85 @@
+//! Decides whether the unsynced records of a replica may be committed: see [`crate::unsynced`].
+
+use super::phase::Phase;
+use super::{Partition, State};
+use crate::outbox::Outbox;
+use crate::settings;
+use headwater_metadata::config::TopicConfig;
+use headwater_metadata::image::PartitionImage;
+use headwater_replication::Durability;
+use headwater_types::EndOffset;
+use std::sync::Arc;
+
+/// How a replica stands with the list of unsynced topics.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Listing {
+    /// The replica needs no entry.
+    #[default]
+    Unneeded,
+    /// The replica syncs its records while it waits for the entry.
+    Wanted,
+    /// Unsynced records may be committed.
+    Listed,
+    /// The entry must stay until the log is synced up to here.
+    Ending(EndOffset),
+}
+
+impl Listing {
+    /// The durability by which the replica works.
+    pub fn durability(self, image: &PartitionImage, config: &TopicConfig) -> Durability {
+        match self == Self::Listed || image.replicas.len() == 1 {
+            true => settings::durability(config),
+            false => Durability::Fsync,
+        }
+    }
+}
+
+impl State {
+    pub(super) fn durability(&self) -> Durability {
+        self.listing.durability(&self.image, &self.config)
+    }
+
+    fn next_listing(&self, is_listed: bool) -> Listing {
+        let has_others = self.image.replicas.len() > 1;
+        if has_others && settings::durability(&self.config) == Durability::Replicated {
+            return if is_listed { Listing::Listed } else { Listing::Wanted };
+        }
+        match (self.listing, &self.phase) {
+            (Listing::Unneeded | Listing::Wanted, _) | (_, Phase::Closed { .. }) => {
+                Listing::Unneeded
+            }
+            (Listing::Listed, Phase::Serving(serving)) => Listing::Ending(serving.log.log_end()),
+            (Listing::Ending(end), Phase::Serving(serving))
+                if serving.log.durable_end() >= end.min(serving.log.log_end()) =>
+            {
+                Listing::Unneeded
+            }
+            (listing, _) => listing,
+        }
+    }
+}
+
+impl Partition {
+    /// Learns whether the topic is listed, and returns whether it must be.
+    pub(super) fn review_listing(
+        self: &Arc<Self>,
+        state: &mut State,
+        is_listed: bool,
+        out: &mut Outbox,
+    ) -> bool {
+        let before = state.durability();
+        state.listing = state.next_listing(is_listed);
+        let after = state.durability();
+        if let Phase::Serving(serving) = &mut state.phase {
+            if let Listing::Ending(_) = state.listing {
+                self.list_if_dirty(serving);
+            }
+            if let Some(leader) = serving.role.leader_mut().filter(|_| before != after)
+                && let Some(high_watermark) = leader.durability_changed(after)
+            {
+                state.waiters.moved(high_watermark, out);
+            }
+        }
+        state.listing != Listing::Unneeded
+    }
+}

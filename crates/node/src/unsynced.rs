@@ -1,0 +1,82 @@
+//! Lists on disk the topics whose committed records a crash of this broker may lose.
+//!
+//! After a crash the controller must not elect such replicas. The `durability` at the broker's return does not tell
+//! which they are, because it may have been raised just before the crash, or in the settings file after it. So:
+//!
+//! 1. A replica with `durability=replicated` works as with `fsync` until every log folder lists its topic.
+//! 2. After a raise the topic stays listed until the records from before are synced.
+//! 3. A broker that returns from a crash names the listed topics to the controller.
+//!
+//! The only replica of a partition needs no entry, because it is elected in any case.
+
+use crate::folder::Folder;
+use crate::outbox::{Effect, Outbox, Pool};
+use headwater_types::TopicId;
+use parking_lot::Mutex;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// The lists of all log folders.
+pub(crate) struct UnsyncedTopics(Arc<Mutex<Lists>>);
+
+struct Lists {
+    /// Every working folder lists these, also if a write fails.
+    listed: BTreeSet<TopicId>,
+    phase: Phase,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// No folder lists more.
+    Equal,
+    /// A folder may list more.
+    Unequal,
+    /// A task writes the lists.
+    Writing,
+}
+
+impl UnsyncedTopics {
+    pub fn new(folders: &[Arc<Folder>]) -> Self {
+        let mut lists = folders.iter().map(|folder| folder.log_folder().unsynced_at_open());
+        let common = lists.next().flatten().filter(|first| lists.all(|list| list == Some(first)));
+        Self(Arc::new(Mutex::new(Lists {
+            listed: common.cloned().unwrap_or_default(),
+            phase: if common.is_some() { Phase::Equal } else { Phase::Unequal },
+        })))
+    }
+
+    /// Brings the lists up to date. `wanted` gets the listed topics and returns those that must be listed. `None` leaves
+    /// the lists alone.
+    pub fn review(
+        &self,
+        folders: &[Arc<Folder>],
+        out: &mut Outbox,
+        wanted: impl FnOnce(&BTreeSet<TopicId>, &mut Outbox) -> Option<BTreeSet<TopicId>>,
+    ) {
+        let lists = &mut *self.0.lock();
+        let Some(wanted) = wanted(&lists.listed, out) else { return };
+        if lists.phase == Phase::Writing || lists.phase == Phase::Equal && lists.listed == wanted {
+            return;
+        }
+        lists.listed.retain(|topic| wanted.contains(topic));
+        lists.phase = Phase::Writing;
+        let (lists, folders) = (Arc::clone(&self.0), folders.to_vec());
+        let task = Box::new(move |_: &mut Outbox| {
+            let mut working = folders.iter().filter(|folder| !folder.has_failed());
+            match working.all(|folder| write(folder, &wanted)) {
+                true => *lists.lock() = Lists { listed: wanted, phase: Phase::Equal },
+                false => lists.lock().phase = Phase::Unequal,
+            }
+        });
+        out.push(Effect::Task { pool: Pool::Background, task });
+    }
+}
+
+/// Returns whether the folder lists the topics now. If its disk is full, the next review retries.
+fn write(folder: &Folder, topics: &BTreeSet<TopicId>) -> bool {
+    let Err(error) = folder.log_folder().list_unsynced(topics) else { return true };
+    if error.is_of_sync() || !error.is_full() {
+        folder.writing_failed(&error);
+    }
+    false
+}
