@@ -8,24 +8,23 @@
 //!
 //! Steps run on an I/O thread, a bounded number of bytes each, so that moves take turns.
 
+mod copy;
+
 use crate::facts::{Fact, Facts};
 use crate::folder::Folder;
 use crate::outbox::{Effect, Outbox, Pool};
 use crate::partition::{Finish, Partition, PartitionError, Source};
-use bytes::Bytes;
-use headwater_log::{
-    AppendError, ChangeError, Disk, DiskError, FolderError, FutureLog, LogConfig, OpenError, Read,
-    ReadSlice,
-};
-use headwater_protocol::records::{BatchError, BatchLimits, ReceivedBatches};
-use headwater_types::{EndOffset, Now, Offset, Uuid};
+pub(crate) use copy::{Copy, Piece};
+use headwater_log::{AppendError, ChangeError, DiskError, FolderError, OpenError};
+use headwater_protocol::records::BatchError;
+use headwater_types::{EndOffset, Now, Uuid};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use thiserror::Error;
 
-/// Read and appended at once, in bytes; a larger batch is taken whole.
-pub(crate) const CHUNK_BYTES: usize = 1 << 20;
+/// How often a move may go back without copying anything new. The replica's epochs may not match its records.
+const SETBACKS_MAX: u32 = 16;
 /// Copied before another move has its turn, in bytes.
 const STEP_BYTES: i64 = 8 << 20;
 /// An allowance that is never used up.
@@ -48,6 +47,10 @@ pub(crate) enum MoveError {
     Disk(#[from] DiskError),
     #[error("a batch cannot be copied: {0}")]
     Batch(#[from] BatchError),
+    #[error(
+        "the copy had to go back {SETBACKS_MAX} times; `headwater log verify` checks the epochs of the replica"
+    )]
+    Setbacks,
 }
 
 /// One replica on its way.
@@ -57,9 +60,11 @@ pub(crate) struct Move {
     /// Part of the copy's name.
     unique: Uuid,
     copy: Mutex<Copy>,
-    /// End of the copy, and its bytes, for whoever asks.
+    /// End of the copy, and its bytes, for DescribeLogDirs.
     end: AtomicI64,
     size_bytes: AtomicU64,
+    /// How often the copy was cut or begun anew since it was longest, and its end then.
+    setbacks: Mutex<(u32, EndOffset)>,
     /// Bytes that may be copied before more are allowed.
     allowance: AtomicI64,
     /// Whether a step is queued or running.
@@ -68,12 +73,6 @@ pub(crate) struct Move {
     ending: AtomicBool,
     over: AtomicBool,
     moves: Weak<Moves>,
-}
-
-/// What was copied so far.
-#[derive(Default)]
-pub(crate) struct Copy {
-    future: Option<FutureLog>,
 }
 
 /// How a step ended.
@@ -95,6 +94,7 @@ impl Move {
             copy: Mutex::default(),
             end: AtomicI64::new(0),
             size_bytes: AtomicU64::new(0),
+            setbacks: Mutex::default(),
             allowance: AtomicI64::new(UNLIMITED),
             queued: AtomicBool::new(false),
             ending: AtomicBool::new(false),
@@ -155,7 +155,7 @@ impl Move {
 
     fn end(&self, copy: &mut Copy) {
         self.over.store(true, Ordering::Release);
-        if let Some(future) = copy.future.take() {
+        if let Some(future) = copy.take() {
             // What cannot be put away now is put away by the next start.
             let _ = self.to.log_folder().discard_future(future);
         }
@@ -176,17 +176,13 @@ impl Move {
             if !ending && self.allowance.load(Ordering::Acquire) <= 0 {
                 return Ok(Step::Later);
             }
-            let (read, config) = match self.partition.next_to_copy(self, copy.position())? {
+            let piece = match self.partition.next_to_copy(self, copy)? {
                 Source::Gone => return Ok(Step::Over),
                 Source::NotOpen => return Ok(Step::Later),
-                Source::StartsLater { start } => {
-                    copy.restart_at(start, now)?;
-                    continue;
-                }
-                Source::Records { read, config } => (read, config),
+                Source::Piece(piece) => piece,
                 Source::End => break,
             };
-            let bytes = self.append(copy, read, &config, now)?;
+            let bytes = self.follow(copy, piece, now)?;
             left -= bytes;
             if self.allowance.load(Ordering::Acquire) != UNLIMITED {
                 self.allowance.fetch_sub(bytes, Ordering::AcqRel);
@@ -196,7 +192,7 @@ impl Move {
             }
         }
         // As much as possible before the partition's lock is taken.
-        copy.sync(self.to.disk())?;
+        copy.sync(&**self.to.disk())?;
         Ok(match self.partition.finish_move(self, copy, now, out)? {
             Finish::Done | Finish::Gone => Step::Over,
             Finish::AfterSync => {
@@ -206,80 +202,34 @@ impl Move {
         })
     }
 
-    /// Appends what was read to the copy; gives its bytes.
-    pub fn append(
-        &self,
-        copy: &mut Copy,
-        read: Read,
-        config: &Arc<LogConfig>,
-        now: Now,
-    ) -> Result<i64, MoveError> {
-        let future = match &mut copy.future {
-            Some(future) => future,
-            none => {
-                let created = self.to.log_folder().create_future(
-                    &self.partition.identity(),
-                    self.unique,
-                    read.first,
-                    Arc::clone(config),
-                    now.wall_ms,
-                )?;
-                none.insert(created)
-            }
+    /// Gives a piece to the copy, and returns its bytes.
+    pub fn follow(&self, copy: &mut Copy, piece: Piece, now: Now) -> Result<i64, MoveError> {
+        let bytes = piece.bytes();
+        let create = |start, config| {
+            self.to.log_folder().create_future(
+                &self.partition.identity(),
+                self.unique,
+                start,
+                config,
+                now.wall_ms,
+            )
         };
-        let log = future.log();
-        for slice in read.slices {
-            for batch in ReceivedBatches::parse(bytes_of(slice)?, BatchLimits::NONE)? {
-                let batch = batch.validate()?;
-                let epoch = batch.header().leader_epoch;
-                log.append_fetched(vec![batch], epoch, now.wall_ms).map_err(AppendError::from)?;
+        let (count, longest) = &mut *self.setbacks.lock();
+        match copy.follow(piece, create, now) {
+            // The replica may have been cut while its file was read.
+            Err(MoveError::Batch(_)) if *count < SETBACKS_MAX => *count += 1,
+            followed => {
+                let log = followed?;
+                self.end.store(log.log_end().0, Ordering::Relaxed);
+                self.size_bytes.store(log.size_bytes(), Ordering::Relaxed);
+                *count = if log.log_end() > *longest { 0 } else { *count + u32::from(bytes == 0) };
+                *longest = log.log_end().max(*longest);
             }
         }
-        self.end.store(log.log_end().0, Ordering::Relaxed);
-        self.size_bytes.store(log.size_bytes(), Ordering::Relaxed);
-        Ok(i64::try_from(read.bytes).unwrap_or(i64::MAX))
-    }
-}
-
-fn bytes_of(slice: ReadSlice) -> Result<Bytes, DiskError> {
-    match slice {
-        ReadSlice::Memory(bytes) => Ok(bytes),
-        ReadSlice::File(slice) => {
-            let mut bytes = vec![0; usize::try_from(slice.length).unwrap_or(0)];
-            let read = slice.file.read_at(&mut bytes, slice.position)?;
-            bytes.truncate(read);
-            Ok(Bytes::from(bytes))
+        if *count > SETBACKS_MAX {
+            return Err(MoveError::Setbacks);
         }
-    }
-}
-
-impl Copy {
-    /// Where to go on reading; `None` at the start.
-    pub fn position(&mut self) -> Option<Offset> {
-        self.future.as_mut().map(|future| future.log().log_end().next())
-    }
-
-    /// Takes the copy out, for its promotion.
-    pub fn take(&mut self) -> Option<FutureLog> {
-        self.future.take()
-    }
-
-    /// What was copied was deleted meanwhile: the log begins there now.
-    pub fn restart_at(&mut self, start: Offset, now: Now) -> Result<(), MoveError> {
-        if let Some(future) = &mut self.future {
-            future.log().truncate_fully_and_start_at(start, now.wall_ms)?;
-        }
-        Ok(())
-    }
-
-    fn sync(&mut self, disk: &Arc<dyn Disk>) -> Result<(), MoveError> {
-        let Some(future) = &mut self.future else { return Ok(()) };
-        let log = future.log();
-        if let Some(plan) = log.begin_sync() {
-            let result = plan.run(&**disk);
-            log.complete_sync(plan, result)?;
-        }
-        Ok(())
+        Ok(i64::try_from(bytes).unwrap_or(i64::MAX))
     }
 }
 
@@ -301,7 +251,7 @@ impl Moves {
         Self { seed, facts, ..Self::default() }
     }
 
-    /// What no copy of a partition was named after yet.
+    /// A new part for the name of a copy.
     pub fn unique(&self) -> Uuid {
         let count = self.count.fetch_add(1, Ordering::Relaxed);
         let wide = (u128::from(self.seed) << 64) | u128::from(count);

@@ -1,7 +1,6 @@
 //! Reads a partition of the offsets topic from its start to its end, a piece at a time, so that the
 //! partition's lock is never held for long.
 
-use crate::moves::CHUNK_BYTES;
 use crate::outbox::Outbox;
 use crate::partition::{Partition, PartitionError};
 use headwater_group::{Groups, Loader};
@@ -10,6 +9,9 @@ use headwater_protocol::records::{BatchError, BatchLimits, ReceivedBatches};
 use headwater_types::{LeaderEpoch, Now, Offset};
 use std::sync::Arc;
 use thiserror::Error;
+
+/// Read under one hold of the lock, in bytes; a larger batch is taken whole.
+const CHUNK_BYTES: usize = 1 << 20;
 
 /// Why groups could not be loaded.
 #[derive(Debug)]

@@ -1,14 +1,14 @@
 //! A partition's part in the fetching of records from its leader: see [`crate::fetchers`].
 
 use super::phase::{LongTask, Phase, Serving};
-use super::{Partition, PartitionError, State};
+use super::{Partition, PartitionError, State, epoch_end};
 use crate::facts::{DiscardReason, Fact};
 use crate::outbox::Outbox;
 use crate::replication_throttle::is_listed;
 use headwater_log::{AppendError, FollowError, Log};
 use headwater_protocol::records::ValidBatch;
 use headwater_replication::{
-    Durability, EpochEnd, FetchAnswer, FollowerFetch, LogPosition, RemovedMarkers, Role, Step,
+    Durability, FetchAnswer, FollowerFetch, LogPosition, RemovedMarkers, Role, Step,
 };
 use headwater_types::{BrokerId, EndOffset, LeaderEpoch, Now};
 use std::sync::Arc;
@@ -66,7 +66,7 @@ pub(crate) fn cut_all(cuts: &mut [Cut], now: Now) -> Result<(), PartitionError> 
                 .is_some_and(|next| place(next.fetch) == place(cut.fetch))
         });
         let logs = locked.iter_mut().filter_map(|(cut, state)| {
-            cut.partition.call_off_tasks(state);
+            state.call_off_compaction();
             Some((&mut state.phase.serving().ok()?.log, cut.end))
         });
         outcome = outcome.and(Log::truncate_all(logs, now.wall_ms));
@@ -147,9 +147,7 @@ impl Partition {
         let position = position_of(serving, durability);
         let Role::Follower(follower) = &mut serving.role else { return Ok(None) };
         let log = &mut serving.log;
-        let end_of = |epoch| {
-            log.epoch_end(epoch).map(|known| EpochEnd { epoch: known.epoch, end: known.end })
-        };
+        let end_of = |epoch| epoch_end(log, epoch);
         let before = follower.clone();
         match follower.answered(fetch, answer, position, end_of) {
             Step::Ignore => {}
@@ -204,7 +202,7 @@ impl Partition {
             }
             Step::StartAt { start } => {
                 log.truncate_fully_and_start_at(start, now.wall_ms)?;
-                self.call_off_tasks(&mut state);
+                state.call_off_compaction();
             }
         }
         Ok(None)
@@ -226,8 +224,7 @@ impl Partition {
         Ok(appended?)
     }
 
-    /// The log was cut. A copy on its way to another folder may hold records that were cut off, and a
-    /// compaction has read them.
+    /// The log is about to be discarded, so a copy or a compaction of it is void.
     pub(super) fn call_off_tasks(self: &Arc<Self>, state: &mut State) {
         state.call_off_compaction();
         if let Some(LongTask::Move(moving)) = &state.task {
@@ -235,7 +232,7 @@ impl Partition {
                 replica: self.replica(),
                 to: moving.to().path().to_owned(),
                 problem: String::from(
-                    "the replica was cut back to what its new leader holds; move it again",
+                    "the replica was discarded; move it again once it is in sync",
                 ),
             });
             self.end_move(state, None);

@@ -2,7 +2,7 @@
 //! sync.
 
 use super::phase::{Phase, Serving};
-use super::{Partition, PartitionError, PartitionRead, ReplicaRead, State, check_epoch};
+use super::{Partition, PartitionError, PartitionRead, ReplicaRead, State, check_epoch, epoch_end};
 use crate::fetch_session::NO_SESSION;
 use crate::outbox::Outbox;
 use crate::replica_session::{ReplicaSession, Urgency};
@@ -12,8 +12,8 @@ use headwater_metadata::command::PartitionAlteration;
 use headwater_metadata::config::TopicConfig;
 use headwater_metadata::image::{Image, PartitionImage};
 use headwater_replication::{
-    Durability, EpochEnd, FetchRefused, Fetched, FollowerRun, InSyncAnswer, InSyncLimits,
-    InSyncTerms, InSyncWish, RemovedMarkers, Role,
+    Durability, FetchRefused, Fetched, FollowerRun, InSyncAnswer, InSyncLimits, InSyncTerms,
+    InSyncWish, RemovedMarkers, Role,
 };
 use headwater_types::{BrokerId, LeaderEpoch, Now, Offset};
 use std::sync::Arc;
@@ -69,8 +69,7 @@ impl Partition {
         if fetch.epoch == current && (offset < serving.log.log_start() || is_ahead) {
             return Err(out_of_range(&serving.log, offset).into());
         }
-        let known = serving.log.epoch_end(fetch.log.latest_epoch);
-        let known = known.map(|known| EpochEnd { epoch: known.epoch, end: known.end });
+        let known = epoch_end(&serving.log, fetch.log.latest_epoch);
         match leader.fetched(run, &fetch, known, now.monotonic_ms) {
             Ok(Fetched::InStep { moved: Some(high_watermark) }) => {
                 waiters.moved(high_watermark, out);

@@ -621,9 +621,13 @@ impl Ends {
 /// Where the reader's log has left this one (KIP-320). `None` also if the reader does not name the epoch of
 /// its last record.
 fn divergence(log: &Log, request: &ReadRequest) -> Option<EpochEnd> {
-    let known = log.epoch_end(request.last_fetched_epoch)?;
-    let known = EpochEnd { epoch: known.epoch, end: known.end };
-    known.divergence(request.offset.as_end(), request.last_fetched_epoch)
+    epoch_end(log, request.last_fetched_epoch)?
+        .divergence(request.offset.as_end(), request.last_fetched_epoch)
+}
+
+/// [`Log::epoch_end`] for the roles of a replica.
+pub(crate) fn epoch_end(log: &Log, epoch: LeaderEpoch) -> Option<EpochEnd> {
+    log.epoch_end(epoch).map(|known| EpochEnd { epoch: known.epoch, end: known.end })
 }
 
 /// A log seen under its partition's lock.

@@ -8,11 +8,11 @@ use super::syncing::SyncState;
 use super::{Partition, PartitionError, State};
 use crate::facts::{Fact, Replica};
 use crate::folder::Folder;
-use crate::moves::{CHUNK_BYTES, Copy, Move, MoveError, Moves};
+use crate::moves::{Copy, Move, MoveError, Moves, Piece};
 use crate::outbox::Outbox;
 use crate::replica_session::Urgency;
-use headwater_log::{Log, LogConfig, Read, ReadError, ReadLimit};
-use headwater_types::{Now, Offset};
+use headwater_log::Log;
+use headwater_types::Now;
 use std::sync::Arc;
 
 /// A copy of a replica on its way to another folder.
@@ -25,16 +25,14 @@ pub struct FutureStatus {
     pub offset_lag: i64,
 }
 
-/// What there is to copy next.
+/// The replica's answer to its copy.
 pub(crate) enum Source {
     /// Nothing any more: the move was called off, or the partition is gone.
     Gone,
     /// The log is being opened by somebody else.
     NotOpen,
-    /// What was copied was deleted meanwhile: the log begins there now.
-    StartsLater { start: Offset },
-    /// These batches.
-    Records { read: Read, config: Arc<LogConfig> },
+    /// The copy has to follow this.
+    Piece(Piece),
     /// Nothing for the moment.
     End,
 }
@@ -76,18 +74,20 @@ impl Partition {
         Ok(new)
     }
 
-    /// What is to be copied from `from` on, or from the log's start.
+    /// Reads the next piece for the copy.
     pub(crate) fn next_to_copy(
         &self,
         moving: &Arc<Move>,
-        from: Option<Offset>,
+        copy: &mut Copy,
     ) -> Result<Source, MoveError> {
         let state = self.state.lock();
         if !state.is_moved_by(moving) {
             return Ok(Source::Gone);
         }
         match &state.phase {
-            Phase::Serving(serving) => next_in(&serving.log, from),
+            Phase::Serving(serving) => {
+                Ok(copy.fetch(&serving.log)?.map_or(Source::End, Source::Piece))
+            }
             Phase::Closed { has_files: false } => Ok(Source::End),
             Phase::Closed { has_files: true } | Phase::Opening => Ok(Source::NotOpen),
             Phase::Offline(_) | Phase::Deleted { .. } => Ok(Source::Gone),
@@ -304,26 +304,8 @@ impl State {
 }
 
 fn copy_rest(moving: &Move, log: &Log, copy: &mut Copy, now: Now) -> Result<(), MoveError> {
-    loop {
-        match next_in(log, copy.position())? {
-            Source::Records { read, config } => {
-                moving.append(copy, read, &config, now)?;
-            }
-            Source::StartsLater { start } => copy.restart_at(start, now)?,
-            Source::Gone | Source::NotOpen | Source::End => return Ok(()),
-        }
+    while let Some(piece) = copy.fetch(log)? {
+        moving.follow(copy, piece, now)?;
     }
-}
-
-fn next_in(log: &Log, from: Option<Offset>) -> Result<Source, MoveError> {
-    let start = from.unwrap_or_else(|| log.log_start());
-    let limit = ReadLimit { max_bytes: CHUNK_BYTES, at_least_one: true, upper: log.log_end() };
-    match log.read(start, limit) {
-        Ok(read) if read.bytes > 0 => {
-            Ok(Source::Records { read, config: Arc::clone(log.config()) })
-        }
-        Ok(_) => Ok(Source::End),
-        Err(ReadError::OutOfRange { start, .. }) => Ok(Source::StartsLater { start }),
-        Err(error) => Err(PartitionError::from(error).into()),
-    }
+    Ok(())
 }

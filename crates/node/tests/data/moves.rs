@@ -547,3 +547,35 @@ fn beside(broker: &Broker) -> i32 {
     let other = others.find(|(_, other)| Arc::ptr_eq(&other.folder(), &folder));
     other.expect("one of three").0.partition.0
 }
+
+#[test]
+fn the_copy_of_a_follower_is_cut_with_it() {
+    use super::follower::{LEADER, answer, placed, quiet, records, take};
+    use headwater_metadata::command::Command;
+    use headwater_node::PeerConnection::Records;
+    let mut broker = Broker::start_with(Options { folders: 2, ..Options::default() });
+    for id in [2, 3] {
+        broker.register(BrokerId(id.into()), vec![headwater_types::Uuid([200 + id; 16])]);
+    }
+    super::create_on(&mut broker, "t", &[LEADER.0, 3, 1], &[("min.insync.replicas", "1")]);
+    let copy = |broker: &mut Broker, value: &str, offset, epoch| {
+        let (ask, data) = (take(broker, Records), records(placed(broker, value, offset, epoch), 0));
+        answer(broker, &ask, data);
+    };
+    copy(&mut broker, "kept", 0, 0);
+    (1..13).for_each(|offset| copy(&mut broker, &big(offset), offset, 0));
+    let to = 1 - place(&broker);
+    broker.hold_tasks(true);
+    assert_eq!(wish(&mut broker, to), ErrorCode::None);
+    broker.do_one_task();
+    broker.asks.clear();
+    broker.command(Command::FenceBroker(LEADER));
+    let (ask, mut diverged) = (take(&mut broker, Records), quiet());
+    (diverged.diverging_epoch.epoch, diverged.diverging_epoch.end_offset) = (0, 1);
+    answer(&mut broker, &ask, diverged);
+    (1..20).for_each(|offset| copy(&mut broker, &offset.to_string(), offset, 1));
+    broker.hold_tasks(false);
+    assert_eq!(place(&broker), to);
+    broker.command(Command::FenceBroker(BrokerId(3)));
+    assert_eq!(all(&mut broker), [vec!["kept".to_owned()], numbers(1..20)].concat());
+}
