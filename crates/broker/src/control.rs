@@ -257,8 +257,7 @@ async fn tick(shared: Arc<Shared>) {
     }
 }
 
-/// Attends to groups when something is due there: a member that is silent for too long, a rebalance
-/// that has waited long enough.
+/// Does the work that the node has scheduled, when its time has come.
 async fn keep_appointments(shared: Arc<Shared>) {
     let mut out = Outbox::new();
     loop {
@@ -276,8 +275,8 @@ async fn keep_appointments(shared: Arc<Shared>) {
 }
 
 fn attend_to_due(shared: &Arc<Shared>, out: &mut Outbox) {
-    for partition in shared.appointments.take_due(shared.clock.monotonic_ms()) {
-        shared.node.attend(partition, shared.clock.now(), out);
+    for due in shared.appointments.take_due(shared.clock.monotonic_ms()) {
+        shared.node.run_due(due, shared.clock.now(), out);
     }
     shared.deliver(out);
 }

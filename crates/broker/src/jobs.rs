@@ -1,6 +1,6 @@
 //! A few threads for work that may block for long: opening, deleting, measuring folders.
 
-use headwater_node::{Job, Outbox, Task};
+use headwater_node::{Outbox, Task};
 use parking_lot::Mutex;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -18,11 +18,6 @@ pub(crate) struct JobOptions {
     /// asks for too much.
     pub queued_max: usize,
 }
-
-/// What a job came to that has panicked, which is a bug: nobody expects it, so whoever waits tells
-/// of an unknown error.
-#[derive(Debug)]
-struct JobPanicked;
 
 /// What to run, and what to do with what it came to.
 type Work = Box<dyn FnOnce() + Send>;
@@ -83,18 +78,6 @@ impl Jobs {
         {
             tracing::warn!(%error, "there is no further thread for I/O jobs, they wait");
         }
-    }
-
-    /// Runs a job soon and hands what it came to to `done`, on the job's thread.
-    pub fn run(&self, job: Job, done: impl FnOnce(headwater_node::JobOutcome) + Send + 'static) {
-        self.queue(Box::new(move || {
-            // Whoever waits is answered, and the thread goes on, whatever a job comes to.
-            let outcome = catch_unwind(AssertUnwindSafe(job)).unwrap_or_else(|_| {
-                tracing::error!("an I/O job panicked");
-                Box::new(JobPanicked)
-            });
-            done(outcome);
-        }));
     }
 
     /// Runs a task soon and hands what it asks for to `done`, on the task's thread.
@@ -212,16 +195,12 @@ mod tests {
     fn a_job_that_panics_is_told_and_the_next_one_runs() {
         let jobs = jobs(8);
         let (told, heard) = channel();
-        let first = told.clone();
-        jobs.run(
-            Box::new(|| -> headwater_node::JobOutcome { panic!("on purpose") }),
-            move |outcome| first.send(outcome.is::<JobPanicked>()).expect("heard"),
-        );
-        jobs.run(Box::new(|| -> headwater_node::JobOutcome { Box::new(5i32) }), move |outcome| {
-            told.send(outcome.is::<i32>()).expect("heard")
-        });
-        assert_eq!(heard.recv(), Ok(true));
-        assert_eq!(heard.recv(), Ok(true));
+        let tasks: [Task; 2] = [Box::new(|_| panic!("on purpose")), Box::new(|_| {})];
+        for (number, task) in tasks.into_iter().enumerate() {
+            let told = told.clone();
+            jobs.run_task(task, move |_| told.send(number).expect("heard"));
+        }
+        assert_eq!([heard.recv(), heard.recv()], [Ok(0), Ok(1)]);
         jobs.stop();
     }
 }

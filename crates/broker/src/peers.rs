@@ -7,28 +7,18 @@ use headwater_client::{Connection, TcpTransport};
 use headwater_node::{Ask, Outbox, PeerConnection};
 use headwater_protocol::messages::fetch::{FetchRequest, FetchResponse};
 use headwater_protocol::wire::Str;
-use headwater_types::BrokerId;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::mpsc;
 
 /// How long it may take to connect to another broker.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What the thread is asked to do. There is no bound on how many wait, because the node has one request
-/// under way over each connection, and asks for a few later looks at each leader.
-pub(crate) enum Errand {
-    /// Send a request, and give the node its answer.
-    Ask(Box<Ask>),
-    /// Have the node look later what there is to fetch from a leader.
-    Replicate(BrokerId, Instant),
-}
-
-/// The thread, if there is one.
+/// The thread, if there is one. Its queue needs no bound, because the node has one request under way over each connection.
 #[derive(Default)]
 pub(crate) struct Peers(Mutex<Thread>);
 
@@ -36,47 +26,47 @@ pub(crate) struct Peers(Mutex<Thread>);
 enum Thread {
     #[default]
     NotStarted,
-    Running(mpsc::UnboundedSender<Errand>, JoinHandle<()>),
+    Running(mpsc::UnboundedSender<Box<Ask>>, JoinHandle<()>),
     Stopped,
 }
 
 impl Peers {
-    pub fn run(&self, shared: &Arc<Shared>, errand: Errand) {
+    pub fn send(&self, shared: &Arc<Shared>, ask: Box<Ask>) {
         let mut thread = self.0.lock();
         if matches!(*thread, Thread::NotStarted) {
-            let (errands, receiver) = mpsc::unbounded_channel();
+            let (asks, receiver) = mpsc::unbounded_channel();
             let weak = Arc::downgrade(shared);
             let started = std::thread::Builder::new()
                 .name("headwater-peers".to_owned())
                 .spawn(move || run(&weak, receiver));
             match started {
-                Ok(handle) => *thread = Thread::Running(errands, handle),
+                Ok(handle) => *thread = Thread::Running(asks, handle),
                 Err(_) => {
                     return shared.cannot_go_on("a thread for other brokers cannot be started");
                 }
             }
         }
-        if let Thread::Running(errands, _) = &*thread {
+        if let Thread::Running(asks, _) = &*thread {
             // The thread ends only when it is stopped, or by a panic that was told.
-            let _ = errands.send(errand);
+            let _ = asks.send(ask);
         }
     }
 
     /// Ends the thread. No answer reaches the node afterwards.
     pub fn stop(&self) {
         let thread = std::mem::replace(&mut *self.0.lock(), Thread::Stopped);
-        if let Thread::Running(errands, handle) = thread {
-            drop(errands);
+        if let Thread::Running(asks, handle) = thread {
+            drop(asks);
             // A panic was told where it happened.
             let _ = handle.join();
         }
     }
 }
 
-fn run(shared: &Weak<Shared>, errands: mpsc::UnboundedReceiver<Errand>) {
+fn run(shared: &Weak<Shared>, asks: mpsc::UnboundedReceiver<Box<Ask>>) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     match runtime {
-        Ok(runtime) => runtime.block_on(serve(shared, errands)),
+        Ok(runtime) => runtime.block_on(serve(shared, asks)),
         Err(_) => {
             if let Some(shared) = shared.upgrade() {
                 shared.cannot_go_on("the thread for other brokers has no runtime");
@@ -86,28 +76,15 @@ fn run(shared: &Weak<Shared>, errands: mpsc::UnboundedReceiver<Errand>) {
 }
 
 /// Gives each request to the task of its connection. All tasks end with this one.
-async fn serve(shared: &Weak<Shared>, mut errands: mpsc::UnboundedReceiver<Errand>) {
+async fn serve(shared: &Weak<Shared>, mut asks: mpsc::UnboundedReceiver<Box<Ask>>) {
     let mut links = BTreeMap::new();
-    while let Some(errand) = errands.recv().await {
-        match errand {
-            Errand::Ask(ask) => {
-                let link = links.entry((ask.broker, ask.connection)).or_insert_with(|| {
-                    let (asks, receiver) = mpsc::unbounded_channel();
-                    tokio::spawn(carry(Weak::clone(shared), receiver));
-                    asks
-                });
-                let _ = link.send(ask);
-            }
-            Errand::Replicate(leader, at) => {
-                let shared = Weak::clone(shared);
-                tokio::spawn(async move {
-                    tokio::time::sleep_until(at.into()).await;
-                    tell(&shared, |shared, out| {
-                        shared.node.replicate(leader, shared.clock.now(), out);
-                    });
-                });
-            }
-        }
+    while let Some(ask) = asks.recv().await {
+        let link = links.entry((ask.broker, ask.connection)).or_insert_with(|| {
+            let (link, receiver) = mpsc::unbounded_channel();
+            tokio::spawn(carry(Weak::clone(shared), receiver));
+            link
+        });
+        let _ = link.send(ask);
     }
 }
 
@@ -223,6 +200,7 @@ async fn connect((host, port): &(String, u16), ask: &Ask) -> Result<Connection, 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use headwater_types::BrokerId;
 
     #[tokio::test]
     async fn a_request_that_comes_behind_a_newer_one_does_not_take_its_place() {

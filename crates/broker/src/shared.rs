@@ -9,13 +9,13 @@ use crate::interference::Interference;
 use crate::jobs::Jobs;
 use crate::latency::Latencies;
 use crate::mailbox::{Mailbox, Message};
-use crate::peers::{Errand, Peers};
+use crate::peers::Peers;
 use crate::places::Places;
 use crate::repeats::Repeats;
 use headwater_controller::ControllerHandle;
 use headwater_metadata::command::{Command, CommandError, CommandReply};
-use headwater_node::{Effect, Node, Outbox, Pool, Wake};
-use headwater_types::{BrokerId, ErrorCode};
+use headwater_node::{Ask, Asker, Due, Node, Outbox, Pool, Shell, Task, Ticket, Wake};
+use headwater_types::ErrorCode;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -28,14 +28,6 @@ pub(crate) struct Complaint {
     pub kind: &'static str,
     /// With the numbers that the client sent.
     pub reason: String,
-}
-
-/// What the node has asked to be called for.
-enum Due {
-    /// The groups that are kept in a partition.
-    Groups(i32),
-    /// The partitions that a broker leads and this one follows.
-    Replication(BrokerId),
 }
 
 /// One broker's shared parts.
@@ -81,103 +73,17 @@ impl Shared {
     pub fn deliver(self: &Arc<Self>, out: &mut Outbox) {
         // Any number of groups may be due, one after the other.
         while !out.is_empty() {
-            for due in self.dispatch(out) {
-                let now = self.clock.now();
-                match due {
-                    Due::Groups(partition) => self.node.attend(partition, now, out),
-                    Due::Replication(leader) => self.node.replicate(leader, now, out),
+            let mut round = Round { shared: self, wakes: BTreeMap::new(), due: Vec::new() };
+            out.deliver(&mut round);
+            for (worker, messages) in round.wakes {
+                if let Some(mailbox) = self.mailboxes.get(usize::from(worker)) {
+                    mailbox.send(messages);
                 }
             }
-        }
-    }
-
-    /// Hands each effect to the part that carries it out, and wakes each worker once. Returns what the node is
-    /// to do now.
-    fn dispatch(self: &Arc<Self>, out: &mut Outbox) -> Vec<Due> {
-        let mut wakes: BTreeMap<u16, Vec<Message>> = BTreeMap::new();
-        let mut due = Vec::new();
-        for effect in out.drain() {
-            match effect {
-                Effect::Wake(ticket, wake) => {
-                    wakes.entry(ticket.worker.0).or_default().push(Message::Resume(ticket, wake));
-                }
-                Effect::Command { reply_to, command } => {
-                    let shared = Arc::clone(self);
-                    // No request waits for the topics that a client has only asked about.
-                    let asked_about = match &command {
-                        Command::CreateTopics(create) if reply_to.is_none() => {
-                            create.topics.iter().map(|topic| topic.name.clone()).collect()
-                        }
-                        _ => Vec::new(),
-                    };
-                    let reply = move |outcome| match reply_to {
-                        Some(ticket) => {
-                            let resumed = Arc::clone(&shared);
-                            shared
-                                .applier
-                                .then(move || resumed.resume(ticket, Wake::Command(outcome)));
-                        }
-                        None => shared.tell_uncreated(&asked_about, outcome),
-                    };
-                    if let Some(controller) = self.controller.get() {
-                        controller.submit_to_leader(command, Box::new(reply));
-                    }
-                }
-                Effect::AlterPartitions(asked) => {
-                    let shared = Arc::clone(self);
-                    let command = Command::AlterPartition(asked.clone());
-                    // The node takes the locks of partitions for it, as it does for new metadata.
-                    let answer = move |outcome| {
-                        let told = Arc::clone(&shared);
-                        shared.applier.then(move || {
-                            let mut out = Outbox::new();
-                            told.node.partitions_altered(&asked, outcome, &mut out);
-                            told.deliver(&mut out);
-                        });
-                    };
-                    if let Some(controller) = self.controller.get() {
-                        controller.submit_to_leader(command, Box::new(answer));
-                    }
-                }
-                Effect::Job { reply_to, job } => {
-                    let shared = Arc::clone(self);
-                    self.jobs.run(job, move |outcome| {
-                        if let Some(ticket) = reply_to {
-                            shared.resume(ticket, Wake::Job(outcome));
-                        }
-                    });
-                }
-                Effect::Task { pool, task } => {
-                    let shared = Arc::clone(self);
-                    let jobs = match pool {
-                        Pool::Open => &self.opening,
-                        Pool::Background => &self.moving,
-                        Pool::Clean => &self.cleaning,
-                    };
-                    jobs.run_task(task, move |out| shared.deliver(out));
-                }
-                Effect::Attend { partition, at_ms } => match at_ms {
-                    Some(at_ms) if at_ms > self.clock.monotonic_ms() => {
-                        self.appointments.make(partition, at_ms);
-                    }
-                    Some(_) | None => due.push(Due::Groups(partition)),
-                },
-                Effect::Ask(ask) => self.peers.run(self, Errand::Ask(ask)),
-                Effect::Replicate { leader, at_ms } => match at_ms {
-                    Some(at_ms) if at_ms > self.clock.monotonic_ms() => {
-                        let at = self.clock.instant_at(at_ms);
-                        self.peers.run(self, Errand::Replicate(leader, at));
-                    }
-                    Some(_) | None => due.push(Due::Replication(leader)),
-                },
+            for due in round.due {
+                self.node.run_due(due, self.clock.now(), out);
             }
         }
-        for (worker, messages) in wakes {
-            if let Some(mailbox) = self.mailboxes.get(usize::from(worker)) {
-                mailbox.send(messages);
-            }
-        }
-        due
     }
 
     /// A connection was refused, or ended because of what came over it.
@@ -220,10 +126,63 @@ impl Shared {
         // The first reason is the one that counts.
         let _ = self.fatal.set(why);
     }
+}
 
-    fn resume(&self, ticket: headwater_node::Ticket, wake: Wake) {
-        if let Some(mailbox) = self.mailboxes.get(usize::from(ticket.worker.0)) {
-            mailbox.send([Message::Resume(ticket, wake)]);
+/// One delivery of an outbox.
+struct Round<'a> {
+    shared: &'a Arc<Shared>,
+    /// By worker, so that each is woken once.
+    wakes: BTreeMap<u16, Vec<Message>>,
+    /// Work that the node is to do now.
+    due: Vec<Due>,
+}
+
+impl Shell for Round<'_> {
+    fn wake(&mut self, ticket: Ticket, wake: Wake) {
+        self.wakes.entry(ticket.worker.0).or_default().push(Message::Resume(ticket, wake));
+    }
+
+    fn submit(&mut self, command: Command, asker: Option<Asker>) {
+        let shared = Arc::clone(self.shared);
+        // No request waits for the topics that a client has only asked about.
+        let asked_about = match &command {
+            Command::CreateTopics(create) if asker.is_none() => {
+                create.topics.iter().map(|topic| topic.name.clone()).collect()
+            }
+            _ => Vec::new(),
+        };
+        let reply = move |outcome| match asker {
+            Some(asker) => Arc::clone(&shared).applier.then(move || {
+                let mut out = Outbox::new();
+                shared.node.decided(asker, outcome, &mut out);
+                shared.deliver(&mut out);
+            }),
+            None => shared.tell_uncreated(&asked_about, outcome),
+        };
+        if let Some(controller) = self.shared.controller.get() {
+            controller.submit_to_leader(command, Box::new(reply));
         }
+    }
+
+    fn run(&mut self, pool: Option<Pool>, task: Task) {
+        let jobs = match pool {
+            None => &self.shared.jobs,
+            Some(Pool::Open) => &self.shared.opening,
+            Some(Pool::Background) => &self.shared.moving,
+            Some(Pool::Clean) => &self.shared.cleaning,
+        };
+        let shared = Arc::clone(self.shared);
+        jobs.run_task(task, move |out| shared.deliver(out));
+    }
+
+    fn schedule(&mut self, due: Due, at_ms: Option<u64>) {
+        match at_ms.filter(|at_ms| *at_ms > self.shared.clock.monotonic_ms()) {
+            Some(at_ms) => self.shared.appointments.make(due, at_ms),
+            None => self.due.push(due),
+        }
+    }
+
+    fn ask(&mut self, ask: Box<Ask>) {
+        self.shared.peers.send(self.shared, ask);
     }
 }

@@ -51,6 +51,7 @@ mod reply;
 mod request_counts;
 mod scrubbing;
 mod settings;
+mod shell;
 pub mod start;
 pub mod topic_name;
 mod unsynced;
@@ -75,4 +76,5 @@ pub use partition::{
 };
 pub use reply::{Reply, ReplyPart};
 pub use settings::NetworkSettings;
+pub use shell::{Asker, Due, Shell};
 pub use worker::{FrameError, Worker};

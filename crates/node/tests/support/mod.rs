@@ -13,9 +13,9 @@ use headwater_metadata::image::{Delta, Endpoint, Image, Position, SecurityProtoc
 use headwater_node::authorizer::{AllowAll, Authorizer};
 use headwater_node::quorum::{NoQuorum, QuorumSource};
 use headwater_node::{
-    CompactError, ConnectionId, Effect, Folder, FrameError, GroupStatuses, Job, Node, NodeStart,
-    Now, Outbox, PartitionError, Reply, ReplyPart, RequestContext, Task, Wake, Worker, WorkerId,
-    start,
+    Ask, Asker, CompactError, ConnectionId, Due, Folder, FrameError, GroupStatuses, Node,
+    NodeStart, Now, Outbox, PartitionError, Pool, Reply, ReplyPart, RequestContext, Shell, Task,
+    Ticket, Wake, Worker, WorkerId, start,
 };
 use headwater_protocol::Request;
 use headwater_protocol::header::{decode_response, encode_request};
@@ -84,18 +84,16 @@ pub struct Broker {
     ids_drawn: u8,
     /// Whether what was submitted to the disk stays undone.
     disk_held: bool,
-    /// Jobs that nobody waits for and that stay undone, while they are held.
-    jobs_held: Option<Vec<Job>>,
+    /// Jobs that stay undone, while they are held.
+    jobs_held: Option<Vec<Task>>,
     /// Tasks that stay undone, while they are held.
     tasks_held: Option<Vec<Task>>,
-    /// When the groups of a partition are to be attended to.
-    appointments: BTreeSet<(u64, i32)>,
-    /// When to look what there is to fetch from a leader.
-    replications: BTreeSet<(u64, BrokerId)>,
+    /// The work that the node has scheduled.
+    appointments: BTreeSet<(u64, Due)>,
     /// Wishes for in-sync sets that came while the controller did not answer.
     pub in_sync_asked: Vec<AlterPartition>,
     /// Requests for other brokers, which the test answers.
-    pub asks: Vec<headwater_node::Ask>,
+    pub asks: Vec<Ask>,
     folders: u8,
     out: Outbox,
 }
@@ -152,7 +150,6 @@ impl Broker {
             jobs_held: None,
             tasks_held: None,
             appointments: BTreeSet::new(),
-            replications: BTreeSet::new(),
             in_sync_asked: Vec::new(),
             asks: Vec::new(),
             folders: options.folders,
@@ -372,14 +369,14 @@ impl Broker {
         was_there
     }
 
-    /// Keeps jobs that nobody waits for undone, or does them.
+    /// Keeps jobs undone, or does them.
     pub fn hold_jobs(&mut self, hold: bool) {
         let held = self.jobs_held.take().unwrap_or_default();
         if hold {
             self.jobs_held = Some(held);
         } else {
             for job in held {
-                let _ = job();
+                job(&mut self.out);
             }
         }
     }
@@ -541,22 +538,14 @@ impl Broker {
         while let Some(ticket) = self.worker.pop_expired(self.now) {
             self.worker.resume(&self.node, ticket, Wake::Deadline, self.now, &mut self.out);
         }
-        let now_ms = self.now.monotonic_ms;
-        let later = self.appointments.split_off(&(now_ms + 1, i32::MIN));
-        let due = std::mem::replace(&mut self.appointments, later);
-        for (_, partition) in due {
-            self.node.attend(partition, self.now, &mut self.out);
-        }
-        let later = self.replications.split_off(&(now_ms + 1, BrokerId(i32::MIN)));
-        let due = std::mem::replace(&mut self.replications, later);
-        for (_, leader) in due {
-            self.node.replicate(leader, self.now, &mut self.out);
+        for (at_ms, due) in std::mem::take(&mut self.appointments) {
+            self.schedule(due, Some(at_ms));
         }
         self.settle();
     }
 
     /// Another broker answers a request, or cannot be reached.
-    pub fn answered(&mut self, ask: &headwater_node::Ask, answer: Result<FetchResponse, String>) {
+    pub fn answered(&mut self, ask: &Ask, answer: Result<FetchResponse, String>) {
         let (now, out) = (self.now, &mut self.out);
         self.node.answered(ask.broker, ask.connection, ask.number, answer, now, out);
         self.settle();
@@ -614,7 +603,7 @@ impl Broker {
     fn settle(&mut self) {
         loop {
             self.node.end_round(&mut self.out);
-            let effects: Vec<Effect> = self.out.drain().collect();
+            let mut effects = std::mem::take(&mut self.out);
             if effects.is_empty() {
                 if self.begin_waiting() {
                     continue;
@@ -627,64 +616,42 @@ impl Broker {
                     None => return,
                 }
             }
-            for effect in effects {
-                self.carry_out(effect);
+            effects.deliver(self);
+        }
+    }
+}
+
+impl Shell for Broker {
+    fn wake(&mut self, ticket: Ticket, wake: Wake) {
+        self.worker.resume(&self.node, ticket, wake, self.now, &mut self.out);
+    }
+
+    fn submit(&mut self, command: Command, asker: Option<Asker>) {
+        if self.controller_answers {
+            if let (outcome, Some(asker)) = (self.decide(&command), asker) {
+                self.node.decided(asker, outcome, &mut self.out);
             }
+        } else if let Command::AlterPartition(asked) = command {
+            self.in_sync_asked.push(asked);
         }
     }
 
-    fn carry_out(&mut self, effect: Effect) {
-        let (reply_to, wake) = match effect {
-            Effect::Wake(ticket, wake) => (Some(ticket), wake),
-            Effect::Command { .. } if !self.controller_answers => return,
-            Effect::Command { reply_to, command } => {
-                (reply_to, Wake::Command(self.decide(&command)))
-            }
-            Effect::Job { reply_to: None, job } if self.jobs_held.is_some() => {
-                self.jobs_held.get_or_insert_default().push(job);
-                return;
-            }
-            Effect::Job { reply_to, job } => (reply_to, Wake::Job(job())),
-            Effect::Task { task, .. } => {
-                match &mut self.tasks_held {
-                    Some(held) => held.push(task),
-                    None => task(&mut self.out),
-                }
-                return;
-            }
-            Effect::Attend { partition, at_ms: Some(at_ms) } if at_ms > self.now.monotonic_ms => {
-                self.appointments.insert((at_ms, partition));
-                return;
-            }
-            Effect::Attend { partition, .. } => {
-                self.node.attend(partition, self.now, &mut self.out);
-                return;
-            }
-            Effect::AlterPartitions(asked) => {
-                if self.controller_answers {
-                    let outcome = self.decide(&Command::AlterPartition(asked.clone()));
-                    self.node.partitions_altered(&asked, outcome, &mut self.out);
-                } else {
-                    self.in_sync_asked.push(asked);
-                }
-                return;
-            }
-            Effect::Ask(ask) => {
-                self.asks.push(*ask);
-                return;
-            }
-            Effect::Replicate { leader, at_ms: Some(at_ms) } if at_ms > self.now.monotonic_ms => {
-                self.replications.insert((at_ms, leader));
-                return;
-            }
-            Effect::Replicate { leader, .. } => {
-                self.node.replicate(leader, self.now, &mut self.out);
-                return;
-            }
-        };
-        if let Some(ticket) = reply_to {
-            self.worker.resume(&self.node, ticket, wake, self.now, &mut self.out);
+    fn run(&mut self, pool: Option<Pool>, task: Task) {
+        match if pool.is_some() { &mut self.tasks_held } else { &mut self.jobs_held } {
+            Some(held) => held.push(task),
+            None => task(&mut self.out),
         }
+    }
+
+    fn schedule(&mut self, due: Due, at_ms: Option<u64>) {
+        match at_ms.filter(|at_ms| *at_ms > self.now.monotonic_ms) {
+            Some(at_ms) => drop(self.appointments.insert((at_ms, due))),
+            None => self.node.run_due(due, self.now, &mut self.out),
+        }
+    }
+
+    fn ask(&mut self, ask: Box<Ask>) {
+        self.asks.push(*ask);
     }
 }
 

@@ -1,0 +1,137 @@
+//! The one driver of [`Effect`]s.
+//!
+//! The broker, the simulation and the tests each implement [`Shell`]. A shell offers timers, threads and connections. It
+//! need not know which part of the node uses them, so a new timer or command changes no shell.
+
+use crate::ask::Ask;
+use crate::node::Node;
+use crate::outbox::{Effect, JobOutcome, Outbox, Pool, Task, Wake};
+use headwater_metadata::command::{AlterPartition, Command, CommandError, CommandReply};
+use headwater_types::{BrokerId, Now, Ticket};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+
+/// The world around a node.
+pub trait Shell {
+    /// Resumes a request, perhaps of another worker.
+    fn wake(&mut self, ticket: Ticket, wake: Wake);
+
+    /// Hands a command to the active controller. Once the node's metadata includes the decision, the shell gives the
+    /// answer to [`Node::decided`].
+    fn submit(&mut self, command: Command, asker: Option<Asker>);
+
+    /// Runs a task on an I/O thread and delivers its outbox, also after a panic. Without a pool it is a short job.
+    fn run(&mut self, pool: Option<Pool>, task: Task);
+
+    /// Calls [`Node::run_due`] at a time of the monotonic clock. If that has passed or is not given, it calls at once. An
+    /// earlier call does not stand for this one.
+    fn schedule(&mut self, due: Due, at_ms: Option<u64>);
+
+    /// Sends a request to another broker, and gives the answer to [`Node::answered`].
+    fn ask(&mut self, ask: Box<Ask>);
+}
+
+/// Work of the node that no request starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum Due {
+    /// [`Node::attend`] for a partition.
+    Groups(i32),
+    /// [`Node::replicate`] for a leader.
+    Replication(BrokerId),
+}
+
+/// The part of the node that waits for the controller's answer.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum Asker {
+    /// A parked request.
+    Request(Ticket),
+    /// The leaders that have asked for these in-sync sets.
+    InSync(AlterPartition),
+}
+
+impl Outbox {
+    /// Hands all effects to the shell, oldest first.
+    pub fn deliver(&mut self, shell: &mut impl Shell) {
+        for effect in self.drain() {
+            match effect {
+                Effect::Wake(ticket, wake) => shell.wake(ticket, wake),
+                Effect::Command { reply_to, command } => {
+                    shell.submit(command, reply_to.map(Asker::Request))
+                }
+                Effect::AlterPartitions(asked) => {
+                    shell
+                        .submit(Command::AlterPartition(asked.clone()), Some(Asker::InSync(asked)));
+                }
+                Effect::Job { reply_to, job } => {
+                    shell.run(None, Box::new(move |out| run_job(job, reply_to, out)))
+                }
+                Effect::Task { pool, task } => shell.run(Some(pool), task),
+                Effect::Attend { partition, at_ms } => {
+                    shell.schedule(Due::Groups(partition), at_ms)
+                }
+                Effect::Replicate { leader, at_ms } => {
+                    shell.schedule(Due::Replication(leader), at_ms)
+                }
+                Effect::Ask(ask) => shell.ask(ask),
+            }
+        }
+    }
+}
+
+/// The outcome of a job that has panicked. No request expects it, so the client gets an unknown error.
+struct Panicked;
+
+fn run_job(job: impl FnOnce() -> JobOutcome, reply_to: Option<Ticket>, out: &mut Outbox) {
+    let mut reply = |outcome| {
+        if let Some(ticket) = reply_to {
+            out.push(Effect::Wake(ticket, Wake::Job(outcome)));
+        }
+    };
+    match catch_unwind(AssertUnwindSafe(job)) {
+        Ok(outcome) => reply(outcome),
+        Err(panic) => {
+            reply(Box::new(Panicked));
+            resume_unwind(panic);
+        }
+    }
+}
+
+impl Node {
+    /// Does work that the node has scheduled.
+    pub fn run_due(&self, due: Due, now: Now, out: &mut Outbox) {
+        match due {
+            Due::Groups(partition) => self.attend(partition, now, out),
+            Due::Replication(leader) => self.replicate(leader, now, out),
+        }
+    }
+
+    /// The controller has answered a command, or the answer was lost.
+    pub fn decided(
+        &self,
+        asker: Asker,
+        outcome: Result<CommandReply, CommandError>,
+        out: &mut Outbox,
+    ) {
+        match asker {
+            Asker::Request(ticket) => out.push(Effect::Wake(ticket, Wake::Command(outcome))),
+            Asker::InSync(asked) => self.partitions_altered(&asked, outcome, out),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_is_resumed_if_its_job_panics() {
+        let ticket = Ticket { worker: crate::WorkerId(0), place: 0, generation: 0 };
+        let mut out = Outbox::new();
+        let run = || run_job(|| panic!("on purpose"), Some(ticket), &mut out);
+        assert!(catch_unwind(AssertUnwindSafe(run)).is_err());
+        assert!(
+            matches!(out.drain().as_slice(), [Effect::Wake(_, Wake::Job(outcome))] if outcome.is::<Panicked>())
+        );
+    }
+}
