@@ -37,6 +37,10 @@ use parking_lot::Mutex;
 use rpds::RedBlackTreeMapSync;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+/// How long new metadata waits for the lock of a partition.
+const LOCK_PATIENCE: Duration = Duration::from_millis(250);
 
 /// Partitions that a clean stop closes with one sync at most. Each holds a few open files until then.
 const CLOSED_AT_ONCE: usize = 2_000;
@@ -331,22 +335,19 @@ impl Node {
         }
         for change in &delta.topics_changed {
             self.take_up(&change.new, &mut partitions, &mut taking, out);
-            let config = topic_config(&self.server, &image, self.me, &change.new);
-            for (index, partition_image) in change.new.partitions() {
-                let key = TopicPartition { topic: change.new.id, partition: index };
-                if let Some(partition) = partitions.get(&key) {
-                    partition.update(partition_image, Arc::clone(&config), out);
-                }
-            }
         }
-        if broker_configs_changed(delta) {
-            for topic in image.topics() {
-                let config = topic_config(&self.server, &image, self.me, topic);
-                for (index, partition_image) in topic.partitions() {
-                    let key = TopicPartition { topic: topic.id, partition: index };
-                    if let Some(partition) = partitions.get(&key) {
-                        partition.update(partition_image, Arc::clone(&config), out);
-                    }
+        let changed: Vec<_> = match broker_configs_changed(delta) {
+            true => image.topics().collect(),
+            false => delta.topics_changed.iter().map(|change| &change.new).collect(),
+        };
+        let mut patience = LOCK_PATIENCE;
+        for topic in changed {
+            let config = topic_config(&self.server, &image, self.me, topic);
+            for (index, partition_image) in topic.partitions() {
+                if let Some(partition) =
+                    partitions.get(&TopicPartition { topic: topic.id, partition: index })
+                {
+                    partition.update(partition_image, Arc::clone(&config), &mut patience, out);
                 }
             }
         }

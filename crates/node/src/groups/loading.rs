@@ -88,6 +88,9 @@ fn load_error(failure: &ReadFailure) -> LoadError {
     match failure {
         ReadFailure::Partition(
             PartitionError::Opening
+            // The partition may not have applied the metadata yet. If it is led elsewhere, the metadata ends the loading.
+            | PartitionError::NotLeader
+            | PartitionError::UnknownEpoch { .. }
             // Retention or a client took away what was to be read: begin anew.
             | PartitionError::Read(ReadError::OutOfRange { .. }),
         ) => LoadError::Later,
@@ -95,10 +98,7 @@ fn load_error(failure: &ReadFailure) -> LoadError {
             LoadError::Later
         }
         ReadFailure::Partition(
-            PartitionError::NotLeader
-            | PartitionError::Deleted
-            | PartitionError::FencedEpoch { .. }
-            | PartitionError::UnknownEpoch { .. },
+PartitionError::Deleted | PartitionError::FencedEpoch { .. }
         ) => LoadError::NotLeader,
         ReadFailure::Disk(error)
         | ReadFailure::Partition(

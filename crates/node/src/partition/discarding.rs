@@ -42,6 +42,10 @@ pub(super) fn reason_in(image: &PartitionImage, me: BrokerId) -> Option<DiscardR
 
 impl Partition {
     pub(super) fn chore(&self, state: &State) -> Option<Chore> {
+        // The metadata in `state` is old then.
+        if self.deferred.try_lock().is_none_or(|deferred| deferred.is_some()) {
+            return None;
+        }
         let folder = self.folder.load();
         let tell = Chore::TellDirectory(folder.id());
         // Without a leader this log may be the best one that is left.

@@ -17,6 +17,10 @@ use headwater_replication::{Durability, LeaderStart, Role};
 use headwater_types::{BrokerId, EndOffset, Now, Uuid};
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// How long new metadata waits for a lock after another one was held for long.
+const PATIENCE_MIN: Duration = Duration::from_millis(1);
 
 /// A partition between the two steps of a clean stop.
 pub(crate) struct Closing {
@@ -38,14 +42,35 @@ impl Partition {
         std::ptr::eq(Arc::as_ptr(&self.folder.load()), folder)
     }
 
-    /// Leadership or configuration may have changed.
+    /// Leadership or configuration may have changed. If the lock is held for longer than `patience`, a later tick applies the
+    /// change, so that other partitions need not wait. That uses the patience up.
     pub(crate) fn update(
         self: &Arc<Self>,
+        image: &PartitionImage,
+        config: Arc<TopicConfig>,
+        patience: &mut Duration,
+        out: &mut Outbox,
+    ) {
+        let mut deferred = self.deferred.lock();
+        match self.state.try_lock_for(*patience) {
+            Some(mut state) => {
+                *deferred = None;
+                self.apply(&mut state, image, config, out);
+            }
+            None => {
+                *patience = PATIENCE_MIN;
+                *deferred = Some(Box::new((image.clone(), config)));
+            }
+        }
+    }
+
+    fn apply(
+        self: &Arc<Self>,
+        state: &mut State,
         new_image: &PartitionImage,
         new_config: Arc<TopicConfig>,
         out: &mut Outbox,
     ) {
-        let mut state = self.state.lock();
         if !new_config.cleanup_policy.compact {
             state.call_off_compaction();
         }
@@ -85,9 +110,14 @@ impl Partition {
     /// Asks for a sync if `flush.messages` or `flush.ms` want one. `is_listed` says whether the topic is on the list of
     /// [`crate::unsynced`].
     pub(crate) fn tick(self: &Arc<Self>, is_listed: bool, now: Now, out: &mut Outbox) -> Ticked {
-        let Some(mut state) = self.state.try_lock() else {
-            return Ticked { chore: None, is_unsynced: is_listed };
-        };
+        let busy = Ticked { chore: None, is_unsynced: is_listed };
+        let Some(mut deferred) = self.deferred.try_lock() else { return busy };
+        let Some(mut state) = self.state.try_lock() else { return busy };
+        if let Some((image, config)) = deferred.take().map(|boxed| *boxed) {
+            self.apply(&mut state, &image, config, out);
+            self.notify_fetcher();
+        }
+        drop(deferred);
         // A replica that they wait for may have died.
         state.waiters.wake_deleters(out);
         if self.folder.load().has_failed() {

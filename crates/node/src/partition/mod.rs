@@ -216,8 +216,13 @@ pub struct Partition {
     /// Held while a move ends or a log is discarded, and taken before `state`. The deletion of the topic waits for it, because a
     /// new topic of that name would get in the way of their renames.
     move_end: Mutex<()>,
+    /// Metadata that a tick applies, because `state` was held for long when it came.
+    deferred: Mutex<Option<Box<Metadata>>>,
     state: Mutex<State>,
 }
+
+/// A partition's image and its topic's configuration.
+type Metadata = (PartitionImage, Arc<TopicConfig>);
 
 struct State {
     phase: Phase,
@@ -262,6 +267,7 @@ impl Partition {
             producer_id_expiration_ms,
             needs_opening: AtomicBool::new(phase.needs_opening()),
             move_end: Mutex::default(),
+            deferred: Mutex::default(),
             state: Mutex::new(State {
                 phase,
                 task: None,

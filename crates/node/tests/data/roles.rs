@@ -144,3 +144,16 @@ fn metadata_names_a_controller_that_it_lists() {
     broker.command(Command::FenceBroker(BrokerId(2)));
     assert_eq!(told(&mut broker), (-1, vec![]));
 }
+
+#[test]
+fn a_partition_whose_lock_is_held_does_not_delay_the_metadata_of_others() {
+    let mut broker = super::leader::leader(&[]);
+    let held = super::follower::partition(&broker);
+    super::create_on(&mut broker, "u", &[ME.0, 2, 3], &[]);
+    let (view, now, any) = (broker.node.view(), broker.now, headwater_types::LeaderEpoch::NONE);
+    let led = || view.partitions.values().filter(|one| one.ends(any, now).is_ok()).count();
+    held.with_log(any, now, |_| broker.command(Command::FenceBroker(ME))).expect("it leads");
+    assert_eq!(led(), 1);
+    broker.tick();
+    assert_eq!(led(), 0);
+}
