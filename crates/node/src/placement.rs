@@ -60,7 +60,7 @@ impl Folders {
     }
 
     /// The folder for a partition: where it was found (of several the one it was assigned to), else
-    /// the one it was assigned to, else the one that holds the fewest and is not cordoned.
+    /// the one it was assigned to, else the one that holds the fewest and has neither failed nor is cordoned.
     pub fn choose(
         &self,
         key: TopicPartition,
@@ -75,12 +75,10 @@ impl Folders {
         if let Some(folder) = self.all.iter().find(is_assigned) {
             return Some(folder);
         }
-        let counted = || self.all.iter().zip(held.0.iter().copied());
-        let open = counted().filter(|(folder, _)| !self.is_cordoned(folder, settings));
-        // Where all are cordoned the replica is here all the same, and must lie somewhere.
-        let chosen = open
-            .min_by_key(|(_, count)| *count)
-            .or_else(|| counted().min_by_key(|(_, count)| *count));
+        // If no folder is fit, the replica must lie somewhere all the same.
+        let chosen = self.all.iter().zip(&held.0).min_by_key(|(folder, count)| {
+            (folder.has_failed(), self.is_cordoned(folder, settings), **count)
+        });
         chosen.map(|(folder, _)| folder)
     }
 

@@ -12,6 +12,7 @@
 //! * A partition says if the follower's log is damaged, so that the leader sends no consumer there.
 //! * A partition says if the follower works with `durability=fsync`. If only the leader does, the answer says so. Both may
 //!   learn of a change at different times, and the higher durability counts.
+//! * A partition says if the follower's disk is full, so that producers do not wait for it.
 //! * Each partition of the answer carries which tombstones compaction may have removed.
 
 use bytes::Bytes;
@@ -33,6 +34,8 @@ const DURABLE_END_TAG: u32 = 10_000;
 const DAMAGED_TAG: u32 = 10_001;
 /// Tag of a partition whose records count only when they are synced, in a request or in an answer: no bytes.
 const SYNC_TAG: u32 = 10_002;
+/// Tag of a partition whose disk is full: no bytes.
+const FULL_TAG: u32 = 10_003;
 /// Tag of the removed markers in a partition of an answer: their end and their count, each an int64, big endian.
 const REMOVED_MARKERS_TAG: u32 = 10_000;
 
@@ -111,6 +114,16 @@ pub fn set_damaged(partition: &mut FetchPartition) {
 /// Whether the follower's log is damaged.
 pub fn is_damaged(partition: &FetchPartition) -> bool {
     partition.unknown_tagged_fields.get(DAMAGED_TAG).is_some()
+}
+
+/// Tells the leader that the follower's disk is full.
+pub fn set_full(partition: &mut FetchPartition) {
+    partition.unknown_tagged_fields.insert(FULL_TAG, Bytes::new());
+}
+
+/// Whether the follower's disk is full.
+pub fn is_full(partition: &FetchPartition) -> bool {
+    partition.unknown_tagged_fields.get(FULL_TAG).is_some()
 }
 
 /// Tells the leader that only the follower's synced records count.

@@ -47,6 +47,8 @@ pub struct LogPosition {
     pub latest_epoch: LeaderEpoch,
     /// Whether the replica syncs all that it appends. Then only its synced records count, whatever the leader's durability.
     pub syncs: bool,
+    /// Whether its disk has had no room for a while.
+    pub is_full: bool,
     /// Whether some of its records cannot be read.
     pub is_damaged: bool,
 }

@@ -166,6 +166,10 @@ impl InSync {
         self.terms.partition_epoch
     }
 
+    pub fn min(&self) -> usize {
+        self.terms.min
+    }
+
     pub fn confirmed(&self) -> &BTreeSet<BrokerId> {
         &self.confirmed
     }

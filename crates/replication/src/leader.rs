@@ -123,6 +123,7 @@ struct Follower {
     /// It has deleted the records before this offset for good.
     log_start: Offset,
     is_damaged: bool,
+    is_full: bool,
     /// Of the run of the broker that has fetched; `None` if it has not.
     broker_epoch: Option<i64>,
     /// The highest number of its fetches.
@@ -163,7 +164,7 @@ impl Follower {
             at_ms.or(since_ms).is_some_and(|at_ms| now_ms.saturating_sub(at_ms) <= max_ms)
         };
         is_within(self.fetched_ms, max.silence_max_ms)
-            && (has_all || is_within(self.caught_up_ms, max.lag_max_ms))
+            && (has_all || !self.is_full && is_within(self.caught_up_ms, max.lag_max_ms))
     }
 
     /// Whether it is so close to the leader that producers may wait for it until it has joined.
@@ -307,6 +308,7 @@ impl Leader {
         let moved = self.take_report(report, log.syncs);
         if let Some(follower) = self.followers.get_mut(&replica) {
             (follower.log_start, follower.is_damaged) = (log.log_start, log.is_damaged);
+            follower.is_full = log.is_full;
             follower.note_fetch(self.durability, self.own.log, now_ms);
         }
         Ok(Fetched::InStep { moved })
@@ -433,6 +435,20 @@ impl Leader {
         }
         self.advance();
         wish
+    }
+
+    /// The set to ask the controller for if this leader's disk is full: the followers in sync that have room. `None` if they
+    /// are too few to commit.
+    pub fn hand_over(&self) -> Option<InSyncWish> {
+        let with_room = |id: &BrokerId| {
+            Some((*id, self.followers.get(id).filter(|one| !one.is_full)?.broker_epoch?))
+        };
+        let members: Vec<_> = self.in_sync.confirmed().iter().filter_map(with_room).collect();
+        (members.len() >= self.in_sync.min().max(1)).then(|| InSyncWish {
+            leader_epoch: self.epoch,
+            partition_epoch: self.in_sync.partition_epoch(),
+            members,
+        })
     }
 
     /// The controller has answered a wish that named these epochs, or the answer is lost. Gives the new high

@@ -94,7 +94,9 @@ fn check_alteration(
     if !wish.new_isr.iter().all(|(id, _)| replicas.contains(id) && seen.insert(*id)) {
         return Err(ErrorCode::InvalidRequest);
     }
-    if !seen.contains(&broker) {
+    // A leader that leaves the set hands over to the other members.
+    let hands_over = !seen.is_empty() && seen.iter().all(|id| partition.isr.contains(id));
+    if !seen.contains(&broker) && !hands_over {
         return Err(ErrorCode::InvalidRequest);
     }
     if wish.leader_recovering && (wish.new_isr.len() > 1 || !partition.leader_recovering) {
@@ -149,7 +151,9 @@ fn plan_directory(
     transition.set_directory(broker, replica.directory);
     if replica.directory == DirectoryId::LOST && before != DirectoryId::LOST {
         // The broker wants to discard a damaged log, so another replica must be known to have all records.
-        if partition.isr.iter().all(|&id| id == broker) {
+        let can_lead =
+            |id: BrokerId| image.broker(id).is_some_and(|one| partition.is_online_on(one));
+        if !partition.isr.iter().chain(&partition.elr).any(|&id| id != broker && can_lead(id)) {
             return Err(ErrorCode::NotEnoughReplicas);
         }
         transition.lose_log(broker);

@@ -45,6 +45,9 @@ impl Topics {
         if fetch.log.syncs {
             replica_fetch::set_syncs(&mut partition);
         }
+        if fetch.log.is_full {
+            replica_fetch::set_full(&mut partition);
+        }
         if fetch.log.is_damaged {
             replica_fetch::set_damaged(&mut partition);
         }

@@ -135,7 +135,7 @@ impl State {
             Phase::Serving(serving) => serving.log.damage().is_some(),
             _ => self.is_unusable,
         };
-        let PartitionImage { isr, replicas, leader, .. } = &self.image;
+        let PartitionImage { isr, elr, replicas, leader, .. } = &self.image;
         // A follower that producers need stays until another replica has joined. A leader does not, because no replica
         // can copy a damaged log.
         let is_needed = || {
@@ -144,7 +144,7 @@ impl State {
                 && isr.len() < replicas.len()
                 && isr.len() <= terms(&self.image, &self.config).min
         };
-        is_damaged && isr.iter().any(|other| *other != me) && !is_needed()
+        is_damaged && isr.iter().chain(elr).any(|other| *other != me) && !is_needed()
     }
 
     /// Whether there is nothing to discard.

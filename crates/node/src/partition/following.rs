@@ -5,7 +5,7 @@ use super::{Partition, PartitionError, State, epoch_end};
 use crate::facts::{DiscardReason, Fact};
 use crate::outbox::Outbox;
 use crate::replication_throttle::is_listed;
-use headwater_log::{AppendError, FollowError, Log};
+use headwater_log::{AppendError, Log};
 use headwater_protocol::records::ValidBatch;
 use headwater_replication::{
     Durability, FetchAnswer, FollowerFetch, LogPosition, RemovedMarkers, Role, Step,
@@ -163,7 +163,14 @@ impl Partition {
                 }
                 let appended = match batches.is_empty() {
                     true => Ok(()),
-                    false => log.append_fetched(batches, epoch_max, now.wall_ms).map(|_| ()),
+                    false => {
+                        let appended = log
+                            .append_fetched(batches, epoch_max, now.wall_ms)
+                            .map(drop)
+                            .map_err(AppendError::from);
+                        serving.full_disk.note(matches!(appended, Err(AppendError::Full(_))), now);
+                        appended
+                    }
                 };
                 if let Some(high_watermark) = follower.appended(log.log_end()) {
                     waiters.moved(high_watermark, out);
@@ -210,11 +217,10 @@ impl Partition {
 
     fn note_outcome(
         &self,
-        appended: Result<(), FollowError>,
+        appended: Result<(), AppendError>,
         now: Now,
     ) -> Result<(), PartitionError> {
         let folder = self.folder.load();
-        let appended = appended.map_err(AppendError::from);
         match &appended {
             Ok(()) => self.facts.note_room(folder.path(), now),
             Err(AppendError::Full(error)) => self.facts.note_full(error, folder.path(), now),
@@ -267,7 +273,7 @@ fn is_compacted(batches: &[ValidBatch], mut end: EndOffset) -> bool {
 }
 
 fn position_of(
-    Serving { log, durable_start, .. }: &Serving,
+    Serving { log, durable_start, full_disk, .. }: &Serving,
     durability: Durability,
 ) -> LogPosition {
     LogPosition {
@@ -275,6 +281,7 @@ fn position_of(
         log_end: log.log_end(),
         durable_end: log.durable_end(),
         syncs: durability == Durability::Fsync,
+        is_full: full_disk.lasts(),
         is_damaged: log.damage().is_some(),
         latest_epoch: log.latest_epoch().unwrap_or(LeaderEpoch::NONE),
     }

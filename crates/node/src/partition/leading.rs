@@ -118,9 +118,12 @@ impl Partition {
             state.waiters.followers.dequeued(session);
             return Ok(ReplicaNews::Cold);
         }
-        let State { phase, waiters, config, .. } = state;
+        let State { phase, waiters, config, image, .. } = state;
         let news =
             phase.serving().and_then(|serving| self.news_for(serving, config, &wanted, room));
+        if let Err(PartitionError::Read(ReadError::Disk(error))) = &news {
+            self.disk_failed(image, error);
+        }
         if matches!(news, Ok(ReplicaNews::Read { .. }) | Err(_)) {
             waiters.followers.remove(session);
         }
@@ -189,7 +192,10 @@ impl Partition {
             let broker = cluster.broker(id).filter(|_| image.replicas.contains(&id));
             broker.is_some_and(|one| image.is_online_on(one) && (epoch == -1 || epoch == one.epoch))
         };
-        let wish = leader.review_in_sync(now.monotonic_ms, limits, may_join);
+        let mut wish = leader.review_in_sync(now.monotonic_ms, limits, may_join);
+        if wish.is_none() && serving.full_disk.is_acute(now) {
+            wish = leader.hand_over();
+        }
         if leader.high_watermark() > before {
             waiters.moved(leader.high_watermark(), out);
         }

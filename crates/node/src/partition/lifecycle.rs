@@ -210,6 +210,15 @@ impl Partition {
         }
     }
 
+    /// The disk has failed to open or read the log. If other replicas can go on, the folder goes out of service, as in
+    /// Apache Kafka. Otherwise this broker would go on to lead a partition that it cannot serve.
+    pub(super) fn disk_failed(&self, image: &PartitionImage, error: &DiskError) {
+        let has_successor = image.isr.iter().chain(&image.elr).any(|other| *other != self.me);
+        if has_successor && !error.is_full() && !error.is_not_found() {
+            self.folder.load().writing_failed(error);
+        }
+    }
+
     /// Ends the service until the broker restarts.
     pub(super) fn take_offline(&self, state: &mut State, reason: &str, out: &mut Outbox) {
         self.enter(&mut state.phase, Phase::offline(reason));

@@ -11,6 +11,7 @@ mod deleting;
 mod discarding;
 mod durability;
 mod following;
+mod full_disk;
 mod leading;
 mod lifecycle;
 mod moving;
@@ -379,6 +380,7 @@ impl Partition {
         }
         let options = AppendOptions::default();
         let appended = serving.log.append_as_leader(batches, leader.epoch(), now.wall_ms, options);
+        serving.full_disk.note(matches!(appended, Err(AppendError::Full(_))), now);
         match &appended {
             Ok(_) => self.facts.note_room(folder.path(), now),
             Err(AppendError::Full(error)) => {
@@ -510,9 +512,14 @@ impl Partition {
         if let Phase::Serving(serving) = &state.phase {
             self.note_damage(&serving.log);
         }
+        if let Err(PartitionError::Read(ReadError::Disk(error))) = &read {
+            self.disk_failed(&state.image, error);
+        }
         match read {
             // The consumer retries, and another replica leads soon.
-            Err(PartitionError::Read(ReadError::Damaged(_))) if state.asks_for_repair(self.me) => {
+            Err(PartitionError::Read(ReadError::Damaged(_)))
+                if state.asks_for_repair(self.me) && state.image.isr.len() > 1 =>
+            {
                 Err(PartitionError::NotLeader)
             }
             read => read,

@@ -95,7 +95,7 @@ impl Partition {
             }
             Err(error) => {
                 state.is_unusable = matches!(error, OpenError::Damaged { .. });
-                self.unusable(&error)
+                self.unusable(&state, &error)
             }
         };
         self.enter(&mut state.phase, next);
@@ -125,7 +125,10 @@ impl Partition {
                     OpenError::Disk(error) if error.is_full() => {
                         self.facts.note_full(error, folder.path(), now);
                     }
-                    _ => drop(self.enter(&mut state.phase, self.unusable(&error))),
+                    _ => {
+                        let next = self.unusable(state, &error);
+                        self.enter(&mut state.phase, next);
+                    }
                 }
                 Err(error.into())
             }
@@ -143,7 +146,10 @@ impl Partition {
         Phase::Serving(Box::new(Serving::new(log, role)))
     }
 
-    fn unusable(&self, error: &OpenError) -> Phase {
+    fn unusable(&self, state: &State, error: &OpenError) -> Phase {
+        if let OpenError::Disk(error) = error {
+            self.disk_failed(&state.image, error);
+        }
         let problem = error.to_string();
         self.facts.note(Fact::LogUnusable { replica: self.replica(), problem: problem.clone() });
         Phase::offline(&problem)

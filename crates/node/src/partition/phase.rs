@@ -9,6 +9,7 @@
 //! discards its log passes through `Opening` and is closed again.
 //! Only a serving partition has a log, and with it a role and a state of its syncs.
 
+use super::full_disk::FullDisk;
 use super::syncing::SyncState;
 use super::{Ends, PartitionError, Turn};
 use crate::moves::Move;
@@ -64,6 +65,7 @@ pub(super) struct Serving {
     pub log: Log,
     pub role: Role,
     pub sync: SyncState,
+    pub full_disk: FullDisk,
     /// The log starts here or later after a power cut.
     pub durable_start: Offset,
     pub removed_markers: RemovedMarkers,
@@ -78,6 +80,7 @@ impl Serving {
             log,
             role,
             sync: SyncState::default(),
+            full_disk: FullDisk::default(),
         }
     }
 

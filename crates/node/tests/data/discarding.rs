@@ -195,6 +195,66 @@ fn the_last_replica_in_sync_keeps_its_damaged_log() {
     assert_eq!(error_of_consumer(&mut broker), ErrorCode::CorruptMessage.code());
     ticks(&mut broker);
     assert_eq!((image(&broker).leader, discards(&broker)), (Some(ME), vec![]));
+    broker.command(Command::UnfenceBroker(BrokerId(3)));
+    ticks(&mut broker);
+    assert_eq!(image(&broker).leader, Some(BrokerId(3)), "an eligible replica has returned");
+}
+
+#[test]
+fn a_leader_whose_disk_stays_full_hands_over() {
+    for (min_in_sync, expected) in [("2", LEADER), ("3", ME)] {
+        let mut broker = leader(&[("min.insync.replicas", min_in_sync)]);
+        send_record(&mut broker, "a");
+        broker.fill_disk(true);
+        for _ in 0..3 {
+            assert_eq!(image(&broker).leader, Some(ME));
+            fetched(&mut broker, 2, all(1));
+            fetched(&mut broker, 3, all(1));
+            send_record(&mut broker, "b");
+            broker.tick();
+            broker.pass(1_000);
+        }
+        assert_eq!(image(&broker).leader, Some(expected));
+    }
+}
+
+#[test]
+fn a_follower_whose_disk_stays_full_leaves_the_in_sync_set() {
+    let mut full = follower();
+    copy(&mut full, 0..1);
+    full.fill_disk(true);
+    for _ in 0..3 {
+        copy(&mut full, 1..2);
+        full.pass(1_000);
+    }
+    let mut broker = leader(&[]);
+    send_record(&mut broker, "a");
+    send_record(&mut broker, "b");
+    fetched(&mut broker, 2, all(2));
+    let mut request = super::leader::fetch(&broker, 3, all(1));
+    request.topics[0].partitions[0] = asked(&take(&mut full, PeerConnection::Records)).clone();
+    broker.ask(18, &request);
+    broker.tick();
+    broker.tick();
+    assert_eq!(image(&broker).isr, [ME, LEADER]);
+}
+
+#[test]
+fn a_folder_that_cannot_be_read_fails_and_gets_no_new_replica() {
+    let mut broker =
+        Broker::start_with(crate::support::Options { folders: 2, ..Default::default() });
+    broker.register(LEADER, vec![headwater_types::Uuid([200; 16])]);
+    super::create_on(&mut broker, "t", &[ME.0, LEADER.0], &[]);
+    send_record(&mut broker, "a");
+    broker.kill_and_restart();
+    broker.fail_reads(true);
+    assert_eq!(error_of_consumer(&mut broker), ErrorCode::KafkaStorageError.code());
+    broker.fail_reads(false);
+    for name in ["u", "v", "w"] {
+        super::create_on(&mut broker, name, &[ME.0], &[]);
+    }
+    let view = broker.node.view();
+    assert_eq!(view.partitions.values().filter(|one| one.folder().has_failed()).count(), 1);
 }
 
 /// The leader has 100 records, and compaction has removed the one at `offset`.

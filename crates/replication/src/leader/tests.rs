@@ -87,6 +87,7 @@ fn fetch(leader: &mut Leader, replica: BrokerId, end: i64, now_ms: u64) {
     let log = LogPosition {
         log_start: Offset(0),
         syncs: false,
+        is_full: false,
         is_damaged: false,
         log_end: EndOffset(end),
         durable_end: EndOffset(end),

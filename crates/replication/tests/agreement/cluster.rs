@@ -61,6 +61,7 @@ impl Log {
         LogPosition {
             log_start: Default::default(),
             syncs: false,
+            is_full: false,
             is_damaged: false,
             log_end: end(self.records.len()),
             durable_end: end(self.durable),

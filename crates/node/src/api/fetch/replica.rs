@@ -131,6 +131,7 @@ impl Fetch {
             durable_end: replica_fetch::durable_end(named).unwrap_or_default(),
             latest_epoch: LeaderEpoch(named.last_fetched_epoch),
             syncs: replica_fetch::syncs(named),
+            is_full: replica_fetch::is_full(named),
             is_damaged: replica_fetch::is_damaged(named),
         };
         let read = ReplicaRead {
