@@ -249,6 +249,12 @@ pub(crate) async fn join(prepared: &Prepared) -> Result<(), StartError> {
     start::check_directories(&shared.node)?;
     let is_only_broker = shared.node.view().image.brokers().all(|one| one.id == server.node_id);
     let is_alone = is_only_broker && quorum.members().count() == 1;
+    for folder in start::begin_run(&shared.node, *incarnation_id)?.iter().filter(|_| !is_alone) {
+        tracing::warn!(
+            folder = %folder.display(),
+            "this log folder has missed the last run of its broker; its replicas do not lead before they have caught up"
+        );
+    }
     let mut registration = start::registration(&shared.node, endpoints.clone(), *incarnation_id);
     registration.fenced = !is_alone;
     // The same incarnation may register twice, so a lost answer does no harm.

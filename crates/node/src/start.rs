@@ -240,6 +240,26 @@ pub fn policy(server: &ServerConfig) -> Policy {
     }
 }
 
+/// Notes this run in the log folders, and returns those that are copies from before the broker's last run. To be called
+/// with current metadata, before the broker registers in a cluster.
+///
+/// # Errors
+/// A folder cannot be read or written.
+pub fn begin_run(node: &Node, incarnation_id: Uuid) -> Result<Vec<&Path>, FolderError> {
+    let view = node.view();
+    let mut old = Vec::new();
+    for folder in node.folders().iter().filter(|folder| !folder.has_failed()) {
+        let last = view.image.broker(node.me()).filter(|last| last.log_dirs.contains(&folder.id()));
+        if folder
+            .log_folder()
+            .begin_run(incarnation_id, last.map(|last| (last.incarnation_id, last.epoch)))?
+        {
+            old.push(folder.path());
+        }
+    }
+    Ok(old)
+}
+
 /// Names the log folders that may lack records: empty ones, and those without the proof of a clean stop. The broker
 /// must tell the controller after it has registered and before its first heartbeat.
 pub fn lost_directories(node: &Node) -> Option<LoseDirectories> {

@@ -13,6 +13,7 @@ mod checkpoints;
 mod claim;
 mod future;
 mod held;
+mod last_run;
 mod names;
 mod properties;
 mod survey;
@@ -260,7 +261,7 @@ impl LogFolder {
         self.state.lock().meta.directory_id.unwrap_or_default()
     }
 
-    /// Whether it is an empty folder that may have taken the place of a lost one. The cluster must then learn that
+    /// Whether it is an empty folder or an old copy that has taken the place of a lost one. The cluster must then learn that
     /// the replicas in it have lost their records, before one of them is elected.
     pub fn begins_anew(&self) -> bool {
         self.state.lock().meta.begins_anew
@@ -271,9 +272,13 @@ impl LogFolder {
     /// # Errors
     /// When the file cannot be written.
     pub fn note_begun(&self) -> Result<(), FolderError> {
+        self.set_begins_anew(false)
+    }
+
+    fn set_begins_anew(&self, begins_anew: bool) -> Result<(), FolderError> {
         let meta = self.state.lock().meta.clone();
-        if meta.begins_anew {
-            let meta = MetaProperties { begins_anew: false, ..meta };
+        if meta.begins_anew != begins_anew {
+            let meta = MetaProperties { begins_anew, ..meta };
             write_whole_durably(&*self.disk, &self.path.join(META), meta.to_text().as_bytes())?;
             self.state.lock().meta = meta;
         }

@@ -2,7 +2,7 @@
 
 use super::Held;
 use crate::outbox::Outbox;
-use crate::partition::{Cut, Fetched, PartitionError, cut_all};
+use crate::partition::{Cut, Fetched, NotFollowed, cut_all};
 use crate::replica_fetch;
 use headwater_protocol::messages::fetch::PartitionData;
 use headwater_protocol::records::{BatchError, ReceivedBatches, ValidBatch};
@@ -25,7 +25,7 @@ enum FetchError {
     #[error("the leader's answer ends within its first batch")]
     Incomplete,
     #[error(transparent)]
-    Partition(#[from] PartitionError),
+    NotFollowed(#[from] NotFollowed),
 }
 
 /// The leader's answer for one partition, with the position that it answers.

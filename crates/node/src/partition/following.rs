@@ -5,7 +5,7 @@ use super::{Partition, PartitionError, State, epoch_end};
 use crate::facts::{DiscardReason, Fact};
 use crate::outbox::Outbox;
 use crate::replication_throttle::is_listed;
-use headwater_log::{AppendError, Log};
+use headwater_log::{AppendError, ChangeError, Log};
 use headwater_protocol::records::ValidBatch;
 use headwater_replication::{
     Durability, FetchAnswer, FollowerFetch, LogPosition, RemovedMarkers, Role, Step,
@@ -34,6 +34,20 @@ pub(crate) struct Fetched {
     pub removed: RemovedMarkers,
     /// Whether the leader counts only synced records, though this replica's durability is lower.
     pub wants_sync: bool,
+}
+
+/// Why a follower has not carried out its leader's answer.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NotFollowed {
+    #[error(
+        "the leader lacks the committed records from offset {0} on, and this replica has them: stop the leader's \
+         broker, so that another replica takes over"
+    )]
+    LeaderLacksRecords(EndOffset),
+    #[error(transparent)]
+    Partition(#[from] PartitionError),
+    #[error(transparent)]
+    Change(#[from] ChangeError),
 }
 
 /// Logs that are cut with the same syncs at most. Each holds a few open files and its lock meanwhile.
@@ -135,12 +149,13 @@ impl Partition {
         Fetched { answer, batches, removed, wants_sync }: Fetched,
         now: Now,
         out: &mut Outbox,
-    ) -> Result<Option<Cut>, PartitionError> {
+    ) -> Result<Option<Cut>, NotFollowed> {
         let mut state = self.state.lock();
         state.replicated.bytes_in +=
             batches.iter().map(|batch| batch.size_bytes() as u64).sum::<u64>();
         let durability = state.durability();
-        let State { phase, config, waiters, image, discard: None, .. } = &mut *state else {
+        let State { phase, config, waiters, image, distrusted, discard: None, .. } = &mut *state
+        else {
             return Ok(None);
         };
         let serving = phase.serving()?;
@@ -149,6 +164,10 @@ impl Partition {
         let log = &mut serving.log;
         let end_of = |epoch| epoch_end(log, epoch);
         let before = follower.clone();
+        // Such a leader takes this replica out of the in-sync set, which is no reason to give in.
+        let is_complete = *distrusted == Some(fetch.epoch)
+            || image.isr.contains(&self.me)
+            || image.elr.contains(&self.me);
         match follower.answered(fetch, answer, position, end_of) {
             Step::Ignore => {}
             Step::Append { epoch_max, log_start } => {
@@ -189,9 +208,13 @@ impl Partition {
                 self.note_outcome(appended, now)?;
             }
             // Only an unclean election takes committed records back, and it leaves no other replica in sync.
+            Step::Truncate { end } if is_complete && end < before.high_watermark() => {
+                *follower = before;
+                *distrusted = Some(fetch.epoch);
+                return Err(NotFollowed::LeaderLacksRecords(end));
+            }
             Step::Truncate { end }
-                if !image.isr.contains(&self.me)
-                    && !image.elr.contains(&self.me)
+                if !is_complete
                     && (end < log.log_start().as_end()
                         || log.may_be_compacted_behind(end)
                         || config.cleanup_policy.compact && end < before.high_watermark()) =>

@@ -34,7 +34,7 @@ pub(crate) use cleaning::Turn;
 pub use counters::{PartitionCounters, PartitionStatus, ReplicationCounters};
 pub(crate) use discarding::Chore;
 use durability::Listing;
-pub(crate) use following::{Busy, Cut, Fetched, NextFetch, cut_all};
+pub(crate) use following::{Busy, Cut, Fetched, NextFetch, NotFollowed, cut_all};
 use headwater_log::{
     AbortedTransaction, AppendError, AppendOptions, Appended, ChangeError, DiskError, Log,
     OpenError, Read, ReadError, ReadLimit,
@@ -235,6 +235,8 @@ struct State {
     is_unusable: bool,
     /// Whether the replica is in sync because it has caught up with another leader, and not by an election.
     has_caught_up: bool,
+    /// The epoch of a leader that lacks records which this replica knows to be committed.
+    distrusted: Option<LeaderEpoch>,
     listing: Listing,
     image: PartitionImage,
     config: Arc<TopicConfig>,
@@ -275,6 +277,7 @@ impl Partition {
                 discard: discarding::reason_in(&image, me),
                 is_unusable: false,
                 has_caught_up: false,
+                distrusted: None,
                 listing: Listing::default(),
                 image,
                 config,

@@ -100,3 +100,24 @@ fn a_follower_syncs_for_a_leader_with_a_higher_durability() {
     let report = take(&mut broker, PeerConnection::Reports);
     assert_eq!(replica_fetch::durable_end(asked(&report)), Some(EndOffset(1)));
 }
+
+#[test]
+fn a_copy_of_a_folder_from_before_the_last_run_counts_as_lost() {
+    let mut broker = leader(&[]);
+    let run = |broker: &mut Broker, number: u8, registers: bool| {
+        let incarnation = headwater_types::Uuid([number; 16]);
+        let old = start::begin_run(&broker.node, incarnation).expect("written").len();
+        if registers {
+            let registration = start::registration(&broker.node, Vec::new(), incarnation);
+            broker.command(Command::RegisterBroker(registration));
+        }
+        broker.restart(broker.disk.crash(|_| Fate::Lost));
+        old
+    };
+    assert_eq!(run(&mut broker, 10, true), 0);
+    let copy = broker.disk.crash(|_| Fate::Kept);
+    assert_eq!([run(&mut broker, 11, false), run(&mut broker, 12, true)], [0, 0]);
+    broker.restart(copy);
+    assert_eq!(run(&mut broker, 13, false), 1);
+    assert_eq!(start::lost_directories(&broker.node).expect("lost").directories.len(), 1);
+}

@@ -247,3 +247,20 @@ fn the_cuts_of_one_answer_share_their_syncs_and_survive_a_power_cut() {
     let ends = view.partitions.values().map(|one| one.status().ends.map(|ends| ends.log_end));
     assert_eq!(ends.collect::<Vec<_>>(), [Some(EndOffset(1)); 100]);
 }
+
+#[test]
+fn a_follower_in_sync_cuts_no_committed_record() {
+    let mut broker = follower();
+    let (ask, data) =
+        (take(&mut broker, PeerConnection::Records), records(placed(&broker, "a", 0, 0), 1));
+    answer(&mut broker, &ask, data);
+    for _ in 0..2 {
+        let ask = take(&mut broker, PeerConnection::Records);
+        let diverging_epoch =
+            EpochEndOffset { epoch: 0, end_offset: 0, ..EpochEndOffset::default() };
+        answer(&mut broker, &ask, PartitionData { diverging_epoch, ..quiet() });
+        assert_eq!(ends(&broker), (1, 1));
+        super::discarding::set_in_sync(&mut broker, &[LEADER]);
+        broker.pass(1_000);
+    }
+}

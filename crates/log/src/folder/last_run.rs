@@ -1,0 +1,50 @@
+//! `.headwater-run`: names the last run of the broker that has used this folder, so that a copy from before is noticed.
+//!
+//! The line has the run's incarnation id and the epoch of the registration before it. A run writes it before it registers,
+//! so the cluster knows one of both whenever the broker crashes.
+
+use super::{FolderError, LogFolder, SMALL_FILE_BYTES_MAX};
+use crate::disk::{DiskTask, read_whole, write_whole_durably};
+use headwater_types::Uuid;
+
+const FILE: &str = ".headwater-run";
+
+impl LogFolder {
+    /// Notes a run that is about to register. `known` is the incarnation id and the epoch of the last registration, if it
+    /// names this folder. If the folder has missed that run, it [begins anew](Self::begins_anew) and the result is true.
+    ///
+    /// # Errors
+    /// A file cannot be read or written.
+    pub fn begin_run(
+        &self,
+        incarnation: Uuid,
+        known: Option<(Uuid, i64)>,
+    ) -> Result<bool, FolderError> {
+        let path = self.path.join(FILE);
+        let noted =
+            read_whole(&*self.disk, &path, SMALL_FILE_BYTES_MAX)?.and_then(|bytes| parse(&bytes));
+        let is_old = noted
+            .zip(known)
+            .is_some_and(|((run, before), (last, epoch))| run != last && before < epoch);
+        if is_old {
+            self.set_begins_anew(true)?;
+        }
+        let line = format!("{incarnation} {}\n", known.map_or(-1, |(_, epoch)| epoch));
+        match write_whole_durably(&*self.disk, &path, line.as_bytes()) {
+            // A broker must start on a full disk. The old line would make this folder look like a copy.
+            Err(error) if error.is_full() && !error.is_of_sync() => {
+                if noted.is_some() {
+                    self.disk.run(&DiskTask::Unlink(path))?;
+                    self.disk.run(&DiskTask::SyncFolder(self.path.clone()))?;
+                }
+            }
+            written => written?,
+        }
+        Ok(is_old)
+    }
+}
+
+fn parse(bytes: &[u8]) -> Option<(Uuid, i64)> {
+    let (incarnation, epoch) = str::from_utf8(bytes).ok()?.trim().split_once(' ')?;
+    Some((incarnation.parse().ok()?, epoch.parse().ok()?))
+}
