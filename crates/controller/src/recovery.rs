@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// How far the term, the metadata offset and all leader, partition and broker epochs jump.
-pub const EPOCH_JUMP: i32 = 1_000_000;
+pub const EPOCH_JUMP: i32 = headwater_metadata::limits::RECOVERY_EPOCH_JUMP;
 
 /// How far producer ids jump.
 pub const PRODUCER_ID_JUMP: i64 = 1_000_000_000_000;

@@ -3,6 +3,9 @@
 //! A command beyond one of them is answered with an error that names it; nothing grows until
 //! memory ends.
 
+/// How far the recovery of a quorum lets all epochs jump.
+pub const RECOVERY_EPOCH_JUMP: i32 = 1_000_000;
+
 /// Records that one command may emit. Kafka's bound for one user operation; keeps an entry of the
 /// metadata log, which is written and applied as a whole, at a few MiB.
 pub const RECORDS_PER_COMMAND_MAX: usize = 10_000;

@@ -32,6 +32,7 @@ use headwater_log::{
 };
 use headwater_metadata::config::{BrokerConfig, ServerConfig, TopicConfig};
 use headwater_metadata::image::{ConfigResourceKind, Configs, Delta, Image, TopicImage};
+use headwater_metadata::limits::RECOVERY_EPOCH_JUMP;
 use headwater_types::{BrokerId, DirectoryId, Now, PartitionIndex, TopicId, TopicPartition, Uuid};
 use parking_lot::Mutex;
 use rpds::RedBlackTreeMapSync;
@@ -329,12 +330,16 @@ impl Node {
             image: &image,
             settings: &settings,
             held: self.folders.held(partitions.values()),
+            has_just_registered: self.is_registered(&image) && !self.is_registered(&old.image),
         };
         for topic in &delta.topics_created {
             self.take_up(topic, &mut partitions, &mut taking, out);
         }
         for change in &delta.topics_changed {
             self.take_up(&change.new, &mut partitions, &mut taking, out);
+        }
+        if taking.has_just_registered {
+            image.topics().for_each(|topic| self.take_up(topic, &mut partitions, &mut taking, out));
         }
         let changed: Vec<_> = match broker_configs_changed(delta) {
             true => image.topics().collect(),
@@ -387,7 +392,14 @@ impl Node {
         let config = topic_config(&self.server, taking.image, self.me, topic);
         for (index, partition_image) in topic.partitions() {
             let key = TopicPartition { topic: topic.id, partition: index };
-            if !partition_image.replicas.contains(&self.me) || partitions.contains_key(&key) {
+            // A replica that was assigned away while the broker was down is taken up to be discarded. Recovered metadata
+            // proves nothing, because it may be older than the replica.
+            let is_left_over = taking.has_just_registered
+                && partition_image.leader_epoch.0 < RECOVERY_EPOCH_JUMP
+                && self.was_found(key);
+            if !(partition_image.replicas.contains(&self.me) || is_left_over)
+                || partitions.contains_key(&key)
+            {
                 continue;
             }
             let assigned = partition_image.directory_of(self.me).unwrap_or(DirectoryId::ZERO);
@@ -649,6 +661,8 @@ struct TakingUp<'a> {
     image: &'a Image,
     settings: &'a BrokerConfig,
     held: Held,
+    /// Whether this is the first image that knows this run of the broker.
+    has_just_registered: bool,
 }
 
 /// Bytes a second that moves may take, if that is limited.

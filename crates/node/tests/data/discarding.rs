@@ -11,7 +11,9 @@ use headwater_log::{Disk, Fate};
 use headwater_metadata::command::{
     AlterPartition, Command, PartitionAlteration, ReassignPartitions, Reassignment,
 };
-use headwater_metadata::image::PartitionImage;
+use headwater_metadata::image::{Image, ImageBuilder, PartitionImage};
+use headwater_metadata::limits::RECOVERY_EPOCH_JUMP;
+use headwater_metadata::record::Kind;
 use headwater_node::replica_fetch::{removed_markers, set_removed_markers};
 use headwater_node::{DiscardReason, Fact, Outbox, PeerConnection};
 use headwater_protocol::messages::fetch::{EpochEndOffset, PartitionData};
@@ -123,10 +125,28 @@ fn a_replica_that_comes_back_before_its_removal_keeps_its_log() {
 }
 
 #[test]
-fn a_replica_whose_removal_the_broker_has_not_seen_is_kept_and_listed() {
+fn a_replica_that_was_assigned_away_while_its_broker_was_down_is_removed() {
     let mut broker = follower();
     copy(&mut broker, 0..1);
     broker.commit(&reassignment(&[LEADER])).expect("decided");
+    broker.kill_and_restart();
+    ticks(&mut broker);
+    assert_eq!(discards(&broker), [DiscardReason::Reassigned]);
+}
+
+#[test]
+fn a_replica_that_recovered_metadata_does_not_assign_is_kept_and_listed() {
+    let mut broker = follower();
+    copy(&mut broker, 0..1);
+    broker.commit(&reassignment(&[LEADER])).expect("decided");
+    let mut recovered = ImageBuilder::new(&Image::default());
+    for mut record in broker.image.to_records() {
+        if let Some(Kind::Partition(partition)) = &mut record.kind {
+            partition.leader_epoch += RECOVERY_EPOCH_JUMP;
+        }
+        recovered.apply(&record).expect("sound");
+    }
+    broker.image = recovered.finish(broker.image.position());
     broker.kill_and_restart();
     ticks(&mut broker);
     for _ in 0..2 {
