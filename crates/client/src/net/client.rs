@@ -5,6 +5,7 @@
 //! first, and again when none of those can be reached.
 
 use super::connection::Connection;
+use super::environment;
 use super::transport::{TcpTransport, Transport};
 use crate::calls::{self, Brokers, Peer};
 use crate::core::{
@@ -15,7 +16,6 @@ use headwater_protocol::Request;
 use headwater_types::BrokerId;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -73,7 +73,7 @@ impl Client {
 
     /// A client over connections that come about otherwise.
     pub fn with_transport(config: ClientConfig, transport: Box<dyn Transport>) -> Self {
-        let seed = config.seed.unwrap_or_else(|| RandomState::new().build_hasher().finish());
+        let seed = config.seed.unwrap_or_else(environment::seed);
         let common = Common {
             config,
             transport,

@@ -390,6 +390,8 @@ async fn carry(shared: Arc<Shared>, mut reader: Box<dyn AsyncRead + Send + Unpin
     let mut last = LastRites { shared, ready: Some(ready) };
     let shared = Arc::clone(&last.shared);
     let error = tokio::select! {
+        // Reading cannot starve the others, because a broker only answers requests that were written.
+        biased;
         error = read(&shared, &mut reader, &mut last.ready) => error,
         error = write(&shared) => error,
         error = watch_time(&shared) => error,
@@ -547,6 +549,7 @@ async fn watch_time(shared: &Shared) -> ConnectionError {
             shared.timer.notified().await;
         } else {
             tokio::select! {
+                biased;
                 () = tokio::time::sleep_until(shared.at(due_ms)) => {}
                 () = shared.timer.notified() => {}
             }

@@ -7,6 +7,9 @@ mod admin;
 mod blocking;
 mod client;
 mod connection;
+// Only the other crates of Headwater use it.
+#[doc(hidden)]
+pub mod environment;
 mod own_runtime;
 mod transport;
 

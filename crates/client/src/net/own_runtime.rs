@@ -1,5 +1,6 @@
 //! What clients stand on whose methods block: a runtime that the program does not see.
 
+use super::environment;
 use crate::core::ConfigError;
 use std::future::Future;
 use tokio::runtime::{Builder, EnterGuard, Handle, Runtime};
@@ -18,8 +19,13 @@ impl OwnRuntime {
     /// Starts the thread.
     ///
     /// # Errors
-    /// The system gives none.
+    /// The system gives none, or the program is simulated.
     pub fn start(thread_name: &str) -> Result<Self, ConfigError> {
+        if environment::simulated().is_some() {
+            // The new thread would use the real network.
+            let reason = "a simulated program must use the async clients".to_owned();
+            return Err(ConfigError::NoThread { reason });
+        }
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
             .thread_name(thread_name)

@@ -1,5 +1,6 @@
 //! How a connection comes about: the seam for TLS, and for tests without a network.
 
+use super::environment;
 use crate::core::Address;
 use socket2::{SockRef, TcpKeepalive};
 use std::future::Future;
@@ -10,7 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
 
 /// After so long without a word the other end is asked whether it is there,
-const KEEPALIVE: Duration = Duration::from_secs(60);
+pub const KEEPALIVE: Duration = Duration::from_secs(60);
 /// and again, while it does not answer.
 const KEEPALIVE_AGAIN: Duration = Duration::from_secs(10);
 
@@ -31,13 +32,16 @@ pub trait Transport: Send + Sync + 'static {
     fn connect<'a>(&'a self, address: &'a Address, timeout: Duration) -> ConnectFuture<'a>;
 }
 
-/// Plain TCP.
+/// Plain TCP. In a program that `headwater-simulation` runs, it leads to the simulated brokers.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TcpTransport;
 
 impl Transport for TcpTransport {
     fn connect<'a>(&'a self, address: &'a Address, timeout: Duration) -> ConnectFuture<'a> {
-        Box::pin(connect_tcp(address, timeout))
+        match environment::simulated() {
+            Some(network) => Box::pin(async move { network.connect(address, timeout).await }),
+            None => Box::pin(connect_tcp(address, timeout)),
+        }
     }
 }
 

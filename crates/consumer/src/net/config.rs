@@ -6,7 +6,6 @@ use crate::core::{
 };
 use headwater_client::{AddressError, ClientConfig, ConfigError, parse_bootstrap};
 use headwater_protocol::wire::Str;
-use std::hash::{BuildHasher, Hasher, RandomState};
 use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -255,11 +254,6 @@ impl ConsumerConfig {
             return wrong("heartbeat.interval.ms", &value, "less than session.timeout.ms");
         }
         Ok(())
-    }
-
-    /// A seed that no other consumer has.
-    pub(super) fn random_seed() -> u64 {
-        RandomState::new().build_hasher().finish().max(1)
     }
 }
 

@@ -11,12 +11,11 @@ use crate::core::{
     Batch, CommittedOffset, ConsumerError, Isolation, Next, Pattern, Rebalance, Record, Settings,
     StartAt, TopicPartition, Topics,
 };
-use headwater_client::{Client, ConfigError};
+use headwater_client::{Client, ConfigError, environment};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::{SystemTime, UNIX_EPOCH};
 use tokio::runtime::Handle;
 use tracing::Instrument;
 
@@ -82,10 +81,10 @@ impl Consumer {
 
     fn start_on(client: Client, mut settings: Settings, callbacks: Callbacks) -> Self {
         if settings.seed == 0 {
-            settings.seed = ConsumerConfig::random_seed();
+            settings.seed = environment::seed().max(1);
         }
         if settings.began_ms == 0 {
-            let today = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+            let today = environment::wall_time();
             let today_ms = i64::try_from(today.as_millis()).unwrap_or(i64::MAX);
             settings.began_ms = today_ms.saturating_sub_unsigned(client.now_ms());
         }

@@ -207,6 +207,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
             give_way(false).await;
         }
         let outcome = tokio::select! {
+            // No branch starves, because the core is polled after each of them.
+            biased;
             outcome = poll_fn(|cx| under_way.poll_next(cx)) => Some(outcome),
             () = shared.changed.notified() => None,
             () = tokio::time::sleep_until(client.at(until_ms)) => None,

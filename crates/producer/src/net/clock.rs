@@ -1,7 +1,7 @@
 //! The wall clock, for whoever asks it for every record: asking the system costs as much as all else
 //! that a small record needs, and mostly it is still the same millisecond.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use headwater_client::environment;
 
 const MS_NS: u32 = 1_000_000;
 
@@ -22,7 +22,8 @@ pub(super) struct WallClock {
 
 impl WallClock {
     pub fn new() -> Self {
-        Self { counter: steady_counter(), now_ms: 0, asked: 0, ticks: 0 }
+        let counter = if environment::simulated().is_some() { None } else { steady_counter() };
+        Self { counter, now_ms: 0, asked: 0, ticks: 0 }
     }
 
     pub fn now_ms(&mut self) -> i64 {
@@ -32,7 +33,7 @@ impl WallClock {
         {
             return self.now_ms;
         }
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let now = environment::wall_time();
         self.now_ms = i64::try_from(now.as_millis()).unwrap_or(i64::MAX);
         if let Some(count) = count {
             self.asked = count;
@@ -59,6 +60,7 @@ fn steady_counter() -> Option<fn() -> u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::time::{SystemTime, UNIX_EPOCH};
 
     fn system_ms() -> i64 {
         SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis().try_into().unwrap()

@@ -6,9 +6,10 @@ use super::shared::{Shared, Threads};
 use crate::core::{self, Draft, ProduceError, ProducerConfig, Record, Refused};
 use headwater_client::core::{ConfigError, ConnectionConfig};
 use headwater_client::metrics::Metrics;
-use headwater_client::{Client, ClientConfig, TcpTransport, Transport, parse_bootstrap};
+use headwater_client::{
+    Client, ClientConfig, TcpTransport, Transport, environment, parse_bootstrap,
+};
 use headwater_protocol::wire::Str;
-use std::hash::{BuildHasher, Hasher, RandomState};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -91,7 +92,7 @@ impl Producer {
         config.check()?;
         let runtime = Handle::try_current().map_err(|_| ConfigError::NoRuntime)?;
         let bootstrap = parse_bootstrap(&config.bootstrap_servers)?;
-        let seed = config.seed.unwrap_or_else(|| RandomState::new().build_hasher().finish());
+        let seed = config.seed.unwrap_or_else(environment::seed);
         let client = ClientConfig {
             connection: ConnectionConfig {
                 client_id: Some(Str::from(config.client_id.as_str())),

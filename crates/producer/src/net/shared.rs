@@ -334,6 +334,7 @@ async fn keep_time(rites: LastRites) {
         // A far time is as good as none, and must not overflow.
         let wait = Duration::from_millis(next_ms.min(u64::from(u32::MAX) * 1_000));
         tokio::select! {
+            biased;
             () = tokio::time::sleep_until(shared.started + wait) => {}
             () = shared.earlier.notified() => {}
         }

@@ -1,0 +1,67 @@
+//! The one place where the clients' shells get their network, wall clock and seeds.
+//!
+//! They come from the system, unless a simulator has entered an [`Environment`] on the current thread. So a program
+//! needs no switch to be simulated. Timers need no seam, because tokio can pause its own clock.
+//!
+//! The shells must have no other source of chance. In particular each of their `select!`s is `biased`.
+
+pub use super::transport::KEEPALIVE;
+use super::transport::Transport;
+use std::cell::RefCell;
+use std::hash::{BuildHasher, Hasher, RandomState};
+use std::marker::PhantomData;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// A simulator's replacement for the system. Its transport takes the place of TCP.
+pub trait Environment: Transport {
+    /// The time since 1970.
+    fn wall_time(&self) -> Duration;
+
+    /// A new seed for each call.
+    fn seed(&self) -> u64;
+}
+
+thread_local! {
+    static CURRENT: RefCell<Option<Arc<dyn Environment>>> = const { RefCell::new(None) };
+}
+
+/// Restores the thread's former environment when it is dropped.
+#[must_use = "the environment ends with this guard"]
+pub struct Entered {
+    former: Option<Arc<dyn Environment>>,
+    stays_on_its_thread: PhantomData<*const ()>,
+}
+
+impl Drop for Entered {
+    fn drop(&mut self) {
+        CURRENT.set(self.former.take());
+    }
+}
+
+/// Clients on this thread use `environment` until the guard is dropped.
+pub fn enter(environment: Arc<dyn Environment>) -> Entered {
+    Entered { former: CURRENT.replace(Some(environment)), stays_on_its_thread: PhantomData }
+}
+
+/// The environment that this thread has entered.
+pub fn simulated() -> Option<Arc<dyn Environment>> {
+    // The destructor of another thread-local value may use a client after this one is gone.
+    CURRENT.try_with(|current| current.borrow().clone()).ok().flatten()
+}
+
+/// The time since 1970.
+pub fn wall_time() -> Duration {
+    match simulated() {
+        Some(environment) => environment.wall_time(),
+        None => SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default(),
+    }
+}
+
+/// A seed that no other client has.
+pub fn seed() -> u64 {
+    match simulated() {
+        Some(environment) => environment.seed(),
+        None => RandomState::new().build_hasher().finish(),
+    }
+}
