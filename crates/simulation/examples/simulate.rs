@@ -20,6 +20,7 @@ simulate [OPTIONS]
   --minutes M  begin no run after so many minutes
   --twice      run each seed twice: the event hashes must be equal
   --hashes     print each seed's hash
+  --expect H   the hash that a single seed had: another one means that the seed comes from other sources
   --shrink     leave out the machines, faults and clients that a failing seed does not need
   --trace      print every event (of a single seed)
   --machine N  with --trace: leave out the events of other machines (the first is 0)
@@ -40,6 +41,7 @@ struct Options {
     seeds: u64,
     from: u64,
     minutes: Option<u64>,
+    expect: Option<u64>,
     twice: bool,
     hashes: bool,
     shrink: bool,
@@ -66,6 +68,7 @@ fn options() -> Result<Options, String> {
         seeds: 100,
         from: 0,
         minutes: None,
+        expect: None,
         twice: false,
         hashes: false,
         shrink: false,
@@ -91,12 +94,19 @@ fn options() -> Result<Options, String> {
             "--seeds" => options.seeds = number()?,
             "--from" => options.from = number()?,
             "--minutes" => options.minutes = Some(number()?),
+            "--expect" => {
+                let hash = words.next().and_then(|hash| u64::from_str_radix(&hash, 16).ok());
+                options.expect = Some(hash.ok_or("--expect needs a hexadecimal hash")?);
+            }
             "--twice" => options.twice = true,
             "--hashes" => options.hashes = true,
             "--shrink" => options.shrink = true,
             "--trace" => options.trace = true,
             other => return Err(format!("{other} is not known")),
         }
+    }
+    if options.expect.is_some() && options.seeds != 1 {
+        return Err("--expect needs --seeds 1".to_owned());
     }
     Ok(options)
 }
@@ -130,6 +140,9 @@ fn run(options: &Options) -> ExitCode {
         if options.hashes {
             println!("seed {seed} hash {:016x} events {}", outcome.hash, outcome.events);
         }
+        if options.expect.is_some_and(|hash| hash != outcome.hash) {
+            eprintln!("seed {seed} comes from other sources: this is not the recorded run");
+        }
         if options.twice {
             let (again, _) = Simulation::new(plan.clone(), Trace::default()).run();
             if again.hash != outcome.hash {
@@ -162,6 +175,7 @@ fn tell(outcome: &Outcome, machines: usize, options: &Options) {
         options.calm.then(|| "--calm".to_owned()),
         (options.part > 1).then(|| format!("--part {}", options.part)),
         (!options.without.is_empty()).then(|| format!("--without {}", options.without)),
+        Some(format!("--expect {:016x}", outcome.hash)),
     ];
     let words = words.into_iter().flatten().collect::<Vec<_>>().join(" ");
     let seed = outcome.seed;

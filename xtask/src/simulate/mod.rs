@@ -29,6 +29,7 @@ cargo xtask simulate [OPTIONS]
   --minutes M     begin no run after so many minutes
   --jobs J        processes among which the seeds are divided (default: as many as cores)
   --twice         run each seed twice: the hashes of all that happened must be equal
+  --expect HASH   the hash that a single seed had: another one means that the seed comes from other sources
   --shrink        leave out the machines, faults and clients that a failing seed does not need
   --trace         print every event (of a single seed)
   --machine N     with --trace: leave out the events of other machines (the first is 0)
@@ -81,7 +82,7 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     let handed_on = ["--twice", "--shrink", "--trace", "--calm"];
     let words = handed_on.into_iter().filter(|word| arguments.flag(word));
     let mut words: Vec<String> = words.map(str::to_owned).collect();
-    for name in ["--machines", "--machine", "--part", "--without"] {
+    for name in ["--machines", "--machine", "--part", "--without", "--expect"] {
         if let Some(value) = arguments.value(name)? {
             words.extend([name.to_owned(), value]);
         }
