@@ -73,6 +73,27 @@ pub trait Operation: Sized + Send + Sync + 'static {
     }
 }
 
+/// The part of an [`Operation`] that is the same for all calls about one thing: its destination, and its name in errors.
+macro_rules! single_key {
+    ($destination:ident, |$call:pat_param| $subject:expr) => {
+        type Key = ();
+
+        fn keys(&self) -> Vec<()> {
+            vec![()]
+        }
+
+        fn subject(&self, (): &()) -> $crate::core::Subject {
+            let $call = self;
+            $subject
+        }
+
+        fn destination(&self, (): &()) -> $crate::core::Destination {
+            $crate::core::Destination::$destination
+        }
+    };
+}
+pub(crate) use single_key;
+
 /// The outcome of a key: `value`, unless `code` is an error.
 pub(crate) fn answer<O: Operation>(
     operation: &O,

@@ -40,13 +40,32 @@ impl Transport for TcpTransport {
     fn connect<'a>(&'a self, address: &'a Address, timeout: Duration) -> ConnectFuture<'a> {
         match environment::simulated() {
             Some(network) => Box::pin(async move { network.connect(address, timeout).await }),
-            None => Box::pin(connect_tcp(address, timeout)),
+            None => Box::pin(connect_tcp(address, timeout, None)),
         }
     }
 }
 
+impl TcpTransport {
+    /// Plain TCP with a receive buffer of so many bytes. With `None` the system tunes the buffer.
+    pub fn with_receive_buffer(bytes: Option<usize>) -> impl Transport {
+        WithReceiveBuffer(bytes)
+    }
+}
+
+struct WithReceiveBuffer(Option<usize>);
+
+impl Transport for WithReceiveBuffer {
+    fn connect<'a>(&'a self, address: &'a Address, timeout: Duration) -> ConnectFuture<'a> {
+        Box::pin(connect_tcp(address, timeout, self.0))
+    }
+}
+
 /// Tries every address that the name stands for, in the resolver's order (KIP-602).
-async fn connect_tcp(address: &Address, timeout: Duration) -> io::Result<Streams> {
+async fn connect_tcp(
+    address: &Address,
+    timeout: Duration,
+    receive_bytes: Option<usize>,
+) -> io::Result<Streams> {
     let named = (address.host.as_str(), address.port);
     let found = tokio::time::timeout(timeout, lookup_host(named))
         .await
@@ -55,9 +74,7 @@ async fn connect_tcp(address: &Address, timeout: Duration) -> io::Result<Streams
     for candidate in found {
         match tokio::time::timeout(timeout, TcpStream::connect(candidate)).await {
             Ok(Ok(stream)) => {
-                // Requests are small and wait for answers: sending them late helps nobody.
-                stream.set_nodelay(true)?;
-                keep_alive(&stream)?;
+                prepare(&stream, receive_bytes)?;
                 let (reader, writer) = stream.into_split();
                 return Ok(Streams { reader: Box::new(reader), writer: Box::new(writer) });
             }
@@ -80,6 +97,15 @@ async fn connect_tcp(address: &Address, timeout: Duration) -> io::Result<Streams
     Err(io::Error::other(text))
 }
 
+fn prepare(stream: &TcpStream, receive_bytes: Option<usize>) -> io::Result<()> {
+    // Requests are small and wait for answers: sending them late helps nobody.
+    stream.set_nodelay(true)?;
+    if let Some(bytes) = receive_bytes {
+        SockRef::from(stream).set_recv_buffer_size(bytes)?;
+    }
+    keep_alive(stream)
+}
+
 /// Firewalls forget connections that are silent for a few minutes, and tell nobody: the next request
 /// would wait for its timeout.
 fn keep_alive(stream: &TcpStream) -> io::Result<()> {
@@ -96,10 +122,12 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_silent_connection_is_kept_alive() {
+    async fn a_connection_is_kept_alive_and_gets_its_buffer() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        keep_alive(&stream).unwrap();
+        prepare(&stream, Some(5_000)).unwrap();
+        // Linux doubles the size.
+        assert!(matches!(SockRef::from(&stream).recv_buffer_size().unwrap(), 5_000 | 10_000));
         assert!(SockRef::from(&stream).keepalive().unwrap());
     }
 }

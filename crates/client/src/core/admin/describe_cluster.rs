@@ -1,7 +1,7 @@
 //! DescribeCluster, or Metadata where the broker is older.
 
-use crate::core::operation::{Answers, Operation, answer};
-use crate::core::{Destination, MetadataRequestFor, Subject, metadata_request};
+use crate::core::operation::{Answers, Operation, answer, single_key};
+use crate::core::{MetadataRequestFor, Subject, metadata_request};
 use headwater_protocol::messages::describe_cluster::{
     DescribeClusterRequest, DescribeClusterResponse,
 };
@@ -45,21 +45,10 @@ pub struct DescribeCluster {
 }
 
 impl Operation for DescribeCluster {
-    type Key = ();
     type Value = ClusterDescription;
     type Request = DescribeClusterRequest;
 
-    fn keys(&self) -> Vec<()> {
-        vec![()]
-    }
-
-    fn subject(&self, (): &()) -> Subject {
-        Subject::Cluster
-    }
-
-    fn destination(&self, (): &()) -> Destination {
-        Destination::AnyBroker
-    }
+    single_key!(AnyBroker, |_| Subject::Cluster);
 
     fn request(&self, _keys: &[()], version: i16) -> Result<DescribeClusterRequest, &'static str> {
         Ok(DescribeClusterRequest {
@@ -101,21 +90,10 @@ impl Operation for DescribeCluster {
 pub struct DescribeClusterByMetadata;
 
 impl Operation for DescribeClusterByMetadata {
-    type Key = ();
     type Value = ClusterDescription;
     type Request = MetadataRequest;
 
-    fn keys(&self) -> Vec<()> {
-        vec![()]
-    }
-
-    fn subject(&self, (): &()) -> Subject {
-        Subject::Cluster
-    }
-
-    fn destination(&self, (): &()) -> Destination {
-        Destination::AnyBroker
-    }
+    single_key!(AnyBroker, |_| Subject::Cluster);
 
     fn request(&self, _keys: &[()], version: i16) -> Result<MetadataRequest, &'static str> {
         Ok(metadata_request(&MetadataRequestFor::NoTopics, version))

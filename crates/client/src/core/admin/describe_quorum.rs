@@ -1,7 +1,7 @@
 //! DescribeQuorum: who leads, votes in and follows the metadata log (KIP-595).
 
-use crate::core::operation::{Answers, Operation};
-use crate::core::{Destination, Refusal, Subject};
+use crate::core::operation::{Answers, Operation, single_key};
+use crate::core::{Refusal, Subject};
 use headwater_protocol::Request;
 use headwater_protocol::messages::describe_quorum::{
     DescribeQuorumRequest, DescribeQuorumResponse, PartitionData, ReplicaState, TopicData,
@@ -60,21 +60,10 @@ impl From<&ReplicaState> for QuorumReplica {
 pub struct DescribeQuorum;
 
 impl Operation for DescribeQuorum {
-    type Key = ();
     type Value = QuorumDescription;
     type Request = DescribeQuorumRequest;
 
-    fn keys(&self) -> Vec<()> {
-        vec![()]
-    }
-
-    fn subject(&self, (): &()) -> Subject {
-        Subject::Cluster
-    }
-
-    fn destination(&self, (): &()) -> Destination {
-        Destination::AnyBroker
-    }
+    single_key!(AnyBroker, |_| Subject::Cluster);
 
     fn request(&self, _keys: &[()], _version: i16) -> Result<DescribeQuorumRequest, &'static str> {
         let topic = TopicData {

@@ -5,7 +5,7 @@
 
 use super::{brokers, text};
 use crate::core::limits::PARTITIONS_PER_PAGE;
-use crate::core::operation::{Answers, Operation};
+use crate::core::operation::{Answers, Operation, single_key};
 use crate::core::{
     AdminError, Destination, MetadataRequestFor, Refusal, Subject, metadata_request,
 };
@@ -136,21 +136,10 @@ pub struct DescribeTopicPage {
 }
 
 impl Operation for DescribeTopicPage {
-    type Key = ();
     type Value = TopicPage;
     type Request = DescribeTopicPartitionsRequest;
 
-    fn keys(&self) -> Vec<()> {
-        vec![()]
-    }
-
-    fn subject(&self, (): &()) -> Subject {
-        Subject::Request
-    }
-
-    fn destination(&self, (): &()) -> Destination {
-        Destination::AnyBroker
-    }
+    single_key!(AnyBroker, |_| Subject::Request);
 
     fn request(
         &self,

@@ -1,8 +1,8 @@
 //! ListConfigResources: what there is that has configs (KIP-1142).
 
 use super::{ConfigResource, ConfigResourceKind};
-use crate::core::operation::{Answers, Operation, answer};
-use crate::core::{Destination, Subject};
+use crate::core::Subject;
+use crate::core::operation::{Answers, Operation, answer, single_key};
 use headwater_protocol::messages::list_config_resources::{
     ListConfigResourcesRequest, ListConfigResourcesResponse,
 };
@@ -15,21 +15,10 @@ pub struct ListConfigResources {
 }
 
 impl Operation for ListConfigResources {
-    type Key = ();
     type Value = Vec<ConfigResource>;
     type Request = ListConfigResourcesRequest;
 
-    fn keys(&self) -> Vec<()> {
-        vec![()]
-    }
-
-    fn subject(&self, (): &()) -> Subject {
-        Subject::Cluster
-    }
-
-    fn destination(&self, (): &()) -> Destination {
-        Destination::AnyBroker
-    }
+    single_key!(AnyBroker, |_| Subject::Cluster);
 
     fn request(
         &self,

@@ -1,7 +1,7 @@
 //! Every topic, by Metadata.
 
-use crate::core::operation::{Answers, Operation, answer};
-use crate::core::{Destination, MetadataRequestFor, Subject, metadata_request};
+use crate::core::operation::{Answers, Operation, answer, single_key};
+use crate::core::{MetadataRequestFor, Subject, metadata_request};
 use headwater_protocol::messages::metadata::{MetadataRequest, MetadataResponse};
 use headwater_types::TopicId;
 
@@ -25,21 +25,10 @@ pub struct TopicListing {
 pub struct ListTopics;
 
 impl Operation for ListTopics {
-    type Key = ();
     type Value = Vec<TopicListing>;
     type Request = MetadataRequest;
 
-    fn keys(&self) -> Vec<()> {
-        vec![()]
-    }
-
-    fn subject(&self, (): &()) -> Subject {
-        Subject::Cluster
-    }
-
-    fn destination(&self, (): &()) -> Destination {
-        Destination::AnyBroker
-    }
+    single_key!(AnyBroker, |_| Subject::Cluster);
 
     fn request(&self, _keys: &[()], version: i16) -> Result<MetadataRequest, &'static str> {
         Ok(metadata_request(&MetadataRequestFor::AllTopics, version))

@@ -1,8 +1,8 @@
 //! Calls that change the nodes of a cluster, and the feature levels that they agree on.
 
 use super::text;
-use crate::core::operation::{Answers, Operation};
-use crate::core::{Destination, Refusal, Subject};
+use crate::core::operation::{Answers, Operation, single_key};
+use crate::core::{Refusal, Subject};
 use headwater_protocol::Request;
 use headwater_protocol::messages::add_raft_voter::{
     AddRaftVoterRequest, AddRaftVoterResponse, Listener,
@@ -27,21 +27,10 @@ const ADD_TIMEOUT_MS: i32 = 30_000;
 pub struct UnregisterBroker(pub BrokerId);
 
 impl Operation for UnregisterBroker {
-    type Key = ();
     type Value = ();
     type Request = UnregisterBrokerRequest;
 
-    fn keys(&self) -> Vec<()> {
-        vec![()]
-    }
-
-    fn subject(&self, (): &()) -> Subject {
-        Subject::Broker(self.0)
-    }
-
-    fn destination(&self, (): &()) -> Destination {
-        Destination::AnyBroker
-    }
+    single_key!(AnyBroker, |call| Subject::Broker(call.0));
 
     fn request(&self, _keys: &[()], _version: i16) -> Result<Self::Request, &'static str> {
         Ok(UnregisterBrokerRequest { broker_id: self.0.0, ..Default::default() })
@@ -80,21 +69,10 @@ pub struct VoterEndpoint {
 }
 
 impl Operation for AddRaftVoter {
-    type Key = ();
     type Value = ();
     type Request = AddRaftVoterRequest;
 
-    fn keys(&self) -> Vec<()> {
-        vec![()]
-    }
-
-    fn subject(&self, (): &()) -> Subject {
-        Subject::Resource(format!("node {}", self.id))
-    }
-
-    fn destination(&self, (): &()) -> Destination {
-        Destination::AnyBroker
-    }
+    single_key!(AnyBroker, |call| Subject::Resource(format!("node {}", call.id)));
 
     fn request(&self, _keys: &[()], _version: i16) -> Result<Self::Request, &'static str> {
         let listeners = self.endpoints.iter().map(|one| Listener {
@@ -133,21 +111,10 @@ pub struct RemoveRaftVoter {
 }
 
 impl Operation for RemoveRaftVoter {
-    type Key = ();
     type Value = ();
     type Request = RemoveRaftVoterRequest;
 
-    fn keys(&self) -> Vec<()> {
-        vec![()]
-    }
-
-    fn subject(&self, (): &()) -> Subject {
-        Subject::Resource(format!("node {}", self.id))
-    }
-
-    fn destination(&self, (): &()) -> Destination {
-        Destination::AnyBroker
-    }
+    single_key!(AnyBroker, |call| Subject::Resource(format!("node {}", call.id)));
 
     fn request(&self, _keys: &[()], _version: i16) -> Result<Self::Request, &'static str> {
         Ok(RemoveRaftVoterRequest {
@@ -193,21 +160,10 @@ pub enum UpgradeType {
 }
 
 impl Operation for UpdateFeatures {
-    type Key = ();
     type Value = ();
     type Request = UpdateFeaturesRequest;
 
-    fn keys(&self) -> Vec<()> {
-        vec![()]
-    }
-
-    fn subject(&self, (): &()) -> Subject {
-        Subject::Cluster
-    }
-
-    fn destination(&self, (): &()) -> Destination {
-        Destination::AnyBroker
-    }
+    single_key!(AnyBroker, |_| Subject::Cluster);
 
     fn request(&self, _keys: &[()], version: i16) -> Result<Self::Request, &'static str> {
         if version == 0 && (self.validate_only || self.upgrade_type != UpgradeType::Upgrade) {

@@ -2,7 +2,9 @@
 //! other brokers.
 
 use super::{PartitionKey, brokers, by_topic, ids, text};
-use crate::core::operation::{Answers, Operation, answer, controller_advice, refused_whole};
+use crate::core::operation::{
+    Answers, Operation, answer, controller_advice, refused_whole, single_key,
+};
 use crate::core::{Advice, Destination, Refusal, Subject};
 use headwater_protocol::messages::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ReassignablePartition,
@@ -111,21 +113,10 @@ pub struct ListPartitionReassignments {
 }
 
 impl Operation for ListPartitionReassignments {
-    type Key = ();
     type Value = BTreeMap<PartitionKey, Reassignment>;
     type Request = ListPartitionReassignmentsRequest;
 
-    fn keys(&self) -> Vec<()> {
-        vec![()]
-    }
-
-    fn subject(&self, (): &()) -> Subject {
-        Subject::Cluster
-    }
-
-    fn destination(&self, (): &()) -> Destination {
-        Destination::Controller
-    }
+    single_key!(Controller, |_| Subject::Cluster);
 
     fn request(
         &self,
