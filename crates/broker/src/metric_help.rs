@@ -191,10 +191,30 @@ const HELP: &[(&str, &str)] = &[
         "Share of their time that workers wait for work, from 0 to 1.",
     ),
     ("kafka_server_kafkaserver_brokerstate", "3 while the broker serves."),
+    (
+        "kafka_server_raftmetrics_append_records_rate",
+        "Metadata entries a second that this leader appends.",
+    ),
+    (
+        "kafka_server_raftmetrics_commit_latency_avg",
+        "Mean ms from append to commit on this leader.",
+    ),
+    (
+        "kafka_server_raftmetrics_commit_latency_max",
+        "Most ms from append to commit on this leader.",
+    ),
     ("kafka_server_raftmetrics_current_epoch", "The term of the metadata quorum."),
     ("kafka_server_raftmetrics_current_leader", "The node that leads the quorum, or -1."),
     ("kafka_server_raftmetrics_current_state", "Always 1; the label has this node's role."),
     ("kafka_server_raftmetrics_current_vote", "The node that has this node's vote, or -1."),
+    (
+        "kafka_server_raftmetrics_election_latency_avg",
+        "Mean ms from candidacy until a leader is known.",
+    ),
+    (
+        "kafka_server_raftmetrics_election_latency_max",
+        "Most ms from candidacy until a leader is known.",
+    ),
     ("kafka_server_raftmetrics_high_watermark", "The end of the committed metadata."),
     ("kafka_server_raftmetrics_log_end_epoch", "The term of this node's last metadata entry."),
     ("kafka_server_raftmetrics_log_end_offset", "The end of this node's metadata log."),

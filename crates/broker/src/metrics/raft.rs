@@ -23,6 +23,17 @@ pub(super) fn render(page: &mut Page, shared: &Shared) {
         page.head(name, "gauge");
         page.line(name, &[], value);
     }
+    let timings = controller.timings();
+    for (name, value) in [
+        ("kafka_server_raftmetrics_append_records_rate", timings.appends_per_second),
+        ("kafka_server_raftmetrics_commit_latency_avg", timings.commit_mean_ms),
+        ("kafka_server_raftmetrics_commit_latency_max", timings.commit_max_ms),
+        ("kafka_server_raftmetrics_election_latency_avg", timings.election_mean_ms),
+        ("kafka_server_raftmetrics_election_latency_max", timings.election_max_ms),
+    ] {
+        page.head(name, "gauge");
+        page.line(name, &[], value);
+    }
     let state = "kafka_server_raftmetrics_current_state";
     page.head(state, "gauge");
     page.line(state, &[("current_state", own.state)], 1);

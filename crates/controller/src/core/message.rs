@@ -7,6 +7,8 @@
 use super::entry::{EntryKind, LogEntry, NUMBER_MAX, SnapshotMark};
 use super::voters;
 use crate::generated::controller as wire;
+use headwater_metadata::record::MetadataEntry;
+use prost::Message as _;
 use raft::CAMPAIGN_TRANSFER;
 use raft::eraftpb::{Message, MessageType};
 
@@ -180,7 +182,8 @@ pub(super) fn check(
     for entry in message.entries {
         let kind = EntryKind::from_code(entry.kind)
             .filter(|&kind| match kind {
-                EntryKind::Metadata => true,
+                // Once committed, an unreadable entry would stop this node at every start.
+                EntryKind::Metadata => MetadataEntry::decode(entry.data.clone()).is_ok(),
                 EntryKind::Voters => voters::decode(&entry.data).is_some(),
                 EntryKind::VotersJoint => false,
             })

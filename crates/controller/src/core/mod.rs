@@ -121,6 +121,7 @@ struct Snapshots {
     previous: u64,
     entries_since: u64,
     bytes_since: u64,
+    is_requested: bool,
     writing: bool,
 }
 
@@ -447,6 +448,11 @@ impl<T> Core<T> {
         self.timeouts.set(&mut self.node);
     }
 
+    /// Makes a snapshot due, if entries were applied since the last one.
+    pub(crate) fn request_snapshot(&mut self) {
+        self.snapshots.is_requested = self.snapshots.entries_since > 0;
+    }
+
     /// A snapshot is durable. Returns the index up to which the log may be deleted: what only the
     /// one before needs.
     pub fn handle_snapshot_written(&mut self, mark: SnapshotMark) -> u64 {
@@ -669,6 +675,7 @@ impl<T> Core<T> {
     fn maybe_snapshot(&mut self, out: &mut Vec<Effect<T>>) {
         let every = self.options.snapshot_every;
         let due = self.node.store().is_snapshot_wanted()
+            || self.snapshots.is_requested
             || self.snapshots.entries_since >= every.entries
             || self.snapshots.bytes_since >= every.bytes
             || (self.snapshots.entries_since > 0
@@ -685,6 +692,7 @@ impl<T> Core<T> {
         let mark = SnapshotMark { index, term, voters: conf.voters, learners: conf.learners };
         self.node.mut_store().snapshot_begun();
         self.snapshots.writing = true;
+        self.snapshots.is_requested = false;
         self.snapshots.entries_since = 0;
         self.snapshots.bytes_since = 0;
         out.push(Effect::Snapshot { mark, image: Arc::clone(&self.committed) });

@@ -59,6 +59,8 @@ pub struct RaftMetrics {
     pub vote: Option<BrokerId>,
     /// The end of its log.
     pub log_end: EndOffset,
+    /// The end of its committed entries.
+    pub high_watermark: EndOffset,
     /// The term of its last entry.
     pub log_end_epoch: LeaderEpoch,
     /// Whether it leads, and a change of the members is not committed yet.
@@ -137,6 +139,7 @@ impl<T> Core<T> {
             },
             vote: (raft.vote != raft::INVALID_ID).then(|| node_of(raft.vote)),
             log_end: EndOffset(to_i64(raft.raft_log.last_index())),
+            high_watermark: EndOffset(to_i64(raft.raft_log.committed)),
             log_end_epoch: epoch(raft.raft_log.last_term()),
             is_changing_members: raft.state == StateRole::Leader && raft.has_pending_conf(),
         }

@@ -497,7 +497,7 @@ fn no_message_of_a_peer_can_bring_a_node_down() {
                         kind: (place % 4) as u32,
                         term: second,
                         index: number.wrapping_add(1),
-                        data: bytes::Bytes::from_static(b"x"),
+                        data: bytes::Bytes::from_static(b"x\0"),
                     };
                     let message = wire::RaftMessage {
                         kind,
@@ -564,3 +564,52 @@ fn a_leader_cannot_commit_entries_that_a_follower_lacks() {
 
 /// The largest number that is let in.
 const NUMBERS_END: u64 = 1 << 31;
+
+#[test]
+fn an_unreadable_entry_never_reaches_the_log() {
+    let mut node = Node::new(options(1, &[1, 2, 3]));
+    let entry =
+        wire::RaftEntry { term: 1, index: 1, data: vec![0xff; 3].into(), ..Default::default() };
+    let kind = MessageType::MsgAppend as u32;
+    let message = wire::RaftMessage {
+        kind,
+        to: 1,
+        from: 2,
+        term: 1,
+        commit: 1,
+        entries: vec![entry],
+        ..Default::default()
+    };
+    assert!(matches!(node.core.handle_message(message), Err(MessageError::Impossible { .. })));
+    node.work();
+    assert!(node.entries.is_empty());
+}
+
+#[test]
+fn a_requested_snapshot_is_written_only_after_a_change() {
+    let mut node = alone();
+    for expected in [2, 0] {
+        node.core.request_snapshot();
+        node.work();
+        assert_eq!(std::mem::take(&mut node.snapshot).0.index, expected);
+    }
+}
+
+#[test]
+fn a_broker_with_100_000_partitions_leaves_and_joins_in_entries_that_fit_a_message() {
+    let mut node = alone();
+    node.answer(register(1)).unwrap();
+    for number in 0..20 {
+        let topics =
+            vec![NewTopic { name: format!("t{number}"), partitions: 5_000, ..NewTopic::default() }];
+        node.answer(Command::CreateTopics(CreateTopics { topics, validate_only: false })).unwrap();
+    }
+    let Command::RegisterBroker(first) = register(1) else { unreachable!() };
+    let again = Command::RegisterBroker(RegisterBroker { incarnation_id: Uuid([9; 16]), ..first });
+    for (command, led) in [(Command::ControlledShutdown(BrokerId(1)), 0), (again, 100_000)] {
+        node.answer(command).unwrap();
+        let partitions = node.core.committed().topics().flat_map(|topic| topic.partitions());
+        assert_eq!(partitions.filter(|(_, one)| one.leader.is_some()).count(), led);
+    }
+    assert!(node.entries.iter().all(|entry| entry.data.len() <= parts::PROPOSED_BYTES_MAX));
+}

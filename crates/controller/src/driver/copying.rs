@@ -71,7 +71,12 @@ impl Copying {
     ) -> Option<(u64, IncomingSnapshot)> {
         let mut copy = self.0.take()?;
         if let Err(error) = outcome {
-            tracing::warn!(%error, from = copy.from, "a metadata snapshot of a peer was not taken");
+            match error {
+                PieceError::Misfit { .. } => world.snapshot_refused(&error.to_string()),
+                PieceError::Disk(_) => {
+                    tracing::warn!(%error, "a metadata snapshot of a peer cannot be written")
+                }
+            }
             return None;
         }
         if incoming.is_whole() {

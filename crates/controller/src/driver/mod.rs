@@ -468,7 +468,8 @@ impl<T> Driver<T> {
     }
 
     fn heard(&mut self, member: u64) {
-        if let Some(sessions) = &mut self.sessions {
+        // A peer can name any sender, and the notes must stay bounded.
+        if let Some(sessions) = self.sessions.as_mut().filter(|_| self.core.is_member(member)) {
             sessions.heard(node_of(member));
         }
     }
@@ -651,19 +652,26 @@ impl<T> Driver<T> {
                     self.start(Job::Receive(incoming), world)?;
                 }
             }
-            Ended::Received(outcome) => self.received(outcome),
+            Ended::Received(outcome) => self.received(outcome, world),
         }
         Ok(())
     }
 
     /// A snapshot of a peer was checked, and is durable if it was good.
-    fn received(&mut self, outcome: Result<ReceivedSnapshot, StorageError>) {
+    fn received(
+        &mut self,
+        outcome: Result<ReceivedSnapshot, StorageError>,
+        world: &mut dyn Surroundings<Ticket = T>,
+    ) {
         let from = self.checking.take().unwrap_or_default();
         match outcome {
             Ok(ReceivedSnapshot { written, image }) => {
                 let mark = written.mark.clone();
                 self.received = Some(written);
                 self.core.handle_snapshot(from, mark, image);
+            }
+            Err(error @ StorageError::SnapshotDamaged { .. }) => {
+                world.snapshot_refused(&error.to_string())
             }
             Err(error) => {
                 tracing::warn!(%error, from, "a metadata snapshot of a peer cannot be used");
@@ -683,6 +691,11 @@ impl<T> Driver<T> {
     pub fn retry(&mut self, world: &mut dyn Surroundings<Ticket = T>) -> Result<(), DriveError> {
         self.full = None;
         self.work(world)
+    }
+
+    /// Has [`Driver::work`] write a snapshot, if the metadata has changed since the last one.
+    pub fn request_snapshot(&mut self) {
+        self.core.request_snapshot();
     }
 
     /// Writes a snapshot: a small one of a lone voter at once, all others elsewhere.

@@ -44,6 +44,11 @@ pub trait Surroundings {
         let _ = (from, request);
     }
 
+    /// A member has sent a snapshot, or a piece of one, that cannot be right.
+    fn snapshot_refused(&mut self, problem: &str) {
+        tracing::warn!(problem, "a metadata snapshot of a peer was refused");
+    }
+
     /// Runs disk work: on another thread, so that heartbeats go on meanwhile. The end of the work goes
     /// to [`Driver::job_ended`](super::Driver::job_ended). An implementation that runs it at once
     /// returns the end instead, as the default does.

@@ -2,6 +2,7 @@
 
 use super::gate::Refused;
 use super::runner::{self, StartError};
+use super::timings::{RaftTimings, Stopwatch};
 use crate::core::{Committed, QuorumStatus, RaftMetrics};
 use crate::driver::ControllerOptions;
 use crate::sessions::{Heartbeat, SessionState};
@@ -34,6 +35,7 @@ const LEADER_WAIT: Duration = Duration::from_secs(10);
 pub(super) enum Ask {
     Command(Request),
     Heartbeat(Heartbeat, SessionAnswer),
+    Snapshot,
 }
 
 impl Ask {
@@ -42,6 +44,7 @@ impl Ask {
         match self {
             Self::Command(request) => request.caller.answer(Err(error)),
             Self::Heartbeat(_, answer) => answer(Err(error)),
+            Self::Snapshot => {}
         }
     }
 }
@@ -104,6 +107,7 @@ impl Drop for Caller {
 pub(super) struct Shared {
     pub(super) quorum: Mutex<QuorumStatus>,
     pub(super) metrics: Mutex<RaftMetrics>,
+    pub(super) stopwatch: Mutex<Stopwatch>,
     pub(super) refused: Refused,
     pub(super) image: Mutex<Arc<Image>>,
     /// The end of the metadata that this process has taken over.
@@ -218,6 +222,16 @@ impl ControllerHandle {
     /// The state of this node's own metadata log.
     pub fn metrics(&self) -> RaftMetrics {
         *lock(&self.shared.metrics)
+    }
+
+    /// How long commits and elections have taken of late.
+    pub fn timings(&self) -> RaftTimings {
+        lock(&self.shared.stopwatch).read(Instant::now())
+    }
+
+    /// Has a snapshot written, if the metadata has changed since the last one.
+    pub fn request_snapshot(&self) {
+        self.hand_over(Ask::Snapshot);
     }
 
     /// How often the controller has refused input of its peers.

@@ -9,7 +9,9 @@ mod member_tests;
 mod runner;
 #[cfg(test)]
 mod tests;
+mod timings;
 
 pub use handle::{Answer, ControllerHandle, OnCommitted, SessionAnswer};
 pub use member::{MemberError, QuorumOptions};
 pub use runner::StartError;
+pub use timings::RaftTimings;

@@ -207,6 +207,10 @@ impl Surroundings for World {
         }
     }
 
+    fn snapshot_refused(&mut self, problem: &str) {
+        self.shared.refused.note("false snapshot", problem);
+    }
+
     fn run(&mut self, job: DiskJob) -> Option<EndedJob> {
         let Some(peers) = &self.peers else { return Some(job.run()) };
         let inputs = peers.links.inputs().clone();
@@ -309,40 +313,40 @@ impl Runner {
                 retry_at = Instant::now() + FULL_RETRY;
             }
             let first = tokio::select! {
-                            // A member still passes commands on to the active controller.
-                            request = requests.recv(), if !full || peers => request,
-                            () = tokio::time::sleep_until(retry_at), if full => {
-                                // An active controller that cannot write learns of no decision, not even of its own.
-                                if self.driver.hand_over() {
-                                    tracing::warn!("another controller is asked to lead: this one has no room for metadata");
-                                }
-                                self.driver.retry(&mut self.world)?;
-                                retry_at = Instant::now() + FULL_RETRY;
-                                self.tell();
-                                continue;
-                            }
-                            () = shared.stop.notified() => None,
-                            written = finished(&mut self.world.snapshot) => {
-                                self.driver.snapshot_ended(written, now_ms());
-                                self.work()?;
-                                continue;
-                            }
-                            input = next_input(&mut self.world.peers) => {
-                                self.handle(input)?;
-                                self.work()?;
-                                continue;
-                            }
-                            // Without a listener no other node can come, so no tick wakes an idle process.
-            _ = ticks.tick(), if is_connected => {
-                                self.driver.tick();
-                                if let Some(peers) = &mut self.world.peers {
-                                    peers.tick(&self.driver);
-                                }
-                                self.look_for_leader();
-                                self.work()?;
-                                continue;
-                            }
-                        };
+                // A member still passes commands on to the active controller.
+                request = requests.recv(), if !full || peers => request,
+                () = tokio::time::sleep_until(retry_at), if full => {
+                    // An active controller that cannot write learns of no decision, not even of its own.
+                    if self.driver.hand_over() {
+                        tracing::warn!("another controller is asked to lead: this one has no room for metadata");
+                    }
+                    self.driver.retry(&mut self.world)?;
+                    retry_at = Instant::now() + FULL_RETRY;
+                    self.tell();
+                    continue;
+                }
+                () = shared.stop.notified() => None,
+                written = finished(&mut self.world.snapshot) => {
+                    self.driver.snapshot_ended(written, now_ms());
+                    self.work()?;
+                    continue;
+                }
+                input = next_input(&mut self.world.peers) => {
+                    self.handle(input)?;
+                    self.work()?;
+                    continue;
+                }
+                // Without a listener no other node can come, so no tick wakes an idle process.
+                _ = ticks.tick(), if is_connected => {
+                    self.driver.tick();
+                    if let Some(peers) = &mut self.world.peers {
+                        peers.tick(&self.driver);
+                    }
+                    self.look_for_leader();
+                    self.work()?;
+                    continue;
+                }
+            };
             let Some(first) = first else { return self.finish(requests).await };
             self.take_any(first);
             for _ in 1..BATCH_MAX {
@@ -479,6 +483,7 @@ impl Runner {
     fn take_any(&mut self, ask: Ask) {
         let (heartbeat, answer) = match ask {
             Ask::Command(request) => return self.take(request),
+            Ask::Snapshot => return self.driver.request_snapshot(),
             Ask::Heartbeat(heartbeat, answer) => (heartbeat, answer),
         };
         // This node's broker learns nothing more of the metadata until there is room. Others must lead its
@@ -525,15 +530,23 @@ impl Runner {
     }
 
     fn work(&mut self) -> Result<(), DriveError> {
+        // A lone voter commits within this call.
+        self.measure();
         self.driver.work(&mut self.world)?;
         self.tell();
         Ok(())
     }
 
+    fn measure(&self) {
+        let metrics = self.driver.metrics();
+        *lock(&self.world.shared.metrics) = metrics;
+        lock(&self.world.shared.stopwatch).note(&metrics, Instant::now().into_std());
+    }
+
     fn tell(&mut self) {
         let now = self.driver.quorum();
         let before = std::mem::replace(&mut *lock(&self.world.shared.quorum), now.clone());
-        *lock(&self.world.shared.metrics) = self.driver.metrics();
+        self.measure();
         if self.world.peers.is_some() {
             log_changes(&before, &now);
         }

@@ -68,6 +68,7 @@ pub(super) struct World {
     jobs: Vec<DiskJob>,
     snapshots: Vec<SnapshotJob>,
     committed: Vec<Committed>,
+    pub(super) snapshots_refused: usize,
     answered: Vec<(u64, Result<CommandReply, CommandError>)>,
 }
 
@@ -90,6 +91,10 @@ impl Surroundings for World {
 
     fn answer(&mut self, ticket: u64, outcome: Result<CommandReply, CommandError>) {
         self.answered.push((ticket, outcome));
+    }
+
+    fn snapshot_refused(&mut self, _: &str) {
+        self.snapshots_refused += 1;
     }
 
     fn stalled(&mut self, _: Option<&str>) {}
@@ -182,6 +187,7 @@ impl Cluster {
                 jobs: Vec::new(),
                 snapshots: Vec::new(),
                 committed: Vec::new(),
+                snapshots_refused: 0,
                 answered: Vec::new(),
             };
             let disk = disk.crash(|_| Fate::Kept);

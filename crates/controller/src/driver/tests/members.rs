@@ -286,3 +286,37 @@ fn the_only_voter_does_not_start_as_a_broker_alone() {
     cluster.machines.get_mut(&1).unwrap().profile.vote = Vote::Never;
     cluster.run_for(1);
 }
+
+#[test]
+fn false_snapshots_are_refused_and_counted() {
+    use crate::messages::{RaftMessage, SnapshotChunk, SnapshotMark};
+    let mut cluster = calm(3, 3);
+    let from = cluster.leader().unwrap();
+    let to = from % 3 + 1;
+    // The first piece is longer than its snapshot, and the second is a whole file of rubbish.
+    for (refused, total_bytes) in [(1, 10), (2, 100)] {
+        cluster.with(to, |driver, world| {
+            let term = driver.core.leadership().0;
+            let offer = RaftMessage {
+                cluster_id: driver.quorum_name().to_owned(),
+                kind: raft::eraftpb::MessageType::MsgSnapshot as u32,
+                to,
+                from,
+                term,
+                snapshot: Some(SnapshotMark {
+                    index: 9_000,
+                    term,
+                    voters: vec![1, 2, 3],
+                    learners: Vec::new(),
+                }),
+                ..Default::default()
+            };
+            driver.receive(offer, world).unwrap();
+            let piece = SnapshotChunk { position: 0, data: vec![7; 100].into(), total_bytes };
+            driver.take_piece(from, piece, world).unwrap();
+        });
+        cluster.run_for(1_000);
+        cluster.with(to, |_, world| assert_eq!(world.snapshots_refused, refused));
+    }
+    cluster.make_peace();
+}

@@ -1,0 +1,157 @@
+//! Measures commits and elections, by comparing the states that the controller passes through.
+
+use crate::core::RaftMetrics;
+use headwater_types::EndOffset;
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+/// The figures cover the present window and the one before, as with Kafka's defaults.
+const WINDOW: Duration = Duration::from_secs(30);
+
+/// Appends that are timed at once. Further ones are only counted.
+const TIMED_MAX: usize = 1_024;
+
+/// The speed of the quorum in the last 30 to 60 s, as this node has seen it. A figure without a sample is 0.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct RaftTimings {
+    /// The mean time from an append by this leader to its commit.
+    pub commit_mean_ms: f64,
+    /// The longest such time.
+    pub commit_max_ms: f64,
+    /// The mean time from this node's candidacy until it knew a leader.
+    pub election_mean_ms: f64,
+    /// The longest such time.
+    pub election_max_ms: f64,
+    /// Entries that this node has appended as the leader. Each is one record of the metadata log.
+    pub appends_per_second: f64,
+}
+
+/// The samples behind [`RaftTimings`].
+#[derive(Debug, Default)]
+pub(super) struct Stopwatch {
+    /// The start of the present window.
+    since: Option<Instant>,
+    present: Window,
+    before: Window,
+    log_end: Option<EndOffset>,
+    uncommitted: VecDeque<(EndOffset, Instant)>,
+    candidate_since: Option<Instant>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Window {
+    commits: Samples,
+    elections: Samples,
+    appends: i64,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Samples {
+    count: u32,
+    sum: Duration,
+    max: Duration,
+}
+
+impl Stopwatch {
+    /// Notes the controller's state.
+    pub(super) fn note(&mut self, own: &RaftMetrics, now: Instant) {
+        self.advance(now);
+        match own.state {
+            "candidate" | "prospective" => {
+                self.candidate_since = self.candidate_since.or(Some(now))
+            }
+            "unattached" => {}
+            _ => {
+                if let Some(since) = self.candidate_since.take() {
+                    self.present.elections.add(now - since);
+                }
+            }
+        }
+        let appended =
+            self.log_end.replace(own.log_end).map_or(0, |before| own.log_end.0 - before.0);
+        if own.state != "leader" {
+            return self.uncommitted.clear();
+        }
+        if appended > 0 {
+            self.present.appends += appended;
+            self.uncommitted.push_back((own.log_end, now));
+            self.uncommitted.truncate(TIMED_MAX);
+        }
+        let committed = self.uncommitted.partition_point(|(end, _)| *end <= own.high_watermark);
+        for (_, since) in self.uncommitted.drain(..committed) {
+            self.present.commits.add(now - since);
+        }
+    }
+
+    pub(super) fn read(&mut self, now: Instant) -> RaftTimings {
+        let covered = WINDOW + self.advance(now);
+        let Self { present, before, .. } = self;
+        let [commit_mean_ms, commit_max_ms] = present.commits.mean_and_max_ms(before.commits);
+        let [election_mean_ms, election_max_ms] =
+            present.elections.mean_and_max_ms(before.elections);
+        let appends_per_second = (present.appends + before.appends) as f64 / covered.as_secs_f64();
+        RaftTimings {
+            commit_mean_ms,
+            commit_max_ms,
+            election_mean_ms,
+            election_max_ms,
+            appends_per_second,
+        }
+    }
+
+    /// Ends the windows that are over, and returns the age of the present one.
+    fn advance(&mut self, now: Instant) -> Duration {
+        let since = self.since.get_or_insert(now);
+        while now - *since >= WINDOW {
+            *since += WINDOW;
+            self.before = std::mem::take(&mut self.present);
+        }
+        now - *since
+    }
+}
+
+impl Samples {
+    fn add(&mut self, time: Duration) {
+        *self = Self { count: self.count + 1, sum: self.sum + time, max: self.max.max(time) };
+    }
+
+    fn mean_and_max_ms(self, other: Self) -> [f64; 2] {
+        let mean = (self.sum + other.sum).checked_div(self.count + other.count).unwrap_or_default();
+        [mean, self.max.max(other.max)].map(|time| time.as_secs_f64() * 1_000.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn elections_and_own_commits_are_timed_and_forgotten_after_two_windows() {
+        let (mut watch, start) = (Stopwatch::default(), Instant::now());
+        let at = |seconds| start + Duration::from_secs(seconds);
+        for (seconds, state, end, committed) in [
+            (0, "prospective", 5, 5),
+            (1, "candidate", 5, 5),
+            (4, "leader", 6, 5),
+            (6, "leader", 8, 5),
+            (7, "leader", 20, 8),
+            (9, "follower", 30, 30),
+        ] {
+            let (log_end, high_watermark) = (EndOffset(end), EndOffset(committed));
+            watch.note(
+                &RaftMetrics { state, log_end, high_watermark, ..Default::default() },
+                at(seconds),
+            );
+        }
+        let expected = RaftTimings {
+            commit_mean_ms: 2_000.0,
+            commit_max_ms: 3_000.0,
+            election_mean_ms: 4_000.0,
+            election_max_ms: 4_000.0,
+            appends_per_second: 0.5,
+        };
+        assert_eq!(watch.read(at(30)), expected);
+        assert_eq!(watch.read(at(60)), RaftTimings::default());
+    }
+}
