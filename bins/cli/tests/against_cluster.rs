@@ -134,6 +134,13 @@ fn health_readiness_and_metrics_follow_a_rolling_restart() {
     cluster.json("cluster health --before-stop 3 --wait");
     cluster.stop(3);
     cluster.json("perf produce t --records 100");
+    let mut describe = Command::new(env!("CARGO_BIN_EXE_headwater"));
+    let table =
+        describe.args(["cluster", "describe", "-b", &cluster.0.bootstrap()]).output().unwrap();
+    assert!(String::from_utf8_lossy(&table.stdout).contains("and 1 fenced; --fenced"), "{table:?}");
+    assert_eq!(cluster.json("cluster describe")["brokers"][2], Value::Null);
+    assert_eq!(cluster.json("cluster describe --fenced")["brokers"][2]["fenced"], true);
+    assert!(cluster.get(1, "/metrics").contains("\nkafka_server_raftmetrics_commit_latency_avg "));
     let refused = cluster.ends_with(1, "cluster health --before-stop 2");
     assert_eq!(kinds(&refused), ["needed_by_quorum", "needed_by_partitions"]);
     for name in ["underreplicatedpartitions", "atminisrpartitioncount", "isrshrinks_total"] {

@@ -33,6 +33,9 @@ struct Report {
     cluster_id: Option<String>,
     controller: Option<i32>,
     brokers: Vec<Broker>,
+    /// The number of fenced brokers that are left out.
+    #[serde(skip)]
+    hidden: usize,
     features: Vec<Feature>,
 }
 
@@ -68,11 +71,13 @@ struct Feature {
 
 impl Describe {
     pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
-        let call = DescribeCluster { include_fenced: self.fenced };
-        let cluster = admin.describe_cluster(call).await?;
+        let cluster = admin.describe_cluster(DescribeCluster { include_fenced: true }).await?;
         let versions = admin.broker_versions().await?;
         let mut failures = Vec::new();
         let mut report = report(&cluster, &versions);
+        if !self.fenced {
+            report.hidden = report.brokers.extract_if(.., |broker| broker.fenced).count();
+        }
         if self.log_dirs {
             add_log_dirs(admin, &mut report, &mut failures).await;
         }
@@ -92,6 +97,7 @@ fn report(cluster: &ClusterDescription, versions: &BrokerVersions) -> Report {
         cluster_id: cluster.cluster_id.clone(),
         controller: cluster.controller.map(|broker| broker.0),
         brokers: cluster.brokers.iter().map(broker).collect(),
+        hidden: 0,
         features: features(versions),
     }
 }
@@ -177,6 +183,9 @@ fn table(report: &Report, out: &mut dyn Write) -> io::Result<()> {
         ]);
     }
     brokers.write(out)?;
+    if report.hidden > 0 {
+        writeln!(out, "and {} fenced; --fenced lists all brokers", report.hidden)?;
+    }
     if report.brokers.iter().any(|broker| broker.log_dirs.is_some()) {
         writeln!(out)?;
         log_dirs(report).write(out)?;
