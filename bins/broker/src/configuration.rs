@@ -138,14 +138,14 @@ mod tests {
 
     #[test]
     fn warnings_without_effect_are_gathered() {
-        let text = "num.io.threads=1\nnum.network.threads=1\nreplica.fetch.min.bytes=1\nlog.dris=x";
+        let text = "num.io.threads=1\nnum.network.threads=1\nshare.coordinator.append.linger.ms=1\nlog.dris=x";
         let config = ServerConfig::builder().properties("f", text).unwrap().build().unwrap();
         assert_eq!(
             summarize(&config.warnings),
             [
                 "f:4: unknown configuration key log.dris; did you mean log.dirs?",
                 "without effect in Headwater: num.io.threads, num.network.threads",
-                "without effect so far: replica.fetch.min.bytes",
+                "without effect so far: share.coordinator.append.linger.ms",
             ]
         );
         assert!(summarize(&[]).is_empty());

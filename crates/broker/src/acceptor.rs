@@ -97,7 +97,7 @@ pub(crate) async fn accept(shared: Arc<Shared>, listener: BoundListener, stop: A
     };
     let mut named_hosts = NamedHosts::default();
     loop {
-        let settings = shared.node.network_settings();
+        let settings = settings_of(&shared, &name);
         let wait = shared.places.wait_to_accept(settings.connection_creation_rate);
         if !wait.is_zero() {
             tokio::time::sleep(wait).await;
@@ -113,8 +113,8 @@ pub(crate) async fn accept(shared: Arc<Shared>, listener: BoundListener, stop: A
                 let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
                 let view = shared.node.view();
                 named_hosts.look_up(&view.settings.max_connections_per_ip_overrides).await;
-                wait_for_place(&shared).await;
-                let mut settings = shared.node.network_settings();
+                wait_for_place(&shared, &name).await;
+                let mut settings = settings_of(&shared, &name);
                 named_hosts.add_to(&mut settings);
                 deal(&shared, &name, (stream, peer), &settings);
             }
@@ -126,9 +126,19 @@ pub(crate) async fn accept(shared: Arc<Shared>, listener: BoundListener, stop: A
     }
 }
 
+/// The bounds of a listener. If brokers have one of their own, clients cannot keep them out of it (KIP-402, KIP-612).
+fn settings_of(shared: &Shared, listener: &str) -> NetworkSettings {
+    let (server, mut settings) = (shared.node.server(), shared.node.network_settings());
+    if server.listeners.len() > 1 && listener == server.inter_broker_listener {
+        settings.connections_max = usize::MAX;
+        settings.connection_creation_rate = usize::MAX;
+    }
+    settings
+}
+
 /// Waits until fewer than `max.connections` are open. Further connections stay in the listener's backlog, as in Kafka.
-async fn wait_for_place(shared: &Shared) {
-    let is_full = || shared.places.is_full(&shared.node.network_settings());
+async fn wait_for_place(shared: &Shared, listener: &str) {
+    let is_full = || shared.places.is_full(&settings_of(shared, listener));
     let kind = "connections that waited for max.connections";
     if is_full() && shared.repeats.is_news(kind, shared.clock.monotonic_ms()) {
         tracing::warn!("max.connections are open, so new connections wait until others close");

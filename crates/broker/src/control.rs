@@ -5,9 +5,12 @@ use crate::admin::{Changes, LogLevel};
 use crate::broker::StopError;
 use crate::facts;
 use crate::failed_folders;
+use crate::hand_over::hand_over;
 use crate::mailbox::Message;
-use crate::membership::{hand_over, keep_session, until_active};
-use crate::metadata::{QuorumView, join, register, start_controller};
+use crate::membership::{keep_session, until_active};
+use crate::metadata::{
+    QuorumView, join, register, request_snapshots, start_controller, time_to_join,
+};
 use crate::options::BrokerOptions;
 use crate::shared::Shared;
 use crate::start::{Prepared, StartError, Started, prepare};
@@ -20,7 +23,7 @@ use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
-use tokio::task::LocalSet;
+use tokio::task::{JoinSet, LocalSet};
 
 /// How often logs are asked whether they are due for a sync.
 const TICK_EVERY: Duration = Duration::from_millis(500);
@@ -47,7 +50,7 @@ pub(crate) fn run(
             }
         };
     let outcome = LocalSet::new().block_on(&runtime, async {
-        let (running, started) = match start(&options, &mut stopped).await {
+        let (mut running, started) = match start(&options, &mut stopped).await {
             Ok(running) => running,
             Err(error) => {
                 let _ = ready.send(Err(error));
@@ -76,7 +79,7 @@ struct Running {
     shared: Arc<Shared>,
     stop_accepting: Arc<Notify>,
     acceptors: Vec<tokio::task::JoinHandle<()>>,
-    timers: Vec<tokio::task::JoinHandle<()>>,
+    timers: JoinSet<()>,
     workers: Vec<JoinHandle<std::io::Result<()>>>,
     controller: JoinHandle<()>,
 }
@@ -100,7 +103,7 @@ async fn start(
         shared: Arc::clone(&prepared.shared),
         stop_accepting: Arc::new(Notify::new()),
         acceptors: Vec::new(),
-        timers: Vec::new(),
+        timers: JoinSet::new(),
         workers: Vec::new(),
         controller,
     };
@@ -154,7 +157,7 @@ impl Running {
             };
             let serving =
                 crate::admin::serve(Arc::clone(&prepared.shared), listener, log_level, changes);
-            self.timers.push(tokio::task::spawn_local(serving));
+            self.timers.spawn_local(serving);
         }
         if !is_member {
             headwater_node::start::check_directories(&prepared.shared.node)?;
@@ -163,6 +166,7 @@ impl Running {
             // The other voters may be long in coming.
             tokio::select! {
                 joined = join(&prepared) => joined?,
+                late = time_to_join(&prepared.shared) => return Err(late),
                 why = self.cannot_go_on() => return Err(StartError::CannotJoin(why)),
                 _ = stopped => return Err(StartError::Abandoned),
             }
@@ -191,14 +195,15 @@ impl Running {
                 accept(shared, listener, stop).await;
             })
         }));
-        self.timers.push(tokio::task::spawn_local(tick(Arc::clone(&shared))));
-        self.timers.push(tokio::task::spawn_local(keep_appointments(Arc::clone(&shared))));
-        self.timers.push(tokio::task::spawn_local(housekeeping(Arc::clone(&shared))));
+        self.timers.spawn_local(tick(Arc::clone(&shared)));
+        self.timers.spawn_local(keep_appointments(Arc::clone(&shared)));
+        self.timers.spawn_local(housekeeping(Arc::clone(&shared)));
+        self.timers.spawn_local(request_snapshots(Arc::clone(&shared)));
         if has_session {
             let session = keep_session(Arc::clone(&shared), incarnation_id);
-            self.timers.push(tokio::task::spawn_local(session));
+            self.timers.spawn_local(session);
             let folders = failed_folders::give_up(Arc::clone(&shared));
-            self.timers.push(tokio::task::spawn_local(folders));
+            self.timers.spawn_local(folders);
         }
         shared.has_started.store(true, Ordering::Release);
         Ok(Started {
@@ -212,7 +217,7 @@ impl Running {
     }
 
     /// Waits until something has ended without which the broker cannot go on, and says what.
-    async fn cannot_go_on(&self) -> String {
+    async fn cannot_go_on(&mut self) -> String {
         let mut turns = tokio::time::interval(WATCH_EVERY);
         loop {
             turns.tick().await;
@@ -223,6 +228,9 @@ impl Running {
                 let failure = self.shared.controller.get().and_then(|one| one.failure());
                 let why = failure.unwrap_or_else(|| "its thread has panicked".to_owned());
                 return format!("the metadata cannot be kept: {why}");
+            }
+            if let Some(Err(_)) = self.timers.try_join_next() {
+                return "a timer has panicked".to_owned();
             }
             if self.workers.iter().any(JoinHandle::is_finished) {
                 return "a worker thread has ended".to_owned();
@@ -359,9 +367,7 @@ impl Running {
         for acceptor in self.acceptors {
             acceptor.abort();
         }
-        for timer in self.timers {
-            timer.abort();
-        }
+        drop(self.timers);
         for mailbox in &self.shared.mailboxes {
             mailbox.send([Message::Stop]);
         }

@@ -4,7 +4,7 @@
 //! left. If none is left, the broker hands over all that it leads and stops, as Apache Kafka does. A broker without
 //! others has nobody to hand over to, and goes on with what it has.
 
-use crate::membership::hand_over;
+use crate::hand_over::hand_over;
 use crate::metadata::ask;
 use crate::shared::Shared;
 use headwater_metadata::command::Command;

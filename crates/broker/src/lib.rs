@@ -29,6 +29,7 @@ mod control;
 mod facts;
 mod failed_folders;
 mod frame_budget;
+mod hand_over;
 mod idleness;
 mod interference;
 mod jobs;

@@ -1,10 +1,9 @@
 //! A broker's place in a cluster with other voters, while it runs: it keeps its session at the active
-//! controller, and hands its leaderships over before it stops.
+//! controller.
 
-use crate::metadata::ask;
 use crate::shared::Shared;
 use headwater_controller::{ControllerHandle, Heartbeat, SessionState};
-use headwater_metadata::command::{BrokerStateChange, ChangeBrokerState, Command, CommandError};
+use headwater_metadata::command::CommandError;
 use headwater_types::{ErrorCode, Uuid};
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,9 +18,6 @@ const LOOK_EVERY: Duration = Duration::from_millis(5);
 
 /// How long a heartbeat may take.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// How long a broker that stops waits until others have taken over.
-const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Sends heartbeats for as long as the broker runs. The first ones make it active.
 pub(crate) async fn keep_session(shared: Arc<Shared>, incarnation_id: Uuid) {
@@ -94,32 +90,5 @@ async fn beat(
     match tokio::time::timeout(ANSWER_TIMEOUT, answered).await {
         Ok(Ok(state)) => state,
         Ok(Err(_)) | Err(_) => Err(CommandError::bare(ErrorCode::RequestTimedOut)),
-    }
-}
-
-/// Has others lead what this broker leads, because it is about to stop. Without an answer the broker stops
-/// all the same, and its session ends.
-pub(crate) async fn hand_over(shared: &Shared) {
-    let Some(controller) = shared.controller.get() else { return };
-    let view = shared.node.view();
-    let own = view.image.broker(shared.node.me());
-    let Some(own) = own.filter(|own| Some(own.incarnation_id) == shared.node.incarnation()) else {
-        return;
-    };
-    if !view.settings.controlled_shutdown_enable {
-        return;
-    }
-    let leaving = Command::ChangeBrokerState(ChangeBrokerState {
-        broker: own.id,
-        broker_epoch: own.epoch,
-        change: BrokerStateChange::ControlledShutdown,
-    });
-    let leaving = ask(controller, leaving);
-    match tokio::time::timeout(HAND_OVER_TIMEOUT, leaving).await {
-        Ok(Ok(_)) => tracing::info!("other brokers lead the partitions of this broker now"),
-        Ok(Err(error)) => {
-            tracing::warn!(%error, "the partitions of this broker were not handed over");
-        }
-        Err(_) => tracing::warn!("the partitions of this broker were not handed over in time"),
     }
 }

@@ -270,6 +270,29 @@ pub(crate) async fn join(prepared: &Prepared) -> Result<(), StartError> {
     Ok(())
 }
 
+/// Ends when a broker has tried to [`join`] for as long as its settings allow.
+pub(crate) async fn time_to_join(shared: &Shared) -> StartError {
+    let limit = shared.node.view().settings.initial_broker_registration_timeout_set_ms;
+    let Some(ms) = limit.filter(|_| shared.node.server().is_broker()) else {
+        return std::future::pending().await;
+    };
+    tokio::time::sleep(Duration::from_millis(ms)).await;
+    StartError::CannotJoin(format!(
+        "the broker has not registered within initial.broker.registration.timeout.ms={ms}: check that most voters run, \
+         and that controller.quorum.* names them"
+    ))
+}
+
+/// Asks for a snapshot of the metadata every `metadata.log.max.snapshot.interval.ms`.
+pub(crate) async fn request_snapshots(shared: Arc<Shared>) {
+    let every_ms = shared.node.view().settings.metadata_snapshot_interval_ms;
+    let Some(controller) = shared.controller.get().filter(|_| every_ms > 0) else { return };
+    loop {
+        tokio::time::sleep(Duration::from_millis(every_ms)).await;
+        controller.request_snapshot();
+    }
+}
+
 fn is_registered(prepared: &Prepared) -> bool {
     let Prepared { shared, incarnation_id, server, .. } = prepared;
     let view = shared.node.view();
@@ -277,7 +300,7 @@ fn is_registered(prepared: &Prepared) -> bool {
 }
 
 /// Repeats a command until an active controller has answered it, and waits until the node knows what was decided.
-async fn insist(
+pub(crate) async fn insist(
     shared: &Shared,
     controller: &ControllerHandle,
     command: &Command,

@@ -3,7 +3,7 @@
 
 use crate::shared::Shared;
 use headwater_client::core::{Address, CallError, ConnectionConfig};
-use headwater_client::{Connection, TcpTransport};
+use headwater_client::{Connection, TcpTransport, Transport};
 use headwater_node::{Ask, Outbox, PeerConnection};
 use headwater_protocol::messages::fetch::{FetchRequest, FetchResponse};
 use headwater_protocol::wire::Str;
@@ -92,9 +92,12 @@ async fn serve(shared: &Weak<Shared>, mut asks: mpsc::UnboundedReceiver<Box<Ask>
 async fn carry(shared: Weak<Shared>, mut asks: mpsc::UnboundedReceiver<Box<Ask>>) {
     let (mut connection, mut last) = (None, 0);
     let mut next = next_ask(&mut asks, &mut last).await;
-    let Some(interference) = shared.upgrade().map(|shared| Arc::clone(&shared.interference)) else {
-        return;
-    };
+    let Some(broker) = shared.upgrade() else { return };
+    let interference = Arc::clone(&broker.interference);
+    let transport = TcpTransport::with_receive_buffer(
+        broker.node.view().settings.replica_socket_receive_buffer_bytes,
+    );
+    drop(broker);
     while let Some(ask) = next.take() {
         interference.until_resumed().await;
         let Some(address) = shared.upgrade().map(|shared| shared.node.address_of(ask.broker))
@@ -104,7 +107,7 @@ async fn carry(shared: Weak<Shared>, mut asks: mpsc::UnboundedReceiver<Box<Ask>>
         let answer = match address {
             // The connection of a request that is given up is closed, so its answer never comes.
             Some(address) => tokio::select! {
-                answer = exchange(&mut connection, address, &ask) => answer,
+                answer = exchange(&transport, &mut connection, address, &ask) => answer,
                 newer = next_ask(&mut asks, &mut last) => {
                     next = newer;
                     continue;
@@ -162,6 +165,7 @@ fn tell(shared: &Weak<Shared>, what: impl FnOnce(&Arc<Shared>, &mut Outbox)) {
 type Open = ((String, u16), Connection);
 
 async fn exchange(
+    transport: &dyn Transport,
     open: &mut Option<Open>,
     address: (String, u16),
     ask: &Ask,
@@ -169,7 +173,7 @@ async fn exchange(
     let reuse = open.take_if(|(known, connection)| *known == address && !connection.is_closed());
     let connection = match reuse {
         Some((_, connection)) => connection,
-        None => connect(&address, ask).await.map_err(|error| error.to_string())?,
+        None => connect(transport, &address, ask).await.map_err(|error| error.to_string())?,
     };
     let timeout = Duration::from_millis(ask.timeout_ms);
     let answer = async {
@@ -181,7 +185,11 @@ async fn exchange(
     answer
 }
 
-async fn connect((host, port): &(String, u16), ask: &Ask) -> Result<Connection, CallError> {
+async fn connect(
+    transport: &dyn Transport,
+    (host, port): &(String, u16),
+    ask: &Ask,
+) -> Result<Connection, CallError> {
     let name = match ask.connection {
         PeerConnection::Records => "headwater-replica",
         PeerConnection::Reports => "headwater-replica-reports",
@@ -194,7 +202,7 @@ async fn connect((host, port): &(String, u16), ask: &Ask) -> Result<Connection, 
         ..ConnectionConfig::default()
     };
     let address = Address { host: host.clone(), port: *port };
-    Connection::open(&TcpTransport, &address, Some(ask.broker), config, CONNECT_TIMEOUT).await
+    Connection::open(transport, &address, Some(ask.broker), config, CONNECT_TIMEOUT).await
 }
 
 #[cfg(test)]

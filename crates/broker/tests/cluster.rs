@@ -5,10 +5,13 @@
 use headwater_broker::testing::TestCluster;
 use headwater_broker::{Broker, ServerConfig};
 use headwater_client::core::admin::{
-    AddRaftVoter, CreateTopics, DescribeCluster, NewTopic, PartitionDescription, QuorumDescription,
-    RemoveRaftVoter, UpdateFeatures, UpgradeType,
+    AddRaftVoter, AlterPartitionReassignments, CreateTopics, DescribeCluster, NewTopic,
+    PartitionDescription, PartitionKey, QuorumDescription, RemoveRaftVoter, UpdateFeatures,
+    UpgradeType,
 };
 use headwater_client::{AdminClient, Client, ClientConfig, parse_bootstrap};
+use headwater_consumer::{Consumer, ConsumerConfig, OffsetReset};
+use headwater_producer::{Producer, ProducerConfig, Record};
 use headwater_types::{BrokerId, ErrorCode};
 use socket2::{Domain, Protocol, Socket, Type};
 use std::collections::BTreeMap;
@@ -151,16 +154,31 @@ async fn create(admin: &AdminClient, name: &str) {
     admin.create_topics(call).await.remove(name).unwrap().unwrap();
 }
 
+/// Appends a record to topic `old`. A group then reads one record and commits it. Returns that record's offset.
+async fn write_and_read_on(broker: &Broker) -> i64 {
+    let producer = Producer::new(ProducerConfig::new(broker.bootstrap())).unwrap();
+    producer.send(Record::to("old").value("v")).await.unwrap().await.unwrap();
+    let config = ConsumerConfig::new(&broker.bootstrap()).unwrap().group("g");
+    let mut member = Consumer::new(config.offset_reset(OffsetReset::Earliest)).unwrap();
+    member.subscribe(["old"]).unwrap();
+    let offset = member.poll_one().await.unwrap().offset();
+    member.commit().await.unwrap();
+    member.close().await.unwrap();
+    offset
+}
+
 #[tokio::test]
 async fn a_single_node_grows_to_three() {
     let ports = Ports::take();
     let folders: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
     let alone = ServerConfig::embedded()
         .set("log.dirs", folders[0].path().to_str().unwrap())
+        .set("offsets.topic.num.partitions", "1")
         .build()
         .unwrap();
     let one = Broker::start(alone.clone()).await.unwrap();
     create(&admin(&one), "old").await;
+    assert_eq!(write_and_read_on(&one).await, 0);
     let cluster_id = one.cluster_id().to_owned();
     one.shutdown().await.unwrap();
 
@@ -171,9 +189,19 @@ async fn a_single_node_grows_to_three() {
     let (one, two, three) = (one.unwrap(), two.unwrap(), three.unwrap());
     assert_eq!([two.cluster_id(), three.cluster_id()], [&cluster_id; 2]);
     wait_for_voters(&admin(&three), &[1, 2, 3]).await;
-    one.shutdown().await.unwrap();
     let last = admin(&three);
+    wait_for_active(&last, &[1, 2, 3]).await;
     assert_eq!(partition(&last, "old").await.replicas, [BrokerId(1)]);
+    let key = PartitionKey::new("old", 0);
+    let partitions = [(key.clone(), Some([1, 2, 3].map(BrokerId).into()))].into();
+    let widen = AlterPartitionReassignments { partitions, ..Default::default() };
+    last.alter_partition_reassignments(widen).await.remove(&key).unwrap().unwrap();
+    assert_eq!(write_and_read_on(&three).await, 1);
+    for topic in ["old", "__consumer_offsets"] {
+        while partition(&last, topic).await.in_sync.len() < 3 {}
+    }
+    one.shutdown().await.unwrap();
+    assert_eq!(write_and_read_on(&three).await, 2, "records and commits outlive the first node");
     assert_ne!(wait_for_voters(&last, &[1, 2, 3]).await.leader, BrokerId(1));
     let error = Broker::start(alone).await.unwrap_err().to_string();
     assert!(error.contains("a quorum with nodes 2, 3"), "{error}");
@@ -264,4 +292,45 @@ async fn a_node_that_has_lost_its_metadata_never_begins_a_cluster() {
     assert!(Broker::start_until(config(3), std::future::ready(())).await.unwrap().is_none());
     let error = Broker::start(config(1)).await.unwrap_err().to_string();
     assert!(error.contains("there is no metadata log"), "{error}");
+}
+
+#[test]
+fn a_killed_broker_without_a_vote_is_fenced_long_before_its_session_ends() {
+    let mut cluster = TestCluster::start_with(1, [("broker.session.timeout.ms", "86400000")]);
+    let node = cluster.add_broker();
+    cluster.broker(node).kill();
+    // This panics unless the broker is fenced.
+    cluster.wait_until_active();
+}
+
+#[tokio::test]
+async fn a_node_with_the_metadata_of_another_cluster_names_both() {
+    let folders: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
+    let (old, new) = (Ports::take(), Ports::take());
+    let start = |ports: &Ports, node, roles, folder: usize| {
+        Broker::start(ports.dynamic(node, roles, 1, &folders[folder]))
+    };
+    let (first, second, broker) = tokio::try_join!(
+        start(&old, 1, "controller", 0),
+        start(&new, 1, "controller", 1),
+        start(&old, 7, "broker", 2)
+    )
+    .unwrap();
+    let ids = [&first, &second].map(|one| one.cluster_id().to_owned());
+    broker.shutdown().await.unwrap();
+    first.shutdown().await.unwrap();
+    let error = start(&new, 7, "broker", 2).await.unwrap_err().to_string();
+    assert!(ids.iter().all(|id| error.contains(id)), "{error}");
+    second.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_broker_without_a_controller_gives_up_if_it_has_a_time_limit() {
+    let ports = Ports::take();
+    let config = ServerConfig::embedded()
+        .set("process.roles", "broker")
+        .set("controller.quorum.bootstrap.servers", &format!("127.0.0.1:{}", ports.0[&1].0))
+        .set("initial.broker.registration.timeout.ms", "1");
+    let error = Broker::start(config.build().unwrap()).await.unwrap_err().to_string();
+    assert!(error.contains("initial.broker.registration.timeout.ms=1"), "{error}");
 }

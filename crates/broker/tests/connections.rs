@@ -216,3 +216,19 @@ fn a_connection_beyond_the_limit_waits_for_a_place() {
     second.set_read_timeout(Some(PATIENCE)).expect("a timeout");
     assert!(is_answered(&second));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clients_at_the_limit_do_not_keep_other_brokers_out() {
+    let server = headwater_broker::ServerConfig::embedded()
+        .set("listeners", "CLIENTS://127.0.0.1:0,BROKERS://127.0.0.1:0")
+        .set("listener.security.protocol.map", "CLIENTS:PLAINTEXT,BROKERS:PLAINTEXT")
+        .set("inter.broker.listener.name", "BROKERS")
+        .set("max.connections", "1");
+    let broker = Broker::start(server.build().expect("valid")).await.expect("it starts");
+    let client = connect(&broker);
+    assert!(is_served(&client));
+    let peer = TcpStream::connect(broker.addresses()[1].1).expect("it listens");
+    peer.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    assert!(is_served(&peer));
+    broker.shutdown().await.expect("stopped cleanly");
+}

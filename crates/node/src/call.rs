@@ -9,6 +9,7 @@ use crate::partition::Partition;
 use crate::reply::Reply;
 use headwater_log::FileSlice;
 use headwater_metadata::command::Command;
+use headwater_metadata::command::CommandError;
 use headwater_protocol::header::encode_response;
 use headwater_protocol::wire::{DecodeError, Reader, Writer};
 use headwater_protocol::wire::{RecordsPart, Str};
@@ -227,6 +228,15 @@ impl<R: Request> ParkedReply for Typed<R> {
     }
 }
 
+/// The reason of a timeout while the quorum has no leader.
+const NO_QUORUM: &str = "There is no active controller at present. An election needs most of the voters. A change may \
+                         still take effect.";
+
+fn has_lost_quorum(node: &Node) -> bool {
+    let quorum = node.quorum();
+    quorum.leader.is_none() && !quorum.voters.is_empty()
+}
+
 /// Waits for the controller's answer to one command and turns it into a response.
 pub(crate) struct AwaitCommand<T, F> {
     finish: F,
@@ -254,6 +264,10 @@ where
     fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<T> {
         match wake {
             Wake::Reached | Wake::Group(_) => Progress::Waits,
+            Wake::Deadline if has_lost_quorum(call.node) => {
+                let error = CommandError::new(ErrorCode::RequestTimedOut, NO_QUORUM);
+                Progress::Done((self.finish)(call, Wake::Command(Err(error))))
+            }
             Wake::Deadline | Wake::Command(_) | Wake::Job(_) => {
                 Progress::Done((self.finish)(call, wake))
             }

@@ -31,6 +31,7 @@ impl Node {
             .log_retention_check_interval_ms
             .min(settings.log_flush_offset_checkpoint_interval_ms)
             .min(settings.log_flush_start_offset_checkpoint_interval_ms)
+            .min(settings.replica_high_watermark_checkpoint_interval_set_ms.unwrap_or(u64::MAX))
             .max(EVERY_MS_LEAST)
     }
 

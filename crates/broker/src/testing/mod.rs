@@ -250,7 +250,7 @@ impl TestBroker {
     }
 
     /// The broker's metadata, unless it is down or paused.
-    fn image(&self) -> Option<Arc<Image>> {
+    pub(crate) fn image(&self) -> Option<Arc<Image>> {
         self.running.as_ref().filter(|_| !self.interference.is_paused())?.image()
     }
 

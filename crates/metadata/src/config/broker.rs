@@ -74,6 +74,9 @@ typed_config! {
         log_flush_offset_checkpoint_interval_ms: u64 = "log.flush.offset.checkpoint.interval.ms";
         log_flush_start_offset_checkpoint_interval_ms: u64 = "log.flush.start.offset.checkpoint.interval.ms";
         replica_high_watermark_checkpoint_interval_ms: u64 = "replica.high.watermark.checkpoint.interval.ms";
+        /// The former, if it is set.
+        replica_high_watermark_checkpoint_interval_set_ms: Option<u64> =
+            "replica.high.watermark.checkpoint.interval.ms", if_set;
         /// Before the first round of retention, flushes, checkpoints.
         log_initial_task_delay_ms: u64 = "log.initial.task.delay.ms";
         /// As they were named.
@@ -93,6 +96,8 @@ typed_config! {
         broker_heartbeat_interval_ms: u64 = "broker.heartbeat.interval.ms";
         broker_session_timeout_ms: u64 = "broker.session.timeout.ms";
         initial_broker_registration_timeout_ms: u64 = "initial.broker.registration.timeout.ms";
+        /// The former, if it is set.
+        initial_broker_registration_timeout_set_ms: Option<u64> = "initial.broker.registration.timeout.ms", if_set;
         controlled_shutdown_enable: bool = "controlled.shutdown.enable";
         /// In bytes a second; `None` for no limit.
         leader_replication_throttled_rate: Option<u64> = "leader.replication.throttled.rate", if_set;
@@ -109,6 +114,10 @@ typed_config! {
         replica_fetch_response_max_bytes: i32 = "replica.fetch.response.max.bytes";
         replica_fetch_backoff_ms: u64 = "replica.fetch.backoff.ms";
         replica_socket_timeout_ms: u64 = "replica.socket.timeout.ms";
+        /// The former, if it is set.
+        replica_socket_timeout_set_ms: Option<u64> = "replica.socket.timeout.ms", if_set;
+        /// `None` leaves it to the system.
+        replica_socket_receive_buffer_bytes: Option<usize> = "replica.socket.receive.buffer.bytes", socket_buffer;
         metadata_snapshot_bytes: u64 = "metadata.log.max.record.bytes.between.snapshots";
         /// 0 means never by time.
         metadata_snapshot_interval_ms: u64 = "metadata.log.max.snapshot.interval.ms";

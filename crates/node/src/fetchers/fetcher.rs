@@ -8,6 +8,7 @@ use super::Held;
 use super::answer::Mention;
 use super::request::{Me, Topics, forgotten};
 use crate::ask::{Ask, PeerConnection};
+use crate::facts::Fact;
 use crate::fetch_session::{NO_SESSION, next_epoch};
 use crate::outbox::{Effect, Outbox};
 use crate::partition::Busy;
@@ -20,10 +21,15 @@ use headwater_types::{BrokerId, Now, PartitionIndex, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// How long a partition rests after an error, in ms: at first, and at most. After an election both brokers
+/// How long a partition rests after its first error, in ms. After an election both brokers
 /// need a moment to learn of it.
 const PAUSE_MIN_MS: u64 = 20;
-const PAUSE_MAX_MS: u64 = 1_000;
+
+/// How long a leader must be unreachable before the operator is told, in ms. A clean restart causes shorter failures.
+const OUTAGE_LOGGED_MS: u64 = 1_000;
+
+/// Fetches that an idle follower sends within a broker's session at least. A silent follower leaves the in-sync set.
+const FETCHES_PER_SESSION_MIN: u64 = 3;
 
 /// How long a partition rests while another thread uses it, in ms.
 const BUSY_MS: u64 = 2;
@@ -40,8 +46,9 @@ const HELD_MS_MIN: u64 = 20;
 /// Bytes by which an answer may exceed what was asked for: the leader gives the first batch whole.
 const BATCH_BYTES_MAX: usize = 512 << 20;
 
-/// How much longer an answer may take than the leader may hold it, in ms.
+/// How much longer an answer may take than the leader may hold it, in ms: unless it is set, and at least.
 const ANSWER_MS: u64 = 10_000;
+const ANSWER_MS_MIN: u64 = 1_000;
 
 /// After how many errors in a row, and until when, nothing is asked.
 #[derive(Clone, Copy, Debug, Default)]
@@ -51,11 +58,23 @@ struct Pause {
 }
 
 impl Pause {
-    fn begin(&mut self, now: Now) {
-        let pause_ms = PAUSE_MIN_MS.saturating_mul(1 << self.errors.min(16)).min(PAUSE_MAX_MS);
+    fn begin(&mut self, max_ms: u64, now: Now) {
+        let pause_ms = PAUSE_MIN_MS.saturating_mul(1 << self.errors.min(16)).min(max_ms);
         self.errors = self.errors.saturating_add(1);
         self.until_ms = now.monotonic_ms.saturating_add(pause_ms);
     }
+}
+
+/// Whether the leader answers.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Contact {
+    #[default]
+    Good,
+    Failing {
+        since_ms: u64,
+    },
+    /// The operator was told.
+    Lost,
 }
 
 struct Followed {
@@ -118,17 +137,33 @@ pub(crate) struct Fetcher {
     changed: BTreeSet<TopicPartition>,
     /// After the leader could not be reached.
     pause: Pause,
+    contact: Contact,
+    pause_max_ms: u64,
+    /// See [`ANSWER_MS`].
+    answer_ms: u64,
     /// Shared by all fetchers.
     throttle: Arc<ReplicationThrottle>,
 }
 
 impl Fetcher {
-    pub fn new(throttle: &Arc<ReplicationThrottle>) -> Self {
-        Self { throttle: Arc::clone(throttle), ..Self::default() }
+    pub fn new(throttle: &Arc<ReplicationThrottle>, settings: &BrokerConfig) -> Self {
+        Self {
+            throttle: Arc::clone(throttle),
+            pause_max_ms: settings.replica_fetch_backoff_ms.max(PAUSE_MIN_MS),
+            answer_ms: settings
+                .replica_socket_timeout_set_ms
+                .unwrap_or(ANSWER_MS)
+                .max(ANSWER_MS_MIN),
+            ..Self::default()
+        }
     }
 
     /// Follows a partition, or names it again because its metadata has changed.
     pub fn add(&mut self, id: TopicPartition, partition: &Held) {
+        if self.followed.is_empty() && self.contact != Contact::Lost {
+            // Earlier failures say nothing about a broker that leads again.
+            self.contact = Contact::Good;
+        }
         let is_new = !self.session.standing.contains_key(&id);
         let followed = Followed {
             partition: Arc::clone(partition),
@@ -145,7 +180,31 @@ impl Fetcher {
         self.session.forget(id);
     }
 
-    pub fn is_reachable(&self) -> bool {
+    /// A request has ended, perhaps with a problem. Returns the news for the operator.
+    pub fn note_contact(
+        &mut self,
+        leader: BrokerId,
+        problem: Option<&String>,
+        now: Now,
+    ) -> Option<Fact> {
+        let Some(problem) = problem else {
+            return (std::mem::take(&mut self.contact) == Contact::Lost)
+                .then_some(Fact::LeaderReached { leader });
+        };
+        match self.contact {
+            Contact::Good => self.contact = Contact::Failing { since_ms: now.monotonic_ms },
+            Contact::Failing { since_ms }
+                if now.monotonic_ms.saturating_sub(since_ms) >= OUTAGE_LOGGED_MS =>
+            {
+                self.contact = Contact::Lost;
+                return Some(Fact::LeaderUnreachable { leader, problem: problem.clone() });
+            }
+            Contact::Failing { .. } | Contact::Lost => {}
+        }
+        None
+    }
+
+    fn is_reachable(&self) -> bool {
         self.pause.errors == 0
     }
 
@@ -184,8 +243,11 @@ impl Fetcher {
             }
             return;
         }
-        let resting_ms = i32::try_from(resume_ms.saturating_sub(now.monotonic_ms));
-        let wait_ms = settings.replica_fetch_wait_max_ms.min(resting_ms.unwrap_or(i32::MAX));
+        let resting_ms = resume_ms.saturating_sub(now.monotonic_ms);
+        let limit_ms = i32::try_from(
+            resting_ms.min(settings.broker_session_timeout_ms / FETCHES_PER_SESSION_MIN),
+        );
+        let wait_ms = settings.replica_fetch_wait_max_ms.min(limit_ms.unwrap_or(i32::MAX));
         let request = FetchRequest {
             session_id: self.session.id,
             session_epoch: self.session.epoch,
@@ -285,7 +347,7 @@ impl Fetcher {
         let number = self.last_number;
         replica_fetch::set_number(&mut request, number);
         let wait_ms = u64::try_from(request.max_wait_ms).unwrap_or(0);
-        let timeout_ms = wait_ms.saturating_add(ANSWER_MS);
+        let timeout_ms = wait_ms.saturating_add(self.answer_ms);
         let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0);
         let answer_bytes_max = bytes_max.saturating_add(BATCH_BYTES_MAX);
         out.push(Effect::Ask(Box::new(Ask {
@@ -322,7 +384,7 @@ impl Fetcher {
         *self.flight(connection) = Flight::Answered;
         match response {
             Some(_) => self.pause = Pause::default(),
-            None => self.pause.begin(now),
+            None => self.pause.begin(self.pause_max_ms, now),
         }
         let response = response.unwrap_or_default();
         let positions = match connection {
@@ -370,7 +432,7 @@ impl Fetcher {
     /// A part of an answer was an error, or could not be carried out. Returns whether the operator is to be told.
     pub fn failed(&mut self, id: TopicPartition, now: Now) -> bool {
         let Some(followed) = self.followed.get_mut(&id) else { return false };
-        followed.pause.begin(now);
+        followed.pause.begin(self.pause_max_ms, now);
         self.due.insert(id);
         followed.pause.errors == ERRORS_LOGGED_AT
     }

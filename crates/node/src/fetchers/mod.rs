@@ -96,7 +96,7 @@ impl Fetchers {
             if let (Some(leader), Some(held)) = (leader, held) {
                 fetchers
                     .entry(leader)
-                    .or_insert_with(|| Fetcher::new(&self.throttle))
+                    .or_insert_with(|| Fetcher::new(&self.throttle, &view.settings))
                     .add(id, held);
                 leaders.insert(leader);
             }
@@ -171,12 +171,8 @@ impl Node {
             if !fetcher.awaits(connection, number) {
                 return;
             }
-            match (&answer, fetcher.is_reachable()) {
-                (Err(problem), true) => {
-                    self.facts().note(Fact::LeaderUnreachable { leader, problem: problem.clone() });
-                }
-                (Ok(_), false) => self.facts().note(Fact::LeaderReached { leader }),
-                _ => {}
+            if let Some(news) = fetcher.note_contact(leader, answer.as_ref().err(), now) {
+                self.facts().note(news);
             }
             fetcher.begin_answer(connection, answer.ok(), now)
         };

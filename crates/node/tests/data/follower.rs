@@ -172,6 +172,54 @@ fn a_leader_that_cannot_be_reached_is_told_of_once() {
 }
 
 #[test]
+fn a_leader_that_fails_for_a_moment_is_not_logged() {
+    let mut broker = follower();
+    let ask = take(&mut broker, PeerConnection::Records);
+    broker.answered(&ask, Err("connection closed".to_owned()));
+    broker.pass(100);
+    let ask = take(&mut broker, PeerConnection::Records);
+    answer(&mut broker, &ask, quiet());
+    assert_eq!(broker.node.take_facts(), []);
+}
+
+#[test]
+fn waits_and_pauses_follow_the_settings_and_fit_into_a_session() {
+    let settings = vec![
+        ("replica.fetch.wait.max.ms", "20000"),
+        ("replica.socket.timeout.ms", "25000"),
+        ("replica.fetch.backoff.ms", "50"),
+        ("replica.high.watermark.checkpoint.interval.ms", "7000"),
+    ];
+    let mut broker = follower_with(settings, &[]);
+    assert_eq!(broker.node.housekeeping_every_ms(), 7_000);
+    for _ in 0..6 {
+        let ask = take(&mut broker, PeerConnection::Records);
+        assert_eq!((ask.request.max_wait_ms, ask.timeout_ms), (3_000, 28_000));
+        broker.answered(&ask, Err("connection refused".to_owned()));
+        broker.pass(50);
+    }
+}
+
+#[test]
+fn messages_from_before_kafka_0_11_are_refused_by_name() {
+    // Offset, length, checksum, format 0, attributes, no key, no value.
+    let message =
+        [&[0; 8][..], &[0, 0, 0, 14], &[0xa7, 0xec, 0x68, 0x03], &[0, 0], &[0xff; 8]].concat();
+    let mut broker = follower();
+    for _ in 0..20 {
+        let ask = take(&mut broker, PeerConnection::Records);
+        answer(&mut broker, &ask, records(Records::in_memory(message.clone().into()), 1));
+        broker.pass(1_000);
+    }
+    assert_eq!(ends(&broker), (0, 0));
+    let facts = broker.node.take_facts();
+    assert!(
+        matches!(&facts[..], [Fact::FetchFailed { problem, .. }] if problem.contains("before Kafka 0.11")),
+        "{facts:?}"
+    );
+}
+
+#[test]
 fn a_new_partition_does_not_wait_for_a_fetch_that_the_leader_holds() {
     let mut broker = follower();
     let held = take(&mut broker, PeerConnection::Records);

@@ -4,7 +4,7 @@ use super::{
     code, commit, committed, committed_at_first, committing, coordinator, coordinator_with, create,
     member_of, syncing,
 };
-use crate::support::{Broker, Options, produce};
+use crate::support::{Broker, ME, Options, produce};
 use headwater_log::{Disk, Fate, OpenMode};
 use headwater_metadata::command::Command;
 use headwater_node::Fact;
@@ -75,6 +75,19 @@ fn an_answer_waits_until_what_it_says_is_durable() {
     broker.hold_disk(false);
     let answer = broker.answer::<super::OffsetCommitRequest>(8).expect("answered");
     assert_eq!(code(answer.topics[0].partitions[0].error_code), ErrorCode::None);
+}
+
+#[test]
+fn a_commit_is_not_confirmed_if_leadership_was_lost_and_regained_meanwhile() {
+    let mut broker = coordinator();
+    commit(&mut broker, "g", "t", 4);
+    broker.hold_disk(true);
+    broker.send(8, &committing("g", "t", 5));
+    broker.commands_at_once(&[Command::FenceBroker(ME), Command::UnfenceBroker(ME)]);
+    broker.hold_disk(false);
+    let answer = broker.answer::<super::OffsetCommitRequest>(8).expect("answered");
+    assert_eq!(code(answer.topics[0].partitions[0].error_code), ErrorCode::NotCoordinator);
+    assert_eq!(committed(&mut broker, "g", "t"), Ok(5), "the new epoch has loaded the log");
 }
 
 #[test]

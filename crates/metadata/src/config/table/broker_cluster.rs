@@ -20,8 +20,9 @@ configs! {
     Long "controller.performance.sample.period.ms" = "60000", AtLeast(100),
         Medium, ReadOnly, Inapplicable, internal:
         "Instrument of Kafka's own controller.";
-    Int "controller.quorum.append.linger.ms" = "25", AtLeast(0), Medium, ReadOnly, Later:
-        "How long the metadata leader waits for more to write at once.";
+    Int "controller.quorum.append.linger.ms" = "25", AtLeast(0), Medium, ReadOnly, Inapplicable:
+        "Kafka's metadata leader waits so long for more to write; Headwater's writes as soon as the \
+         last write has ended.";
     Boolean "controller.quorum.auto.join.enable" = "false", Any, Low, ReadOnly, Works:
         "Whether a controller that observes the quorum becomes a voter by itself.";
     List "controller.quorum.bootstrap.servers" = "", Any, High, ReadOnly, Works:
@@ -30,10 +31,10 @@ configs! {
         "The longest pause after an election that nobody won.";
     Int "controller.quorum.election.timeout.ms" = "1000", AtLeast(0), High, ReadOnly, Works:
         "How long a candidate waits for votes.";
-    Int "controller.quorum.fetch.max.bytes" = "1048576", AtLeast(1), Low, ReadOnly, Later:
-        "The most that a controller fetches at once.";
-    Int "controller.quorum.fetch.snapshot.max.bytes" = "1048576", AtLeast(1), Low, ReadOnly, Later:
-        "The most of a snapshot that a controller fetches at once.";
+    Int "controller.quorum.fetch.max.bytes" = "1048576", AtLeast(1), Low, ReadOnly, Inapplicable:
+        "Kafka's controllers fetch the metadata log; Headwater's leader sends it.";
+    Int "controller.quorum.fetch.snapshot.max.bytes" = "1048576", AtLeast(1), Low, ReadOnly, Inapplicable:
+        "Limits Kafka's FetchSnapshot; Headwater sends snapshots by gRPC, in pieces of 256 KiB.";
     Int "controller.quorum.fetch.timeout.ms" = "2000", AtLeast(0), High, ReadOnly, Works:
         "A voter that hears no leader stands for election after half of this time to all of it.";
     Int "controller.quorum.request.timeout.ms" = "2000", AtLeast(0), Medium, ReadOnly, Works:
@@ -42,8 +43,9 @@ configs! {
         "Pause before a controller connects again.";
     List "controller.quorum.voters" = "", Any, High, ReadOnly, Works:
         "The controllers that vote, as id@host:port; the same on every node at the first start.";
-    Int "initial.broker.registration.timeout.ms" = "60000", Any, Medium, ReadOnly, Later:
-        "How long a starting broker tries to register.";
+    Int "initial.broker.registration.timeout.ms" = "60000", Any, Medium, ReadOnly, Works:
+        "A starting broker gives up if it has not registered after this time. If this is not set, it \
+         waits without a limit.";
     Long "internal.metadata.delete.delay.millis" = "60000", Any,
         Low, ReadOnly, Inapplicable, internal:
         "For Kafka's own tests.";
@@ -57,19 +59,19 @@ configs! {
     Long "metadata.log.max.record.bytes.between.snapshots" = "20971520", AtLeast(1),
         High, ReadOnly, Works:
         "Write a snapshot of the metadata after this much.";
-    Long "metadata.log.max.snapshot.interval.ms" = "3600000", AtLeast(0), High, ReadOnly, Later:
+    Long "metadata.log.max.snapshot.interval.ms" = "3600000", AtLeast(0), High, ReadOnly, Works:
         "Write a snapshot of the metadata after this time, if anything changed; 0 turns that off.";
     Int "metadata.log.segment.bytes" = "1073741824", AtLeast(8388608),
         High, ReadOnly, Inapplicable:
         "Segment size of the metadata log.";
-    Long "metadata.log.segment.ms" = "604800000", Any, High, ReadOnly, Later:
-        "Age at which the metadata log begins a new segment.";
+    Long "metadata.log.segment.ms" = "604800000", Any, High, ReadOnly, Inapplicable:
+        "Age at which Kafka's metadata log begins a new segment; Headwater's does with each snapshot.";
     Int "metadata.max.idle.interval.ms" = "500", AtLeast(0), Low, ReadOnly, Inapplicable:
         "Kafka's leader writes empty records when idle; Headwater's needs none.";
-    Long "metadata.max.retention.bytes" = "104857600", Any, High, ReadOnly, Later:
-        "How much of the metadata log is kept beside its snapshots.";
-    Long "metadata.max.retention.ms" = "604800000", Any, High, ReadOnly, Later:
-        "How long the metadata log is kept beside its snapshots.";
+    Long "metadata.max.retention.bytes" = "104857600", Any, High, ReadOnly, Inapplicable:
+        "Limits Kafka's old metadata; Headwater keeps two snapshots, and the log since the older one.";
+    Long "metadata.max.retention.ms" = "604800000", Any, High, ReadOnly, Inapplicable:
+        "The same limit by age.";
     Int "node.id" = "1", AtLeast(0), High, ReadOnly, Works:
         "The number of this node, its own in the cluster; 1 where not set.";
     List "process.roles" = required, AtLeastOneOf(&["broker", "controller"]), High, ReadOnly, Works:

@@ -38,7 +38,8 @@ configs! {
     Int "max.connections.per.ip" = "2147483647", AtLeast(0), Medium, ClusterWide, Works:
         "Open connections from one address at most.";
     Int "max.connections" = "2147483647", AtLeast(0), Medium, ClusterWide, Works:
-        "Open connections at most. Further ones wait until others close.";
+        "Open connections at most. Further ones wait until others close. If there are several \
+         listeners, the inter-broker listener is exempt.";
     Int "max.incremental.fetch.session.cache.slots" = "1000", AtLeast(0), Medium, ReadOnly, Works:
         "How many fetch sessions are remembered.";
     Int "max.request.partition.size.limit" = "2000", AtLeast(1), Medium, ReadOnly, Works:

@@ -32,27 +32,29 @@ configs! {
     Long "replica.alter.log.dirs.io.max.bytes.per.second" = null, AtLeast(0),
         Medium, ClusterWide, Works, internal:
         "Bytes a second that moves between folders take.";
-    Int "replica.fetch.backoff.ms" = "1000", AtLeast(0), Medium, ReadOnly, Later:
-        "Pause after a fetch from a leader that failed.";
+    Int "replica.fetch.backoff.ms" = "1000", AtLeast(0), Medium, ReadOnly, Works:
+        "The longest pause after a failed fetch from a leader. Pauses begin at 20 ms and double.";
     Int "replica.fetch.max.bytes" = "1048576", AtLeast(0), Medium, ReadOnly, Works:
         "The most that a follower fetches of one partition at once.";
-    Int "replica.fetch.min.bytes" = "1", Any, High, ReadOnly, Later:
-        "The least that a leader answers a follower with, unless time is up.";
+    Int "replica.fetch.min.bytes" = "1", Any, High, ReadOnly, Inapplicable:
+        "Kafka's leader collects so much for a follower; Headwater's answers at each append.";
     Int "replica.fetch.response.max.bytes" = "10485760", AtLeast(0), Medium, ReadOnly, Works:
         "The most that a follower fetches at once.";
     Int "replica.fetch.wait.max.ms" = "500", Any, High, ReadOnly, Works:
-        "How long a follower's fetch waits for data.";
-    Long "replica.high.watermark.checkpoint.interval.ms" = "5000", Any, High, ReadOnly, Later:
-        "How often high watermarks are written down.";
+        "How long a follower's fetch waits for data; at most a third of `broker.session.timeout.ms`.";
+    Long "replica.high.watermark.checkpoint.interval.ms" = "5000", Any, High, ReadOnly, Works:
+        "How often high watermarks are written down. If this is not set, they are written with the \
+         other checkpoints.";
     Long "replica.lag.time.max.ms" = "30000", Any, High, ReadOnly, Works:
         "A follower that has not caught up for this long is not in sync.";
     String "replica.selector.class" = null, Any, Medium, ReadOnly, Works:
         "With `org.apache.kafka.common.replica.RackAwareReplicaSelector` a consumer reads from an \
          in-sync replica in its `client.rack`. With any other value it reads from the leader.";
-    Int "replica.socket.receive.buffer.bytes" = "65536", Any, High, ReadOnly, Later:
-        "The system's receive buffer of connections to leaders.";
-    Int "replica.socket.timeout.ms" = "30000", Any, High, ReadOnly, Later:
-        "How long a follower waits for a leader's answer.";
+    Int "replica.socket.receive.buffer.bytes" = "65536", Any, High, ReadOnly, Works:
+        "The receive buffer of connections to leaders. If this is not set or -1, the system tunes it.";
+    Int "replica.socket.timeout.ms" = "30000", Any, High, ReadOnly, Works:
+        "How long a follower waits for an answer that is due, before it connects again; 10 s if this \
+         is not set, and at least 1 s.";
     Int "replication.quota.window.num" = "11", AtLeast(1), Low, ReadOnly, Inapplicable:
         "Samples over which replication is throttled; Headwater keeps none.";
     Int "replication.quota.window.size.seconds" = "1", AtLeast(1), Low, ReadOnly, Inapplicable:
@@ -60,6 +62,6 @@ configs! {
     Boolean "unclean.leader.election.enable" = "false", Any, High, ClusterWide, Works:
         "Default of the topic config.";
     Long "unclean.leader.election.interval.ms" = "300000", AtLeast(1),
-        Medium, ReadOnly, Later, internal:
-        "How often leaderless partitions are looked at for such elections.";
+        Medium, ReadOnly, Inapplicable, internal:
+        "Kafka looks for leaderless partitions so often; Headwater elects as soon as it may.";
 }
