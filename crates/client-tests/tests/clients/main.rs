@@ -7,4 +7,5 @@ mod cuts;
 mod disturbances;
 mod given_up;
 mod leaders;
+mod outages;
 mod three_nodes;

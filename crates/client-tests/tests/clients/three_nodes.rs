@@ -6,22 +6,28 @@ use headwater_client::core::admin::{
     AlterPartitionReassignments, CreatePartitions, CreateTopics, DeleteTopics, ElectLeaders,
     ListTopics, MorePartitions, NewTopic, PartitionKey, TopicKey,
 };
-use headwater_client::core::{Destination, Operation};
+use headwater_client::core::{Destination, Disposition, Operation};
 use headwater_client::{AdminClient, BrokerId, ClientConfig, parse_bootstrap};
 use headwater_client_tests::{Cluster, flow, soon, until};
-use headwater_consumer::{Consumer, ConsumerConfig, GroupProtocol, OffsetReset, StartAt};
+use headwater_consumer::{
+    Consumer, ConsumerConfig, ConsumerHandle, GroupProtocol, OffsetReset, RebalanceListener,
+    StartAt, TopicPartition,
+};
 use headwater_producer::{Acks, Codec, Producer, ProducerConfig, Record};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 const OFFSETS: &str = "__consumer_offsets";
 const HOUR_MS: i64 = 3_600_000;
 
-fn start() -> TestCluster {
+pub(crate) fn start() -> TestCluster {
     let settings = [
         ("group.initial.rebalance.delay.ms", "0"),
         ("offsets.topic.num.partitions", "1"),
+        ("group.consumer.heartbeat.interval.ms", "500"),
+        ("group.consumer.min.heartbeat.interval.ms", "500"),
         ("log.cleaner.backoff.ms", "100"),
         ("broker.heartbeat.interval.ms", "500"),
         ("broker.session.timeout.ms", "4000"),
@@ -29,15 +35,20 @@ fn start() -> TestCluster {
     TestCluster::start_with(3, settings)
 }
 
-fn admin(cluster: &TestCluster) -> AdminClient {
+pub(crate) fn admin(cluster: &TestCluster) -> AdminClient {
     AdminClient::new(ClientConfig::new(parse_bootstrap(&cluster.bootstrap()).unwrap()))
 }
 
-fn producer(cluster: &TestCluster) -> Producer {
+pub(crate) fn producer(cluster: &TestCluster) -> Producer {
     Producer::new(ProducerConfig::new(cluster.bootstrap())).unwrap()
 }
 
-async fn create(cluster: &TestCluster, topic: &str, partitions: i32, configs: &[(&str, &str)]) {
+pub(crate) async fn create(
+    cluster: &TestCluster,
+    topic: &str,
+    partitions: i32,
+    configs: &[(&str, &str)],
+) {
     let configs = configs.iter().map(|&(name, value)| (name.into(), value.into())).collect();
     let new = NewTopic { partitions: Some(partitions), configs, ..Default::default() };
     let call = CreateTopics { topics: [(topic.to_owned(), new)].into(), ..Default::default() };
@@ -56,7 +67,7 @@ fn strike(cluster: &mut TestCluster, node: usize) {
     }
 }
 
-fn strike_leader(cluster: &mut TestCluster, topic: &str) {
+pub(crate) fn strike_leader(cluster: &mut TestCluster, topic: &str) {
     strike(cluster, cluster.leader(topic, 0).unwrap());
 }
 
@@ -73,7 +84,7 @@ async fn assign(cluster: &TestCluster, topic: &str, nodes: &[i32]) {
 }
 
 /// Writes numbers as values, with seven keys. Gives those that were acknowledged.
-async fn write(producer: &Producer, topic: &str, numbers: Range<i64>) -> Vec<i64> {
+pub(crate) async fn write(producer: &Producer, topic: &str, numbers: Range<i64>) -> Vec<i64> {
     let mut deliveries = Vec::new();
     for number in numbers {
         let (key, value) = ((number % 7).to_string(), number.to_string());
@@ -90,7 +101,12 @@ async fn write(producer: &Producer, topic: &str, numbers: Range<i64>) -> Vec<i64
 }
 
 /// The numbers in a partition, up to its end.
-async fn read(cluster: &TestCluster, topic: &str, partition: i32, from: StartAt) -> Vec<i64> {
+pub(crate) async fn read(
+    cluster: &TestCluster,
+    topic: &str,
+    partition: i32,
+    from: StartAt,
+) -> Vec<i64> {
     let config =
         ConsumerConfig::new(&cluster.bootstrap()).unwrap().offset_reset(OffsetReset::Earliest);
     let mut consumer = Consumer::new(config).unwrap();
@@ -133,19 +149,25 @@ async fn records_flow_through_failures_and_moves_and_all_replicas_end_alike() {
 async fn a_leader_that_hangs_is_replaced_in_a_new_epoch() {
     let mut cluster = start();
     create(&cluster, "t", 1, &[]).await;
-    write(&producer(&cluster), "t", 0..10).await;
+    let unaware = producer(&cluster);
+    write(&unaware, "t", 0..10).await;
     let hanging = cluster.leader("t", 0).unwrap();
     cluster.broker(hanging).pause();
+    // This request waits in the old leader's socket, and must not be acknowledged there.
+    let stale = unaware.send(Record::to("t").value("20")).await.unwrap();
     cluster.wait_until_active();
     let other = ProducerConfig::new(cluster.broker(hanging % 3 + 1).bootstrap());
     assert_eq!(write(&Producer::new(other).unwrap(), "t", 10..20).await.len(), 10);
     cluster.broker(hanging).resume();
+    let offset = soon(stale).await.unwrap().offset.unwrap().0;
+    let mut expected = Vec::from_iter(0..20);
+    expected.insert(usize::try_from(offset).unwrap(), 20);
     cluster.wait_until_in_sync();
     strike_leader(&mut cluster, "t");
     let topic =
         admin(&cluster).describe_topics(["t".to_owned()]).await.remove("t").unwrap().unwrap();
     assert!(topic.partitions[0].leader_epoch.unwrap().0 >= 2);
-    assert_eq!(read(&cluster, "t", 0, StartAt::Earliest).await, Vec::from_iter(0..20));
+    assert_eq!(read(&cluster, "t", 0, StartAt::Earliest).await, expected);
 }
 
 /// Creates a topic, then widens or deletes it. Gives its partitions, unless an outcome is unknown.
@@ -336,6 +358,80 @@ async fn groups_go_on_from_their_commits_at_another_coordinator() {
         }
         if first == 0 {
             strike_leader(&mut cluster, OFFSETS);
+        }
+    }
+}
+
+/// The common notes of a group's members.
+#[derive(Default)]
+struct Ledger {
+    owners: BTreeMap<TopicPartition, usize>,
+    /// How often a member got a partition that another one still had.
+    conflicts: usize,
+    /// Partition and offset of each record that was read.
+    read: BTreeSet<(i32, i64)>,
+}
+
+struct Owner(usize, Arc<Mutex<Ledger>>);
+
+impl RebalanceListener for Owner {
+    fn assigned(&mut self, _: &ConsumerHandle, partitions: &[TopicPartition]) {
+        let ledger = &mut *self.1.lock().unwrap();
+        for partition in partitions {
+            ledger.conflicts +=
+                usize::from(ledger.owners.insert(partition.clone(), self.0).is_some());
+        }
+    }
+
+    fn revoked(&mut self, _: &ConsumerHandle, partitions: &[TopicPartition]) {
+        self.1.lock().unwrap().owners.retain(|partition, _| !partitions.contains(partition));
+    }
+}
+
+async fn read_as_member(config: ConsumerConfig, owner: Owner) {
+    let (mut member, ledger) = (Consumer::new(config).unwrap(), Arc::clone(&owner.1));
+    member.on_rebalance(owner);
+    member.subscribe(["t"]).unwrap();
+    loop {
+        match member.poll_one().await {
+            Ok(record) => {
+                ledger.lock().unwrap().read.insert((record.partition(), record.offset()));
+            }
+            Err(error) => assert_eq!(error.disposition(), Disposition::Retriable, "{error}"),
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn members_outlive_their_coordinator_and_never_share_a_partition() {
+    let mut cluster = start();
+    create(&cluster, "t", 3, &[]).await;
+    let groups = [GroupProtocol::Classic, GroupProtocol::Consumer]
+        .map(|protocol| (protocol, Arc::<Mutex<Ledger>>::default()));
+    let mut members = tokio::task::JoinSet::new();
+    // The third member joins while the coordinator fails.
+    for (joining, numbers) in [(0..2, 0..50), (2..3, 50..100)] {
+        for (protocol, ledger) in &groups {
+            let config =
+                ConsumerConfig::new(&cluster.bootstrap()).unwrap().group(format!("{protocol:?}"));
+            let config = config.group_protocol(*protocol).offset_reset(OffsetReset::Earliest);
+            for member in joining.clone() {
+                members.spawn(read_as_member(config.clone(), Owner(member, Arc::clone(ledger))));
+            }
+        }
+        if joining.start > 0 {
+            strike_leader(&mut cluster, OFFSETS);
+        }
+        let expected = (joining.end, usize::try_from(numbers.end).unwrap());
+        write(&producer(&cluster), "t", numbers).await;
+        for (protocol, ledger) in &groups {
+            until(async || {
+                assert!(members.try_join_next().is_none(), "a member has failed");
+                let ledger = ledger.lock().unwrap();
+                assert_eq!(ledger.conflicts, 0, "{protocol:?}");
+                (BTreeSet::from_iter(ledger.owners.values()).len(), ledger.read.len()) == expected
+            })
+            .await;
         }
     }
 }

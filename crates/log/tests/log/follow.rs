@@ -196,3 +196,24 @@ fn a_follower_indexes_each_batch_as_its_leader_did() {
     });
     assert_eq!((followed.len(), followed), (19 * 8, led));
 }
+
+#[test]
+fn a_new_leader_answers_each_of_five_repeated_batches_with_its_first_offset() {
+    let (_disk, mut log) = new_log(small());
+    let batch = |number: i32| from_producer(7, 0, number * 2, 2);
+    let fetched = (0..6).map(|number| valid(batch(number).placed(i64::from(number) * 2, 1)));
+    log.append_fetched(fetched.collect(), LeaderEpoch(1), T0).unwrap();
+    log.begin_leadership(LeaderEpoch(2)).unwrap();
+    for number in 1..6 {
+        let again = log
+            .append_as_leader(
+                vec![batch(number).valid()],
+                LeaderEpoch(2),
+                T0,
+                AppendOptions::default(),
+            )
+            .unwrap();
+        assert_eq!((again.first, again.duplicate), (Offset(i64::from(number) * 2), true));
+    }
+    assert_eq!(log.log_end(), EndOffset(12));
+}
