@@ -43,6 +43,13 @@ struct Source {
 }
 
 impl QuorumSource for QuorumView {
+    fn is_left_behind(&self) -> bool {
+        self.source.get().is_some_and(|Source { controller, .. }| {
+            controller.stalled().is_some()
+                && controller.quorum().high_watermark > controller.image().position().end
+        })
+    }
+
     fn status(&self) -> QuorumStatus {
         let Some(source) = self.source.get() else { return QuorumStatus::default() };
         let quorum = source.controller.quorum();

@@ -329,6 +329,7 @@ async fn a_broker_without_a_controller_gives_up_if_it_has_a_time_limit() {
     let ports = Ports::take();
     let config = ServerConfig::embedded()
         .set("process.roles", "broker")
+        .set("node.id", "7")
         .set("controller.quorum.bootstrap.servers", &format!("127.0.0.1:{}", ports.0[&1].0))
         .set("initial.broker.registration.timeout.ms", "1");
     let error = Broker::start(config.build().unwrap()).await.unwrap_err().to_string();

@@ -213,6 +213,11 @@ impl Node {
         self.quorum.status()
     }
 
+    /// See [`QuorumSource::is_left_behind`].
+    pub(crate) fn is_left_behind(&self) -> bool {
+        self.quorum.is_left_behind()
+    }
+
     /// The cluster as it stands now.
     pub fn view(&self) -> Arc<View> {
         self.view.load_full()

@@ -40,6 +40,11 @@ pub struct QuorumStatus {
 pub trait QuorumSource: Send + Sync {
     /// How the quorum stands now.
     fn status(&self) -> QuorumStatus;
+
+    /// Whether the quorum has committed metadata that this node cannot apply, because its disk is full.
+    fn is_left_behind(&self) -> bool {
+        false
+    }
 }
 
 /// A node without a quorum, for tests.

@@ -44,6 +44,10 @@ pub(super) fn handle_any_version(
 }
 
 fn handle(call: &mut Call<'_>, request: ApiVersionsRequest) -> Answer<ApiVersionsResponse> {
+    // With a new connection a client would ask this broker for metadata again, and never another one.
+    if call.node.is_left_behind() {
+        return Answer::Close;
+    }
     if call.api_version >= NAMES_SOFTWARE_FROM {
         let (name, version) = (request.client_software_name, request.client_software_version);
         if !is_software_word(&name) || !is_software_word(&version) {

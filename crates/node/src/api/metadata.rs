@@ -26,6 +26,10 @@ const CLUSTER_OPERATIONS: std::ops::RangeInclusive<i16> = 8..=10;
 const OPERATIONS_NOT_ASKED: i32 = i32::MIN;
 
 pub(super) fn handle(call: &mut Call<'_>, request: MetadataRequest) -> Answer<MetadataResponse> {
+    // This broker may name itself as a leader that it no longer is. Only a closed connection makes a client ask another.
+    if call.node.is_left_behind() {
+        return Answer::Close;
+    }
     let image = call.view.image.clone();
     let topics = match &request.topics {
         None => all_topics(call, &request),
