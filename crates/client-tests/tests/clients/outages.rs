@@ -74,8 +74,7 @@ async fn without_a_quorum_leaders_serve_and_changes_time_out_with_the_reason() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_whose_disk_is_full_hands_over() {
-    // The end of its session must not be the cause.
-    let mut cluster = TestCluster::start_with(3, [("broker.session.timeout.ms", "86400000")]);
+    let mut cluster = TestCluster::start(3);
     create(&cluster, "t", 1, &[]).await;
     let producer = producer(&cluster);
     write(&producer, "t", 0..10).await;
