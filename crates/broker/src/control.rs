@@ -352,7 +352,9 @@ impl Running {
     /// Stops from the outside in: no new connections, the last answers, the metadata, the logs.
     async fn stop(self) -> Result<(), StopError> {
         let shared = Arc::clone(&self.shared);
-        let has_others = shared.node.view().image.members().count() > 1;
+        // The metadata of a new cluster may not list its members yet.
+        let has_others =
+            shared.controller.get().is_some_and(|own| own.quorum().members().count() > 1);
         if has_others && shared.fatal.get().is_none() && !shared.interference.is_killed() {
             hand_over(&shared).await;
         }

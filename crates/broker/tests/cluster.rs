@@ -326,10 +326,11 @@ async fn a_node_with_the_metadata_of_another_cluster_names_both() {
 
 #[tokio::test]
 async fn a_broker_without_a_controller_gives_up_if_it_has_a_time_limit() {
-    let ports = Ports::take();
+    let (ports, folder) = (Ports::take(), tempfile::tempdir().unwrap());
     let config = ServerConfig::embedded()
         .set("process.roles", "broker")
         .set("node.id", "7")
+        .set("log.dirs", folder.path().to_str().unwrap())
         .set("controller.quorum.bootstrap.servers", &format!("127.0.0.1:{}", ports.0[&1].0))
         .set("initial.broker.registration.timeout.ms", "1");
     let error = Broker::start(config.build().unwrap()).await.unwrap_err().to_string();

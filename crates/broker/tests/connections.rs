@@ -219,7 +219,9 @@ fn a_connection_beyond_the_limit_waits_for_a_place() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_at_the_limit_do_not_keep_other_brokers_out() {
+    let folder = tempfile::tempdir().expect("a folder");
     let server = headwater_broker::ServerConfig::embedded()
+        .set("log.dirs", &folder.path().display().to_string())
         .set("listeners", "CLIENTS://127.0.0.1:0,BROKERS://127.0.0.1:0")
         .set("listener.security.protocol.map", "CLIENTS:PLAINTEXT,BROKERS:PLAINTEXT")
         .set("inter.broker.listener.name", "BROKERS")
