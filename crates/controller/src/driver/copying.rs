@@ -1,6 +1,7 @@
 //! Fetches the snapshot that a leader has offered, piece by piece.
 
-use super::Surroundings;
+use super::jobs::Job;
+use super::{DriveError, Driver, PieceJob, Surroundings};
 use crate::core::SnapshotMark;
 use crate::generated::controller::{self as wire, SnapshotChunk, SnapshotRequest};
 use crate::storage::{IncomingSnapshot, Piece, PieceError, SnapshotSource};
@@ -10,6 +11,37 @@ const PIECE_TICKS_MAX: usize = 5;
 
 /// Requests for the same piece after which the copy is given up. The leader offers it again.
 const ATTEMPTS_MAX: usize = 10;
+
+impl<T> Driver<T> {
+    /// Gives the work that reads a piece of a snapshot for a member that asks for it.
+    pub fn read_piece(&mut self, request: &SnapshotRequest) -> PieceJob {
+        self.core.handle_snapshot_request(request.from);
+        let mark = request.snapshot.clone().unwrap_or_default();
+        let mark = SnapshotMark {
+            index: mark.index,
+            term: mark.term,
+            voters: mark.voters,
+            learners: mark.learners,
+        };
+        PieceJob { source: self.source.clone(), mark, position: request.position }
+    }
+
+    /// Takes a piece of the snapshot that this node asked a member for.
+    ///
+    /// # Errors
+    /// The controller cannot go on.
+    pub fn take_piece(
+        &mut self,
+        from: u64,
+        piece: SnapshotChunk,
+        world: &mut dyn Surroundings<Ticket = T>,
+    ) -> Result<(), DriveError> {
+        match self.copying.take(from, piece) {
+            Some((incoming, piece)) => self.start(Job::TakePiece(incoming, piece), world),
+            None => Ok(()),
+        }
+    }
+}
 
 /// The copy that is being made, if there is one. Only one is made at a time.
 #[derive(Debug, Default)]

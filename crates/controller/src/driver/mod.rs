@@ -24,7 +24,7 @@ use crate::core::{
     overloaded, raft_id_of,
 };
 use crate::first_start::{FolderRecord, RecordError, Report, Stage, list};
-use crate::generated::controller::{RaftMessage, SnapshotChunk, SnapshotRequest};
+use crate::generated::controller::RaftMessage;
 use crate::sessions::{Death, Heartbeat, SessionState, Sessions, Unheard, Verdict};
 use crate::storage::{
     METADATA_TOPIC, Opened, ReceivedSnapshot, SnapshotJob, SnapshotSource, Storage, StorageError,
@@ -471,35 +471,6 @@ impl<T> Driver<T> {
         // A peer can name any sender, and the notes must stay bounded.
         if let Some(sessions) = self.sessions.as_mut().filter(|_| self.core.is_member(member)) {
             sessions.heard(node_of(member));
-        }
-    }
-
-    /// Gives the work that reads a piece of a snapshot for a member that asks for it.
-    pub fn read_piece(&mut self, request: &SnapshotRequest) -> PieceJob {
-        self.core.handle_snapshot_request(request.from);
-        let mark = request.snapshot.clone().unwrap_or_default();
-        let mark = SnapshotMark {
-            index: mark.index,
-            term: mark.term,
-            voters: mark.voters,
-            learners: mark.learners,
-        };
-        PieceJob { source: self.source.clone(), mark, position: request.position }
-    }
-
-    /// Takes a piece of the snapshot that this node asked a member for.
-    ///
-    /// # Errors
-    /// The controller cannot go on.
-    pub fn take_piece(
-        &mut self,
-        from: u64,
-        piece: SnapshotChunk,
-        world: &mut dyn Surroundings<Ticket = T>,
-    ) -> Result<(), DriveError> {
-        match self.copying.take(from, piece) {
-            Some((incoming, piece)) => self.start(Job::TakePiece(incoming, piece), world),
-            None => Ok(()),
         }
     }
 
