@@ -1,16 +1,18 @@
-//! librdkafka as `cargo xtask chaos` uses it: an idempotent writer, a reader, and the words that
+//! librdkafka as `cargo xtask chaos` uses it: an idempotent writer, a reader, a member of a group, and the words that
 //! create and delete topics. What it prints is told in `chaos_common`.
 
 #![allow(clippy::print_stderr, reason = "a program for a chore")]
 #![allow(clippy::disallowed_methods, reason = "it writes at a pace")]
 
 mod chaos_common;
+mod chaos_member;
 
 use chaos_common::{Load, Pace, name, say, stop_signal, value};
+use chaos_member::{COMMIT_EVERY, Positions, report, settings};
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::{ClientContext, DefaultClientContext};
 use rdkafka::config::ClientConfig;
-use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer, ConsumerContext, Rebalance};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::Message;
 use rdkafka::producer::{BaseRecord, DeliveryResult, Producer, ProducerContext, ThreadedProducer};
@@ -22,12 +24,16 @@ use std::time::{Duration, Instant};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
+/// How long a member waits for its committed offsets. It reads nothing meanwhile.
+const LOOKUP_PATIENCE: Duration = Duration::from_secs(2);
+
 /// Records between two looks at the clock.
 const AT_ONCE: u32 = 20;
 
 const USAGE: &str = "\
 chaos_librdkafka load BOOTSTRAP TOPIC PARTITIONS PRODUCER VALUE_BYTES PER_SECOND RECORD_KEYS
 chaos_librdkafka read BOOTSTRAP TOPIC PARTITIONS
+chaos_librdkafka member BOOTSTRAP TOPIC GROUP PROTOCOL
 chaos_librdkafka create BOOTSTRAP TOPIC PARTITIONS REPLICAS [KEY=VALUE]...
 chaos_librdkafka delete BOOTSTRAP TOPIC
 chaos_librdkafka topics BOOTSTRAP";
@@ -40,6 +46,9 @@ fn main() -> ExitCode {
         Some((word, rest)) => match (word.as_str(), rest) {
             ("load", rest) => Load::parse(rest).ok_or_else(|| USAGE.to_owned()).and_then(load),
             ("read", [bootstrap, topic, partitions]) => read(bootstrap, topic, partitions),
+            ("member", [bootstrap, topic, group, protocol]) => {
+                member(bootstrap, topic, group, protocol).map_err(|error| error.to_string())
+            }
             ("create", [bootstrap, topic, partitions, replicas, configs @ ..]) => {
                 create(bootstrap, topic, [partitions, replicas], configs)
             }
@@ -194,6 +203,71 @@ fn read(bootstrap: &str, topic: &str, partitions: &str) -> Outcome {
     Ok(())
 }
 
+impl ClientContext for Positions {}
+
+impl ConsumerContext for Positions {
+    fn pre_rebalance(&self, _: &BaseConsumer<Self>, change: &Rebalance<'_>) {
+        match change {
+            Rebalance::Assign(list) => {
+                list.elements().iter().for_each(|one| self.get(one.partition()))
+            }
+            Rebalance::Revoke(list) => {
+                list.elements().iter().for_each(|one| self.give(one.partition()))
+            }
+            Rebalance::Error(error) => eprintln!("librdkafka's member: {error}"),
+        }
+    }
+}
+
+fn member(bootstrap: &str, topic: &str, group: &str, protocol: &str) -> Result<(), KafkaError> {
+    let (stop, positions) = (stop_signal(), Positions::default());
+    let mut config = config(bootstrap);
+    for (key, value) in settings(group, protocol) {
+        config.set(key, value);
+    }
+    let consumer: BaseConsumer<Positions> = config.create_with_context(positions.clone())?;
+    consumer.subscribe(&[topic])?;
+    while !stop.load(Ordering::SeqCst) {
+        let due = Instant::now() + COMMIT_EVERY;
+        while let Some(left) = due.checked_duration_since(Instant::now()) {
+            match consumer.poll(left) {
+                Some(Ok(one)) => positions.read(one.partition(), one.offset(), one.payload()),
+                // It reports each lost connection, and retries by itself.
+                Some(Err(error)) => eprintln!("librdkafka's member: {error}"),
+                None => {}
+            }
+        }
+        if let Some((code, why)) = consumer.client().fatal_error() {
+            say(format_args!("failed for good: {code}: {why}"));
+        }
+        if let Some(offsets) = positions.offsets()
+            && let Err(error) = commit(&consumer, topic, &offsets)
+        {
+            eprintln!("librdkafka's commit: {error}");
+        }
+    }
+    Ok(())
+}
+
+fn commit(
+    consumer: &BaseConsumer<Positions>,
+    topic: &str,
+    offsets: &[(i32, i64)],
+) -> Result<(), KafkaError> {
+    let mut list = TopicPartitionList::new();
+    for (partition, offset) in offsets {
+        list.add_partition_offset(topic, *partition, Offset::Offset(*offset))?;
+    }
+    for one in consumer.committed_offsets(list.clone(), LOOKUP_PATIENCE)?.elements() {
+        one.error()?;
+        report("finds", &[(one.partition(), one.offset().to_raw().unwrap_or(-1))]);
+    }
+    report("commits", offsets);
+    consumer.commit(&list, CommitMode::Sync)?;
+    report("committed", offsets);
+    Ok(())
+}
+
 fn create(bootstrap: &str, topic: &str, counts: [&str; 2], configs: &[String]) -> Outcome {
     let [partitions, replicas] = counts.map(str::parse::<i32>);
     let partitions = partitions.map_err(|_| USAGE.to_owned())?;
@@ -238,7 +312,10 @@ fn topics(bootstrap: &str) -> Outcome {
     let metadata = consumer.fetch_metadata(None, PATIENCE).map_err(|error| error.to_string())?;
     for topic in metadata.topics() {
         let partitions = topic.partitions().iter();
-        let standings = partitions.map(|one| format!(" {}/{}", one.leader(), one.isr().len()));
+        let standings = partitions.map(|one| {
+            let replicas: String = one.replicas().iter().map(|id| format!("/{id}")).collect();
+            format!(" {}/{}{replicas}", one.leader(), one.isr().len())
+        });
         say(format_args!("topic {}{}", topic.name(), standings.collect::<String>()));
     }
     say(format_args!("done"));

@@ -22,7 +22,7 @@ const WRITERS_MAX: i32 = 8;
 /// Records of a batch: another number each time.
 const BATCH_RECORDS: [u64; 5] = [1, 7, 2, 20, 5];
 
-/// After this time a writer connects with a new client. If a leader changes before rskafka has connected to it, rskafka
+/// After this time a writer or a reader connects with a new client. If a leader changes before rskafka has connected to it, rskafka
 /// keeps its cached metadata and asks the old leader for ever.
 const CONNECT_PATIENCE: Duration = Duration::from_secs(15);
 
@@ -151,9 +151,16 @@ fn now() -> Option<chrono::DateTime<chrono::Utc>> {
 
 async fn read(bootstrap: &str, topic: &str, partitions: &str) -> Outcome {
     let partitions: i32 = partitions.parse().map_err(|_| USAGE.to_owned())?;
-    let client = client(bootstrap).await?;
+    let mut reader = client(bootstrap).await?;
     for index in 0..partitions {
-        let partition = partition_client(&client, topic, index).await?;
+        let connecting = partition_client(&reader, topic, index);
+        let partition = match tokio::time::timeout(CONNECT_PATIENCE, connecting).await {
+            Ok(connected) => connected?,
+            Err(_) => {
+                reader = client(bootstrap).await?;
+                partition_client(&reader, topic, index).await?
+            }
+        };
         let offset_at = async |at| {
             partition.get_offset(at).await.map_err(|error| format!("{topic}-{index}: {error}"))
         };

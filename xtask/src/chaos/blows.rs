@@ -1,6 +1,8 @@
 //! How the brokers of a cluster are struck. One is away at a time, or all are.
 
+use super::network::{CLIENTS, CONTROLLER_PORT, Cut, DATA_PORT, Packets};
 use super::random::Random;
+use anyhow::{Result, ensure};
 
 /// What is done to a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -11,7 +13,7 @@ pub enum Blow {
     KillForLong,
     /// SIGSTOP, and SIGCONT before its session ends.
     Freeze,
-    /// SIGSTOP, and SIGCONT after its session has ended: it still takes itself for a leader.
+    /// SIGSTOP, and SIGCONT when the others have taken over: it still takes itself for a leader.
     FreezeForLong,
     /// SIGTERM, and a start.
     Restart,
@@ -19,6 +21,58 @@ pub enum Blow {
     Roll,
     /// SIGKILL, and a start without the folder of the records.
     Empty,
+    /// It reaches neither brokers nor clients, until the others have taken over.
+    CutOff,
+    /// The same, but clients still reach it.
+    CutFromPeers,
+    /// It does not reach one other broker.
+    CutLink,
+    /// Its packets to the other brokers are lost, or theirs to it: all, only requests, or only answers.
+    CutOneWay,
+    /// Only the connections of followers are cut.
+    CutData,
+    /// Only the connections to controllers are cut.
+    CutControl,
+    /// The disk with its records and its metadata is full for a while.
+    Fill,
+    /// Partitions are reassigned.
+    Move,
+    /// The same, and it is killed meanwhile.
+    MoveAndKill,
+}
+
+impl Blow {
+    pub fn is_cut(self) -> bool {
+        use Blow::{CutControl, CutData, CutFromPeers, CutLink, CutOff, CutOneWay};
+        matches!(self, CutOff | CutFromPeers | CutLink | CutOneWay | CutData | CutControl)
+    }
+
+    /// The packets that get lost if this blow hits broker `id` of `all`.
+    pub fn cuts(self, id: i32, all: &[i32], random: &mut Random) -> Vec<Cut> {
+        let mut others: Vec<i32> = all.iter().copied().filter(|one| *one != id).collect();
+        random.shuffle(&mut others);
+        match self {
+            Self::CutOff => others.push(CLIENTS),
+            Self::CutLink => others.truncate(1),
+            _ => {}
+        }
+        let listener = |port| vec![Packets::Requests(port), Packets::Answers(port)];
+        let kinds = match (self, random.below(3)) {
+            (Self::CutData, _) => listener(DATA_PORT),
+            (Self::CutControl, _) => listener(CONTROLLER_PORT),
+            (Self::CutOneWay, 0) => [DATA_PORT, CONTROLLER_PORT].map(Packets::Requests).to_vec(),
+            (Self::CutOneWay, 1) => [DATA_PORT, CONTROLLER_PORT].map(Packets::Answers).to_vec(),
+            _ => vec![Packets::All],
+        };
+        let to = |to| kinds.iter().map(move |&packets| Cut { from: id, to, packets });
+        let outward: Vec<Cut> = others.into_iter().flat_map(to).collect();
+        let inward = outward.iter().map(|cut| cut.reversed()).collect();
+        match self {
+            Self::CutOneWay if random.one_in(2) => outward,
+            Self::CutOneWay => inward,
+            _ => [outward, inward].concat(),
+        }
+    }
 }
 
 /// Who is struck.
@@ -28,12 +82,14 @@ pub enum Target {
     Leader,
     /// The active controller.
     Controller,
+    /// The broker whose disk can be filled.
+    Last,
     /// All at once.
     All,
 }
 
 /// Every kind in a run of so many rounds.
-const DECK: [(Blow, Target); 16] = [
+const DECK: [(Blow, Target); 31] = [
     (Blow::Kill, Target::Leader),
     (Blow::Kill, Target::Controller),
     (Blow::KillForLong, Target::Leader),
@@ -46,6 +102,21 @@ const DECK: [(Blow, Target); 16] = [
     (Blow::Restart, Target::Leader),
     (Blow::Restart, Target::Controller),
     (Blow::Empty, Target::Leader),
+    (Blow::CutOff, Target::Leader),
+    (Blow::CutOff, Target::Controller),
+    (Blow::CutFromPeers, Target::Leader),
+    (Blow::CutFromPeers, Target::Controller),
+    (Blow::CutLink, Target::Leader),
+    (Blow::CutLink, Target::Controller),
+    (Blow::CutOneWay, Target::Leader),
+    (Blow::CutOneWay, Target::Controller),
+    (Blow::CutData, Target::Leader),
+    (Blow::CutData, Target::Controller),
+    (Blow::CutControl, Target::Leader),
+    (Blow::CutControl, Target::Controller),
+    (Blow::Fill, Target::Last),
+    (Blow::MoveAndKill, Target::Leader),
+    (Blow::Move, Target::All),
     (Blow::Roll, Target::All),
     (Blow::Kill, Target::All),
     (Blow::Freeze, Target::All),
@@ -53,15 +124,40 @@ const DECK: [(Blow, Target); 16] = [
 ];
 
 /// Gives every kind once, in an order of the seed's, and then again in another one.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct Blows {
+    deck: Vec<(Blow, Target)>,
     left: Vec<(Blow, Target)>,
 }
 
 impl Blows {
+    pub fn all() -> Self {
+        Self { deck: DECK.to_vec(), left: Vec::new() }
+    }
+
+    /// Those of a list like `Kill:Leader,CutOff`.
+    pub fn named(list: &str) -> Result<Self> {
+        let mut deck = Vec::new();
+        for name in list.split(',') {
+            let before = deck.len();
+            deck.extend(DECK.iter().filter(|(blow, target)| {
+                name == format!("{blow:?}") || name == format!("{blow:?}:{target:?}")
+            }));
+            ensure!(deck.len() > before, "no blow `{name}`; docs/testing.md lists them");
+        }
+        Ok(Self { deck, left: Vec::new() })
+    }
+
+    /// Leaves out cuts and full disks.
+    pub fn without_sandbox(mut self) -> Result<Self> {
+        self.deck.retain(|(blow, _)| !blow.is_cut() && *blow != Blow::Fill);
+        ensure!(!self.deck.is_empty(), "no blow is left");
+        Ok(self)
+    }
+
     pub fn next(&mut self, random: &mut Random) -> (Blow, Target) {
         if self.left.is_empty() {
-            self.left = DECK.to_vec();
+            self.left.clone_from(&self.deck);
             random.shuffle(&mut self.left);
         }
         self.left.pop().unwrap_or(DECK[0])
@@ -75,8 +171,34 @@ mod tests {
 
     #[test]
     fn every_kind_comes_before_one_comes_again() {
-        let (mut blows, mut random) = (Blows::default(), Random::new(1));
+        let (mut blows, mut random) = (Blows::all(), Random::new(1));
         let drawn: BTreeSet<_> = DECK.iter().map(|_| blows.next(&mut random)).collect();
         assert_eq!(drawn, DECK.iter().copied().collect());
+    }
+
+    #[test]
+    fn blows_are_chosen_by_name() {
+        let blows = Blows::named("Kill:All,Fill").unwrap();
+        assert_eq!(blows.deck, [(Blow::Kill, Target::All), (Blow::Fill, Target::Last)]);
+        assert_eq!(blows.without_sandbox().unwrap().deck, [(Blow::Kill, Target::All)]);
+        assert!(Blows::named("Kill,Burn").is_err());
+        assert!(Blows::named("CutOff").unwrap().without_sandbox().is_err());
+    }
+
+    #[test]
+    fn each_cut_takes_the_links_that_it_names() {
+        for seed in 0..20 {
+            let links = |blow: Blow| -> BTreeSet<_> {
+                let cuts = blow.cuts(2, &[1, 2, 3], &mut Random::new(seed));
+                cuts.iter().map(|cut| (cut.from, cut.to)).collect()
+            };
+            let peers = BTreeSet::from([(1, 2), (2, 1), (2, 3), (3, 2)]);
+            assert_eq!(links(Blow::CutFromPeers), peers);
+            assert_eq!(links(Blow::CutOff), &peers | &[(CLIENTS, 2), (2, CLIENTS)].into());
+            let one_way = [[(1, 2), (3, 2)].into(), [(2, 1), (2, 3)].into()];
+            assert!(one_way.contains(&links(Blow::CutOneWay)));
+            let one_link = [[(1, 2), (2, 1)].into(), [(2, 3), (3, 2)].into()];
+            assert!(one_link.contains(&links(Blow::CutLink)));
+        }
     }
 }

@@ -19,6 +19,9 @@ pub const VALUES_EACH: u64 = 1_000_000_000;
 /// Readers are processes too, with numbers that no producer has.
 const READERS_FROM: u32 = 1 << 30;
 
+/// The same for the members of the group.
+const MEMBERS_FROM: u32 = 1 << 29;
+
 /// What a reader makes of a value that is not as it was written: nobody has sent it.
 const DAMAGED: Value = Value(u64::MAX);
 
@@ -93,6 +96,22 @@ impl Book {
         let seen = offsets.iter().map(|offset| Seen::Sent(Some(Offset(*offset)))).collect();
         let now = self.tick();
         Ok(self.history.complete(id, now, Outcome::ok(seen))?)
+    }
+
+    /// A member of the group has read a record while the brokers were struck.
+    pub fn consumed(
+        &mut self,
+        member: Client,
+        partition: i32,
+        offset: i64,
+        name: Option<Name>,
+    ) -> Result<()> {
+        let (process, now) = (Process(MEMBERS_FROM + member as u32), self.tick());
+        let poll = self.history.invoke(process, now, Operation::poll().subscribed());
+        let value = name.map_or(DAMAGED, Name::value);
+        let record = Record { key: key(partition), offset: Offset(offset), value };
+        let now = self.tick();
+        Ok(self.history.complete(poll, now, Outcome::polled(vec![record]))?)
     }
 
     /// Takes what a client has read of each partition from its beginning, while nobody wrote, and
@@ -231,6 +250,13 @@ mod tests {
     fn what_was_read_once_stays() {
         let mut book = book(&[(1, &[0], None)], Kept::All);
         assert_eq!(book.judge(&[log(0, &[(1, 0)])]).unwrap().faults(), 0);
+        assert_eq!(kinds(book, &log(0, &[])), [Kind::Unseen]);
+    }
+
+    #[test]
+    fn a_record_that_the_group_has_read_must_stay() {
+        let mut book = book(&[(1, &[0], None)], Kept::All);
+        book.consumed(Client::Headwater, 0, 0, Some(name(1, 0))).unwrap();
         assert_eq!(kinds(book, &log(0, &[])), [Kind::Unseen]);
     }
 

@@ -89,6 +89,8 @@ pub struct Choice {
     pub only: Option<String>,
     /// For each of them, instead of its own number.
     pub partitions: Option<i32>,
+    /// Of the usual number of records a second.
+    pub load_percent: Option<u32>,
 }
 
 impl Choice {
@@ -108,6 +110,11 @@ impl Choice {
         }
         if let Some(partitions) = self.partitions {
             chapters.iter_mut().for_each(|chapter| chapter.partitions = partitions);
+        }
+        if let Some(percent) = self.load_percent {
+            for chapter in &mut chapters {
+                chapter.per_second = chapter.per_second.saturating_mul(percent) / 100;
+            }
         }
         Ok(chapters)
     }

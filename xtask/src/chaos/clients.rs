@@ -1,7 +1,8 @@
-//! The programs that load, read and administer the broker: other people's clients, each in a
+//! The programs that load, read and administer the broker: other people's clients and ours, each in a
 //! process of its own (`crates/broker/examples/chaos_*.rs`).
 
 use super::book::Name;
+use super::group::Report;
 use crate::commands;
 use anyhow::{Context, Result, bail};
 use std::collections::BTreeMap;
@@ -16,26 +17,41 @@ use std::time::Instant;
 /// Numbers that the producers of one loader may take.
 pub const PRODUCERS_EACH: u32 = 10;
 
-/// One of the two.
+/// A client library.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Client {
     Librdkafka,
     Rskafka,
+    Headwater,
 }
 
 impl Client {
-    pub const BOTH: [Self; 2] = [Self::Librdkafka, Self::Rskafka];
+    /// These read each topic back.
+    pub const FOREIGN: [Self; 2] = [Self::Librdkafka, Self::Rskafka];
 
-    /// Whether a repeat of its leaves no second copy, and keeps the order. The other sends a batch
+    /// These form the group.
+    pub const MEMBERS: [Self; 2] = [Self::Librdkafka, Self::Headwater];
+
+    /// The clients that write to so many brokers.
+    pub fn writers(brokers: usize) -> &'static [Self] {
+        if brokers == 1 {
+            &Self::FOREIGN
+        } else {
+            &[Self::Librdkafka, Self::Rskafka, Self::Headwater]
+        }
+    }
+
+    /// Whether a repeat of its leaves no second copy, and keeps the order. rskafka sends a batch
     /// when the one before was acknowledged, and repeats it until it is.
     pub fn is_idempotent(self) -> bool {
-        self == Self::Librdkafka
+        self != Self::Rskafka
     }
 
     fn program(self) -> &'static str {
         match self {
             Self::Librdkafka => "chaos_librdkafka",
             Self::Rskafka => "chaos_rskafka",
+            Self::Headwater => "chaos_headwater",
         }
     }
 }
@@ -69,12 +85,19 @@ impl Reading {
 }
 
 /// How a partition stands, as a broker tells it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Standing {
     /// The id of the broker that leads it; -1 where none does.
     pub leader: i32,
     /// How many replicas are in sync.
     pub in_sync: usize,
+    pub replicas: Vec<i32>,
+}
+
+impl Standing {
+    pub fn is_in_sync(&self) -> bool {
+        self.leader >= 0 && self.in_sync == self.replicas.len()
+    }
 }
 
 /// What a loader said.
@@ -95,6 +118,19 @@ pub enum Event {
         first: Name,
         offsets: Vec<i64>,
     },
+    /// A member of the group has read a record.
+    Consumed {
+        client: Client,
+        partition: i32,
+        offset: i64,
+        name: Option<Name>,
+    },
+    /// Any other report of a member.
+    Reported {
+        client: Client,
+        partition: i32,
+        report: Report,
+    },
     Complained {
         client: Client,
         what: String,
@@ -108,12 +144,16 @@ pub enum Event {
 
 impl Programs {
     /// Builds them.
-    pub fn build(log: &Path) -> Result<Self> {
+    pub fn build(clients: &[Client]) -> Result<()> {
         let mut command = commands::cargo(&["build", "--locked", "--workspace"])?;
-        for client in Client::BOTH {
+        for client in clients {
             command.args(["--example", client.program()]);
         }
-        commands::run(&mut command)?;
+        commands::run(&mut command)
+    }
+
+    /// The programs that [`Programs::build`] has built.
+    pub fn new(log: &Path) -> Result<Self> {
         let folder = commands::target_folder()?.join("debug/examples");
         Ok(Self { folder, log: log.to_owned() })
     }
@@ -125,10 +165,10 @@ impl Programs {
         Ok(command)
     }
 
-    /// Starts a writer; what it says goes to `events`.
-    pub fn load(&self, client: Client, words: &[&str], events: &Sender<Event>) -> Result<Loader> {
-        let mut command = self.command(client, &[&["load"], words].concat())?;
-        let mut child = command.stdin(Stdio::piped()).spawn().context("starting a writer")?;
+    /// Starts a writer or a member; what it says goes to `events`.
+    pub fn start(&self, client: Client, words: &[&str], events: &Sender<Event>) -> Result<Loader> {
+        let mut command = self.command(client, words)?;
+        let mut child = command.stdin(Stdio::piped()).spawn().context("starting a client")?;
         let input = child.stdin.take();
         let output = child.stdout.take().context("the output is piped")?;
         let events = events.clone();
@@ -192,7 +232,7 @@ impl Programs {
     }
 }
 
-/// A writer at work.
+/// A writer or a member at work.
 pub struct Loader {
     child: Child,
     input: Option<ChildStdin>,
@@ -252,7 +292,21 @@ fn event(client: Client, line: &str) -> Option<Event> {
     let mut words = line.split(' ');
     let kind = words.next()?;
     let partition = words.next()?.parse().ok()?;
+    let reported = |report| Some(Event::Reported { client, partition, report });
     match kind {
+        "gets" => reported(Report::Gets),
+        "commits" => reported(Report::Commits(words.next()?.parse().ok()?)),
+        "committed" => reported(Report::Committed(words.next()?.parse().ok()?)),
+        "finds" => reported(Report::Finds(words.next()?.parse().ok()?)),
+        "record" => {
+            let offset = words.next()?.parse().ok()?;
+            Some(Event::Consumed {
+                client,
+                partition,
+                offset,
+                name: name(words.next()?, partition),
+            })
+        }
         "send" => {
             let names = words.map(|word| name(word, partition)).collect::<Option<_>>()?;
             Some(Event::Sent { client, at: Instant::now(), partition, names })
@@ -271,8 +325,10 @@ fn topic(line: &str) -> Option<(String, Vec<Standing>)> {
     let mut words = line.strip_prefix("topic ")?.split(' ');
     let name = words.next()?.to_owned();
     let standing = |word: &str| {
-        let (leader, in_sync) = word.split_once('/')?;
-        Some(Standing { leader: leader.parse().ok()?, in_sync: in_sync.parse().ok()? })
+        let mut numbers = word.split('/');
+        let (leader, in_sync) = (numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?);
+        let replicas = numbers.map(|id| id.parse().ok()).collect::<Option<_>>()?;
+        Some(Standing { leader, in_sync, replicas })
     };
     Some((name, words.map(standing).collect::<Option<_>>()?))
 }
@@ -338,9 +394,11 @@ mod tests {
         assert_eq!((first, offsets), (one, vec![77, 78]));
         assert!(event(Client::Rskafka, "failed 12.3.45: no").is_none());
         assert!(event(Client::Rskafka, "send 3 12.4.45").is_none());
-        let standings =
-            vec![Standing { leader: 2, in_sync: 3 }, Standing { leader: -1, in_sync: 0 }];
-        assert_eq!(topic("topic one-0 2/3 -1/0"), Some(("one-0".to_owned(), standings)));
+        let standings = vec![
+            Standing { leader: 2, in_sync: 3, replicas: vec![2, 5, 1] },
+            Standing { leader: -1, in_sync: 0, replicas: vec![4] },
+        ];
+        assert_eq!(topic("topic one-0 2/3/2/5/1 -1/0/4"), Some(("one-0".to_owned(), standings)));
         assert_eq!(topic("done"), None);
         let mut readings = vec![Reading::default(); 2];
         for line in ["range 1 0 2", "record 1 0 5.1.0", "record 1 1 damaged", "record 9 1 5.9.0"] {

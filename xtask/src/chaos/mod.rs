@@ -9,21 +9,27 @@ mod book;
 mod chapters;
 mod clients;
 mod cluster;
+mod disk;
 mod dump;
+mod group;
+mod network;
 mod outage;
 mod random;
 mod replicas;
 mod run;
+mod sandbox;
 mod tally;
 mod victim;
 
 use crate::arguments::Arguments;
 use crate::{brokers, commands, verify};
 use anyhow::{Context, Result, bail};
+use blows::Blows;
 use chapters::{Chapter, Choice};
-use clients::Programs;
+use clients::{Client, Programs};
 use cluster::Cluster;
 use run::{Length, Run};
+use sandbox::Sandbox;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -32,14 +38,16 @@ cargo xtask chaos --single [OPTIONS]
 cargo xtask chaos --brokers 3 [OPTIONS]
 
   --single         one broker, killed with SIGKILL while librdkafka (idempotent) and rskafka write
-  --brokers N      a cluster of so many, each controller too, with a replica of everything on each: one
-                   at a time is killed, frozen or restarted, often a leader or the active controller, and
-                   now and then all are
-  --rounds 20      kills; a release run is 200
+  --brokers N      a cluster of so many, each controller too, with three replicas of everything; our producer
+                   writes too, and a group reads. Brokers are killed, frozen, restarted and cut off, a disk
+                   fills up, and partitions move
+  --blows A,B      only these faults of a cluster, like CutOff or Kill:Leader; docs/testing.md lists them
+  --rounds 20      faults
   --minutes M      as many as fit into so many minutes, instead
   --seed S         draws the moments and the kinds of topics (default: from the clock)
   --only CHAPTER   one kind of topic: one, twenty, many, rolled, retention, compacted, large, recreated
   --partitions P   of every topic that is loaded, instead of 1 to 300
+  --load PERCENT   of the usual number of records a second
   --dump           Apache Kafka's own kafka-dump-log over the folder at the end
   --broker PATH    our broker's binary, with `headwater` beside it (default: built in release mode)
   --port N         first port to try (default 19860)
@@ -70,7 +78,10 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     let choice = Choice {
         only: arguments.value("--only")?,
         partitions: arguments.value("--partitions")?.map(|text| text.parse()).transpose()?,
+        load_percent: arguments.value("--load")?.map(|text| text.parse()).transpose()?,
     };
+    let mut blows =
+        arguments.value("--blows")?.map_or(Ok(Blows::all()), |list| Blows::named(&list))?;
     let with_dump = arguments.flag("--dump");
     let binary = arguments.value("--broker")?;
     let port = arguments.value("--port")?.map_or(Ok(19860), |port| port.parse())?;
@@ -85,10 +96,17 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
         None => Length::Rounds(rounds),
     };
     let seed = seed.unwrap_or_else(commands::seed_from_clock);
-    play(
-        &Plan { binary, cli, brokers, port, seed, chapters: choice.chapters()?, with_dump },
-        length,
-    )
+    let chapters = choice.chapters()?;
+    let sandbox = Sandbox::current()?;
+    // A build may need the network, so it comes before the sandbox.
+    if sandbox.is_none() {
+        Programs::build(Client::writers(brokers))?;
+        if brokers > 1 {
+            println!("SKIPPED: cut links and full disks need namespaces: {:#}", Sandbox::enter());
+            blows = blows.without_sandbox()?;
+        }
+    }
+    play(Plan { binary, cli, brokers, port, seed, chapters, blows, sandbox, with_dump }, length)
 }
 
 /// Members of a cluster that goes on without one of them.
@@ -96,12 +114,14 @@ const BROKERS: std::ops::RangeInclusive<usize> = 3..=9;
 
 struct Plan {
     binary: PathBuf,
-    /// The command line, which verifies the log folders.
+    /// The command line, which verifies the log folders and moves partitions.
     cli: PathBuf,
     brokers: usize,
     port: u16,
     seed: u64,
     chapters: Vec<Chapter>,
+    blows: Blows,
+    sandbox: Option<Sandbox>,
     with_dump: bool,
 }
 
@@ -121,38 +141,36 @@ pub fn bounded(binary: &Path, cli: &Path, port: u16) -> Result<()> {
         port,
         seed: GATE_SEED,
         chapters: Choice::default().chapters()?,
+        blows: Blows::all(),
+        sandbox: None,
         with_dump: false,
     };
-    play(&plan, |_| Length::Rounds(10))
+    Programs::build(Client::writers(plan.brokers))?;
+    play(plan, |_| Length::Rounds(10))
 }
 
-fn play(plan: &Plan, length: impl FnOnce(Instant) -> Length) -> Result<()> {
+fn play(plan: Plan, length: impl FnOnce(Instant) -> Length) -> Result<()> {
     let folder = tempfile::Builder::new().prefix("headwater-chaos-").tempdir()?;
-    let programs = Programs::build(&clients::complaints(folder.path())?)?;
+    let programs = Programs::new(&clients::complaints(folder.path())?)?;
     let cluster = match plan.brokers {
         1 => Cluster::alone(&plan.binary, plan.port, folder.path())?,
-        count => Cluster::of(count, &plan.binary, plan.port, folder.path())?,
+        count => Cluster::of(count, &plan.binary, plan.port, folder.path(), plan.sandbox.as_ref())?,
     };
-    let data = cluster.data();
-    println!("seed {}, in {}", plan.seed, folder.path().display());
-    let began = Instant::now();
-    let mut run = Run::new(cluster, programs, plan.seed, length(began), plan.chapters.clone());
-    let outcome = run.play(&plan.cli).and_then(|()| {
-        replicas::compare(&data)?;
-        if plan.with_dump { data.iter().try_for_each(|data| dump::check(data)) } else { Ok(()) }
-    });
-    println!("\nseed {}: {}\n{} s", plan.seed, run.tally, began.elapsed().as_secs());
+    let (seed, began) = (plan.seed, Instant::now());
+    println!("seed {seed}, in {}", folder.path().display());
+    let mut run = Run::new(cluster, programs, plan, length(began));
+    let outcome = run.play();
+    println!("\nseed {seed}: {}\n{} s", run.tally, began.elapsed().as_secs());
     // The broker ends with the run; the folder may stay.
     let rounds = run.tally.rounds;
     if outcome.is_err() {
-        run.leave_histories(folder.path())?;
+        run.leave_evidence(folder.path())?;
     }
     drop(run);
     outcome.map_err(|error| {
         let kept = folder.keep();
         error.context(format!(
-            "chaos: round {rounds}, seed {}; the folder is kept: {}",
-            plan.seed,
+            "chaos: round {rounds}, seed {seed}; the folder is kept: {}",
             kept.display()
         ))
     })

@@ -1,5 +1,6 @@
 //! Whether all replicas of a partition hold the same batches, after the brokers have stopped.
 
+use super::clients::Standing;
 use anyhow::{Context, Result, bail};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -12,50 +13,57 @@ const PREFIX_BYTES: usize = 12;
 ///
 /// # Errors
 ///
-/// A file cannot be read, or two replicas differ.
-pub fn compare(folders: &[PathBuf]) -> Result<()> {
-    let [first, others @ ..] = folders else { return Ok(()) };
-    if others.is_empty() {
-        return Ok(());
+/// A file cannot be read, two replicas differ, or a partition is not on exactly the brokers that `topics` names.
+pub fn compare(folders: &[PathBuf], topics: &BTreeMap<String, Vec<Standing>>) -> Result<()> {
+    let mut left: BTreeSet<PathBuf> = BTreeSet::new();
+    for folder in folders {
+        left.extend(partitions(folder)?);
     }
-    let names: BTreeSet<String> = folders
-        .iter()
-        .map(|one| partitions(one))
-        .collect::<Result<Vec<_>>>()?
-        .concat()
-        .into_iter()
-        .collect();
-    let mut bytes = 0;
-    for name in &names {
-        let expected = log(&first.join(name)).with_context(|| name.clone())?;
-        bytes += expected.values().map(Vec::len).sum::<usize>();
-        for other in others {
-            let found = log(&other.join(name)).with_context(|| name.clone())?;
-            if let Some(offset) = difference(&expected, &found) {
-                bail!(
-                    "{name} differs from offset {offset} on, in {} and {}",
-                    first.display(),
-                    other.display()
-                );
+    let (mut count, mut bytes) = (0, 0);
+    for (topic, standings) in topics {
+        for (index, standing) in standings.iter().enumerate() {
+            let assigned = folders.iter().zip(1..).filter(|(_, id)| standing.replicas.contains(id));
+            let replicas: Vec<_> =
+                assigned.map(|(data, _)| data.join(format!("{topic}-{index}"))).collect();
+            if let Some(missing) = replicas.iter().find(|replica| !left.remove(*replica)) {
+                bail!("{} is missing", missing.display());
+            }
+            if !["__", "compacted-"].iter().any(|start| topic.starts_with(start)) {
+                bytes += same(&replicas)?;
+                count += 1;
             }
         }
     }
-    println!("{} partitions with {bytes} bytes are the same on every broker", names.len());
+    if let Some(stray) = left.first() {
+        bail!("{} was deleted or has moved, and is still there", stray.display());
+    }
+    println!("{count} partitions with {bytes} bytes are the same on all their replicas");
     Ok(())
 }
 
-/// The folders of partitions that are not compacted.
-fn partitions(data: &Path) -> Result<Vec<String>> {
-    let mut names = Vec::new();
-    for entry in std::fs::read_dir(data).with_context(|| data.display().to_string())? {
-        let entry = entry?;
-        let name = entry.file_name().to_string_lossy().into_owned();
-        let is_compared = !["__", "compacted-"].iter().any(|start| name.starts_with(start));
-        if entry.file_type()?.is_dir() && is_compared && !name.ends_with("-delete") {
-            names.push(name);
+/// Compares the replicas of one partition, and returns the size of the first.
+fn same(replicas: &[PathBuf]) -> Result<usize> {
+    let (first, others) = replicas.split_first().context("a partition has no replica")?;
+    let expected = log(first)?;
+    for other in others {
+        if let Some(offset) = difference(&expected, &log(other)?) {
+            bail!("{} and {} differ from offset {offset} on", first.display(), other.display());
         }
     }
-    Ok(names)
+    Ok(expected.values().map(Vec::len).sum())
+}
+
+/// The folders of partitions.
+fn partitions(data: &Path) -> Result<Vec<PathBuf>> {
+    let mut folders = Vec::new();
+    for entry in std::fs::read_dir(data).with_context(|| data.display().to_string())? {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() && !entry.file_name().to_string_lossy().ends_with("-delete")
+        {
+            folders.push(entry.path());
+        }
+    }
+    Ok(folders)
 }
 
 /// The batches of a log by their base offsets.
@@ -117,6 +125,22 @@ mod tests {
         assert_eq!(difference(&whole, &log_of(&[(1, "b"), (5, "d")])), Some(5));
         assert_eq!(difference(&log_of(&[(0, "a"), (1, "b")]), &whole), Some(5));
         assert_eq!(difference(&whole, &log_of(&[])), Some(0));
+    }
+
+    #[test]
+    fn a_partition_is_on_its_brokers_and_on_no_other() {
+        let root = tempfile::tempdir().unwrap();
+        let folders = ["1", "2", "3"].map(|id| root.path().join(id));
+        for path in ["1/t-0", "2", "3/t-0"] {
+            std::fs::create_dir_all(root.path().join(path)).unwrap();
+        }
+        let on = |replicas: &[i32]| {
+            let standing = Standing { leader: 1, in_sync: 1, replicas: replicas.to_vec() };
+            compare(&folders, &BTreeMap::from([("t".to_owned(), vec![standing])]))
+        };
+        on(&[3, 1]).unwrap();
+        assert!(on(&[1]).unwrap_err().to_string().contains("still there"));
+        assert!(on(&[1, 2, 3]).unwrap_err().to_string().contains("missing"));
     }
 
     #[test]

@@ -1,16 +1,20 @@
 //! A run: chapters of rounds, in each of which the broker is killed under load, and a reading back
 //! after each chapter and at the end. The rounds of a cluster are in [`struck`].
 
+mod members;
+mod moves;
 mod struck;
 
-use super::blows::{Blow, Blows, Target};
+use super::blows::{Blow, Target};
 use super::book::Book;
 use super::chapters::{Chapter, Kept, RECORD_KEYS};
 use super::clients::{Client, Event, Loader, PRODUCERS_EACH, Programs, Standing as Led, ended};
-use super::cluster::Cluster;
+use super::cluster::{Cluster, REPLICAS};
+use super::group::{Group, Report};
 use super::outage::Outage;
 use super::random::Random;
 use super::tally::Tally;
+use super::{Plan, dump, replicas};
 use anyhow::{Context, Result, bail};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -25,6 +29,9 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Anomalies that are shown of each topic.
 const SHOWN_MAX: usize = 5;
+
+/// Loaded topics that a cluster keeps. Then they are checked and deleted, so that memory and disk stay bounded.
+const TOPICS_MAX: usize = 8;
 
 /// When a run is over.
 #[derive(Clone, Copy, Debug)]
@@ -54,8 +61,7 @@ pub struct Run {
     programs: Programs,
     random: Random,
     length: Length,
-    /// Every kind once, in one order after the other.
-    chapters: Vec<Chapter>,
+    plan: Plan,
     pub tally: Tally,
     sender: Sender<Event>,
     events: Receiver<Event>,
@@ -72,27 +78,20 @@ pub struct Run {
     done: BTreeSet<Client>,
     /// Whether there are writers.
     is_loaded: bool,
-    /// What a cluster is struck with next, and what the last blow did.
-    blows: Blows,
-    blow: Option<(Blow, Target)>,
     outage: Outage,
+    /// The group that reads the loaded topic of a cluster.
+    group: Group,
 }
 
 impl Run {
-    pub fn new(
-        cluster: Cluster,
-        programs: Programs,
-        seed: u64,
-        length: Length,
-        chapters: Vec<Chapter>,
-    ) -> Self {
+    pub fn new(cluster: Cluster, programs: Programs, plan: Plan, length: Length) -> Self {
         let (sender, events) = channel();
         Self {
             cluster,
             programs,
-            random: Random::new(seed),
+            random: Random::new(plan.seed),
             length,
-            chapters,
+            plan,
             tally: Tally::default(),
             sender,
             events,
@@ -105,8 +104,7 @@ impl Run {
             alive: BTreeSet::new(),
             done: BTreeSet::new(),
             is_loaded: false,
-            blows: Blows::default(),
-            blow: None,
+            group: Group::default(),
             outage: Outage::default(),
         }
     }
@@ -116,29 +114,70 @@ impl Run {
     /// # Errors
     ///
     /// Something was lost, or the broker or a client did not do its part.
-    pub fn play(&mut self, cli: &Path) -> Result<()> {
+    pub fn play(&mut self) -> Result<()> {
         self.start()?;
         // Every kind of chapter once in the shortest run that has one round for each.
         let each = match self.length {
-            Length::Rounds(rounds) => (rounds / self.chapters.len() as u64).clamp(1, 10),
+            Length::Rounds(rounds) => (rounds / self.plan.chapters.len() as u64).clamp(1, 10),
             Length::Until(_) => 10,
         };
         while !self.is_over() {
-            self.random.shuffle(&mut self.chapters);
-            for chapter in self.chapters.clone() {
+            self.random.shuffle(&mut self.plan.chapters);
+            for chapter in self.plan.chapters.clone() {
                 if self.is_over() {
                     break;
+                }
+                if !self.cluster.is_alone() && self.books.len() >= TOPICS_MAX {
+                    self.audit()?;
+                    self.start()?;
+                    self.delete_topics()?;
                 }
                 self.chapter(&chapter, each)
                     .with_context(|| format!("chapter {}", self.tally.chapters))?;
             }
         }
+        self.audit()
+    }
+
+    /// Reads everything before and after a clean stop, stops the brokers, and checks their files.
+    fn audit(&mut self) -> Result<()> {
         println!("everything once more");
         self.read_all().context("after the last kill")?;
-        self.cluster.stop_and_verify(cli)?;
+        self.cluster.stop_and_verify(&self.plan.cli)?;
         self.start()?;
         self.read_all().context("after a clean stop")?;
-        self.cluster.stop_and_verify(cli)
+        let topics = self.programs.topics(&self.cluster.bootstrap())?;
+        self.cluster.stop_and_verify(&self.plan.cli)?;
+        let data = self.cluster.data();
+        if !self.cluster.is_alone() {
+            replicas::compare(&data, &topics)?;
+        }
+        if self.plan.with_dump {
+            data.iter().try_for_each(|data| dump::check(data))?;
+        }
+        Ok(())
+    }
+
+    fn delete_topics(&mut self) -> Result<()> {
+        self.await_in_sync()?;
+        while !self.books.is_empty() {
+            self.delete_last_topic()?;
+        }
+        Ok(())
+    }
+
+    fn delete_last_topic(&mut self) -> Result<()> {
+        let topic = &self.book()?.topic;
+        if !ended(self.programs.delete(&self.cluster.bootstrap(), topic)?)? {
+            bail!("{topic} cannot be deleted");
+        }
+        self.books.pop();
+        Ok(())
+    }
+
+    /// The book of the loaded topic.
+    fn book(&self) -> Result<&Book> {
+        self.books.last().context("a topic")
     }
 
     fn is_over(&self) -> bool {
@@ -154,11 +193,11 @@ impl Run {
         Ok(())
     }
 
-    /// Begins to create a topic with a replica on every broker.
+    /// Begins to create a topic.
     fn make(&self, topic: &str, partitions: i32, configs: &[&str]) -> Result<Child> {
         let safe: &[&str] = if self.cluster.is_alone() { &[] } else { &["min.insync.replicas=2"] };
         let configs = [configs, safe].concat();
-        let replicas = self.cluster.len();
+        let replicas = self.cluster.len().min(REPLICAS);
         self.programs.create(&self.cluster.bootstrap(), topic, partitions, replicas, &configs)
     }
 
@@ -175,7 +214,7 @@ impl Run {
             self.load(chapter, &topic, rounds.div_ceil(parts))?;
             let book = self.books.len() - 1;
             self.await_in_sync()?;
-            for client in Client::BOTH {
+            for client in Client::FOREIGN {
                 self.read_back(client, book, client == Client::Rskafka)?;
             }
         }
@@ -198,11 +237,7 @@ impl Run {
     /// Deletes a topic and creates it anew, with a kill after each answer. What was in it must not
     /// come back.
     fn recreate(&mut self, chapter: &Chapter, topic: &str) -> Result<()> {
-        let deleted = self.programs.delete(&self.cluster.bootstrap(), topic)?;
-        if !ended(deleted)? {
-            bail!("{topic} cannot be deleted");
-        }
-        self.books.pop();
+        self.delete_last_topic()?;
         if !self.random.one_in(3) {
             self.strike()?;
         }
@@ -217,12 +252,18 @@ impl Run {
         self.alive.clear();
         self.killed = None;
         self.listened = Instant::now();
-        for client in Client::BOTH {
+        for client in Client::writers(self.cluster.len()).iter().copied() {
             let first = self.producers;
             self.producers += PRODUCERS_EACH;
             loaders.insert(client, self.loader(client, chapter, topic, first)?);
         }
         self.is_loaded = true;
+        let mut members = None;
+        if !self.cluster.is_alone() {
+            members = Some(self.start_group(topic)?);
+            self.outage = Outage::begin(Instant::now(), chapter.partitions);
+            self.await_writes()?;
+        }
         // Some writers never learn what became of their last values.
         let abrupt = self.random.one_in(3);
         for round in 0..rounds {
@@ -248,13 +289,13 @@ impl Run {
             loaders.values_mut().try_for_each(Loader::kill)?;
         } else {
             self.await_acknowledgement()?;
-            self.await_writes()?;
             loaders.values_mut().for_each(Loader::finish);
             self.await_done()?;
         }
         self.is_loaded = false;
         loaders.into_values().try_for_each(Loader::wait)?;
-        self.pump_for(Duration::ZERO)
+        self.pump_for(Duration::ZERO)?;
+        members.map_or(Ok(()), |members| self.finish_group(chapter, members))
     }
 
     fn loader(
@@ -270,13 +311,13 @@ impl Run {
             chapter.partitions.to_string(),
             producer.to_string(),
             chapter.value_bytes.to_string(),
-            // Each record is written as often as there are brokers, on the same machine.
-            (chapter.per_second / u32::try_from(self.cluster.len())?).to_string(),
+            // Each record is written as often as it has replicas, on the same machine.
+            (chapter.per_second / u32::try_from(self.cluster.len().min(REPLICAS))?).to_string(),
             record_keys.to_string(),
         ];
-        let mut words = vec![bootstrap.as_str(), topic];
+        let mut words = vec!["load", bootstrap.as_str(), topic];
         words.extend(numbers.iter().map(String::as_str));
-        self.programs.load(client, &words, &self.sender)
+        self.programs.start(client, &words, &self.sender)
     }
 
     /// Kills the broker at a moment of the seed's, and starts it again.
@@ -340,30 +381,43 @@ impl Run {
         Ok(())
     }
 
-    /// Waits until a loader, or both, have been acknowledged something since the broker came back.
+    /// Waits until one or two loaders have been acknowledged something since the broker came back.
     fn await_acknowledgement(&mut self) -> Result<()> {
         let wanted = if self.random.one_in(2) { 1 } else { 2 };
-        let deadline = Instant::now() + PATIENCE;
-        while self.alive.len() < wanted {
-            if Instant::now() > deadline {
-                bail!(
-                    "after {} s only {:?} was acknowledged anything",
-                    PATIENCE.as_secs(),
-                    self.alive
-                );
-            }
-            self.pump_for(Duration::from_millis(5))?;
-        }
-        Ok(())
+        self.await_clients(|run| {
+            (run.alive.len() < wanted)
+                .then(|| format!("only {:?} was acknowledged anything", run.alive))
+        })
     }
 
     fn await_done(&mut self) -> Result<()> {
+        let wanted = Client::writers(self.cluster.len()).len();
+        self.await_clients(|run| {
+            (run.done.len() < wanted).then(|| format!("only {:?} was acknowledged all", run.done))
+        })
+    }
+
+    /// Waits until `missing` finds nothing missing in the clients' reports.
+    fn await_clients(&mut self, missing: impl Fn(&Self) -> Option<String>) -> Result<()> {
+        self.look_every(Duration::from_millis(5), |run| Ok(missing(run)))
+    }
+
+    /// The same for a question to the brokers, which costs a process each time.
+    fn await_cluster(&mut self, missing: impl Fn(&Self) -> Result<Option<String>>) -> Result<()> {
+        self.look_every(Duration::from_millis(100), missing)
+    }
+
+    fn look_every(
+        &mut self,
+        pause: Duration,
+        missing: impl Fn(&Self) -> Result<Option<String>>,
+    ) -> Result<()> {
         let deadline = Instant::now() + PATIENCE;
-        while self.done.len() < Client::BOTH.len() {
+        while let Some(missing) = missing(self)? {
             if Instant::now() > deadline {
-                bail!("after {} s only {:?} was acknowledged all", PATIENCE.as_secs(), self.done);
+                bail!("after {} s {missing}", PATIENCE.as_secs());
             }
-            self.pump_for(Duration::from_millis(5))?;
+            self.pump_for(pause)?;
         }
         Ok(())
     }
@@ -391,17 +445,27 @@ impl Run {
                 *self.tally.acknowledged.entry(client).or_default() += offsets.len() as u64;
                 let book = self.books.last_mut().context("a topic")?;
                 book.acknowledged(partition, first, &offsets)?;
-                if let (Some(time), Some(blow)) =
-                    (self.outage.acknowledged(at, partition, first), self.blow)
-                {
-                    self.tally.outages.entry(blow).or_default().push(time);
-                }
+                self.outage.acknowledged(at, partition, first);
+                offsets.iter().for_each(|offset| self.group.written(partition, *offset));
                 if at > self.listened {
                     if let Some(killed) = self.killed.take() {
                         self.tally.first_acknowledged.push(at - killed);
                     }
                     self.alive.insert(client);
                 }
+            }
+            Event::Consumed { client, partition, offset, name } => {
+                self.tally.consumed += 1;
+                self.books
+                    .last_mut()
+                    .context("a topic")?
+                    .consumed(client, partition, offset, name)?;
+                self.group.take(client, partition, Report::Reads(offset))?;
+            }
+            Event::Reported { client, partition, report } => {
+                self.tally.assigned += u64::from(report == Report::Gets);
+                self.tally.committed += u64::from(matches!(report, Report::Committed(_)));
+                self.group.take(client, partition, report)?;
             }
             Event::Complained { client: Client::Rskafka, what } => {
                 self.tally.given_up += 1;
@@ -491,7 +555,7 @@ impl Run {
     fn read_all(&mut self) -> Result<()> {
         self.await_in_sync()?;
         for book in 0..self.books.len() {
-            for client in Client::BOTH {
+            for client in Client::FOREIGN {
                 self.read_back(client, book, false)?;
             }
         }
@@ -518,8 +582,9 @@ impl Run {
         Ok(())
     }
 
-    /// Writes what is known of each topic to a file, for whoever looks into a failure.
-    pub fn leave_histories(&self, folder: &Path) -> Result<()> {
+    /// After a failure, keeps the brokers' files and writes each topic's history to a file.
+    pub fn leave_evidence(&mut self, folder: &Path) -> Result<()> {
+        self.cluster.preserve()?;
         for book in &self.books {
             let path = folder.join(format!("{}.history", book.topic));
             write!(BufWriter::new(File::create(path)?), "{}", book.text())?;

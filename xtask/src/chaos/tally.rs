@@ -21,13 +21,18 @@ pub struct Tally {
     pub topics_deleted: u64,
     /// Values that were read and compared, every reading counted.
     pub compared: u64,
+    pub groups: u64,
+    /// Records that groups have read, offsets that they have committed, and partitions that members were given.
+    pub consumed: u64,
+    pub committed: u64,
+    pub assigned: u64,
     pub wrong: Wrong,
     pub copies: u64,
     pub unacknowledged: u64,
     pub expired: u64,
     pub listening: Vec<Duration>,
     pub first_acknowledged: Vec<Duration>,
-    /// From a blow to a cluster to the next write that a partition of a struck broker takes.
+    /// For each blow to a cluster, the longest time in which a partition acknowledged nothing.
     pub outages: BTreeMap<(Blow, Target), Vec<Duration>>,
 }
 
@@ -88,10 +93,9 @@ impl fmt::Display for Tally {
         )?;
         writeln!(
             f,
-            "acknowledged {} (librdkafka {}, rskafka {}), compared {} times",
+            "acknowledged {} {:?}, compared {} times",
             self.acknowledged_in_all(),
-            self.acknowledged.get(&Client::Librdkafka).copied().unwrap_or(0),
-            self.acknowledged.get(&Client::Rskafka).copied().unwrap_or(0),
+            self.acknowledged,
             self.compared
         )?;
         let Wrong { lost, duplicated, elsewhere, reordered, other } = &self.wrong;
@@ -112,7 +116,12 @@ impl fmt::Display for Tally {
             self.topics_made, self.topics_deleted
         )?;
         if self.listening.is_empty() {
-            write!(f, "from the blow to the next write that a partition takes:")?;
+            writeln!(
+                f,
+                "{} groups read {} records, committed {} offsets and assigned {} partitions",
+                self.groups, self.consumed, self.committed, self.assigned
+            )?;
+            write!(f, "the longest time in which a partition took no write (number of blows):")?;
             for ((blow, target), durations) in &self.outages {
                 let count = durations.len();
                 write!(f, "\n  {blow:?} {target:?}: {} ({count})", Spread::of(durations))?;
@@ -139,14 +148,14 @@ impl Spread {
     }
 
     fn at(&self, percent: usize) -> u128 {
-        let index = self.0.len().saturating_sub(1) * percent / 100;
+        let index = (self.0.len() * percent).div_ceil(100).saturating_sub(1);
         self.0.get(index).map_or(0, Duration::as_millis)
     }
 }
 
 impl fmt::Display for Spread {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (median, late, worst) = (self.at(50), self.at(95), self.at(100));
-        write!(f, "median {median} ms, 95 % {late} ms, worst {worst} ms")
+        let (median, late, worst) = (self.at(50), self.at(99), self.at(100));
+        write!(f, "median {median} ms, 99 % {late} ms, worst {worst} ms")
     }
 }

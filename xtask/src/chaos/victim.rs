@@ -4,7 +4,7 @@ use crate::brokers::{self, Setting};
 use anyhow::{Context, Result, bail};
 use rustix::process::Signal;
 use std::fs::OpenOptions;
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{RecvTimeoutError, channel};
@@ -26,33 +26,26 @@ pub const SETTINGS: [Setting<'static>; 7] = [
 ];
 
 pub struct Victim {
-    binary: PathBuf,
-    port: u16,
+    command: Command,
+    /// Where clients reach it.
+    address: SocketAddr,
+    /// It runs in this folder, and its output goes there.
     folder: PathBuf,
-    /// The file that it is started with; none where the command line says all.
-    config: Option<PathBuf>,
+    data: PathBuf,
     child: Option<Child>,
 }
 
 impl Victim {
-    pub fn new(binary: &Path, port: u16, folder: &Path) -> Self {
-        let (binary, folder) = (binary.to_owned(), folder.to_owned());
-        Self { binary, port, folder, config: None, child: None }
-    }
-
-    /// One that is started with a configuration file, which says the port and the folder, too.
-    pub fn configured(binary: &Path, port: u16, folder: &Path, config: &Path) -> Self {
-        let mut victim = Self::new(binary, port, folder);
-        victim.config = Some(config.to_owned());
-        victim
+    pub fn new(command: Command, address: SocketAddr, folder: &Path, data: PathBuf) -> Self {
+        Self { command, address, folder: folder.to_owned(), data, child: None }
     }
 
     pub fn bootstrap(&self) -> String {
-        format!("127.0.0.1:{}", self.port)
+        self.address.to_string()
     }
 
     pub fn data(&self) -> PathBuf {
-        self.folder.join("data")
+        self.data.clone()
     }
 
     /// Where it writes what it has to say.
@@ -63,19 +56,12 @@ impl Victim {
     /// Starts it, without waiting for anything.
     pub fn spawn(&mut self) -> Result<()> {
         let log = OpenOptions::new().create(true).append(true).open(self.log())?;
-        let mut command = match &self.config {
-            Some(file) => {
-                let mut command = Command::new(&self.binary);
-                brokers::remove_variables(&mut command);
-                command.arg("--config").arg(file);
-                command
-            }
-            None => brokers::headwater_command(&self.binary, self.port, &self.folder, &SETTINGS),
-        };
+        let command = &mut self.command;
         command.current_dir(&self.folder).stdin(Stdio::null());
         command.stdout(log.try_clone()?).stderr(log);
         let child = command.spawn();
-        self.child = Some(child.with_context(|| format!("starting {}", self.binary.display()))?);
+        self.child =
+            Some(child.with_context(|| format!("starting {}", crate::commands::show(command)))?);
         Ok(())
     }
 
@@ -85,7 +71,7 @@ impl Victim {
         // Nothing tells of a listener but a connection that works.
         let (_never, pause) = channel::<()>();
         loop {
-            if TcpStream::connect(("127.0.0.1", self.port)).is_ok() {
+            if TcpStream::connect(self.address).is_ok() {
                 return Ok(Instant::now());
             }
             let child = self.child.as_mut().context("no broker was started")?;
@@ -164,11 +150,12 @@ impl Victim {
         Ok(())
     }
 
-    /// The first line in which it tells of a panic or an error.
-    pub fn complaint(&self) -> Result<Option<String>> {
+    /// The first line in which it tells of a panic, or of an error without the `expected` words.
+    pub fn complaint(&self, expected: Option<&str>) -> Result<Option<String>> {
         let said = std::fs::read_to_string(self.log()).unwrap_or_default();
         let is_bad = |line: &&str| line.contains("panicked at") || line.contains("ERROR");
-        Ok(said.lines().find(is_bad).map(str::to_owned))
+        let is_news = |line: &&str| expected.is_none_or(|words| !line.contains(words));
+        Ok(said.lines().filter(is_bad).find(is_news).map(str::to_owned))
     }
 }
 

@@ -1,11 +1,11 @@
-//! What the two programs that load a broker under `cargo xtask chaos` share: the values that they
+//! What the programs that load a broker under `cargo xtask chaos` share: the values that they
 //! write, the lines that they print, and when they stop.
 //!
 //! One line a fact. A writer says `send PARTITION VALUE...` before it sends a batch, and
 //! `ack PARTITION VALUE OFFSET...`, with the first value of the batch, when it is told where its
 //! values are; `failed WHY` and `done`. A reader says `record PARTITION OFFSET VALUE` and
-//! `range PARTITION START END`. A list of topics says `topic NAME LEADER/IN_SYNC...`, with the leader's
-//! id and the number of replicas in sync of each partition. A value is named
+//! `range PARTITION START END`. A list of topics says `topic NAME LEADER/IN_SYNC/REPLICA/REPLICA...`, with the
+//! leader's id, the number of replicas in sync and the replicas' ids of each partition. A value is named
 //! `PRODUCER.PARTITION.SEQUENCE`. Nothing here judges: the chore does.
 
 use std::io::{Read, Write};

@@ -1,92 +1,84 @@
 //! Rounds of a cluster: one broker is struck, or all are, and writes must go on or come back.
 
-use super::{Blow, Chapter, Led as Standing, PATIENCE, Run, Target};
+use super::{Blow, Chapter, Led as Standing, Run, Target};
 use crate::chaos::cluster::SESSION;
 use crate::chaos::outage::Outage;
 use anyhow::{Context, Result, bail};
-use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// Who is struck, and the partitions of the loaded topic that it led.
-struct Struck {
-    /// None for all.
-    id: Option<i32>,
-    partitions: BTreeSet<i32>,
-}
-
-/// The partitions that a broker leads, or all.
-fn led_by(id: Option<i32>, standings: &[Standing]) -> BTreeSet<i32> {
-    let led = standings.iter().zip(0..).filter(|(one, _)| id.is_none_or(|id| one.leader == id));
-    led.map(|(_, partition)| partition).collect()
+/// The time of day in UTC, as the brokers' logs have it.
+fn time_of_day() -> String {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let (s, ms) = (now.as_secs(), now.subsec_millis());
+    format!("{:02}:{:02}:{:02}.{ms:03}", s / 3600 % 24, s / 60 % 60, s % 60)
 }
 
 impl Run {
-    /// Strikes at a moment of the seed's, and waits until every broker listens again.
+    /// Strikes at a moment of the seed's, and waits until every broker listens and every partition takes writes.
     pub(super) fn cluster_round(&mut self, chapter: &Chapter) -> Result<()> {
-        self.await_writes()?;
-        // Now and then a replica is still catching up.
-        if !self.random.one_in(3) {
+        let (blow, target) = self.plan.blows.next(&mut self.random);
+        // Now and then a replica is still catching up. But the cluster promises to survive the loss of one replica, not
+        // of two.
+        if !self.random.one_in(3) || blow == Blow::Empty {
             self.await_in_sync()?;
         }
-        let (blow, target) = self.blows.next(&mut self.random);
         let delay = self.delay();
         let errand = if self.random.one_in(3) { Some(self.errand()?) } else { None };
-        if blow == Blow::Empty {
-            // The cluster promises to survive the loss of one replica, not of two.
-            self.await_in_sync()?;
-        }
         let struck = self.choose(target)?;
         self.pump_for(delay)?;
+        let broker = struck.map_or(String::new(), |id| format!(" (broker {id})"));
+        let title = format!("{blow:?} {target:?}{broker} at {}", time_of_day());
         let began = Instant::now();
-        self.blow = Some((blow, target));
-        self.begin_outage(struck.partitions);
-        match struck.id {
-            Some(id) => self.strike_one(blow, id).with_context(|| format!("broker {id}"))?,
-            None => self.strike_all(blow)?,
+        self.outage = Outage::begin(began, chapter.partitions);
+        self.strike_and_recover(blow, struck).with_context(|| title.clone())?;
+        let outage = self.outage.longest();
+        if self.is_loaded {
+            self.tally.outages.entry((blow, target)).or_default().push(outage);
         }
-        self.listened = self.cluster.listening()?;
-        self.alive.clear();
         self.tally.rounds += 1;
         if let Some(errand) = errand {
             self.settle(errand)?;
         }
         println!(
-            "round {} {}: {blow:?} {target:?}{} after {} ms, over in {} ms; {} acknowledged",
+            "round {} {}: {title} for {} ms, outage {} ms; {} acknowledged",
             self.tally.rounds,
             chapter.name,
-            struck.id.map_or(String::new(), |id| format!(" (broker {id})")),
-            delay.as_millis(),
             (self.listened - began).as_millis(),
+            outage.as_millis(),
             self.tally.acknowledged_in_all()
         );
         Ok(())
     }
 
-    fn begin_outage(&mut self, partitions: BTreeSet<i32>) {
-        let partitions = if self.is_loaded { partitions } else { BTreeSet::new() };
-        self.outage = Outage::begin(Instant::now(), partitions);
+    fn strike_and_recover(&mut self, blow: Blow, struck: Option<i32>) -> Result<()> {
+        match struck {
+            Some(id) => self.strike_one(blow, id)?,
+            None => self.strike_all(blow)?,
+        }
+        self.listened = self.cluster.listening()?;
+        self.alive.clear();
+        self.await_writes()
     }
 
     /// The partitions of the loaded topic, and their leaders.
-    fn standings(&self) -> Result<Vec<Standing>> {
-        let topics = self.programs.topics(&self.cluster.bootstrap())?;
-        let topic = &self.books.last().context("a topic")?.topic;
-        Ok(topics.get(topic).cloned().unwrap_or_default())
+    pub(super) fn standings(&self) -> Result<Vec<Standing>> {
+        let mut topics = self.programs.topics(&self.cluster.bootstrap())?;
+        Ok(topics.remove(&self.book()?.topic).unwrap_or_default())
     }
 
-    fn choose(&mut self, target: Target) -> Result<Struck> {
-        let standings = self.standings()?;
+    /// The broker to strike; none stands for all.
+    fn choose(&mut self, target: Target) -> Result<Option<i32>> {
         let id = match target {
-            Target::All => None,
+            Target::All => return Ok(None),
+            Target::Last => self.cluster.ids().pop(),
             Target::Controller => self.cluster.controller(),
             Target::Leader => {
+                let standings = self.standings()?;
                 let index = self.random.below(standings.len() as u64) as usize;
                 standings.get(index).map(|one| one.leader).filter(|leader| *leader > 0)
             }
         };
-        let id =
-            if target == Target::All { None } else { Some(id.unwrap_or_else(|| self.anyone())) };
-        Ok(Struck { id, partitions: led_by(id, &standings) })
+        Ok(Some(id.unwrap_or_else(|| self.anyone())))
     }
 
     /// The node id of some broker.
@@ -110,13 +102,12 @@ impl Run {
             }
             Blow::KillForLong => {
                 self.cluster.member(id)?.kill()?;
-                self.await_writes().context("while it is away")?;
+                self.endure(blow)?;
                 self.cluster.member(id)?.spawn()?;
             }
             Blow::Freeze | Blow::FreezeForLong => {
                 self.cluster.member(id)?.freeze()?;
-                let time = self.frozen(blow);
-                self.pump_for(time)?;
+                self.endure(blow)?;
                 self.cluster.member(id)?.thaw()?;
             }
             Blow::Restart => {
@@ -131,17 +122,31 @@ impl Run {
                 std::fs::remove_dir_all(member.data())?;
                 member.spawn()?;
             }
-            Blow::Roll => bail!("only all brokers can be restarted in turn"),
+            Blow::Fill => {
+                self.cluster.disk()?.fill()?;
+                self.endure(blow)?;
+                self.cluster.disk()?.make_room()?;
+            }
+            Blow::MoveAndKill => {
+                let moves = self.begin_moves()?;
+                self.strike_one(Blow::Kill, id)?;
+                self.await_moves(&moves)?;
+            }
+            _ if blow.is_cut() => {
+                let cuts = blow.cuts(id, &self.cluster.ids(), &mut self.random);
+                self.cluster.network()?.cut(&cuts)?;
+                self.endure(blow)?;
+                self.cluster.network()?.heal(&cuts)?;
+            }
+            _ => bail!("{blow:?} does not strike one broker"),
         }
         Ok(())
     }
 
     /// Restarts one broker after the other, each when the last one is in sync again.
     fn roll(&mut self) -> Result<()> {
-        for id in (1..).take(self.cluster.len()) {
+        for id in self.cluster.ids() {
             self.await_in_sync()?;
-            let partitions = led_by(Some(id), &self.standings()?);
-            self.begin_outage(partitions);
             self.strike_one(Blow::Restart, id).with_context(|| format!("broker {id}"))?;
             self.await_writes()?;
             self.cluster.member(id)?.listening()?;
@@ -152,64 +157,65 @@ impl Run {
     fn strike_all(&mut self, blow: Blow) -> Result<()> {
         match blow {
             Blow::Roll => self.roll(),
-            Blow::Kill | Blow::KillForLong | Blow::Empty => {
+            Blow::Move => {
+                let moves = self.begin_moves()?;
+                self.await_moves(&moves)
+            }
+            Blow::Kill => {
                 self.cluster.kill()?;
                 self.cluster.spawn()
             }
-            Blow::Freeze | Blow::FreezeForLong => {
+            Blow::Freeze => {
                 self.cluster.freeze()?;
-                let time = self.frozen(blow);
-                self.pump_for(time)?;
+                self.endure(blow)?;
                 self.cluster.thaw()
             }
             Blow::Restart => {
                 self.cluster.stop()?;
                 self.cluster.spawn()
             }
+            _ => bail!("{blow:?} does not strike all brokers"),
         }
     }
 
-    fn frozen(&mut self, blow: Blow) -> Duration {
-        let half = SESSION / 2;
-        let most = u64::try_from(half.as_millis()).unwrap_or(u64::MAX);
-        let time = Duration::from_millis(self.random.below(most));
-        if blow == Blow::FreezeForLong { SESSION + half + time } else { time }
-    }
-
-    /// Waits until every partition of a struck broker takes writes again.
-    pub(super) fn await_writes(&mut self) -> Result<()> {
-        let deadline = Instant::now() + PATIENCE;
-        while self.is_loaded && !self.outage.waiting().is_empty() {
-            if Instant::now() > deadline {
-                bail!(
-                    "after {} s these partitions take no writes: {:?}",
-                    PATIENCE.as_secs(),
-                    self.outage.waiting()
-                );
+    /// Lets a fault last. If a broker is wholly away, the others must take over meanwhile.
+    fn endure(&mut self, blow: Blow) -> Result<()> {
+        let most = match blow {
+            Blow::KillForLong => return self.await_writes().context("while it is away"),
+            Blow::FreezeForLong | Blow::CutOff | Blow::CutFromPeers => {
+                self.pump_for(SESSION)?;
+                self.await_writes().context("while it is away")?;
+                SESSION / 2
             }
-            self.pump_for(Duration::from_millis(5))?;
-        }
-        Ok(())
+            Blow::Freeze => SESSION / 2,
+            _ => SESSION * 3,
+        };
+        let time = self.random.below(u64::try_from(most.as_millis())?);
+        self.pump_for(Duration::from_millis(time))
+    }
+
+    /// Waits until every partition has taken a new write.
+    pub(super) fn await_writes(&mut self) -> Result<()> {
+        self.outage.expect_writes(Instant::now());
+        self.await_clients(|run| {
+            let waiting = run.outage.waiting();
+            (run.is_loaded && !waiting.is_empty())
+                .then(|| format!("these partitions take no writes: {waiting:?}"))
+        })
     }
 
     /// Waits until every replica of every partition is in sync.
     pub(super) fn await_in_sync(&mut self) -> Result<()> {
-        let deadline = Instant::now() + PATIENCE;
-        while !self.cluster.is_alone() {
-            let topics = self.programs.topics(&self.cluster.bootstrap())?;
-            let behind = topics.iter().find_map(|(topic, partitions)| {
-                let (standing, partition) = partitions
-                    .iter()
-                    .zip(0..)
-                    .find(|(one, _)| one.leader < 0 || one.in_sync < self.cluster.len())?;
-                Some(format!("{topic}-{partition}: {standing:?}"))
-            });
-            let Some(behind) = behind else { break };
-            if Instant::now() > deadline {
-                bail!("after {} s not all replicas are in sync: {behind}", PATIENCE.as_secs());
-            }
-            self.pump_for(Duration::from_millis(50))?;
+        if self.cluster.is_alone() {
+            return Ok(());
         }
-        Ok(())
+        self.await_cluster(|run| {
+            let topics = run.programs.topics(&run.cluster.bootstrap())?;
+            Ok(topics.iter().find_map(|(topic, partitions)| {
+                let (index, one) =
+                    partitions.iter().enumerate().find(|(_, one)| !one.is_in_sync())?;
+                Some(format!("not all replicas are in sync: {topic}-{index}: {one:?}"))
+            }))
+        })
     }
 }
