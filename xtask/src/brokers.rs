@@ -59,8 +59,7 @@ impl Broker {
     ///
     /// It does not start, or does not listen within a minute.
     pub fn start(kind: &Kind, port: u16, settings: &[Setting<'_>]) -> Result<Self> {
-        let folder = tempfile::Builder::new().prefix("headwater-chore-").tempdir()?;
-        Self::start_in(kind, port, Arc::new(folder), settings)
+        Self::start_in(kind, port, new_folder()?, settings)
     }
 
     /// The same in a folder that may hold data already.
@@ -101,13 +100,31 @@ impl Broker {
             let process = kafka(tool, port, nodes, folder.path(), settings)?;
             return Ok(vec![Self { process, port, folder }]);
         }
+        let folders: Vec<_> = (0..nodes).map(|_| new_folder()).collect::<Result<_>>()?;
+        Self::start_cluster_in(kind, port, &folders, settings)
+    }
+
+    /// Starts one node of ours in each folder. The node ids count from `node.id` in the settings, or from 1.
+    ///
+    /// # Errors
+    ///
+    /// As [`Broker::start`].
+    pub fn start_cluster_in(
+        kind: &Kind,
+        port: u16,
+        folders: &[Arc<TempDir>],
+        settings: &[Setting<'_>],
+    ) -> Result<Vec<Self>> {
+        let first_id = settings.iter().find(|(key, _)| *key == "node.id");
+        let first_id: u16 = first_id.map_or(Ok(1), |(_, id)| id.parse())?;
         let mut ports: Vec<u16> = Vec::new();
-        for _ in 0..nodes {
+        for _ in folders {
             ports.push(free_port(ports.last().map_or(port, |last| last + 10))?);
         }
-        let voters = (1..).zip(&ports).map(|(id, port)| format!("{id}@127.0.0.1:{}", port + 1));
+        let voters =
+            (first_id..).zip(&ports).map(|(id, port)| format!("{id}@127.0.0.1:{}", port + 1));
         let voters = voters.collect::<Vec<_>>().join(",");
-        let start = |(id, &port): (u16, &u16)| {
+        let start = |((id, &port), folder): ((u16, &u16), &Arc<TempDir>)| {
             let id = id.to_string();
             let listeners =
                 format!("PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{}", port + 1);
@@ -117,9 +134,10 @@ impl Broker {
                 ("controller.listener.names", "CONTROLLER"),
                 ("controller.quorum.voters", &voters),
             ];
-            Self::start(kind, port, &[settings, &own].concat())
+            Self::start_in(kind, port, Arc::clone(folder), &[settings, &own].concat())
         };
-        let brokers: Vec<Self> = (1..).zip(&ports).map(start).collect::<Result<_>>()?;
+        let brokers: Vec<Self> =
+            (first_id..).zip(&ports).zip(folders).map(start).collect::<Result<_>>()?;
         ports.into_iter().try_for_each(wait_for_answer)?;
         Ok(brokers)
     }
@@ -217,6 +235,11 @@ impl Drop for Broker {
             Process::Stopped => {}
         }
     }
+}
+
+/// A folder for one broker, which is removed with its last owner.
+pub fn new_folder() -> Result<Arc<TempDir>> {
+    Ok(Arc::new(tempfile::Builder::new().prefix("headwater-chore-").tempdir()?))
 }
 
 /// Takes away the variables that name things for chores, because a broker would read them as settings.

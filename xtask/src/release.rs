@@ -24,11 +24,14 @@ const PARTS: &[(&str, &[&str])] = &[
     ("crash", &["crash", "--seconds", "3600", "--flips", "1000000", "--operations", "50000"]),
     ("crash-mutants", &["crash", "--mutants"]),
     ("chaos", &["chaos", "--single", "--rounds", "200", "--dump"]),
+    ("chaos-3", &["chaos", "--brokers", "3", "--rounds", "1000", "--load", "25"]),
+    ("chaos-5", &["chaos", "--brokers", "5", "--rounds", "300", "--load", "25"]),
     ("simulate", &["simulate", "--seeds", "10000"]),
     ("simulate-builds", &["simulate", "--seeds", "200", "--twice", "--builds"]),
     ("simulate-mutants", &["simulate", "--mutants"]),
     ("fuzz", &["fuzz", "--seconds", "600"]),
     ("bench", &["bench"]),
+    ("bench-power-cut", &["bench", "--nodes", "3", "--power-cut", "10"]),
 ];
 
 /// Runs the parts that are asked for, or all that have not passed on this commit.

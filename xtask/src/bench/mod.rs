@@ -7,6 +7,7 @@
 
 mod cluster;
 mod first_produce;
+mod power_cut;
 
 use crate::arguments::Arguments;
 use crate::brokers::{self, Broker, Kind, Setting};
@@ -27,7 +28,8 @@ cargo xtask bench [OPTIONS]
   --skip-kafka    only ours: start, memory
   --nodes N       compares clusters of N nodes, with the CPU time of all nodes
   --idle          only ours: what 10,000 idle partitions cost each node
-  --cli PATH      our command line, for --idle (default: built in release mode)
+  --power-cut GB  only ours: how soon nodes with so much data each serve after all were killed
+  --cli PATH      our command line, for these two (default: built in release mode)
   --broker PATH   our broker's binary (default: built in release mode)
   --port N        first port to try (default 19800)
 ";
@@ -62,10 +64,14 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     };
     let nodes: u16 = arguments.value("--nodes")?.map_or(Ok(1), |nodes| nodes.parse())?;
     let (is_idle, cli) = (arguments.flag("--idle"), arguments.value("--cli")?);
+    let power_cut_gb = arguments.value("--power-cut")?.map(|gb| gb.parse()).transpose()?;
     arguments.finish()?;
+    let cli = || cli.map_or_else(|| brokers::built("headwater"), |path| Ok(path.into()));
     if is_idle {
-        let cli = cli.map_or_else(|| brokers::built("headwater"), |path| Ok(path.into()))?;
-        return cluster::idle(&binary, &cli, port, nodes);
+        return cluster::idle(&binary, &cli()?, port, nodes);
+    }
+    if let Some(gb) = power_cut_gb {
+        return power_cut::measure(&binary, &cli()?, port, nodes, gb);
     }
     if nodes > 1 {
         return cluster::beside_kafka(&binary, port, nodes, &words);

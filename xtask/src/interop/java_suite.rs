@@ -1,7 +1,7 @@
 //! Apache Kafka's own integration tests in Java. The suite starts our broker itself, for each test class.
 //!
 //! The lists hold the classes of which every test passes. The others need transactions, share or streams
-//! groups, several brokers, access lists, or objects inside a Java broker; they join as those features do.
+//! groups, a way to stop one broker of several, access lists, or objects inside a Java broker; they join as those features do.
 
 use super::rounds::{BASE, Program, Round};
 
@@ -91,6 +91,17 @@ const TOOLS: &[&str] = &classes(
      ResetIntegrationTest,DeleteOffsetsConsumerGroupCommandIntegrationTest",
 );
 
+/// The classes of these three lists ask for several brokers, most for three, and get them.
+const CLIENTS_REPLICATED: &[&str] = &classes(
+    "clients",
+    "PlaintextConsumerAssignTest,PlaintextConsumerFetchTest,PlaintextConsumerCallbackTest",
+);
+
+const STREAMS_REPLICATED: &[&str] =
+    &classes("streams", "HighAvailabilityTaskAssignorIntegrationTest");
+
+const CONNECT_REPLICATED: &[&str] = &classes("connect", "InternalTopicsIntegrationTest");
+
 const fn round(name: &'static str, words: &'static [&'static str]) -> Round {
     Round { name, bounded: false, program: Program::JavaSuite, words, limit_s: 7_200, ..BASE }
 }
@@ -107,4 +118,7 @@ pub const ROUNDS: &[Round] = &[
     round("java-mirror", MIRROR),
     round("java-clients", CLIENTS),
     round("java-tools", TOOLS),
+    Round { nodes: 3, ..round("java-clients-replicated", CLIENTS_REPLICATED) },
+    Round { nodes: 3, ..round("java-streams-replicated", STREAMS_REPLICATED) },
+    Round { nodes: 3, ..round("java-connect-replicated", CONNECT_REPLICATED) },
 ];

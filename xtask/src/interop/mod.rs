@@ -387,6 +387,11 @@ fn command(
     }
     if matches!(round.program, Program::JavaSuite) {
         brokers::remove_variables(&mut command);
+        if round.nodes > 1 {
+            let script = scripts.join("java_cluster.py");
+            command
+                .env("KAFKA_JAVA_SUITE_CLUSTER", format!("python3 {} {binary}", script.display()));
+        }
         return Ok(command);
     }
     if let Some(broker) = broker {

@@ -122,10 +122,39 @@ const RSKAFKA: &str = "rskafka::(client::test_(client_|consume_|delete_|get_|non
 produce_|topic_)|consumer::|producer::|\
 produce_consume::test_produce_(rdkafka|rskafka)_consume_(rdkafka|rskafka)_)";
 
+/// The arguments that run these tests of a Rust client.
+const fn rust_tests(client: &'static str, tests: &'static str) -> [&'static str; 9] {
+    ["run", "--which", client, "--run", tests, "--bootstrap", "{bootstrap}", "--log", "{scratch}"]
+}
+
+const RDKAFKA_ROUND: Round = Round {
+    name: "rust-rdkafka",
+    settings: &[("num.partitions", "3"), ("node.id", "0"), AT_ONCE],
+    program: Program::Suite("rust-clients-suite"),
+    words: &rust_tests("rdkafka", RDKAFKA),
+    ..BASE
+};
+
+const RSKAFKA_ROUND: Round = Round {
+    name: "rskafka",
+    settings: &[("num.partitions", "1"), ("auto.create.topics.enable", "false"), AT_ONCE],
+    program: Program::Suite("rust-clients-suite"),
+    words: &rust_tests("rskafka", RSKAFKA),
+    // Whatever its name says, it wants the Java client.
+    skips: &["rskafka::produce_consume::test_produce_rdkafka_consume_rdkafka_nocompression"],
+    ..BASE
+};
+
 /// The rounds on a broker that is started for them, the quickest first.
 pub const ROUNDS: &[Round] = &[
     Round { name: "process", program: Program::Process { script: "round_process.py" }, ..BASE },
     Round { name: "folders", program: Program::Folders { script: "round_folders.py" }, ..BASE },
+    Round {
+        name: "folders-replicated",
+        bounded: false,
+        program: Program::Folders { script: "round_folders_replicated.py" },
+        ..BASE
+    },
     Round {
         name: "compaction",
         program: Program::Folders { script: "round_compaction.py" },
@@ -309,40 +338,8 @@ pub const ROUNDS: &[Round] = &[
         limit_s: 200,
         ..BASE
     },
-    Round {
-        name: "rust-rdkafka",
-        settings: &[("num.partitions", "3"), ("node.id", "0"), AT_ONCE],
-        program: Program::Suite("rust-clients-suite"),
-        words: &[
-            "run",
-            "--which",
-            "rdkafka",
-            "--run",
-            RDKAFKA,
-            "--bootstrap",
-            "{bootstrap}",
-            "--log",
-            "{scratch}",
-        ],
-        ..BASE
-    },
-    Round {
-        name: "rskafka",
-        settings: &[("num.partitions", "1"), ("auto.create.topics.enable", "false"), AT_ONCE],
-        program: Program::Suite("rust-clients-suite"),
-        words: &[
-            "run",
-            "--which",
-            "rskafka",
-            "--run",
-            RSKAFKA,
-            "--bootstrap",
-            "{bootstrap}",
-            "--log",
-            "{scratch}",
-        ],
-        // Whatever its name says, it wants the Java client.
-        skips: &["rskafka::produce_consume::test_produce_rdkafka_consume_rdkafka_nocompression"],
-        ..BASE
-    },
+    RDKAFKA_ROUND,
+    RSKAFKA_ROUND,
+    Round { name: "rust-rdkafka-replicated", bounded: false, nodes: 3, ..RDKAFKA_ROUND },
+    Round { name: "rskafka-replicated", bounded: false, nodes: 3, ..RSKAFKA_ROUND },
 ];

@@ -1,0 +1,100 @@
+"""One node adopts the folder of a killed Apache Kafka and grows to three, as docs/cluster.md says.
+
+Then the first node is killed, and each of the new ones must serve all that Kafka served.
+"""
+import signal
+from contextlib import ExitStack
+from pathlib import Path
+
+from brokers import FIRST_PORT, Broker, Folder, kcat
+from folders import CLI, Kafka, command_line, load, records, same
+from harness import case, equal, eventually, main, run, topic
+
+# Each node's controller has the port behind this one.
+PORTS = {node: FIRST_PORT + 10 * node for node in [1, 2, 3]}
+PARTITIONS, GROUP, COMMITTED = range(2), "readers", 40
+
+
+def member(folder, node):
+    port, home = PORTS[node], folder / f"node-{node}"
+    home.mkdir(exist_ok=True)
+    controllers = ",".join(f"127.0.0.1:{one + 1}" for one in PORTS.values())
+    settings = [f"node.id={node}", f"controller.quorum.bootstrap.servers={controllers}",
+                "controller.quorum.auto.join.enable=true", "controller.listener.names=CONTROLLER",
+                f"listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{port + 1}"]
+    return Broker(home, *[word for setting in settings for word in ["--set", setting]], port=port)
+
+
+def read_on(at, name, count):
+    """The next offsets that the group reads of partition 1. kcat commits them when it ends."""
+    found = kcat(at, "-C", "-t", name, "-p", "1", "-q", "-o", "stored", "-c", str(count), "-f", "%o\\n",
+                 "-X", f"group.id={GROUP}", "-X", "auto.offset.reset=earliest")
+    return [int(offset) for offset in found.split()]
+
+
+def written_by_kafka(folder, name):
+    """Fills a folder with all codecs, several segments and a committed offset; gives the records."""
+    with Kafka(folder, "num.partitions=2", "log.segment.bytes=1048576") as kafka:
+        for number, codec in enumerate(["none", "gzip", "snappy", "lz4", "zstd"]):
+            load(kafka.at, name, 0, number * 1000, 1000, "-z", codec)
+        load(kafka.at, name, 1, 0, 100, "-X", "enable.idempotence=true")
+        equal(read_on(kafka.at, name, COMMITTED), list(range(COMMITTED)))
+        return [records(kafka.at, name, partition) for partition in PARTITIONS]
+
+
+def adopt(source, home):
+    home.mkdir()
+    with Broker(home).listening() as alone:
+        kcat(alone.at, "-L")
+        equal(alone.stop(), 0)
+    command_line("log", "adopt", source, "--data", home / "data", "--groups", "--execute")
+
+
+def partitions(at, name):
+    return command_line("-b", at, "topic", "describe", name)["topics"][0]["partitions"]
+
+
+def roles(at):
+    return sorted(one["role"] for one in command_line("-b", at, "quorum", "describe")["members"])
+
+
+def batches(data, name, partition):
+    return b"".join(file.read_bytes() for file in sorted((data / f"{name}-{partition}").glob("*.log")))
+
+
+@case
+def an_adopted_folder_replicates_to_two_new_nodes():
+    with Folder() as folder, ExitStack() as running:
+        name, folder = topic(), Path(folder)
+        wanted, source = written_by_kafka(folder / "kafka", name), folder / "kafka" / "data-1"
+        equal([len(of_one) for of_one in wanted], [5000, 100])
+        adopt(source, folder / "node-1")
+
+        nodes = {node: running.enter_context(member(folder, node)).listening() for node in PORTS}
+        at = nodes[2].at
+        eventually(lambda: equal({len(one["isr"]) for one in partitions(at, "__consumer_offsets")}, {3}), 60)
+        run([CLI, "-b", at, "partition", "reassign", "--replication-factor", "3", "--execute"])
+        eventually(lambda: equal(roles(at), ["leader", "voter", "voter"]), 60)
+        run([CLI, "-b", at, "cluster", "health", "--before-stop", "1", "--wait"])
+        nodes.pop(1).stop(signal.SIGKILL)
+        eventually(lambda: equal([sorted(one["isr"]) for one in partitions(at, name)], [[2, 3]] * 2), 60)
+
+        for leader, order in [(2, "2,3"), (3, "3,2")]:
+            run([CLI, "-b", at, "partition", "reassign", name, "--to", order, "--execute"])
+            run([CLI, "-b", at, "partition", "elect", name, "--execute"])
+            eventually(lambda: equal({one["leader"] for one in partitions(at, name)}, {leader}))
+            for partition in PARTITIONS:
+                same(records(at, name, partition), wanted[partition], f"partition {partition} on node {leader}")
+        equal(read_on(at, name, 1), [COMMITTED])
+        load(at, name, 1, 100, 10, "-X", "enable.idempotence=true")
+        equal([int(line.split()[0]) for line in records(at, name, 1)], list(range(110)))
+
+        for node, broker in nodes.items():
+            equal(broker.stop(), 0)
+            for partition in PARTITIONS:
+                copy, original = batches(broker.data, name, partition), batches(source, name, partition)
+                assert original and copy.startswith(original), f"node {node} has other bytes in partition {partition}"
+
+
+if __name__ == "__main__":
+    main()
