@@ -13,7 +13,7 @@ const PREFIX_BYTES: usize = 12;
 ///
 /// # Errors
 ///
-/// A file cannot be read, two replicas differ, or a partition is not on exactly the brokers that `topics` names.
+/// A file cannot be read, two replicas differ, or a partition is on a broker that `topics` does not name.
 pub fn compare(folders: &[PathBuf], topics: &BTreeMap<String, Vec<Standing>>) -> Result<()> {
     let mut left: BTreeSet<PathBuf> = BTreeSet::new();
     for folder in folders {
@@ -25,9 +25,7 @@ pub fn compare(folders: &[PathBuf], topics: &BTreeMap<String, Vec<Standing>>) ->
             let assigned = folders.iter().zip(1..).filter(|(_, id)| standing.replicas.contains(id));
             let replicas: Vec<_> =
                 assigned.map(|(data, _)| data.join(format!("{topic}-{index}"))).collect();
-            if let Some(missing) = replicas.iter().find(|replica| !left.remove(*replica)) {
-                bail!("{} is missing", missing.display());
-            }
+            left.retain(|folder| !replicas.contains(folder));
             if !["__", "compacted-"].iter().any(|start| topic.starts_with(start)) {
                 bytes += same(&replicas)?;
                 count += 1;
@@ -69,6 +67,10 @@ fn partitions(data: &Path) -> Result<Vec<PathBuf>> {
 /// The batches of a log by their base offsets.
 fn log(folder: &Path) -> Result<BTreeMap<i64, Vec<u8>>> {
     let mut batches = BTreeMap::new();
+    // A partition that was never written may have no folder.
+    if !folder.try_exists()? {
+        return Ok(batches);
+    }
     for entry in std::fs::read_dir(folder)? {
         let path = entry?.path();
         if path.extension().is_some_and(|extension| extension == "log") {
@@ -140,7 +142,12 @@ mod tests {
         };
         on(&[3, 1]).unwrap();
         assert!(on(&[1]).unwrap_err().to_string().contains("still there"));
-        assert!(on(&[1, 2, 3]).unwrap_err().to_string().contains("missing"));
+        on(&[1, 2, 3]).unwrap();
+        for path in ["1/t-0/0.log", "3/t-0/0.log"] {
+            std::fs::write(root.path().join(path), [&[0; 11][..], &[1, 7]].concat()).unwrap();
+        }
+        on(&[3, 1]).unwrap();
+        assert!(on(&[1, 2, 3]).unwrap_err().to_string().contains("differ"));
     }
 
     #[test]
