@@ -27,8 +27,9 @@ def member(folder, node):
 
 def read_on(at, name, count):
     """The next offsets that the group reads of partition 1. kcat commits them when it ends."""
-    found = kcat(at, "-C", "-t", name, "-p", "1", "-q", "-o", "stored", "-c", str(count), "-f", "%o\\n",
-                 "-X", f"group.id={GROUP}", "-X", "auto.offset.reset=earliest")
+    # kcat gives up if the coordinator is not ready.
+    found = eventually(lambda: kcat(at, "-C", "-t", name, "-p", "1", "-q", "-o", "stored", "-c", str(count),
+                                    "-f", "%o\\n", "-X", f"group.id={GROUP}", "-X", "auto.offset.reset=earliest"), 30)
     return [int(offset) for offset in found.split()]
 
 

@@ -111,11 +111,24 @@ const LIBRDKAFKA_IDEMPOTENT: &str = "0002P,0003P,0005P,0008P,0011P,0012P,0013P,0
 /// rdkafka's tests without those that begin a transaction; test_base_producer_timeout wants a new
 /// topic to take longer than 100 ms, and test_produce_consume_message_queue_nonempty_callback splits
 /// a queue off while the client still assigns it, and fails on Apache Kafka as often.
-const RDKAFKA: &str = "rdkafka::(test_(admin|high_consumers|high_producers|metadata|\
+macro_rules! rdkafka_tests {
+    ($of_metadata:literal) => {
+        concat!(
+            "rdkafka::(test_metadata::",
+            $of_metadata,
+            "|test_(admin|high_consumers|high_producers|\
 topic_partition_list)::test_|test_low_consumers::test_(consume_partition_order|\
 invalid_consumer_position|pause_resume|produce_consume_(iter|seek))|\
 test_low_producers::test_(base_producer_(headers|opaque_arc|queue_full)|\
-custom_partitioner|fatal_errors|register_custom|threaded_producer_send))";
+custom_partitioner|fatal_errors|register_custom|threaded_producer_send))"
+        )
+    };
+}
+
+const RDKAFKA: &str = rdkafka_tests!("test_");
+
+/// The same without test_metadata, which asserts that there is one broker.
+const RDKAFKA_REPLICATED: &str = rdkafka_tests!("test_(subscription|group_membership)");
 
 /// rskafka's tests without those that want SASL or a Java client.
 const RSKAFKA: &str = "rskafka::(client::test_(client_|consume_|delete_|get_|non_|partition_|plain|\
@@ -340,6 +353,12 @@ pub const ROUNDS: &[Round] = &[
     },
     RDKAFKA_ROUND,
     RSKAFKA_ROUND,
-    Round { name: "rust-rdkafka-replicated", bounded: false, nodes: 3, ..RDKAFKA_ROUND },
+    Round {
+        name: "rust-rdkafka-replicated",
+        bounded: false,
+        nodes: 3,
+        words: &rust_tests("rdkafka", RDKAFKA_REPLICATED),
+        ..RDKAFKA_ROUND
+    },
     Round { name: "rskafka-replicated", bounded: false, nodes: 3, ..RSKAFKA_ROUND },
 ];
