@@ -128,7 +128,7 @@ custom_partitioner|fatal_errors|register_custom|threaded_producer_send))"
 const RDKAFKA: &str = rdkafka_tests!("test_");
 
 /// The same without test_metadata, which asserts that there is one broker.
-const RDKAFKA_REPLICATED: &str = rdkafka_tests!("test_(subscription|group_membership)");
+const RDKAFKA_REPLICATED: &str = rdkafka_tests!("test_(subscription|group_|client_config)");
 
 /// rskafka's tests without those that want SASL or a Java client.
 const RSKAFKA: &str = "rskafka::(client::test_(client_|consume_|delete_|get_|non_|partition_|plain|\
