@@ -7,10 +7,18 @@ use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU16, Ordering};
+
+/// Above the ports of the gate's foreign clients, which run at the same time, and below those that the system gives to
+/// programs that connect.
+const FIRST_PORT: u16 = 27_000;
 
 /// A port with free ones behind it, also for controllers and metrics, as far as one can tell.
 fn free_port() -> u16 {
-    let mut at = 20_000 + u16::try_from(std::process::id() % 9_000).unwrap();
+    // Tests of this process run side by side, so each searches from a port of its own.
+    static SEARCHES: AtomicU16 = AtomicU16::new(0);
+    let own = 100 * SEARCHES.fetch_add(1, Ordering::Relaxed);
+    let mut at = FIRST_PORT + u16::try_from(std::process::id() % 500).unwrap() + own;
     let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
     let all_free =
         |at: u16| (0..3).all(|n| [0, 1000, 2000].iter().all(|more| is_free(at + n + more)));
@@ -47,6 +55,21 @@ impl Cluster {
         Self { process, address, pids: table.iter().skip(1).map(pid).collect() }
     }
 
+    /// Starts one whose standard output has no reader, and waits until a broker answers.
+    fn start_unread(folder: &str) -> Self {
+        let port = free_port();
+        let (reader, writer) = std::io::pipe().unwrap();
+        drop(reader);
+        let mut command = headwater(&format!("dev cluster --port {port} --folder {folder}"));
+        let mut process = command.stdout(writer).spawn().unwrap();
+        let address = format!("127.0.0.1:{port}");
+        let mut list = headwater(&format!("topic list -b {address}"));
+        while !list.stderr(Stdio::null()).status().unwrap().success() {
+            assert_eq!(process.try_wait().unwrap(), None, "the cluster has ended");
+        }
+        Self { process, address, pids: Vec::new() }
+    }
+
     fn run(&self, arguments: &str, input: &str) -> String {
         let mut command = headwater(arguments);
         let mut child = command.env("HEADWATER_BOOTSTRAP_SERVER", &self.address).spawn().unwrap();
@@ -76,5 +99,14 @@ fn a_cluster_survives_a_killed_broker_and_a_restart() {
     cluster.stop();
     let cluster = Cluster::start(folder);
     assert_eq!(cluster.run("consume t --until-end", ""), "one\ntwo\n");
+    cluster.stop();
+}
+
+#[test]
+fn a_cluster_goes_on_when_nobody_reads_its_greeting() {
+    let folder = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start_unread(folder.path().to_str().unwrap());
+    cluster.run("produce t", "one\n");
+    assert_eq!(cluster.run("consume t --until-end", ""), "one\n");
     cluster.stop();
 }

@@ -61,7 +61,8 @@ impl Cluster {
                 failure = first_end(&mut members) => return Err(failure.into()),
                 () = signals.next() => return stop(&mut members, &mut signals).await,
             }
-            greet(&members, &mut io::stdout())?;
+            // The cluster goes on if nobody reads the greeting to its end, as with `| head`.
+            let _ = greet(&members, &mut io::stdout());
             tokio::select! {
                 failure = restart_ended(&mut members) => return Err(failure.into()),
                 () = signals.next() => {}
