@@ -225,7 +225,12 @@ impl Log {
         if !upper.covers(Offset(first.head.last)) || too_much {
             return Ok(Some(nothing(from)));
         }
-        let (end, next) = self.find_end(segment, &first, upper, limit.max_bytes)?;
+        let find_end = || self.find_end(segment, &first, upper, limit.max_bytes);
+        let (end, next) = match find_end() {
+            // A wrong index entry was the cause, and the index is rebuilt by now. A failing disk fails again.
+            Err(ReadError::Disk(_)) => find_end()?,
+            found => found?,
+        };
         let bytes = usize::try_from(end - first.position).unwrap_or(usize::MAX);
         self.ensure_checked(segment, first.position..end)?;
         self.cursors.remember(Cursor { segment, next: next.0, position: end });

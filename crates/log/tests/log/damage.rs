@@ -167,6 +167,32 @@ fn a_flipped_bit_in_an_index_hides_no_record() {
     }
 }
 
+/// A broker takes a read error for a failing disk, and gives up the whole log folder.
+#[test]
+fn an_index_that_goes_bad_after_its_check_fails_no_read() {
+    let (disk, mut log) = new_log(small());
+    for _ in 0..30 {
+        append(&mut log, &records(1, 60)).unwrap();
+    }
+    let known = log.close_clean().unwrap();
+    let path = folder().join("00000000000000000000.index");
+    let length = read_whole(&disk, &path, 1 << 20).unwrap().unwrap().len();
+    assert!(length >= 16);
+    for position_end in (7..length).step_by(8) {
+        let disk = disk.crash(|_| Fate::Kept);
+        let log = open_on(&disk, small(), OpenKind::AfterCleanStop(known)).unwrap();
+        read_all(&log, Offset(0));
+        let file = disk.open(&path, OpenMode::ReadWrite).unwrap();
+        let mut byte = [0];
+        file.read_at(&mut byte, position_end as u64).unwrap();
+        file.write_at(&[&[byte[0] ^ 1]], position_end as u64).unwrap();
+        for upper in (1..30).map(EndOffset) {
+            let limit = ReadLimit { max_bytes: 1 << 20, at_least_one: true, upper };
+            assert_eq!(log.read(Offset(0), limit).unwrap().first, Offset(0));
+        }
+    }
+}
+
 #[test]
 fn a_log_whose_segments_are_all_gone_after_a_clean_stop_is_not_taken_for_an_empty_one() {
     let (disk, known, _) = filled();
