@@ -62,6 +62,7 @@ pub(crate) use scan::{Found, Scanner, Step, WINDOW_WHOLE};
 pub use scrub::{ScrubCursor, ScrubStep};
 pub(crate) use tail::TailBudget;
 pub(crate) use time_index::Entry as TimeEntry;
+pub use truncate::TruncationWatch;
 pub(crate) use txn_index::parse as parse_aborted;
 pub use types::{
     AbortedTransaction, ActiveProducer, AppendOptions, Appended, Checkpointed, LogIdentity,

@@ -14,7 +14,7 @@ use headwater_types::{EndOffset, Offset};
 use parking_lot::Mutex;
 use std::io::ErrorKind;
 use std::path::PathBuf;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 /// Where a log is to end.
@@ -27,7 +27,29 @@ pub(super) struct Cut {
     pub end: EndOffset,
 }
 
+/// Tells whether a log was cut since [`Log::watch_truncations`]. Needs no lock of the log.
+///
+/// A cut shortens a file in place. So a slice of a file that is read without the lock may hold newer records.
+#[derive(Debug)]
+pub struct TruncationWatch {
+    count: Arc<AtomicU64>,
+    before: u64,
+}
+
+impl TruncationWatch {
+    /// Whether a cut has begun. If none has, bytes that were read before this call are the log's old ones.
+    pub fn was_cut(&self) -> bool {
+        self.count.load(Ordering::SeqCst) != self.before
+    }
+}
+
 impl Log {
+    /// Begins to watch for cuts.
+    pub fn watch_truncations(&self) -> TruncationWatch {
+        let count = Arc::clone(&self.sync.truncations);
+        TruncationWatch { before: count.load(Ordering::SeqCst), count }
+    }
+
     /// Cuts off every record at or behind `end` (and the whole batch that holds it), and forgets
     /// epochs that begin there. Durable when it returns.
     ///

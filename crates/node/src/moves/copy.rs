@@ -5,7 +5,7 @@ use crate::partition::{PartitionError, epoch_end};
 use bytes::Bytes;
 use headwater_log::{
     AppendError, Disk, DiskError, FutureLog, Log, LogConfig, OpenError, Read, ReadError, ReadLimit,
-    ReadSlice,
+    ReadSlice, TruncationWatch,
 };
 use headwater_protocol::records::{BatchLimits, ReceivedBatches};
 use headwater_replication::{FetchAnswer, Follower, LogPosition, Step};
@@ -24,6 +24,7 @@ pub(crate) struct Piece {
     answer: FetchAnswer,
     read: Option<Read>,
     config: Arc<LogConfig>,
+    source: TruncationWatch,
 }
 
 impl Piece {
@@ -35,8 +36,10 @@ impl Piece {
 impl Copy {
     /// Reads the next piece from the replica's log. `None` if the copy has all of it.
     pub fn fetch(&mut self, source: &Log) -> Result<Option<Piece>, MoveError> {
-        let piece =
-            |answer, read| Some(Piece { answer, read, config: Arc::clone(source.config()) });
+        let piece = |answer, read| {
+            let config = Arc::clone(source.config());
+            Some(Piece { answer, read, config, source: source.watch_truncations() })
+        };
         let (log_start, own) = (source.log_start(), self.0.as_mut().map(FutureLog::log));
         if let Some(answer) = own.as_ref().and_then(|own| disagreement(source, own)) {
             return Ok(piece(answer, None));
@@ -60,7 +63,7 @@ impl Copy {
     /// Appends a piece, or cuts the copy as the replica was cut. `create` makes the log, from its first offset on.
     pub fn follow(
         &mut self,
-        Piece { answer, read, config }: Piece,
+        Piece { answer, read, config, source }: Piece,
         create: impl FnOnce(Offset, Arc<LogConfig>) -> Result<FutureLog, OpenError>,
         now: Now,
     ) -> Result<&Log, MoveError> {
@@ -78,7 +81,12 @@ impl Copy {
             Step::Ignore => {}
             Step::Append { epoch_max, .. } => {
                 for slice in read.into_iter().flat_map(|read| read.slices) {
-                    for batch in ReceivedBatches::parse(bytes_of(slice)?, BatchLimits::NONE)? {
+                    let bytes = bytes_of(slice)?;
+                    // The bytes may be newer records that do not follow the copy's. The next fetch finds the cut.
+                    if source.was_cut() {
+                        break;
+                    }
+                    for batch in ReceivedBatches::parse(bytes, BatchLimits::NONE)? {
                         log.append_fetched(vec![batch.validate()?], epoch_max, now.wall_ms)
                             .map_err(AppendError::from)?;
                     }
@@ -133,5 +141,55 @@ fn bytes_of(slice: ReadSlice) -> Result<Bytes, DiskError> {
             bytes.truncate(read);
             Ok(Bytes::from(bytes))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use headwater_log::{AppendOptions, FolderOptions, LogFolder, LogIdentity, MemoryDisk};
+    use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord};
+    use headwater_types::{BrokerId, PartitionIndex, Uuid};
+
+    /// Appends batches of one size, each so large that a piece holds one, as a slice of the file.
+    fn append(log: &mut Log, epoch: i32, count: usize) {
+        for _ in 0..count {
+            let (mut batch, value) = (BatchBuilder::new(BatchOptions::default()), vec![0; 600_000]);
+            batch.push(NewRecord { value: Some(&value), ..NewRecord::default() }).unwrap();
+            let batches = vec![batch.finish().unwrap()];
+            log.append_as_leader(batches, LeaderEpoch(epoch), 0, AppendOptions::default()).unwrap();
+        }
+    }
+
+    #[test]
+    fn a_piece_is_void_if_the_replica_is_cut_before_its_bytes_are_read() {
+        let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::new());
+        let [from, to] = [("/from", 200), ("/to", 201)].map(|(path, id)| {
+            let options = FolderOptions::new(BrokerId(1), None, Uuid([id; 16]));
+            LogFolder::open(Arc::clone(&disk), path.as_ref(), options).unwrap()
+        });
+        let identity = LogIdentity {
+            topic: "t".into(),
+            topic_id: Uuid([1; 16]),
+            partition: PartitionIndex(0),
+        };
+        let mut source = from.open_log(identity.clone(), Arc::default(), 0).unwrap();
+        let create = |start, config| to.create_future(&identity, Uuid([2; 16]), start, config, 0);
+        let mut copy = Copy::default();
+        append(&mut source, 0, 3);
+        for _ in 0..2 {
+            let piece = copy.fetch(&source).unwrap().unwrap();
+            copy.follow(piece, create, Now::default()).unwrap();
+        }
+        let late = copy.fetch(&source).unwrap().unwrap();
+        source.truncate_to(EndOffset(1), 0).unwrap();
+        append(&mut source, 1, 2);
+        copy.follow(late, create, Now::default()).unwrap();
+        while let Some(piece) = copy.fetch(&source).unwrap() {
+            copy.follow(piece, create, Now::default()).unwrap();
+        }
+        let mut copied = copy.take().unwrap();
+        let epochs = [0, 1, 2].map(|offset| copied.log().epoch_of(Offset(offset)));
+        assert_eq!(epochs, [0, 1, 1].map(|epoch| Some(LeaderEpoch(epoch))));
     }
 }
