@@ -13,6 +13,7 @@
 //! * A partition says if the follower works with `durability=fsync`. If only the leader does, the answer says so. Both may
 //!   learn of a change at different times, and the higher durability counts.
 //! * A partition says if the follower's disk is full, so that producers do not wait for it.
+//! * A partition says if the follower refuses a cut because the leader lacks committed records. The leader then hands over.
 //! * Each partition of the answer carries which tombstones compaction may have removed.
 
 use bytes::Bytes;
@@ -36,6 +37,8 @@ const DAMAGED_TAG: u32 = 10_001;
 const SYNC_TAG: u32 = 10_002;
 /// Tag of a partition whose disk is full: no bytes.
 const FULL_TAG: u32 = 10_003;
+/// Tag of a partition whose follower refuses the cut that the leader asks for: no bytes.
+const REFUSES_CUT_TAG: u32 = 10_004;
 /// Tag of the removed markers in a partition of an answer: their end and their count, each an int64, big endian.
 const REMOVED_MARKERS_TAG: u32 = 10_000;
 
@@ -124,6 +127,16 @@ pub fn set_full(partition: &mut FetchPartition) {
 /// Whether the follower's disk is full.
 pub fn is_full(partition: &FetchPartition) -> bool {
     partition.unknown_tagged_fields.get(FULL_TAG).is_some()
+}
+
+/// Tells the leader that it lacks records which the follower knows to be committed.
+pub fn set_refuses_cut(partition: &mut FetchPartition) {
+    partition.unknown_tagged_fields.insert(REFUSES_CUT_TAG, Bytes::new());
+}
+
+/// Whether the follower keeps committed records that the leader lacks.
+pub fn refuses_cut(partition: &FetchPartition) -> bool {
+    partition.unknown_tagged_fields.get(REFUSES_CUT_TAG).is_some()
 }
 
 /// Tells the leader that only the follower's synced records count.

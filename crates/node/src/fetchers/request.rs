@@ -51,6 +51,9 @@ impl Topics {
         if fetch.log.is_damaged {
             replica_fetch::set_damaged(&mut partition);
         }
+        if next.refuses_cut {
+            replica_fetch::set_refuses_cut(&mut partition);
+        }
         match self.0.last_mut() {
             Some(topic) if topic.topic_id == id.topic => topic.partitions.push(partition),
             _ => self.0.push(FetchTopic {

@@ -129,13 +129,14 @@ impl State {
         self.discard = reason_in(new, me).or(self.discard.filter(|_| stays));
     }
 
-    /// Whether the log is damaged, and should be copied anew from another replica now.
+    /// Whether the log is damaged or lacks committed records, and should be copied again from another replica now.
     pub(super) fn asks_for_repair(&self, me: BrokerId) -> bool {
+        let PartitionImage { isr, elr, replicas, leader, leader_epoch, .. } = &self.image;
+        let lacks_records = *leader == Some(me) && self.distrusted == Some(*leader_epoch);
         let is_damaged = match &self.phase {
-            Phase::Serving(serving) => serving.log.damage().is_some(),
+            Phase::Serving(serving) => lacks_records || serving.log.damage().is_some(),
             _ => self.is_unusable,
         };
-        let PartitionImage { isr, elr, replicas, leader, .. } = &self.image;
         // A follower that producers need stays until another replica has joined. A leader does not, because no replica
         // can copy a damaged log.
         let is_needed = || {

@@ -25,6 +25,8 @@ pub(crate) struct NextFetch {
     pub high_watermark: EndOffset,
     /// Whether the replica is catching up, and its topic lists it as throttled.
     pub is_throttled: bool,
+    /// Whether the leader lacks records that this replica knows to be committed.
+    pub refuses_cut: bool,
 }
 
 /// A leader's answer for one partition.
@@ -40,8 +42,8 @@ pub(crate) struct Fetched {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NotFollowed {
     #[error(
-        "the leader lacks the committed records from offset {0} on, and this replica has them: stop the leader's \
-         broker, so that another replica takes over"
+        "the leader lacks the committed records from offset {0} on, and this replica has them, so it asks the \
+         leader to hand over"
     )]
     LeaderLacksRecords(EndOffset),
     #[error(transparent)]
@@ -283,7 +285,13 @@ impl State {
         let is_throttled = !self.image.isr.contains(me)
             && !follower.has_caught_up()
             && is_listed(&self.config.follower_replication_throttled_replicas, id.partition, *me);
-        Some(NextFetch { fetch, high_watermark: follower.high_watermark(), is_throttled })
+        let refuses_cut = self.distrusted == Some(fetch.epoch);
+        Some(NextFetch {
+            fetch,
+            high_watermark: follower.high_watermark(),
+            is_throttled,
+            refuses_cut,
+        })
     }
 }
 

@@ -58,7 +58,7 @@ impl Partition {
         let mut state = self.state.lock();
         self.begin_opening(&mut state, now, out);
         self.open_if_new(&mut state, now)?;
-        let State { phase, waiters, .. } = &mut *state;
+        let State { phase, waiters, image, distrusted, .. } = &mut *state;
         let serving = phase.serving()?;
         let leader = serving.role.leader_mut().ok_or(PartitionError::NotLeader)?;
         let (fetch, current) = (read.fetch, leader.epoch());
@@ -76,6 +76,11 @@ impl Partition {
             }
             Ok(Fetched::InStep { moved: None }) => {}
             Ok(Fetched::Diverged(end)) => {
+                // Only a replica that has all committed records can take over.
+                let is_complete = image.isr.iter().chain(&image.elr).any(|id| *id == run.replica);
+                if read.refuses_cut && is_complete {
+                    *distrusted = Some(current);
+                }
                 let empty = serving.ends().without_records(offset);
                 return Ok(Some(PartitionRead { divergence: Some(end), ..empty }));
             }

@@ -235,7 +235,7 @@ struct State {
     is_unusable: bool,
     /// Whether the replica is in sync because it has caught up with another leader, and not by an election.
     has_caught_up: bool,
-    /// The epoch of a leader that lacks records which this replica knows to be committed.
+    /// The epoch of a leader that lacks committed records. A follower finds that out, and tells the leader.
     distrusted: Option<LeaderEpoch>,
     listing: Listing,
     image: PartitionImage,

@@ -14,7 +14,9 @@ pub(crate) struct ReplicaRead {
     pub fetch: FollowerFetch,
     /// The high watermark that the follower knows.
     pub high_watermark: EndOffset,
-    /// How soon it has to learn of a newer one. Consumers that read from the follower wait for that.
+    /// Whether the follower keeps committed records that the leader lacks.
+    pub refuses_cut: bool,
+    /// How soon the follower has to learn of a newer high watermark. Consumers that read from the follower wait for that.
     pub commit_urgency: Urgency,
     /// How much to read at most, in bytes.
     pub bytes_max: usize,

@@ -302,8 +302,9 @@ fn a_follower_in_sync_cuts_no_committed_record() {
     let (ask, data) =
         (take(&mut broker, PeerConnection::Records), records(placed(&broker, "a", 0, 0), 1));
     answer(&mut broker, &ask, data);
-    for _ in 0..2 {
+    for has_refused in [false, true] {
         let ask = take(&mut broker, PeerConnection::Records);
+        assert_eq!(headwater_node::replica_fetch::refuses_cut(asked(&ask)), has_refused);
         let diverging_epoch =
             EpochEndOffset { epoch: 0, end_offset: 0, ..EpochEndOffset::default() };
         answer(&mut broker, &ask, PartitionData { diverging_epoch, ..quiet() });

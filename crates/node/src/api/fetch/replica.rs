@@ -138,6 +138,7 @@ impl Fetch {
             partition: id,
             fetch: FollowerFetch { epoch: LeaderEpoch(named.current_leader_epoch), log },
             high_watermark: EndOffset(named.high_watermark),
+            refuses_cut: replica_fetch::refuses_cut(named),
             commit_urgency: match call.view.settings.selects_replica_by_rack {
                 true => Urgency::Now,
                 false => Urgency::Later,
