@@ -1,7 +1,9 @@
 //! Cores on a table: one voter by itself, and three that talk, on a clock that the test turns.
 
 use super::*;
-use headwater_metadata::command::{CreateTopics, InitializeCluster, NewTopic, RegisterBroker};
+use headwater_metadata::command::{
+    CreateTopics, InitializeCluster, NewTopic, RegisterBroker, VoterKey,
+};
 use headwater_metadata::decide::Policy;
 use headwater_types::{BrokerId, EndOffset, LeaderEpoch, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
@@ -316,15 +318,28 @@ fn metadata_of_a_newer_version_is_refused() {
 struct Quorum {
     nodes: BTreeMap<u64, Node>,
     cut_off: BTreeSet<u64>,
+    /// Whether messages with entries are lost. Votes and heartbeats still arrive.
+    loses_entries: bool,
     /// How many were sent.
     snapshots: usize,
 }
 
 impl Quorum {
     fn new() -> Self {
+        Self::with_policy(&Policy::free())
+    }
+
+    /// Voters that support the records with which members change.
+    fn changeable() -> Self {
+        let features = vec![(VERSION_FEATURE.into(), headwater_metadata::version::SUPPORTED)];
+        Self::with_policy(&Policy { features, ..Policy::free() })
+    }
+
+    fn with_policy(policy: &Policy) -> Self {
         let voters = [1, 2, 3];
-        let nodes = voters.iter().map(|&id| (id, Node::new(options(id, &voters)))).collect();
-        Self { nodes, cut_off: BTreeSet::new(), snapshots: 0 }
+        let node = |id| Node::new(CoreOptions { policy: policy.clone(), ..options(id, &voters) });
+        let nodes = voters.iter().map(|&id| (id, node(id))).collect();
+        Self { nodes, cut_off: BTreeSet::new(), loses_entries: false, snapshots: 0 }
     }
 
     /// Delivers until nobody says anything more.
@@ -337,6 +352,7 @@ impl Quorum {
             messages.retain(|message| {
                 !self.cut_off.contains(&message.from) && !self.cut_off.contains(&message.to)
             });
+            messages.retain(|message| !self.loses_entries || message.entries.is_empty());
             if messages.is_empty() {
                 return;
             }
@@ -414,6 +430,57 @@ fn three_voters_agree_and_survive_the_loss_of_a_leader() {
     assert_eq!(images[1], images[2]);
     let image = Arc::clone(quorum.node(1).core.committed());
     assert!(image.topic_named("kept").is_some() && image.topic_named("lost").is_none());
+}
+
+fn remove_voter(raft_id: u64) -> Command {
+    Command::RemoveVoter(VoterKey { node: node_of(raft_id), directory: Uuid::ZERO })
+}
+
+/// Asserts that the leader has refused a voter change because of an uncommitted entry.
+#[track_caller]
+fn assert_too_early(leader: &Node, ticket: u64) {
+    let error = leader.answers[&ticket].clone().unwrap_err();
+    assert_eq!(error.code, ErrorCode::RequestTimedOut);
+    assert!(error.to_string().contains("not committed yet"), "{error}");
+}
+
+#[test]
+fn a_leader_changes_no_voter_before_its_first_entry_is_committed() {
+    let mut quorum = Quorum::changeable();
+    quorum.tick(40);
+    let first = quorum.leader().expect("a leader");
+    quorum.loses_entries = true;
+    assert!(quorum.node(first).core.hand_over());
+    quorum.tick(2 * HEARTBEAT_TICKS);
+    let second = quorum.leader().expect("it decides other commands already");
+    assert_ne!(second, first);
+    quorum.node(second).command(1, &remove_voter(first));
+    quorum.cut_off.insert(first);
+    quorum.loses_entries = false;
+    quorum.tick(2 * HEARTBEAT_TICKS);
+    assert_too_early(quorum.node(second), 1);
+    assert!(quorum.node(second).core.votes(first));
+
+    quorum.node(second).command(2, &remove_voter(first));
+    quorum.settle();
+    assert_eq!(quorum.node(second).answers[&2], Ok(CommandReply::Done));
+    assert!(!quorum.node(second).core.votes(first));
+}
+
+#[test]
+fn a_leader_changes_no_voter_while_another_change_is_pending() {
+    let mut quorum = Quorum::changeable();
+    quorum.tick(40);
+    let leader = quorum.leader().expect("a leader");
+    let (leaves, stays) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    quorum.node(leader).command(1, &remove_voter(leaves));
+    quorum.node(leader).command(2, &remove_voter(stays));
+    quorum.cut_off.insert(leaves);
+    quorum.settle();
+    let leader = quorum.node(leader);
+    assert_eq!(leader.answers[&1], Ok(CommandReply::Done));
+    assert_too_early(leader, 2);
+    assert_eq!((leader.core.votes(leaves), leader.core.votes(stays)), (false, true));
 }
 
 #[test]
