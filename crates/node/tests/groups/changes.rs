@@ -1,11 +1,14 @@
 //! Changes of the cluster that come while groups are being asked.
 
-use super::{AT_ONCE, coordinator_with, creating};
-use crate::support::Options;
+use super::{AT_ONCE, code, commit, coordinator_with, creating};
+use crate::support::{Broker, ME, Options};
+use headwater_metadata::command::Command;
+use headwater_metadata::image::delta;
 use headwater_node::authorizer::{Authorizer, Operation, Resource, Verdict};
 use headwater_node::{Effect, Outbox, RequestContext};
 use headwater_protocol::messages::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
-use std::sync::{Arc, Mutex};
+use headwater_types::ErrorCode;
+use std::sync::{Arc, Mutex, mpsc};
 
 /// Something that happens on another thread, after a request was taken up.
 type Meanwhile = Box<dyn FnOnce() + Send>;
@@ -65,4 +68,75 @@ fn a_topic_that_appears_while_a_heartbeat_is_on_its_way_is_not_missed() {
     broker.pass(1_000);
     let told = broker.ask(1, &alive(1));
     assert_eq!((told.error_code, told.member_epoch), (0, 2), "the new topic is shared out");
+}
+
+/// Interrupts only a question about a topic. A group asks it under its own lock, when it resolves a pattern.
+#[derive(Default)]
+struct InterruptingGroups(Interrupting);
+
+impl Authorizer for InterruptingGroups {
+    fn authorize(&self, by: &RequestContext, operation: Operation, on: Resource<'_>) -> Verdict {
+        match on {
+            Resource::Topic(_) => self.0.authorize(by, operation, on),
+            _ => Verdict::Allowed,
+        }
+    }
+}
+
+/// How many records the open logs of this broker hold together.
+fn records_held(broker: &Broker) -> i64 {
+    let view = broker.node.view();
+    view.partitions.values().filter_map(|one| one.status().ends).map(|ends| ends.log_end.0).sum()
+}
+
+#[test]
+fn a_coordinator_of_an_earlier_epoch_appends_nothing() {
+    let authorizer = Arc::new(InterruptingGroups::default());
+    let mut broker = coordinator_with(Options {
+        settings: AT_ONCE.to_vec(),
+        authorizer: authorizer.clone(),
+        ..Options::default()
+    });
+    commit(&mut broker, "g", "t", 1);
+    let held = records_held(&broker);
+
+    // The broker loses its partitions and leads them again, while the group decides on a new member.
+    let old = broker.image.clone();
+    for command in [Command::FenceBroker(ME), Command::UnfenceBroker(ME)] {
+        broker.commit(&command).expect("the command is fine");
+    }
+    let (delta, image) = (delta(&old, &broker.image), Arc::new(broker.image.clone()));
+    let (node, (began, applying)) = (Arc::clone(&broker.node), mpsc::channel());
+    let meanwhile = move || {
+        let (applier, position) = (Arc::clone(&node), image.position());
+        let thread = std::thread::spawn(move || {
+            let mut out = Outbox::new();
+            applier.apply_image(image, &delta, &mut out);
+            out
+        });
+        // The partitions have their new epoch before the view changes. Then the thread waits for the group's lock.
+        while node.view().image.position() != position && !thread.is_finished() {
+            std::thread::yield_now();
+        }
+        began.send(thread).expect("the test waits");
+    };
+    *authorizer.0.0.lock().expect("no panic before") = Some(Box::new(meanwhile));
+    let joining = ConsumerGroupHeartbeatRequest {
+        group_id: "g".into(),
+        member_id: "m".into(),
+        rebalance_timeout_ms: 60_000,
+        subscribed_topic_regex: Some("t".into()),
+        topic_partitions: Some(Vec::new()),
+        ..Default::default()
+    };
+    broker.send(1, &joining);
+    let thread = applying.try_recv().expect("the group has resolved the pattern");
+    thread.join().expect("no bug").deliver(&mut broker);
+    broker.pass(0);
+
+    assert_eq!(records_held(&broker), held);
+    let refused = broker.answer::<ConsumerGroupHeartbeatRequest>(1).expect("an answer");
+    assert_eq!(code(refused.error_code), ErrorCode::NotCoordinator);
+    assert_eq!(broker.ask(1, &joining).error_code, 0, "the coordinator of the new epoch works");
+    assert!(records_held(&broker) > held);
 }
