@@ -84,13 +84,19 @@ const LIMITS: InSyncLimits =
 
 /// The follower has everything before `end`, synced, and fetches.
 fn fetch(leader: &mut Leader, replica: BrokerId, end: i64, now_ms: u64) {
+    fetch_with(leader, report(replica, end, end), now_ms);
+}
+
+/// The follower fetches and reports both ends of its log.
+fn fetch_with(leader: &mut Leader, report: FollowerReport, now_ms: u64) {
+    let FollowerReport { replica, log_end, durable_end } = report;
     let log = LogPosition {
         log_start: Offset(0),
         syncs: false,
         is_full: false,
         is_damaged: false,
-        log_end: EndOffset(end),
-        durable_end: EndOffset(end),
+        log_end,
+        durable_end,
         latest_epoch: LeaderEpoch::NONE,
     };
     let run = FollowerRun { replica, broker_epoch: 7, fetch_number: now_ms };
@@ -186,6 +192,20 @@ fn a_follower_that_has_not_reached_the_start_of_the_leader_does_not_join() {
     assert_eq!(review(&mut leader, 1), None);
     fetch(&mut leader, OTHER, 10, 2);
     assert_eq!(review(&mut leader, 2), Some(vec![(1, -1), (3, -1), (2, 7)]));
+}
+
+#[test]
+fn with_fsync_a_follower_joins_only_when_it_has_synced_the_committed_records() {
+    let both = Some(vec![(1, -1), (2, 7)]);
+    let mut strict = leader(Durability::Fsync, &[ME]);
+    fetch_with(&mut strict, report(OTHER, 10, 5), 0);
+    assert_eq!(review(&mut strict, 0), None, "a power cut would take committed records from it");
+    fetch_with(&mut strict, report(OTHER, 10, 10), 1);
+    assert_eq!(review(&mut strict, 1), both);
+
+    let mut relaxed = leader(Durability::Replicated, &[ME]);
+    fetch_with(&mut relaxed, report(OTHER, 10, 5), 0);
+    assert_eq!(review(&mut relaxed, 0), both, "the written end counts");
 }
 
 #[test]
