@@ -9,9 +9,10 @@ use super::{batch, fetch_request, partitions, produce_request, values};
 use crate::support::{Broker, ME};
 use headwater_log::{Disk, Fate};
 use headwater_metadata::command::{
-    AlterPartition, Command, PartitionAlteration, ReassignPartitions, Reassignment,
+    AlterPartition, Command, DeleteTopics, PartitionAlteration, ReassignPartitions, Reassignment,
+    TopicRef,
 };
-use headwater_metadata::image::{Image, ImageBuilder, PartitionImage};
+use headwater_metadata::image::{Image, ImageBuilder, PartitionImage, delta};
 use headwater_metadata::limits::RECOVERY_EPOCH_JUMP;
 use headwater_metadata::record::Kind;
 use headwater_node::replica_fetch::{removed_markers, set_refuses_cut, set_removed_markers};
@@ -22,6 +23,7 @@ use headwater_protocol::wire::Records;
 use headwater_replication::RemovedMarkers;
 use headwater_types::{BrokerId, EndOffset, ErrorCode, LeaderEpoch, Offset, PartitionIndex};
 use std::path::Path;
+use std::sync::Arc;
 
 fn ticks(broker: &mut Broker) {
     for _ in 0..4 {
@@ -154,6 +156,60 @@ fn a_replica_that_recovered_metadata_does_not_assign_is_kept_and_listed() {
     }
     assert_eq!(folders(&broker), ["0"]);
     assert!(matches!(broker.node.take_facts()[..], [Fact::StrayReplica { .. }]));
+}
+
+/// Has the controller delete topic `t`. The node does not learn of that.
+fn delete_unheard(broker: &mut Broker) {
+    let topics = vec![TopicRef::Name("t".to_owned())];
+    broker.commit(&Command::DeleteTopics(DeleteTopics { topics })).expect("decided");
+}
+
+/// Keeps house until the delay for the removal of deleted folders has passed.
+fn keep_house_for_long(broker: &mut Broker) {
+    for _ in 0..3 {
+        ticks(broker);
+        let mut out = Outbox::new();
+        broker.node.keep_house(broker.now, &mut out);
+        out.deliver(broker);
+        broker.pass(60_000);
+    }
+}
+
+#[test]
+fn a_topic_that_the_metadata_lacks_is_kept_and_listed() {
+    let mut broker = follower();
+    copy(&mut broker, 0..3);
+    let whole = broker.image.clone();
+    // The node starts with an image without the topic, and never sees a record that deletes it.
+    delete_unheard(&mut broker);
+    broker.kill_and_restart();
+    keep_house_for_long(&mut broker);
+    assert_eq!(folders(&broker), ["0"]);
+    let facts = broker.node.take_facts();
+    assert!(
+        matches!(&facts[..], [Fact::StrayReplica { replica }] if &*replica.topic == "t"),
+        "{facts:?}"
+    );
+    broker.image = whole;
+    broker.kill_and_restart();
+    ticks(&mut broker);
+    assert_eq!(ends(&broker).0, 3, "the records are back with the metadata");
+}
+
+#[test]
+fn a_topic_that_was_deleted_while_its_broker_was_down_is_removed() {
+    let mut broker = follower();
+    copy(&mut broker, 0..3);
+    // The node starts with its own copy of the metadata, and then catches up with the quorum.
+    let own = broker.image.clone();
+    broker.kill_and_restart();
+    delete_unheard(&mut broker);
+    assert_eq!(folders(&broker), ["0"]);
+    let mut out = Outbox::new();
+    broker.node.apply_image(Arc::new(broker.image.clone()), &delta(&own, &broker.image), &mut out);
+    out.deliver(&mut broker);
+    keep_house_for_long(&mut broker);
+    assert_eq!(folders(&broker), [""; 0]);
 }
 
 /// A leader of three committed batches, of which the second is damaged.
