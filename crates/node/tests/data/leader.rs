@@ -455,6 +455,23 @@ fn a_follower_in_another_epoch_learns_that() {
 }
 
 #[test]
+fn the_report_of_a_follower_in_another_epoch_does_not_count() {
+    let mut broker = leader(&[]);
+    let producer = send_record(&mut broker, "a");
+    fetched(&mut broker, 3, all(1));
+    // In a later epoch broker 2 may have this offset from another leader (KIP-320).
+    for epoch in [1, -1] {
+        let mut request = FetchRequest { max_wait_ms: 0, ..fetch(&broker, 2, all(1)) };
+        request.topics[0].partitions[0].current_leader_epoch = epoch;
+        broker.ask(V, &request);
+        assert_eq!(fetched(&mut broker, 3, all(1)).high_watermark, 0, "epoch {epoch}");
+        assert_eq!(answer_to(&mut broker, producer), None, "epoch {epoch}");
+    }
+    fetched(&mut broker, 2, all(1));
+    assert_eq!(answer_to(&mut broker, producer), Some((ErrorCode::None, 0)));
+}
+
+#[test]
 fn a_consumer_whose_last_record_is_of_an_unknown_epoch_is_out_of_range() {
     let mut request = fetch_request(&[(0, 0)]);
     request.topics[0].partitions[0].last_fetched_epoch = 7;
