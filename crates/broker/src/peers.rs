@@ -208,7 +208,85 @@ async fn connect(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use headwater_protocol::Request;
+    use headwater_protocol::header::{RequestHeader, encode_response};
+    use headwater_protocol::messages::api_versions::{
+        ApiVersion, ApiVersionsRequest, ApiVersionsResponse,
+    };
+    use headwater_protocol::messages::fetch::{FetchableTopicResponse, PartitionData};
+    use headwater_protocol::wire::{Reader, Records, Writer};
     use headwater_types::BrokerId;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::{TcpListener, TcpStream};
+
+    const FETCH_VERSION: i16 = 12;
+
+    fn encoded<R: Request>(
+        response: &R::Response,
+        version: i16,
+        correlation_id: i32,
+    ) -> bytes::Bytes {
+        let mut writer = Writer::new();
+        encode_response::<R>(&mut writer, response, version, correlation_id).unwrap();
+        writer.into_bytes().unwrap()
+    }
+
+    /// Plays a leader that answers every fetch in the same way, until the follower closes the connection.
+    async fn lead(mut socket: TcpStream, answer: FetchResponse) -> std::io::Result<()> {
+        let fetch = ApiVersion {
+            api_key: FetchRequest::KEY.code(),
+            min_version: FETCH_VERSION,
+            max_version: FETCH_VERSION,
+            ..ApiVersion::default()
+        };
+        let versions = ApiVersionsResponse { api_keys: vec![fetch], ..Default::default() };
+        loop {
+            let mut request = vec![0; socket.read_u32().await? as usize];
+            socket.read_exact(&mut request).await?;
+            let RequestHeader { api_key, api_version, correlation_id, .. } =
+                RequestHeader::decode(&mut Reader::new(request.into())).unwrap();
+            let frame = match api_key == FetchRequest::KEY.code() {
+                true => encoded::<FetchRequest>(&answer, api_version, correlation_id),
+                false => encoded::<ApiVersionsRequest>(&versions, api_version, correlation_id),
+            };
+            socket.write_u32(u32::try_from(frame.len()).unwrap()).await?;
+            socket.write_all(&frame).await?;
+        }
+    }
+
+    #[tokio::test]
+    async fn a_follower_refuses_an_answer_beyond_its_bound() {
+        let records = Some(Records::in_memory(vec![7; 10_000].into()));
+        let partitions = vec![PartitionData { records, ..PartitionData::default() }];
+        let responses = vec![FetchableTopicResponse { partitions, ..Default::default() }];
+        let answer = FetchResponse { responses, ..FetchResponse::default() };
+        let answer_bytes = encoded::<FetchRequest>(&answer, FETCH_VERSION, 0).len();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = ("127.0.0.1".to_owned(), listener.local_addr().unwrap().port());
+        tokio::spawn(async move {
+            while let Ok((socket, _)) = listener.accept().await {
+                tokio::spawn(lead(socket, answer.clone()));
+            }
+        });
+        let mut open = None;
+        let mut fetch = async |answer_bytes_max| {
+            let ask = Ask {
+                broker: BrokerId(1),
+                connection: PeerConnection::Records,
+                number: 1,
+                timeout_ms: 300_000,
+                answer_bytes_max,
+                request: FetchRequest::default(),
+            };
+            let answer = exchange(&TcpTransport, &mut open, address.clone(), &ask).await;
+            answer.map(|answer| answer.responses.len())
+        };
+        for bound in [1_000, answer_bytes - 1] {
+            let error = fetch(bound).await.unwrap_err();
+            assert!(error.contains(&answer_bytes.to_string()), "{error}");
+        }
+        assert_eq!(fetch(answer_bytes).await, Ok(1), "the follower connects again");
+    }
 
     #[tokio::test]
     async fn a_request_that_comes_behind_a_newer_one_does_not_take_its_place() {
