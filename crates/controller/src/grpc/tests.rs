@@ -3,12 +3,16 @@
 use super::*;
 use std::sync::{Arc, Mutex};
 use tokio::sync::mpsc;
-use tonic::Status;
+use tonic::codegen::http::uri::PathAndQuery;
+use tonic::transport::Endpoint;
 use tonic::transport::server::TcpIncoming;
+use tonic::{Code, Status};
 
 #[derive(Default)]
 struct Fake {
     messages: Mutex<Vec<u64>>,
+    /// The errors with which streams of Raft messages have ended.
+    malformed: Mutex<Vec<Code>>,
     /// Commands that are never answered.
     held: Mutex<Vec<Reply<CommandResponse>>>,
 }
@@ -23,6 +27,10 @@ impl Service for Fake {
     fn snapshot(&self, request: SnapshotRequest, out: mpsc::Sender<Result<SnapshotChunk, Status>>) {
         let chunk = SnapshotChunk { position: request.position, ..SnapshotChunk::default() };
         let _ = out.try_send(Ok(chunk));
+    }
+
+    fn malformed(&self, status: &Status) {
+        self.malformed.lock().unwrap().push(status.code());
     }
 
     fn register(&self, request: CommandRequest, reply: Reply<CommandResponse>) {
@@ -121,4 +129,34 @@ fn a_peer_that_falls_silent_loses_its_connection() {
         let (_sender, stream) = peer.messages();
         assert!(stream.await.is_err());
     });
+}
+
+#[tokio::test]
+async fn a_malformed_and_an_oversized_message_are_refused_and_the_listener_goes_on() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = format!("http://{}", listener.local_addr().unwrap());
+    let service = Arc::new(Fake::default());
+    let incoming = connections(listener, 8, || {});
+    tokio::spawn(router(Arc::clone(&service)).serve_with_incoming(incoming));
+    let mut client =
+        tonic::client::Grpc::new(Endpoint::from_shared(address).unwrap().connect_lazy());
+    // Bytes travel as field 1 of a message. Both requests have the cluster's id there, which must be UTF-8.
+    let mut send = async |path, cluster_id: bytes::Bytes| {
+        client.ready().await.unwrap();
+        let codec = tonic_prost::ProstCodec::<bytes::Bytes, ()>::default();
+        let path = PathAndQuery::from_static(path);
+        let answer = client.unary(tonic::Request::new(cluster_id), path, codec).await;
+        answer.map(drop).map_err(|status| status.code())
+    };
+    // Tag and length of the field take five bytes.
+    let oversized = bytes::Bytes::from(vec![b'c'; MESSAGE_BYTES_MAX - 5 + 1]);
+    assert_eq!(prost::Message::encoded_len(&oversized), MESSAGE_BYTES_MAX + 1);
+    for path in ["/headwater.controller.Quorum/Messages", "/headwater.controller.Cluster/Register"]
+    {
+        assert_eq!(send(path, vec![0xff].into()).await, Err(Code::Internal), "{path}");
+        assert_eq!(send(path, oversized.clone()).await, Err(Code::OutOfRange), "{path}");
+        assert_eq!(send(path, "c".into()).await, Ok(()), "{path}");
+    }
+    assert_eq!(*service.malformed.lock().unwrap(), [Code::Internal, Code::OutOfRange]);
+    assert_eq!(service.messages.lock().unwrap().len(), 1, "only the sound one has arrived");
 }
