@@ -421,9 +421,85 @@ mod tests {
     use super::super::handle::{Caller, Target};
     use super::*;
     use crate::core::raft_id_of;
-    use headwater_metadata::command::{Command, CommandReply, CreateTopics};
-    use std::net::TcpListener;
+    use crate::grpc::{MetadataChunk, MetadataRequest, Reply, SnapshotChunk, router};
+    use headwater_metadata::command::{Command, CommandReply, CreateTopics, encode_outcome};
+    use std::net::{Shutdown, TcpListener};
+    use std::sync::Mutex;
     use std::sync::mpsc::channel;
+    use tokio::sync::oneshot;
+    use tonic::codegen::tokio_stream::StreamExt;
+    use tonic::transport::server::TcpIncoming;
+
+    /// A leader that takes its first command and drops its connections without an answer.
+    #[derive(Default)]
+    struct Dropping {
+        sockets: Mutex<Vec<std::net::TcpStream>>,
+        commands: Mutex<Vec<Vec<u8>>>,
+    }
+
+    impl Dropping {
+        /// Keeps a handle with which the leader can drop a connection.
+        fn accept(&self, socket: TcpStream) -> std::io::Result<TcpStream> {
+            let socket = socket.into_std()?;
+            self.sockets.lock().unwrap().push(socket.try_clone()?);
+            TcpStream::from_std(socket)
+        }
+    }
+
+    impl Service for Dropping {
+        fn submit(&self, request: CommandRequest, reply: Reply<CommandResponse>) {
+            let mut commands = self.commands.lock().unwrap();
+            commands.push(request.command.into());
+            if commands.len() == 1 {
+                for socket in self.sockets.lock().unwrap().drain(..) {
+                    socket.shutdown(Shutdown::Both).unwrap();
+                }
+            }
+            let done = encode_outcome(&Ok(CommandReply::Done)).into();
+            let _ = reply.send(Ok(CommandResponse { reply: done, ..Default::default() }));
+        }
+
+        fn raft_message(&self, _: RaftMessage) -> bool {
+            true
+        }
+
+        fn snapshot(&self, _: SnapshotRequest, _: mpsc::Sender<Result<SnapshotChunk, Status>>) {}
+
+        fn register(&self, _: CommandRequest, _: Reply<CommandResponse>) {}
+
+        fn heartbeat(&self, _: HeartbeatRequest, _: Reply<HeartbeatResponse>) {}
+
+        fn metadata(&self, _: MetadataRequest, _: mpsc::Sender<Result<MetadataChunk, Status>>) {}
+    }
+
+    #[tokio::test]
+    async fn a_command_whose_answer_is_lost_is_not_sent_again() {
+        let incoming = TcpIncoming::bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let address = incoming.local_addr().unwrap().to_string();
+        let leader = Arc::new(Dropping::default());
+        let accepting = Arc::clone(&leader);
+        let incoming = incoming.map(move |socket| accepting.accept(socket?));
+        tokio::spawn(router(Arc::clone(&leader)).serve_with_incoming(incoming));
+        let node = BrokerId(1);
+        let (gate, mut inputs) = Gate::open(Arc::default());
+        let configured = Configured { voters: [(node, address)].into(), ..Configured::default() };
+        let links = Links::open(configured, QuorumTimeouts::default(), gate);
+        let mut forward = async |command: &Command| {
+            let (answer, answered) = oneshot::channel();
+            let caller = Caller::new(Box::new(move |outcome| drop(answer.send(outcome))));
+            let request = Request { command: command.clone(), caller, target: Target::Here };
+            links.forward(raft_id_of(node), request, watch::Sender::default().subscribe());
+            tokio::select! {
+                outcome = answered => outcome.unwrap(),
+                _ = inputs.recv() => panic!("the command has come back to be forwarded again"),
+            }
+        };
+        let (lost, next) =
+            (Command::CreateTopics(CreateTopics::default()), Command::DescribeQuorum);
+        assert_eq!(forward(&lost).await, Err(unknown_outcome()));
+        assert_eq!(forward(&next).await, Ok(CommandReply::Done), "the link connects again");
+        assert_eq!(*leader.commands.lock().unwrap(), [lost.encode(), next.encode()]);
+    }
 
     #[test]
     fn forwarded_commands_are_bounded_and_all_are_answered() {
