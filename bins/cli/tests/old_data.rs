@@ -2,13 +2,15 @@
 //! topic id is there. `cargo xtask old-data` writes the archives, once for each format.
 
 // A test that meets what it does not expect ends there.
-#![allow(clippy::unwrap_used)]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
-use headwater_broker::testing::demand_sound_files;
+use headwater_broker::testing::{TestCluster, demand_sound_files};
 use headwater_broker::{Broker, ServerConfig};
-use serde_json::{Map, Value};
+use headwater_producer::{Producer, ProducerConfig, Record};
+use serde_json::{Map, Value, json};
 use std::path::Path;
 use std::process::Command;
+use std::sync::mpsc;
 
 /// Fields of the answers that say what was stored. The others say how the broker is doing.
 const STORED: [&str; 17] = [
@@ -47,11 +49,11 @@ fn stored(answer: &Value) -> Value {
 }
 
 /// What the command line answers now to a question that the old one was asked.
-fn ask(broker: &Broker, question: &str) -> Value {
+fn ask(bootstrap: &str, question: &str) -> Value {
     let output = Command::new(env!("CARGO_BIN_EXE_headwater"))
         .args(question.split(' '))
         .args(["-o", "json"])
-        .env("HEADWATER_BOOTSTRAP_SERVER", broker.bootstrap())
+        .env("HEADWATER_BOOTSTRAP_SERVER", bootstrap)
         .output()
         .unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
@@ -62,7 +64,8 @@ fn ask(broker: &Broker, question: &str) -> Value {
     }
 }
 
-async fn open_whole(format: u32, left_by: &str) {
+/// Unpacks an archive. Also returns what the old broker has answered.
+fn unpack(format: u32, left_by: &str) -> (tempfile::TempDir, Map<String, Value>) {
     let folder = tempfile::tempdir().unwrap();
     let archive = format!("{}/tests/old-data/format-{format}.tar.gz", env!("CARGO_MANIFEST_DIR"));
     let mut tar = Command::new("tar");
@@ -71,7 +74,11 @@ async fn open_whole(format: u32, left_by: &str) {
     let answers = std::fs::read(folder.path().join(format!("{left_by}.json"))).unwrap();
     let answers: Map<String, Value> = serde_json::from_slice(&answers).unwrap();
     assert!(answers.len() > 4, "{answers:?}");
+    (folder, answers)
+}
 
+async fn open_whole(format: u32, left_by: &str) {
+    let (folder, answers) = unpack(format, left_by);
     let data = folder.path().join(left_by);
     // The groups are older than any retention.
     let server = ServerConfig::embedded()
@@ -81,7 +88,11 @@ async fn open_whole(format: u32, left_by: &str) {
     for _ in 0..2 {
         let broker = Broker::start(server.clone().build().unwrap()).await.unwrap();
         for (question, answer) in &answers {
-            assert_eq!(stored(&ask(&broker, question)), stored(answer), "{left_by}: {question}");
+            assert_eq!(
+                stored(&ask(&broker.bootstrap(), question)),
+                stored(answer),
+                "{left_by}: {question}"
+            );
         }
         broker.shutdown().await.unwrap();
         demand_sound_files(Path::new(&data));
@@ -96,4 +107,83 @@ async fn format_1_is_whole_after_a_clean_stop() {
 #[tokio::test]
 async fn format_1_is_whole_after_a_kill() {
     open_whole(1, "killed").await;
+}
+
+/// Writes to both partitions of `orders`, and reports each acknowledgement until the receiver is gone. Returns the
+/// acknowledged records, as `consume` prints them.
+#[tokio::main(flavor = "current_thread")]
+async fn write_orders(bootstrap: String, acknowledged: mpsc::Sender<()>) -> Vec<Value> {
+    let producer = Producer::new(ProducerConfig::new(bootstrap)).unwrap();
+    let mut written = Vec::new();
+    for (number, partition) in [0, 1].into_iter().cycle().enumerate() {
+        let value = format!("new order {number}");
+        let record = Record::to("orders").partition(partition).value(&value);
+        let place = producer.send(record).await.unwrap().await.unwrap();
+        written.push(
+            json!({ "partition": partition, "offset": place.offset.unwrap().0, "value": value }),
+        );
+        if acknowledged.send(()).is_err() {
+            break;
+        }
+    }
+    written
+}
+
+/// Partition, offset and value of records, in that order.
+fn placed<'r>(records: impl IntoIterator<Item = &'r Value>) -> Vec<(u64, u64, &'r str)> {
+    let number = |record: &Value, name| record[name].as_u64().unwrap();
+    let place = |one: &'r Value| {
+        (number(one, "partition"), number(one, "offset"), one["value"].as_str().unwrap())
+    };
+    let mut records: Vec<_> = records.into_iter().map(place).collect();
+    records.sort_unstable();
+    records
+}
+
+#[test]
+fn format_1_grows_to_three_nodes_while_a_producer_writes() {
+    let (folder, answers) = unpack(1, "clean");
+    // The first node gets the old folder, and has a controller listener from now on.
+    let mut cluster = TestCluster::start(1);
+    cluster.broker(1).lose_disk();
+    std::fs::rename(folder.path().join("clean"), cluster.broker(1).folder()).unwrap();
+    cluster.start_stopped();
+    let first = cluster.bootstrap();
+    // The old topic begins a segment with each batch. That would make thousands of files.
+    ask(&first, "config alter --topic orders --set segment.ms=3600000 --timeout 5m");
+
+    let (acknowledged, acknowledgements) = mpsc::channel();
+    let bootstrap = first.clone();
+    let writer = std::thread::spawn(move || write_orders(bootstrap, acknowledged));
+    let wait_for_new_records = || {
+        acknowledgements.try_iter().for_each(drop);
+        assert_eq!(acknowledgements.iter().take(3).count(), 3, "the producer has failed");
+    };
+    wait_for_new_records();
+    for _ in 0..2 {
+        let node = cluster.add_combined();
+        ask(&first, &format!("quorum add {node} --timeout 5m"));
+        wait_for_new_records();
+    }
+    // The first node keeps no replica, so it cannot serve the records below.
+    for topic in ["orders", "accounts"] {
+        ask(&first, &format!("partition reassign {topic} --to 2,3 --execute --timeout 5m"));
+        wait_for_new_records();
+    }
+    drop(acknowledgements);
+    let written = writer.join().unwrap();
+
+    for (stopped, serving) in [(2, 3), (3, 2)] {
+        cluster.wait_until_in_sync();
+        cluster.broker(stopped).stop();
+        cluster.wait_until_active();
+        for (topic, new) in [("orders", &written[..]), ("accounts", &[])] {
+            assert_eq!(cluster.leader(topic, 0), Some(serving));
+            let question = format!("consume {topic} -e");
+            let read = ask(&first, &format!("{question} --timeout 5m"));
+            let expected = answers[&question].as_array().unwrap().iter().chain(new);
+            assert_eq!(placed(read.as_array().unwrap()), placed(expected), "{topic} on {serving}");
+        }
+        cluster.start_stopped();
+    }
 }
