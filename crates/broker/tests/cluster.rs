@@ -16,7 +16,14 @@ use headwater_types::{BrokerId, ErrorCode};
 use socket2::{Domain, Protocol, Socket, Type};
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::time::{Duration, Instant};
 use tempfile::TempDir;
+
+/// How often a test asks its cluster while it waits.
+const LOOK_EVERY: Duration = Duration::from_millis(20);
+
+/// A test that has waited so long for its cluster fails.
+const WAIT_MAX: Duration = Duration::from_secs(300);
 
 /// Keeps the ports of the controllers free for them: a socket that is bound and does not listen keeps
 /// others away, and lets a broker listen there.
@@ -84,15 +91,31 @@ async fn partition(admin: &AdminClient, topic: &str) -> PartitionDescription {
     described.remove(topic).unwrap().unwrap().partitions.remove(0)
 }
 
+/// Looks again and again until `is_reached` accepts the result, and returns that result.
+async fn wait_until<T: std::fmt::Debug>(
+    goal: &str,
+    look: impl AsyncFn() -> T,
+    is_reached: impl Fn(&T) -> bool,
+) -> T {
+    let (began, mut looks) = (Instant::now(), tokio::time::interval(LOOK_EVERY));
+    loop {
+        let seen = look().await;
+        if is_reached(&seen) {
+            return seen;
+        }
+        assert!(began.elapsed() < WAIT_MAX, "the test has waited in vain for {goal}: {seen:?}");
+        looks.reset();
+        looks.tick().await;
+    }
+}
+
 /// Waits until a broker knows which brokers are active.
 async fn wait_for_active(admin: &AdminClient, expected: &[i32]) {
-    loop {
+    let active = async || {
         let cluster = admin.describe_cluster(DescribeCluster::default()).await.unwrap();
-        let active: Vec<i32> = cluster.brokers.iter().map(|broker| broker.id.0).collect();
-        if active == expected {
-            return;
-        }
-    }
+        cluster.brokers.iter().map(|broker| broker.id.0).collect::<Vec<_>>()
+    };
+    wait_until("the active brokers", active, |active| active == expected).await;
 }
 
 #[tokio::test]
@@ -137,13 +160,11 @@ async fn a_broker_that_waits_for_the_others_can_be_stopped() {
 
 /// Waits until exactly these nodes vote, and one of them leads.
 async fn wait_for_voters(admin: &AdminClient, expected: &[i32]) -> QuorumDescription {
-    loop {
-        let quorum = admin.describe_quorum().await.unwrap();
+    let is_reached = |quorum: &QuorumDescription| {
         let voters: Vec<i32> = quorum.voters.iter().map(|voter| voter.id.0).collect();
-        if voters == expected && voters.contains(&quorum.leader.0) {
-            return quorum;
-        }
-    }
+        voters == expected && voters.contains(&quorum.leader.0)
+    };
+    wait_until("the voters", async || admin.describe_quorum().await.unwrap(), is_reached).await
 }
 
 async fn create(admin: &AdminClient, name: &str) {
@@ -198,7 +219,8 @@ async fn a_single_node_grows_to_three() {
     last.alter_partition_reassignments(widen).await.remove(&key).unwrap().unwrap();
     assert_eq!(write_and_read_on(&three).await, 1);
     for topic in ["old", "__consumer_offsets"] {
-        while partition(&last, topic).await.in_sync.len() < 3 {}
+        let look = async || partition(&last, topic).await;
+        wait_until("three replicas in sync", look, |seen| seen.in_sync.len() == 3).await;
     }
     one.shutdown().await.unwrap();
     assert_eq!(write_and_read_on(&three).await, 2, "records and commits outlive the first node");
