@@ -5,9 +5,9 @@
 use headwater_broker::testing::TestCluster;
 use headwater_broker::{Broker, ServerConfig};
 use headwater_client::core::admin::{
-    AddRaftVoter, AlterPartitionReassignments, CreateTopics, DescribeCluster, NewTopic,
-    PartitionDescription, PartitionKey, QuorumDescription, RemoveRaftVoter, UpdateFeatures,
-    UpgradeType,
+    AddRaftVoter, AlterPartitionReassignments, CreateTopics, DeleteTopics, DescribeCluster,
+    NewTopic, PartitionDescription, PartitionKey, QuorumDescription, RemoveRaftVoter, TopicKey,
+    UpdateFeatures, UpgradeType,
 };
 use headwater_client::{AdminClient, Client, ClientConfig, parse_bootstrap};
 use headwater_consumer::{Consumer, ConsumerConfig, OffsetReset};
@@ -357,4 +357,45 @@ async fn a_broker_without_a_controller_gives_up_if_it_has_a_time_limit() {
         .set("initial.broker.registration.timeout.ms", "1");
     let error = Broker::start(config.build().unwrap()).await.unwrap_err().to_string();
     assert!(error.contains("initial.broker.registration.timeout.ms=1"), "{error}");
+}
+
+#[tokio::test]
+async fn a_broker_that_catches_up_from_a_snapshot_removes_a_topic_that_was_deleted_meanwhile() {
+    let settings = [("metadata.log.max.record.bytes.between.snapshots", "1")];
+    let mut cluster = TestCluster::start_with(3, settings);
+    let bootstrap = cluster.broker(1).bootstrap().to_owned();
+    let admin = AdminClient::new(ClientConfig::new(parse_bootstrap(&bootstrap).unwrap()));
+    create(&admin, "gone").await;
+    cluster.wait_until_in_sync();
+    let producer = Producer::new(ProducerConfig::new(bootstrap)).unwrap();
+    producer.send(Record::to("gone").value("v")).await.unwrap().await.unwrap();
+    drop(producer);
+    let replica = cluster.broker(3).folder().join("gone-0");
+    wait_until("the replica", async || replica.exists(), |exists| *exists).await;
+    cluster.broker(3).stop();
+    cluster.wait_until_active();
+
+    let key = TopicKey::Name("gone".to_owned());
+    let call = DeleteTopics { topics: [key.clone()].into(), ..Default::default() };
+    admin.delete_topics(call).await.remove(&key).unwrap().unwrap();
+    // A voter keeps two snapshots, and the log since the older one. So both forget the deletion after a few more.
+    for node in [1, 2] {
+        let folder = cluster.broker(node).folder().join("__cluster_metadata-0");
+        let newest_snapshot = || {
+            let names = std::fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().file_name());
+            names.filter(|name| name.to_string_lossy().ends_with(".checkpoint")).max()
+        };
+        for round in 0..4 {
+            let before = newest_snapshot();
+            let topic = NewTopic { replication_factor: Some(1), ..Default::default() };
+            let name = format!("t{node}-{round}");
+            let call =
+                CreateTopics { topics: [(name.clone(), topic)].into(), ..Default::default() };
+            admin.create_topics(call).await.remove(&name).unwrap().unwrap();
+            wait_until("a snapshot", async || newest_snapshot(), |newest| *newest > before).await;
+        }
+    }
+    assert!(replica.exists());
+    cluster.start_stopped();
+    wait_until("the removal", async || replica.exists(), |exists| !exists).await;
 }
