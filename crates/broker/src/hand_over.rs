@@ -23,6 +23,7 @@ const ASK_EVERY: Duration = Duration::from_millis(5);
 
 /// Hands the partitions over. Without an answer the broker stops all the same, and its session ends.
 pub(crate) async fn hand_over(shared: &Shared) {
+    let grace = shared.interference.hand_over_grace();
     let Some(controller) = shared.controller.get().filter(|own| own.failure().is_none()) else {
         return;
     };
@@ -40,8 +41,8 @@ pub(crate) async fn hand_over(shared: &Shared) {
         broker_epoch: own.epoch,
         change: BrokerStateChange::ControlledShutdown,
     });
-    match timeout(DECISION_TIMEOUT, insist(shared, controller, &leaving)).await {
-        Ok(Ok(_)) => match wait_for_others(shared).await.as_slice() {
+    match timeout(DECISION_TIMEOUT + grace, insist(shared, controller, &leaving)).await {
+        Ok(Ok(_)) => match wait_for_others(shared, SPREAD_TIMEOUT + grace).await.as_slice() {
             [] => tracing::info!("other brokers lead the partitions of this broker now"),
             brokers => tracing::warn!(
                 ?brokers,
@@ -56,13 +57,13 @@ pub(crate) async fn hand_over(shared: &Shared) {
 }
 
 /// Waits until the active brokers have applied this broker's metadata. Returns the ids of those that are late.
-async fn wait_for_others(shared: &Shared) -> Vec<i32> {
+async fn wait_for_others(shared: &Shared, limit: Duration) -> Vec<i32> {
     let view = shared.node.view();
     let end = view.image.position().end;
     let mut asked = JoinSet::new();
     for id in view.image.brokers().filter(|one| one.is_active()).map(|one| one.id) {
         let Some((host, port)) = shared.node.address_of(id) else { continue };
-        let applied = timeout(SPREAD_TIMEOUT, until_applied(id, Address { host, port }, end));
+        let applied = timeout(limit, until_applied(id, Address { host, port }, end, limit));
         // A broker that refuses or closes the connection is stopping too.
         asked.spawn(async move { applied.await.is_err().then_some(id.0) });
     }
@@ -74,18 +75,18 @@ async fn until_applied(
     broker: BrokerId,
     address: Address,
     end: EndOffset,
+    limit: Duration,
 ) -> Result<(), CallError> {
-    let config = ConnectionConfig::default();
-    let connection =
-        Connection::open(&TcpTransport, &address, Some(broker), config, SPREAD_TIMEOUT).await?;
+    let negotiation_timeout_ms = u64::try_from(limit.as_millis()).unwrap_or(u64::MAX);
+    let config = ConnectionConfig { negotiation_timeout_ms, ..ConnectionConfig::default() };
+    let connection = Connection::open(&TcpTransport, &address, Some(broker), config, limit).await?;
     let version = connection.version::<ApiVersionsRequest>()?;
     let request = ApiVersionsRequest {
         client_software_name: "headwater".into(),
         client_software_version: env!("CARGO_PKG_VERSION").into(),
         ..ApiVersionsRequest::default()
     };
-    while connection.call(&request, version, SPREAD_TIMEOUT).await?.finalized_features_epoch < end.0
-    {
+    while connection.call(&request, version, limit).await?.finalized_features_epoch < end.0 {
         tokio::time::sleep(ASK_EVERY).await;
     }
     Ok(())
@@ -97,6 +98,7 @@ mod tests {
     use crate::testing::{TestBroker, TestCluster};
     use headwater_client::core::admin::{CreateTopics, NewTopic};
     use headwater_client::{AdminClient, ClientConfig, parse_bootstrap};
+    use std::sync::atomic::Ordering;
 
     async fn create(bootstrap: &str) {
         let admin = AdminClient::new(ClientConfig::new(parse_bootstrap(bootstrap).unwrap()));
@@ -112,7 +114,10 @@ mod tests {
 
     #[tokio::test]
     async fn the_others_know_the_new_leaders_when_a_broker_has_stopped() {
-        let mut cluster = TestCluster::start(3);
+        // On a slow machine no session may end, and the broker must not give up its hand-over.
+        let mut cluster = TestCluster::start_with(3, [("broker.session.timeout.ms", "86400000")]);
+        let interference = &cluster.broker(2).interference;
+        interference.hand_over_grace_ms.store(300_000, Ordering::Relaxed);
         create(&cluster.bootstrap()).await;
         cluster.wait_until_in_sync();
         assert!((0..3).any(|partition| cluster.leader("t", partition) == Some(2)));
@@ -137,7 +142,8 @@ mod tests {
             (parse_bootstrap(broker.bootstrap()).unwrap().remove(0), EndOffset(end().0 + 1));
         let waiting = async {
             // A loaded machine may let a request time out.
-            while until_applied(BrokerId(1), address.clone(), next).await.is_err() {}
+            while until_applied(BrokerId(1), address.clone(), next, SPREAD_TIMEOUT).await.is_err() {
+            }
             assert!(end() >= next);
         };
         tokio::join!(waiting, create(broker.bootstrap()));

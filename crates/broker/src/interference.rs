@@ -18,6 +18,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(5);
 pub(crate) struct Interference {
     /// How far the clocks are ahead of the machine's, in ms.
     pub ahead_ms: Arc<AtomicU64>,
+    /// How much longer than usual each step of a controlled shutdown may take, in ms.
+    pub hand_over_grace_ms: AtomicU64,
     /// Whether nothing is read from connections nor sent on them.
     paused: AtomicBool,
     /// Whether the broker ends without a word to anybody.
@@ -80,6 +82,10 @@ impl Interference {
 
     pub fn delay(&self) -> Duration {
         Duration::from_millis(self.delay_ms.load(Ordering::Relaxed))
+    }
+
+    pub fn hand_over_grace(&self) -> Duration {
+        Duration::from_millis(self.hand_over_grace_ms.load(Ordering::Relaxed))
     }
 
     pub fn cut(&self) {

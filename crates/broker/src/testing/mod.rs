@@ -55,7 +55,7 @@ pub struct TestBroker {
     settings: Vec<(String, String)>,
     bootstrap: String,
     listeners: String,
-    interference: Arc<Interference>,
+    pub(crate) interference: Arc<Interference>,
     disk: Arc<DiskFaults>,
     /// `None` while it is down.
     running: Option<Broker>,
