@@ -1,4 +1,5 @@
 """Runs Apache Kafka's own tools, from the folder that KAFKA_HOME names."""
+import json
 import os
 import tempfile
 from pathlib import Path
@@ -14,12 +15,25 @@ SCRATCH = tempfile.TemporaryDirectory()
 CLASSES = Path(SCRATCH.name) / "classes.jsa"
 
 
-def tool(name, *words, text_in=None, fails=False):
+def script(name):
+    """The path of a tool. This also sets the options of the next virtual machine."""
     share = "SharedArchiveFile" if CLASSES.exists() else "ArchiveClassesAtExit"
     os.environ["JDK_JAVA_OPTIONS"] = f"-XX:TieredStopAtLevel=1 -XX:{share}={CLASSES}"
-    found = run([str(HOME / "bin" / f"{name}.sh"), *words], text_in, fails, timeout=120)
+    return str(HOME / "bin" / f"{name}.sh")
+
+
+def tool(name, *words, text_in=None, fails=False):
+    found = run([script(name), *words], text_in, fails, timeout=120)
     return "".join(line for line in found.splitlines(True) if "JDK_JAVA_OPTIONS" not in line)
 
 
 def at(name, *words, **named):
     return tool(name, "--bootstrap-server", bootstrap(), *words, **named)
+
+
+def reassignment(name, replicas):
+    """The words that give kafka-reassign-partitions a plan. `replicas` has a list for each partition."""
+    plan = Path(SCRATCH.name) / "plan.json"
+    moves = [{"topic": name, "partition": partition, "replicas": ids} for partition, ids in enumerate(replicas)]
+    plan.write_text(json.dumps({"version": 1, "partitions": moves}))
+    return ["--reassignment-json-file", str(plan)]

@@ -4,10 +4,9 @@ import re
 import subprocess
 import threading
 from contextlib import contextmanager
-from pathlib import Path
 
 from harness import bootstrap, case, contains, equal, eventually, main, run, topic
-from java_tools import SCRATCH, at
+from java_tools import SCRATCH, at, reassignment
 
 KCAT = ["kcat", "-b", bootstrap(), "-X", "broker.address.family=v4"]
 PATIENCE_S = 120
@@ -56,9 +55,7 @@ def wait_for(name, leader, replicas):
 
 
 def reassign(name, replicas, *words, **named):
-    plan = Path(SCRATCH.name) / "plan.json"
-    plan.write_text(json.dumps({"version": 1, "partitions": [{"topic": name, "partition": 0, "replicas": replicas}]}))
-    return at("kafka-reassign-partitions", "--reassignment-json-file", str(plan), *words, **named)
+    return at("kafka-reassign-partitions", *reassignment(name, [replicas]), *words, **named)
 
 
 def created(replicas):

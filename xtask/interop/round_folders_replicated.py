@@ -6,23 +6,12 @@ import signal
 from contextlib import ExitStack
 from pathlib import Path
 
-from brokers import FIRST_PORT, Broker, Folder, kcat
+from brokers import Broker, Folder, kcat
 from folders import CLI, Kafka, command_line, load, records, same
 from harness import case, equal, eventually, main, run, topic
+from nodes import PORTS, member, partitions, roles
 
-# Each node's controller has the port behind this one.
-PORTS = {node: FIRST_PORT + 10 * node for node in [1, 2, 3]}
 PARTITIONS, GROUP, COMMITTED = range(2), "readers", 40
-
-
-def member(folder, node):
-    port, home = PORTS[node], folder / f"node-{node}"
-    home.mkdir(exist_ok=True)
-    controllers = ",".join(f"127.0.0.1:{one + 1}" for one in PORTS.values())
-    settings = [f"node.id={node}", f"controller.quorum.bootstrap.servers={controllers}",
-                "controller.quorum.auto.join.enable=true", "controller.listener.names=CONTROLLER",
-                f"listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{port + 1}"]
-    return Broker(home, *[word for setting in settings for word in ["--set", setting]], port=port)
 
 
 def read_on(at, name, count):
@@ -49,14 +38,6 @@ def adopt(source, home):
         kcat(alone.at, "-L")
         equal(alone.stop(), 0)
     command_line("log", "adopt", source, "--data", home / "data", "--groups", "--execute")
-
-
-def partitions(at, name):
-    return command_line("-b", at, "topic", "describe", name)["topics"][0]["partitions"]
-
-
-def roles(at):
-    return sorted(one["role"] for one in command_line("-b", at, "quorum", "describe")["members"])
 
 
 def batches(data, name, partition):
