@@ -219,6 +219,13 @@ pub const ROUNDS: &[Round] = &[
         ..BASE
     },
     Round {
+        name: "java-clients-under-fire",
+        bounded: false,
+        program: Program::Folders { script: "round_java_clients_under_fire.py" },
+        limit_s: 900,
+        ..BASE
+    },
+    Round {
         name: "franz-go-replicated",
         program: Program::Suite("kgo-suite"),
         words: &[
