@@ -264,6 +264,9 @@ impl Fetcher {
         let allowance = self.throttle.allowance(settings.follower_replication_throttled_rate, now);
         let mut allowance = allowance.map(|bytes| i32::try_from(bytes).unwrap_or(i32::MAX));
         self.due.append(&mut self.changed);
+        if self.is_report_late(now) {
+            self.due.extend(self.reported.keys());
+        }
         self.due.retain(|id| {
             let Some(followed) = self.followed.get_mut(id) else { return false };
             if followed.pause.until_ms > now.monotonic_ms {
@@ -294,6 +297,13 @@ impl Fetcher {
             true
         });
         (topics, resume_ms)
+    }
+
+    /// Whether the report has waited for its answer as long as a whole fetch. Its connection may be dead without a sign,
+    /// because it is idle while no records come. The next fetch then repeats the report, since producers wait for it.
+    fn is_report_late(&self, now: Now) -> bool {
+        let was_held = now.monotonic_ms.saturating_sub(self.asked_ms) >= HELD_MS_MIN;
+        matches!(self.reports, Flight::Asked(number) if was_held || number < self.last_number)
     }
 
     /// Whether the leader may be holding a fetch that lacks a new partition. Begins to open the logs of those.

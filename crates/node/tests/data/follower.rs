@@ -296,6 +296,23 @@ fn the_cuts_of_one_answer_share_their_syncs_and_survive_a_power_cut() {
     assert_eq!(ends.collect::<Vec<_>>(), [Some(EndOffset(1)); 100]);
 }
 
+/// Seed 10105 of three machines: the leader had lost its power, and the connection for reports did not know.
+#[test]
+fn the_next_fetch_repeats_a_report_that_has_no_answer() {
+    let mut broker = follower();
+    let in_session = FetchResponse { session_id: 7, ..FetchResponse::default() };
+    let (first, data) =
+        (take(&mut broker, PeerConnection::Records), records(placed(&broker, "a", 0, 0), 0));
+    answer(&mut broker, &first, data);
+    let held = take(&mut broker, PeerConnection::Records);
+    let _lost = take(&mut broker, PeerConnection::Reports);
+    broker.pass(500);
+    broker.answered(&held, Ok(in_session));
+    let next = take(&mut broker, PeerConnection::Records);
+    assert_eq!(next.request.session_id, 7);
+    assert_eq!(headwater_node::replica_fetch::durable_end(asked(&next)), Some(EndOffset(1)));
+}
+
 #[test]
 fn a_follower_in_sync_cuts_no_committed_record() {
     let mut broker = follower();
