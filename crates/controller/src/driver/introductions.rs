@@ -102,7 +102,13 @@ impl<T> Driver<T> {
             Some(theirs) => self.is_same_quorum(own, theirs),
             None => asking.profile.cluster_id.as_ref().is_none_or(|id| *id == own.cluster_id),
         };
-        let Some(raft_id) = asking.raft_id().filter(|_| belongs) else { return Some(answer) };
+        let Some(raft_id) = asking.raft_id().filter(|_| belongs) else {
+            // The node may be a voter when the answer arrives, and would take one without a refusal for its confirmation.
+            let is_early = belongs && answer.leads();
+            answer.refusal = is_early
+                .then(|| Refusal::Wait("the first start is not over on this node".to_owned()));
+            return Some(answer);
+        };
         if asking.quorum().is_some() {
             self.introductions.addresses.learn(asking, false);
         }

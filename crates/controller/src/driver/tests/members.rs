@@ -129,6 +129,17 @@ fn operators_add_and_remove_voters() {
 }
 
 #[test]
+fn an_answer_from_before_the_end_of_the_first_start_confirms_no_member() {
+    let cluster = &mut calm(3, 3);
+    let leader = cluster.leader().unwrap();
+    let late = 1 + leader % 3;
+    let mut asking = cluster.newcomer(late, key(late).directory);
+    asking.record.stage = Stage::Prepared(cluster.first.clone());
+    let answer = cluster.introduce(leader, &asking).unwrap();
+    assert!(matches!(answer.refusal, Some(Refusal::Wait(_))), "{answer:?}");
+}
+
+#[test]
 fn a_removal_that_leaves_no_living_majority_is_refused() {
     let cluster = &mut calm(1, 3);
     cluster.cut_power(3);
