@@ -385,6 +385,18 @@ async fn a_bootstrap_server_that_hangs_up_is_passed_over() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_frozen_broker_is_passed_over_after_the_request_timeout() {
+    let brokers = Memory::default()
+        .with("one:1", handler(|_| Reply::Silence))
+        .with("two:2", broker(&[ApiKey::Metadata], metadata));
+    let config = client(&brokers, &["one:1", "two:2"]).config().clone().request_timeout(SECOND);
+    let client = Client::with_transport(config, Box::new(brokers.clone()));
+    // The clock is paused, so this is the client's own count.
+    client.refresh(&MetadataRequestFor::NoTopics).await.unwrap();
+    assert!((1_000..1_100).contains(&client.now_ms()), "{}", client.now_ms());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_bootstrap_server_that_is_down_is_passed_over() {
     let brokers = Memory::default().with("two:2", broker(DESCRIBE, |asked| described(asked, "c")));
     let admin = AdminClient::on(client(&brokers, &["one:1", "two:2"]));

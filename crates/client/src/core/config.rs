@@ -88,6 +88,14 @@ impl ClientConfig {
         Self { call_timeout: timeout, ..self }
     }
 
+    /// The settings of a new connection. ApiVersions is a request too, so it takes no longer than the others. Otherwise a
+    /// frozen broker, which still accepts connections, would hold a client up beyond its request timeout.
+    pub fn of_connection(&self) -> ConnectionConfig {
+        let request_ms = u64::try_from(self.request_timeout.as_millis()).unwrap_or(u64::MAX);
+        let negotiation_timeout_ms = self.connection.negotiation_timeout_ms.min(request_ms);
+        ConnectionConfig { negotiation_timeout_ms, ..self.connection.clone() }
+    }
+
     /// How long the next attempt to connect may take after so many have failed.
     #[cfg(feature = "net")]
     pub(crate) fn connect_timeout_after(&self, failures: u32) -> Duration {

@@ -218,7 +218,7 @@ impl Client {
         };
         let config = &self.inner.common.config;
         let transport = self.inner.common.transport.as_ref();
-        let connection = config.connection.clone();
+        let connection = config.of_connection();
         let timeout = config.connect_timeout_after(opening.backoff.failures());
         let opened = Connection::open(transport, address, id, connection, timeout).await;
         if let Some(id) = id {

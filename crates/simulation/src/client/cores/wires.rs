@@ -165,7 +165,7 @@ impl Wires {
             return;
         };
         slot.state = State::Negotiating;
-        let connection = Connection::new(self.config.connection.clone(), shared.now / MS);
+        let connection = Connection::new(self.config.of_connection(), shared.now / MS);
         shared.open.insert(pipe, Open { place, connection });
     }
 
