@@ -408,6 +408,10 @@ impl Member {
         let Some(response) = desk.read::<OffsetCommitResponse>(answer) else { return };
         let codes = response.topics.iter().flat_map(|topic| &topic.partitions);
         let refusal = codes.map(|one| one.error_code).find(|code| *code != 0);
+        if refusal == Some(ErrorCode::UnknownTopicOrPartition.code()) && desk.oracle.is_cluster() {
+            // The coordinator may hear of a new partition later than the member's broker, as in Apache Kafka.
+            return desk.wake_after_ms(RETRY_MS);
+        }
         if let Some(code) = refusal {
             return self.refused(ErrorCode::from_code(code), desk);
         }
@@ -420,7 +424,7 @@ impl Member {
         }
     }
 
-    /// The coordinator said no: whatever it was, the member knows what to do.
+    /// The coordinator has refused a request.
     fn refused(&mut self, error: Option<ErrorCode>, desk: &mut Desk<'_>) {
         match error {
             // Its group may have become a classic one, which knows it no more.
