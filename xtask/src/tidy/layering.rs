@@ -69,8 +69,7 @@ const EDGES: [(&str, &[&str]); 21] = [
 
 /// Crates whose time, chance and wakefulness come from outside: what they list in `Cargo.toml`
 /// cannot bring any of the three.
-const PURE: [&str; 10] = [
-    "headwater-simulation",
+const PURE: [&str; 9] = [
     "headwater-types",
     "headwater-history",
     "headwater-protocol",
@@ -83,8 +82,13 @@ const PURE: [&str; 10] = [
 ];
 
 /// Crates with a core and a shell: the shell's needs sit behind a feature.
-const FEATURED: [&str; 4] =
-    ["headwater-client", "headwater-consumer", "headwater-controller", "headwater-producer"];
+const FEATURED: [&str; 5] = [
+    "headwater-client",
+    "headwater-consumer",
+    "headwater-controller",
+    "headwater-producer",
+    "headwater-simulation",
+];
 
 const IMPURE: [&str; 17] = [
     "async-std",

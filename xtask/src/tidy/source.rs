@@ -27,7 +27,10 @@ const CORES: [&str; 14] = [
     "crates/simulation/src/",
 ];
 
-/// What a core must not say, and what to do instead.
+/// The shell within one of those folders: it runs users' programs on tokio.
+const SHELL_OF_SIMULATION: &str = "crates/simulation/src/cluster/";
+
+/// The words that a core must not say, and what to do instead.
 const BANNED_IN_CORES: [(&str, &str); 11] = [
     ("Instant::now", "time is an input: take `now`"),
     ("SystemTime::now", "time is an input: take `now_ms`"),
@@ -117,7 +120,8 @@ fn length(file: &SourceFile<'_>) -> Option<Finding> {
 }
 
 fn banned_in_cores(file: &SourceFile<'_>) -> Vec<Finding> {
-    if !CORES.iter().any(|core| file.path.starts_with(core)) {
+    let is_core = CORES.iter().any(|core| file.path.starts_with(core));
+    if !is_core || file.path.starts_with(SHELL_OF_SIMULATION) {
         return Vec::new();
     }
     let own_threads = file.path.starts_with(THREADS_ALLOWED);
