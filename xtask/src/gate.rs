@@ -113,6 +113,7 @@ fn own_steps() -> Result<Vec<Step>> {
     let cores = |name, after, command| step(name, Lane::Cores, after, command);
     let cargo = commands::cargo;
     let mut docs = cargo(&["doc", "--workspace", "--no-deps", "--locked", "--quiet"])?;
+    docs.args(["--features", "headwater-simulation/cluster"]);
     docs.env("RUSTDOCFLAGS", "-D warnings");
     let clippy = ["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"];
     // Whether each library's package is complete; the other steps build what it holds.

@@ -1,10 +1,12 @@
 //! Whole brokers and their clients on virtual time, in one thread, from one seed.
 //!
+//! To test your own programs, turn on the feature `cluster` and start at `Cluster`.
+//!
 //! A [`Plan`] is drawn from a seed: machines and their brokers' settings, clients and their loads, a
 //! network, and a list of [faults](faults::Fault). A [`Simulation`] runs it: the node, the
 //! controller's driver, the log and the client's core are the very code that the shells run, called
-//! in the same order; disk, network, clocks and threads are models that do their worst. What clients
-//! saw is judged by `headwater-history`, what every step touched by the [`invariants`].
+//! in the same order; disk, network, clocks and threads are models that do their worst. `headwater-history`
+//! judges what clients saw, and the [`invariants`] judge what each step touched.
 //!
 //! The same seed gives the same run, to the byte: [`Outcome::hash`] tells. `docs/simulation.md` says
 //! what is covered and what is not, and how to look into a seed that fails.
@@ -22,6 +24,8 @@
 pub mod agenda;
 pub mod claims;
 pub mod client;
+#[cfg(feature = "cluster")]
+mod cluster;
 pub mod faults;
 pub mod invariants;
 pub mod machine;
@@ -34,6 +38,8 @@ mod shrink;
 mod simulation;
 mod trace;
 
+#[cfg(feature = "cluster")]
+pub use cluster::{Cluster, Problem, ProgramResult, Report, Scenario};
 pub use plan::{ClusterPlan, MachinePlan, Plan};
 pub use shrink::{shrink, shrink_plan};
 pub use simulation::{Outcome, Simulation};

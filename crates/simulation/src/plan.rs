@@ -1,7 +1,9 @@
-//! What a run is made of: drawn from its seed, and told in a line.
+//! The parts of a run, drawn from its seed.
 
 mod cluster;
 mod programs;
+#[cfg(feature = "cluster")]
+mod users;
 
 pub use cluster::ClusterPlan;
 
@@ -36,7 +38,7 @@ pub struct MachinePlan {
 /// A whole run.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// What all chance comes from.
+    /// The source of all chance.
     pub seed: u64,
     /// When the faults are over.
     pub heals_at: Micros,
@@ -46,19 +48,19 @@ pub struct Plan {
     pub cluster: Option<ClusterPlan>,
     /// The network.
     pub speed: Speed,
-    /// Who changes topics.
+    /// The administrator, which changes topics.
     pub admin: AdminPlan,
-    /// Who writes.
+    /// The clients that write.
     pub producers: Vec<ProducerPlan>,
-    /// Who reads meanwhile.
+    /// The clients that read meanwhile.
     pub readers: Vec<ReaderPlan>,
-    /// Who shares partitions with others.
+    /// The members of groups.
     pub members: Vec<MemberPlan>,
-    /// Who writes with our own library.
+    /// The programs that write with our own library.
     pub producer_programs: Vec<ProgramPlan>,
-    /// Who reads with our own library.
+    /// The programs that read with our own library.
     pub consumer_programs: Vec<ConsumerPlan>,
-    /// What goes wrong.
+    /// The faults.
     pub faults: Vec<Fault>,
 }
 
@@ -81,6 +83,17 @@ impl Plan {
     /// # Errors
     /// A broker's configuration is refused, which is a bug.
     pub fn draw_with_machines(seed: u64, machines: usize) -> Result<Self, ServerConfigError> {
+        let cluster = (machines > 1).then(|| ClusterPlan::draw(seed, machines));
+        Self::draw_with(seed, machines, cluster, &[])
+    }
+
+    /// The same for a given cluster. `overrides` replace settings of every broker.
+    fn draw_with(
+        seed: u64,
+        machines: usize,
+        cluster: Option<ClusterPlan>,
+        overrides: &[(String, String)],
+    ) -> Result<Self, ServerConfigError> {
         let mut random = Random::named(seed, "plan");
         let folders: Vec<String> =
             (0..random.between(1, 3)).map(|number| format!("/logs-{number}")).collect();
@@ -103,13 +116,15 @@ impl Plan {
             .set("group.consumer.session.timeout.ms", &SESSION_MS.to_string())
             .set("group.consumer.min.heartbeat.interval.ms", "300")
             .set("group.consumer.heartbeat.interval.ms", "300");
-        let cluster = (machines > 1).then(|| ClusterPlan::draw(seed, machines));
         let heals_at = if machines > 1 { CLUSTER_RUN_TIME } else { RUN_TIME };
         let hazard = cluster.as_ref().map_or(Hazard::PowerCuts, |cluster| cluster.hazard);
         let server = |id: MachineId| -> Result<_, ServerConfigError> {
             let mut settings = settings.clone().set("node.id", &id.broker().to_string());
             for (name, value) in cluster.iter().flat_map(|cluster| cluster.settings(id)) {
                 settings = settings.set(name, &value);
+            }
+            for (name, value) in overrides {
+                settings = settings.set(name, value);
             }
             Ok(Arc::new(settings.build()?))
         };

@@ -23,6 +23,7 @@ use crate::trace::Trace;
 use headwater_history::{Options, check};
 use headwater_node::Fact;
 use phases::Phase;
+use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// How often all that the brokers keep is looked at.
@@ -67,7 +68,7 @@ enum Event {
     Replace {
         /// Which one.
         machine: MachineId,
-        /// What becomes of what was not synced.
+        /// Decides the fate of unsynced data.
         seed: u64,
     },
     /// It is looked whether this part of the run is over.
@@ -80,7 +81,7 @@ enum Event {
     Roll(MachineId, Micros),
 }
 
-/// What a run came to.
+/// The result of a run.
 #[derive(Clone, Debug)]
 pub struct Outcome {
     /// The seed.
@@ -91,13 +92,13 @@ pub struct Outcome {
     pub events: u64,
     /// Virtual time that has passed.
     pub time: Micros,
-    /// What clients did.
+    /// The work that clients did.
     pub tally: Tally,
     /// Faults that happened.
     pub faults: Vec<Fault>,
     /// How often brokers were started or ended, all machines together.
     pub lives: u32,
-    /// What was found wrong.
+    /// The rules that were broken.
     pub violations: Vec<Violation>,
 }
 
@@ -116,6 +117,8 @@ pub struct Simulation {
     phase: Phase,
     /// When the phase has to be over.
     rest_until: Micros,
+    /// Clients may work until then, also when the faults are over.
+    work_until: Micros,
     /// How long after something was wrong answers may still be kept away by it.
     aftermath: Micros,
     happened: Vec<Fault>,
@@ -199,6 +202,7 @@ impl Simulation {
             random: stream("simulation"),
             phase: Phase::Faults,
             rest_until: Micros::MAX,
+            work_until: 0,
             aftermath,
             happened: Vec::new(),
             arrivals: Vec::new(),
@@ -208,6 +212,14 @@ impl Simulation {
             agenda,
             plan,
         }
+    }
+
+    /// Adds a client that the plan does not name. It may work until `work_until`.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn add_client(&mut self, client: Box<dyn Client>, work_until: Micros) {
+        self.clients.push(client);
+        self.wakes.push(None);
+        self.work_until = self.work_until.max(work_until);
     }
 
     /// Runs to the end, or until something is found wrong.
@@ -222,10 +234,7 @@ impl Simulation {
         {
             self.oracle.set_now(self.agenda.now());
             if let Err(panic) = catch_unwind(AssertUnwindSafe(|| self.happen(event))) {
-                let words = panic.downcast_ref::<String>().map(String::as_str);
-                let words = words.or_else(|| panic.downcast_ref::<&str>().copied());
-                self.oracle
-                    .violated("nothing panics", words.unwrap_or("without a word").to_owned());
+                self.oracle.violated("nothing panics", panic_words(&*panic).to_owned());
             }
         }
         for machine in &self.machines {
@@ -597,6 +606,12 @@ impl Simulation {
             self.react(id, reaction, now);
         }
     }
+}
+
+/// The message of a panic.
+pub(crate) fn panic_words(panic: &(dyn Any + Send)) -> &str {
+    let words = panic.downcast_ref::<String>().map(String::as_str);
+    words.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("without a word")
 }
 
 /// Tells events of one machine from those of another, in the hash of a run.

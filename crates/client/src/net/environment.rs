@@ -5,7 +5,6 @@
 //!
 //! The shells must have no other source of chance. In particular each of their `select!`s is `biased`.
 
-pub use super::transport::KEEPALIVE;
 use super::transport::Transport;
 use std::cell::RefCell;
 use std::hash::{BuildHasher, Hasher, RandomState};

@@ -11,7 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
 
 /// After so long without a word the other end is asked whether it is there,
-pub const KEEPALIVE: Duration = Duration::from_secs(60);
+const KEEPALIVE: Duration = Duration::from_secs(60);
 /// and again, while it does not answer.
 const KEEPALIVE_AGAIN: Duration = Duration::from_secs(10);
 

@@ -138,7 +138,7 @@ impl Simulation {
     /// All machines are back, and the clients begin nothing new.
     fn wind_down(&mut self, now: Micros) {
         self.phase = Phase::WindingDown;
-        self.rest_until = now + REST_TIME_MAX;
+        self.rest_until = now.max(self.work_until) + REST_TIME_MAX;
         for id in std::mem::take(&mut self.away) {
             let life = self.machines.get(id.0).map_or(0, Machine::life);
             self.agenda.at(now, Event::Alarm(id, Alarm::Start { life }));

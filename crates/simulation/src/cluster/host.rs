@@ -1,0 +1,260 @@
+//! A user's program as a client of the simulation. The host starts its process, gives it turns, crashes it and notes how it
+//! ends.
+
+use super::journal::Journal;
+use super::process::{Exit, Process};
+use super::report::Problem;
+use super::scenario::{Kind, Program, Scenario};
+use super::sockets::System;
+use super::watchdog::Watchdog;
+use crate::Plan;
+use crate::agenda::{MS, Micros, SECOND};
+use crate::client::{Client, Role, Wish};
+use crate::network::{MachineId, PipeId};
+use crate::oracle::Oracle;
+use crate::random::Random;
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// The longest time between two turns. Tokio does not tell when its next timer is due, so a request that a timer causes
+/// leaves up to this much later.
+const TICK: Micros = 5 * MS;
+
+/// The longest time for which a service is down.
+const DOWN_MAX: Micros = 2 * SECOND;
+
+/// The time at which a single broker has started. The oracle sees the metadata only of clusters.
+const SINGLE_START: Micros = 100 * MS;
+
+/// The bounds on the lives of programs.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Limits {
+    /// The mean life of a service while there are faults.
+    pub crash_every: Option<Micros>,
+    /// The time at which a program that has not ended fails.
+    pub end: Micros,
+}
+
+/// The state that all hosts of a run share.
+#[derive(Default)]
+pub(super) struct Board {
+    programs_left: usize,
+    checks_left: usize,
+    pub problems: Vec<Problem>,
+    /// The time and the reason of each end of a service.
+    pub crashes: Vec<(Duration, String)>,
+    pub journal: Journal,
+}
+
+impl Board {
+    pub fn new(scenario: &Scenario) -> Self {
+        let (programs_left, checks_left) =
+            (scenario.count(Kind::Program), scenario.count(Kind::Check));
+        Self { programs_left, checks_left, ..Self::default() }
+    }
+}
+
+pub(super) struct Host {
+    program: Program,
+    machines: usize,
+    limits: Limits,
+    life: Life,
+    next_turn: Micros,
+    has_cluster_begun: bool,
+    are_faults_over: bool,
+    /// Pipes that a process asked for just before it ended.
+    orphans: Vec<PipeId>,
+    random: Random,
+    board: Rc<RefCell<Board>>,
+    watchdog: Watchdog,
+}
+
+enum Life {
+    /// The process starts at this time, or once its kind may.
+    Down {
+        until: Micros,
+    },
+    Running {
+        process: Box<Process>,
+        crashes_at: Option<Micros>,
+    },
+    Ended,
+}
+
+impl Host {
+    pub fn new(
+        (number, program): (usize, Program),
+        plan: &Plan,
+        limits: Limits,
+        board: &Rc<RefCell<Board>>,
+        watchdog: &Watchdog,
+    ) -> Self {
+        Self {
+            program,
+            machines: plan.machines.len(),
+            limits,
+            life: Life::Down { until: 0 },
+            next_turn: 0,
+            has_cluster_begun: false,
+            are_faults_over: false,
+            orphans: Vec::new(),
+            random: Random::named(plan.seed, &format!("host {number}")),
+            board: Rc::clone(board),
+            watchdog: watchdog.clone(),
+        }
+    }
+
+    fn turn(&mut self, now: Micros) -> Vec<Wish> {
+        let (kind, has_failed, programs_left, checks_left) = {
+            let board = self.board.borrow();
+            (self.program.kind, !board.problems.is_empty(), board.programs_left, board.checks_left)
+        };
+        let is_over = self.are_faults_over && programs_left == 0 && checks_left == 0;
+        let may_start = match kind {
+            Kind::Check => self.are_faults_over && programs_left == 0,
+            // A cluster that never begins breaks a rule of its own.
+            Kind::Program | Kind::Service => self.has_cluster_begun || self.are_faults_over,
+        };
+        match &mut self.life {
+            Life::Ended => Vec::new(),
+            _ if has_failed || is_over => self.enter(Life::Ended),
+            Life::Down { until } if may_start && *until <= now => self.start(now),
+            Life::Down { .. } => Vec::new(),
+            Life::Running { .. } if kind != Kind::Service && now >= self.limits.end => {
+                self.fail(now, "it has not ended within the time limit".to_owned())
+            }
+            Life::Running { crashes_at: Some(at), .. } if *at <= now && !self.are_faults_over => {
+                self.restart(now, "crashes")
+            }
+            Life::Running { process, .. } if now < process.next_turn_min() => Vec::new(),
+            Life::Running { process, .. } => {
+                let exit = self.watchdog.watch(&self.program.name, now, || process.take_turn(now));
+                let mut wishes = process.system.take_wishes();
+                wishes.extend(exit.into_iter().flat_map(|exit| self.exited(now, exit)));
+                wishes
+            }
+        }
+    }
+
+    fn start(&mut self, now: Micros) -> Vec<Wish> {
+        let address = |id| format!("{}:9092", MachineId(id).host());
+        let bootstrap = (0..self.machines).map(address).collect::<Vec<_>>().join(",");
+        let system = System::new(Random::new(self.random.draw()), self.machines);
+        let lifetime = self.limits.crash_every.filter(|_| self.program.kind == Kind::Service);
+        let crashes_at = lifetime.map(|mean| now + self.random.around(mean));
+        match Process::new((self.program.start)(bootstrap), system, now) {
+            Ok(process) => self.enter(Life::Running { process: Box::new(process), crashes_at }),
+            Err(error) => self.fail(now, format!("tokio cannot start: {error}")),
+        }
+    }
+
+    fn exited(&mut self, now: Micros, exit: Exit) -> Vec<Wish> {
+        match (exit, self.program.kind) {
+            (Exit::Panicked(words), _) => self.fail(now, format!("it panicked: {words}")),
+            (Exit::Returned(Ok(())), Kind::Service) => self.restart(now, "returns"),
+            (Exit::Returned(Err(error)), Kind::Service) => {
+                self.restart(now, &format!("returns an error: {error}"))
+            }
+            (Exit::Returned(Err(error)), _) => self.fail(now, error),
+            (Exit::Returned(Ok(())), kind) => {
+                let mut board = self.board.borrow_mut();
+                board.programs_left -= usize::from(kind == Kind::Program);
+                board.checks_left -= usize::from(kind == Kind::Check);
+                board.journal.note_end(now, &self.program.name, "ends well");
+                drop(board);
+                self.enter(Life::Ended)
+            }
+        }
+    }
+
+    fn restart(&mut self, now: Micros, why: &str) -> Vec<Wish> {
+        let mut board = self.board.borrow_mut();
+        board.crashes.push((Duration::from_micros(now), format!("`{}` {why}", self.program.name)));
+        drop(board);
+        let until = now + self.random.below(DOWN_MAX);
+        self.enter(Life::Down { until })
+    }
+
+    fn fail(&mut self, now: Micros, message: String) -> Vec<Wish> {
+        let (program, at) = (self.program.name.clone(), Duration::from_micros(now));
+        let mut board = self.board.borrow_mut();
+        board.journal.note_end(now, &program, &format!("fails: {message}"));
+        board.problems.push(Problem::Failed { program, at, message });
+        drop(board);
+        self.enter(Life::Ended)
+    }
+
+    /// Ends the process, if there is one, and returns the wishes that close its connections.
+    fn enter(&mut self, life: Life) -> Vec<Wish> {
+        match std::mem::replace(&mut self.life, life) {
+            Life::Running { process, .. } => {
+                let wishes = process.system.close_all();
+                self.watchdog.watch(&self.program.name, self.next_turn, || drop(process));
+                wishes
+            }
+            Life::Down { .. } | Life::Ended => Vec::new(),
+        }
+    }
+
+    /// Tells the process what the network has brought. Its tasks see that in the next turn, within a millisecond.
+    fn deliver(&mut self, now: Micros, news: impl FnOnce(&System)) -> Vec<Wish> {
+        if let Life::Running { process, .. } = &self.life {
+            news(&process.system);
+            self.next_turn = self.next_turn.min(now.max(process.next_turn_min()));
+        }
+        Vec::new()
+    }
+}
+
+impl Client for Host {
+    fn name(&self) -> String {
+        self.program.name.clone()
+    }
+
+    fn role(&self) -> Role {
+        Role::Changes
+    }
+
+    fn missing(&self) -> Option<String> {
+        (!matches!(self.life, Life::Ended)).then(|| "its end".to_owned())
+    }
+
+    fn wind_down(&mut self) {
+        self.are_faults_over = true;
+    }
+
+    fn wakes_at(&self) -> Option<Micros> {
+        (!matches!(self.life, Life::Ended) || !self.orphans.is_empty()).then_some(self.next_turn)
+    }
+
+    fn wake(&mut self, now: Micros, oracle: &mut Oracle) -> Vec<Wish> {
+        self.has_cluster_begun = self.has_cluster_begun
+            || oracle.image().map_or(self.machines == 1 && now >= SINGLE_START, |image| {
+                (0..self.machines).all(|id| image.is_active(MachineId(id).broker()))
+            });
+        let mut wishes: Vec<_> = self.orphans.drain(..).map(Wish::Close).collect();
+        wishes.extend(self.turn(now));
+        self.next_turn = now + TICK;
+        self.board.borrow_mut().journal.note_wishes(now, &self.program.name, &wishes);
+        wishes
+    }
+
+    fn connecting(&mut self, pipe: PipeId, _: Micros) {
+        if !matches!(&self.life, Life::Running { process, .. } if process.system.connecting(pipe)) {
+            self.orphans.push(pipe);
+        }
+    }
+
+    fn connected(&mut self, pipe: PipeId, now: Micros, _: &mut Oracle) -> Vec<Wish> {
+        self.deliver(now, |system| system.connected(pipe))
+    }
+
+    fn receive(&mut self, pipe: PipeId, bytes: &[u8], now: Micros, _: &mut Oracle) -> Vec<Wish> {
+        self.deliver(now, |system| system.receive(pipe, bytes))
+    }
+
+    fn closed(&mut self, pipe: PipeId, now: Micros, _: &mut Oracle) -> Vec<Wish> {
+        self.deliver(now, |system| system.closed(pipe))
+    }
+}

@@ -1,0 +1,56 @@
+//! All that the programs of a run did, so that two runs of a seed can be compared.
+//!
+//! Brokers and network follow from the seed and from these acts. So the first act that differs is where chance came in.
+
+use super::report::Problem;
+use crate::agenda::Micros;
+use crate::client::Wish;
+use crate::trace::Trace;
+use std::time::Duration;
+
+#[derive(Default)]
+pub(super) struct Journal(Vec<Entry>);
+
+#[derive(PartialEq)]
+struct Entry {
+    at: Micros,
+    program: String,
+    act: String,
+}
+
+impl Journal {
+    pub fn note_wishes(&mut self, at: Micros, program: &str, wishes: &[Wish]) {
+        for wish in wishes {
+            let act = match wish {
+                Wish::Connect(machine) => format!("connects to broker {}", machine.broker()),
+                Wish::Close(pipe) => format!("closes connection {}", pipe.0),
+                Wish::Send(pipe, bytes) => {
+                    let mut trace = Trace::default();
+                    trace.bytes(bytes);
+                    let (count, hash) = (bytes.len(), trace.hash());
+                    format!(
+                        "sends {count} bytes with the hash {hash:016x} on connection {}",
+                        pipe.0
+                    )
+                }
+            };
+            self.0.push(Entry { at, program: program.to_owned(), act });
+        }
+    }
+
+    pub fn note_end(&mut self, at: Micros, program: &str, how: &str) {
+        self.0.push(Entry { at, program: program.to_owned(), act: how.to_owned() });
+    }
+
+    /// The first act in which another run differs. `has_same_hash` says whether the simulation saw the same events.
+    pub fn difference(&self, other: &Self, has_same_hash: bool) -> Option<Problem> {
+        let same = self.0.iter().zip(&other.0).take_while(|(one, other)| one == other).count();
+        let [first, second] = [self, other].map(|journal| match journal.0.get(same) {
+            Some(Entry { at, program, act }) => {
+                format!("at {:.3?} `{program}` {act}", Duration::from_micros(*at))
+            }
+            None => "no program sends anything more".to_owned(),
+        });
+        (first != second || !has_same_hash).then_some(Problem::Diverged { first, second })
+    }
+}

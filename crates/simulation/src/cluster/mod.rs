@@ -1,0 +1,274 @@
+//! Runs a user's programs against a simulated cluster. Start reading at [`Cluster`].
+//!
+//! This is the crate's only shell: it may use tokio and threads. It must not let the real clock or the real network reach a
+//! run, because a seed would then stop being a replay.
+
+mod host;
+mod journal;
+mod process;
+mod report;
+mod scenario;
+mod sockets;
+mod watchdog;
+
+pub use report::{Problem, Report};
+pub use scenario::{ProgramResult, Scenario};
+
+use crate::agenda::Micros;
+use crate::faults::{Fault, FaultKind};
+use crate::{Outcome, Plan, Simulation, Trace};
+use host::{Board, Host, Limits};
+use journal::Journal;
+use std::cell::RefCell;
+use std::ops::{Range, RangeInclusive};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+use watchdog::Watchdog;
+
+/// The environment variable that names the one seed to run.
+const SEED_VARIABLE: &str = "SIMULATION_SEED";
+
+/// The sizes of a cluster.
+const BROKERS: RangeInclusive<usize> = 1..=9;
+
+/// The longest simulated time that can be asked for. A longer one counts as this.
+const TIME_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// Fills the [`Scenario`] of each run.
+type Setup = dyn Fn(&mut Scenario) + Send + Sync;
+
+/// A simulated cluster for the tests of programs that use `headwater-producer`, `headwater-consumer` or
+/// `headwater-client`.
+///
+/// The brokers are Headwater's own code. Their disks, clocks and network are models, and the seed decides what goes wrong.
+/// The programs run unchanged on tokio, whose clock follows the simulated one. `docs/simulating-your-application.md` is
+/// the guide.
+///
+/// ```
+/// use headwater_producer::{Producer, ProducerConfig, Record};
+/// use headwater_simulation::Cluster;
+/// use std::time::Duration;
+///
+/// let cluster = Cluster::new(3).seed(7).fault_time(Duration::from_secs(10));
+/// let report = cluster.run(|scenario| {
+///     scenario.program("writer", async |bootstrap| {
+///         let producer = Producer::new(ProducerConfig::new(&bootstrap))?;
+///         for number in 0..10 {
+///             let place = producer.send(Record::to("orders").value("an order")).await?.await?;
+///             assert_eq!(place.offset.map(|offset| offset.0), Some(number));
+///             tokio::time::sleep(Duration::from_secs(1)).await;
+///         }
+///         Ok(())
+///     });
+/// });
+/// report.assert_ok();
+/// ```
+#[derive(Clone, Debug)]
+#[must_use = "a cluster does nothing until it is run"]
+pub struct Cluster {
+    brokers: usize,
+    seeds: Range<u64>,
+    /// The value of [`SEED_VARIABLE`], or what takes its place.
+    replay: Option<String>,
+    settings: Vec<(String, String)>,
+    faults: Faults,
+    fault_time: Micros,
+    limits: Limits,
+    patience: Duration,
+    compares: bool,
+}
+
+/// The faults of brokers and network.
+#[derive(Clone, Debug)]
+enum Faults {
+    /// The seed draws them, and the function chooses among them.
+    Drawn(fn(&FaultKind) -> bool),
+    Listed(Vec<Fault>),
+}
+
+/// One run of one seed.
+struct Run {
+    outcome: Outcome,
+    problems: Vec<Problem>,
+    crashes: Vec<(Duration, String)>,
+    journal: Journal,
+}
+
+impl Cluster {
+    /// A cluster of 1 to 9 brokers that runs seed 0, with all kinds of faults for 30 s.
+    pub fn new(brokers: usize) -> Self {
+        Self {
+            brokers,
+            seeds: 0..1,
+            replay: std::env::var_os(SEED_VARIABLE).map(|text| text.to_string_lossy().into_owned()),
+            settings: Vec::new(),
+            faults: Faults::Drawn(|_| true),
+            fault_time: micros(Duration::from_secs(30)),
+            limits: Limits {
+                crash_every: Some(micros(Duration::from_secs(10))),
+                end: micros(Duration::from_secs(600)),
+            },
+            patience: Duration::from_secs(60),
+            compares: true,
+        }
+    }
+
+    /// Runs this seed.
+    pub fn seed(self, seed: u64) -> Self {
+        self.seeds(seed..seed.saturating_add(1))
+    }
+
+    /// Runs these seeds one after the other, until one fails.
+    pub fn seeds(self, seeds: Range<u64>) -> Self {
+        Self { seeds, ..self }
+    }
+
+    /// Runs only the seed that [`Report::replay`] names, as the environment variable `SIMULATION_SEED` does. A plain number
+    /// is a seed too.
+    pub fn replay(self, replay: &str) -> Self {
+        Self { replay: Some(replay.to_owned()), ..self }
+    }
+
+    /// Gives every broker a setting, by its name in Apache Kafka.
+    pub fn set(mut self, name: &str, value: &str) -> Self {
+        self.settings.push((name.to_owned(), value.to_owned()));
+        self
+    }
+
+    /// Keeps only those of the seed's faults for which `is_wanted` returns true.
+    pub fn faults(self, is_wanted: fn(&FaultKind) -> bool) -> Self {
+        Self { faults: Faults::Drawn(is_wanted), ..self }
+    }
+
+    /// Has exactly these faults happen. Each must begin within [`fault_time`](Self::fault_time).
+    pub fn listed_faults(self, faults: Vec<Fault>) -> Self {
+        Self { faults: Faults::Listed(faults), ..self }
+    }
+
+    /// Leaves out all faults, and the crashes of services.
+    pub fn calm(self) -> Self {
+        self.listed_faults(Vec::new()).crash_every(None)
+    }
+
+    /// Sets when the faults end, in simulated time. The seed's faults begin after 5 s.
+    pub fn fault_time(self, time: Duration) -> Self {
+        Self { fault_time: micros(time), ..self }
+    }
+
+    /// Sets how long a [service](Scenario::service) lives on average while there are faults: 10 s by default. With `None`
+    /// services do not crash.
+    pub fn crash_every(mut self, time: Option<Duration>) -> Self {
+        self.limits.crash_every = time.map(micros);
+        self
+    }
+
+    /// Sets the simulated time at which a program or check fails if it has not ended: 10 minutes by default.
+    pub fn time_limit(mut self, time: Duration) -> Self {
+        self.limits.end = micros(time);
+        self
+    }
+
+    /// Sets how long a program may keep its thread without waiting for anything, in real time: 60 s by default.
+    pub fn patience(self, patience: Duration) -> Self {
+        Self { patience, ..self }
+    }
+
+    /// Runs each seed once. By default the first seed and a failing one run twice, and a difference is a problem. Use this
+    /// for programs that have a source of chance of their own; their seeds are no replays.
+    pub fn without_comparison(self) -> Self {
+        Self { compares: false, ..self }
+    }
+
+    /// Runs the seeds, and returns the report of the first one that fails, else that of the last one.
+    ///
+    /// `setup` is called for each run, on the run's own thread. State that the programs share belongs inside it, so that
+    /// each run begins with fresh state.
+    pub fn run(&self, setup: impl Fn(&mut Scenario) + Send + Sync + 'static) -> Report {
+        let setup: Arc<Setup> = Arc::new(setup);
+        let (seeds, expected) = match self.replay.as_deref().map(parse_replay) {
+            None => (self.seeds.clone(), None),
+            Some(Ok((seed, hash))) => (seed..seed.saturating_add(1), hash),
+            Some(Err(problem)) => return Report::of_problem(0, problem),
+        };
+        let no_seed = Problem::Setup(format!("the range {seeds:?} holds no seed"));
+        let mut report = Report::of_problem(seeds.start, no_seed);
+        for seed in seeds.clone() {
+            report = self
+                .judge(seed, seed == seeds.start, &setup)
+                .unwrap_or_else(|problem| Report::of_problem(seed, problem));
+            let hash = report.outcome.as_ref().map(|outcome| outcome.hash);
+            report.has_other_sources = expected.is_some() && expected != hash;
+            if !report.is_ok() {
+                break;
+            }
+        }
+        report
+    }
+
+    fn judge(&self, seed: u64, is_first: bool, setup: &Arc<Setup>) -> Result<Report, Problem> {
+        let Run { outcome, mut problems, crashes, journal } = self.run_once(seed, setup)?;
+        problems.extend(outcome.violations.iter().cloned().map(Problem::Cluster));
+        if self.compares && (is_first || !problems.is_empty()) {
+            let again = self.run_once(seed, setup)?;
+            let is_same = again.outcome.hash == outcome.hash;
+            problems.extend(journal.difference(&again.journal, is_same));
+        }
+        Ok(Report::new(seed, Some(outcome), problems, crashes))
+    }
+
+    fn run_once(&self, seed: u64, setup: &Arc<Setup>) -> Result<Run, Problem> {
+        let (plan, setup, limits) = (self.plan(seed)?, Arc::clone(setup), self.limits);
+        Watchdog::run(self.patience, move |watchdog| {
+            let mut scenario = Scenario::new();
+            setup(&mut scenario);
+            let board = Rc::new(RefCell::new(Board::new(&scenario)));
+            let host = |program| Host::new(program, &plan, limits, &board, &watchdog);
+            let hosts: Vec<_> =
+                scenario.into_programs().into_iter().enumerate().map(host).collect();
+            let mut simulation = Simulation::new(plan, Trace::default());
+            for host in hosts {
+                simulation.add_client(Box::new(host), limits.end);
+            }
+            let (outcome, _) = simulation.run();
+            let Board { problems, crashes, journal, .. } = board.take();
+            Run { outcome, problems, crashes, journal }
+        })
+    }
+
+    fn plan(&self, seed: u64) -> Result<Plan, Problem> {
+        if !BROKERS.contains(&self.brokers) {
+            let (least, most, asked) = (BROKERS.start(), BROKERS.end(), self.brokers);
+            return Err(Problem::Setup(format!(
+                "a cluster has {least} to {most} brokers, not {asked}"
+            )));
+        }
+        let mut plan = Plan::for_programs(seed, self.brokers, self.fault_time, &self.settings)
+            .map_err(|error| Problem::Setup(error.to_string()))?;
+        match &self.faults {
+            Faults::Drawn(is_wanted) => plan.faults.retain(|fault| is_wanted(&fault.kind)),
+            Faults::Listed(faults) => plan.faults.clone_from(faults),
+        }
+        match plan.faults.iter().find(|fault| fault.at >= self.fault_time) {
+            Some(late) => Err(Problem::Setup(format!("{late:?} begins after `fault_time`"))),
+            None => Ok(plan),
+        }
+    }
+}
+
+/// Reads `SEED` or `SEED:HASH`.
+fn parse_replay(text: &str) -> Result<(u64, Option<u64>), Problem> {
+    let parsed = match text.split_once(':') {
+        None => text.parse().ok().map(|seed| (seed, None)),
+        Some((seed, hash)) => seed.parse().ok().zip(u64::from_str_radix(hash, 16).ok().map(Some)),
+    };
+    parsed.ok_or_else(|| {
+        Problem::Setup(format!(
+            "{SEED_VARIABLE} is `{text}`; write a seed, or SEED:HASH as reported"
+        ))
+    })
+}
+
+fn micros(time: Duration) -> Micros {
+    Micros::try_from(time.min(TIME_MAX).as_micros()).unwrap_or(Micros::MAX)
+}

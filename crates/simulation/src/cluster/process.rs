@@ -1,0 +1,78 @@
+//! One life of a user's program: a tokio runtime whose clock stands still between its turns.
+
+use super::scenario::{ProgramResult, Started};
+use super::sockets::System;
+use crate::agenda::{MS, Micros};
+use crate::simulation::panic_words;
+use headwater_client::environment;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::runtime::{Builder, Runtime};
+use tokio::task::{JoinHandle, LocalSet};
+use tokio::time::{Instant, sleep_until};
+
+pub(super) struct Process {
+    pub system: System,
+    /// `None` only while the process is dropped.
+    tasks: Option<(LocalSet, Runtime)>,
+    main: JoinHandle<ProgramResult>,
+    /// The start of the process on the simulation's clock, in ms, and on tokio's.
+    started: (u64, Instant),
+    /// The time up to which the process has run, in ms.
+    clock_ms: u64,
+}
+
+/// The way a process has ended by itself.
+pub(super) enum Exit {
+    Returned(Result<(), String>),
+    Panicked(String),
+}
+
+impl Process {
+    /// A process that does nothing before its first turn.
+    pub fn new(program: Started, system: System, now: Micros) -> io::Result<Self> {
+        // Without tokio's I/O driver a program cannot reach the real network by mistake.
+        let runtime = Builder::new_current_thread().enable_time().start_paused(true).build()?;
+        let local = LocalSet::new();
+        let main = local.spawn_local(program);
+        let started = (now / MS, runtime.block_on(async { Instant::now() }));
+        Ok(Self { system, tasks: Some((local, runtime)), main, started, clock_ms: started.0 })
+    }
+
+    /// The earliest time for the next turn. Tokio moves a paused clock only when all tasks wait. So a turn that moves the
+    /// clock has let every task do what it can.
+    pub fn next_turn_min(&self) -> Micros {
+        (self.clock_ms + 1) * MS
+    }
+
+    /// Runs the tasks until their clock has reached `now`.
+    pub fn take_turn(&mut self, now: Micros) -> Option<Exit> {
+        let (local, runtime) = self.tasks.as_ref()?;
+        let _entered = environment::enter(Arc::new(self.system.clone()));
+        self.system.set_now(now);
+        self.clock_ms = now / MS;
+        let until = self.started.1 + Duration::from_millis(self.clock_ms - self.started.0);
+        local.block_on(runtime, async { sleep_until(until).await });
+        self.main.is_finished().then(|| match local.block_on(runtime, &mut self.main) {
+            Ok(result) => Exit::Returned(result.map_err(|error| error.to_string())),
+            Err(error) => Exit::Panicked(match error.try_into_panic() {
+                Ok(panic) => panic_words(&*panic).to_owned(),
+                Err(error) => error.to_string(),
+            }),
+        })
+    }
+}
+
+impl Drop for Process {
+    /// Destructors run as they would in the program, but their wishes reach no network.
+    fn drop(&mut self) {
+        let _entered = environment::enter(Arc::new(self.system.clone()));
+        if let Some((local, runtime)) = self.tasks.take() {
+            let context = runtime.enter();
+            drop(local);
+            drop(context);
+            runtime.shutdown_background();
+        }
+    }
+}

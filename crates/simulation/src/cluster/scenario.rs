@@ -1,0 +1,89 @@
+//! The programs of one run, and the part that each of them plays.
+
+use std::error::Error;
+use std::pin::Pin;
+use std::rc::Rc;
+
+/// The way a program ends. `?` takes any error, and a text.
+pub type ProgramResult = Result<(), Box<dyn Error>>;
+
+/// A program that has been given the bootstrap servers.
+pub(super) type Started = Pin<Box<dyn Future<Output = ProgramResult>>>;
+
+/// The programs of one run.
+///
+/// Each is an async closure or function that gets the bootstrap servers. It runs on a tokio runtime of its own, like a
+/// process: the tasks that it spawns end with it. All run on one thread, so they can share state in an `Rc`. A panic fails
+/// the run, so `assert!` works as in any test.
+pub struct Scenario {
+    programs: Vec<Program>,
+}
+
+pub(super) struct Program {
+    pub name: String,
+    pub kind: Kind,
+    pub start: Box<dyn Fn(String) -> Started>,
+}
+
+/// See the methods of [`Scenario`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Program,
+    Service,
+    Check,
+}
+
+impl Scenario {
+    pub(super) fn new() -> Self {
+        Self { programs: Vec::new() }
+    }
+
+    /// Adds a program that runs once, and must return `Ok`. It begins when all brokers are up.
+    pub fn program(
+        &mut self,
+        name: &str,
+        program: impl AsyncFn(String) -> ProgramResult + 'static,
+    ) {
+        self.add(name, Kind::Program, program);
+    }
+
+    /// Adds a program that runs until all programs and checks have ended.
+    ///
+    /// While there are faults it crashes now and then: it stops at an `await`, and sends nothing more. It starts again
+    /// within 2 s, as under a supervisor. It also starts again if it returns, with or without an error.
+    pub fn service(
+        &mut self,
+        name: &str,
+        service: impl AsyncFn(String) -> ProgramResult + 'static,
+    ) {
+        self.add(name, Kind::Service, service);
+    }
+
+    /// Adds a program that must return `Ok`. It begins once the faults are over and each [program](Self::program) has
+    /// ended well. Services are still running then, and may have a backlog.
+    pub fn check(&mut self, name: &str, check: impl AsyncFn(String) -> ProgramResult + 'static) {
+        self.add(name, Kind::Check, check);
+    }
+
+    fn add(
+        &mut self,
+        name: &str,
+        kind: Kind,
+        body: impl AsyncFn(String) -> ProgramResult + 'static,
+    ) {
+        let body = Rc::new(body);
+        let start = move |bootstrap| -> Started {
+            let body = Rc::clone(&body);
+            Box::pin(async move { body(bootstrap).await })
+        };
+        self.programs.push(Program { name: name.to_owned(), kind, start: Box::new(start) });
+    }
+
+    pub(super) fn count(&self, kind: Kind) -> usize {
+        self.programs.iter().filter(|program| program.kind == kind).count()
+    }
+
+    pub(super) fn into_programs(self) -> Vec<Program> {
+        self.programs
+    }
+}

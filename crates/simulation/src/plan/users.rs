@@ -1,0 +1,44 @@
+//! The plan for a user's programs: the cluster of a seed, with few of the simulator's own clients.
+
+use super::{CALM, ClusterPlan, Plan};
+use crate::agenda::{Micros, SECOND};
+use crate::faults::{self, Hazard};
+use crate::oracle::TopicKind;
+use headwater_metadata::config::ServerConfigError;
+
+/// The administrator's time between two changes, in ms: longer than any run.
+const NEVER_MS: u64 = 1 << 32;
+
+impl Plan {
+    /// A run with faults until `heals_at`. One idempotent producer stays, so that there is a history to judge. No fault takes
+    /// a disk away, because a user's topic may have a single replica.
+    pub(crate) fn for_programs(
+        seed: u64,
+        machines: usize,
+        heals_at: Micros,
+        settings: &[(String, String)],
+    ) -> Result<Self, ServerConfigError> {
+        let hazard = Hazard::PowerCuts;
+        let mut cluster = (machines > 1).then(|| ClusterPlan::draw(seed, machines));
+        if let Some(cluster) = &mut cluster {
+            (cluster.hazard, cluster.minority_away) = (hazard, None);
+        }
+        let usual = [("auto.create.topics.enable".to_owned(), "true".to_owned())];
+        let mut plan = Self::draw_with(seed, machines, cluster, &[&usual, settings].concat())?;
+        (plan.admin.topics, plan.admin.every_ms) = (vec![(TopicKind::Stable, 1)], NEVER_MS);
+        plan.producers.truncate(1);
+        for producer in &mut plan.producers {
+            (producer.every, producer.records_max) = (SECOND / 2, 5);
+        }
+        let faults = faults::draw(seed, machines, CALM, heals_at).into_iter();
+        Ok(Self {
+            heals_at,
+            faults: faults.filter_map(|fault| fault.within(hazard)).collect(),
+            readers: Vec::new(),
+            members: Vec::new(),
+            producer_programs: Vec::new(),
+            consumer_programs: Vec::new(),
+            ..plan
+        })
+    }
+}
