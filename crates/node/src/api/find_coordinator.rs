@@ -1,18 +1,17 @@
-//! FindCoordinator: who coordinates a group.
+//! FindCoordinator: the broker that coordinates a group.
 //!
-//! The first one to ask brings the topic into being in which groups are kept, and is answered once
-//! that is there.
+//! The first request creates the topic in which groups are kept, and is answered once that exists.
 
 use super::support::{Refusal, controller_deadline, outcome};
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, AwaitCommand, Call};
-use crate::groups::{OFFSETS_TOPIC, offsets_topic};
+use crate::groups::{OFFSETS_TOPIC, coordinator_of, offsets_topic};
 use headwater_metadata::command::{Command, CommandReply, CreateTopics};
 use headwater_protocol::messages::find_coordinator::{
     Coordinator, FindCoordinatorRequest, FindCoordinatorResponse,
 };
 use headwater_protocol::wire::Str;
-use headwater_types::{ErrorCode, PartitionIndex};
+use headwater_types::ErrorCode;
 
 /// First version that asks for several at once (KIP-699).
 const SEVERAL_FROM: i16 = 4;
@@ -38,7 +37,7 @@ pub(super) fn handle(
     call.command(Command::CreateTopics(command));
     let mut keys = Some(keys);
     AwaitCommand::park(controller_deadline(call), move |call, wake| {
-        // Whatever came of it, the topic is there or it is not: somebody else may have been faster.
+        // The outcome does not matter, because another request may have created the topic.
         let _ = outcome(wake, |reply| match reply {
             CommandReply::TopicsCreated(_) => Some(()),
             _ => None,
@@ -111,9 +110,7 @@ fn refusal(call: &Call<'_>, key_type: i8, key: &str) -> Option<Refusal> {
 
 /// Who leads the partition that a group belongs to, and where it listens.
 fn leader(call: &Call<'_>, group: &str) -> Option<(i32, Str, i32)> {
-    let topic = call.view.image.topic_named(OFFSETS_TOPIC)?;
-    let partition = topic.partition(PartitionIndex(call.group_partition(group)))?;
-    let broker = call.view.image.broker(partition.leader?)?;
+    let broker = call.view.image.broker(coordinator_of(&call.view.image, group)?)?;
     let endpoint = broker.endpoint(&call.context.listener)?;
     Some((broker.id.0, Str::from(&*endpoint.host), i32::from(endpoint.port)))
 }

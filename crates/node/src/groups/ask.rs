@@ -92,6 +92,10 @@ pub(crate) fn ask_until<T: 'static>(
     asked: BTreeMap<i32, Api>,
     finish: impl FnOnce(&mut Call<'_>, Vec<Response>) -> Option<T> + Send + 'static,
 ) -> Answer<T> {
+    // Another broker may coordinate by now. Members would go on to read their partitions beside its members.
+    if call.node.is_left_behind() {
+        return Answer::Close;
+    }
     let Some(ticket) = call.ticket() else { return Answer::Close };
     let mut waiting = AwaitGroups { responses: BTreeMap::new(), open: 0, finish: None };
     for (partition, api) in asked {

@@ -3,9 +3,16 @@
 use headwater_metadata::command::NewTopic;
 use headwater_metadata::config::{BrokerConfig, Layers, ServerConfig};
 use headwater_metadata::image::Image;
+use headwater_types::{BrokerId, PartitionIndex};
 
 /// Where groups and their offsets are kept.
 pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
+
+/// The broker that coordinates a group by this metadata, if one does.
+pub fn coordinator_of(image: &Image, group: &str) -> Option<BrokerId> {
+    let topic = image.topic_named(OFFSETS_TOPIC)?;
+    topic.partition(PartitionIndex(partition_of(group, topic.partition_count())))?.leader
+}
 
 /// The partition for a group among so many, as every Kafka broker computes it.
 pub(crate) fn partition_of(group: &str, partitions: usize) -> i32 {

@@ -1,10 +1,14 @@
 //! FindCoordinator, and the topic that it brings into being.
 
-use super::{code, look_for};
+use super::{code, coordinator_with, look_for};
 use crate::support::{Broker, ME, Options};
+use headwater_node::quorum::{QuorumSource, QuorumStatus};
+use headwater_protocol::ApiKey;
 use headwater_protocol::messages::find_coordinator::FindCoordinatorRequest;
 use headwater_protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic};
 use headwater_types::ErrorCode;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 #[test]
 fn the_first_look_for_a_coordinator_makes_the_topic_and_waits_for_it() {
@@ -93,4 +97,26 @@ fn a_controller_that_is_silent_is_not_waited_for_without_end() {
     broker.pass(60_000);
     let answer = broker.answer::<FindCoordinatorRequest>(4).expect("told at last");
     assert_eq!(code(answer.coordinators[0].error_code), ErrorCode::CoordinatorNotAvailable);
+}
+
+/// Seed 10034 of three machines: a coordinator with a full disk had handed over, and kept its members.
+#[test]
+fn a_coordinator_that_has_missed_a_decision_sends_its_members_away() {
+    #[derive(Default)]
+    struct Behind(AtomicBool);
+    impl QuorumSource for Behind {
+        fn status(&self) -> QuorumStatus {
+            QuorumStatus::default()
+        }
+        fn is_left_behind(&self) -> bool {
+            self.0.load(Ordering::Relaxed)
+        }
+    }
+    let behind = Arc::new(Behind::default());
+    let mut broker = coordinator_with(Options { quorum: behind.clone(), ..Options::default() });
+    // Heartbeat v0 of group `g`, generation 1 and member `m`.
+    let heartbeat = [0, 1, b'g', 0, 0, 0, 1, 0, 1, b'm'];
+    assert!(broker.try_send_raw(ApiKey::Heartbeat.code(), 0, &heartbeat).is_ok());
+    behind.0.store(true, Ordering::Relaxed);
+    assert!(broker.try_send_raw(ApiKey::Heartbeat.code(), 0, &heartbeat).is_err());
 }
