@@ -6,6 +6,7 @@ use crate::faults::Hazard;
 use crate::invariants::{Known, Sight};
 use crate::network::MachineId;
 use headwater_metadata::image::Image;
+use headwater_node::coordinator_of;
 use headwater_types::{EndOffset, PartitionIndex, TopicId, TopicPartition};
 use std::sync::Arc;
 
@@ -77,6 +78,11 @@ impl Oracle {
     /// The newest metadata that any of several machines has applied.
     pub fn image(&self) -> Option<&Arc<Image>> {
         self.image.as_ref()
+    }
+
+    /// Whether a machine coordinates a group by the newest metadata.
+    pub fn coordinates(&self, machine: MachineId, group: &str) -> bool {
+        self.image().is_none_or(|image| coordinator_of(image, group) == Some(machine.broker()))
     }
 
     /// Where a partition is led, if that is anywhere.

@@ -251,7 +251,10 @@ impl Member {
         let until =
             (self.asked_at + sure(SESSION_MS)).min(self.owed_nothing_at + sure(REBALANCE_MS));
         self.member_until = until;
-        desk.oracle.claims().is_member_until(&self.group, &self.id, until);
+        // A deposed coordinator answers heartbeats until it knows, as in Apache Kafka. Its successor does not hear them.
+        if desk.oracle.coordinates(self.coordinator, &self.group) {
+            desk.oracle.claims().is_member_until(&self.group, &self.id, until);
+        }
     }
 
     /// It was told to read a partition; gives the partition's name.
