@@ -18,6 +18,8 @@ pub(crate) enum Condition {
     Open,
     /// A read of so many bytes from this offset meets no cold data.
     Warm(Offset, usize),
+    /// A search for this timestamp meets no cold data.
+    WarmTime(i64),
     /// All records before this end are committed.
     Committed(EndOffset),
     /// All replicas that count have deleted the records before this offset.
@@ -74,6 +76,7 @@ fn keeps_waiting(
     match condition {
         Condition::Open => partition.is_being_opened(),
         Condition::Warm(from, bytes) => partition.wait_for_warm(from, bytes, ticket, call.out),
+        Condition::WarmTime(at_ms) => partition.wait_for_warm_time(at_ms, ticket, call.out),
         Condition::Committed(end) => {
             partition.keep_waiting_for_commit(end, ticket);
             matches!(partition.is_committed(end), Ok(false))

@@ -67,6 +67,31 @@ impl Log {
         }
     }
 
+    /// The next offset at which a search for a timestamp would meet [cold data](Self::cold_chunk). `None` also if the files
+    /// cannot be read, because the search then reports that.
+    ///
+    /// The first search of a log looks into every closed segment in front of the one that it wants.
+    pub fn cold_offset_for_timestamp(&self, timestamp_ms: i64) -> Option<Offset> {
+        let is_cold = |offset: &Offset| self.cold_chunk(*offset, 1).is_some();
+        let offset_of = |base: i64, entry: Option<Entry>| {
+            Offset(base.saturating_add(entry.map_or(0, |entry| entry.relative.into())))
+        };
+        for (base, _) in self.segments() {
+            if self.sealed.get(&base).is_some_and(|one| one.largest_timestamp.lock().is_none()) {
+                let last = Offset(self.segment_end(base).0.saturating_sub(1));
+                let looked_at = [offset_of(base, self.time_entry(base, |_| true)), last];
+                if let Some(cold) = looked_at.into_iter().find(is_cold) {
+                    return Some(cold);
+                }
+            }
+            if self.largest_timestamp(base).ok()? >= timestamp_ms {
+                let before = self.time_entry_before(base, |timestamp| timestamp >= timestamp_ms);
+                return Some(offset_of(base, before)).filter(is_cold);
+            }
+        }
+        None
+    }
+
     /// The largest timestamp of a segment; -1 when its records have none.
     pub(super) fn largest_timestamp(&self, base: i64) -> Result<i64, ReadError> {
         let Some(segment) = self.sealed.get(&base) else {
@@ -119,12 +144,8 @@ impl Log {
         base: i64,
         wanted: impl Fn(i64) -> bool,
     ) -> Result<Option<TimestampedOffset>, ReadError> {
-        let before = match &self.active {
-            Some(active) if active.base == base => active.times.before_where(&wanted),
-            _ => self.time_entry(base, |entry| !wanted(entry.timestamp)),
-        };
         // Nothing up to that offset is wanted; the walk begins with the batch that holds it.
-        let from = match before {
+        let from = match self.time_entry_before(base, &wanted) {
             Some(entry) => {
                 let offset = Offset(base.saturating_add(i64::from(entry.relative)));
                 self.find(base, offset)?.map_or(0, |batch| batch.position)
@@ -142,6 +163,14 @@ impl Log {
             Ok(if found.is_some() { Walk::Stop } else { Walk::On })
         })?;
         Ok(found)
+    }
+
+    /// The last entry of a segment's time index whose timestamp is not wanted.
+    fn time_entry_before(&self, base: i64, wanted: impl Fn(i64) -> bool) -> Option<Entry> {
+        match &self.active {
+            Some(active) if active.base == base => active.times.before_where(&wanted),
+            _ => self.time_entry(base, |entry| !wanted(entry.timestamp)),
+        }
     }
 
     fn find_in_batch(

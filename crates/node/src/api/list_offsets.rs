@@ -1,13 +1,14 @@
 //! ListOffsets: the offset at a timestamp, and the special ones.
 //!
-//! What depends on the high watermark waits for this broker's own sync first: see `own_sync.rs`.
+//! An answer that depends on the high watermark waits for this broker's own sync first: see `own_sync.rs`.
 
-use super::opening::once_open;
+use super::opening::{OPEN_WAIT_MAX_MS, once_open};
 use super::own_sync::{OWN_SYNC_WAIT_MAX_MS, after_own_sync};
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, Call};
 use crate::error::code_of;
 use crate::partition::{LogView, Partition};
+use crate::waiting::{Condition, wait_for};
 use headwater_log::ReadError;
 use headwater_protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
@@ -37,7 +38,7 @@ enum Isolation {
     LogEnd,
 }
 
-/// What a timestamp in the request stands for.
+/// The meaning of a timestamp in the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Target {
     Latest,
@@ -93,7 +94,17 @@ pub(super) fn handle(
         topic.partitions.iter().map(move |one| (&*topic.name, one.partition_index))
     });
     let unopened = call.unopened(asked);
-    once_open(call, unopened, move |call| once_synced(call, request))
+    once_open(call, unopened, move |call| once_warm(call, request))
+}
+
+/// Lets tasks check the cold data that searches by timestamp will read, because a search holds the partition's lock.
+fn once_warm(call: &mut Call<'_>, request: ListOffsetsRequest) -> Answer<ListOffsetsResponse> {
+    let searches = to_wait_for(call, &request, |_, target| match target {
+        Target::AtOrAfter(timestamp) => Some(Condition::WarmTime(timestamp)),
+        Target::MaxTimestamp => Some(Condition::WarmTime(i64::MAX)),
+        _ => None,
+    });
+    wait_for(call, searches, OPEN_WAIT_MAX_MS, move |call| once_synced(call, request))
 }
 
 fn once_synced(call: &mut Call<'_>, request: ListOffsetsRequest) -> Answer<ListOffsetsResponse> {
@@ -107,24 +118,34 @@ fn once_synced(call: &mut Call<'_>, request: ListOffsetsRequest) -> Answer<ListO
 
 /// The partitions whose end is asked for and is about to move.
 fn lagging(call: &Call<'_>, request: &ListOffsetsRequest) -> Vec<(Arc<Partition>, EndOffset)> {
-    let mut lagging = Vec::new();
+    to_wait_for(call, request, |partition, target| {
+        target.looks_at_end().then(|| partition.own_lag())?.map(|lag| lag.log_end)
+    })
+}
+
+/// The partitions of a request for which `goal` names something to wait for.
+fn to_wait_for<T>(
+    call: &Call<'_>,
+    request: &ListOffsetsRequest,
+    goal: impl Fn(&Partition, Target) -> Option<T>,
+) -> Vec<(Arc<Partition>, T)> {
+    let mut pending = Vec::new();
     for topic in &request.topics {
         let Some(id) = call.view.image.topic_id(&topic.name) else { continue };
         for asked in &topic.partitions {
-            let target = Target::parse(asked.timestamp, call.api_version);
-            if target.is_some_and(Target::looks_at_end)
+            if let Some(target) = Target::parse(asked.timestamp, call.api_version)
                 && let Some(partition) = call.view.partition(id, asked.partition_index)
-                && let Some(lag) = partition.own_lag()
+                && let Some(goal) = goal(partition, target)
             {
-                lagging.push((Arc::clone(partition), lag.log_end));
+                pending.push((Arc::clone(partition), goal));
             }
         }
     }
     // One that the sender may not ask about is not worth a wait.
-    lagging.retain(|(partition, _)| {
+    pending.retain(|(partition, _)| {
         call.allows(Operation::Describe, Resource::Topic(partition.name()))
     });
-    lagging
+    pending
 }
 
 fn answer(call: &mut Call<'_>, request: ListOffsetsRequest) -> Answer<ListOffsetsResponse> {

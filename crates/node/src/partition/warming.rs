@@ -1,4 +1,4 @@
-//! Has a task read cold data before a fetch does, so that neither the partition's lock nor a worker waits for the disk.
+//! Has a task read cold data before a fetch or a search by timestamp does, so that neither the partition's lock nor a worker waits for the disk.
 //!
 //! Data is cold if it was not read since the log was opened. A partition has one such task at a time.
 
@@ -40,6 +40,20 @@ impl Partition {
             state.waiters.add_opener(ticket);
         }
         waits
+    }
+
+    /// The same for a search by timestamp, which may need one task after the other.
+    pub(crate) fn wait_for_warm_time(
+        self: &Arc<Self>,
+        timestamp_ms: i64,
+        ticket: Ticket,
+        out: &mut Outbox,
+    ) -> bool {
+        let cold = match &self.state.lock().phase {
+            Phase::Serving(serving) => serving.log.cold_offset_for_timestamp(timestamp_ms),
+            _ => None,
+        };
+        cold.is_some_and(|from| self.wait_for_warm(from, 1, ticket, out))
     }
 
     /// Whether a read has to wait for a task. If so, a task is under way afterwards.

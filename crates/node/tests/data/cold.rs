@@ -2,9 +2,10 @@
 
 use super::damage::damage;
 use super::leader::{all, fetch, fetched, leader, send_record};
-use super::{broker_with_topic, fetch_request, partitions, values};
+use super::{broker_with_topic, fetch_request, latest, partitions, values};
 use crate::support::{Broker, produce};
 use headwater_protocol::messages::fetch::FetchRequest;
+use headwater_protocol::messages::list_offsets::ListOffsetsRequest;
 use headwater_types::ErrorCode;
 
 /// Restarts a broker, opens its logs, and holds the tasks that follow.
@@ -30,6 +31,30 @@ fn producers_go_on_while_a_task_checks_cold_data_and_finds_its_damage() {
     assert_eq!(values(partitions(&response)[0]).len(), 5_000, "the batch before the damage");
     let response = broker.ask(12, &fetch_request(&[(0, 5_000)]));
     assert_eq!(partitions(&response)[0].error_code, ErrorCode::CorruptMessage.code());
+}
+
+#[test]
+fn producers_go_on_while_tasks_check_each_segment_that_a_search_by_time_passes() {
+    let mut broker = broker_with_topic(&[("segment.bytes", "1048576"), ("retention.ms", "-1")]);
+    for _ in 0..12 {
+        produce(&mut broker, "t", 0, 20_000);
+    }
+    restart(&mut broker);
+    let (consumer, mut request) = (broker.connect(), latest(0));
+    request.topics[0].partitions[0].timestamp = i64::MAX;
+    broker.send_on(consumer, 7, &request);
+    let mut tasks = 0;
+    let response = loop {
+        if let Some(response) = broker.answer_on::<ListOffsetsRequest>(consumer, 7) {
+            break response;
+        }
+        broker.do_one_task();
+        tasks += 1;
+        assert!(tasks < 20, "the search does not get on");
+    };
+    let found = &response.topics[0].partitions[0];
+    assert_eq!((found.error_code, found.offset), (0, -1));
+    assert!(tasks > 1, "{tasks} tasks");
 }
 
 #[test]
