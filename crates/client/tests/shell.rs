@@ -396,6 +396,33 @@ async fn a_frozen_broker_is_passed_over_after_the_request_timeout() {
     assert!((1_000..1_100).contains(&client.now_ms()), "{}", client.now_ms());
 }
 
+/// A broker that is cut off from the controllers names itself as the leader for as long as the cut lasts.
+#[tokio::test(start_paused = true)]
+async fn a_client_that_hears_no_news_asks_another_broker_if_that_one_answers() {
+    for is_frozen in [false, true] {
+        let asked = Arc::new(AtomicUsize::new(0));
+        let counter = Arc::clone(&asked);
+        let other = handler(move |asked| match asked.api {
+            _ if is_frozen => Reply::Silence,
+            ApiKey::ApiVersions => api_versions(asked, DESCRIBE),
+            _ => {
+                counter.fetch_add(1, Ordering::Relaxed);
+                metadata(asked)
+            }
+        });
+        let brokers =
+            Memory::default().with("one:1", broker(DESCRIBE, metadata)).with("two:2", other);
+        let client = client(&brokers, &["one:1"]);
+        for opened in [0, 0, 0, 1] {
+            client.refresh(&MetadataRequestFor::NoTopics).await.unwrap();
+            assert_eq!(brokers.opened("two:2"), opened);
+            tokio::time::sleep(SECOND).await;
+        }
+        assert_eq!(asked.load(Ordering::Relaxed), usize::from(!is_frozen));
+        assert!(client.now_ms() < 5_000, "it has not waited for the request timeout");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_bootstrap_server_that_is_down_is_passed_over() {
     let brokers = Memory::default().with("two:2", broker(DESCRIBE, |asked| described(asked, "c")));

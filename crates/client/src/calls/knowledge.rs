@@ -1,15 +1,21 @@
-//! Whom to ask, and what answers tell of the cluster.
+//! Chooses the broker to ask, and keeps what its answers tell of the cluster.
 
 use super::{Brokers, Link, Peer};
 use crate::core::{
-    Address, BrokerAddress, CallError, Destination, Disposition, MetadataRequestFor, Route,
-    Unroutable, coordinator_requests, coordinators_found, metadata_request,
+    Address, BrokerAddress, CallError, Cluster, Destination, Disposition, MetadataRequestFor,
+    Route, Unroutable, coordinator_requests, coordinators_found, metadata_request,
 };
 use headwater_protocol::Request;
 use headwater_protocol::messages::find_coordinator::FindCoordinatorRequest;
 use headwater_protocol::messages::metadata::MetadataRequest;
 use headwater_types::{BrokerId, ErrorCode};
 use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::Poll;
+
+/// How long a client waits for a connection to another broker while it has one that works, in ms.
+const OTHER_BROKER_MS_MAX: u64 = 500;
 
 /// Asks any broker for metadata and keeps what it says.
 ///
@@ -19,7 +25,7 @@ pub async fn refresh<B: Brokers>(
     brokers: &B,
     topics: &MetadataRequestFor,
 ) -> Result<(), CallError> {
-    let connection = connection(brokers, Route::AnyBroker).await?;
+    let connection = informant(brokers).await?;
     let version = connection.version::<MetadataRequest>()?;
     let request = metadata_request(topics, version);
     let response = connection.call(&request, version, brokers.config().request_timeout).await?;
@@ -27,13 +33,11 @@ pub async fn refresh<B: Brokers>(
         brokers.rebootstrap();
         return Err(CallError::Rebootstrap { broker: connection.broker().clone() });
     }
-    brokers.update_cluster(|cluster| {
-        Some(match topics {
-            MetadataRequestFor::AllTopics => cluster.after_all_topics(&response),
-            MetadataRequestFor::NoTopics
-            | MetadataRequestFor::Topics(_)
-            | MetadataRequestFor::TopicsToWrite(_) => cluster.after_some_topics(&response),
-        })
+    learn(brokers, |cluster| match topics {
+        MetadataRequestFor::AllTopics => cluster.after_all_topics(&response),
+        MetadataRequestFor::NoTopics
+        | MetadataRequestFor::Topics(_)
+        | MetadataRequestFor::TopicsToWrite(_) => cluster.after_some_topics(&response),
     });
     brokers.forget_gone_brokers();
     Ok(())
@@ -48,15 +52,51 @@ pub async fn find_coordinators<B: Brokers>(
     brokers: &B,
     groups: &[String],
 ) -> Result<(), CallError> {
-    let connection = connection(brokers, Route::AnyBroker).await?;
+    let connection = informant(brokers).await?;
     let version = connection.version::<FindCoordinatorRequest>()?;
     let timeout = brokers.config().request_timeout;
     for request in coordinator_requests(groups, version) {
         let response = connection.call(&request, version, timeout).await?;
         let found = coordinators_found(&request, &response);
-        brokers.update_cluster(|cluster| Some(cluster.after_coordinators(found)));
+        learn(brokers, |cluster| cluster.after_coordinators(found));
     }
     Ok(())
+}
+
+/// Takes an answer into the picture of the cluster, and notes whether it was news.
+fn learn<B: Brokers>(brokers: &B, change: impl FnOnce(&Cluster) -> Cluster) {
+    let mut is_news = false;
+    brokers.update_cluster(|cluster| {
+        let next = change(cluster);
+        is_news = next != *cluster;
+        Some(next)
+    });
+    let now_ms = brokers.now_ms();
+    brokers.with_repeats(|repeats| repeats.note(is_news, now_ms));
+}
+
+/// The broker to ask about the cluster: any, but now and then another one if the answers bring no news. See
+/// [`Repeats`](crate::core::Repeats).
+async fn informant<B: Brokers>(brokers: &B) -> Result<B::Link, CallError> {
+    let usual = anybody(brokers).await?;
+    let now_ms = brokers.now_ms();
+    let Some(turn) = brokers.with_repeats(|repeats| repeats.take_turn(now_ms)) else {
+        return Ok(usual);
+    };
+    let cluster = brokers.cluster();
+    let known = cluster.brokers().map(|broker| (broker.id, address_of(broker)));
+    let others: Vec<_> =
+        known.filter(|(_, address)| address.to_string() != usual.broker().address).collect();
+    let Some((id, address)) = turn.checked_rem(others.len()).and_then(|at| others.get(at)) else {
+        return Ok(usual);
+    };
+    let mut opening = pin!(brokers.open(Peer::Broker(*id), address));
+    let mut time = pin!(brokers.sleep_until(now_ms.saturating_add(OTHER_BROKER_MS_MAX)));
+    let other = poll_fn(|cx| match opening.as_mut().poll(cx) {
+        Poll::Ready(opened) => Poll::Ready(opened.ok()),
+        Poll::Pending => time.as_mut().poll(cx).map(|()| None),
+    });
+    Ok(other.await.unwrap_or(usual))
 }
 
 /// A connection to whom a request must go. The cluster is asked when its picture does not say.
@@ -116,7 +156,7 @@ async fn broker<B: Brokers>(brokers: &B, id: BrokerId) -> Result<B::Link, CallEr
     brokers.open(Peer::Broker(id), &address).await
 }
 
-/// Whoever is connected already, then any broker that is known, then the bootstrap servers.
+/// A broker that is connected already, then any broker that is known, then the bootstrap servers.
 async fn anybody<B: Brokers>(brokers: &B) -> Result<B::Link, CallError> {
     if let Some(connection) = brokers.connected() {
         return Ok(connection);

@@ -14,7 +14,9 @@ pub use knowledge::{call, connection, connection_to, find_coordinators, refresh}
 pub use run::run;
 pub use under_way::UnderWay;
 
-use crate::core::{Address, Broker, BrokerVersions, CallError, ClientConfig, Cluster, SendError};
+use crate::core::{
+    Address, Broker, BrokerVersions, CallError, ClientConfig, Cluster, Repeats, SendError,
+};
 use headwater_protocol::Request;
 use headwater_types::BrokerId;
 use std::future::Future;
@@ -47,6 +49,11 @@ pub trait Brokers: Clone + Send + Sync + 'static {
 
     /// Takes what an answer told about the cluster; `None` changes nothing.
     fn update_cluster(&self, change: impl FnOnce(&Cluster) -> Option<Cluster>);
+
+    /// Gives access to the count of answers without news. By default nothing is counted, so the client keeps to one broker.
+    fn with_repeats<T>(&self, act: impl FnOnce(&mut Repeats) -> T) -> T {
+        act(&mut Repeats::default())
+    }
 
     /// Connections to brokers that are not in the cluster any more are of no use.
     fn forget_gone_brokers(&self);

@@ -21,6 +21,7 @@ mod metadata;
 mod negotiation;
 mod operation;
 mod properties;
+mod repeats;
 mod retry;
 mod route;
 mod setting_names;
@@ -45,6 +46,7 @@ pub use properties::{
     CLIENT_SETTINGS, SetClient, idle_ms, reconnects_evenly, setting_without_effect,
     warn_without_effect,
 };
+pub use repeats::Repeats;
 pub use retry::{Advice, Backoff, BackoffPolicy, advice_for};
 pub use route::{Destination, Route, Unroutable};
 pub use trace::TraceContext;

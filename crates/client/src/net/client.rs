@@ -10,7 +10,7 @@ use super::transport::{TcpTransport, Transport};
 use crate::calls::{self, Brokers, Peer};
 use crate::core::{
     Address, AdminError, Backoff, CallError, ClientConfig, Cluster, Destination,
-    MetadataRequestFor, Operation, Route,
+    MetadataRequestFor, Operation, Repeats, Route,
 };
 use headwater_protocol::Request;
 use headwater_types::BrokerId;
@@ -40,6 +40,7 @@ struct Common {
     started: Instant,
     seed: u64,
     cluster: Mutex<Arc<Cluster>>,
+    repeats: Mutex<Repeats>,
     /// Brokers to which the last attempt to connect has failed, with the reason.
     unreachable: Mutex<BTreeMap<BrokerId, CallError>>,
 }
@@ -80,6 +81,7 @@ impl Client {
             started: Instant::now(),
             seed,
             cluster: Mutex::new(Arc::default()),
+            repeats: Mutex::default(),
             unreachable: Mutex::default(),
         };
         let slots = Mutex::new(BTreeMap::new());
@@ -275,6 +277,10 @@ impl Brokers for Client {
 
     fn update_cluster(&self, change: impl FnOnce(&Cluster) -> Option<Cluster>) {
         self.update_cluster(change);
+    }
+
+    fn with_repeats<T>(&self, act: impl FnOnce(&mut Repeats) -> T) -> T {
+        act(&mut self.inner.common.repeats.lock())
     }
 
     /// They are closed as their users end.

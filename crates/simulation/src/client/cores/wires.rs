@@ -8,7 +8,7 @@ use crate::oracle::Oracle;
 use headwater_client::calls::{Brokers, Link, Peer};
 use headwater_client::core::{
     Address, Answer, Backoff, Broker, BrokerVersions, CallError, ClientConfig, Cluster, Connection,
-    ConnectionError, Event, SendError, SendOptions,
+    ConnectionError, Event, Repeats, SendError, SendOptions,
 };
 use headwater_protocol::wire::Reader;
 use headwater_protocol::{ApiKey, Message, Request};
@@ -45,6 +45,7 @@ struct Shared {
     /// The earliest time for which somebody waits, as of the last look.
     timer_ms: u64,
     cluster: Arc<Cluster>,
+    repeats: Repeats,
     slots: BTreeMap<Place, Slot>,
     /// Connections that were wished for and have no name yet.
     asked: VecDeque<Place>,
@@ -86,6 +87,7 @@ impl Wires {
             now,
             timer_ms: u64::MAX,
             cluster: Arc::default(),
+            repeats: Repeats::default(),
             slots: BTreeMap::new(),
             asked: VecDeque::new(),
             open: BTreeMap::new(),
@@ -312,6 +314,10 @@ impl Brokers for Wires {
         if let Some(next) = change(&shared.cluster) {
             shared.cluster = Arc::new(next);
         }
+    }
+
+    fn with_repeats<T>(&self, act: impl FnOnce(&mut Repeats) -> T) -> T {
+        act(&mut self.shared.lock().repeats)
     }
 
     fn forget_gone_brokers(&self) {
