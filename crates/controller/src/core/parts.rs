@@ -16,6 +16,7 @@ const FULL_BYTES: usize = 8 * 1024 * 1024;
 const RECORD_BYTES_MAX: usize = 40 * 1024 * 1024;
 
 /// The largest entry that is proposed.
+#[cfg(any(test, feature = "net"))]
 pub(crate) const PROPOSED_BYTES_MAX: usize = FULL_BYTES + RECORD_BYTES_MAX;
 
 /// Bytes that frame a record within an entry, at most.
