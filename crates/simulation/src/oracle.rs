@@ -59,9 +59,11 @@ impl TopicKind {
         matches!(self, Self::Stable | Self::Compacted)
     }
 
-    /// Of which kind a topic of this name is.
+    /// The kind of a topic that is named like `stable-0`. A user's program may have topics of other names.
     pub fn of(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|kind| name.starts_with(kind.prefix()))
+        let (prefix, _) =
+            name.split_once('-').filter(|(_, number)| number.parse::<u32>().is_ok())?;
+        Self::ALL.into_iter().find(|kind| kind.prefix() == prefix)
     }
 }
 

@@ -124,7 +124,7 @@ impl Plan {
                 settings = settings.set(name, &value);
             }
             for (name, value) in overrides {
-                settings = settings.set(name, value);
+                settings = settings.strict(true).set(name, value);
             }
             Ok(Arc::new(settings.build()?))
         };

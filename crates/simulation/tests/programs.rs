@@ -155,7 +155,42 @@ fn settings_reach_all_brokers() {
 }
 
 #[test]
-fn a_blocking_client_is_refused() {
+fn a_service_that_never_ran_does_not_pass() {
+    let cluster = small().fault_time(Duration::ZERO);
+    let report = cluster.run(|scenario| scenario.service("s", async |_| Ok(())));
+    assert_eq!(failure(&report), "the run was over before it could start");
+}
+
+#[test]
+fn the_time_limit_counts_from_the_end_of_the_faults() {
+    let report = small().fault_time(5 * SECOND).time_limit(2 * SECOND).run(|scenario| {
+        scenario.check("c", async |bootstrap| write(&bootstrap, "in time").await);
+    });
+    report.assert_ok();
+}
+
+/// The simulator has topics like `victim-0`, and looks at the disks once a minute as if power were lost.
+#[test]
+fn similar_names_and_a_lower_durability_break_no_rule_of_the_cluster() {
+    let cluster = Cluster::new(3).calm().without_comparison().fault_time(SECOND);
+    let report = run(&cluster.set("durability", "replicated"), async |bootstrap| {
+        let producer = Producer::new(ProducerConfig::new(&bootstrap))?;
+        for topic in ["victims", "stable-coins"].repeat(31) {
+            producer.send(Record::to(topic).value("v")).await?.await?;
+            sleep(SECOND).await;
+        }
+        Ok(())
+    });
+    report.assert_ok();
+}
+
+#[test]
+fn a_blocking_client_and_a_socket_are_refused() {
+    let report = run(&small(), async |_| {
+        tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+        Ok(())
+    });
+    assert_eq!(failure(&report), "it opened a socket, and a simulation has none");
     let report = run(&small(), async |bootstrap| {
         BlockingProducer::new(ProducerConfig::new(&bootstrap))?;
         Ok(())
@@ -165,14 +200,19 @@ fn a_blocking_client_is_refused() {
 
 #[test]
 fn a_wrong_setup_is_named() {
-    let late = Fault { at: 2_000_000, machine: 0, kind: FaultKind::Drain };
+    let drain = |at| vec![Fault { at, machine: 0, kind: FaultKind::Drain }];
+    let kind = FaultKind::Emptied { keeps_metadata: false, down: 1 };
+    let too_early = vec![Fault { at: 0, machine: 0, kind }];
     for (cluster, expected) in [
         (Cluster::new(0), "1 to 9 brokers, not 0"),
         (Cluster::new(10), "1 to 9 brokers, not 10"),
         (small().set("num.partitions", "many"), "num.partitions"),
+        (small().set("num.partitons", "3"), "num.partitons"),
         (small().seeds(3..3), "holds no seed"),
         (small().replay("7:x"), "SIMULATION_SEED is `7:x`"),
-        (small().listed_faults(vec![late]), "begins after `fault_time`"),
+        (small().listed_faults(drain(2_000_000)), "begins after `fault_time`"),
+        (small().listed_faults(drain(0)), "needs several brokers"),
+        (Cluster::new(3).fault_time(SECOND).listed_faults(too_early), "was left out"),
     ] {
         let report = cluster.run(|_| {});
         assert!(!report.is_ok() && report.to_string().contains(expected), "{report}");

@@ -32,8 +32,8 @@ const SINGLE_START: Micros = 100 * MS;
 pub(super) struct Limits {
     /// The mean life of a service while there are faults.
     pub crash_every: Option<Micros>,
-    /// The time at which a program that has not ended fails.
-    pub end: Micros,
+    /// How long programs and checks may go on after the faults.
+    pub after_faults: Micros,
 }
 
 /// The state that all hosts of a run share.
@@ -58,7 +58,9 @@ impl Board {
 pub(super) struct Host {
     program: Program,
     machines: usize,
-    limits: Limits,
+    crash_every: Option<Micros>,
+    /// The time at which a program or check that has not ended fails.
+    deadline: Micros,
     life: Life,
     next_turn: Micros,
     has_cluster_begun: bool,
@@ -93,7 +95,8 @@ impl Host {
         Self {
             program,
             machines: plan.machines.len(),
-            limits,
+            crash_every: limits.crash_every,
+            deadline: plan.heals_at + limits.after_faults,
             life: Life::Down { until: 0 },
             next_turn: 0,
             has_cluster_begun: false,
@@ -110,18 +113,23 @@ impl Host {
             let board = self.board.borrow();
             (self.program.kind, !board.problems.is_empty(), board.programs_left, board.checks_left)
         };
-        let is_over = self.are_faults_over && programs_left == 0 && checks_left == 0;
+        let is_calm = self.has_cluster_begun && self.are_faults_over;
+        let is_over = is_calm && programs_left == 0 && checks_left == 0;
         let may_start = match kind {
-            Kind::Check => self.are_faults_over && programs_left == 0,
+            Kind::Check => is_calm && programs_left == 0,
             // A cluster that never begins breaks a rule of its own.
-            Kind::Program | Kind::Service => self.has_cluster_begun || self.are_faults_over,
+            Kind::Program | Kind::Service => self.has_cluster_begun,
         };
         match &mut self.life {
             Life::Ended => Vec::new(),
-            _ if has_failed || is_over => self.enter(Life::Ended),
+            _ if has_failed => self.enter(Life::Ended),
+            Life::Down { until: 0 } if is_over => {
+                self.fail(now, "the run was over before it could start".to_owned())
+            }
+            _ if is_over => self.enter(Life::Ended),
             Life::Down { until } if may_start && *until <= now => self.start(now),
             Life::Down { .. } => Vec::new(),
-            Life::Running { .. } if kind != Kind::Service && now >= self.limits.end => {
+            Life::Running { .. } if kind != Kind::Service && now >= self.deadline => {
                 self.fail(now, "it has not ended within the time limit".to_owned())
             }
             Life::Running { crashes_at: Some(at), .. } if *at <= now && !self.are_faults_over => {
@@ -141,7 +149,7 @@ impl Host {
         let address = |id| format!("{}:9092", MachineId(id).host());
         let bootstrap = (0..self.machines).map(address).collect::<Vec<_>>().join(",");
         let system = System::new(Random::new(self.random.draw()), self.machines);
-        let lifetime = self.limits.crash_every.filter(|_| self.program.kind == Kind::Service);
+        let lifetime = self.crash_every.filter(|_| self.program.kind == Kind::Service);
         let crashes_at = lifetime.map(|mean| now + self.random.around(mean));
         match Process::new((self.program.start)(bootstrap), system, now) {
             Ok(process) => self.enter(Life::Running { process: Box::new(process), crashes_at }),
@@ -151,6 +159,10 @@ impl Host {
 
     fn exited(&mut self, now: Micros, exit: Exit) -> Vec<Wish> {
         match (exit, self.program.kind) {
+            // Tokio advises to call `enable_io`, which the program cannot do.
+            (Exit::Panicked(words), _) if words.contains("enable_io") => {
+                self.fail(now, "it opened a socket, and a simulation has none".to_owned())
+            }
             (Exit::Panicked(words), _) => self.fail(now, format!("it panicked: {words}")),
             (Exit::Returned(Ok(())), Kind::Service) => self.restart(now, "returns"),
             (Exit::Returned(Err(error)), Kind::Service) => {

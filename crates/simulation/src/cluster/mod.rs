@@ -107,7 +107,7 @@ impl Cluster {
             fault_time: micros(Duration::from_secs(30)),
             limits: Limits {
                 crash_every: Some(micros(Duration::from_secs(10))),
-                end: micros(Duration::from_secs(600)),
+                after_faults: micros(Duration::from_secs(600)),
             },
             patience: Duration::from_secs(60),
             compares: true,
@@ -130,7 +130,7 @@ impl Cluster {
         Self { replay: Some(replay.to_owned()), ..self }
     }
 
-    /// Gives every broker a setting, by its name in Apache Kafka.
+    /// Gives every broker a setting, by its name in Apache Kafka. An unknown name is a problem of the run.
     pub fn set(mut self, name: &str, value: &str) -> Self {
         self.settings.push((name.to_owned(), value.to_owned()));
         self
@@ -163,9 +163,9 @@ impl Cluster {
         self
     }
 
-    /// Sets the simulated time at which a program or check fails if it has not ended: 10 minutes by default.
+    /// Sets how long programs and checks may go on after the faults, in simulated time: 10 minutes by default. Then they fail.
     pub fn time_limit(mut self, time: Duration) -> Self {
-        self.limits.end = micros(time);
+        self.limits.after_faults = micros(time);
         self
     }
 
@@ -209,6 +209,14 @@ impl Cluster {
     fn judge(&self, seed: u64, is_first: bool, setup: &Arc<Setup>) -> Result<Report, Problem> {
         let Run { outcome, mut problems, crashes, journal } = self.run_once(seed, setup)?;
         problems.extend(outcome.violations.iter().cloned().map(Problem::Cluster));
+        if let Faults::Listed(faults) = &self.faults
+            && problems.is_empty()
+            && let Some(left_out) = faults.iter().find(|fault| !outcome.faults.contains(fault))
+        {
+            problems.push(Problem::Setup(format!(
+                "{left_out:?} was left out, because the cluster had not begun, or had not recovered from another loss"
+            )));
+        }
         if self.compares && (is_first || !problems.is_empty()) {
             let again = self.run_once(seed, setup)?;
             let is_same = again.outcome.hash == outcome.hash;
@@ -226,9 +234,10 @@ impl Cluster {
             let host = |program| Host::new(program, &plan, limits, &board, &watchdog);
             let hosts: Vec<_> =
                 scenario.into_programs().into_iter().enumerate().map(host).collect();
+            let deadline = plan.heals_at + limits.after_faults;
             let mut simulation = Simulation::new(plan, Trace::default());
             for host in hosts {
-                simulation.add_client(Box::new(host), limits.end);
+                simulation.add_client(Box::new(host), deadline);
             }
             let (outcome, _) = simulation.run();
             let Board { problems, crashes, journal, .. } = board.take();
@@ -244,16 +253,37 @@ impl Cluster {
             )));
         }
         let mut plan = Plan::for_programs(seed, self.brokers, self.fault_time, &self.settings)
-            .map_err(|error| Problem::Setup(error.to_string()))?;
+            .map_err(|error| Problem::Setup(format!("a setting is wrong, given by the {error}")))?;
         match &self.faults {
             Faults::Drawn(is_wanted) => plan.faults.retain(|fault| is_wanted(&fault.kind)),
             Faults::Listed(faults) => plan.faults.clone_from(faults),
         }
-        match plan.faults.iter().find(|fault| fault.at >= self.fault_time) {
-            Some(late) => Err(Problem::Setup(format!("{late:?} begins after `fault_time`"))),
-            None => Ok(plan),
+        for fault in &plan.faults {
+            if fault.at >= self.fault_time {
+                return Err(Problem::Setup(format!("{fault:?} begins after `fault_time`")));
+            }
+            if self.brokers == 1 && needs_cluster(&fault.kind) {
+                return Err(Problem::Setup(format!("{fault:?} needs several brokers")));
+            }
         }
+        Ok(plan)
     }
+}
+
+/// Whether a fault would do nothing to a single broker.
+fn needs_cluster(kind: &FaultKind) -> bool {
+    use FaultKind::{Demote, Drain, Elect, Emptied, Link, LostTail, Reassign, Split};
+    matches!(
+        kind,
+        Elect { .. }
+            | Reassign { .. }
+            | Drain
+            | Demote { .. }
+            | Emptied { .. }
+            | LostTail { .. }
+            | Link { .. }
+            | Split { .. }
+    )
 }
 
 /// Reads `SEED` or `SEED:HASH`.

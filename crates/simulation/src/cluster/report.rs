@@ -142,7 +142,11 @@ impl fmt::Display for Report {
             )?;
             self.write_events(outcome, f)?;
         }
-        let test = self.test.as_ref().map(|test| format!(" {test}")).unwrap_or_default();
+        let test = self
+            .test
+            .as_ref()
+            .map(|test| format!(" -- --exact --nocapture {test}"))
+            .unwrap_or_default();
         write!(f, "replay: {SEED_VARIABLE}={} cargo test{test}", self.replay())
     }
 }

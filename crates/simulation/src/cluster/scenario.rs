@@ -15,6 +15,9 @@ pub(super) type Started = Pin<Box<dyn Future<Output = ProgramResult>>>;
 /// Each is an async closure or function that gets the bootstrap servers. It runs on a tokio runtime of its own, like a
 /// process: the tasks that it spawns end with it. All run on one thread, so they can share state in an `Rc`. A panic fails
 /// the run, so `assert!` works as in any test.
+///
+/// A `tokio::time::Instant` means something only within one life of one program. Times that programs share come from
+/// `headwater_client::environment::wall_time`.
 pub struct Scenario {
     programs: Vec<Program>,
 }

@@ -14,6 +14,8 @@ pub struct ClusterPlan {
     pub hazard: Hazard,
     /// How long a minority of the machines stays away at least, after the faults. `None` if none does.
     pub minority_away: Option<Micros>,
+    /// Whether a topic that sets no durability has `fsync`.
+    pub(crate) syncs_by_default: bool,
     machines: usize,
     /// 0 if the brokers name no racks.
     racks: usize,
@@ -50,6 +52,7 @@ impl ClusterPlan {
             session: session_ms * MS,
             hazard,
             minority_away: (machines >= 3).then(|| random.below(15 * SECOND)),
+            syncs_by_default: true,
             machines,
             racks: random.pick(&[0, 2, 3]).copied().unwrap_or_default(),
             common,

@@ -18,10 +18,16 @@ impl Plan {
         heals_at: Micros,
         settings: &[(String, String)],
     ) -> Result<Self, ServerConfigError> {
-        let hazard = Hazard::PowerCuts;
+        let durability = settings.iter().rfind(|(name, _)| name == "durability");
+        let hazard = match durability {
+            // A power cut would lose acknowledged records by design.
+            Some((_, value)) if value.trim().eq_ignore_ascii_case("replicated") => Hazard::Kills,
+            _ => Hazard::PowerCuts,
+        };
         let mut cluster = (machines > 1).then(|| ClusterPlan::draw(seed, machines));
         if let Some(cluster) = &mut cluster {
             (cluster.hazard, cluster.minority_away) = (hazard, None);
+            cluster.syncs_by_default = !hazard.allows_unsynced();
         }
         let usual = [("auto.create.topics.enable".to_owned(), "true".to_owned())];
         let mut plan = Self::draw_with(seed, machines, cluster, &[&usual, settings].concat())?;

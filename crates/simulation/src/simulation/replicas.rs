@@ -91,8 +91,9 @@ impl Simulation {
 
     /// Compares them when the cluster has settled. If a topic's durability was raised, all of it is synced by now.
     pub(super) fn compare_replicas_at_rest(&mut self, now: Micros) {
+        let by_default = self.plan.cluster.as_ref().is_none_or(|cluster| cluster.syncs_by_default);
         let is_synced = |topic: &TopicImage| {
-            topic.configs.get("durability").is_none_or(|value| **value == *"fsync")
+            topic.configs.get("durability").map_or(by_default, |value| **value == *"fsync")
         };
         self.compare(is_synced, Moment { power_is_lost: true, is_at_rest: true }, now);
         if self.hazard().allows_unsynced() {
