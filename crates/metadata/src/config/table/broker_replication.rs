@@ -28,7 +28,7 @@ configs! {
     Int "num.replica.alter.log.dirs.threads" = null, Any, High, ReadOnly, Inapplicable:
         "Threads for moves between folders; Headwater's few I/O threads do them.";
     Int "num.replica.fetchers" = "1", AtLeast(1), High, ClusterWide, Inapplicable:
-        "Threads that fetch from a leader; Headwater's workers do.";
+        "Threads that fetch from a leader; Headwater has one for each leader.";
     Long "replica.alter.log.dirs.io.max.bytes.per.second" = null, AtLeast(0),
         Medium, ClusterWide, Works, internal:
         "Bytes a second that moves between folders take.";
