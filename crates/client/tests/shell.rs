@@ -416,7 +416,7 @@ async fn a_client_that_hears_no_news_asks_another_broker_if_that_one_answers() {
         for opened in [0, 0, 0, 1] {
             client.refresh(&MetadataRequestFor::NoTopics).await.unwrap();
             assert_eq!(brokers.opened("two:2"), opened);
-            tokio::time::sleep(SECOND).await;
+            tokio::time::advance(SECOND).await;
         }
         assert_eq!(asked.load(Ordering::Relaxed), usize::from(!is_frozen));
         assert!(client.now_ms() < 5_000, "it has not waited for the request timeout");
