@@ -271,7 +271,10 @@ impl Member {
             desk.oracle.see(&Sight::Assigned { group, generation, key, member });
         }
         let told = self.agreed(key, desk);
-        if let Some(wrong) = desk.oracle.claims().contradicts(&told) {
+        // A deposed coordinator repeats an assignment that its successor may have changed.
+        if desk.oracle.coordinates(self.coordinator, &self.group)
+            && let Some(wrong) = desk.oracle.claims().contradicts(&told)
+        {
             desk.oracle.violated("a partition is given on when its owner has let go", wrong);
         }
         desk.oracle.claims().take(&told);
