@@ -5,6 +5,7 @@
 
 use super::report::Problem;
 use crate::agenda::Micros;
+use crate::simulation::panic_words;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, channel};
@@ -45,7 +46,7 @@ impl Watchdog {
                 Err(RecvTimeoutError::Timeout) => watchdog.check(patience)?,
                 Err(RecvTimeoutError::Disconnected) => {
                     let panic = thread.join().err();
-                    let words = panic.as_deref().map(|panic| crate::simulation::panic_words(panic));
+                    let words = panic.as_deref().map(panic_words);
                     return Err(Problem::Setup(format!("it panicked: {}", words.unwrap_or(""))));
                 }
             }
