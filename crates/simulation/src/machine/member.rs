@@ -3,6 +3,9 @@
 //! joining, heartbeats, and handing over before a stop.
 
 mod joining;
+mod left_behind;
+
+pub(super) use left_behind::LeftBehind;
 
 use super::Todo;
 use super::controller::{ControllerWorld, Waiter, Wishes};

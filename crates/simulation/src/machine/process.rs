@@ -9,7 +9,7 @@ mod neighbours;
 use super::clock::Clock;
 use super::connection::ServerConnection;
 use super::controller::{ControllerWorld, Waiter, Wishes};
-use super::member::{CONTROLLER_TICK, Hands, Member};
+use super::member::{CONTROLLER_TICK, Hands, LeftBehind, Member};
 use super::peers::{Lane, Peers};
 use super::{Errand, MachineConfig, Todo};
 use crate::agenda::{MS, Micros, SECOND};
@@ -22,7 +22,6 @@ use headwater_log::{Completion, Disk, FolderOptions, MemoryDisk, NO_TOKEN};
 use headwater_metadata::command::{Command, CommandError};
 use headwater_metadata::image::{Endpoint, SecurityProtocol};
 use headwater_node::authorizer::AllowAll;
-use headwater_node::quorum::NoQuorum;
 use headwater_node::{
     ConnectionId, Effect, Fact, Folder, Node, NodeStart, Outbox, Pool, RequestContext, Ticket,
     Wake, Worker, WorkerId, start,
@@ -60,7 +59,9 @@ pub struct Process {
     lanes_due: BTreeMap<Lane, u64>,
     commands: VecDeque<(Waiter, Command)>,
     commands_due: bool,
-    /// What housekeeping could not do.
+    /// The node's view of its quorum.
+    left_behind: Arc<LeftBehind>,
+    /// The errors of housekeeping.
     failures: Arc<Mutex<Vec<String>>>,
     /// When the threads of each pool are free again.
     jobs_free: Micros,
@@ -70,7 +71,7 @@ pub struct Process {
     out: Outbox,
 }
 
-/// Who decides.
+/// The controller of this machine.
 enum Controller {
     /// This machine, alone.
     Alone(Box<Driver<Waiter>>),
@@ -152,12 +153,13 @@ impl Process {
             Some(id) => id,
             None => Uuid::from_random(random.bytes()).to_string(),
         };
+        let left_behind = Arc::new(LeftBehind::default());
         let node = Arc::new(Node::new(NodeStart {
             me: server.node_id,
             server: Arc::clone(&server),
             folders: opened.folders,
             authorizer: Arc::new(AllowAll),
-            quorum: Arc::new(NoQuorum),
+            quorum: left_behind.clone(),
             seed: random.draw(),
         }));
         let options = ControllerOptions {
@@ -184,7 +186,8 @@ impl Process {
                 &mut Hands { node: &node, now, told, random: &mut random, out: &mut out, step };
             let member = Self::join(options, endpoints, hands)?;
             let controller = Controller::Member(Box::new(member));
-            return Ok(Self::new(config, node, disk, controller, random, out, clock, now, step));
+            let process = Self::new(config, node, disk, controller, random, out, clock, now, step);
+            return Ok(Self { left_behind, ..process });
         }
         let seed = random.draw();
         let mut world = ControllerWorld::new(&node, clock.now(now), &mut random, &mut out);
@@ -228,6 +231,7 @@ impl Process {
             lanes_due: BTreeMap::new(),
             commands: VecDeque::new(),
             commands_due: false,
+            left_behind: Arc::default(),
             failures: Arc::default(),
             jobs_free: 0,
             background_free: 0,

@@ -1,4 +1,4 @@
-//! What a process has to do with other machines: its controller's quorum, and brokers that it follows.
+//! A process's dealings with other machines: its controller's quorum, and brokers that it follows.
 
 use super::{Controller, Line, Process, Step};
 use crate::agenda::{MS, Micros};
@@ -68,8 +68,9 @@ impl Process {
         let (node, told, random, out) =
             (&*self.node, clock.now(now), &mut self.random, &mut self.out);
         act(member, &mut Hands { node, now, told, random, out, step });
+        self.left_behind.follow(member);
         let answers = member.take_answers();
-        // What a new image asks for comes before the answers that speak of it.
+        // The effects of a new image come before the answers that speak of it.
         self.deliver(clock, now, step);
         for (ticket, outcome) in answers {
             self.mail(ticket, Wake::Command(outcome), step);

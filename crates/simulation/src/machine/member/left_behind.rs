@@ -1,0 +1,28 @@
+//! Tells the node whether a full disk has made it miss metadata, as the broker's shell does.
+
+use super::{Member, Stage};
+use headwater_node::quorum::{QuorumSource, QuorumStatus};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// All that a simulated node knows of its quorum.
+#[derive(Debug, Default)]
+pub(crate) struct LeftBehind(AtomicBool);
+
+impl LeftBehind {
+    /// Takes the state of the machine's controller.
+    pub fn follow(&self, member: &Member) {
+        let is_behind = matches!(&member.stage, Stage::Votes(driver)
+            if driver.stalled().is_some() && driver.quorum().high_watermark > driver.image().position().end);
+        self.0.store(is_behind, Ordering::Relaxed);
+    }
+}
+
+impl QuorumSource for LeftBehind {
+    fn status(&self) -> QuorumStatus {
+        QuorumStatus::default()
+    }
+
+    fn is_left_behind(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+}
