@@ -35,7 +35,7 @@ async fn hasty_billing(bootstrap: String) -> ProgramResult {
     let invoices = Producer::new(ProducerConfig::new(&bootstrap).linger(LINGER))?;
     loop {
         let order = orders.poll_one().await?;
-        let _ = invoices.send(Record::to("invoices").value(order.value().unwrap())).await?;
+        drop(invoices.send(Record::to("invoices").value(order.value().unwrap())).await?);
         orders.commit().await?;
     }
 }

@@ -1,5 +1,7 @@
 //! Programs that misbehave, and clusters that are set up wrongly: the report names each.
 
+#![allow(clippy::panic, reason = "helpers of tests")]
+
 use headwater_consumer::AdminClient;
 use headwater_producer::{BlockingProducer, Producer, ProducerConfig, Record};
 use headwater_simulation::faults::{Fault, FaultKind};
