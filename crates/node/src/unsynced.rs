@@ -75,7 +75,7 @@ impl UnsyncedTopics {
 /// Returns whether the folder lists the topics now. If its disk is full, the next review retries.
 fn write(folder: &Folder, topics: &BTreeSet<TopicId>) -> bool {
     let Err(error) = folder.log_folder().list_unsynced(topics) else { return true };
-    if error.is_of_sync() || !error.is_full() {
+    if !error.lacks_only_room() {
         folder.writing_failed(&error);
     }
     false

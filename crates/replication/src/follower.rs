@@ -203,6 +203,11 @@ impl Follower {
         Step::Truncate { end }
     }
 
+    /// A [`Step::StartAt`] has failed, and the log ends at `end`.
+    pub fn start_failed(&mut self, end: EndOffset) {
+        self.high_watermark = self.high_watermark.min(end);
+    }
+
     /// The log was appended to and ends at `end` now, or the answer held no records. Returns the new high watermark if it moved.
     pub fn appended(&mut self, end: EndOffset) -> Option<EndOffset> {
         let known = self.leaders_high_watermark.min(end);

@@ -325,6 +325,11 @@ impl DiskError {
             )
     }
 
+    /// Whether the operation may be tried again once there is room. A sync that found no room may not.
+    pub fn lacks_only_room(&self) -> bool {
+        self.is_full() && !self.is_of_sync()
+    }
+
     /// Whether a sync failed: then what was written is not known to be there, and a second sync
     /// would say that it is.
     pub fn is_of_sync(&self) -> bool {

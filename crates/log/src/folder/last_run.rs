@@ -32,7 +32,7 @@ impl LogFolder {
         let line = format!("{incarnation} {}\n", known.map_or(-1, |(_, epoch)| epoch));
         match write_whole_durably(&*self.disk, &path, line.as_bytes()) {
             // A broker must start on a full disk. The old line would make this folder look like a copy.
-            Err(error) if error.is_full() && !error.is_of_sync() => {
+            Err(error) if error.lacks_only_room() => {
                 if noted.is_some() {
                     self.disk.run(&DiskTask::Unlink(path))?;
                     self.disk.run(&DiskTask::SyncFolder(self.path.clone()))?;

@@ -80,7 +80,7 @@ impl Commit {
         self.sync_own(&own)?;
         match self.write_journal(&journaled) {
             // There is no room for it: then in the logs' own files, where it has its room.
-            Err(error) if error.is_full() && !error.is_of_sync() => self.sync_own(&journaled),
+            Err(error) if error.lacks_only_room() => self.sync_own(&journaled),
             other => other,
         }
     }
@@ -164,7 +164,7 @@ impl Commit {
         let written = self.journal.write(&mut writer, &entries, Sync::Later);
         drop(writer);
         match written {
-            Err(error) if error.is_full() && !error.is_of_sync() => Ok(()),
+            Err(error) if error.lacks_only_room() => Ok(()),
             Err(error) => Err(error),
             Ok(began) => {
                 self.journal.after_write(began);

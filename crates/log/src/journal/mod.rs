@@ -484,7 +484,7 @@ impl Journal {
         });
         if let Err(error) = &result {
             // Where only space is missing nothing is lost: what was written is written over.
-            if !error.is_full() || error.is_of_sync() {
+            if !error.lacks_only_room() {
                 self.failure.get_or_init(|| error.clone());
             }
         }

@@ -7,7 +7,7 @@ use super::Log;
 use super::append_rules::{Checked, PlacedBatch};
 use super::types::Appended;
 use crate::batch::ValidBatch;
-use crate::error::{AppendError, FollowError};
+use crate::error::{AppendError, FollowError, OpenError};
 use headwater_types::{EndOffset, LeaderEpoch, Offset};
 
 impl Log {
@@ -35,7 +35,10 @@ impl Log {
         if let Some(first) = placed.first().filter(|first| first.head.base < self.log_end.0) {
             // Only an empty log is given such a batch.
             let restarted = self.restart_at(Offset(first.head.base), now_ms);
-            restarted.map_err(|error| AppendError::Offline(self.change_failed(error)))?;
+            restarted.map_err(|error| match error {
+                OpenError::Disk(error) if self.survives(&error) => AppendError::Full(error),
+                error => AppendError::Offline(self.change_failed(error)),
+            })?;
         }
         let appended = self.append_set(&placed, now_ms);
         // Also after an error: the records in front of the start are deleted.

@@ -309,7 +309,7 @@ impl Log {
 
     /// A removal could not be prepared, and nothing was removed. Where only room is missing the log goes on.
     fn removal_failed(&mut self, error: DiskError) -> ChangeError {
-        match error.is_full() && !error.is_of_sync() {
+        match error.lacks_only_room() {
             true => ChangeError::Offline(error),
             false => ChangeError::Offline(self.fail(error)),
         }

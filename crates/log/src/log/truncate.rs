@@ -97,7 +97,8 @@ impl Log {
     /// Drops everything and goes on at `start`. Durable when it returns.
     ///
     /// # Errors
-    /// When a file cannot be changed.
+    /// When a file cannot be changed. If only room is missing the log goes on with its old start, and may be
+    /// empty.
     pub fn truncate_fully_and_start_at(
         &mut self,
         start: Offset,
@@ -105,8 +106,10 @@ impl Log {
     ) -> Result<(), ChangeError> {
         self.check_not_failed()?;
         self.end_swap().map_err(ChangeError::Offline)?;
-        let result = self.restart_at(start, now_ms);
-        self.after_change(result)
+        self.restart_at(start, now_ms).map_err(|error| match error {
+            OpenError::Disk(error) if self.survives(&error) => ChangeError::Offline(error),
+            error => ChangeError::Offline(self.change_failed(error)),
+        })
     }
 
     fn check_not_failed(&self) -> Result<(), ChangeError> {
@@ -120,11 +123,12 @@ impl Log {
         self.check_sound().map_err(ChangeError::Damaged)
     }
 
-    /// Half a change leaves files that do not fit the state in memory: that is a failure for good.
-    fn after_change(&mut self, result: Result<(), OpenError>) -> Result<(), ChangeError> {
-        result.map_err(|error| ChangeError::Offline(self.change_failed(error)))
+    /// Whether the log can go on after [`Log::restart_at`] has ended with `error`.
+    pub(super) fn survives(&self, error: &DiskError) -> bool {
+        error.lacks_only_room() && self.failure.is_none()
     }
 
+    /// Half a change leaves files that do not fit the state in memory, so the log fails for good.
     pub(super) fn change_failed(&mut self, error: OpenError) -> DiskError {
         let error = match error {
             OpenError::Disk(error) => error,
@@ -265,7 +269,8 @@ impl Log {
             .collect())
     }
 
-    /// Removes all segments and begins an empty one.
+    /// Removes all segments and begins an empty one. Two steps need room: the journal's note comes before any change,
+    /// and the new segment after all of them.
     pub(super) fn restart_at(&mut self, start: Offset, now_ms: i64) -> Result<(), OpenError> {
         self.forget_positions();
         let bases: Vec<i64> = self.segments().map(|(base, _)| base).collect();
@@ -281,26 +286,38 @@ impl Log {
         if let Some(failure) = &self.failure {
             return Err(OpenError::Disk(failure.clone()));
         }
-        self.log_start = start;
-        self.log_end = start.as_end();
-        self.sync.durable_end = self.log_end;
-        self.sync.recovery_point = self.log_end;
-        self.cleaned_to = self.cleaned_to.min(start);
+        self.be_empty_at(self.log_start);
         self.producers = Default::default();
         let epochs = std::mem::take(&mut self.epochs);
         self.epochs_dirty |= !epochs.entries().is_empty();
         if had_files {
             // The last of the old segments and the new one would make a log with a gap.
-            self.disk.run(&DiskTask::SyncFolder(self.folder.clone()))?;
-            for at in self.snapshots()? {
-                self.disk.run(&DiskTask::Unlink(self.path(at, FileKind::Snapshot)))?;
-            }
+            self.finish_removal().map_err(|error| self.change_failed(error))?;
         }
         // Only the name of a segment tells the next start where an empty log begins.
         if had_files || start > Offset(0) {
             self.begin_segment(start.0, now_ms)?;
-            self.write_epochs()?;
+            self.be_empty_at(start);
             self.sync_now()?;
+        } else {
+            self.be_empty_at(start);
+        }
+        Ok(())
+    }
+
+    fn be_empty_at(&mut self, start: Offset) {
+        self.log_start = start;
+        self.log_end = start.as_end();
+        self.sync.durable_end = self.log_end;
+        self.sync.recovery_point = self.log_end;
+        self.cleaned_to = self.cleaned_to.min(start);
+    }
+
+    /// Makes the removal of all segments durable, and removes their snapshots.
+    fn finish_removal(&self) -> Result<(), OpenError> {
+        self.disk.run(&DiskTask::SyncFolder(self.folder.clone()))?;
+        for at in self.snapshots()? {
+            self.disk.run(&DiskTask::Unlink(self.path(at, FileKind::Snapshot)))?;
         }
         Ok(())
     }

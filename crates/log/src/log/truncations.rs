@@ -37,8 +37,16 @@ impl Log {
         }
         members.sort_by(|(one, _), (other, _)| one.folder.cmp(&other.folder));
         for together in members.chunk_by_mut(|(one, _), (other, _)| share_journal(one, other)) {
-            if let Err(error) = cut_together(together, now_ms) {
-                together.iter_mut().for_each(|(log, _)| drop(log.fail(error.clone())));
+            match note_cuts(together) {
+                // Nothing has changed, so the caller may try again.
+                Err(error) if error.lacks_only_room() => {
+                    outcome = outcome.and(Err(ChangeError::Offline(error)));
+                }
+                noted => {
+                    if let Err(error) = noted.and_then(|()| cut_together(together, now_ms)) {
+                        together.iter_mut().for_each(|(log, _)| drop(log.fail(error.clone())));
+                    }
+                }
             }
         }
         let failure = members.iter().find_map(|(log, _)| log.failure.clone());
@@ -48,6 +56,18 @@ impl Log {
 
 fn share_journal(one: &Log, other: &Log) -> bool {
     matches!((&one.journal, &other.journal), (Some(one), Some(other)) if Arc::ptr_eq(one, other))
+}
+
+fn note_cuts(members: &[Member<'_>]) -> Result<(), DiskError> {
+    let facts = members.iter().filter_map(|(log, cut)| {
+        let Cut { segment, size, end } = (*cut)?;
+        Some((&log.identity, Fact::Truncated { base: segment, position: size, end }))
+    });
+    let facts: Vec<_> = facts.collect();
+    match members.first().and_then(|(log, _)| log.journal.as_ref()) {
+        Some(journal) if !facts.is_empty() => journal.truncate(&facts),
+        _ => Ok(()),
+    }
 }
 
 /// An error is one of all members. The error of one member becomes its failure.
@@ -62,22 +82,15 @@ fn cut_together(members: &mut [Member<'_>], now_ms: i64) -> Result<(), DiskError
         }
         disk.run(&DiskTask::Sync { files, folders })
     };
-    let facts = members.iter().filter_map(|(log, cut)| {
-        let Cut { segment, size, end } = (*cut)?;
-        Some((&log.identity, Fact::Truncated { base: segment, position: size, end }))
-    });
-    let facts: Vec<_> = facts.collect();
-    if let Some(journal) = journal.as_ref().filter(|_| !facts.is_empty()) {
-        journal.truncate(&facts)?;
-    }
     sync(Vec::new(), each_cut(members, |log, cut| Ok(log.drop_segments_behind(cut))))?;
     sync(each_cut(members, |log, cut| log.shorten(cut)), Vec::new())?;
     each_cut(members, |log, cut| log.finish_cut(cut, now_ms));
     let mut syncing = Vec::new();
     for (log, _) in members.iter_mut().filter(|(log, _)| log.failure.is_none()) {
         match log.write_epochs() {
-            Ok(()) => syncing.extend(log.begin_last_sync().map(|plan| (log, plan))),
-            Err(error) => drop(log.fail(error)),
+            Err(error) if !error.lacks_only_room() => drop(log.fail(error)),
+            // Without its epochs a sync does not move the recovery point, so a recovery finds them in the batches.
+            _ => syncing.extend(log.begin_last_sync().map(|plan| (log, plan))),
         }
     }
     let mut plans = syncing.iter().map(|(_, plan)| plan.clone());

@@ -492,3 +492,35 @@ fn a_power_cut_while_a_log_is_discarded_and_filled_again_leaves_the_old_or_the_n
     }
     assert_eq!(ends, [0, 1, 4].into());
 }
+
+#[test]
+fn a_full_disk_fails_no_log_that_is_cut_or_starts_anew() {
+    type Change = fn(&mut Log) -> Result<(), ChangeError>;
+    let changes: [(Change, i64); 2] = [
+        (|log| log.truncate_fully_and_start_at(Offset(140), T0), 140),
+        (|log| log.truncate_to(EndOffset(0), T0), 0),
+    ];
+    for ((change, end), records) in changes.into_iter().flat_map(|one| [(one, 0), (one, 3)]) {
+        let mut refusals = 0;
+        for room in (0..3000).step_by(50) {
+            let mut world = World::new(1, FolderOptions::JOURNAL_BYTES);
+            (0..records).for_each(|_| world.append(0, 100));
+            world.commit();
+            world.disk.plan_failures(|plan| plan.capacity_bytes = Some(room));
+            let outcome = change(&mut world.logs[0]);
+            assert!(world.logs[0].failure().is_none(), "{room}: {outcome:?}");
+            let ends = world.ends();
+            let after = World::on(world.disk.crash(|_| Fate::Lost), 1, world.journal_bytes);
+            assert_eq!((after.ends(), after.logs[0].damage()), (ends, None), "{room}");
+            world.disk.plan_failures(|plan| plan.capacity_bytes = None);
+            if outcome.is_err() {
+                refusals += 1;
+                change(&mut world.logs[0]).unwrap();
+            }
+            world.append(0, 100);
+            world.commit();
+            assert_eq!(world.after(Fate::Lost).ends(), [end + 1], "{room}");
+        }
+        assert!(refusals > 0 || end == 0, "the disk was full");
+    }
+}

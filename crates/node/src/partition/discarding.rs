@@ -88,7 +88,7 @@ impl Partition {
                 state.discard = reason_in(&state.image, self.me);
                 self.facts.note(Fact::LogDiscarded { replica, reason });
             }
-            Err(FolderError::Disk(error)) if error.is_full() && !error.is_of_sync() => {
+            Err(FolderError::Disk(error)) if error.lacks_only_room() => {
                 self.facts.note_full(error, folder.path(), now);
             }
             Err(FolderError::Disk(error)) => folder.writing_failed(error),

@@ -233,8 +233,13 @@ impl Partition {
                 return Ok(Some(Cut { partition: Arc::clone(self), fetch: *fetch, end }));
             }
             Step::StartAt { start } => {
-                log.truncate_fully_and_start_at(start, now.wall_ms)?;
+                let started = log.truncate_fully_and_start_at(start, now.wall_ms);
+                if started.is_err() {
+                    *follower = before;
+                    follower.start_failed(log.log_end());
+                }
                 state.call_off_compaction();
+                started?;
             }
         }
         Ok(None)

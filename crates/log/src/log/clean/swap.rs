@@ -242,7 +242,7 @@ impl Log {
             Stage::Announced => self.put_in_place(&swap.cleaned, now_ms).map(|()| Stage::Placed),
             Stage::Settled => self.name_swapped(&swap).map(|()| Stage::Over),
             // Where there was no room, the old segments are what counts.
-            Stage::Failed(error) if is_harmless(error) => {
+            Stage::Failed(error) if error.lacks_only_room() => {
                 let error = error.clone();
                 self.swap = None;
                 return Err(error);
@@ -275,7 +275,7 @@ impl Log {
         let mut stage = swap.stage.lock();
         let ended = match &*stage {
             Stage::Begun | Stage::Over => Ok(()),
-            Stage::Failed(error) if is_harmless(error) => Ok(()),
+            Stage::Failed(error) if error.lacks_only_room() => Ok(()),
             Stage::Failed(error) => Err(error.clone()),
             Stage::Announced => swap.withdraw(),
             Stage::Placed => swap.sync_names().and_then(|()| self.name_swapped(&swap)),
@@ -340,11 +340,6 @@ impl Log {
         let live = self.path(base, FileKind::Log);
         if self.under_swap_name.contains(&base) { swap_path(&live) } else { live }
     }
-}
-
-/// Whether a swap has failed for lack of room, before the new segment counted.
-fn is_harmless(error: &DiskError) -> bool {
-    error.is_full() && !error.is_of_sync()
 }
 
 fn rename_if_there(disk: &dyn Disk, from: &Path, to: &Path) -> Result<(), DiskError> {
