@@ -7,6 +7,7 @@ use crate::disk::{DiskError, DiskFile, DiskTask};
 use crate::log::SyncPlan;
 use bytes::Bytes;
 use headwater_types::EndOffset;
+use std::borrow::Borrow;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -77,17 +78,22 @@ impl Commit {
 
     fn run_once(&self) -> Result<(), DiskError> {
         let (journaled, own) = self.divide();
-        self.sync_own(&own)?;
+        // A sync of journaled frames covers the notes in front of them.
+        let is_last = journaled.is_empty();
+        self.sync_own(&own, if is_last { proof_for(&own) } else { Sync::Later })?;
         match self.write_journal(&journaled) {
-            // There is no room for it: then in the logs' own files, where it has its room.
-            Err(error) if error.lacks_only_room() => self.sync_own(&journaled),
+            // The logs' own files have their room already.
+            Err(error) if error.lacks_only_room() => {
+                self.sync_own(&journaled, proof_for(&self.plans))
+            }
             other => other,
         }
     }
 
     /// Decides what is journaled and what is synced in its own files.
     fn divide(&self) -> (Vec<&SyncPlan>, Vec<&SyncPlan>) {
-        let syncs: usize = self.plans.iter().map(SyncPlan::syncs_count).sum();
+        let of_proof = usize::from(proof_for(&self.plans) == Sync::Now);
+        let syncs = of_proof + self.plans.iter().map(SyncPlan::syncs_count).sum::<usize>();
         let mut room = usize::try_from(self.journal.file_bytes / 2).unwrap_or(usize::MAX);
         self.plans.iter().partition(|plan| {
             let extents = plan.journalable.as_deref().and_then(|of| of.extents.as_ref());
@@ -102,7 +108,7 @@ impl Commit {
     }
 
     /// Syncs logs in their own files, with whatever else of them the journal still vouches for.
-    fn sync_own(&self, plans: &[&SyncPlan]) -> Result<(), DiskError> {
+    fn sync_own(&self, plans: &[&SyncPlan], note: Sync) -> Result<(), DiskError> {
         if plans.is_empty() {
             return Ok(());
         }
@@ -140,12 +146,11 @@ impl Commit {
         for within in &pending {
             self.journal.note_synced(within);
         }
-        self.note_known(plans)
+        self.note_known(plans, note)
     }
 
-    /// Notes how far logs are durable now. It is not synced for it: whoever does not find it looks
-    /// closer at more of the log.
-    fn note_known(&self, plans: &[&SyncPlan]) -> Result<(), DiskError> {
+    /// Notes how far logs are durable now. If a crash takes the note, the recovery reads more of the log.
+    fn note_known(&self, plans: &[&SyncPlan], sync: Sync) -> Result<(), DiskError> {
         let mut writer = self.journal.writer.lock();
         let mut entries = Vec::new();
         for plan in plans {
@@ -161,7 +166,7 @@ impl Commit {
         if entries.is_empty() {
             return Ok(());
         }
-        let written = self.journal.write(&mut writer, &entries, Sync::Later);
+        let written = self.journal.write(&mut writer, &entries, sync);
         drop(writer);
         match written {
             Err(error) if error.lacks_only_room() => Ok(()),
@@ -214,6 +219,12 @@ impl Commit {
         of.truncations.load(Ordering::SeqCst) == truncations
             && !self.journal.books.lock().forgotten.contains(&key)
     }
+}
+
+/// When the journal must sync its note of plans that were synced in their own files.
+fn proof_for(plans: &[impl Borrow<SyncPlan>]) -> Sync {
+    let mut logs = plans.iter().filter_map(|plan| plan.borrow().journalable.as_deref());
+    if logs.any(|log| log.needs_proof) { Sync::Now } else { Sync::Later }
 }
 
 fn entry_of<'a>(of: &'a Journalable, extent: &'a Extent) -> Entry<'a> {

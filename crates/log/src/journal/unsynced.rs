@@ -85,6 +85,8 @@ pub(crate) struct Journalable {
     pub truncations: Arc<AtomicU64>,
     /// What was appended; `None` when the log's own files must be synced.
     pub extents: Option<Vec<Extent>>,
+    /// Whether the journal must hold the new durable end before the sync counts.
+    pub needs_proof: bool,
     /// Room for them.
     pub _retained: Vec<Retained>,
 }

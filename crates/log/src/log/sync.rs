@@ -45,6 +45,8 @@ pub(crate) struct SyncState {
     pub truncations: Arc<AtomicU64>,
     /// For the journal.
     pub unsynced: Unsynced,
+    /// See [`Log::set_has_other_replicas`].
+    has_other_replicas: bool,
     /// Appended since the last checkpoint.
     bytes_since_checkpoint: u64,
     /// Where checkpoints have left snapshots.
@@ -90,6 +92,15 @@ impl Log {
     /// Everything before it is on stable storage in the log's own files: what is to be checkpointed.
     pub fn recovery_point(&self) -> EndOffset {
         self.sync.recovery_point
+    }
+
+    /// Tells the log whether other brokers hold replicas of it. If they do, a sync counts only once the folder's
+    /// journal has durably recorded how far it reaches.
+    ///
+    /// Without that record, a recovery takes damage in the last synced batch for a torn end and cuts it. The replica
+    /// would pass for complete, and if it were elected the others would cut their good copies too.
+    pub fn set_has_other_replicas(&mut self, has_other_replicas: bool) {
+        self.sync.has_other_replicas = has_other_replicas;
     }
 
     /// Whether something was written that is neither durable nor being made so.
@@ -167,6 +178,7 @@ impl Log {
             folder: self.folder.clone(),
             truncations: Arc::clone(&self.sync.truncations),
             extents,
+            needs_proof: self.sync.has_other_replicas && self.config.journaled,
             _retained: retained.unwrap_or_default(),
         }))
     }

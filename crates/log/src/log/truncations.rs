@@ -1,9 +1,10 @@
-//! The order in which logs are cut. Any number of logs of a folder share four syncs:
+//! The order in which logs are cut. Any number of logs of a folder share these syncs:
 //!
 //! 1. The journal notes the cuts, so that a replay does not restore the records.
 //! 2. The segments behind each cut go. They go first, so that a crash leaves no log with a gap.
 //! 3. The segment that holds the cut is shortened.
 //! 4. Epochs and producer snapshots follow.
+//! 5. If the logs have other replicas, the journal notes how far they are durable.
 
 use super::Log;
 use super::truncate::Cut;

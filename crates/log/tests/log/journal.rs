@@ -333,6 +333,29 @@ fn a_torn_tail_behind_what_is_known_is_cut_and_before_it_is_damage() {
 }
 
 #[test]
+fn a_replica_never_takes_damage_in_its_last_synced_batch_for_a_torn_end() {
+    // The journal restores a small batch. It only knows that a large one was synced.
+    for (value_bytes, syncs, is_damaged) in [(100, 1, false), (300 * 1024, 2, true)] {
+        let mut world = World::new(1, FolderOptions::JOURNAL_BYTES);
+        world.logs[0].set_has_other_replicas(true);
+        for _ in 0..2 {
+            world.append(0, 300 * 1024);
+            world.commit();
+        }
+        world.append(0, value_bytes);
+        assert_eq!(world.commit(), syncs);
+        let path = world.logs[0].folder().join("00000000000000000000.log");
+        let disk = world.disk.crash(|_| Fate::Lost);
+        let length = disk.open(&path, OpenMode::Read).unwrap().length().unwrap();
+        disk.flip_bit(&path, (length - 10) * 8);
+        let world = World::on(disk, 1, world.journal_bytes);
+        assert_eq!(world.ends(), [3]);
+        let limit = ReadLimit { max_bytes: 1, at_least_one: true, upper: EndOffset(3) };
+        assert_eq!(world.logs[0].read(Offset(2), limit).is_err(), is_damaged);
+    }
+}
+
+#[test]
 fn few_files_are_kept_open_where_few_are_allowed() {
     let temporary = tempfile::tempdir().unwrap();
     let options = DiskOptions { handles_max: 10, shared_handles_max: 1, ..DiskOptions::default() };

@@ -84,6 +84,7 @@ impl Partition {
             if *config != new_config {
                 serving.log.set_config(self.log_config(&new_config));
             }
+            serving.log.set_has_other_replicas(new_image.replicas.len() > 1);
             let before = serving.high_watermark();
             if leads_on(&mut serving.role, self.me, new_image, &new_config, durability) {
                 if image.isr != new_image.isr {

@@ -170,6 +170,7 @@ impl Partition {
             Phase::Serving(serving) => {
                 let before = serving.high_watermark();
                 serving.log.set_config(self.log_config(config));
+                serving.log.set_has_other_replicas(image.replicas.len() > 1);
                 if !leads_on(&mut serving.role, self.me, image, config, durability) {
                     serving.role =
                         role_of(self.me, image, config, durability, &mut serving.log, before);

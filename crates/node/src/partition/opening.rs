@@ -136,6 +136,7 @@ impl Partition {
     }
 
     fn serve(&self, mut log: Log, state: &State) -> Phase {
+        log.set_has_other_replicas(state.image.replicas.len() > 1);
         self.note_damage(&log);
         if let Some(recovered) = log.recovered() {
             self.facts.note(Fact::LogRecovered { replica: self.replica(), recovered });
