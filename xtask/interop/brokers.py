@@ -13,15 +13,27 @@ import tempfile
 import time
 from pathlib import Path
 
-from harness import Skip, bootstrap, run
+from harness import PATIENCE_S, Skip, bootstrap, run
 
 BINARY = os.environ.get("HEADWATER_BROKER")
 CLI = os.environ.get("HEADWATER_CLI")
 FIRST_PORT = int(bootstrap().rsplit(":", 1)[1]) + 5
+# Version 0, with its length prefix.
+API_VERSIONS = bytes([0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0, 0])
 
 
 def clean_environment():
     return {key: value for key, value in os.environ.items() if not key.startswith("HEADWATER_")}
+
+
+def answers(port):
+    """Whether a broker answers a request on this port."""
+    try:
+        with socket.create_connection(("127.0.0.1", port), PATIENCE_S) as probe:
+            probe.sendall(API_VERSIONS)
+            return bool(probe.recv(4096))
+    except OSError:
+        return False
 
 
 class Broker:
@@ -39,14 +51,20 @@ class Broker:
             stdin=subprocess.DEVNULL, stdout=self.output, stderr=self.output, cwd=folder,
             env=clean_environment())
 
-    def listening(self):
-        end = time.monotonic() + 20
+    def serving(self):
+        """Waits for an answer, because a broker opens its ports before it locks and recovers its folders.
+
+        A member of a cluster answers only when it has joined, so start a majority first.
+        """
+        end = time.monotonic() + PATIENCE_S
         while time.monotonic() < end and self.process.poll() is None:
-            with socket.socket() as probe:
-                if probe.connect_ex(("127.0.0.1", self.port)) == 0:
-                    return self
+            if answers(self.port):
+                return self
             time.sleep(0.01)
-        raise AssertionError(f"it does not listen: {self.said()[-1000:]}")
+        said = self.said()
+        # `with` has not taken the broker yet, and the next case needs its port.
+        self.__exit__()
+        raise AssertionError(f"it does not answer: {said[-1000:]}")
 
     def said(self):
         self.output.seek(0)

@@ -14,6 +14,9 @@ import time
 import traceback
 import uuid
 
+# Only a case that fails waits this long. On a busy machine a process may not run for seconds.
+PATIENCE_S = 60
+
 _cases = []
 
 

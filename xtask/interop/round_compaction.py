@@ -90,7 +90,7 @@ def sound(partition):
 def what_we_have_compacted_kafka_reads_and_compacts_further():
     with Folder() as folder:
         name, folder = topic(), Path(folder)
-        with Broker(folder, *SETTINGS).listening() as broker:
+        with Broker(folder, *SETTINGS).serving() as broker:
             bury(broker.at, name)
             written = fill(broker.at, name, 0, *IDEMPOTENT)
             left = compacted(broker.at, name, written)
@@ -135,14 +135,12 @@ def what_kafka_has_compacted_we_take_over_and_compact_further():
             written = fill(kafka.at, name, 0, *IDEMPOTENT)
             left = compacted(kafka.at, name, written)
         buried = horizons(folder / "kafka" / "data-1" / f"{name}-0")
-        with Broker(folder).listening() as broker:
-            # It listens before there is a cluster.
-            kcat(broker.at, "-L")
+        with Broker(folder).serving() as broker:
             equal(broker.stop(), 0)
         adopted = command_line("log", "adopt", folder / "kafka" / "data-1", "--data", folder / "data", "--topic", name,
                                "--config", "cleanup.policy=compact", "--execute")["topics"]
         equal([(one["adopted"], one["refused"]) for one in adopted], [(True, [])])
-        with Broker(folder, *SETTINGS).listening() as broker:
+        with Broker(folder, *SETTINGS).serving() as broker:
             found = records(broker.at, name, 0)
             equal(newest(found), newest(left))
             equal(set(found) <= set(left), True, "records that we read and Kafka does not")

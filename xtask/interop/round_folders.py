@@ -8,7 +8,7 @@ import signal
 import subprocess
 from pathlib import Path
 
-from brokers import Broker, Folder, kcat
+from brokers import Broker, Folder
 from folders import Kafka, command_line, dump_log, load, records, same
 from harness import case, equal, main, topic
 
@@ -30,9 +30,7 @@ def what_a_killed_kafka_wrote_is_adopted():
         assert not (left / ".kafka_cleanshutdown").exists(), "Apache Kafka was not killed"
         topic_id = re.search("topic_id: (.*)", (left / f"{name}-0" / "partition.metadata").read_text()).group(1)
 
-        with Broker(folder).listening() as broker:
-            # It listens before there is a cluster.
-            kcat(broker.at, "-L")
+        with Broker(folder).serving() as broker:
             equal(broker.stop(), 0)
         words = ["log", "adopt", left, "--data", folder / "data", "--config", "retention.ms=-1"]
         equal(command_line(*words)["executed"], False)
@@ -40,7 +38,7 @@ def what_a_killed_kafka_wrote_is_adopted():
         adopted = command_line(*words, "--execute")["topics"]
         equal([(one["name"], one["id"], one["adopted"], one["refused"]) for one in adopted],
               [(name, topic_id, True, [])])
-        with Broker(folder).listening() as broker:
+        with Broker(folder).serving() as broker:
             for partition in range(2):
                 same(records(broker.at, name, partition), wanted[partition], f"partition {partition}")
             load(broker.at, name, 0, 5000, 10, "-X", "enable.idempotence=true")
@@ -75,7 +73,7 @@ def kill_while_writing(broker, name, output):
 def what_we_recover_after_a_kill_is_sound_to_kafkas_tools():
     with Folder() as folder:
         name, folder = topic(), Path(folder)
-        with Broker(folder, "--set", "log.segment.bytes=1048576").listening() as broker:
+        with Broker(folder, "--set", "log.segment.bytes=1048576").serving() as broker:
             load(broker.at, name, 0, 0, 3000, "-X", "enable.idempotence=true", "-z", "lz4")
             acknowledged = kill_while_writing(broker, name, folder / "writer.txt")
         recovered = command_line("log", "recover", folder / "data")["folders"]

@@ -34,8 +34,7 @@ def written_by_kafka(folder, name):
 
 def adopt(source, home):
     home.mkdir()
-    with Broker(home).listening() as alone:
-        kcat(alone.at, "-L")
+    with Broker(home).serving() as alone:
         equal(alone.stop(), 0)
     command_line("log", "adopt", source, "--data", home / "data", "--groups", "--execute")
 
@@ -52,7 +51,9 @@ def an_adopted_folder_replicates_to_two_new_nodes():
         equal([len(of_one) for of_one in wanted], [5000, 100])
         adopt(source, folder / "node-1")
 
-        nodes = {node: running.enter_context(member(folder, node)).listening() for node in PORTS}
+        nodes = {node: running.enter_context(member(folder, node)) for node in PORTS}
+        for broker in nodes.values():
+            broker.serving()
         at = nodes[2].at
         eventually(lambda: equal({len(one["isr"]) for one in partitions(at, "__consumer_offsets")}, {3}), 60)
         run([CLI, "-b", at, "partition", "reassign", "--replication-factor", "3", "--execute"])

@@ -76,7 +76,7 @@ class Fire:
     def __init__(self):
         self.random, self.at_end = random.Random(SEED), ExitStack()
         self.folder = self.at_end.enter_context(Folder())
-        self.broker = Broker(self.folder, *SETTINGS).listening()
+        self.broker = Broker(self.folder, *SETTINGS).serving()
         self.at = self.broker.at
         self.writer = Writer(self.at)
         kinds = os.environ.get("FIRE_KINDS", " ".join(KINDS)).split()
@@ -139,7 +139,7 @@ class Fire:
         self.say(f"broker: {number.name}")
         if number == signal.SIGTERM:
             equal(status, 0, "exit status")
-        self.broker = Broker(self.folder, *SETTINGS).listening()
+        self.broker = Broker(self.folder, *SETTINGS).serving()
         self.done["broker killed" if number == signal.SIGKILL else "broker stopped"] += 1
 
     def say(self, text):

@@ -73,7 +73,7 @@ class Cluster:
         for node in nodes:
             self.running[node] = self.at_end.enter_context(member(self.folder, node, self.settings(node)))
         for node in nodes:
-            self.running[node].listening()
+            self.running[node].serving()
         eventually(lambda: equal(self.brokers(), dict.fromkeys(PORTS, "active")), PATIENCE_S)
         self.wait_for_health()
 
@@ -393,7 +393,7 @@ def the_active_controller_judges_an_upgrade():
 @case
 def an_upgrade_raises_the_level_of_a_single_node():
     """Only a single node stays below the highest level."""
-    with Folder() as folder, Broker(folder).listening() as broker:
+    with Folder() as folder, Broker(folder).serving() as broker:
         def features(*words):
             return tool("kafka-features", "--bootstrap-server", broker.at, *words)
 

@@ -16,7 +16,7 @@ def librdkafka_reads_what_compaction_left_it():
         (stand_in / "bin" / "kafka-topics.sh").symlink_to(Path(__file__).with_name("kafka-topics.sh"))
         os.environ["KAFKA_PATH"] = str(stand_in)
         settings = ["log.segment.bytes.min=10000", "log.cleaner.backoff.ms=200", "group.initial.rebalance.delay.ms=0"]
-        with Broker(folder, *[word for one in settings for word in ("--set", one)]).listening() as broker:
+        with Broker(folder, *[word for one in settings for word in ("--set", one)]).serving() as broker:
             run([suite, "run", "--bootstrap", broker.at, "--set", "0077", "--limit", "150", "--out", Path(folder) / "out"],
                 timeout=200)
             equal(broker.stop(), 0)

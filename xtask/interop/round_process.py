@@ -17,7 +17,7 @@ from harness import Skip, case, contains, equal, eventually, main, topic
 
 @case
 def says_where_it_listens_and_stores():
-    with Folder() as folder, Broker(folder).listening() as broker:
+    with Folder() as folder, Broker(folder).serving() as broker:
         eventually(lambda: contains(broker.said(), f"127.0.0.1:{broker.port}", f"{folder}/data"))
         equal(broker.stop(), 0)
         # Hints are for a terminal alone.
@@ -29,10 +29,10 @@ def a_second_start_finds_everything():
     for number in [signal.SIGTERM, signal.SIGINT]:
         with Folder() as folder:
             name = topic()
-            with Broker(folder).listening() as broker:
+            with Broker(folder).serving() as broker:
                 write(broker.at, name, 1000)
                 equal(broker.stop(number), 0)
-            with Broker(folder).listening() as broker:
+            with Broker(folder).serving() as broker:
                 equal(len(read(broker.at, name)), 1000)
                 write(broker.at, name, 10)
                 equal(len(read(broker.at, name)), 1010)
@@ -44,12 +44,12 @@ def what_was_acknowledged_survives_a_kill():
     with Folder() as folder:
         name, wanted = topic(), 0
         for turn in range(3):
-            with Broker(folder).listening() as broker:
+            with Broker(folder).serving() as broker:
                 equal(len(read(broker.at, name)) if wanted else 0, wanted, f"turn {turn}")
                 write(broker.at, name, 500, "-X", "enable.idempotence=true", "-z", "lz4")
                 wanted += 500
                 broker.stop(signal.SIGKILL)
-        with Broker(folder).listening() as broker:
+        with Broker(folder).serving() as broker:
             equal(len(read(broker.at, name)), wanted)
             equal(broker.stop(), 0)
 
@@ -58,7 +58,7 @@ def what_was_acknowledged_survives_a_kill():
 def a_kill_in_the_middle_of_writing_loses_nothing_acknowledged():
     with Folder() as folder:
         name = topic()
-        with Broker(folder).listening() as broker:
+        with Broker(folder).serving() as broker:
             write(broker.at, name, 1)
             producer = subprocess.Popen(
                 ["kcat", "-b", broker.at, "-P", "-t", name, "-p", "0", "-X", "acks=-1", "-v", "-v", "-v",
@@ -71,7 +71,7 @@ def a_kill_in_the_middle_of_writing_loses_nothing_acknowledged():
             broker.stop(signal.SIGKILL)
             said, _ = producer.communicate(timeout=60)
         acknowledged = [int(found) for found in re.findall(r"delivered to partition 0 \(offset (\d+)\)", said)]
-        with Broker(folder).listening() as broker:
+        with Broker(folder).serving() as broker:
             kept = len(read(broker.at, name))
             assert kept > max(acknowledged, default=0), (kept, max(acknowledged, default=0))
             equal(broker.stop(), 0)
@@ -81,20 +81,20 @@ def a_kill_in_the_middle_of_writing_loses_nothing_acknowledged():
 def deleted_topics_stay_deleted():
     with Folder() as folder:
         name = topic()
-        with Broker(folder).listening() as broker:
+        with Broker(folder).serving() as broker:
             write(broker.at, name, 10)
             from confluent_kafka.admin import AdminClient
             client = AdminClient({"bootstrap.servers": broker.at})
             client.delete_topics([name])[name].result(20)
             broker.stop(signal.SIGKILL)
-        with Broker(folder, "--set", "auto.create.topics.enable=false").listening() as broker:
+        with Broker(folder, "--set", "auto.create.topics.enable=false").serving() as broker:
             assert name not in kcat(broker.at, "-L"), "it came back"
             equal(broker.stop(), 0)
 
 
 @case
 def a_folder_belongs_to_one_broker():
-    with Folder() as folder, Broker(folder).listening():
+    with Folder() as folder, Broker(folder).serving():
         with Broker(folder, port=FIRST_PORT + 1) as second:
             assert second.process.wait(20) not in [0, 101], second.said()
             contains(second.said(), "in use by another")
@@ -102,7 +102,7 @@ def a_folder_belongs_to_one_broker():
 
 @case
 def a_port_in_use_is_named():
-    with Folder() as folder, Folder() as other, Broker(folder).listening() as first:
+    with Folder() as folder, Folder() as other, Broker(folder).serving() as first:
         with Broker(other, port=first.port) as second:
             assert second.process.wait(20) not in [0, 101], second.said()
             contains(second.said(), str(first.port))
@@ -114,7 +114,7 @@ def an_unknown_key_is_answered_with_the_nearest():
         with Broker(folder, "--set", "log.retention.mss=1", "--check", "--strict") as broker:
             assert broker.process.wait(20) not in [0, 101]
             contains(broker.said(), "log.retention.mss", "log.retention.ms")
-        with Broker(folder, "--set", "log.retention.mss=1").listening() as broker:
+        with Broker(folder, "--set", "log.retention.mss=1").serving() as broker:
             equal(broker.stop(), 0)
             contains(broker.said(), "log.retention.mss", "log.retention.ms")
 
@@ -133,7 +133,7 @@ def kafkas_own_file_is_taken():
         file.write_text("process.roles=broker,controller\nnode.id=7\nnum.network.threads=3\nnum.partitions=2\n"
                         "controller.quorum.bootstrap.servers=localhost:9093\n"
                         "log.retention.hours=168\noffsets.topic.replication.factor=1\n")
-        with Broker(folder, "--config", str(file)).listening() as broker:
+        with Broker(folder, "--config", str(file)).serving() as broker:
             contains(kcat(broker.at, "-L"), "broker 7 at")
             write(broker.at, "two", 1)
             contains(kcat(broker.at, "-L", "-t", "two"), 'topic "two" with 2 partitions')
@@ -142,7 +142,7 @@ def kafkas_own_file_is_taken():
 
 @case
 def garbage_costs_nothing():
-    with Folder() as folder, Broker(folder).listening() as broker:
+    with Folder() as folder, Broker(folder).serving() as broker:
         for bytes_sent in [b"GET / HTTP/1.1\r\n\r\n", b"\xff" * 64, b"\x7f\xff\xff\xff" + b"x" * 100,
                            b"\x00\x00\x00\x00", b"\x00\x00\x00\x08\x00\x12\x7f\xff\x00\x00\x00\x01",
                            b"\x00\x00\x00\x0a\x03\xe7\x00\x00\x00\x00\x00\x01\xff\xff"]:
@@ -167,7 +167,7 @@ def ten_thousand_connections_do_nothing():
     if most < 11_000:
         raise Skip(f"only {most} open files are allowed")
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-    with Folder() as folder, Broker(folder).listening() as broker:
+    with Folder() as folder, Broker(folder).serving() as broker:
         # From several loopback addresses, as one has not so many ports to give.
         connections = [socket.create_connection(("127.0.0.1", broker.port), source_address=(f"127.0.1.{n % 4 + 1}", 0))
                        for n in range(10_000)]
@@ -182,7 +182,7 @@ def ten_thousand_connections_do_nothing():
 
 @case
 def claimed_lengths_cost_nothing():
-    with Folder() as folder, Broker(folder).listening() as broker:
+    with Folder() as folder, Broker(folder).serving() as broker:
         connections = []
         for _ in range(200):
             connections.append(socket.create_connection(("127.0.0.1", broker.port)))
@@ -199,7 +199,7 @@ def claimed_lengths_cost_nothing():
 def a_batch_that_swells_costs_bounded_memory():
     from confluent_kafka import Producer
     from confluent_kafka.admin import AdminClient, NewTopic
-    with Folder() as folder, Broker(folder).listening() as broker:
+    with Folder() as folder, Broker(folder).serving() as broker:
         base = {"bootstrap.servers": broker.at, "broker.address.family": "v4"}
         name, admin = topic(), AdminClient(base)
         # The broker must unpack what it stores in another codec.
@@ -225,7 +225,7 @@ def a_full_disk_is_an_error_and_loses_nothing():
         if mounted.returncode != 0:
             raise Skip("no file system can be mounted here")
         try:
-            with Broker(folder).listening() as broker:
+            with Broker(folder).serving() as broker:
                 write(broker.at, "kept", 1000)
                 command = ["kcat", "-b", broker.at, "-P", "-t", "flood", "-p", "0", "-X", "acks=-1",
                            "-X", "message.timeout.ms=5000", "-z", "none"]
@@ -236,7 +236,7 @@ def a_full_disk_is_an_error_and_loses_nothing():
                 # A full disk may have no room for indexes and checkpoints.
                 broker.stop(verify=False)
             subprocess.run(["mount", "-o", "remount,size=64m", str(data)], check=True)
-            with Broker(folder).listening() as broker:
+            with Broker(folder).serving() as broker:
                 equal(len(read(broker.at, "kept")), 1000)
                 write(broker.at, "kept", 10)
                 equal(broker.stop(), 0)
