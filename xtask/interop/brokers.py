@@ -73,7 +73,7 @@ class Broker:
     def stop(self, number=signal.SIGTERM, verify=True):
         """Gives the exit code. A clean stop must leave nothing for `headwater log verify` to find."""
         self.process.send_signal(number)
-        status = self.process.wait(30)
+        status = self.process.wait(PATIENCE_S)
         if status == 0 and verify and CLI:
             done = subprocess.run([CLI, "log", "verify", self.data], capture_output=True, text=True,
                                   env=clean_environment(), timeout=120)

@@ -76,7 +76,7 @@ def raises(kinds, function, *positional, **named):
     raise AssertionError(f"no error, but {result!r}")
 
 
-def eventually(check, seconds=10):
+def eventually(check, seconds=PATIENCE_S):
     """Repeats the check until it holds: Apache Kafka answers an admin call before its brokers know."""
     end = time.monotonic() + seconds
     while True:
@@ -88,7 +88,7 @@ def eventually(check, seconds=10):
             time.sleep(0.1)
 
 
-async def eventually_async(check, seconds=10):
+async def eventually_async(check, seconds=PATIENCE_S):
     """The same for an async check."""
     end = time.monotonic() + seconds
     while True:
@@ -122,7 +122,7 @@ def main(at_end=lambda: None):
         try:
             result = function()
             if asyncio.iscoroutine(result):
-                asyncio.run(asyncio.wait_for(result, 60))
+                asyncio.run(asyncio.wait_for(result, 2 * PATIENCE_S))
             state = "PASS"
         except Skip as reason:
             state, note = "SKIP", str(reason)

@@ -2,6 +2,7 @@
 
 Needs the binary (HEADWATER_BROKER); kcat writes and reads.
 """
+import errno
 import os
 import re
 import resource
@@ -12,7 +13,7 @@ import time
 from pathlib import Path
 
 from brokers import FIRST_PORT, Broker, Folder, kcat, read, write
-from harness import Skip, case, contains, equal, eventually, main, topic
+from harness import PATIENCE_S, Skip, case, contains, equal, eventually, main, topic
 
 
 @case
@@ -85,7 +86,7 @@ def deleted_topics_stay_deleted():
             write(broker.at, name, 10)
             from confluent_kafka.admin import AdminClient
             client = AdminClient({"bootstrap.servers": broker.at})
-            client.delete_topics([name])[name].result(20)
+            client.delete_topics([name])[name].result(PATIENCE_S)
             broker.stop(signal.SIGKILL)
         with Broker(folder, "--set", "auto.create.topics.enable=false").serving() as broker:
             assert name not in kcat(broker.at, "-L"), "it came back"
@@ -96,7 +97,7 @@ def deleted_topics_stay_deleted():
 def a_folder_belongs_to_one_broker():
     with Folder() as folder, Broker(folder).serving():
         with Broker(folder, port=FIRST_PORT + 1) as second:
-            assert second.process.wait(20) not in [0, 101], second.said()
+            assert second.process.wait(PATIENCE_S) not in [0, 101], second.said()
             contains(second.said(), "in use by another")
 
 
@@ -104,7 +105,7 @@ def a_folder_belongs_to_one_broker():
 def a_port_in_use_is_named():
     with Folder() as folder, Folder() as other, Broker(folder).serving() as first:
         with Broker(other, port=first.port) as second:
-            assert second.process.wait(20) not in [0, 101], second.said()
+            assert second.process.wait(PATIENCE_S) not in [0, 101], second.said()
             contains(second.said(), str(first.port))
 
 
@@ -112,7 +113,7 @@ def a_port_in_use_is_named():
 def an_unknown_key_is_answered_with_the_nearest():
     with Folder() as folder:
         with Broker(folder, "--set", "log.retention.mss=1", "--check", "--strict") as broker:
-            assert broker.process.wait(20) not in [0, 101]
+            assert broker.process.wait(PATIENCE_S) not in [0, 101]
             contains(broker.said(), "log.retention.mss", "log.retention.ms")
         with Broker(folder, "--set", "log.retention.mss=1").serving() as broker:
             equal(broker.stop(), 0)
@@ -122,7 +123,7 @@ def an_unknown_key_is_answered_with_the_nearest():
 @case
 def a_good_configuration_is_checked_and_left_alone():
     with Folder() as folder, Broker(folder, "--check") as broker:
-        equal(broker.process.wait(20), 0, broker.said())
+        equal(broker.process.wait(PATIENCE_S), 0, broker.said())
         assert not (Path(folder) / "data").exists(), "--check made a folder"
 
 
@@ -147,14 +148,16 @@ def garbage_costs_nothing():
                            b"\x00\x00\x00\x00", b"\x00\x00\x00\x08\x00\x12\x7f\xff\x00\x00\x00\x01",
                            b"\x00\x00\x00\x0a\x03\xe7\x00\x00\x00\x00\x00\x01\xff\xff"]:
             with socket.create_connection(("127.0.0.1", broker.port)) as connection:
-                connection.settimeout(5)
+                connection.settimeout(PATIENCE_S)
                 connection.sendall(bytes_sent)
-                connection.shutdown(socket.SHUT_WR)
                 try:
+                    connection.shutdown(socket.SHUT_WR)
                     while connection.recv(4096):
                         pass
-                except ConnectionResetError:
-                    pass
+                except OSError as error:
+                    # The broker may reset the connection before the shutdown, or after it.
+                    if error.errno not in [errno.ENOTCONN, errno.ECONNRESET]:
+                        raise
         write(broker.at, "after", 3)
         equal(len(read(broker.at, "after")), 3)
         equal(broker.stop(), 0)
@@ -203,7 +206,7 @@ def a_batch_that_swells_costs_bounded_memory():
         base = {"bootstrap.servers": broker.at, "broker.address.family": "v4"}
         name, admin = topic(), AdminClient(base)
         # The broker must unpack what it stores in another codec.
-        admin.create_topics([NewTopic(name, 1, 1, config={"compression.type": "gzip"})])[name].result(20)
+        admin.create_topics([NewTopic(name, 1, 1, config={"compression.type": "gzip"})])[name].result(PATIENCE_S)
         producer = Producer({**base, "compression.codec": "zstd", "message.max.bytes": 500_000_000,
                              "queue.buffering.max.kbytes": 1_000_000, "message.timeout.ms": 60_000})
         reports = []
