@@ -7,7 +7,7 @@ use crate::{commands, verify};
 use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-/// How long a broker may take to listen, and to stop.
+/// How long a broker may take to answer, and to stop.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Which broker to start.
@@ -53,11 +53,11 @@ pub struct Ending {
 }
 
 impl Broker {
-    /// Starts a broker on a free port from `port` on and waits until it listens.
+    /// Starts a broker on a free port from `port` on and waits until it answers.
     ///
     /// # Errors
     ///
-    /// It does not start, or does not listen within a minute.
+    /// It does not start, or does not answer within a minute.
     pub fn start(kind: &Kind, port: u16, settings: &[Setting<'_>]) -> Result<Self> {
         Self::start_in(kind, port, new_folder()?, settings)
     }
@@ -73,12 +73,33 @@ impl Broker {
         folder: Arc<TempDir>,
         settings: &[Setting<'_>],
     ) -> Result<Self> {
+        Self::listen_in(kind, port, folder, settings)?.serving()
+    }
+
+    /// Waits only for the port, because a member of a cluster does not answer before a majority runs.
+    fn listen_in(
+        kind: &Kind,
+        port: u16,
+        folder: Arc<TempDir>,
+        settings: &[Setting<'_>],
+    ) -> Result<Self> {
         let port = free_port(port)?;
         let process = match kind {
             Kind::Headwater(binary) => headwater(binary, port, folder.path(), settings)?,
             Kind::Kafka(tool) => kafka(tool, port, 1, folder.path(), settings)?,
         };
         Ok(Self { process, port, folder })
+    }
+
+    /// Waits until the broker answers.
+    fn serving(self) -> Result<Self> {
+        let port = self.port;
+        let Err(error) = wait_for_answer(SocketAddr::from(([127, 0, 0, 1], port))) else {
+            return Ok(self);
+        };
+        let complaint =
+            self.stop()?.complaint.unwrap_or_else(|| "it was still starting".to_owned());
+        bail!("the broker on port {port} does not answer ({error}): {complaint}")
     }
 
     /// Starts a cluster of so many nodes. For Apache Kafka the one result stands for all of them.
@@ -134,12 +155,11 @@ impl Broker {
                 ("controller.listener.names", "CONTROLLER"),
                 ("controller.quorum.voters", &voters),
             ];
-            Self::start_in(kind, port, Arc::clone(folder), &[settings, &own].concat())
+            Self::listen_in(kind, port, Arc::clone(folder), &[settings, &own].concat())
         };
         let brokers: Vec<Self> =
             (first_id..).zip(&ports).zip(folders).map(start).collect::<Result<_>>()?;
-        ports.into_iter().try_for_each(wait_for_answer)?;
-        Ok(brokers)
+        brokers.into_iter().map(Self::serving).collect()
     }
 
     /// HOST:PORT for clients.
@@ -332,15 +352,18 @@ fn stop_child(
     Ok((!status.success()).then(|| format!("the broker stopped with {status}")))
 }
 
-/// A member of a cluster listens at once, but answers only when it has joined.
-fn wait_for_answer(port: u16) -> Result<()> {
+/// Sends a request and waits for the answer. An open port proves little: a broker opens it before it locks and
+/// recovers its folders, and before it joins its cluster.
+///
+/// # Errors
+///
+/// The port is closed, the broker ends, or it does not answer within a minute.
+pub fn wait_for_answer(address: SocketAddr) -> std::io::Result<()> {
     const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0, 0];
-    let mut stream = TcpStream::connect(("127.0.0.1", port))?;
+    let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(PATIENCE))?;
     stream.write_all(&API_VERSIONS)?;
-    stream
-        .read_exact(&mut [0; 4])
-        .with_context(|| format!("the broker on port {port} has not joined"))
+    stream.read_exact(&mut [0; 4])
 }
 
 fn kafka(

@@ -162,6 +162,11 @@ impl Cluster {
         self.members.iter_mut().try_for_each(Victim::spawn)
     }
 
+    /// Waits until all answer, and says when they did.
+    pub fn serving(&mut self) -> Result<Instant> {
+        self.members.iter_mut().try_fold(Instant::now(), |_, member| member.serving())
+    }
+
     /// Waits until all listen, and says when they did.
     pub fn listening(&mut self) -> Result<Instant> {
         let mut last = Instant::now();

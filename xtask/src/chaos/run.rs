@@ -189,7 +189,7 @@ impl Run {
 
     fn start(&mut self) -> Result<()> {
         self.cluster.spawn()?;
-        self.listened = self.cluster.listening()?;
+        self.listened = self.cluster.serving()?;
         Ok(())
     }
 
@@ -341,6 +341,8 @@ impl Run {
         self.alive.clear();
         self.tally.listening.push(self.listened - killed);
         self.tally.rounds += 1;
+        // The load may end with this round, and a clean stop may follow.
+        self.cluster.serving()?;
         if let Some(errand) = errand {
             self.settle(errand)?;
         }
@@ -377,7 +379,7 @@ impl Run {
         let member = self.cluster.member(id)?;
         member.kill()?;
         member.spawn()?;
-        self.listened = member.listening()?;
+        self.listened = member.serving()?;
         Ok(())
     }
 

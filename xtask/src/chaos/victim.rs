@@ -10,7 +10,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
-/// How long it may take to listen, and to stop.
+/// How long it may take to answer, and to stop.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// What makes a short run see what takes days elsewhere.
@@ -65,13 +65,22 @@ impl Victim {
         Ok(())
     }
 
-    /// Waits until it listens, and says when it did.
+    /// Waits until it answers a request, and says when it did.
+    pub fn serving(&mut self) -> Result<Instant> {
+        self.wait_until("answer", |address| brokers::wait_for_answer(address).is_ok())
+    }
+
+    /// Waits until its port is open, and says when it was. It may still recover, or wait for its cluster.
     pub fn listening(&mut self) -> Result<Instant> {
+        self.wait_until("listen", |address| TcpStream::connect(address).is_ok())
+    }
+
+    fn wait_until(&mut self, goal: &str, is_reached: fn(SocketAddr) -> bool) -> Result<Instant> {
         let deadline = Instant::now() + PATIENCE;
         // Nothing tells of a listener but a connection that works.
         let (_never, pause) = channel::<()>();
         loop {
-            if TcpStream::connect(self.address).is_ok() {
+            if is_reached(self.address) {
                 return Ok(Instant::now());
             }
             let child = self.child.as_mut().context("no broker was started")?;
@@ -79,7 +88,7 @@ impl Victim {
                 bail!("the broker ended by itself: {status}; see {}", self.log().display());
             }
             if Instant::now() > deadline {
-                bail!("the broker does not listen; see {}", self.log().display());
+                bail!("the broker does not {goal}; see {}", self.log().display());
             }
             let _: Result<(), RecvTimeoutError> = pause.recv_timeout(Duration::from_millis(1));
         }
