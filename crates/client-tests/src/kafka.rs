@@ -1,5 +1,6 @@
 //! Apache Kafka, started by the `apache-kafka` tool.
 
+use headwater_client::{Address, Connection, ConnectionConfig, TcpTransport};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::net::TcpListener;
@@ -102,7 +103,7 @@ impl Kafka {
         fs::write(list, left.map(|one| format!("{one}\n")).collect::<String>()).unwrap();
     }
 
-    /// Starts a node again that was killed, and waits until it listens.
+    /// Starts a node again that was killed, and waits until it answers.
     pub async fn start_again(&mut self, node: usize) {
         let folder = self.folder.path();
         let log = File::create(folder.join(format!("again-{node}.log"))).unwrap();
@@ -115,8 +116,13 @@ impl Kafka {
             .spawn()
             .unwrap();
         self.again.insert(node, child);
-        let address = ("127.0.0.1", self.ports[node]);
-        crate::until(async || tokio::net::TcpStream::connect(address).await.is_ok()).await;
+        let address = Address { host: "127.0.0.1".to_owned(), port: self.ports[node] };
+        crate::until(async || {
+            // A connection is open once the node has answered ApiVersions.
+            let config = ConnectionConfig::default();
+            Connection::open(&TcpTransport, &address, None, config, crate::PATIENCE).await.is_ok()
+        })
+        .await;
     }
 }
 

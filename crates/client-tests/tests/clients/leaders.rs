@@ -63,7 +63,13 @@ async fn move_leaders(client: &Client, round: i32) {
 
 /// Kills the node that leads a partition, waits for its successor, and starts the node again.
 async fn kill_leader(client: &Client, kafka: &mut Kafka, partition: i32) {
-    let killed = leader(client, partition).await.unwrap();
+    // On a busy machine Kafka may fence a node, and the partition has no leader for a moment.
+    let mut killed = -1;
+    until(async || {
+        killed = leader(client, partition).await.unwrap_or(-1);
+        killed >= 0
+    })
+    .await;
     let node = usize::try_from(killed - 1).unwrap();
     kafka.kill(node);
     until(async || {
