@@ -3,6 +3,7 @@
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
+use headwater_broker::testing::TestBroker;
 use headwater_broker::{Broker, BrokerOptions};
 use headwater_client::core::admin::{
     AlterPartitionReassignments, AlterReplicaLogDirs, ConfigResource, ConfigResourceKind,
@@ -142,10 +143,11 @@ async fn many_topics_are_described_page_by_page() {
 
 #[tokio::test]
 async fn a_client_outlives_its_broker() {
-    let (broker, admin) = start().await;
+    let mut broker = TestBroker::start();
+    let address = broker.bootstrap().to_owned();
+    let admin = AdminClient::new(ClientConfig::new(parse_bootstrap(&address).unwrap()));
     create(&admin, "t", 1).await;
-    let address = broker.bootstrap();
-    broker.shutdown().await.unwrap();
+    broker.stop();
     let config = ClientConfig {
         bootstrap_attempts_max: 1,
         ..ClientConfig::new(parse_bootstrap(&address).unwrap())

@@ -3,6 +3,7 @@
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
+use headwater_broker::testing::TestBroker;
 use headwater_broker::{Broker, BrokerOptions, ServerConfig};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -11,10 +12,14 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 fn headwater(broker: &Broker, arguments: &str) -> Command {
+    headwater_at(&broker.bootstrap(), arguments)
+}
+
+fn headwater_at(address: &str, arguments: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_headwater"));
     command
         .args(arguments.split(' '))
-        .env("HEADWATER_BOOTSTRAP_SERVER", broker.bootstrap())
+        .env("HEADWATER_BOOTSTRAP_SERVER", address)
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());
@@ -205,10 +210,10 @@ async fn an_interrupted_producer_says_what_it_has_written() {
 }
 
 /// A broker on a folder that outlives it.
-async fn broker_on(folder: &Path, address: &str) -> Broker {
+async fn broker_on(folder: &Path) -> Broker {
     let server = ServerConfig::embedded()
         .set("log.dirs", folder.to_str().unwrap())
-        .set("listeners", &format!("PLAINTEXT://{address}"))
+        .set("listeners", "PLAINTEXT://127.0.0.1:0")
         .set("offsets.topic.num.partitions", "1")
         .build();
     Broker::start(BrokerOptions::from(server.unwrap())).await.unwrap()
@@ -217,13 +222,13 @@ async fn broker_on(folder: &Path, address: &str) -> Broker {
 #[tokio::test]
 async fn a_member_hears_that_its_group_is_out_of_service() {
     let folder = tempfile::tempdir().unwrap();
-    let broker = broker_on(folder.path(), "127.0.0.1:0").await;
+    let broker = broker_on(folder.path()).await;
     produce(&broker, ["one".to_owned()].into_iter());
     assert_eq!(text(&broker, "consume t --group g -n 1"), "one\n");
     broker.shutdown().await.unwrap();
     std::fs::remove_dir_all(folder.path().join("__consumer_offsets-0")).unwrap();
 
-    let broker = broker_on(folder.path(), "127.0.0.1:0").await;
+    let broker = broker_on(folder.path()).await;
     let mut member = headwater(&broker, "consume t --group g").spawn().unwrap();
     let mut lines = BufReader::new(member.stderr.take().unwrap()).lines();
     let said = lines.next().unwrap().unwrap();
@@ -281,14 +286,13 @@ async fn a_failure_counts_if_nobody_reads_the_output() {
     broker.shutdown().await.unwrap();
 }
 
-#[tokio::test]
-async fn who_waits_hears_that_the_broker_is_away_and_back() {
-    let folder = tempfile::tempdir().unwrap();
-    let broker = broker_on(folder.path(), "127.0.0.1:0").await;
-    let address = broker.bootstrap();
-    text(&broker, "topic create t");
-    let mut reader = headwater(&broker, "consume t").spawn().unwrap();
-    let mut writer = headwater(&broker, "produce t").stdin(Stdio::piped()).spawn().unwrap();
+#[test]
+fn who_waits_hears_that_the_broker_is_away_and_back() {
+    let mut broker = TestBroker::start();
+    let address = broker.bootstrap().to_owned();
+    assert!(headwater_at(&address, "topic create t").output().unwrap().status.success());
+    let mut reader = headwater_at(&address, "consume t").spawn().unwrap();
+    let mut writer = headwater_at(&address, "produce t").stdin(Stdio::piped()).spawn().unwrap();
     let mut input = writer.stdin.take().unwrap();
     let mut output = BufReader::new(reader.stdout.take().unwrap()).lines();
     let mut heard: Vec<_> = [reader.stderr.take(), writer.stderr.take()]
@@ -297,13 +301,13 @@ async fn who_waits_hears_that_the_broker_is_away_and_back() {
     writeln!(input, "before").unwrap();
     assert_eq!(output.next().unwrap().unwrap(), "before");
 
-    broker.shutdown().await.unwrap();
+    broker.stop();
     writeln!(input, "meanwhile").unwrap();
     for lines in &mut heard {
         let away = lines.next().unwrap().unwrap();
         assert!(away.contains(&address) && away.ends_with("trying again"), "{away}");
     }
-    let broker = broker_on(folder.path(), &address).await;
+    broker.restart();
     for lines in &mut heard {
         let back = lines.next().unwrap().unwrap();
         assert!(back.ends_with("is back"), "{back}");
@@ -313,28 +317,27 @@ async fn who_waits_hears_that_the_broker_is_away_and_back() {
     assert!(writer.wait().unwrap().success());
     signal(&reader, Signal::TERM);
     assert!(reader.wait().unwrap().success());
-    broker.shutdown().await.unwrap();
+    broker.stop();
 }
 
-#[tokio::test]
-async fn produce_reports_an_outage_that_began_before_its_first_record() {
-    let folder = tempfile::tempdir().unwrap();
-    let broker = broker_on(folder.path(), "127.0.0.1:0").await;
-    let address = broker.bootstrap();
+#[test]
+fn produce_reports_an_outage_that_began_before_its_first_record() {
+    let mut broker = TestBroker::start();
+    let address = broker.bootstrap().to_owned();
     let mut writer =
-        headwater(&broker, "produce t --json-lines").stdin(Stdio::piped()).spawn().unwrap();
+        headwater_at(&address, "produce t --json-lines").stdin(Stdio::piped()).spawn().unwrap();
     let mut input = writer.stdin.take().unwrap();
     let mut heard = BufReader::new(writer.stderr.take().unwrap()).lines();
     // Empty lines are no records. A pipe holds fewer, so the command has started when they are written.
     input.write_all(&vec![b'\n'; 200_000]).unwrap();
-    broker.shutdown().await.unwrap();
+    broker.stop();
     input.write_all(b"{\"value\":\"first\"}\n").unwrap();
     let away = heard.next().unwrap().unwrap();
     assert!(away.contains(&address) && away.ends_with("trying again"), "{away}");
-    let broker = broker_on(folder.path(), &address).await;
+    broker.restart();
     let back = heard.next().unwrap().unwrap();
     assert!(back.ends_with("is back"), "{back}");
     drop(input);
     assert!(writer.wait().unwrap().success());
-    broker.shutdown().await.unwrap();
+    broker.stop();
 }

@@ -11,7 +11,7 @@ use headwater_client::{Address, AdminClient, BlockingAdminClient, ClientConfig};
 use headwater_protocol::ApiKey;
 use headwater_protocol::messages::describe_cluster::DescribeClusterResponse;
 use headwater_protocol::wire::Str;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 
 /// A broker on a free port of 127.0.0.1 that writes `piece` bytes at a time.
 async fn listen(piece: usize) -> u16 {
@@ -64,10 +64,10 @@ fn a_program_without_a_runtime_can_administer() {
 
 #[tokio::test]
 async fn a_port_where_nobody_listens_is_reported_with_its_address() {
-    let port = {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        listener.local_addr().unwrap().port()
-    };
+    // A socket that is bound and does not listen keeps other programs from the port.
+    let held = TcpSocket::new_v4().unwrap();
+    held.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let port = held.local_addr().unwrap().port();
     let bootstrap = vec![Address { host: "127.0.0.1".to_owned(), port }];
     let config = ClientConfig { bootstrap_attempts_max: 1, ..ClientConfig::new(bootstrap) };
     let admin = AdminClient::new(config);

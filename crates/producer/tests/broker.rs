@@ -7,7 +7,7 @@ mod common;
 
 use common::{Refusing, records, values};
 use headwater_broker::testing::TestBroker;
-use headwater_broker::{Broker, BrokerOptions, ServerConfig};
+use headwater_broker::{Broker, BrokerOptions};
 use headwater_client::core::admin::{CreateTopics, NewTopic};
 use headwater_client::{
     Address, AdminClient, ClientConfig, ConnectFuture, TcpTransport, Transport, parse_bootstrap,
@@ -137,17 +137,8 @@ async fn everything_works_with_apache_kafka() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_broker_that_starts_again_gets_everything_once() {
-    let folder = tempfile::tempdir().unwrap();
-    let start = async |listener: String| {
-        let server = ServerConfig::embedded()
-            .set("log.dirs", folder.path().to_str().unwrap())
-            .set("listeners", &listener)
-            .build()
-            .unwrap();
-        Broker::start(server).await.unwrap()
-    };
-    let mut broker = start("PLAINTEXT://127.0.0.1:0".to_owned()).await;
-    let bootstrap = broker.bootstrap();
+    let mut broker = TestBroker::start();
+    let bootstrap = broker.bootstrap().to_owned();
     create_topic(&bootstrap, "restarts", 1).await;
     let producer = Producer::new(config(&bootstrap)).unwrap();
     let sending = tokio::spawn(async move {
@@ -161,13 +152,12 @@ async fn a_broker_that_starts_again_gets_everything_once() {
         producer.close(PATIENCE).await.unwrap();
     });
     for _ in 0..3 {
-        broker.shutdown().await.unwrap();
-        broker = start(format!("PLAINTEXT://{bootstrap}")).await;
+        broker.restart();
     }
     sending.await.unwrap();
     let expected: Vec<_> = (0..30_000).map(|number| number.to_string()).collect();
     assert!(values(&bootstrap, "restarts", 0, 30_000).await == expected);
-    broker.shutdown().await.unwrap();
+    broker.stop();
 }
 
 /// On a clock that moves when nothing else can happen.
