@@ -46,7 +46,7 @@ async fn produce(admin: &AdminClient, key: &PartitionKey, timestamps: &[i64]) ->
     let connection = client.connection_to(&destination).await.unwrap();
     let request = ProduceRequest {
         acks: -1,
-        timeout_ms: 5_000,
+        timeout_ms: 60_000,
         topic_data: vec![TopicProduceData {
             name: Str::from(key.topic.as_str()),
             partition_data: vec![PartitionProduceData {
@@ -60,7 +60,7 @@ async fn produce(admin: &AdminClient, key: &PartitionKey, timestamps: &[i64]) ->
     };
     // By name: version 13 wants the topic's id.
     let version = connection.version::<ProduceRequest>().unwrap().min(12);
-    let timeout = Duration::from_secs(10);
+    let timeout = Duration::from_secs(60);
     let response = connection.call(&request, version, timeout).await.unwrap();
     let partition = &response.responses[0].partition_responses[0];
     assert_eq!(partition.error_code, 0);

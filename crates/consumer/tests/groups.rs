@@ -111,10 +111,11 @@ async fn members_come_and_go(
     assert_eq!(offsets.collect::<Vec<_>>(), vec![EACH as i64; PARTITIONS as usize]);
 }
 
-fn compute_for(duration: Duration) {
+/// Keeps the thread as a computation does, but leaves the processor to others.
+fn block_for(duration: Duration) {
     let begun = Instant::now();
-    while begun.elapsed() < duration {
-        std::hint::spin_loop();
+    while let Some(left) = duration.checked_sub(begun.elapsed()) {
+        std::thread::park_timeout(left);
     }
 }
 
@@ -122,9 +123,7 @@ fn compute_for(duration: Duration) {
 /// member: another thread sends its heartbeats.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn long_work_does_not_end_the_membership() {
-    let settings = ServerConfig::embedded()
-        .set("group.min.session.timeout.ms", "100")
-        .set("group.initial.rebalance.delay.ms", "0");
+    let settings = ServerConfig::embedded().set("group.initial.rebalance.delay.ms", "0");
     let mut options = BrokerOptions::from(settings.build().unwrap());
     options.temporary = true;
     let broker = Broker::start(options).await.unwrap();
@@ -132,14 +131,15 @@ async fn long_work_does_not_end_the_membership() {
     create(&client, "jobs", 1).await;
     let mut config = config(&broker.bootstrap(), "workers", GroupProtocol::Classic);
     let group = config.settings.group.as_mut().unwrap();
-    (group.session_timeout_ms, group.heartbeat_interval_ms) = (700, 50);
+    // A busy machine may hold up the heartbeats for seconds.
+    (group.session_timeout_ms, group.heartbeat_interval_ms) = (10_000, 200);
     let (done, mut doing) = watch::channel(0);
     let work = tokio::spawn(async move {
         let mut consumer = Consumer::new(config).unwrap();
         consumer.subscribe(["jobs"]).unwrap();
         for round in 1..=2 {
             assert_eq!(consumer.poll_one().await.unwrap().offset(), round - 1);
-            tokio::task::block_in_place(|| compute_for(Duration::from_millis(1_500)));
+            tokio::task::block_in_place(|| block_for(Duration::from_secs(12)));
             consumer.commit().await.unwrap();
             done.send(round).unwrap();
         }

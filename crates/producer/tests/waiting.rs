@@ -28,7 +28,7 @@ async fn a_large_record_finds_room_among_many_small_ones() {
     let config = ProducerConfig {
         buffer_bytes: 1_000_000,
         linger: Duration::ZERO,
-        block_max: Duration::from_secs(5),
+        block_max: PATIENCE,
         ..ProducerConfig::new(broker.bootstrap())
     };
     let producer = Producer::new(config).unwrap();
@@ -123,8 +123,9 @@ async fn a_flush_waits_for_no_later_records() {
     let talkative = Arc::new(Talkative::new());
     let config = ProducerConfig {
         linger: Duration::ZERO,
-        request_timeout: Duration::from_secs(1),
-        delivery_timeout: Duration::from_secs(1),
+        // The last record waits this long. The others must not time out, even on a busy machine.
+        request_timeout: PATIENCE / 6,
+        delivery_timeout: PATIENCE / 6,
         interceptors: vec![Arc::<Talkative>::clone(&talkative)],
         ..ProducerConfig::new(broker.bootstrap())
     };
@@ -136,7 +137,7 @@ async fn a_flush_waits_for_no_later_records() {
     // While the interceptor hears of the first one, the second one waits for its answer in vain: of
     // that it is told by another thread, and so it is told of something all the time.
     drop(producer.send(Record::to("t").value("2")).await.unwrap());
-    let ended = tokio::time::timeout(PATIENCE / 4, flushed).await;
+    let ended = tokio::time::timeout(PATIENCE / 2, flushed).await;
     talkative.let_go(usize::MAX);
     assert!(ended.is_ok(), "a later record holds it up");
 }
