@@ -6,7 +6,6 @@
 use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::process::{Command, Output, Stdio};
-use std::sync::mpsc;
 use tokio::net::TcpSocket;
 
 fn headwater(arguments: &[&str]) -> Command {
@@ -159,16 +158,8 @@ fn a_broken_file_of_profiles_is_shown_in_lines_and_stops_only_who_needs_it() {
 fn a_server_that_accepts_and_says_nothing_costs_the_timeout_and_no_more() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let (done, wait) = mpsc::channel::<()>();
-    let server = std::thread::spawn(move || {
-        let accepted = listener.accept().unwrap();
-        // Held open until the program has ended.
-        let _ = wait.recv();
-        drop(accepted);
-    });
+    // The system accepts the connection. A call of `accept` would hang if the program timed out first.
     let output = run(&["topic", "list", "-b", &address, "--timeout", "200ms"]);
-    drop(done);
-    server.join().unwrap();
     assert_eq!(code(&output), 3, "{}", stderr(&output));
 }
 
@@ -181,6 +172,8 @@ fn a_web_server_is_no_broker() {
         let mut request = [0; 8];
         stream.read_exact(&mut request).unwrap();
         stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").unwrap();
+        // Held open until the program has ended, because a close with unread bytes resets the connection.
+        stream
     });
     let output = run(&["topic", "list", "-b", &address]);
     server.join().unwrap();
