@@ -466,8 +466,9 @@ fn a_broker_that_cannot_keep_its_metadata_says_so_and_ends() {
     let listens = running.greeting.lines().find(|line| line.contains("listens on")).unwrap();
     let address = listens.rsplit("//").next().unwrap().trim().to_owned();
     let data = folder.path().join("headwater-data");
-    std::fs::rename(data.join("__cluster_metadata-0"), data.join("gone")).unwrap();
+    // Connect first: a snapshot of the start may still be due, and then the broker ends at once.
     let mut stream = std::net::TcpStream::connect(address).unwrap();
+    std::fs::rename(data.join("__cluster_metadata-0"), data.join("gone")).unwrap();
     for name in ["a", "b", "c"] {
         // The last of them may find nobody any more.
         let _ = stream.write_all(&create_topic(name));
