@@ -327,7 +327,7 @@ impl Disk for RealDisk {
         let locked = rustix::fs::flock(&file, exclusive)
             .and_then(|()| rustix::fs::fcntl_lock(&file, exclusive));
         match locked {
-            Ok(()) => Ok(Box::new(FileLock { _file: file })),
+            Ok(()) => Ok(Box::new(FileLock { file })),
             Err(Errno::WOULDBLOCK | Errno::ACCESS) => {
                 Err(LockError::Held { path: path.to_owned() })
             }
@@ -336,10 +336,18 @@ impl Disk for RealDisk {
     }
 }
 
-/// Closing the file gives the lock back.
+/// Holds the lock until it is dropped.
 #[derive(Debug)]
 struct FileLock {
-    _file: File,
+    file: File,
+}
+
+impl Drop for FileLock {
+    fn drop(&mut self) {
+        // Closing is not enough, because a child that another thread has just forked still has the file open. If the
+        // call fails, the lock ends when the child starts its program.
+        let _ = rustix::fs::flock(&self.file, FlockOperation::NonBlockingUnlock);
+    }
 }
 
 impl LockGuard for FileLock {}
