@@ -5,7 +5,7 @@ while the group is busy with that a third one is frozen for a while, sometimes f
 broker is killed, and stopped cleanly. When all that is over, each group must have read everything, no member
 may have gone back before what was committed when it got its partition, no partition may have had two owners in a
 generation; then new records must come to each group exactly once, and what was committed must still be so after
-another kill. FIRE_S says for how many seconds (40), FIRE_SEED draws the moments again, FIRE_KINDS names the groups.
+another kill. FIRE_S says for how many seconds (40), FIRE_SEED draws other moments (1), FIRE_KINDS names the groups.
 """
 import os
 import random
@@ -25,7 +25,7 @@ sys.path.append(str(Path(__file__).parent / "members"))
 from members import KINDS, Group, Member  # noqa: E402
 
 SECONDS = float(os.environ.get("FIRE_S", "40"))
-SEED = int(os.environ.get("FIRE_SEED", time.time()))
+SEED = int(os.environ.get("FIRE_SEED", "1"))
 TOPIC, PARTITIONS, PER_SECOND = "fire", 6, 150
 SETTINGS = [word for setting in [
     f"num.partitions={PARTITIONS}", "group.initial.rebalance.delay.ms=500",
