@@ -42,6 +42,7 @@ cargo xtask chaos --brokers 3 [OPTIONS]
                    writes too, and a group reads. Brokers are killed, frozen, restarted and cut off, a disk
                    fills up, and partitions move
   --blows A,B      only these faults of a cluster, like CutOff or Kill:Leader; docs/testing.md lists them
+  --in-sync        strikes only when all replicas are in sync, so that each outage is that of one fault
   --rounds 20      faults
   --minutes M      as many as fit into so many minutes, instead
   --seed S         draws the moments and the kinds of topics (default: from the clock)
@@ -83,6 +84,7 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     let mut blows =
         arguments.value("--blows")?.map_or(Ok(Blows::all()), |list| Blows::named(&list))?;
     let with_dump = arguments.flag("--dump");
+    let awaits_sync = arguments.flag("--in-sync");
     let binary = arguments.value("--broker")?;
     let port = arguments.value("--port")?.map_or(Ok(19860), |port| port.parse())?;
     arguments.finish()?;
@@ -106,7 +108,10 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
             blows = blows.without_sandbox()?;
         }
     }
-    play(Plan { binary, cli, brokers, port, seed, chapters, blows, sandbox, with_dump }, length)
+    play(
+        Plan { binary, cli, brokers, port, seed, chapters, blows, sandbox, with_dump, awaits_sync },
+        length,
+    )
 }
 
 /// Members of a cluster that goes on without one of them.
@@ -123,6 +128,8 @@ struct Plan {
     blows: Blows,
     sandbox: Option<Sandbox>,
     with_dump: bool,
+    /// Whether every blow waits until all replicas are in sync.
+    awaits_sync: bool,
 }
 
 /// What the gate draws the moments and the kinds of topics with, the same on every run.
@@ -144,6 +151,7 @@ pub fn bounded(binary: &Path, cli: &Path, port: u16) -> Result<()> {
         blows: Blows::all(),
         sandbox: None,
         with_dump: false,
+        awaits_sync: false,
     };
     Programs::build(Client::writers(plan.brokers))?;
     play(plan, |_| Length::Rounds(10))

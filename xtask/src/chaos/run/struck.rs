@@ -19,7 +19,7 @@ impl Run {
         let (blow, target) = self.plan.blows.next(&mut self.random);
         // Now and then a replica is still catching up. But the cluster promises to survive the loss of one replica, not
         // of two.
-        if !self.random.one_in(3) || blow == Blow::Empty {
+        if !self.random.one_in(3) || blow == Blow::Empty || self.plan.awaits_sync {
             self.await_in_sync()?;
         }
         let delay = self.delay();
