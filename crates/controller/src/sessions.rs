@@ -1,7 +1,8 @@
 //! Which brokers live, as the active controller sees it.
 //!
 //! A broker keeps its session by heartbeats. Time comes in as ticks. The sessions are kept in memory only: a
-//! new active controller gives each broker a fresh one.
+//! new active controller gives each broker a fresh one. The exception is the node that led the quorum before, because
+//! every voter knows how long that one has been silent.
 //!
 //! A killed process is noticed earlier than by its session: its system refuses connections to its port at
 //! once. Each node remembers that of the others, because the next active controller needs it if the killed
@@ -80,6 +81,8 @@ pub(crate) struct Sessions {
     brokers: BTreeMap<BrokerId, Session>,
     /// The processes of the other voters.
     nodes: BTreeMap<BrokerId, Process>,
+    /// The last other node that led the quorum. It sent Raft's heartbeats, so its silence counts.
+    last_leader: Option<BrokerId>,
     /// Ticks since this node became the active controller; 0 while it is not.
     active_ticks: u32,
 }
@@ -118,7 +121,13 @@ impl Process {
 impl Sessions {
     /// A broker without heartbeats for so many ticks is fenced.
     pub(crate) fn new(timeout_ticks: u32) -> Self {
-        Self { timeout_ticks, brokers: BTreeMap::new(), nodes: BTreeMap::new(), active_ticks: 0 }
+        let (brokers, nodes) = (BTreeMap::new(), BTreeMap::new());
+        Self { timeout_ticks, brokers, nodes, last_leader: None, active_ticks: 0 }
+    }
+
+    /// Another node leads the quorum.
+    pub(crate) fn follow(&mut self, leader: BrokerId) {
+        self.last_leader = Some(leader);
     }
 
     /// Another node has sent something.
@@ -144,6 +153,12 @@ impl Sessions {
         self.brokers.retain(|&id, session| {
             image.broker(id).is_some_and(|known| known.epoch == session.epoch)
         });
+        // This node may be the one that was away, so the last leader gets the roll call to answer.
+        let has_session_ended = |node: &Process| {
+            self.active_ticks >= ROLL_CALL_TICKS && node.silent_ticks > self.timeout_ticks
+        };
+        let silent_leader =
+            self.last_leader.filter(|id| self.nodes.get(id).is_some_and(has_session_ended));
         let mut dead = Vec::new();
         for broker in image.brokers().filter(|broker| !broker.fenced) {
             let session =
@@ -152,7 +167,8 @@ impl Sessions {
             session.silent_ticks = session.silent_ticks.saturating_add(1);
             if self.nodes.get(&broker.id).is_some_and(Process::is_gone) {
                 dead.push((broker.id, Death::Refused));
-            } else if session.silent_ticks > self.timeout_ticks {
+            } else if session.silent_ticks > self.timeout_ticks || silent_leader == Some(broker.id)
+            {
                 dead.push((broker.id, Death::Silent));
             }
         }
@@ -277,6 +293,28 @@ mod tests {
         assert_eq!(sessions.tick(None), []);
         assert_eq!(ticks(&mut sessions, TIMEOUT, &image), []);
         assert_eq!(sessions.tick(Some(&image)).len(), 1);
+    }
+
+    #[test]
+    fn the_session_of_the_last_leader_began_when_it_fell_silent() {
+        let image = image(7, &[(1, 1, false), (2, 2, false)]);
+        let elected_after = |election_ticks| {
+            let mut sessions = Sessions::new(30);
+            [1, 2].into_iter().for_each(|node| sessions.heard(BrokerId(node)));
+            sessions.follow(BrokerId(1));
+            (0..election_ticks).for_each(|_| drop(sessions.tick(None)));
+            sessions
+        };
+        let dead = [(BrokerId(1), Death::Silent)];
+        let mut sessions = elected_after(15);
+        assert_eq!(ticks(&mut sessions, 15, &image), []);
+        assert_eq!(sessions.tick(Some(&image)), dead, "followers send each other nothing");
+        let mut sessions = elected_after(100);
+        assert_eq!(ticks(&mut sessions, ROLL_CALL_TICKS - 1, &image), []);
+        assert_eq!(sessions.tick(Some(&image)), dead);
+        let mut sessions = elected_after(100);
+        sessions.heard(BrokerId(1));
+        assert_eq!(ticks(&mut sessions, 30, &image), [], "it has answered");
     }
 
     #[test]

@@ -370,6 +370,11 @@ impl<T> Driver<T> {
             let _ = self.admit_itself();
         }
         let Some(sessions) = &mut self.sessions else { return };
+        if let (_, Some(leader)) = self.core.leadership()
+            && leader != self.raft_id
+        {
+            sessions.follow(node_of(leader));
+        }
         let image = self.core.is_active().then(|| Arc::clone(self.core.committed()));
         for (broker, death) in sessions.tick(image.as_deref()) {
             let Some(known) = image.as_ref().and_then(|image| image.broker(broker)) else {
