@@ -190,12 +190,13 @@ async fn connect(
     (host, port): &(String, u16),
     ask: &Ask,
 ) -> Result<Connection, CallError> {
+    let me = ask.request.replica_state.replica_id;
     let name = match ask.connection {
-        PeerConnection::Records => "headwater-replica",
-        PeerConnection::Reports => "headwater-replica-reports",
+        PeerConnection::Records => format!("headwater-replica-{me}"),
+        PeerConnection::Reports => format!("headwater-replica-{me}-reports"),
     };
     let config = ConnectionConfig {
-        client_id: Some(Str::from_static(name)),
+        client_id: Some(Str::from(name)),
         // The node sends the next request when it has carried out the last answer.
         idle_ms_max: u64::MAX,
         response_bytes_max: ask.answer_bytes_max,
