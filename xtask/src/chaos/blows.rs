@@ -148,9 +148,9 @@ impl Blows {
         Ok(Self { deck, left: Vec::new() })
     }
 
-    /// Leaves out cuts and full disks.
+    /// Leaves out full disks.
     pub fn without_sandbox(mut self) -> Result<Self> {
-        self.deck.retain(|(blow, _)| !blow.is_cut() && *blow != Blow::Fill);
+        self.deck.retain(|(blow, _)| *blow != Blow::Fill);
         ensure!(!self.deck.is_empty(), "no blow is left");
         Ok(self)
     }
@@ -182,7 +182,7 @@ mod tests {
         assert_eq!(blows.deck, [(Blow::Kill, Target::All), (Blow::Fill, Target::Last)]);
         assert_eq!(blows.without_sandbox().unwrap().deck, [(Blow::Kill, Target::All)]);
         assert!(Blows::named("Kill,Burn").is_err());
-        assert!(Blows::named("CutOff").unwrap().without_sandbox().is_err());
+        assert!(Blows::named("Fill").unwrap().without_sandbox().is_err());
     }
 
     #[test]

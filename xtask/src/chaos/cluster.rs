@@ -1,11 +1,12 @@
 //! The brokers under load: one alone, or several that are a cluster.
 
 use super::disk::Disk;
-use super::network::{self, DATA_PORT, Network};
+use super::network::{self, CONTROLLER_PORT, Cut, DATA_PORT, Network};
+use super::proxy::{Proxy, Route};
 use super::sandbox::Sandbox;
 use super::victim::{SETTINGS, Victim};
 use crate::brokers;
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use std::fmt::Write as _;
 use std::io::{Read, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -42,24 +43,72 @@ pub struct Cluster {
     members: Vec<Victim>,
     /// Where each serves its metrics; none where the broker is alone.
     metrics: Vec<SocketAddr>,
-    /// Only in a sandbox.
-    network: Option<Network>,
+    links: Links,
     /// The last member's disk; only in a sandbox.
     disk: Option<Disk>,
 }
 
-/// Where one member listens.
+/// How the members reach each other.
+enum Links {
+    /// There is one member.
+    None,
+    /// In a sandbox.
+    Routed(Network),
+    Proxied(Proxy),
+}
+
+/// Ports of the loopback address that one member takes at most, with those of its proxy.
+const PORTS_EACH: u16 = 20;
+
+/// Where one member listens, and where others reach it.
+#[derive(Clone, Copy)]
 struct Ports {
-    clients: SocketAddr,
-    controllers: SocketAddr,
-    metrics: SocketAddr,
+    /// The port for clients. The others follow it.
+    first: SocketAddr,
+    is_proxied: bool,
 }
 
 impl Ports {
-    /// The ports behind the clients' are the controller's and the metrics'.
-    fn from(clients: SocketAddr) -> Self {
-        let behind = |step| SocketAddr::new(clients.ip(), clients.port().saturating_add(step));
-        Self { clients, controllers: behind(1), metrics: behind(2) }
+    fn behind(self, step: i32) -> SocketAddr {
+        let step = u16::try_from(step).unwrap_or(u16::MAX);
+        SocketAddr::new(self.first.ip(), self.first.port().saturating_add(step))
+    }
+
+    fn controllers(self) -> SocketAddr {
+        self.behind(1)
+    }
+
+    fn metrics(self) -> SocketAddr {
+        self.behind(2)
+    }
+
+    /// Where clients and followers connect.
+    fn advertised(self) -> SocketAddr {
+        if self.is_proxied { self.behind(3) } else { self.first }
+    }
+
+    /// Where the controller of a node connects. The proxy knows that node by the port.
+    fn controllers_for(self, node: i32) -> SocketAddr {
+        if self.is_proxied { self.behind(3 + node) } else { self.controllers() }
+    }
+
+    /// The proxy's ports in front of member `to`, of so many.
+    fn routes(self, to: i32, count: usize) -> impl Iterator<Item = Route> {
+        let data = Route {
+            from: None,
+            to,
+            listener: DATA_PORT,
+            front: self.advertised(),
+            back: self.first,
+        };
+        let control = move |from| Route {
+            from: Some(from),
+            to,
+            listener: CONTROLLER_PORT,
+            front: self.controllers_for(from),
+            back: self.controllers(),
+        };
+        (1..).take(count).filter(move |from| *from != to).map(control).chain([data])
     }
 }
 
@@ -73,7 +122,7 @@ impl Cluster {
         let port = brokers::free_port(port)?;
         let command = brokers::headwater_command(binary, port, folder, &SETTINGS);
         let victim = Victim::new(command, loopback(port), folder, folder.join("data"));
-        Ok(Self { members: vec![victim], metrics: Vec::new(), network: None, disk: None })
+        Ok(Self { members: vec![victim], metrics: Vec::new(), links: Links::None, disk: None })
     }
 
     /// So many brokers, each controller too, with the files that a cluster of Apache Kafka would have.
@@ -84,28 +133,37 @@ impl Cluster {
         folder: &Path,
         sandbox: Option<&Sandbox>,
     ) -> Result<Self> {
-        let network = sandbox.map(|sandbox| Network::build(sandbox, count)).transpose()?;
+        let links = match sandbox {
+            Some(sandbox) => Links::Routed(Network::build(sandbox, count)?),
+            None => Links::Proxied(Proxy::default()),
+        };
         let mut ports: Vec<Ports> = Vec::new();
         for id in (1..).take(count) {
-            let next = ports.last().map_or(port, |last| last.clients.port().saturating_add(10));
-            ports.push(Ports::from(match network {
-                Some(_) => SocketAddr::from((network::address(id), DATA_PORT)),
-                None => loopback(brokers::free_port(next)?),
-            }));
+            let next =
+                ports.last().map_or(port, |last| last.first.port().saturating_add(PORTS_EACH));
+            ports.push(match &links {
+                Links::Proxied(proxy) => {
+                    let own =
+                        Ports { first: loopback(brokers::free_port(next)?), is_proxied: true };
+                    own.routes(id, count).try_for_each(|route| proxy.open(route))?;
+                    own
+                }
+                _ => Ports { first: (network::address(id), DATA_PORT).into(), is_proxied: false },
+            });
         }
-        let mut cluster = Self { members: Vec::new(), metrics: Vec::new(), network, disk: None };
+        let mut cluster = Self { members: Vec::new(), metrics: Vec::new(), links, disk: None };
         for (own, id) in ports.iter().zip(1..) {
             let home = folder.join(format!("broker-{id}"));
             let (disk, config) = (home.join("disk"), home.join("server.properties"));
             std::fs::create_dir_all(&disk)?;
             std::fs::write(&config, properties(id, own, &ports, &disk))?;
-            let mut command = match &cluster.network {
-                Some(network) => network.command(id, binary),
-                None => Command::new(binary),
+            let mut command = match &cluster.links {
+                Links::Routed(network) => network.command(id, binary),
+                _ => Command::new(binary),
             };
             brokers::remove_variables(command.arg("--config").arg(config));
-            cluster.members.push(Victim::new(command, own.clients, &home, disk.join("data")));
-            cluster.metrics.push(own.metrics);
+            cluster.members.push(Victim::new(command, own.advertised(), &home, disk.join("data")));
+            cluster.metrics.push(own.metrics());
             if cluster.len() == count {
                 cluster.disk = sandbox.map(|sandbox| Disk::mount(sandbox, &disk)).transpose()?;
             }
@@ -113,8 +171,22 @@ impl Cluster {
         Ok(cluster)
     }
 
-    pub fn network(&self) -> Result<&Network> {
-        self.network.as_ref().context("links can be cut only in a sandbox")
+    pub fn cut(&self, cuts: &[Cut]) -> Result<()> {
+        match &self.links {
+            Links::Routed(network) => network.cut(cuts)?,
+            Links::Proxied(proxy) => proxy.cut(cuts),
+            Links::None => bail!("a single broker has no links"),
+        }
+        Ok(())
+    }
+
+    pub fn heal(&self, cuts: &[Cut]) -> Result<()> {
+        match &self.links {
+            Links::Routed(network) => network.heal(cuts)?,
+            Links::Proxied(proxy) => proxy.heal(cuts),
+            Links::None => {}
+        }
+        Ok(())
     }
 
     /// The last member's disk.
@@ -232,9 +304,11 @@ impl Cluster {
 
 /// The file of one member.
 fn properties(id: i32, own: &Ports, all: &[Ports], home: &Path) -> String {
-    let voters: Vec<String> =
-        all.iter().zip(1..).map(|(ports, id)| format!("{id}@{}", ports.controllers)).collect();
-    let (clients, controllers) = (own.clients, own.controllers);
+    let (clients, controllers) = (own.first, own.controllers());
+    let voter = |(ports, voter): (&Ports, i32)| {
+        format!("{voter}@{}", if voter == id { controllers } else { ports.controllers_for(id) })
+    };
+    let voters: Vec<String> = all.iter().zip(1..).map(voter).collect();
     let mut text = format!(
         "process.roles=broker,controller\n\
          node.id={id}\n\
@@ -248,9 +322,12 @@ fn properties(id: i32, own: &Ports, all: &[Ports], home: &Path) -> String {
         voters.join(","),
         home.join("data").display(),
         home.join("metadata").display(),
-        own.metrics,
+        own.metrics(),
         SESSION.as_millis(),
     );
+    if own.is_proxied {
+        let _ = writeln!(text, "advertised.listeners=PLAINTEXT://{}", own.advertised());
+    }
     for (name, value) in SETTINGS.into_iter().chain(CLUSTER_SETTINGS) {
         let _ = writeln!(text, "{name}={value}");
     }
@@ -273,7 +350,7 @@ mod tests {
 
     #[test]
     fn each_member_names_all_voters_and_its_own_ports() {
-        let ports = |clients| Ports::from(loopback(clients));
+        let ports = |first| Ports { first: loopback(first), is_proxied: false };
         let all = [ports(100), ports(110), ports(120)];
         let text = properties(2, &all[1], &all, Path::new("/home"));
         for line in [
@@ -287,5 +364,18 @@ mod tests {
         ] {
             assert!(text.lines().any(|one| one == line), "{line} is not in\n{text}");
         }
+    }
+
+    #[test]
+    fn behind_a_proxy_each_controller_has_its_own_way_to_the_others() {
+        let all = [100, 120, 140].map(|first| Ports { first: loopback(first), is_proxied: true });
+        let text = properties(2, &all[1], &all, Path::new("/home"));
+        assert!(
+            text.contains("voters=1@127.0.0.1:105,2@127.0.0.1:121,3@127.0.0.1:145\n"),
+            "{text}"
+        );
+        assert!(text.contains("advertised.listeners=PLAINTEXT://127.0.0.1:123\n"), "{text}");
+        let fronts = all[0].routes(1, 3).map(|route| (route.from, route.front.port()));
+        assert_eq!(fronts.collect::<Vec<_>>(), [(Some(2), 105), (Some(3), 106), (None, 103)]);
     }
 }

@@ -14,6 +14,7 @@ mod dump;
 mod group;
 mod network;
 mod outage;
+mod proxy;
 mod random;
 mod replicas;
 mod run;
@@ -23,7 +24,7 @@ mod victim;
 
 use crate::arguments::Arguments;
 use crate::{brokers, commands, verify};
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use blows::Blows;
 use chapters::{Chapter, Choice};
 use clients::{Client, Programs};
@@ -43,6 +44,7 @@ cargo xtask chaos --brokers 3 [OPTIONS]
                    fills up, and partitions move
   --blows A,B      only these faults of a cluster, like CutOff or Kill:Leader; docs/testing.md lists them
   --in-sync        strikes only when all replicas are in sync, so that each outage is that of one fault
+  --proxy          cuts links in a proxy, even if the machine allows namespaces
   --rounds 20      faults
   --minutes M      as many as fit into so many minutes, instead
   --seed S         draws the moments and the kinds of topics (default: from the clock)
@@ -84,6 +86,7 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     let mut blows =
         arguments.value("--blows")?.map_or(Ok(Blows::all()), |list| Blows::named(&list))?;
     let with_dump = arguments.flag("--dump");
+    let wants_proxy = arguments.flag("--proxy");
     let awaits_sync = arguments.flag("--in-sync");
     let binary = arguments.value("--broker")?;
     let port = arguments.value("--port")?.map_or(Ok(19860), |port| port.parse())?;
@@ -104,7 +107,8 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     if sandbox.is_none() {
         Programs::build(Client::writers(brokers))?;
         if brokers > 1 {
-            println!("SKIPPED: cut links and full disks need namespaces: {:#}", Sandbox::enter());
+            let reason = if wants_proxy { anyhow!("--proxy") } else { Sandbox::enter() };
+            println!("SKIPPED: full disks need namespaces, and a proxy cuts the links: {reason:#}");
             blows = blows.without_sandbox()?;
         }
     }

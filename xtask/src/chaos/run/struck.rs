@@ -134,9 +134,9 @@ impl Run {
             }
             _ if blow.is_cut() => {
                 let cuts = blow.cuts(id, &self.cluster.ids(), &mut self.random);
-                self.cluster.network()?.cut(&cuts)?;
+                self.cluster.cut(&cuts)?;
                 self.endure(blow)?;
-                self.cluster.network()?.heal(&cuts)?;
+                self.cluster.heal(&cuts)?;
             }
             _ => bail!("{blow:?} does not strike one broker"),
         }
