@@ -5,7 +5,7 @@ use crate::authorizer::{Operation, Resource, authorized_operations};
 use crate::auto_create;
 use crate::call::{Answer, Call};
 use crate::topic_name::{is_internal, is_valid_topic_name};
-use headwater_metadata::image::{PartitionImage, TopicImage};
+use headwater_metadata::image::{BrokerImage, Endpoint, PartitionImage, TopicImage};
 use headwater_protocol::messages::metadata::{
     MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseBroker,
     MetadataResponsePartition, MetadataResponseTopic,
@@ -13,6 +13,7 @@ use headwater_protocol::messages::metadata::{
 use headwater_protocol::wire::Str;
 use headwater_types::{BrokerId, ErrorCode, PartitionIndex};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// First version in which `null` stands for all topics and an empty list for none.
 const NULL_IS_ALL_FROM: i16 = 1;
@@ -70,34 +71,38 @@ pub(super) fn handle(call: &mut Call<'_>, request: MetadataRequest) -> Answer<Me
 
 /// The part of the response that names the brokers, as seen through the listener asked.
 fn brokers_only(call: &Call<'_>) -> MetadataResponse {
-    let brokers: Vec<_> = call
-        .view
-        .image
-        .brokers()
-        .filter(|broker| broker.is_active())
-        .filter_map(|broker| {
-            let endpoint = broker.endpoint(&call.context.listener)?;
-            Some(MetadataResponseBroker {
-                node_id: broker.id.0,
-                host: Str::from(&*endpoint.host),
-                port: i32::from(endpoint.port),
-                rack: broker.rack.as_deref().map(Str::from),
-                ..MetadataResponseBroker::default()
-            })
-        })
-        .collect();
+    let brokers =
+        listed_brokers(call).into_iter().map(|(broker, endpoint)| MetadataResponseBroker {
+            node_id: broker.id.0,
+            host: Str::from(&*endpoint.host),
+            port: i32::from(endpoint.port),
+            rack: broker.rack.as_deref().map(Str::from),
+            ..MetadataResponseBroker::default()
+        });
+    let brokers = brokers.collect();
     MetadataResponse { controller_id: controller_of(call), brokers, ..MetadataResponse::default() }
+}
+
+/// The brokers that a client is told of: the active ones. If there is none, this broker names itself, because librdkafka
+/// forgets every broker that an answer lacks, also its bootstrap servers.
+fn listed_brokers<'a>(call: &'a Call<'_>) -> Vec<(&'a Arc<BrokerImage>, &'a Endpoint)> {
+    let image = &call.view.image;
+    let reached =
+        |broker: &'a Arc<BrokerImage>| Some((broker, broker.endpoint(&call.context.listener)?));
+    let active = image.brokers().filter(|broker| broker.is_active());
+    let mut listed: Vec<_> = active.filter_map(reached).collect();
+    if listed.is_empty() {
+        listed.extend(image.broker(call.node.me()).and_then(reached));
+    }
+    listed
 }
 
 /// The broker that clients take for the controller. Any will do, because each forwards to the active controller. It
 /// must be one of the brokers in the same answer: librdkafka waits for it and does not ask again.
 pub(super) fn controller_of(call: &Call<'_>) -> i32 {
-    let image = &call.view.image;
-    let active = image.brokers().filter(|broker| broker.is_active());
-    let reached = active.filter(|broker| broker.endpoint(&call.context.listener).is_some());
-    let ids: Vec<_> = reached.map(|broker| broker.id).collect();
-    let own = ids.iter().find(|id| **id == call.node.me());
-    own.or(ids.first()).map_or(-1, |id| id.0)
+    let listed = listed_brokers(call);
+    let own = listed.iter().find(|(broker, _)| broker.id == call.node.me());
+    own.or(listed.first()).map_or(-1, |(broker, _)| broker.id.0)
 }
 
 fn ids_are_misplaced(api_version: i16, topics: &[MetadataRequestTopic]) -> bool {

@@ -142,7 +142,7 @@ fn metadata_names_a_controller_that_it_lists() {
     broker.command(Command::FenceBroker(ME));
     assert_eq!(told(&mut broker), (2, vec![2]));
     broker.command(Command::FenceBroker(BrokerId(2)));
-    assert_eq!(told(&mut broker), (-1, vec![]));
+    assert_eq!(told(&mut broker), (ME.0, vec![ME.0]), "librdkafka would never connect again");
 }
 
 #[test]
