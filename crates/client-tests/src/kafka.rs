@@ -65,8 +65,9 @@ impl Kafka {
             .arg("--dir")
             .arg(kafka.folder.path())
             .arg("group.coordinator.rebalance.protocols=classic,consumer")
-            // A dead node's partitions soon have another leader.
-            .args(["broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=500"])
+            // A busy machine must not leave acknowledged records on one node alone.
+            .arg(format!("min.insync.replicas={}", nodes.min(2)))
+            .args(["broker.session.timeout.ms=6000", "broker.heartbeat.interval.ms=500"])
             .env("HEAP", "512m")
             .stdin(Stdio::null())
             .stdout(Stdio::null())
@@ -133,5 +134,7 @@ impl Drop for Kafka {
             let _ = child.wait();
         }
         let _ = Command::new(&self.tool).args(["stop", "--kill"]).arg(self.folder.path()).status();
+        // Kafka's logs may explain a failed test.
+        self.folder.disable_cleanup(std::thread::panicking());
     }
 }
