@@ -289,7 +289,7 @@ fn the_cuts_of_one_answer_share_their_syncs_and_survive_a_power_cut() {
     let before = broker.disk.syncs();
     let diverging_epoch = EpochEndOffset { epoch: 0, end_offset: 1, ..EpochEndOffset::default() };
     answer_all(&mut broker, PartitionData { diverging_epoch, ..quiet() });
-    assert_eq!(broker.disk.syncs() - before, 4);
+    assert_eq!(broker.disk.syncs() - before, 5);
     broker.restart(broker.disk.crash(|_| headwater_log::Fate::Lost));
     let view = broker.node.view();
     let ends = view.partitions.values().map(|one| one.status().ends.map(|ends| ends.log_end));
