@@ -17,7 +17,7 @@ use tokio::task::JoinHandle;
 /// Partitions of the topic.
 pub const PARTITIONS: i32 = 3;
 /// Records between two pauses of the producer.
-const BURST: i64 = 50;
+const BURST: i64 = 5;
 const PAUSE: Duration = Duration::from_millis(2);
 
 /// Writes records to a new topic for as long as `disturb` runs, and reads them in a group of each
