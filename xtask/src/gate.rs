@@ -143,6 +143,7 @@ fn own_steps() -> Result<Vec<Step>> {
         command.args(options);
         steps.push(cores(name, &["optimised build"], command));
     }
+    steps.push(cores("simulate ledger", &["optimised build"], chore(&["simulate", "--ledger"])?));
     Ok(steps)
 }
 

@@ -1,19 +1,10 @@
 //! What a seed promises: the same run each time, and a sound broker that breaks no rule. Whole
-//! ranges of seeds are run by `cargo xtask simulate`; here are a few short ones, and those that once
-//! found a bug.
+//! ranges of seeds are run by `cargo xtask simulate`, and so are those that once found a bug. Here
+//! are a few short ones.
 
 #![allow(clippy::expect_used, reason = "helpers of tests")]
 
 use headwater_simulation::{Outcome, Plan, Simulation, Trace};
-
-/// Seeds that found a bug, each with what it was. They are run whole, as they were then; when a
-/// change of plans or loads has made another run of one, it stays: it costs a second.
-const FOUND_A_BUG: &[(u64, &str)] = &[
-    (66, "an index that leads into a batch was believed once its segment was closed"),
-    (2, "the first batch for a topic that was idle was taken for a repeat, and lost"),
-    (8, "a consumer that was closed in a rebalance committed when others had its partitions"),
-    (5289, "on a full disk a small batch overtook a larger one of the same producer"),
-];
 
 /// A run of a seed that has its faults within the first half minute, and then comes to rest.
 fn short(seed: u64) -> Plan {
@@ -88,16 +79,4 @@ fn a_cluster_does_the_same_each_time() {
     let (first, second) = (run(short_cluster(3)), run(short_cluster(3)));
     assert_eq!(first.violations, []);
     assert_eq!((first.hash, first.events), (second.hash, second.events));
-}
-
-#[test]
-fn seeds_that_found_a_bug_find_none() {
-    std::thread::scope(|scope| {
-        for (seed, what) in FOUND_A_BUG {
-            scope.spawn(move || {
-                let outcome = run(Plan::draw_with_machines(*seed, 1).expect("a plan"));
-                assert_eq!(outcome.violations, [], "seed {seed}: {what}");
-            });
-        }
-    });
 }

@@ -6,6 +6,7 @@
 
 mod builds;
 mod jobs;
+mod ledger;
 mod museum;
 mod sums;
 
@@ -34,6 +35,7 @@ cargo xtask simulate [OPTIONS]
   --trace         print every event (of a single seed)
   --machine N     with --trace: leave out the events of other machines (the first is 0)
   --builds        a few seeds also in the debug build: the hashes must be those of the optimised build
+  --ledger        only the seeds that once found a bug, as docs/simulation.md lists them
   --mutants [NAME...]  plants one bug after the other in a copy of the broker, and demands that each
                   is noticed; with names, only those whose own contains one of them
   --mutant-seconds 600  how long a bug is looked for at most
@@ -76,6 +78,10 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
             names.push(name);
         }
         return museum::run(&names, jobs, Duration::from_secs(time));
+    }
+    if arguments.flag("--ledger") {
+        arguments.finish()?;
+        return ledger::run(&build()?);
     }
     let seeds = number(arguments, "--seeds")?.unwrap_or(100);
     let (from, minutes) = (number(arguments, "--from")?, number(arguments, "--minutes")?);

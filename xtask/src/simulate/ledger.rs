@@ -1,0 +1,51 @@
+//! `cargo xtask simulate --ledger`: runs every seed that once found a bug. The table in `docs/simulation.md` lists them.
+
+use super::jobs::Job;
+use crate::commands;
+use anyhow::{Context, Result, ensure};
+use std::path::Path;
+
+const HEADING: &str = "## Bugs that it has found";
+
+/// Runs the seeds one after the other.
+///
+/// # Errors
+///
+/// A seed fails, or the table cannot be read.
+pub fn run(program: &Path) -> Result<()> {
+    for (machines, from) in seeds()? {
+        let words = vec!["--machines".to_owned(), machines.to_string()];
+        commands::run(&mut Job { from, seeds: 1, minutes: None, words }.command(program))?;
+    }
+    Ok(())
+}
+
+/// Each seed behind its number of machines.
+fn seeds() -> Result<Vec<(u64, u64)>> {
+    let page = std::fs::read_to_string(commands::root()?.join("docs/simulation.md"))?;
+    let (_, section) = page.split_once(HEADING).context("docs/simulation.md has no ledger")?;
+    let lines = section.lines().take_while(|line| !line.starts_with('#'));
+    let mut all = Vec::new();
+    for row in lines.filter(|line| line.starts_with('|')).skip(2) {
+        let mut cells = row.split('|').skip(1).map(str::trim);
+        let wrong = || format!("the ledger's row is not `| machines | seeds | ...`: {row}");
+        let (machines, seeds) = cells.next().zip(cells.next()).with_context(wrong)?;
+        for seed in seeds.split(", ") {
+            all.push((machines.parse().with_context(wrong)?, seed.parse().with_context(wrong)?));
+        }
+    }
+    ensure!(!all.is_empty(), "the ledger of docs/simulation.md is empty");
+    Ok(all)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_ledger_can_be_read() {
+        let seeds = super::seeds().unwrap();
+        assert!(
+            [(1, 66), (1, 5289), (3, 10235)].iter().all(|one| seeds.contains(one)),
+            "{seeds:?}"
+        );
+    }
+}
