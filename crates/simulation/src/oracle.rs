@@ -134,6 +134,8 @@ pub struct Oracle {
     flipped: BTreeSet<Key>,
     /// The end of the metadata that each machine has applied.
     applied: BTreeMap<MachineId, EndOffset>,
+    /// When each machine applied metadata that was newer than all that it had before, in order.
+    learned: BTreeMap<MachineId, Vec<(Micros, Arc<Image>)>>,
     history: History,
     topics: BTreeMap<String, Topic>,
     gone: BTreeSet<TopicId>,

@@ -16,7 +16,7 @@ use crate::network::{MachineId, Speed};
 use crate::oracle::TopicKind;
 use crate::random::Random;
 use headwater_history::Process;
-use headwater_metadata::config::{ServerConfig, ServerConfigError};
+use headwater_metadata::config::{BrokerConfig, Layers, ServerConfig, ServerConfigError};
 use std::sync::Arc;
 
 /// When faults begin: topics and producers have come about by then.
@@ -222,6 +222,13 @@ impl Plan {
                 .filter_map(|fault| fault.within(hazard))
                 .collect(),
         })
+    }
+
+    /// How many replicas the settings want for the offsets topic.
+    pub(crate) fn offsets_replicas(&self) -> usize {
+        let Some(first) = self.machines.first() else { return 0 };
+        let settings = BrokerConfig::resolve(Layers::at_start(&first.config.server));
+        usize::try_from(settings.offsets_topic_replication_factor).unwrap_or(0)
     }
 
     /// The same run, over after a part of its time, with the faults until then.

@@ -12,7 +12,7 @@ use crate::client::{
 };
 use crate::faults::{Fault, REPLACE_TIME};
 use crate::invariants::Sight;
-use crate::machine::{Alarm, End, Ended, Machine, Output, Reaction};
+use crate::machine::{Alarm, End, Ended, Machine, Observed, Output, Reaction};
 use crate::network::{
     Arrival, ClientId, Ends, MachineId, Network, Party, Piece, PipeId, Port, Side,
 };
@@ -129,6 +129,8 @@ pub struct Simulation {
     impaired: Option<MachineId>,
     /// The machines that stay away while the others are healed.
     away: Vec<MachineId>,
+    /// How many replicas the offsets topic is to have.
+    offsets_replicas: usize,
 }
 
 impl Simulation {
@@ -209,6 +211,7 @@ impl Simulation {
             sweeps: 0,
             impaired: None,
             away: Vec::new(),
+            offsets_replicas: plan.offsets_replicas(),
             agenda,
             plan,
         }
@@ -483,6 +486,12 @@ impl Simulation {
         }
         for message in &reaction.raft_messages {
             self.oracle.see(&Sight::Raft(message));
+        }
+        for observed in &reaction.observed {
+            match observed {
+                Observed::Wish(wish) => self.oracle.see(&Sight::Wished(wish)),
+                Observed::Fetch(fetch) => self.oracle.fetched(*fetch),
+            }
         }
         for (rule, what) in reaction.broken {
             self.oracle.violated(rule, what);

@@ -1,6 +1,7 @@
 //! Who leads a partition.
 
 use super::{Invariant, Sight};
+use crate::machine::{AnsweredFetch, LedLog};
 use headwater_types::{BrokerId, LeaderEpoch, TopicPartition};
 use std::collections::BTreeMap;
 
@@ -25,9 +26,51 @@ impl Invariant for OneLeader {
     }
 }
 
+/// A leader's log holds the leader's epoch before the first record of it (KAFKA-15608). Otherwise the leader cannot tell
+/// a follower where the epoch before has ended.
+#[derive(Debug)]
+pub struct OwnEpoch;
+
+impl Invariant for OwnEpoch {
+    fn rule(&self) -> &'static str {
+        "a leader's log holds its own epoch"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::Leading { partition, broker, log } = *sight else { return None };
+        let LedLog { epoch, latest_epoch, .. } = log;
+        (latest_epoch != Some(epoch)).then(|| {
+            format!("{partition}: broker {broker} leads in epoch {epoch}, and its log has {latest_epoch:?}")
+        })
+    }
+}
+
+/// A leader answers a follower only if both are in the same epoch at some time between the fetch and its answer (KIP-320).
+#[derive(Debug)]
+pub struct FencedFetches;
+
+impl Invariant for FencedFetches {
+    fn rule(&self) -> &'static str {
+        "a leader refuses a fetch of another epoch"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::Fetched { fetch, earliest, latest } = *sight else { return None };
+        let AnsweredFetch { partition: TopicPartition { topic, partition }, leader, epoch, .. } =
+            fetch;
+        (!(earliest..=latest).contains(&epoch)).then(|| {
+            format!(
+                "{topic}-{partition}: broker {leader} has answered for epoch {epoch} in epochs {earliest} to {latest}"
+            )
+        })
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::invariants::Known;
+    use headwater_metadata::image::PartitionImage;
     use headwater_types::{PartitionIndex, Uuid};
 
     #[test]
@@ -40,5 +83,28 @@ mod tests {
         };
         assert_eq!((see(1, 1), see(2, 3), see(1, 1)), (None, None, None));
         assert!(see(2, 1).is_some());
+    }
+
+    #[test]
+    fn a_log_without_the_leaders_epoch_is_reported() {
+        let state = PartitionImage::default();
+        let broken = [None, Some(4), Some(5)].map(|latest| {
+            let latest_epoch = latest.map(LeaderEpoch);
+            let log = LedLog { epoch: LeaderEpoch(5), latest_epoch, ..LedLog::default() };
+            let (partition, broker) = (Known::example(&state), BrokerId(1));
+            OwnEpoch.see(&Sight::Leading { partition, broker, log }).is_some()
+        });
+        assert_eq!(broken, [true, true, false]);
+    }
+
+    #[test]
+    fn a_leader_answers_only_for_the_epochs_that_it_was_in() {
+        let partition = TopicPartition { topic: Uuid::ZERO, partition: PartitionIndex(1) };
+        let broken = [3, 4, 5, 6].map(LeaderEpoch).map(|epoch| {
+            let fetch = AnsweredFetch { partition, leader: BrokerId(1), epoch, asked_at: 0 };
+            let (earliest, latest) = (LeaderEpoch(4), LeaderEpoch(5));
+            FencedFetches.see(&Sight::Fetched { fetch, earliest, latest }).is_some()
+        });
+        assert_eq!(broken, [true, false, false, true]);
     }
 }

@@ -7,15 +7,19 @@ mod chain;
 mod deleted;
 mod ends;
 mod groups;
+mod internal;
+mod joins;
 mod leaders;
 mod metadata;
 mod producer_ids;
 mod raft;
 mod replicas;
 mod topic_ids;
+mod unsynced;
 
 pub use replicas::Stored;
 
+use crate::machine::{AnsweredFetch, LedLog};
 use crate::network::MachineId;
 use candidates::CompleteCandidates;
 use chain::LogChains;
@@ -24,16 +28,20 @@ use ends::HighWatermarks;
 use groups::OneOwner;
 use headwater_controller::messages::RaftMessage;
 use headwater_history::{Key, Process};
+use headwater_metadata::command::PartitionAlteration;
 use headwater_metadata::image::{Image, PartitionImage};
 use headwater_types::{BrokerId, EndOffset, LeaderEpoch, TopicId, TopicPartition};
-use leaders::OneLeader;
+use internal::OffsetsReplicated;
+use joins::CurrentJoins;
+use leaders::{FencedFetches, OneLeader, OwnEpoch};
 use metadata::{RisingEpochs, SameMetadata, SoundSets};
 use producer_ids::ProducerIds;
-use raft::{OneController, OneVote, SameEntries};
+use raft::{NewIdentity, OneChange, OneController, OneVote, SameEntries};
 use replicas::{CommittedIsHeld, EpochsInOrder, SameRecords, SameTables};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use topic_ids::TopicIds;
+use unsynced::UnsyncedIsListed;
 
 /// Something that a rule may speak of.
 #[derive(Clone, Copy, Debug)]
@@ -120,6 +128,48 @@ pub enum Sight<'a> {
         /// How far the broker knows it to be committed.
         high_watermark: EndOffset,
     },
+    /// The open log of a broker that leads by its own metadata.
+    Leading {
+        /// Of which partition.
+        partition: Known<'a>,
+        /// On which broker.
+        broker: BrokerId,
+        /// The log.
+        log: LedLog,
+    },
+    /// Such a log has committed records that are not synced, and its topic has `durability=fsync` by now.
+    Unsynced {
+        /// Of which partition.
+        partition: Known<'a>,
+        /// On which broker.
+        broker: BrokerId,
+        /// The log.
+        log: LedLog,
+        /// Whether the broker's disk lists the topic as unsynced.
+        is_listed: bool,
+    },
+    /// A leader has answered a follower without an error.
+    Fetched {
+        /// The fetch.
+        fetch: AnsweredFetch,
+        /// The leader epoch in the leader's metadata when the follower asked.
+        earliest: LeaderEpoch,
+        /// The same when the answer arrived.
+        latest: LeaderEpoch,
+    },
+    /// A leader asks the controller for an in-sync set.
+    Wished(&'a PartitionAlteration),
+    /// A partition of the offsets topic in metadata that is newer than all that was seen before.
+    Offsets {
+        /// The partition.
+        partition: Known<'a>,
+        /// How many replicas the settings ask for.
+        wanted: usize,
+        /// How many brokers are active.
+        active: usize,
+    },
+    /// A node has lost its disk with the metadata folder.
+    DiskLost(BrokerId),
     /// All replicas of a partition were read from their disks.
     Stored(&'a Stored<'a>),
     /// A controller has sent a message.
@@ -146,6 +196,12 @@ impl Sight<'_> {
             | Self::Applied { .. }
             | Self::Decided { .. }
             | Self::Running { .. }
+            | Self::Leading { .. }
+            | Self::Unsynced { .. }
+            | Self::Fetched { .. }
+            | Self::Wished(_)
+            | Self::Offsets { .. }
+            | Self::DiskLost(_)
             | Self::Stored(_)
             | Self::Raft(_)
             | Self::TopicCreated { .. } => None,
@@ -235,6 +291,11 @@ impl Default for Invariants {
                 Box::<ProducerIds>::default(),
                 Box::<OneOwner>::default(),
                 Box::<OneLeader>::default(),
+                Box::new(OwnEpoch),
+                Box::new(FencedFetches),
+                Box::<CurrentJoins>::default(),
+                Box::new(UnsyncedIsListed),
+                Box::<OffsetsReplicated>::default(),
                 Box::<SameMetadata>::default(),
                 Box::<RisingEpochs>::default(),
                 Box::new(SoundSets),
@@ -246,6 +307,8 @@ impl Default for Invariants {
                 Box::<OneVote>::default(),
                 Box::<OneController>::default(),
                 Box::<SameEntries>::default(),
+                Box::<OneChange>::default(),
+                Box::<NewIdentity>::default(),
             ],
             damaged: BTreeSet::new(),
         }

@@ -2,12 +2,16 @@
 
 use super::{Invariant, Sight};
 use bytes::Bytes;
-use std::collections::BTreeMap;
+use headwater_controller::VoterStatus;
+use headwater_types::EndOffset;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Kinds of messages, as the crate `raft` numbers them.
 const APPEND: u32 = 3;
 const REQUEST_VOTE: u32 = 5;
 const VOTE: u32 = 6;
+/// The kind of an entry that changes the members.
+const MEMBERS: u32 = 1;
 
 /// A voter gives one vote in a term. A candidate has voted for itself.
 #[derive(Debug, Default)]
@@ -75,6 +79,61 @@ impl Invariant for SameEntries {
     }
 }
 
+/// A leader changes the members only when its first entry and its last change are committed. Otherwise two changes may
+/// be under way, and their majorities need not overlap.
+#[derive(Debug, Default)]
+pub struct OneChange {
+    /// Term and index of each leader's first entry, and of its changes.
+    marks: BTreeSet<(u64, u64)>,
+}
+
+impl Invariant for OneChange {
+    fn rule(&self) -> &'static str {
+        "the voters change one at a time, after the leader's first entry"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::Raft(message) = *sight else { return None };
+        let (term, committed) = (message.term, message.commit);
+        message.entries.iter().filter(|entry| entry.term == term).find_map(|entry| {
+            let (index, is_change) = (entry.index, entry.kind == MEMBERS);
+            let before = self.marks.range((term, 0)..(term, index)).next_back().copied();
+            if is_change || before.is_none() {
+                self.marks.insert((term, index));
+            }
+            let (_, open) = before.filter(|(_, mark)| is_change && committed < *mark)?;
+            Some(format!("entry {index} of term {term} is a change, and {open} is not committed"))
+        })
+    }
+}
+
+/// A node that has lost its disk has forgotten its votes and its entries. So it never sends as the member that it was.
+#[derive(Debug, Default)]
+pub struct NewIdentity {
+    /// The Raft ids that have sent, and whether their disks are lost.
+    is_lost: BTreeMap<u64, bool>,
+}
+
+impl Invariant for NewIdentity {
+    fn rule(&self) -> &'static str {
+        "a voter with an empty disk is a new voter"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        match *sight {
+            Sight::DiskLost(node) => {
+                for (&raft_id, is_lost) in &mut self.is_lost {
+                    *is_lost |= VoterStatus { raft_id, log_end: EndOffset(0) }.node() == node;
+                }
+                None
+            }
+            Sight::Raft(message) => (*self.is_lost.entry(message.from).or_default())
+                .then(|| format!("{} sends again in term {}", message.from, message.term)),
+            _ => None,
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -108,5 +167,28 @@ mod tests {
             RaftMessage { entries: vec![entry], ..message(APPEND, 1, term) }
         });
         assert_eq!(broken(SameEntries::default(), sent), [false, false, true]);
+    }
+
+    #[test]
+    fn a_change_waits_for_the_first_entry_and_for_the_change_before() {
+        let entries = [(7, 0, 6), (8, MEMBERS, 6), (8, MEMBERS, 7), (9, 0, 7), (10, MEMBERS, 7)];
+        let sent = entries.map(|(index, kind, commit)| {
+            let entry = RaftEntry { index, term: 4, kind, ..RaftEntry::default() };
+            RaftMessage { entries: vec![entry], commit, ..message(APPEND, 1, 4) }
+        });
+        assert_eq!(broken(OneChange::default(), sent), [false, true, false, false, true]);
+    }
+
+    #[test]
+    fn only_the_identity_of_the_lost_disk_must_be_silent() {
+        let node = headwater_types::BrokerId(1);
+        let old = headwater_controller::core::raft_id_of(node);
+        let mut rule = NewIdentity::default();
+        for from in [old, old + 1] {
+            assert_eq!(rule.see(&Sight::Raft(&message(VOTE, from, 4))), None);
+        }
+        rule.see(&Sight::DiskLost(node));
+        let sent = [old, old + 1, (7 << 32) | old].map(|from| message(VOTE, from, 5));
+        assert_eq!(broken(rule, sent), [true, false, false]);
     }
 }

@@ -5,6 +5,7 @@ mod connection;
 mod controller;
 mod links;
 mod member;
+mod observed;
 mod parcels;
 mod peers;
 mod power;
@@ -13,6 +14,7 @@ mod replicas;
 mod sweep;
 
 pub use clock::Clock;
+pub use observed::{AnsweredFetch, LedLog, Observed};
 pub use process::{Line, Output, Process};
 pub use replicas::Replica;
 
@@ -187,6 +189,8 @@ pub struct Reaction {
     pub broken: Vec<(&'static str, String)>,
     /// Copies of the messages that the controller has sent.
     pub raft_messages: Vec<RaftMessage>,
+    /// What else the invariants are to see.
+    pub observed: Vec<Observed>,
 }
 
 /// One machine.
@@ -277,12 +281,14 @@ impl Machine {
     }
 
     /// Replaces the disk by an empty one, while no broker runs. If `keeps_metadata` and there is a second log folder,
-    /// only that folder is emptied.
+    /// only that folder is emptied. Returns whether the metadata is lost.
     ///
     /// # Errors
     /// The folder cannot be removed.
-    pub fn empty(&mut self, keeps_metadata: bool) -> Result<(), DiskError> {
-        let disk = match self.config.server.log_dirs.get(1).filter(|_| keeps_metadata) {
+    pub fn empty(&mut self, keeps_metadata: bool) -> Result<bool, DiskError> {
+        let only = self.config.server.log_dirs.get(1).filter(|_| keeps_metadata);
+        let loses_metadata = only.is_none();
+        let disk = match only {
             Some(folder) => {
                 self.disk.run(&DiskTask::RemoveFolder(folder.clone()))?;
                 self.disk.crash(|_| Fate::Kept)
@@ -290,7 +296,7 @@ impl Machine {
             None => MemoryDisk::new(),
         };
         self.replace_disk(disk);
-        Ok(())
+        Ok(loses_metadata)
     }
 
     /// Changes bits in any replicas, while no broker runs.
@@ -685,6 +691,7 @@ impl Machine {
         reaction.outputs = step.outputs;
         reaction.facts = step.facts;
         reaction.raft_messages = step.raft_messages;
+        reaction.observed = step.observed;
         reaction
     }
 }

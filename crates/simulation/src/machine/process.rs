@@ -10,6 +10,7 @@ use super::clock::Clock;
 use super::connection::ServerConnection;
 use super::controller::{ControllerWorld, Waiter, Wishes};
 use super::member::{CONTROLLER_TICK, Hands, LeftBehind, Member};
+use super::observed::Observed;
 use super::peers::{Lane, Peers};
 use super::{Errand, MachineConfig, Todo};
 use crate::agenda::{MS, Micros, SECOND};
@@ -57,6 +58,8 @@ pub struct Process {
     peers: Peers,
     /// For when each lane was asked to be looked at.
     lanes_due: BTreeMap<Lane, u64>,
+    /// When the node made the last request of each lane.
+    asked_at: BTreeMap<Lane, Micros>,
     commands: VecDeque<(Waiter, Command)>,
     commands_due: bool,
     /// The node's view of its quorum.
@@ -127,6 +130,8 @@ pub struct Step {
     pub failures: Vec<String>,
     /// Copies of the messages that the controller has sent, for the oracle.
     pub raft_messages: Vec<RaftMessage>,
+    /// What else the invariants are to see.
+    pub observed: Vec<Observed>,
 }
 
 impl Process {
@@ -229,6 +234,7 @@ impl Process {
             controller,
             peers: Peers::default(),
             lanes_due: BTreeMap::new(),
+            asked_at: BTreeMap::new(),
             commands: VecDeque::new(),
             commands_due: false,
             left_behind: Arc::default(),
@@ -588,6 +594,7 @@ impl Process {
                     self.command(waiter, command, step);
                 }
                 Effect::AlterPartitions(asked) => {
+                    step.observed.extend(asked.partitions.iter().cloned().map(Observed::Wish));
                     self.command(Waiter::InSync, Command::AlterPartition(asked), step);
                 }
                 Effect::Attend { partition, at_ms } => {
@@ -596,6 +603,7 @@ impl Process {
                 }
                 Effect::Ask(ask) => {
                     let lane = self.peers.take(ask, step);
+                    self.asked_at.insert(lane, now);
                     step.todo.push((self.random.around(30), Todo::Lane(lane)));
                 }
                 Effect::Replicate { leader, at_ms } => {

@@ -4,10 +4,11 @@ use super::{Oracle, TopicKind};
 use crate::client::UNCLEAN_TABLE;
 use crate::faults::Hazard;
 use crate::invariants::{Known, Sight};
+use crate::machine::AnsweredFetch;
 use crate::network::MachineId;
 use headwater_metadata::image::Image;
 use headwater_node::coordinator_of;
-use headwater_types::{EndOffset, PartitionIndex, TopicId, TopicPartition};
+use headwater_types::{EndOffset, LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 use std::sync::Arc;
 
 impl Oracle {
@@ -18,6 +19,10 @@ impl Oracle {
             return None;
         }
         self.see(&Sight::Applied { machine, image });
+        let learned = self.learned.entry(machine).or_default();
+        if learned.last().is_none_or(|(_, known)| known.position().end < end) {
+            learned.push((self.now, Arc::clone(image)));
+        }
         if self.image.as_ref().is_some_and(|newest| newest.position().end >= end) {
             return None;
         }
@@ -32,6 +37,21 @@ impl Oracle {
             }
         }
         Some(self.image.replace(Arc::clone(image)).unwrap_or_default())
+    }
+
+    /// A follower has got an answer without an error.
+    pub fn fetched(&mut self, fetch: AnsweredFetch) {
+        let TopicPartition { topic, partition } = fetch.partition;
+        let learned = MachineId::of_broker(fetch.leader).and_then(|id| self.learned.get(&id));
+        let mut newest_first = learned.into_iter().flatten().rev().peekable();
+        let epoch_in = |(_, image): &(_, Arc<Image>)| {
+            Some(image.topic(topic)?.partition(partition)?.leader_epoch)
+        };
+        // The topic may be deleted by now.
+        let Some(latest) = newest_first.peek().copied().and_then(epoch_in) else { return };
+        let before = newest_first.find(|(at, _)| *at < fetch.asked_at);
+        let earliest = before.and_then(epoch_in).unwrap_or(LeaderEpoch::NONE);
+        self.see(&Sight::Fetched { fetch, earliest, latest });
     }
 
     fn elected_uncleanly(&mut self, partition: Known<'_>) {

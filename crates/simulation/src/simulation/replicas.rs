@@ -7,8 +7,13 @@ use crate::invariants::{Known, Sight, Stored};
 use crate::machine::{Machine, Replica};
 use crate::network::MachineId;
 use crate::oracle::TopicKind;
+use headwater_metadata::config::Durability;
 use headwater_metadata::image::{Image, TopicImage};
+use headwater_node::Partition;
 use headwater_types::{BrokerId, EndOffset};
+
+/// The topic that holds the groups.
+const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 impl Simulation {
     /// A machine may have applied metadata.
@@ -30,7 +35,15 @@ impl Simulation {
                 self.trace.say(now, || format!("METADATA {partition}"));
             }
         }
+        self.show_offsets_topic(&view.image);
         self.survey(now);
+    }
+
+    fn show_offsets_topic(&mut self, image: &Image) {
+        let active = image.brokers().filter(|broker| broker.is_active()).count();
+        for partition in Known::all(image).filter(|one| one.topic == OFFSETS_TOPIC) {
+            self.oracle.see(&Sight::Offsets { partition, wanted: self.offsets_replicas, active });
+        }
     }
 
     /// Looks at the ends of all open logs.
@@ -43,10 +56,12 @@ impl Simulation {
             let Some(node) = self.machines.get(id.0).and_then(Machine::node) else { continue };
             let (view, broker) = (node.view(), id.broker());
             for partition in Known::all(&image) {
-                let replica = view.partitions.get(&partition.id);
-                let Some(ends) = replica.and_then(|replica| replica.status().ends) else {
-                    continue;
-                };
+                let Some(replica) = view.partitions.get(&partition.id) else { continue };
+                let status = replica.status();
+                let Some(ends) = status.ends else { continue };
+                if status.is_leader && !status.is_damaged {
+                    self.show_leader(id, partition, replica, now);
+                }
                 let (log_end, high_watermark) = (ends.log_end, ends.high_watermark);
                 self.trace.say_of(id, now, || {
                     let (topic, index, start) = (partition.topic, partition.id.partition, ends.log_start);
@@ -59,6 +74,28 @@ impl Simulation {
                     self.oracle.see(&Sight::Running { partition, broker, log_end, high_watermark });
                 }
             }
+        }
+    }
+
+    /// Shows the open log of a leader.
+    fn show_leader(
+        &mut self,
+        id: MachineId,
+        partition: Known<'_>,
+        replica: &Partition,
+        now: Micros,
+    ) {
+        let Some(machine) = self.machines.get(id.0) else { return };
+        let Some(log) = machine.led_log(replica, now) else { return };
+        let broker = id.broker();
+        self.oracle.see(&Sight::Leading { partition, broker, log });
+        // The only candidate is elected in any case. Reading the list is slow, so it is read only after a raise.
+        if log.durable_end < log.high_watermark
+            && partition.state.isr.len() > 1
+            && replica.config().durability == Durability::Fsync
+        {
+            let is_listed = machine.lists_unsynced(partition.id.topic);
+            self.oracle.see(&Sight::Unsynced { partition, broker, log, is_listed });
         }
     }
 

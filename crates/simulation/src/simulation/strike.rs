@@ -3,6 +3,7 @@
 use super::{Event, Simulation};
 use crate::agenda::Micros;
 use crate::faults::{DOOM_TIME, Fault, FaultKind, REPLACE_TIME, spared};
+use crate::invariants::Sight;
 use crate::machine::End;
 use crate::network::{ClientId, MachineId, Party, Side};
 use crate::random::Random;
@@ -86,10 +87,12 @@ impl Simulation {
             FaultKind::Emptied { keeps_metadata, down } => {
                 self.end(id, End::Kill, down, now);
                 self.impaired = Some(id);
-                if let Some(Err(error)) =
-                    self.machines.get_mut(id.0).map(|one| one.empty(keeps_metadata))
-                {
-                    self.oracle.violated("the simulation is sound", error.to_string());
+                match self.machines.get_mut(id.0).map(|one| one.empty(keeps_metadata)) {
+                    Some(Ok(true)) => self.oracle.see(&Sight::DiskLost(id.broker())),
+                    Some(Ok(false)) | None => {}
+                    Some(Err(error)) => {
+                        self.oracle.violated("the simulation is sound", error.to_string())
+                    }
                 }
             }
             FaultKind::LostTail { down, seed } => {

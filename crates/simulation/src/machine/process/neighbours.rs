@@ -5,6 +5,7 @@ use crate::agenda::{MS, Micros};
 use crate::machine::Todo;
 use crate::machine::clock::Clock;
 use crate::machine::member::{Hands, Member, MemberStart};
+use crate::machine::observed::{AnsweredFetch, Observed};
 use crate::machine::peers::{Answered, Lane};
 use crate::network::{MachineId, PipeId};
 use headwater_controller::ControllerOptions;
@@ -126,6 +127,11 @@ impl Process {
             let address = self.node.address_of(lane.0);
             let address = address.and_then(|(host, _)| MachineId::of_host(&host));
             let Some(answered) = self.peers.go_on(lane, address, now_ms, step) else { break };
+            if let (ask, Ok(response)) = &answered {
+                let asked_at = self.asked_at.get(&lane).copied().unwrap_or(0);
+                step.observed
+                    .extend(AnsweredFetch::all(ask, response, asked_at).map(Observed::Fetch));
+            }
             self.answered(answered, clock, now);
         }
         if let Some(deadline_ms) = self.peers.deadline_ms(lane)

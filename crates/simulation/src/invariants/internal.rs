@@ -1,0 +1,47 @@
+//! The topics that the brokers create for themselves.
+
+use super::{Invariant, Sight};
+use headwater_types::TopicPartition;
+use std::collections::BTreeSet;
+
+/// A partition of the offsets topic gets all its replicas as soon as enough brokers are active. The operator may take
+/// replicas away after that.
+#[derive(Debug, Default)]
+pub struct OffsetsReplicated {
+    complete: BTreeSet<TopicPartition>,
+}
+
+impl Invariant for OffsetsReplicated {
+    fn rule(&self) -> &'static str {
+        "the offsets topic gets its replicas once the brokers are there"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::Offsets { partition, wanted, active } = *sight else { return None };
+        if partition.state.replicas.len() >= wanted {
+            self.complete.insert(partition.id);
+        }
+        (active >= wanted && !self.complete.contains(&partition.id))
+            .then(|| format!("{partition} has never had {wanted} replicas"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::Known;
+    use headwater_metadata::image::PartitionImage;
+    use headwater_types::BrokerId;
+
+    #[test]
+    fn only_a_partition_that_has_never_grown_is_reported() {
+        let mut rule = OffsetsReplicated::default();
+        let broken = [(2, 2), (2, 3), (3, 3), (2, 3)].map(|(replicas, active)| {
+            let replicas = (0..replicas).map(BrokerId).collect();
+            let state = PartitionImage { replicas, ..PartitionImage::default() };
+            let partition = Known::example(&state);
+            rule.see(&Sight::Offsets { partition, wanted: 3, active }).is_some()
+        });
+        assert_eq!(broken, [false, true, false, false]);
+    }
+}

@@ -1,0 +1,76 @@
+//! How followers get into the in-sync set.
+
+use super::{Invariant, Sight};
+use headwater_metadata::image::PartitionImage;
+use headwater_types::{BrokerId, TopicPartition};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A follower joins the in-sync set only if a leader has asked for the present run of its broker (KIP-903). A leader
+/// knows nothing of the log of a later run.
+#[derive(Debug, Default)]
+pub struct CurrentJoins {
+    /// The members that leaders have asked for, each with its broker epoch.
+    wished: BTreeSet<(TopicPartition, BrokerId, i64)>,
+    in_sync: BTreeMap<TopicPartition, Vec<BrokerId>>,
+}
+
+impl CurrentJoins {
+    /// Notes an in-sync set. Returns a follower that has joined in a run which no leader has asked for.
+    fn stranger(
+        &mut self,
+        id: TopicPartition,
+        state: &PartitionImage,
+        epoch_of: impl Fn(BrokerId) -> Option<i64>,
+    ) -> Option<BrokerId> {
+        let before = self.in_sync.insert(id, state.isr.clone())?;
+        let followers = state.isr.iter().copied().filter(|one| state.leader != Some(*one));
+        followers.filter(|one| !before.contains(one)).find(|one| {
+            epoch_of(*one).is_none_or(|epoch| !self.wished.contains(&(id, *one, epoch)))
+        })
+    }
+}
+
+impl Invariant for CurrentJoins {
+    fn rule(&self) -> &'static str {
+        "no broker joins the in-sync set under an old broker epoch"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        match *sight {
+            Sight::Wished(wish) => {
+                let members = wish.new_isr.iter();
+                self.wished.extend(members.map(|&(broker, epoch)| (wish.partition, broker, epoch)));
+                None
+            }
+            Sight::Decided { partition, image } => {
+                let epoch_of = |broker| image.broker(broker).map(|known| known.epoch);
+                let broker = self.stranger(partition.id, partition.state, epoch_of)?;
+                Some(format!("{partition}: no leader has asked for this run of broker {broker}"))
+            }
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::Known;
+
+    #[test]
+    fn a_wish_counts_only_for_the_run_that_it_names() {
+        let strangers = [7, 8].map(|epoch| {
+            let state = |isr: &[i32]| PartitionImage {
+                leader: Some(BrokerId(1)),
+                isr: isr.iter().copied().map(BrokerId).collect(),
+                ..PartitionImage::default()
+            };
+            let id = Known::example(&state(&[])).id;
+            let mut rule = CurrentJoins::default();
+            rule.wished.insert((id, BrokerId(2), 7));
+            assert_eq!(rule.stranger(id, &state(&[1]), |_| Some(epoch)), None);
+            rule.stranger(id, &state(&[1, 2]), |_| Some(epoch))
+        });
+        assert_eq!(strangers, [None, Some(BrokerId(2))]);
+    }
+}

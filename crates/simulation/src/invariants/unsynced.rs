@@ -1,0 +1,44 @@
+//! Committed records that a power cut would take.
+
+use super::{Invariant, Sight};
+
+/// While a replica has committed records that are not synced, its disk lists the topic as unsynced. After a crash the
+/// controller knows only by this list that it must not elect the replica.
+#[derive(Debug)]
+pub struct UnsyncedIsListed;
+
+impl Invariant for UnsyncedIsListed {
+    fn rule(&self) -> &'static str {
+        "a raised durability counts only once the committed records are synced"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::Unsynced { partition, broker, log, is_listed: false } = *sight else {
+            return None;
+        };
+        let (synced, committed) = (log.durable_end, log.high_watermark);
+        Some(format!(
+            "{partition}: broker {broker} has synced {synced} of {committed}, and does not list the topic"
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::Known;
+    use crate::machine::LedLog;
+    use headwater_metadata::image::PartitionImage;
+    use headwater_types::{BrokerId, EndOffset};
+
+    #[test]
+    fn unsynced_records_need_their_entry() {
+        let state = PartitionImage::default();
+        let log = LedLog { high_watermark: EndOffset(1), ..LedLog::default() };
+        let broken = [true, false].map(|is_listed| {
+            let (partition, broker) = (Known::example(&state), BrokerId(1));
+            UnsyncedIsListed.see(&Sight::Unsynced { partition, broker, log, is_listed }).is_some()
+        });
+        assert_eq!(broken, [false, true]);
+    }
+}

@@ -1,0 +1,105 @@
+//! What the invariants learn of a broker's dealings with other brokers and with the controller.
+
+use super::Machine;
+use crate::agenda::Micros;
+use headwater_log::{Disk, Fate, FolderOptions, LogFolder};
+use headwater_metadata::command::PartitionAlteration;
+use headwater_node::{Ask, Partition};
+use headwater_protocol::messages::fetch::FetchResponse;
+use headwater_types::{
+    BrokerId, EndOffset, LeaderEpoch, PartitionIndex, TopicId, TopicPartition, Uuid,
+};
+use std::sync::Arc;
+
+/// Something that a broker has sent or received in a step.
+#[derive(Debug)]
+pub enum Observed {
+    /// It asks the controller for an in-sync set.
+    Wish(PartitionAlteration),
+    /// A leader has answered its fetch without an error.
+    Fetch(AnsweredFetch),
+}
+
+/// One partition of a follower's fetch.
+#[derive(Clone, Copy, Debug)]
+pub struct AnsweredFetch {
+    /// Which one.
+    pub partition: TopicPartition,
+    /// The broker that has answered.
+    pub leader: BrokerId,
+    /// The leader epoch that the follower has named.
+    pub epoch: LeaderEpoch,
+    /// When the follower asked.
+    pub asked_at: Micros,
+}
+
+impl AnsweredFetch {
+    /// The partitions that a request names and its answer mentions without an error.
+    pub(super) fn all<'a>(
+        ask: &'a Ask,
+        response: &'a FetchResponse,
+        asked_at: Micros,
+    ) -> impl Iterator<Item = Self> + 'a {
+        response.responses.iter().flat_map(move |topic| {
+            let named = ask.request.topics.iter().filter(|one| one.topic_id == topic.topic_id);
+            let is_answered = |index| {
+                topic
+                    .partitions
+                    .iter()
+                    .any(|one| one.partition_index == index && one.error_code == 0)
+            };
+            let named = named.flat_map(|one| &one.partitions);
+            named.filter(move |one| is_answered(one.partition)).map(move |one| Self {
+                partition: TopicPartition {
+                    topic: topic.topic_id,
+                    partition: PartitionIndex(one.partition),
+                },
+                leader: ask.broker,
+                epoch: LeaderEpoch(one.current_leader_epoch),
+                asked_at,
+            })
+        })
+    }
+}
+
+/// The open log of a leader.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LedLog {
+    /// The epoch in which the broker leads.
+    pub epoch: LeaderEpoch,
+    /// The latest epoch in the log, with or without records.
+    pub latest_epoch: Option<LeaderEpoch>,
+    /// How far the log is on stable storage.
+    pub durable_end: EndOffset,
+    /// How far it is committed.
+    pub high_watermark: EndOffset,
+}
+
+impl Machine {
+    /// The log of a replica, if this broker leads it and its disk works. The log must be open, or this would open it.
+    pub fn led_log(&self, replica: &Partition, now: Micros) -> Option<LedLog> {
+        let seen = replica.with_log(LeaderEpoch::NONE, self.clock.now(now), |view| {
+            view.log.failure().is_none().then(|| LedLog {
+                epoch: view.epoch,
+                latest_epoch: view.log.latest_epoch(),
+                durable_end: view.log.durable_end(),
+                high_watermark: view.ends.high_watermark,
+            })
+        });
+        seen.ok().flatten().filter(|_| !self.lies)
+    }
+
+    /// Whether the next broker would name a topic as unsynced to the controller, if power were lost now.
+    pub fn lists_unsynced(&self, topic: TopicId) -> bool {
+        let disk: Arc<dyn Disk> = Arc::new(self.disk.crash(|_| Fate::Lost));
+        self.config.server.log_dirs.iter().any(|path| {
+            let options = FolderOptions {
+                journal_bytes: self.config.journal_bytes,
+                ..FolderOptions::new(self.config.server.node_id, None, Uuid::ZERO)
+            };
+            // No replica of a folder that cannot be opened is elected.
+            let Ok(folder) = LogFolder::open(Arc::clone(&disk), path, options) else { return true };
+            folder.unsynced_at_open().is_none_or(|list| list.contains(&topic))
+        })
+    }
+}
