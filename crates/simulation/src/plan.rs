@@ -205,6 +205,11 @@ impl Plan {
             }
         }
         let (producer_programs, consumer_programs) = programs::draw(seed, machines, next_process);
+        let mut faults = faults::draw(seed, machines, CALM, heals_at);
+        if let Some(cluster) = &cluster {
+            faults.extend(faults::scenes(seed, machines, cluster.session, CALM..heals_at));
+            faults.sort_by_key(|fault| fault.at);
+        }
         Ok(Self {
             producer_programs,
             consumer_programs,
@@ -217,10 +222,7 @@ impl Plan {
             admin,
             producers,
             readers,
-            faults: faults::draw(seed, machines, CALM, heals_at)
-                .into_iter()
-                .filter_map(|fault| fault.within(hazard))
-                .collect(),
+            faults: faults.into_iter().filter_map(|fault| fault.within(hazard)).collect(),
         })
     }
 

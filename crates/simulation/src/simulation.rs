@@ -25,6 +25,7 @@ use headwater_node::Fact;
 use phases::Phase;
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use strike::SlowJoin;
 
 /// How often all that the brokers keep is looked at.
 const SWEEP_EVERY: Micros = 15 * SECOND;
@@ -77,7 +78,7 @@ enum Event {
     Sweep,
     /// The ends of all replicas are looked at.
     Survey,
-    /// A rolling restart reaches a machine, which is down for so long.
+    /// A restart reaches a machine, which is down for so long.
     Roll(MachineId, Micros),
 }
 
@@ -129,6 +130,8 @@ pub struct Simulation {
     impaired: Option<MachineId>,
     /// The machines that stay away while the others are healed.
     away: Vec<MachineId>,
+    /// The fault that waits for a follower to join an in-sync set.
+    slow_join: Option<SlowJoin>,
     /// How many replicas the offsets topic is to have.
     offsets_replicas: usize,
 }
@@ -211,6 +214,7 @@ impl Simulation {
             sweeps: 0,
             impaired: None,
             away: Vec::new(),
+            slow_join: None,
             offsets_replicas: plan.offsets_replicas(),
             agenda,
             plan,
@@ -489,7 +493,10 @@ impl Simulation {
         }
         for observed in &reaction.observed {
             match observed {
-                Observed::Wish(wish) => self.oracle.see(&Sight::Wished(wish)),
+                Observed::Wish(wish) => {
+                    self.oracle.see(&Sight::Wished(wish));
+                    self.slow_down_join(id, wish, now);
+                }
                 Observed::Fetch(fetch) => self.oracle.fetched(*fetch),
             }
         }

@@ -272,7 +272,7 @@ impl Cluster {
 
 /// Whether a fault would do nothing to a single broker.
 fn needs_cluster(kind: &FaultKind) -> bool {
-    use FaultKind::{Demote, Drain, Elect, Emptied, Link, LostTail, Reassign, Split};
+    use FaultKind::{Demote, Drain, Elect, Emptied, Link, LostTail, Reassign, SlowJoin, Split};
     matches!(
         kind,
         Elect { .. }
@@ -282,6 +282,7 @@ fn needs_cluster(kind: &FaultKind) -> bool {
             | Emptied { .. }
             | LostTail { .. }
             | Link { .. }
+            | SlowJoin { .. }
             | Split { .. }
     )
 }

@@ -2,9 +2,11 @@
 //! left out and the rest stays what it was.
 
 mod atlas;
+mod scenes;
 mod swarm;
 
 pub use atlas::{Damage, Rotten, decay, spared};
+pub use scenes::scenes;
 pub use swarm::draw;
 
 use crate::agenda::{Micros, SECOND};
@@ -57,6 +59,11 @@ pub enum FaultKind {
     },
     /// The broker does nothing for a while, as when it is stopped by a signal.
     Pause {
+        /// How long.
+        time: Micros,
+    },
+    /// The broker's workers do nothing for a while. Its controller and its fetchers go on.
+    Stall {
         /// How long.
         time: Micros,
     },
@@ -175,6 +182,14 @@ pub enum FaultKind {
         /// How long it only observes.
         time: Micros,
     },
+    /// The next request of any leader to add a follower to an in-sync set is held up. Meanwhile the follower's broker
+    /// is stopped and started again.
+    SlowJoin {
+        /// How long the request is held up.
+        time: Micros,
+        /// How long the follower is down.
+        down: Micros,
+    },
     /// The machine loses power, and with it committed records that were not synced. This is left out until the cluster
     /// has recovered from the last one.
     LostTail {
@@ -268,6 +283,7 @@ impl FaultKind {
             | Self::Emptied { down, .. } => down,
             Self::SlowDisk { time } => time + SLOW_COMMANDS_TIME,
             Self::Pause { time }
+            | Self::Stall { time }
             | Self::FullDisk { time, .. }
             | Self::Cut { time, .. }
             | Self::Clog { time, .. }
@@ -281,6 +297,7 @@ impl FaultKind {
             | Self::Reset { .. }
             | Self::Elect { .. }
             | Self::Reassign { .. }
+            | Self::SlowJoin { .. }
             | Self::Drain => 0,
         }
     }

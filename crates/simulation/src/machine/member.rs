@@ -83,6 +83,8 @@ pub struct Member {
     answers: Vec<(Ticket, Decided)>,
     /// The newest wishes of this broker's leaders for in-sync sets, until they are answered.
     in_sync_asked: Option<AlterPartition>,
+    /// Until when such wishes are held back.
+    wishes_held_until: Micros,
     joining: Joining,
     registration: RegisterBroker,
     cluster_id: String,
@@ -180,6 +182,7 @@ impl Member {
             held: Vec::new(),
             answers: Vec::new(),
             in_sync_asked: None,
+            wishes_held_until: 0,
             joining: Joining::Begins,
             registration,
             cluster_id,
@@ -216,15 +219,17 @@ impl Member {
 
     /// Takes a command for the active controller.
     pub fn submit(&mut self, waiter: Waiter, command: Command, now: Micros) {
+        let mut not_before = now;
         if let (Waiter::InSync, Command::AlterPartition(asked)) = (waiter, &command) {
             self.in_sync_asked = Some(asked.clone());
+            not_before = now.max(self.wishes_held_until);
         }
-        self.requests.push_back(Request {
-            waiter,
-            command,
-            until: now + LEADER_WAIT,
-            not_before: now,
-        });
+        self.requests.push_back(Request { waiter, command, until: now + LEADER_WAIT, not_before });
+    }
+
+    /// Wishes for in-sync sets that come from now on wait until then.
+    pub fn hold_wishes(&mut self, until: Micros) {
+        self.wishes_held_until = until;
     }
 
     /// Asks others to lead what this broker leads; [`Output::Stopped`] says when the process may end.

@@ -60,6 +60,8 @@ pub struct Process {
     lanes_due: BTreeMap<Lane, u64>,
     /// When the node made the last request of each lane.
     asked_at: BTreeMap<Lane, Micros>,
+    /// Until when the workers do nothing.
+    stalled_until: Micros,
     commands: VecDeque<(Waiter, Command)>,
     commands_due: bool,
     /// The node's view of its quorum.
@@ -235,6 +237,7 @@ impl Process {
             peers: Peers::default(),
             lanes_due: BTreeMap::new(),
             asked_at: BTreeMap::new(),
+            stalled_until: 0,
             commands: VecDeque::new(),
             commands_due: false,
             left_behind: Arc::default(),
@@ -282,6 +285,11 @@ impl Process {
             }
         }
         all
+    }
+
+    /// The workers do nothing until then. All other threads go on.
+    pub fn stall(&mut self, until: Micros) {
+        self.stalled_until = self.stalled_until.max(until);
     }
 
     /// Somebody connects to a port; whether it is open.
@@ -355,6 +363,9 @@ impl Process {
         now: Micros,
         step: &mut Step,
     ) {
+        if now < self.stalled_until {
+            return step.todo.push((self.stalled_until - now, Todo::Unblocked(index, id)));
+        }
         let Some(side) = self.workers.get_mut(index) else { return };
         let Some(connection) = side.connections.get_mut(&id) else { return };
         let pipe = connection.pipe();
@@ -431,6 +442,9 @@ impl Process {
                 step.todo.push((delay, Todo::Errand(errand)));
                 let every = self.node.housekeeping_every_ms().saturating_mul(MS);
                 step.todo.push((delay.saturating_add(every), Todo::Housekeeping));
+            }
+            Todo::Mail(_) | Todo::Deadline(_) if now < self.stalled_until => {
+                step.todo.push((self.stalled_until - now, todo));
             }
             Todo::Mail(index) => self.read_mail(index, clock, now, step),
             Todo::Deadline(index) => self.expire(index, clock, now, step),

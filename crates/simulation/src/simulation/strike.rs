@@ -1,12 +1,20 @@
 //! Faults as they happen.
 
-use super::{Event, Simulation};
+use super::{Event, Phase, Simulation};
 use crate::agenda::Micros;
 use crate::faults::{DOOM_TIME, Fault, FaultKind, REPLACE_TIME, spared};
 use crate::invariants::Sight;
-use crate::machine::End;
+use crate::machine::{End, Machine};
 use crate::network::{ClientId, MachineId, Party, Side};
 use crate::random::Random;
+use headwater_metadata::command::PartitionAlteration;
+
+/// A [`FaultKind::SlowJoin`] that has not met a join yet.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SlowJoin {
+    time: Micros,
+    down: Micros,
+}
 
 impl Simulation {
     /// Whether the cluster must survive a fault now. It need not survive the loss of records on two machines at
@@ -38,6 +46,12 @@ impl Simulation {
             }
             FaultKind::Stop { down } => self.stop(id, down, now),
             FaultKind::Pause { time } => machine.pause(now + time),
+            FaultKind::Stall { time } => {
+                if let Some(process) = machine.process() {
+                    process.stall(now + time);
+                }
+            }
+            FaultKind::SlowJoin { time, down } => self.slow_join = Some(SlowJoin { time, down }),
             FaultKind::Clock { offset_ms } => machine.set_clock(offset_ms),
             FaultKind::SlowDisk { time } => machine.slow_disk(now + time),
             FaultKind::FullDisk { room, time } => {
@@ -118,6 +132,31 @@ impl Simulation {
                 }
             }
         }
+    }
+
+    /// A leader asks for an in-sync set. If a follower is to join and a fault waits for that, the follower's broker
+    /// restarts before the controller gets the request.
+    pub(super) fn slow_down_join(
+        &mut self,
+        id: MachineId,
+        wish: &PartitionAlteration,
+        now: Micros,
+    ) {
+        let waiting = self.slow_join.filter(|_| self.phase == Phase::Faults);
+        let Some(SlowJoin { time, down }) = waiting else { return };
+        let topic = self.oracle.image().and_then(|image| image.topic(wish.partition.topic));
+        let state = topic.and_then(|topic| topic.partition(wish.partition.partition));
+        let joins = |broker: &_| state.is_some_and(|state| !state.isr.contains(broker));
+        let mut followers =
+            wish.new_isr.iter().map(|(one, _)| *one).filter(|one| *one != id.broker());
+        let Some(follower) = followers.find(joins).and_then(MachineId::of_broker) else { return };
+        self.slow_join = None;
+        self.trace.say(now, || format!("FAULT {} restarts while it joins", follower.host()));
+        self.oracle.trouble(now + time + self.aftermath);
+        if let Some(leader) = self.machines.get_mut(id.0).and_then(Machine::process) {
+            leader.hold_wishes(now + time);
+        }
+        self.agenda.at(now, Event::Roll(follower, down));
     }
 
     /// All machines, beginning with one.

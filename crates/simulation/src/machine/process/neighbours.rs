@@ -57,6 +57,13 @@ impl Process {
         }
     }
 
+    /// The leaders' wishes for in-sync sets do not reach the active controller before then.
+    pub fn hold_wishes(&mut self, until: Micros) {
+        if let Controller::Member(member) = &mut self.controller {
+            member.hold_wishes(until);
+        }
+    }
+
     /// Has the controller of a quorum do something, and hands on what follows.
     pub(super) fn with_member(
         &mut self,

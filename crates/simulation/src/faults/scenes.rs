@@ -1,0 +1,100 @@
+//! Faults that belong together. Each scene leads a cluster into a state that independent faults almost never reach.
+//!
+//! A scene consists of ordinary faults, so the shrinker can leave each one out. Scenes have a random stream of their own.
+
+use super::{Fault, FaultKind};
+use crate::agenda::{MS, Micros, SECOND};
+use crate::random::Random;
+
+/// How many of a thousand runs have each scene.
+const LATECOMER_PER_MILLE: u64 = 200;
+const SLOW_JOIN_PER_MILLE: u64 = 400;
+const SUCCESSION_PER_MILLE: u64 = 300;
+const COMEBACK_PER_MILLE: u64 = 500;
+
+/// How long a new cluster needs until its brokers are registered.
+const FIRST_START_TIME: Micros = 600 * MS;
+/// How long a scene takes at most, without the session for which it waits.
+const SCENE_TIME_MAX: Micros = 5 * SECOND;
+
+/// The scenes of a cluster's run whose other faults lie between two times. Brokers are fenced after `session`.
+pub fn scenes(
+    seed: u64,
+    machines: usize,
+    session: Micros,
+    times: std::ops::Range<Micros>,
+) -> Vec<Fault> {
+    let random = Random::named(seed, "scenes");
+    let mut stage = Stage { random, machines, faults: Vec::new() };
+    let (from, until) = (times.start, times.end.saturating_sub(session + SCENE_TIME_MAX));
+    // One broker ends during the first start, so the first groups may come before it.
+    if let Some((at, machine)) = stage.draw(LATECOMER_PER_MILLE, 0, FIRST_START_TIME) {
+        let down = stage.random.between(SECOND, 3 * SECOND);
+        stage.add(at, machine, FaultKind::Kill { operations: None, down, again: None });
+    }
+    if let Some((at, machine)) = stage.draw(SLOW_JOIN_PER_MILLE, from, until) {
+        let time = stage.random.between(SECOND, 4 * SECOND);
+        let down = stage.random.between(10 * MS, 500 * MS);
+        stage.add(at, machine, FaultKind::SlowJoin { time, down });
+    }
+    // Early, because a run skips its second phase after a late change of the voters.
+    if let Some((at, machine)) = stage.draw(SUCCESSION_PER_MILLE, from, until / 2) {
+        stage.succession(at, machine);
+    }
+    if let Some((at, machine)) = stage.draw(COMEBACK_PER_MILLE, from, until) {
+        stage.comeback(at, machine, session);
+    }
+    stage.faults
+}
+
+struct Stage {
+    random: Random,
+    machines: usize,
+    faults: Vec<Fault>,
+}
+
+impl Stage {
+    /// The time and the machine of a scene, if the run has it.
+    fn draw(&mut self, per_mille: u64, from: Micros, until: Micros) -> Option<(Micros, usize)> {
+        let machine = usize::try_from(self.random.below(self.machines as u64)).unwrap_or(0);
+        let at = self.random.between(from, until);
+        self.random.per_mille(per_mille).then_some((at, machine))
+    }
+
+    fn add(&mut self, at: Micros, machine: usize, kind: FaultKind) {
+        self.faults.push(Fault { at, machine: machine % self.machines, kind });
+    }
+
+    /// The operator takes a vote away and gives it back at once. If that voter led, the request meets a new leader whose
+    /// slow disk has not committed its first entry yet.
+    fn succession(&mut self, at: Micros, machine: usize) {
+        for other in 1..self.machines {
+            self.add(at, machine + other, FaultKind::SlowDisk { time: 3 * SECOND });
+        }
+        self.add(at, machine, FaultKind::Demote { time: 0 });
+    }
+
+    /// A broker loses its partitions and wins them back, while its workers still hold requests from before.
+    fn comeback(&mut self, at: Micros, machine: usize, session: Micros) {
+        let time = session + 200 * MS;
+        self.add(at, machine, FaultKind::Split { further: 0, time });
+        let stall = self.random.between(1_500 * MS, 3 * SECOND);
+        self.add(at + time, machine, FaultKind::Stall { time: stall });
+        let elected = at + time + stall - 300 * MS;
+        self.add(elected, machine, FaultKind::Elect { is_unclean: false });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn scenes_hit_machines_that_exist_before_the_faults_end() {
+        let times = 5 * SECOND..80 * SECOND;
+        let all: Vec<_> =
+            (0..200).flat_map(|seed| scenes(seed, 3, 9 * SECOND, times.clone())).collect();
+        assert!(all.iter().any(|fault| matches!(fault.kind, FaultKind::Stall { .. })));
+        assert!(all.iter().all(|fault| fault.machine < 3 && fault.at < times.end));
+    }
+}
