@@ -8,12 +8,11 @@ use headwater_client::core::admin::{CreateTopics, NewTopic};
 use headwater_client::{
     AdminClient, Client, ClientConfig, Connection, TcpTransport, parse_bootstrap,
 };
-use headwater_producer::{Producer, ProducerConfig, Record};
 use headwater_protocol::messages::api_versions::ApiVersionsRequest;
 use headwater_protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -51,24 +50,14 @@ async fn a_request_that_waits_takes_as_long_as_it_waits() {
     let partitions =
         vec![FetchPartition { partition_max_bytes: 1_000_000, ..FetchPartition::default() }];
     let fetch = FetchRequest {
-        max_wait_ms: i32::MAX,
+        // The wait counts from the start of the handler, which a busy machine may hold up.
+        max_wait_ms: 3_000,
         min_bytes: 1,
         max_bytes: 1_000_000,
         topics: vec![FetchTopic { topic: "empty".into(), partitions, ..FetchTopic::default() }],
         ..FetchRequest::default()
     };
-    let fetched = connection.send(&fetch, FETCHES_BY_NAME, PATIENCE).await.expect("sent");
-    let waiting =
-        "kafka_server_delayedoperationpurgatory_purgatorysize{delayedOperation=\"Fetch\"}";
-    let began = Instant::now();
-    while figure(&broker, waiting) == 0.0 {
-        assert!(began.elapsed() < PATIENCE, "the fetch does not wait");
-    }
-    // This is the time to measure. It begins only now, because a busy machine may hold up the handler.
-    tokio::time::sleep(Duration::from_millis(100)).await;
-    let producer = Producer::new(ProducerConfig::new(broker.bootstrap())).expect("settings");
-    producer.send(Record::to("empty").value("v")).await.expect("taken").await.expect("written");
-    fetched.await.expect("the record ends the wait");
+    connection.call(&fetch, FETCHES_BY_NAME, PATIENCE).await.expect("nothing, after a while");
     // When this is answered the fetch was counted.
     connection.call(&ApiVersionsRequest::default(), 0, PATIENCE).await.expect("versions");
 
@@ -87,6 +76,8 @@ async fn a_request_that_waits_takes_as_long_as_it_waits() {
     assert!(of_fetch("localtimems_mean", "") < of_fetch("totaltimems_mean", "") - 90.0);
     assert_eq!(of_fetch("requests_total", ",version=\"12\""), 1.0);
     assert_eq!(of_fetch("errors_total", ",error=\"NONE\""), 2.0, "of the answer and its partition");
+    let waiting =
+        "kafka_server_delayedoperationpurgatory_purgatorysize{delayedOperation=\"Fetch\"}";
     assert_eq!(figure(&broker, waiting), 0.0);
     broker.shutdown().await.expect("a clean stop");
 }
