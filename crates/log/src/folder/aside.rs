@@ -32,8 +32,6 @@ impl LogFolder {
     /// When the folder cannot be renamed. The log is whole then.
     pub fn discard_log(&self, identity: &LogIdentity) -> Result<(), FolderError> {
         let name = deleted_name(&identity.topic, identity.partition, identity.topic_id);
-        // An earlier log of the same partition may still have that name.
-        self.remove_if_there(&name)?;
         self.discard_as(identity, &name)
     }
 
@@ -132,9 +130,14 @@ impl LogFolder {
         self.delete_log(identity, unique)
     }
 
-    /// Gives a partition's folder another name, durably, after the journal has forgotten it. Whoever
-    /// calls it holds its name.
+    /// Gives a partition's folder another name, durably, after the journal has forgotten it. The caller holds its name.
     fn take_away(&self, identity: &LogIdentity, to: &str) -> Result<(), DiskError> {
+        // A discarded log of the same partition may still have that name.
+        if FolderName::parse(to) == FolderName::Deleted
+            && self.has_folder(&identity.folder_name())?
+        {
+            self.remove_if_there(to)?;
+        }
         self.journal.forget(identity)?;
         let renamed =
             self.disk.rename(&self.path.join(identity.folder_name()), &self.path.join(to));

@@ -27,7 +27,7 @@ use crate::error::{OpenError, ReadError};
 use crate::folder::parse_partition_metadata;
 use headwater_types::{EndOffset, Offset};
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -140,7 +140,7 @@ impl Log {
             self.look_again(&noted)?;
         }
         if self.damage().is_none() {
-            self.remove_stray_snapshots(&inventory)?;
+            self.remove_orphans(&inventory)?;
         }
         // What may not be durable was noted on the way.
         self.sync.durable_end = self.log_end;
@@ -337,12 +337,15 @@ impl Log {
         Ok(())
     }
 
-    fn remove_stray_snapshots(&mut self, inventory: &Inventory) -> Result<(), OpenError> {
+    /// Removes the indexes and snapshots that belong to no segment, except for the newest snapshot. A crash leaves
+    /// them if it comes while a segment is removed.
+    fn remove_orphans(&mut self, inventory: &Inventory) -> Result<(), OpenError> {
         let newest = inventory.snapshots().into_iter().filter(|at| *at <= self.log_end.0).max();
-        for at in inventory.snapshots() {
-            let of_segment = self.segments().any(|(base, _)| base == at);
-            if Some(at) != newest && !of_segment {
-                self.disk.run(&DiskTask::Unlink(self.path(at, FileKind::Snapshot)))?;
+        let segments: BTreeSet<i64> = self.segments().map(|(base, _)| base).collect();
+        for &(at, kind) in inventory.others.keys() {
+            let is_newest = kind == FileKind::Snapshot && Some(at) == newest;
+            if !is_newest && !segments.contains(&at) {
+                self.disk.run(&DiskTask::Unlink(self.path(at, kind)))?;
             }
         }
         Ok(())

@@ -547,3 +547,45 @@ fn a_full_disk_fails_no_log_that_is_cut_or_starts_anew() {
         assert!(refusals > 0 || end == 0, "the disk was full");
     }
 }
+
+#[test]
+fn a_topic_is_deleted_though_a_discarded_log_of_it_waits_for_its_removal() {
+    type Deletion = fn(&LogFolder);
+    let by_deletion: Deletion = |folder| folder.delete_log(&of(0), of(0).topic_id).unwrap();
+    let by_successor: Deletion = |folder| {
+        folder.will_delete(of(0).topic_id, PartitionIndex(0));
+        let successor = LogIdentity { topic_id: Uuid([77; 16]), ..of(0) };
+        folder.open_log(successor, Arc::new(small()), T0).unwrap();
+    };
+    for delete in [by_deletion, by_successor] {
+        let mut world = World::new(1, FolderOptions::JOURNAL_BYTES);
+        world.append(0, 100);
+        world.commit();
+        world.folder.discard_log(&of(0)).unwrap();
+        world.logs = vec![world.folder.open_log(of(0), Arc::new(small()), T0).unwrap()];
+        world.append(0, 100);
+        world.commit();
+        delete(&world.folder);
+        assert!(!world.folder.has_log(&of(0)).unwrap());
+    }
+}
+
+#[test]
+fn a_start_removes_the_indexes_of_a_segment_that_retention_has_taken() {
+    let mut world = World::new(1, FolderOptions::JOURNAL_BYTES);
+    for _ in 0..2 {
+        world.append(0, 100);
+        world.logs[0].roll(T0).unwrap();
+        world.commit();
+    }
+    let first = world.logs[0].folder().join("00000000000000000000.log");
+    world.logs[0].delete_records(Offset(1), EndOffset(2)).unwrap();
+    world.logs[0].apply_retention(T0, EndOffset(2)).unwrap();
+    // The crash came between the renames of the segment's files.
+    let [index, kept] =
+        [first.with_extension("index"), first.with_file_name(format!("{:020}.index", 1))];
+    world.disk.open(&index, OpenMode::Create).unwrap();
+    let files = world.after(Fate::Kept).disk.files();
+    let has = |wanted| files.iter().any(|(path, _)| *path == wanted);
+    assert_eq!([has(first), has(index), has(kept)], [false, false, true]);
+}

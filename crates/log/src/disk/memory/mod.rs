@@ -63,6 +63,11 @@ impl MemoryDisk {
         self.state.lock().syncs
     }
 
+    /// Files that are open now.
+    pub fn open_files_count(&self) -> usize {
+        self.state.lock().open_files().count()
+    }
+
     /// Writes seen so far, other than planned to fail.
     pub fn writes(&self) -> u64 {
         self.state.lock().writes
