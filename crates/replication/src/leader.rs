@@ -242,6 +242,11 @@ impl Leader {
         self.in_sync.confirmed().len()
     }
 
+    /// The replicas that the high watermark waits for: those that are in sync, may be, or are about to be.
+    pub fn counted(&self) -> impl Iterator<Item = BrokerId> {
+        self.in_sync.counted().iter().copied()
+    }
+
     /// Whether the high watermark waits for no other replica.
     pub fn is_alone(&self) -> bool {
         self.in_sync.counted().len() == 1 && !self.in_sync.is_below_min()

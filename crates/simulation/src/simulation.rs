@@ -562,6 +562,11 @@ impl Simulation {
         for (rule, what) in broken {
             self.oracle.violated(rule, what);
         }
+        for (id, machine) in (0..).map(MachineId).zip(&mut self.machines) {
+            for account in machine.accounts() {
+                self.oracle.see(&Sight::Holds { broker: id.broker(), account });
+            }
+        }
         self.sweeps += 1;
         if self.sweeps.is_multiple_of(SWEEPS_PER_COMPARISON) {
             self.compare_replicas(now);

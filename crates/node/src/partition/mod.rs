@@ -470,6 +470,12 @@ impl Partition {
         serving.role.leader().is_some_and(|leader| leader.waits_for_others(end))
     }
 
+    /// The replicas that the high watermark waits for. Empty unless this broker leads.
+    pub fn counted_replicas(&self) -> Vec<BrokerId> {
+        let Phase::Serving(serving) = &self.state.lock().phase else { return Vec::new() };
+        serving.role.leader().into_iter().flat_map(Leader::counted).collect()
+    }
+
     /// Where what is committed ends. `epoch` as for [`Partition::append_in`].
     ///
     /// # Errors

@@ -364,6 +364,7 @@ impl Reader {
             None | Some(None) => return,
             Some(Some(bytes)) => bytes,
         };
+        desk.oracle.see(&Sight::Served { key, records: &bytes });
         let fetched = match records::read(bytes, place.position) {
             Ok(fetched) => fetched,
             Err(what) => {

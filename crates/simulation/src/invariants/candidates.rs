@@ -27,12 +27,31 @@ impl Invariant for CompleteCandidates {
     }
 }
 
+/// The leader of the newest epoch waits for every replica that the controller has in sync. So it commits nothing that
+/// such a replica lacks, even before it has heard of the controller's decision (KIP-497).
+#[derive(Debug)]
+pub struct CountedCandidates;
+
+impl Invariant for CountedCandidates {
+    fn rule(&self) -> &'static str {
+        "a leader waits for every replica that the controller has in sync"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::Counts { partition, epoch, counted } = *sight else { return None };
+        let mut in_sync =
+            partition.state.isr.iter().filter(|_| epoch == partition.state.leader_epoch);
+        let missing = in_sync.find(|broker| !counted.contains(broker))?;
+        Some(format!("{partition}: the leader does not wait for broker {missing}"))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::invariants::Known;
     use headwater_metadata::image::PartitionImage;
-    use headwater_types::BrokerId;
+    use headwater_types::{BrokerId, LeaderEpoch};
 
     #[test]
     fn only_replicas_that_cannot_be_elected_may_lack_records() {
@@ -47,5 +66,17 @@ mod tests {
         };
         assert_eq!([is_broken(1, 9), is_broken(2, 9), is_broken(3, 8)], [false; 3]);
         assert_eq!([is_broken(1, 8), is_broken(2, 8)], [true; 2]);
+    }
+
+    #[test]
+    fn only_the_leader_of_the_newest_epoch_must_count_all() {
+        let (all, leader_epoch) = ([1, 2, 3].map(BrokerId), LeaderEpoch(5));
+        let state = PartitionImage { isr: all[..2].to_vec(), leader_epoch, ..Default::default() };
+        let broken = [(5, 3), (5, 1), (4, 1)].map(|(epoch, count)| {
+            let (partition, epoch) = (Known::example(&state), LeaderEpoch(epoch));
+            let counted = &all[..count];
+            CountedCandidates.see(&Sight::Counts { partition, epoch, counted }).is_some()
+        });
+        assert_eq!(broken, [false, true, false]);
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! Each rule is a type. Clients, the oracle and the simulation show it what they see, as a [`Sight`].
 
+mod accounts;
+mod batches;
 mod candidates;
 mod chain;
 mod deleted;
@@ -17,11 +19,15 @@ mod replicas;
 mod topic_ids;
 mod unsynced;
 
+pub use accounts::Account;
 pub use replicas::Stored;
 
 use crate::machine::{AnsweredFetch, LedLog};
 use crate::network::MachineId;
-use candidates::CompleteCandidates;
+use accounts::{BoundedAccounts, NoOrphans, NoTicketHeld};
+use batches::{GaplessSequences, ServedChecksums};
+use bytes::Bytes;
+use candidates::{CompleteCandidates, CountedCandidates};
 use chain::LogChains;
 use deleted::DeletedRecords;
 use ends::HighWatermarks;
@@ -39,6 +45,7 @@ use producer_ids::ProducerIds;
 use raft::{NewIdentity, OneChange, OneController, OneVote, SameEntries};
 use replicas::{CommittedIsHeld, EpochsInOrder, SameRecords, SameTables};
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::sync::Arc;
 use topic_ids::TopicIds;
 use unsynced::UnsyncedIsListed;
@@ -148,6 +155,42 @@ pub enum Sight<'a> {
         /// Whether the broker's disk lists the topic as unsynced.
         is_listed: bool,
     },
+    /// The replicas that such a leader waits for.
+    Counts {
+        /// Of which partition.
+        partition: Known<'a>,
+        /// In which epoch it leads.
+        epoch: LeaderEpoch,
+        /// The replicas.
+        counted: &'a [BrokerId],
+    },
+    /// A reader has got records.
+    Served {
+        /// Of which partition.
+        key: Key,
+        /// The batches.
+        records: &'a Bytes,
+    },
+    /// Something that a running broker holds.
+    Holds {
+        /// Which broker.
+        broker: BrokerId,
+        /// What, and how much.
+        account: Account,
+    },
+    /// A broker when all clients are done and the cluster has settled.
+    Rests {
+        /// Which broker.
+        broker: BrokerId,
+        /// Its metadata.
+        image: &'a Image,
+        /// All files of its disk.
+        files: &'a BTreeSet<PathBuf>,
+        /// Its parked requests.
+        parked: usize,
+        /// The requests that it has not answered.
+        in_flight: usize,
+    },
     /// A leader has answered a follower without an error.
     Fetched {
         /// The fetch.
@@ -198,6 +241,10 @@ impl Sight<'_> {
             | Self::Running { .. }
             | Self::Leading { .. }
             | Self::Unsynced { .. }
+            | Self::Counts { .. }
+            | Self::Served { .. }
+            | Self::Holds { .. }
+            | Self::Rests { .. }
             | Self::Fetched { .. }
             | Self::Wished(_)
             | Self::Offsets { .. }
@@ -300,6 +347,12 @@ impl Default for Invariants {
                 Box::<RisingEpochs>::default(),
                 Box::new(SoundSets),
                 Box::<CompleteCandidates>::default(),
+                Box::new(CountedCandidates),
+                Box::new(GaplessSequences),
+                Box::new(ServedChecksums),
+                Box::new(BoundedAccounts),
+                Box::new(NoTicketHeld),
+                Box::new(NoOrphans),
                 Box::new(CommittedIsHeld),
                 Box::new(SameRecords),
                 Box::new(SameTables),

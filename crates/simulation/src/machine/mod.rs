@@ -1,5 +1,6 @@
 //! A machine: a disk, clocks, and a broker that runs on it, is killed, and is started again.
 
+mod accounts;
 mod clock;
 mod connection;
 mod controller;

@@ -56,8 +56,8 @@ pub struct Process {
     controller: Controller,
     /// Requests to other brokers.
     peers: Peers,
-    /// For when each lane was asked to be looked at.
-    lanes_due: BTreeMap<Lane, u64>,
+    /// When each lane is looked at next, at the latest.
+    lanes_due: BTreeMap<Lane, Micros>,
     /// When the node made the last request of each lane.
     asked_at: BTreeMap<Lane, Micros>,
     /// Until when the workers do nothing.
@@ -97,8 +97,8 @@ struct WorkerSide {
     worker: Worker,
     mailbox: VecDeque<(Ticket, Wake)>,
     mail_due: bool,
-    /// The deadline for which an event was asked.
-    deadline: Option<u64>,
+    /// When its deadlines are looked at next, at the latest.
+    deadline: Option<Micros>,
     connections: BTreeMap<ConnectionId, ServerConnection>,
 }
 
@@ -277,11 +277,16 @@ impl Process {
 
     /// Requests that were taken in and not answered.
     pub fn in_flight(&mut self) -> usize {
-        let mut all = 0;
+        self.in_flight_by_connection().into_iter().sum()
+    }
+
+    /// The same for each connection.
+    pub(super) fn in_flight_by_connection(&mut self) -> Vec<usize> {
+        let mut all = Vec::new();
         for side in &mut self.workers {
             let ids: Vec<ConnectionId> = side.connections.keys().copied().collect();
             for id in ids {
-                all += side.worker.connection(id).map_or(0, |one| one.in_flight());
+                all.extend(side.worker.connection(id).map(|one| one.in_flight()));
             }
         }
         all
@@ -480,7 +485,7 @@ impl Process {
                 self.node.replicate(leader, clock.now(now), &mut self.out);
             }
             Todo::Lane(lane) => {
-                self.lanes_due.remove(&lane);
+                self.lanes_due.retain(|_, at| *at > now);
                 self.exchange(lane, clock, now, step);
             }
             Todo::DiskDone(completion) => self.node.complete(completion, &mut self.out),
@@ -509,7 +514,7 @@ impl Process {
 
     fn expire(&mut self, index: usize, clock: &Clock, now: Micros, step: &mut Step) {
         let Some(side) = self.workers.get_mut(index) else { return };
-        side.deadline = None;
+        side.deadline.take_if(|at| *at <= now);
         let told = clock.now(now);
         let mut ready = Vec::new();
         while let Some(ticket) = side.worker.pop_expired(told) {
@@ -587,13 +592,11 @@ impl Process {
             step.todo.push((0, Todo::DiskTask(token, task)));
         }
         for (index, side) in self.workers.iter_mut().enumerate() {
-            let next = side.worker.next_deadline();
-            if let Some(deadline_ms) = next
-                && side.deadline.is_none_or(|asked| asked > deadline_ms)
+            if let Some(at) = side.worker.next_deadline().map(|at_ms| clock.when(at_ms).max(now))
+                && side.deadline.is_none_or(|asked| asked > at)
             {
-                side.deadline = next;
-                let at = clock.when(deadline_ms);
-                step.todo.push((at.saturating_sub(now), Todo::Deadline(index)));
+                side.deadline = Some(at);
+                step.todo.push((at - now, Todo::Deadline(index)));
             }
         }
     }

@@ -6,8 +6,11 @@ use headwater_log::{
     Disk, Fate, FolderOptions, Log, LogConfig, LogFolder, LogIdentity, ReadLimit, ReadSlice,
 };
 use headwater_protocol::records::ReceivedBatches;
-use headwater_types::{EndOffset, LeaderEpoch, Offset, SplitMix64, TopicPartition, Uuid};
+use headwater_types::{
+    EndOffset, LeaderEpoch, Offset, ProducerEpoch, ProducerId, SplitMix64, TopicPartition, Uuid,
+};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// Bytes of a log that are read at once.
@@ -32,6 +35,8 @@ pub struct Replica {
     pub table: BTreeMap<u64, i64>,
     /// The leader epochs of its batches, in their order and without repeats.
     pub epochs: Vec<LeaderEpoch>,
+    /// The sequences of each batch of an idempotent producer, in the order of the log.
+    pub sequences: Vec<((ProducerId, ProducerEpoch), Range<i32>)>,
 }
 
 impl Machine {
@@ -99,7 +104,13 @@ fn read(topic: String, log: &Log) -> Result<Replica, String> {
             };
             for batch in ReceivedBatches::parse_fetched(bytes).batches {
                 let batch = batch.validate().map_err(|error| error.to_string())?;
-                replica.epochs.push(batch.header().leader_epoch);
+                let header = batch.header();
+                replica.epochs.push(header.leader_epoch);
+                if header.base_sequence >= 0 {
+                    let end = header.base_sequence.saturating_add(header.records_count);
+                    let producer = (header.producer_id, header.producer_epoch);
+                    replica.sequences.push((producer, header.base_sequence..end));
+                }
                 let epoch = u64::from(batch.header().leader_epoch.0.unsigned_abs());
                 let held = batch.records(RECORDS_BYTES_MAX).map_err(|error| error.to_string())?;
                 for record in held.views() {

@@ -47,6 +47,7 @@ impl ClusterPlan {
             ("leader.replication.throttled.rate", one_of(&[300_000, 10 << 20])),
             ("follower.replication.throttled.rate", one_of(&[300_000, 10 << 20])),
             ("leader.imbalance.check.interval.seconds", one_of(&[5, 20, 300])),
+            ("max.incremental.fetch.session.cache.slots", one_of(&[2, 1_000])),
         ];
         Self {
             session: session_ms * MS,

@@ -5,6 +5,7 @@ use super::{Event, Simulation};
 use crate::agenda::{MS, Micros, SECOND};
 use crate::client::{Reader, ReaderPlan, Role, Single};
 use crate::faults::{Fault, FaultKind, Hazard, REPLACE_TIME};
+use crate::invariants::Sight;
 use crate::machine::{Alarm, End, Machine};
 use crate::network::{ClientId, MachineId};
 use crate::random::Random;
@@ -222,13 +223,12 @@ impl Simulation {
 
     /// The rules for a cluster at rest.
     fn check_rest(&mut self) {
-        for process in self.machines.iter_mut().filter_map(Machine::process) {
+        for machine in &mut self.machines {
+            let files = &machine.disk().files().into_iter().map(|(path, _)| path).collect();
+            let Some(process) = machine.process() else { continue };
             let (parked, in_flight) = (process.parked(), process.in_flight());
-            if parked > in_flight {
-                let what =
-                    format!("{parked} requests are parked and {in_flight} were not answered");
-                self.oracle.violated("a ticket is held by a request that waits", what);
-            }
+            let (broker, image) = (process.node().me(), &process.node().view().image);
+            self.oracle.see(&Sight::Rests { broker, image, files, parked, in_flight });
         }
     }
 }

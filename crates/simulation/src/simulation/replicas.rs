@@ -89,6 +89,8 @@ impl Simulation {
         let Some(log) = machine.led_log(replica, now) else { return };
         let broker = id.broker();
         self.oracle.see(&Sight::Leading { partition, broker, log });
+        let counted = &replica.counted_replicas();
+        self.oracle.see(&Sight::Counts { partition, epoch: log.epoch, counted });
         // The only candidate is elected in any case. Reading the list is slow, so it is read only after a raise.
         if log.durable_end < log.high_watermark
             && partition.state.isr.len() > 1

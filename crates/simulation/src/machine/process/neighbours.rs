@@ -12,16 +12,23 @@ use headwater_controller::ControllerOptions;
 use headwater_controller::core::raft_id_of;
 use headwater_metadata::config::{BrokerConfig, Layers, VoterAddress};
 use headwater_metadata::image::Endpoint;
+use headwater_metadata::version;
 use headwater_node::{Wake, start};
 use headwater_types::Uuid;
 
 impl Process {
     /// Opens the controller of a machine whose quorum has other voters. The broker joins their cluster later.
     pub(super) fn join(
-        options: ControllerOptions,
+        mut options: ControllerOptions,
         endpoints: Vec<Endpoint>,
         hands: &mut Hands<'_>,
     ) -> Result<Member, String> {
+        // A cluster that begins at the first level raises it when it records its members.
+        let level = hands.random.pick(&[version::FIRST, version::MEMBERS]).copied();
+        let own = options.initialize.features.iter_mut().find(|(name, _)| name == version::FEATURE);
+        if let Some(((_, own), level)) = own.zip(level) {
+            *own = level;
+        }
         let node = hands.node;
         let server = node.server();
         let mut registration =
@@ -141,12 +148,11 @@ impl Process {
             }
             self.answered(answered, clock, now);
         }
-        if let Some(deadline_ms) = self.peers.deadline_ms(lane)
-            && self.lanes_due.get(&lane).is_none_or(|asked| *asked > deadline_ms)
+        if let Some(at) = self.peers.deadline_ms(lane).map(|at_ms| clock.when(at_ms).max(now))
+            && self.lanes_due.get(&lane).is_none_or(|asked| *asked > at)
         {
-            self.lanes_due.insert(lane, deadline_ms);
-            let at = clock.when(deadline_ms);
-            step.todo.push((at.saturating_sub(now), Todo::Lane(lane)));
+            self.lanes_due.insert(lane, at);
+            step.todo.push((at - now, Todo::Lane(lane)));
         }
     }
 

@@ -1,0 +1,111 @@
+//! What a broker holds: queues, sessions, files.
+
+use super::{Invariant, Sight};
+
+/// One thing that a broker holds, counted.
+#[derive(Clone, Copy, Debug)]
+pub struct Account {
+    /// What is counted.
+    pub name: &'static str,
+    /// How much the broker holds.
+    pub held: u64,
+    /// How much it may hold.
+    pub bound: u64,
+}
+
+/// Queues, sessions, the journal and open files stay within their bounds.
+#[derive(Debug)]
+pub struct BoundedAccounts;
+
+impl Invariant for BoundedAccounts {
+    fn rule(&self) -> &'static str {
+        "a broker holds no more than its bounds allow"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::Holds { broker, account: Account { name, held, bound } } = *sight else {
+            return None;
+        };
+        (held > bound).then(|| format!("broker {broker} has {held} {name}, and may have {bound}"))
+    }
+}
+
+/// At rest every parked request is one whose client waits for the answer.
+#[derive(Debug)]
+pub struct NoTicketHeld;
+
+impl Invariant for NoTicketHeld {
+    fn rule(&self) -> &'static str {
+        "a ticket is held by a request that waits"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::Rests { broker, parked, in_flight, .. } = *sight else { return None };
+        (parked > in_flight).then(|| {
+            format!(
+                "broker {broker} has parked {parked} requests, and {in_flight} are not answered"
+            )
+        })
+    }
+}
+
+/// At rest a disk holds each replica of its broker once, and no replica of a known partition that is assigned elsewhere.
+/// No copy of a move is left, and no index without its segment.
+#[derive(Debug)]
+pub struct NoOrphans;
+
+impl Invariant for NoOrphans {
+    fn rule(&self) -> &'static str {
+        "no file is left that belongs to nothing"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::Rests { broker, image, files, .. } = *sight else { return None };
+        let mut homes = std::collections::BTreeMap::new();
+        let orphan = files.iter().find(|file| {
+            let Some(folder) = file.parent() else { return false };
+            let name = folder.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+            let Some((topic, index)) = name.rsplit_once('-') else { return false };
+            // A broker keeps the data of topics that the metadata does not know.
+            let Some((topic, index)) = image.topic_named(topic).zip(index.parse().ok()) else {
+                return index == "future";
+            };
+            let state = topic.partition(headwater_types::PartitionIndex(index));
+            let is_index = file.extension().is_some_and(|ending| ending == "index");
+            state.is_some_and(|state| !state.replicas.contains(&broker))
+                || *homes.entry(name).or_insert(folder) != folder
+                || is_index && !files.contains(&file.with_extension("log"))
+        });
+        orphan.map(|file| format!("broker {broker} has {}", file.display()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use headwater_metadata::image::Image;
+    use headwater_types::BrokerId;
+
+    const ONE: BrokerId = BrokerId(1);
+
+    #[test]
+    fn a_bound_may_be_reached_and_not_passed() {
+        let broken = [4, 5].map(|held| {
+            let account = Account { name: "sessions", held, bound: 4 };
+            BoundedAccounts.see(&Sight::Holds { broker: ONE, account }).is_some()
+        });
+        assert_eq!(broken, [false, true]);
+    }
+
+    #[test]
+    fn a_copy_of_a_move_and_a_ticket_must_be_gone_at_rest() {
+        let image = Image::default();
+        let broken = [("/logs/gone-0/0.log", 1), ("/logs/t-0.7-future/0.log", 2)].map(|one| {
+            let (files, parked) = ([one.0.into()].into(), one.1);
+            let sight =
+                Sight::Rests { broker: ONE, image: &image, files: &files, parked, in_flight: 1 };
+            (NoOrphans.see(&sight).is_some(), NoTicketHeld.see(&sight).is_some())
+        });
+        assert_eq!(broken, [(false, false), (true, true)]);
+    }
+}

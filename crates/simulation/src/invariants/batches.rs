@@ -1,0 +1,84 @@
+//! Batches, as disks hold them and as clients get them.
+
+use super::{Invariant, Sight};
+use headwater_protocol::records::ReceivedBatches;
+use std::collections::BTreeMap;
+
+/// In a log that is not compacted, the sequences of a producer's epoch follow each other without a gap or a repeat.
+#[derive(Debug)]
+pub struct GaplessSequences;
+
+impl Invariant for GaplessSequences {
+    fn rule(&self) -> &'static str {
+        "a producer's sequences have no gap and no repeat"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::Stored(stored) = *sight else { return None };
+        let mut replicas = stored.replicas.iter().filter(|_| !stored.is_compacted);
+        replicas.find_map(|(broker, replica)| {
+            let mut next = BTreeMap::new();
+            let (producer, sequences) =
+                replica.sequences.iter().find(|(producer, sequences)| {
+                    next.insert(producer, sequences.end).is_some_and(|next| next != sequences.start)
+                })?;
+            Some(format!("{} on broker {broker}: {sequences:?} of {producer:?}", stored.partition))
+        })
+    }
+}
+
+/// Every batch that a client gets passes its checksum.
+#[derive(Debug)]
+pub struct ServedChecksums;
+
+impl Invariant for ServedChecksums {
+    fn rule(&self) -> &'static str {
+        "every batch that is served passes its checksum"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::Served { key, records } = *sight else { return None };
+        let batches = ReceivedBatches::parse_fetched(records.clone()).batches;
+        let error = batches.into_iter().find_map(|batch| batch.validate().err())?;
+        Some(format!("{key}: {error}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::{Known, Stored};
+    use crate::machine::Replica;
+    use headwater_history::Key;
+    use headwater_metadata::image::PartitionImage;
+    use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord};
+    use headwater_types::{BrokerId, EndOffset, ProducerEpoch, ProducerId};
+
+    #[test]
+    fn a_gap_and_a_repeat_are_reported_and_a_new_epoch_is_not() {
+        let state = PartitionImage::default();
+        let broken = [(0, 7), (0, 8), (0, 5), (1, 0)].map(|(epoch, first)| {
+            let of = |epoch| (ProducerId(9), ProducerEpoch(epoch));
+            let sequences = vec![(of(0), 5..7), (of(epoch), first..first + 2)];
+            let replica = Replica { sequences, ..Replica::default() };
+            let (partition, replicas) = (Known::example(&state), vec![(BrokerId(1), &replica)]);
+            let stored =
+                Stored { partition, replicas, committed: EndOffset(0), is_compacted: false };
+            GaplessSequences.see(&Sight::Stored(&stored)).is_some()
+        });
+        assert_eq!(broken, [false, true, true, false]);
+    }
+
+    #[test]
+    fn a_wrong_byte_is_reported() {
+        let mut batch = BatchBuilder::new(BatchOptions::default());
+        batch.push(NewRecord::default()).unwrap();
+        let sound = batch.finish().unwrap().into_bytes();
+        let broken = [0, 1].map(|flipped| {
+            let mut bytes = sound.to_vec();
+            *bytes.last_mut().unwrap() ^= flipped;
+            ServedChecksums.see(&Sight::Served { key: Key(1), records: &bytes.into() }).is_some()
+        });
+        assert_eq!(broken, [false, true]);
+    }
+}

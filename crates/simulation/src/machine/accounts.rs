@@ -1,0 +1,58 @@
+//! Counts what a running broker holds.
+
+use super::Machine;
+use crate::invariants::Account;
+use headwater_node::IN_FLIGHT_MAX;
+
+/// Bytes by which a file of the journal may pass its size: it takes one commit whole, behind its opening.
+const JOURNAL_EXCESS_BYTES: u64 = 1 << 20;
+
+/// Open files that a replica may have. Its journal holds the files that it has not synced yet.
+const FILES_PER_REPLICA: u64 = 32;
+
+/// Open files that a broker may have besides.
+const FILES_OF_BROKER: u64 = 64;
+
+/// Scheduled work that a broker may have for each replica, and besides. More means that timers pile up.
+const TODOS_PER_REPLICA: u64 = 20;
+const TODOS_OF_BROKER: u64 = 1_000;
+
+impl Machine {
+    /// Empty while no broker runs.
+    pub fn accounts(&mut self) -> Vec<Account> {
+        let Some(process) = &mut self.process else { return Vec::new() };
+        let in_flight = process.in_flight_by_connection().into_iter().max().unwrap_or(0);
+        let node = process.node();
+        let view = node.view();
+        let replicas = view.partitions.size() as u64;
+        let files = self.disk.files();
+        let journals = files.iter().filter(|(path, _)| {
+            path.file_name()
+                .is_some_and(|name| name.to_string_lossy().starts_with(".headwater-journal"))
+        });
+        let account = |name, held, bound| Account { name, held, bound };
+        vec![
+            account("requests of one connection", in_flight as u64, IN_FLIGHT_MAX as u64),
+            account(
+                "fetch sessions",
+                node.fetch_sessions().0 as u64,
+                view.settings.fetch_session_slots as u64,
+            ),
+            account(
+                "bytes in a file of the journal",
+                journals.map(|(_, length)| *length).max().unwrap_or(0),
+                self.config.journal_bytes + JOURNAL_EXCESS_BYTES,
+            ),
+            account(
+                "open files",
+                self.disk.open_files_count() as u64,
+                FILES_OF_BROKER + replicas * FILES_PER_REPLICA,
+            ),
+            account(
+                "timers and tasks",
+                self.todos.len() as u64,
+                TODOS_OF_BROKER + replicas * TODOS_PER_REPLICA,
+            ),
+        ]
+    }
+}
