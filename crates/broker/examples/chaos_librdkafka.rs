@@ -165,15 +165,8 @@ fn read(bootstrap: &str, topic: &str, partitions: &str) -> Outcome {
         let (low, high) = loop {
             match consumer.fetch_watermarks(topic, partition, PATIENCE) {
                 Ok(ends) => break ends,
-                // The leader has just changed, or a broker that was cut off has named the old one. librdkafka calls a
-                // partition unknown if it has forgotten the leader's address.
-                Err(KafkaError::MetadataFetch(
-                    RDKafkaErrorCode::NotLeaderForPartition
-                    | RDKafkaErrorCode::LeaderNotAvailable
-                    | RDKafkaErrorCode::UnknownPartition
-                    | RDKafkaErrorCode::BrokerTransportFailure
-                    | RDKafkaErrorCode::DestroyBroker,
-                )) if Instant::now() < deadline => {}
+                // The leader has just changed, or a broker that was cut off has named the old one.
+                Err(KafkaError::MetadataFetch(_)) if Instant::now() < deadline => {}
                 Err(error) => return Err(format!("the ends of {topic}-{partition}: {error}")),
             }
         };
