@@ -72,9 +72,11 @@ impl Invariant for NoOrphans {
             };
             let state = topic.partition(headwater_types::PartitionIndex(index));
             let is_index = file.extension().is_some_and(|ending| ending == "index");
+            // A compaction names the indexes before their segment.
+            let segments = ["log", "log.swap"].map(|ending| file.with_extension(ending));
             state.is_some_and(|state| !state.replicas.contains(&broker))
                 || *homes.entry(name).or_insert(folder) != folder
-                || is_index && !files.contains(&file.with_extension("log"))
+                || is_index && !segments.iter().any(|segment| files.contains(segment))
         });
         orphan.map(|file| format!("broker {broker} has {}", file.display()))
     }
