@@ -77,6 +77,13 @@ impl SyncState {
         self.since_ms.get_or_insert(now_ms);
     }
 
+    /// Lets the next sync cover the files and folders of the one under way.
+    pub fn take_back(&mut self) {
+        let (files, folders) = self.taken.take().unwrap_or_default();
+        self.files.extend(files);
+        self.folders.extend(folders);
+    }
+
     fn note_begun(&mut self) {
         self.records = 0;
         self.since_ms = None;
@@ -170,6 +177,8 @@ impl Log {
     }
 
     fn journalable(&mut self) -> Option<Arc<Journalable>> {
+        // The journal's note of a durable end promises records, and a log without segments has none.
+        self.segments().next()?;
         let journal = Arc::clone(self.journal.as_ref()?);
         let (extents, retained) = self.sync.unsynced.take().unzip();
         Some(Arc::new(Journalable {
@@ -264,11 +273,8 @@ impl Log {
     /// Begins a sync of everything, in the log's own files.
     pub(super) fn begin_last_sync(&mut self) -> Option<SyncPlan> {
         // A sync under way elsewhere is not waited for: what it took is synced here too.
-        if self.sync.in_flight.take().is_some() {
-            let (files, folders) = self.sync.taken.take().unwrap_or_default();
-            self.sync.files.extend(files);
-            self.sync.folders.extend(folders);
-        }
+        self.sync.in_flight = None;
+        self.sync.take_back();
         if self.is_dirty() {
             self.sync.unsynced.give_up();
         }

@@ -88,9 +88,6 @@ impl Log {
             Ok(None) => (self.segment_size(segment), EndOffset(segment)),
             Err(error) => return Err(ChangeError::Offline(self.change_failed(error.into()))),
         };
-        self.sync.durable_end = self.sync.durable_end.min(end);
-        self.sync.recovery_point = self.sync.recovery_point.min(end);
-        self.cleaned_to = self.cleaned_to.min(end.next());
         Ok(Some(Cut { segment, size, end }))
     }
 
@@ -137,8 +134,11 @@ impl Log {
         self.fail(error)
     }
 
-    /// Returns the folder to sync.
+    /// Makes the first change of a cut. Returns the folder to sync.
     pub(super) fn drop_segments_behind(&mut self, cut: Cut) -> PathBuf {
+        self.sync.durable_end = self.sync.durable_end.min(cut.end);
+        self.sync.recovery_point = self.sync.recovery_point.min(cut.end);
+        self.cleaned_to = self.cleaned_to.min(cut.end.next());
         let bases: Vec<i64> = self.segments().map(|(base, _)| base).collect();
         for base in bases.into_iter().filter(|base| *base > cut.segment).rev() {
             self.drop_segment(base);
@@ -360,6 +360,8 @@ impl Log {
         self.cursors.clear();
         // Before the journal learns of it: a commit under way looks at the count once it may write.
         self.sync.truncations.fetch_add(1, Ordering::SeqCst);
+        // That commit may now leave the log out, and a full disk may still refuse the cut.
+        self.sync.take_back();
         self.sync.unsynced.give_up();
         if let Some(active) = &mut self.active {
             active.tail.clear();

@@ -548,6 +548,41 @@ fn a_full_disk_fails_no_log_that_is_cut_or_starts_anew() {
     }
 }
 
+/// Asks for a cut that the journal has no room to note.
+fn refuse_a_cut(world: &mut World) {
+    world.disk.plan_failures(|plan| plan.capacity_bytes = Some(0));
+    assert!(world.logs[0].truncate_to(EndOffset(1), T0).is_err());
+    world.disk.plan_failures(|plan| plan.capacity_bytes = None);
+}
+
+#[test]
+fn a_log_that_was_refused_a_cut_is_as_durable_as_before() {
+    let mut world = World::new(1, FolderOptions::JOURNAL_BYTES);
+    (0..3).for_each(|_| world.append(0, 100));
+    world.commit();
+    // After a start the log has no handle of its file.
+    let mut world = world.after(Fate::Lost);
+    refuse_a_cut(&mut world);
+    world.commit();
+    assert_eq!(world.logs[0].durable_end(), EndOffset(3));
+}
+
+#[test]
+fn a_refused_cut_leaves_the_files_of_a_sync_under_way_to_the_next_one() {
+    let mut world = World::new(1, FolderOptions::JOURNAL_BYTES);
+    (0..3).for_each(|_| world.append(0, 100));
+    world.logs[0].roll(T0).unwrap();
+    world.append(0, 100);
+    let plan = world.logs[0].begin_sync().unwrap();
+    refuse_a_cut(&mut world);
+    let result = world.disk.run(&world.folder.commit_task([&plan]));
+    world.logs[0].complete_sync(plan, result).unwrap();
+    world.commit();
+    assert_eq!(world.logs[0].durable_end(), EndOffset(4));
+    let world = world.after(Fate::Lost);
+    assert_eq!((world.ends(), world.logs[0].damage()), (vec![4], None));
+}
+
 #[test]
 fn a_topic_is_deleted_though_a_discarded_log_of_it_waits_for_its_removal() {
     type Deletion = fn(&LogFolder);
