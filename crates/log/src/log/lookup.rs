@@ -70,12 +70,14 @@ impl Log {
     /// The next offset at which a search for a timestamp would meet [cold data](Self::cold_chunk). `None` also if the files
     /// cannot be read, because the search then reports that.
     ///
-    /// The first search of a log looks into every closed segment in front of the one that it wants.
+    /// The first search of a log looks into every closed segment in front of the one that it wants. `i64::MAX` stands for
+    /// [the largest timestamp](Self::max_timestamp).
     pub fn cold_offset_for_timestamp(&self, timestamp_ms: i64) -> Option<Offset> {
         let is_cold = |offset: &Offset| self.cold_chunk(*offset, 1).is_some();
         let offset_of = |base: i64, entry: Option<Entry>| {
             Offset(base.saturating_add(entry.map_or(0, |entry| entry.relative.into())))
         };
+        let mut largest = -1;
         for (base, _) in self.segments() {
             if self.sealed.get(&base).is_some_and(|one| one.largest_timestamp.lock().is_none()) {
                 let last = Offset(self.segment_end(base).0.saturating_sub(1));
@@ -84,12 +86,14 @@ impl Log {
                     return Some(cold);
                 }
             }
-            if self.largest_timestamp(base).ok()? >= timestamp_ms {
+            largest = largest.max(self.largest_timestamp(base).ok()?);
+            if largest >= timestamp_ms {
                 let before = self.time_entry_before(base, |timestamp| timestamp >= timestamp_ms);
                 return Some(offset_of(base, before)).filter(is_cold);
             }
         }
-        None
+        (timestamp_ms == i64::MAX && largest >= 0)
+            .then(|| self.cold_offset_for_timestamp(largest))?
     }
 
     /// The largest timestamp of a segment; -1 when its records have none.
