@@ -399,12 +399,13 @@ async fn a_frozen_broker_is_passed_over_after_the_request_timeout() {
 /// A broker that is cut off from the controllers names itself as the leader for as long as the cut lasts.
 #[tokio::test(start_paused = true)]
 async fn a_client_that_hears_no_news_asks_another_broker_if_that_one_answers() {
-    for is_frozen in [false, true] {
+    // The other broker is sound, or freezes after the handshake, or before it.
+    for (shakes_hands, answers) in [(true, true), (true, false), (false, false)] {
         let asked = Arc::new(AtomicUsize::new(0));
         let counter = Arc::clone(&asked);
         let other = handler(move |asked| match asked.api {
-            _ if is_frozen => Reply::Silence,
-            ApiKey::ApiVersions => api_versions(asked, DESCRIBE),
+            ApiKey::ApiVersions if shakes_hands => api_versions(asked, DESCRIBE),
+            _ if !answers => Reply::Silence,
             _ => {
                 counter.fetch_add(1, Ordering::Relaxed);
                 metadata(asked)
@@ -418,7 +419,7 @@ async fn a_client_that_hears_no_news_asks_another_broker_if_that_one_answers() {
             assert_eq!(brokers.opened("two:2"), opened);
             tokio::time::advance(SECOND).await;
         }
-        assert_eq!(asked.load(Ordering::Relaxed), usize::from(!is_frozen));
+        assert_eq!(asked.load(Ordering::Relaxed), if answers { 2 } else { 0 });
         assert!(client.now_ms() < 5_000, "it has not waited for the request timeout");
     }
 }

@@ -14,7 +14,7 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
 
-/// How long a client waits for a connection to another broker while it has one that works, in ms.
+/// How long a client waits for another broker while it has one that answers, in ms.
 const OTHER_BROKER_MS_MAX: u64 = 500;
 
 /// Asks any broker for metadata and keeps what it says.
@@ -90,16 +90,29 @@ async fn informant<B: Brokers>(brokers: &B) -> Result<B::Link, CallError> {
     let Some((id, address)) = turn.checked_rem(others.len()).and_then(|at| others.get(at)) else {
         return Ok(usual);
     };
-    let mut opening = pin!(brokers.open(Peer::Broker(*id), address));
+    let mut probing = pin!(probe(brokers, *id, address));
     let mut time = pin!(brokers.sleep_until(now_ms.saturating_add(OTHER_BROKER_MS_MAX)));
-    let other = poll_fn(|cx| match opening.as_mut().poll(cx) {
-        Poll::Ready(opened) => Poll::Ready(opened.ok()),
+    let other = poll_fn(|cx| match probing.as_mut().poll(cx) {
+        Poll::Ready(answering) => Poll::Ready(answering.ok()),
         Poll::Pending => time.as_mut().poll(cx).map(|()| None),
     });
     Ok(other.await.unwrap_or(usual))
 }
 
-/// A connection to whom a request must go. The cluster is asked when its picture does not say.
+/// A connection to a broker that has just answered. An open connection proves nothing, because its broker may be frozen.
+async fn probe<B: Brokers>(
+    brokers: &B,
+    id: BrokerId,
+    address: &Address,
+) -> Result<B::Link, CallError> {
+    let connection = brokers.open(Peer::Broker(id), address).await?;
+    let version = connection.version::<MetadataRequest>()?;
+    let request = metadata_request(&MetadataRequestFor::NoTopics, version);
+    connection.call(&request, version, brokers.config().request_timeout).await?;
+    Ok(connection)
+}
+
+/// A connection to the broker that a request must go to. The cluster is asked when its picture does not say.
 ///
 /// # Errors
 /// When there is nobody, or no connection comes about.
