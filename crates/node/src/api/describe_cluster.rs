@@ -34,7 +34,7 @@ pub(super) fn handle(
         }
     }
     let image = &call.view.image;
-    let brokers = image
+    let brokers: Vec<_> = image
         .brokers()
         .filter(|broker| broker.is_active() || request.include_fenced_brokers)
         .filter_map(|broker| {
@@ -49,10 +49,12 @@ pub(super) fn handle(
             })
         })
         .collect();
+    let controller = controller_of(call);
+    let is_listed = brokers.iter().any(|broker| broker.broker_id == controller);
     Answer::Now(DescribeClusterResponse {
         endpoint_type: BROKERS,
         cluster_id: image.cluster_id().map(|id| Str::from(&**id)).unwrap_or_default(),
-        controller_id: controller_of(call),
+        controller_id: if is_listed { controller } else { -1 },
         brokers,
         cluster_authorized_operations: if request.include_cluster_authorized_operations {
             authorized_operations(call.node.authorizer(), call.context, Resource::Cluster)

@@ -5,6 +5,7 @@ use super::{batch, broker_with_topic, create_replicated, outcomes, produce_reque
 use crate::support::{Broker, ME, produce};
 use headwater_metadata::command::Command;
 use headwater_node::{Partition, PartitionError, Promise};
+use headwater_protocol::messages::describe_cluster::DescribeClusterRequest;
 use headwater_protocol::messages::elect_leaders::{ElectLeadersRequest, TopicPartitions};
 use headwater_protocol::messages::metadata::MetadataRequest;
 use headwater_protocol::messages::produce::ProduceRequest;
@@ -143,6 +144,8 @@ fn metadata_names_a_controller_that_it_lists() {
     assert_eq!(told(&mut broker), (2, vec![2]));
     broker.command(Command::FenceBroker(BrokerId(2)));
     assert_eq!(told(&mut broker), (ME.0, vec![ME.0]), "librdkafka would never connect again");
+    let described = broker.ask(1, &DescribeClusterRequest::default());
+    assert_eq!((described.controller_id, described.brokers.len()), (-1, 0));
 }
 
 #[test]
