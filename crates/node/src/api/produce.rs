@@ -19,8 +19,8 @@ use headwater_protocol::messages::produce::{
     PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceData,
     TopicProduceResponse,
 };
-use headwater_protocol::records::{BatchLimits, Codec, ReceivedBatches, ValidBatch};
-use headwater_protocol::wire::{Records, Str};
+use headwater_protocol::records::{BatchHeader, BatchLimits, Codec, ReceivedBatches, ValidBatch};
+use headwater_protocol::wire::{Records, RecordsPart, Str};
 use headwater_types::{ErrorCode, PartitionIndex, Ticket};
 use std::sync::Arc;
 
@@ -68,12 +68,26 @@ impl Terms {
             Some(ErrorCode::InvalidRequiredAcks)
         } else if repeats_a_partition(request) {
             Some(ErrorCode::InvalidRequest)
-        } else {
+        } else if request.transactional_id.is_some() {
             // There is no transaction coordinator yet, so no producer can have begun a transaction.
-            request.transactional_id.is_some().then_some(ErrorCode::InvalidTxnState)
+            Some(ErrorCode::InvalidTxnState)
+        } else {
+            has_transactional_batch(request)
+                .then_some(ErrorCode::TransactionalIdAuthorizationFailed)
         };
         Self { acks, refusal, bounds: ProduceBounds::new() }
     }
+}
+
+/// Without a transactional id nobody could end such a batch's transaction, and `read_committed` would stop there for good.
+fn has_transactional_batch(request: &ProduceRequest) -> bool {
+    let partitions = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
+    partitions.filter_map(|data| data.records.as_ref()?.parts.first()).any(|part| match part {
+        RecordsPart::Memory(bytes) => {
+            BatchHeader::parse(bytes).is_ok_and(|header| header.attributes.is_transactional())
+        }
+        RecordsPart::External { .. } => false,
+    })
 }
 
 pub(super) fn handle(call: &mut Call<'_>, request: ProduceRequest) -> Answer<ProduceResponse> {

@@ -14,10 +14,12 @@ use headwater_metadata::image::ConfigResource;
 use headwater_protocol::messages::init_producer_id::InitProducerIdRequest;
 use headwater_protocol::messages::produce::ProduceRequest;
 use headwater_protocol::records::{
-    BatchBuilder, BatchOptions, CRC_START, Codec, NewRecord, crc32c,
+    BatchBuilder, BatchOptions, CRC_START, Codec, NewRecord, ProducerStamp, crc32c,
 };
 use headwater_protocol::wire::Records;
-use headwater_types::{BrokerId, ErrorCode, PartitionIndex, TopicPartition, Uuid};
+use headwater_types::{
+    BrokerId, ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, TopicPartition, Uuid,
+};
 use std::sync::Arc;
 
 const V: i16 = 9;
@@ -394,6 +396,20 @@ fn transactions_and_internal_topics_are_refused() {
     let mut request = produce_request(-1, vec![(0, batch(&broker, &["a"], None))]);
     request.topic_data[0].name = "__consumer_offsets".into();
     assert_eq!(outcomes(&broker.ask(V, &request)), [(0, ErrorCode::InvalidTopicException, -1)]);
+}
+
+#[test]
+fn a_transactional_batch_without_a_transactional_id_refuses_the_whole_request() {
+    let mut broker = broker_with_topic(&[]);
+    let producer = ProducerStamp { id: ProducerId(7), epoch: ProducerEpoch(0), base_sequence: 0 };
+    let options =
+        BatchOptions { producer: Some(producer), transactional: true, ..BatchOptions::default() };
+    let mut builder = BatchBuilder::new(options);
+    builder.push(NewRecord { timestamp: broker.now.wall_ms, ..NewRecord::default() }).unwrap();
+    let transactional = Records::in_memory(builder.finish().unwrap().into_bytes());
+    let request = produce_request(-1, vec![(0, batch(&broker, &["a"], None)), (1, transactional)]);
+    let refused = ErrorCode::TransactionalIdAuthorizationFailed;
+    assert_eq!(outcomes(&broker.ask(V, &request)), [(0, refused, -1), (1, refused, -1)]);
 }
 
 #[test]
