@@ -350,7 +350,9 @@ impl Producer {
                 | ErrorCode::UnknownProducerId
                 | ErrorCode::InvalidProducerEpoch,
             ) if front => {
-                if target.place.kind != TopicKind::Victim {
+                // A deposed leader may not know that the topic is deleted, and lacks its successor's batches.
+                let is_stale = desk.oracle.is_cluster() && desk.oracle.is_gone(target.place.id);
+                if target.place.kind != TopicKind::Victim && !is_stale {
                     let what = format!(
                         "{} {}-{}: {code:?} though all before it were answered",
                         target.place.key, target.place.topic, target.place.index
