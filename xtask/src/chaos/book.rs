@@ -16,6 +16,10 @@ use std::fmt;
 /// Values of one producer are numbered from so much of its own number.
 pub const VALUES_EACH: u64 = 1_000_000_000;
 
+/// librdkafka's offset for a record whose own answer was an error, and which counts as written because the broker has
+/// acknowledged a later batch.
+const OFFSET_UNTOLD: i64 = -1001;
+
 /// Readers are processes too, with numbers that no producer has.
 const READERS_FROM: u32 = 1 << 30;
 
@@ -93,7 +97,8 @@ impl Book {
     pub fn acknowledged(&mut self, partition: i32, first: Name, offsets: &[i64]) -> Result<()> {
         let id = self.pending.remove(&(partition, first));
         let id = id.with_context(|| format!("{first:?} was acknowledged, and nobody sent it"))?;
-        let seen = offsets.iter().map(|offset| Seen::Sent(Some(Offset(*offset)))).collect();
+        let told = |offset: i64| (offset != OFFSET_UNTOLD).then_some(Offset(offset));
+        let seen = offsets.iter().map(|offset| Seen::Sent(told(*offset))).collect();
         let now = self.tick();
         Ok(self.history.complete(id, now, Outcome::ok(seen))?)
     }
@@ -217,6 +222,13 @@ mod tests {
 
     const TOLD: [Batch<'_>; 3] =
         [(1, &[0], Some(&[0])), (2, &[0, 1], Some(&[1, 2])), (1, &[1], Some(&[3]))];
+
+    #[test]
+    fn a_record_that_was_acknowledged_without_its_offset_must_be_there() {
+        let told: [Batch<'_>; 2] = [(1, &[0], Some(&[OFFSET_UNTOLD])), (1, &[1], Some(&[1]))];
+        assert_eq!(kinds(book(&told, Kept::All), &log(0, &[(1, 0), (1, 1)])), []);
+        assert_ne!(kinds(book(&told[..1], Kept::All), &log(0, &[])), []);
+    }
 
     #[test]
     fn what_is_as_it_was_told_is_well() {
