@@ -231,6 +231,16 @@ fn member(bootstrap: &str, topic: &str, group: &str, protocol: &str) -> Result<(
         while let Some(left) = due.checked_duration_since(Instant::now()) {
             match consumer.poll(left) {
                 Some(Ok(one)) => positions.read(one.partition(), one.offset(), one.payload()),
+                // If the coordinator refuses the first lookup of a new assignment, librdkafka never reads its partitions.
+                Some(Err(KafkaError::MessageConsumption(
+                    code @ (RDKafkaErrorCode::NotCoordinator
+                    | RDKafkaErrorCode::CoordinatorNotAvailable
+                    | RDKafkaErrorCode::CoordinatorLoadInProgress),
+                ))) => {
+                    eprintln!("librdkafka's member subscribes again: {code}");
+                    consumer.unsubscribe();
+                    consumer.subscribe(&[topic])?;
+                }
                 // It reports each lost connection, and retries by itself.
                 Some(Err(error)) => eprintln!("librdkafka's member: {error}"),
                 None => {}
