@@ -1,11 +1,11 @@
-//! What a broker holds: queues, sessions, files.
+//! Rules for the queues, sessions and files that a broker holds.
 
 use super::{Invariant, Sight};
 
 /// One thing that a broker holds, counted.
 #[derive(Clone, Copy, Debug)]
 pub struct Account {
-    /// What is counted.
+    /// The name of the resource.
     pub name: &'static str,
     /// How much the broker holds.
     pub held: u64,

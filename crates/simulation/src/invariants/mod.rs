@@ -175,7 +175,7 @@ pub enum Sight<'a> {
     Holds {
         /// Which broker.
         broker: BrokerId,
-        /// What, and how much.
+        /// The resource and its amount.
         account: Account,
     },
     /// A broker when all clients are done and the cluster has settled.

@@ -190,7 +190,7 @@ pub struct Reaction {
     pub broken: Vec<(&'static str, String)>,
     /// Copies of the messages that the controller has sent.
     pub raft_messages: Vec<RaftMessage>,
-    /// What else the invariants are to see.
+    /// Requests for in-sync sets and answered fetches, for the invariants.
     pub observed: Vec<Observed>,
 }
 

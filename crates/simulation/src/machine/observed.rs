@@ -1,4 +1,4 @@
-//! What the invariants learn of a broker's dealings with other brokers and with the controller.
+//! Shows the invariants how a broker deals with other brokers and with the controller.
 
 use super::Machine;
 use crate::agenda::Micros;

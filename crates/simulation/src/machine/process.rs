@@ -132,7 +132,7 @@ pub struct Step {
     pub failures: Vec<String>,
     /// Copies of the messages that the controller has sent, for the oracle.
     pub raft_messages: Vec<RaftMessage>,
-    /// What else the invariants are to see.
+    /// Requests for in-sync sets and answered fetches, for the invariants.
     pub observed: Vec<Observed>,
 }
 
