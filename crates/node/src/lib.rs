@@ -64,7 +64,7 @@ pub use connection::{Connection, IN_FLIGHT_MAX, SlotNumber};
 pub use context::{ConnectionId, RequestContext};
 pub use facts::{DiscardReason, Fact, Replica};
 pub use folder::Folder;
-pub use groups::{GroupStatus, GroupStatuses, OffsetStatus, coordinator_of};
+pub use groups::{GroupStatus, GroupStatuses, OFFSETS_TOPIC, OffsetStatus, coordinator_of};
 pub use headwater_group::Event as GroupEvent;
 pub use headwater_types::{Now, Ticket, WorkerId};
 pub use housekeeping::HousekeepingFailures;

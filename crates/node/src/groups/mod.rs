@@ -15,8 +15,8 @@ mod world;
 
 pub(crate) use ask::{answer_to, ask, ask_about, ask_each, ask_until};
 pub(crate) use hosted::Hosted;
-pub use placement::coordinator_of;
-pub(crate) use placement::{OFFSETS_TOPIC, offsets_topic, partition_of};
+pub use placement::{OFFSETS_TOPIC, coordinator_of};
+pub(crate) use placement::{offsets_topic, partition_of};
 pub use status::{GroupStatus, GroupStatuses, OffsetStatus};
 pub(crate) use world::settings;
 

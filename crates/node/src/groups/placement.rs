@@ -5,8 +5,8 @@ use headwater_metadata::config::{BrokerConfig, Layers, ServerConfig};
 use headwater_metadata::image::Image;
 use headwater_types::{BrokerId, PartitionIndex};
 
-/// Where groups and their offsets are kept.
-pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
+/// The topic that holds groups and their offsets.
+pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// The broker that coordinates a group by this metadata, if one does.
 pub fn coordinator_of(image: &Image, group: &str) -> Option<BrokerId> {

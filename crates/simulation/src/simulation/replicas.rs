@@ -9,11 +9,8 @@ use crate::network::MachineId;
 use crate::oracle::TopicKind;
 use headwater_metadata::config::Durability;
 use headwater_metadata::image::{Image, TopicImage};
-use headwater_node::Partition;
+use headwater_node::{OFFSETS_TOPIC, Partition};
 use headwater_types::{BrokerId, EndOffset};
-
-/// The topic that holds the groups.
-const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 impl Simulation {
     /// A machine may have applied metadata.
