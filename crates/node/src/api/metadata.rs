@@ -71,16 +71,16 @@ pub(super) fn handle(call: &mut Call<'_>, request: MetadataRequest) -> Answer<Me
 
 /// The part of the response that names the brokers, as seen through the listener asked.
 fn brokers_only(call: &Call<'_>) -> MetadataResponse {
-    let brokers =
-        listed_brokers(call).into_iter().map(|(broker, endpoint)| MetadataResponseBroker {
-            node_id: broker.id.0,
-            host: Str::from(&*endpoint.host),
-            port: i32::from(endpoint.port),
-            rack: broker.rack.as_deref().map(Str::from),
-            ..MetadataResponseBroker::default()
-        });
-    let brokers = brokers.collect();
-    MetadataResponse { controller_id: controller_of(call), brokers, ..MetadataResponse::default() }
+    let listed = listed_brokers(call);
+    let controller_id = controller_among(call, &listed);
+    let brokers = listed.into_iter().map(|(broker, endpoint)| MetadataResponseBroker {
+        node_id: broker.id.0,
+        host: Str::from(&*endpoint.host),
+        port: i32::from(endpoint.port),
+        rack: broker.rack.as_deref().map(Str::from),
+        ..MetadataResponseBroker::default()
+    });
+    MetadataResponse { controller_id, brokers: brokers.collect(), ..MetadataResponse::default() }
 }
 
 /// The brokers that a client is told of: the active ones. If there is none, this broker names itself, because librdkafka
@@ -100,7 +100,10 @@ fn listed_brokers<'a>(call: &'a Call<'_>) -> Vec<(&'a Arc<BrokerImage>, &'a Endp
 /// The broker that clients take for the controller. Any will do, because each forwards to the active controller. It
 /// must be one of the brokers in the same answer: librdkafka waits for it and does not ask again.
 pub(super) fn controller_of(call: &Call<'_>) -> i32 {
-    let listed = listed_brokers(call);
+    controller_among(call, &listed_brokers(call))
+}
+
+fn controller_among(call: &Call<'_>, listed: &[(&Arc<BrokerImage>, &Endpoint)]) -> i32 {
     let own = listed.iter().find(|(broker, _)| broker.id == call.node.me());
     own.or(listed.first()).map_or(-1, |(broker, _)| broker.id.0)
 }
