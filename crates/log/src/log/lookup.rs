@@ -92,8 +92,8 @@ impl Log {
                 return Some(offset_of(base, before)).filter(is_cold);
             }
         }
-        (timestamp_ms == i64::MAX && largest >= 0)
-            .then(|| self.cold_offset_for_timestamp(largest))?
+        let wants_largest = timestamp_ms == i64::MAX && largest >= 0;
+        if wants_largest { self.cold_offset_for_timestamp(largest) } else { None }
     }
 
     /// The largest timestamp of a segment; -1 when its records have none.

@@ -544,7 +544,8 @@ fn a_full_disk_fails_no_log_that_is_cut_or_starts_anew() {
             world.commit();
             assert_eq!(world.after(Fate::Lost).ends(), [end + 1], "{room}");
         }
-        assert!(refusals > 0 || end == 0, "the disk was full");
+        // A cut of an empty log needs no room.
+        assert_eq!(refusals > 0, (end, records) != (0, 0), "the disk was full");
     }
 }
 
