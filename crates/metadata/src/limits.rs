@@ -40,6 +40,10 @@ pub const CONFIGS_PER_RESOURCE_MAX: usize = 1_000;
 /// Characters of a topic's name (Kafka's bound: the folder `name-partition` must fit 255 bytes).
 pub const TOPIC_NAME_CHARS_MAX: usize = 249;
 
+/// Deleted topics whose ids the metadata remembers. If more were deleted while a broker was down, it keeps the files of
+/// the oldest and lists them.
+pub const DELETED_TOPICS_KEPT: usize = 10_000;
+
 /// Producer ids handed to a broker at a time (Kafka's figure).
 pub const PRODUCER_ID_BLOCK: i64 = 1_000;
 

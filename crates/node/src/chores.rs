@@ -4,10 +4,11 @@
 use crate::facts::{Fact, Replica};
 use crate::folder::Folder;
 use crate::node::{HousekeepingError, Node, View};
-use crate::outbox::{Effect, Outbox, Pool};
+use crate::outbox::{Effect, JobOutcome, Outbox, Pool};
 use crate::partition::{Chore, Partition, Ticked};
-use headwater_log::FolderError;
+use headwater_log::{FolderError, LogIdentity};
 use headwater_metadata::command::{AssignReplicasToDirs, Command, ReplicaDirectory};
+use headwater_metadata::image::Image;
 use headwater_metadata::limits::RECORDS_PER_COMMAND_MAX;
 use headwater_types::{Now, TopicPartition};
 use parking_lot::Mutex;
@@ -31,6 +32,8 @@ struct State {
     /// Lives as long as the task that discards logs.
     discarding: Weak<()>,
     has_listed_strays: bool,
+    /// Logs of deleted topics that the start has found. They wait for the registration.
+    left_over: Vec<(Arc<Folder>, LogIdentity)>,
 }
 
 impl Node {
@@ -96,6 +99,34 @@ impl Node {
         out.push(Effect::Task { pool: Pool::Background, task });
     }
 
+    /// Removes the logs of deleted topics that no partition has taken up. A crash during a deletion leaves such logs.
+    pub(crate) fn remove_left_over(&self, old: &View, image: &Image, out: &mut Outbox) {
+        if self.is_registered(&old.image) {
+            return;
+        }
+        let left_over = &mut self.chores.0.lock().left_over;
+        for folder in self.folders() {
+            for found in folder.log_folder().found() {
+                let is_news = |id: &_| image.was_deleted(*id) && !old.image.was_deleted(*id);
+                let Some(topic_id) = found.topic_id.filter(is_news) else { continue };
+                let (topic, partition) = (found.topic.clone(), found.partition);
+                if old.partition(topic_id, partition.0).is_none() {
+                    folder.log_folder().will_delete(topic_id, partition);
+                    left_over
+                        .push((Arc::clone(folder), LogIdentity { topic, topic_id, partition }));
+                }
+            }
+        }
+        // Older metadata may lack the adoption that has brought a topic back.
+        if self.is_registered(image) {
+            let deleted = left_over.drain(..).filter(|(_, log)| image.was_deleted(log.topic_id));
+            for (folder, log) in deleted {
+                let job = Box::new(move || -> JobOutcome { Box::new(folder.delete_log(&log)) });
+                out.push(Effect::Job { reply_to: None, job });
+            }
+        }
+    }
+
     /// Removes damaged replicas that have been replaced, and lists strays once. May block.
     pub(crate) fn review_leftovers(&self) -> Result<(), HousekeepingError> {
         if !self.is_registered(&self.view().image) {
@@ -112,7 +143,7 @@ impl Node {
         let view = self.view();
         let is_replaced = |id: TopicPartition| match view.partitions.get(&id) {
             Some(partition) => partition.has_caught_up(),
-            None => view.image.topic(id.topic).is_some(),
+            None => view.image.topic(id.topic).is_some() || view.image.was_deleted(id.topic),
         };
         let removed = folder.log_folder().remove_damaged(is_replaced)?;
         for partition in removed.iter().filter_map(|id| view.partitions.get(id)) {
@@ -128,7 +159,8 @@ impl Node {
             let topic = view.image.topic_named(&found.topic);
             let is_held =
                 topic.and_then(|topic| view.partition(topic.id, found.partition.0)).is_some();
-            if !is_held && folder.disk().list(&found.folder).is_ok() {
+            let is_deleted = found.topic_id.is_some_and(|id| view.image.was_deleted(id));
+            if !is_held && !is_deleted && folder.disk().list(&found.folder).is_ok() {
                 let (topic, folder) = (Arc::from(&*found.topic), folder.path().to_owned());
                 let replica = Replica { topic, partition: found.partition, folder };
                 self.facts().note(Fact::StrayReplica { replica });

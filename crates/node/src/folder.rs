@@ -11,8 +11,10 @@
 
 use crate::outbox::Outbox;
 use crate::partition::Partition;
-use headwater_log::{Completion, Disk, DiskError, LogFolder, QueueFull, SyncPlan};
-use headwater_types::{DirectoryId, buggify};
+use headwater_log::{
+    Completion, Disk, DiskError, FolderError, LogFolder, LogIdentity, QueueFull, SyncPlan,
+};
+use headwater_types::{DirectoryId, Uuid, buggify};
 use parking_lot::Mutex;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
@@ -67,6 +69,13 @@ impl Folder {
     /// The folder behind it.
     pub fn log_folder(&self) -> &LogFolder {
         &self.log_folder
+    }
+
+    /// Gives up the files of a partition whose topic was deleted. May block.
+    pub(crate) fn delete_log(&self, identity: &LogIdentity) -> Result<(), FolderError> {
+        // The topic's id is drawn at random and never used again.
+        self.log_folder.delete_log(identity, Uuid(identity.topic_id.0))?;
+        self.log_folder.remove_damaged_log(identity)
     }
 
     /// Through which its files are reached.

@@ -331,6 +331,7 @@ impl Node {
                 }
             }
         }
+        self.remove_left_over(&old, &image, out);
         let mut taking = TakingUp {
             image: &image,
             settings: &settings,

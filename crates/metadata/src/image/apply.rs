@@ -190,6 +190,7 @@ impl ImageBuilder {
             self.with_unified(&name, |names| names.insert(Arc::clone(&name)));
         }
         self.image.topic_ids.insert_mut(Arc::clone(&name), id);
+        self.image.deleted_topics.remove(id);
         let configs = Arc::new(Configs::new());
         let partitions = VectorSync::new_sync();
         self.image.topics.insert_mut(id, Arc::new(TopicImage { id, name, configs, partitions }));
@@ -198,6 +199,8 @@ impl ImageBuilder {
     }
 
     fn remove_topic(&mut self, id: TopicId) {
+        // A snapshot names deleted topics without creating them first.
+        self.image.deleted_topics.insert(id);
         let Some(topic) = self.image.topics.get(&id).map(Arc::clone) else { return };
         self.changes.topics.insert(id);
         self.image.topics.remove_mut(&id);

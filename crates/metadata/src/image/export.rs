@@ -3,7 +3,8 @@
 use super::{BrokerImage, ConfigResourceKind, Configs, Endpoint, Image, PartitionImage};
 use crate::record::{
     BrokerEpochRecord, BrokerRecord, ClusterRecord, ConfigRecord, FeatureLevelRecord,
-    FeatureRangeRecord, Id, Kind, MetadataRecord, PartitionRecord, ProducerIdsRecord, TopicRecord,
+    FeatureRangeRecord, Id, Kind, MetadataRecord, PartitionRecord, ProducerIdsRecord,
+    RemoveTopicRecord, TopicRecord,
 };
 use headwater_types::{BrokerId, PartitionIndex, TopicId};
 
@@ -55,6 +56,10 @@ impl Image {
                 .map(|(index, partition)| Kind::Partition(partition.to_record(topic.id, index)));
             std::iter::once(Kind::Topic(record)).chain(configs).chain(partitions)
         });
+        let deleted = self
+            .deleted_topics
+            .oldest_first()
+            .map(|id| Kind::RemoveTopic(RemoveTopicRecord { topic_id: Some(id.into()) }));
         cluster
             .chain(counters)
             .chain(features)
@@ -62,6 +67,7 @@ impl Image {
             .chain(brokers)
             .chain(configs)
             .chain(topics)
+            .chain(deleted)
             .map(MetadataRecord::from)
     }
 }

@@ -7,6 +7,7 @@
 mod apply;
 mod broker;
 mod configs;
+mod deleted;
 mod delta;
 mod export;
 mod member;
@@ -19,6 +20,7 @@ pub use delta::{Changes, Delta, TopicChange, delta};
 pub use member::{MemberImage, Vote};
 pub use topic::{MIN_IN_SYNC_UNSET, PartitionImage, TopicImage, default_min_in_sync};
 
+use deleted::DeletedTopics;
 use headwater_types::{BrokerId, EndOffset, LeaderEpoch, TopicId};
 use rpds::RedBlackTreeMapSync;
 use std::collections::BTreeSet;
@@ -51,6 +53,7 @@ pub struct Image {
     members: RedBlackTreeMapSync<BrokerId, MemberImage>,
     topics: RedBlackTreeMapSync<TopicId, Arc<TopicImage>>,
     topic_ids: RedBlackTreeMapSync<Arc<str>, TopicId>,
+    deleted_topics: DeletedTopics,
     /// Names of topics by the form in which `.` and `_` are the same, where they hold one of both:
     /// their metrics would collide. Two such topics may only come into being together.
     unified_names: RedBlackTreeMapSync<Arc<str>, Arc<BTreeSet<Arc<str>>>>,
@@ -116,6 +119,12 @@ impl Image {
     /// A topic by its identity.
     pub fn topic(&self, id: TopicId) -> Option<&Arc<TopicImage>> {
         self.topics.get(&id)
+    }
+
+    /// Whether a record has deleted the topic. For a topic that the metadata merely lacks, this is false. Only the last
+    /// [`DELETED_TOPICS_KEPT`](crate::limits::DELETED_TOPICS_KEPT) deletions are remembered.
+    pub fn was_deleted(&self, id: TopicId) -> bool {
+        self.deleted_topics.contains(id)
     }
 
     /// A topic by its name.

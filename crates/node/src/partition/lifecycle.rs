@@ -9,12 +9,12 @@ use crate::folder::Folder;
 use crate::outbox::{Effect, JobOutcome, Outbox};
 use crate::replica_session::Urgency;
 use headwater_log::{
-    ChangeError, DiskError, FolderError, LeadError, Log, LogIdentity, PartitionCheckpoint, SyncPlan,
+    ChangeError, DiskError, LeadError, Log, LogIdentity, PartitionCheckpoint, SyncPlan,
 };
 use headwater_metadata::config::TopicConfig;
 use headwater_metadata::image::PartitionImage;
 use headwater_replication::{Durability, LeaderStart, Role};
-use headwater_types::{BrokerId, EndOffset, Now, Uuid};
+use headwater_types::{BrokerId, EndOffset, Now};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -255,16 +255,10 @@ impl Partition {
     /// Asks for a job that removes the files of a deleted partition.
     pub(super) fn remove_files(self: &Arc<Self>, out: &mut Outbox) {
         let partition = Arc::clone(self);
-        let job = Box::new(move || -> JobOutcome { Box::new(partition.delete_files()) });
+        let job = Box::new(move || -> JobOutcome {
+            Box::new(partition.folder().delete_log(&partition.identity()))
+        });
         out.push(Effect::Job { reply_to: None, job });
-    }
-
-    fn delete_files(&self) -> Result<(), FolderError> {
-        // The topic's id is drawn at random and never used again.
-        let unique = Uuid(self.id.topic.0);
-        let (folder, identity) = (self.folder(), self.identity());
-        folder.log_folder().delete_log(&identity, unique)?;
-        folder.log_folder().remove_damaged_log(&identity)
     }
 
     /// What a folder's checkpoint is to say of it. `None` if the log is not open, so that the checkpoint

@@ -14,7 +14,7 @@ use headwater_metadata::command::{
 };
 use headwater_metadata::image::{Image, ImageBuilder, PartitionImage, delta};
 use headwater_metadata::limits::RECOVERY_EPOCH_JUMP;
-use headwater_metadata::record::Kind;
+use headwater_metadata::record::{Kind, MetadataRecord};
 use headwater_node::replica_fetch::{removed_markers, set_refuses_cut, set_removed_markers};
 use headwater_node::{DiscardReason, Fact, Outbox, PeerConnection};
 use headwater_protocol::messages::fetch::{EpochEndOffset, PartitionData};
@@ -164,6 +164,15 @@ fn delete_unheard(broker: &mut Broker) {
     broker.commit(&Command::DeleteTopics(DeleteTopics { topics })).expect("decided");
 }
 
+/// Replaces the image by one that is loaded from some records of its snapshot.
+fn reload_image(broker: &mut Broker, keeps: impl Fn(&MetadataRecord) -> bool) {
+    let mut loaded = ImageBuilder::new(&Image::default());
+    for record in broker.image.to_records().filter(keeps) {
+        loaded.apply(&record).expect("sound");
+    }
+    broker.image = loaded.finish(broker.image.position());
+}
+
 /// Keeps house until the delay for the removal of deleted folders has passed.
 fn keep_house_for_long(broker: &mut Broker) {
     for _ in 0..3 {
@@ -182,6 +191,7 @@ fn a_topic_that_the_metadata_lacks_is_kept_and_listed() {
     let whole = broker.image.clone();
     // The node starts with an image without the topic, and never sees a record that deletes it.
     delete_unheard(&mut broker);
+    reload_image(&mut broker, |record| !matches!(record.kind, Some(Kind::RemoveTopic(_))));
     broker.kill_and_restart();
     keep_house_for_long(&mut broker);
     assert_eq!(folders(&broker), ["0"]);
@@ -210,6 +220,19 @@ fn a_topic_that_was_deleted_while_its_broker_was_down_is_removed() {
     out.deliver(&mut broker);
     keep_house_for_long(&mut broker);
     assert_eq!(folders(&broker), [""; 0]);
+}
+
+#[test]
+fn a_deletion_that_a_crash_has_interrupted_is_finished() {
+    let mut broker = follower();
+    copy(&mut broker, 0..3);
+    delete_unheard(&mut broker);
+    reload_image(&mut broker, |_| true);
+    broker.kill_and_restart();
+    keep_house_for_long(&mut broker);
+    assert_eq!(folders(&broker), [""; 0]);
+    let facts = broker.node.take_facts();
+    assert!(facts.is_empty(), "{facts:?}");
 }
 
 /// A leader of three committed batches, of which the second is damaged.

@@ -1,0 +1,63 @@
+//! The ids of the topics that were deleted last.
+
+use crate::limits::DELETED_TOPICS_KEPT;
+use headwater_types::TopicId;
+use rpds::{QueueSync, RedBlackTreeSetSync};
+
+/// At most [`DELETED_TOPICS_KEPT`] ids. They prove a deletion to a broker that has missed it.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct DeletedTopics {
+    oldest_first: QueueSync<TopicId>,
+    ids: RedBlackTreeSetSync<TopicId>,
+}
+
+impl DeletedTopics {
+    pub fn contains(&self, id: TopicId) -> bool {
+        self.ids.contains(&id)
+    }
+
+    pub fn oldest_first(&self) -> impl Iterator<Item = TopicId> {
+        self.oldest_first.iter().copied()
+    }
+
+    pub fn insert(&mut self, id: TopicId) {
+        if self.contains(id) {
+            return;
+        }
+        self.ids.insert_mut(id);
+        self.oldest_first.enqueue_mut(id);
+        if let Some(oldest) =
+            self.oldest_first.peek().filter(|_| self.ids.size() > DELETED_TOPICS_KEPT)
+        {
+            self.ids.remove_mut(oldest);
+            self.oldest_first.dequeue_mut();
+        }
+    }
+
+    /// The topic exists again, because an operator has adopted its folders.
+    pub fn remove(&mut self, id: TopicId) {
+        if self.ids.remove_mut(&id) {
+            self.oldest_first = self.oldest_first().filter(|other| *other != id).collect();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn id(number: usize) -> TopicId {
+        headwater_types::Uuid(u128::try_from(number).unwrap().to_be_bytes())
+    }
+
+    #[test]
+    fn the_oldest_id_makes_room() {
+        let mut deleted = DeletedTopics::default();
+        (0..=DELETED_TOPICS_KEPT).chain([5]).for_each(|number| deleted.insert(id(number)));
+        assert!(!deleted.contains(id(0)) && deleted.contains(id(1)));
+        deleted.remove(id(2));
+        assert!(!deleted.contains(id(2)));
+        let expected = [1].into_iter().chain(3..=DELETED_TOPICS_KEPT).map(id);
+        assert!(deleted.oldest_first().eq(expected));
+    }
+}
