@@ -166,7 +166,10 @@ fn read(bootstrap: &str, topic: &str, partitions: &str) -> Outcome {
             match consumer.fetch_watermarks(topic, partition, PATIENCE) {
                 Ok(ends) => break ends,
                 // The leader has just changed, or a broker that was cut off has named the old one.
-                Err(KafkaError::MetadataFetch(_)) if Instant::now() < deadline => {}
+                Err(KafkaError::MetadataFetch(_)) if Instant::now() < deadline => {
+                    // If librdkafka's cache names no leader that it knows, this call never refreshes the cache.
+                    let _ = consumer.fetch_metadata(Some(topic), PATIENCE);
+                }
                 Err(error) => return Err(format!("the ends of {topic}-{partition}: {error}")),
             }
         };
