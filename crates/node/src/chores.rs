@@ -37,16 +37,21 @@ struct State {
 }
 
 impl Node {
-    /// Tells each partition the time, and begins the work that is due for it.
+    /// Tells each partition the time, and begins the work that is due for it. One visit does all of it, because an idle
+    /// partition costs most when it is fetched from memory.
     pub(crate) fn tick_partitions(&self, view: &View, now: Now, out: &mut Outbox) {
         let (mut misplaced, mut discarded, mut gone) = (Vec::new(), Vec::new(), Vec::new());
         // Before that the metadata may be old.
         let is_registered = self.is_registered(&view.image);
+        let mut review = self.begin_review(view, now);
         self.unsynced.review(self.folders(), out, |listed, out| {
             let mut wanted = BTreeSet::new();
             for (id, partition) in &view.partitions {
                 let Ticked { chore, is_unsynced } =
                     partition.tick(listed.contains(&id.topic), now, out);
+                if let Some(review) = &mut review {
+                    review.visit(partition, now, out);
+                }
                 if is_unsynced {
                     wanted.insert(id.topic);
                 }
@@ -62,6 +67,9 @@ impl Node {
             // A fenced broker may not have told the controller the list of its last run yet.
             view.image.broker(self.me()).filter(|me| is_registered && !me.fenced).map(|_| wanted)
         });
+        if let Some(review) = review {
+            self.end_review(review, now, out);
+        }
         if is_registered {
             self.tell_directories(misplaced, now, out);
             self.discard(discarded, now, out);

@@ -6,9 +6,11 @@
 
 use crate::node::{Node, View};
 use crate::outbox::{Effect, Outbox};
+use crate::partition::Partition;
 use headwater_metadata::command::{
     AlterPartition, AlteredPartition, CommandError, CommandReply, ItemResult, PartitionAlteration,
 };
+use headwater_metadata::image::Image;
 use headwater_metadata::limits::RECORDS_PER_COMMAND_MAX;
 use headwater_replication::{InSyncAnswer, InSyncLimits};
 use headwater_types::{ErrorCode, Now};
@@ -47,28 +49,47 @@ impl InSyncReviews {
     }
 }
 
+/// One review of the in-sync sets, while a tick visits the partitions.
+pub(crate) struct InSyncReview<'a> {
+    image: &'a Image,
+    limits: InSyncLimits,
+    command: AlterPartition,
+}
+
+impl InSyncReview<'_> {
+    /// Notes the wish of a partition, if this broker leads it and the command has room.
+    pub fn visit(&mut self, partition: &Partition, now: Now, out: &mut Outbox) {
+        let wishes = &mut self.command.partitions;
+        if wishes.len() < RECORDS_PER_COMMAND_MAX {
+            wishes.extend(partition.review_in_sync(now, &self.limits, self.image, out));
+        }
+    }
+}
+
 impl Node {
-    /// Asks the controller to change the in-sync sets that are not as they should be.
-    pub(crate) fn review_in_sync(&self, view: &View, now: Now, out: &mut Outbox) {
+    /// Begins a review, unless none may take place now.
+    pub(crate) fn begin_review<'a>(&self, view: &'a View, now: Now) -> Option<InSyncReview<'a>> {
         let image = &view.image;
         let is_alone = image.brokers().nth(1).is_none();
         // The controller refuses the wishes of a broker that is fenced or about to stop.
         let me = image.broker(self.me()).filter(|me| me.is_active() && !is_alone);
-        let Some(me) = me.filter(|_| self.in_sync.begin(now.monotonic_ms)) else { return };
+        let me = me.filter(|_| self.in_sync.begin(now.monotonic_ms))?;
         let limits = InSyncLimits {
             silence_max_ms: view.settings.broker_session_timeout_ms,
             lag_max_ms: view.settings.replica_lag_time_max_ms,
             join_lag_max_ms: JOIN_LAG_MAX_MS,
         };
-        let led = view.partitions.values();
-        let wishes = led.filter_map(|one| one.review_in_sync(now, &limits, image, out));
-        let partitions: Vec<_> = wishes.take(RECORDS_PER_COMMAND_MAX).collect();
-        if partitions.is_empty() {
-            return;
+        let command =
+            AlterPartition { broker: me.id, broker_epoch: me.epoch, partitions: Vec::new() };
+        Some(InSyncReview { image, limits, command })
+    }
+
+    /// Asks the controller to change the in-sync sets that are not as they should be.
+    pub(crate) fn end_review(&self, review: InSyncReview<'_>, now: Now, out: &mut Outbox) {
+        if !review.command.partitions.is_empty() {
+            self.in_sync.0.lock().asked_ms = Some(now.monotonic_ms);
+            out.push(Effect::AlterPartitions(review.command));
         }
-        self.in_sync.0.lock().asked_ms = Some(now.monotonic_ms);
-        let command = AlterPartition { broker: me.id, broker_epoch: me.epoch, partitions };
-        out.push(Effect::AlterPartitions(command));
     }
 
     /// The controller has answered an [`Effect::AlterPartitions`], or the answer was lost. This broker's metadata

@@ -456,7 +456,6 @@ impl Node {
         self.scrubber.tick(&view, now, out);
         self.cleaners.tick(&view, now, out);
         self.replicate_all(now, out);
-        self.review_in_sync(&view, now, out);
         self.review_leadership(&view, now, out);
         self.end_round(out);
     }
