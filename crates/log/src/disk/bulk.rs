@@ -42,6 +42,7 @@ impl AsRef<[u8]> for Memory {
 impl BulkReader {
     /// For the first `size` bytes of a file that nobody else uses meanwhile, about so many at once.
     pub fn new(file: Arc<dyn DiskFile>, size: u64, piece_bytes: usize, pace: Pace) -> Self {
+        let piece_bytes = piece_bytes.min(usize::try_from(size).unwrap_or(usize::MAX));
         Self { file, pace, size, piece_bytes, memory: Memory::default(), held: 0..0, position: 0 }
     }
 
@@ -109,11 +110,9 @@ impl BulkReader {
 pub(crate) struct BulkWriter {
     file: Arc<dyn DiskFile>,
     pace: Pace,
-    /// Holds a piece, from `aligned` on.
+    /// Holds less than a piece, from `aligned` on. It never grows beyond its first capacity, so it stays aligned.
     memory: Vec<u8>,
     aligned: usize,
-    /// Bytes of the piece that are there; `< PIECE_BYTES`.
-    filled: usize,
     /// Where in the file the piece begins.
     position: u64,
 }
@@ -121,31 +120,28 @@ pub(crate) struct BulkWriter {
 impl BulkWriter {
     /// For an empty file that nobody else uses meanwhile.
     pub fn new(file: Arc<dyn DiskFile>, pace: Pace) -> Self {
-        let memory = vec![0; PIECE_BYTES + BLOCK_BYTES];
+        let mut memory = Vec::<u8>::with_capacity(PIECE_BYTES + BLOCK_BYTES);
         let aligned = memory.as_ptr().align_offset(BLOCK_BYTES);
-        Self { file, pace, memory, aligned, filled: 0, position: 0 }
+        memory.resize(aligned, 0);
+        Self { file, pace, memory, aligned, position: 0 }
     }
 
     /// Adds bytes at the end.
     pub fn push(&mut self, mut bytes: &[u8]) -> Result<(), DiskError> {
+        let full = self.aligned + PIECE_BYTES;
         while !bytes.is_empty() {
-            let piece = self.memory.get_mut(self.aligned..).unwrap_or_default();
-            let piece = piece.get_mut(..PIECE_BYTES).unwrap_or_default();
-            let room = piece.get_mut(self.filled..).unwrap_or_default();
-            let (now, later) = bytes.split_at(bytes.len().min(room.len()));
-            if let Some(room) = room.get_mut(..now.len()) {
-                room.copy_from_slice(now);
-            }
+            let (now, later) = bytes.split_at(bytes.len().min(full - self.memory.len()));
+            self.memory.extend_from_slice(now);
             bytes = later;
-            self.filled += now.len();
-            if self.filled == PIECE_BYTES {
+            if self.memory.len() == full {
+                let piece = self.memory.get(self.aligned..).unwrap_or_default();
                 self.pace.run(&*self.file, PIECE_BYTES, |part| {
                     let to = self.position.saturating_add(part.start as u64);
                     let part = piece.get(part).unwrap_or_default();
                     self.file.write_blocks(part, to).map(|()| part.len())
                 })?;
                 self.position += PIECE_BYTES as u64;
-                self.filled = 0;
+                self.memory.truncate(self.aligned);
             }
         }
         Ok(())
@@ -154,7 +150,6 @@ impl BulkWriter {
     /// Writes the rest, and makes the file durable.
     pub fn finish(&mut self) -> Result<(), DiskError> {
         let rest = self.memory.get(self.aligned..).unwrap_or_default();
-        let rest = rest.get(..self.filled).unwrap_or_default();
         if !rest.is_empty() {
             self.file.write_at(&[rest], self.position)?;
         }
