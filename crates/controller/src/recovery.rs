@@ -130,7 +130,8 @@ impl Recovery {
         let (index, term) = (jump(last_index)?, jump(term)?);
         let mut jumped = ImageBuilder::new(&Image::default());
         for kind in image.to_records().filter_map(|record| record.kind) {
-            if !matches!(kind, Kind::Member(_)) {
+            // A deletion may be one that was never committed, so it must not remove any files.
+            if !matches!(kind, Kind::Member(_) | Kind::RemoveTopic(_)) {
                 let record = jump_ahead(kind).ok_or(RecoveryError::Exhausted)?.into();
                 jumped.apply(&record).map_err(|error| CoreError::Apply { index, error })?;
             }

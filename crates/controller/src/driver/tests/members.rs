@@ -7,7 +7,9 @@ use crate::first_start::{FolderRecord, Report, Stage, VoterFolder};
 use crate::recovery::{EPOCH_JUMP, PRODUCER_ID_JUMP, Recovery};
 use crate::storage::Storage;
 use headwater_log::Fate;
-use headwater_metadata::command::{Command, CommandReply, InitializeCluster, VoterKey};
+use headwater_metadata::command::{
+    Command, CommandReply, DeleteTopics, InitializeCluster, TopicRef, VoterKey,
+};
 use headwater_metadata::decide::Policy;
 use headwater_metadata::image::Vote;
 use headwater_types::{ErrorCode, SplitMix64, Uuid};
@@ -219,6 +221,9 @@ fn a_member_without_its_record_is_no_cluster_of_one() {
 #[test]
 fn a_survivor_goes_on_with_counters_ahead_and_without_the_old_quorum() {
     let cluster = &mut calm(3, 3);
+    let deleted = cluster.driver(1).image().topics().next().unwrap().id;
+    cluster.command(&Command::DeleteTopics(DeleteTopics { topics: vec![TopicRef::Id(deleted)] }));
+    cluster.run_for(500);
     let before = Arc::clone(cluster.driver(1).image());
     cluster.cut_power(1);
     let (disk, folder) =
@@ -240,6 +245,7 @@ fn a_survivor_goes_on_with_counters_ahead_and_without_the_old_quorum() {
     let after = cluster.driver(1).image();
     assert_eq!(after.next_producer_id(), before.next_producer_id() + PRODUCER_ID_JUMP);
     assert_eq!(after.last_broker_epoch(), before.last_broker_epoch() + i64::from(EPOCH_JUMP));
+    assert!(before.was_deleted(deleted) && !after.was_deleted(deleted));
     assert!(before.topic_count() > 0 && after.topic_count() > before.topic_count());
     for topic in before.topics() {
         let (_, partition) = after.topic(topic.id).unwrap().partitions().next().unwrap();
