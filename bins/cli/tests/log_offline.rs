@@ -288,6 +288,28 @@ async fn a_stray_in_the_folder_itself_is_adopted_where_it_is() {
 }
 
 #[tokio::test]
+async fn a_deleted_topic_is_adopted_under_a_new_id() {
+    let (data, backup) = (data().await, tempfile::tempdir().unwrap());
+    let adopt = |folder: PathBuf| {
+        let (code, document, errors) =
+            run(&["adopt", folder.to_str().unwrap(), "--data", path(&data), "--execute"]);
+        assert_eq!(code, 0, "{errors}");
+        document["topics"][0]["new_id"] == true
+    };
+    let copied = write_partition(backup.path(), "orders", 0);
+    for round in 0..3 {
+        let restored = || write_partition(data.path(), "orders", 0);
+        let is_new = adopt(if round < 2 { copied.clone() } else { restored() });
+        assert_eq!(is_new, round > 0);
+        let broker = start(data.path()).await;
+        let described = describe(&broker, "orders");
+        assert_eq!(described["topics"][0]["partitions"][0]["offsets"]["latest"], 20);
+        command(&broker, "topic delete orders");
+        broker.shutdown().await.unwrap();
+    }
+}
+
+#[tokio::test]
 async fn a_recovery_leaves_a_folder_as_a_clean_stop_does() {
     let data = data().await;
     let proof = data.path().join(".kafka_cleanshutdown");

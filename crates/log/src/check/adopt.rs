@@ -2,7 +2,7 @@
 
 use super::folder::{Surroundings, check_folder, parse_folder_name};
 use super::repair::{copy, sync_all};
-use crate::disk::{Disk, DiskError, OpenMode, read_whole};
+use crate::disk::{Disk, DiskError, DiskTask, OpenMode, read_whole};
 use crate::folder::parse_partition_metadata;
 use crate::folder::parts::METADATA_TOPIC;
 use crate::log::FileName;
@@ -84,6 +84,17 @@ fn partition_name(name: &str) -> Option<(String, PartitionIndex)> {
     let aside = ["-stray", "-future", "-delete"];
     let plain = aside.iter().find_map(|why| name.strip_suffix(why)?.rsplit_once('.'));
     parse_folder_name(plain.map_or(name, |(plain, _)| plain))
+}
+
+/// Durably removes the file that names the topic of a partition's folder, if there is one.
+///
+/// # Errors
+/// When the file cannot be removed.
+pub fn remove_topic_id(disk: &dyn Disk, folder: &Path) -> Result<(), DiskError> {
+    match disk.run(&DiskTask::Unlink(folder.join(METADATA))) {
+        Err(error) if !error.is_not_found() => Err(error),
+        _ => disk.run(&DiskTask::SyncFolder(folder.to_owned())),
+    }
 }
 
 /// Copies a partition's folder durably. What an earlier removal or rewriting left is not copied.

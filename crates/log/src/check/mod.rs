@@ -19,7 +19,7 @@ mod repair;
 mod shadow;
 mod walk;
 
-pub use adopt::{Source, SourcePartition, copy_partition, find_sources};
+pub use adopt::{Source, SourcePartition, copy_partition, find_sources, remove_topic_id};
 pub use finding::{Finding, Meaning, OffsetRange, Severity};
 pub use folder::{FolderIdentity, FolderReport, Surroundings, check_folder, folder_identity};
 pub use partition::{CheckOptions, PartitionReport, check_partition, check_segment};

@@ -313,8 +313,8 @@ impl LogFolder {
         self.clean_stop
     }
 
-    /// The partition folders found at open, in the order of names. Those of topics that do not
-    /// exist are strays: they are kept.
+    /// The partition folders found at open, in the order of names. Those of unknown topics
+    /// are strays: they are kept.
     pub fn found(&self) -> &[FoundPartition] {
         &self.found
     }

@@ -5,9 +5,10 @@ use super::metadata::Metadata;
 use super::plan::{How, PartitionPlan, TopicPlan};
 use super::{Place, copying};
 use crate::exit::Failure;
-use headwater_log::check::{copy_partition, plan_repair};
+use headwater_log::check::{copy_partition, plan_repair, remove_topic_id};
 use headwater_log::{DiskTask, LogIdentity, PartitionCheckpoint};
 use headwater_types::Offset;
+use std::path::Path;
 
 /// Adopts the topics.
 pub fn execute(
@@ -20,6 +21,10 @@ pub fn execute(
     let identity =
         headwater_log::check::FolderIdentity { directory_id: directory, ..place.identity.clone() };
     for topic in topics.iter() {
+        // All folders lose the old id before one gets the new id, so an interrupted adoption can be repeated.
+        for partition in topic.partitions.values().filter(|one| one.how != How::Copy) {
+            drop_deleted_id(place, topic, &partition.source.folder)?;
+        }
         for partition in topic.partitions.values() {
             take(place, offline, topic, partition, &mut |bytes| progress.add(bytes))?;
         }
@@ -60,6 +65,7 @@ fn take(
             let stage = place.data.join(aside(&topic.name, index.0, unique));
             copy_partition(&**disk, &partition.source.folder, &stage, progress)
                 .map_err(Failure::failed)?;
+            drop_deleted_id(place, topic, &stage)?;
             stage
         }
         How::Rename | How::InPlace => partition.source.folder.clone(),
@@ -85,6 +91,14 @@ fn take(
         cleaned_to: Offset(0),
     };
     offline.note_closed(identity, checkpoint)
+}
+
+/// Takes the id of a deleted topic from a partition's folder. Opening the log writes the new id.
+fn drop_deleted_id(place: &Place, topic: &TopicPlan, folder: &Path) -> Result<(), Failure> {
+    match topic.was_deleted {
+        true => remove_topic_id(&*place.disk, folder).map_err(Failure::failed),
+        false => Ok(()),
+    }
 }
 
 /// `orders-3.0123…-stray`, within the 255 bytes that a name may have.

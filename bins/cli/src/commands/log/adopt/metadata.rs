@@ -12,7 +12,7 @@ use headwater_metadata::command::{
 use headwater_metadata::config::TableRules;
 use headwater_metadata::decide::Policy;
 use headwater_metadata::version;
-use headwater_types::ErrorCode;
+use headwater_types::{ErrorCode, TopicId};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc;
@@ -59,6 +59,11 @@ impl Metadata {
             return Err(Failure::failed(text).with_remedy(remedy));
         }
         Ok(metadata)
+    }
+
+    /// Whether the cluster remembers that it has deleted a topic.
+    pub fn was_deleted(&self, topic: TopicId) -> bool {
+        self.handle.image().was_deleted(topic)
     }
 
     /// Makes a topic known; returns when that is durable.

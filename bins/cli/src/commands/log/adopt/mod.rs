@@ -85,7 +85,7 @@ struct Document {
 struct TopicRow {
     name: String,
     id: String,
-    /// The folders do not say the id: it is a new one.
+    /// The id is a new one, because the folders name none, or that of a deleted topic.
     new_id: bool,
     partitions: Vec<Row>,
     /// Partitions that are made empty.
@@ -211,6 +211,9 @@ fn check_metadata(place: &Place, topics: &mut [TopicPlan]) -> Result<(), Failure
         .map_err(Failure::failed)?;
     let metadata = Metadata::start(&place.disk, copy.path(), &place.identity)?;
     for topic in topics.iter_mut().filter(|topic| topic.refused.is_empty()) {
+        if metadata.was_deleted(topic.id) {
+            (topic.id, topic.new_id, topic.was_deleted) = (offline::random_id()?, true, true);
+        }
         // One after the other: two of them may collide.
         if let Err(error) = metadata.adopt(topic, &place.identity) {
             topic.refused.push(error.to_string());
@@ -252,7 +255,11 @@ impl From<&TopicPlan> for TopicRow {
 
 fn table(document: &Document, out: &mut dyn Write) -> io::Result<()> {
     for topic in &document.topics {
-        let new = if topic.new_id { " (a new one: the folders say none)" } else { "" };
+        let new = if topic.new_id {
+            " (a new one: the folders name none, or a deleted topic)"
+        } else {
+            ""
+        };
         writeln!(out, "topic {}, id {}{new}", printable(&topic.name), topic.id)?;
         for row in &topic.partitions {
             writeln!(

@@ -32,6 +32,8 @@ pub struct TopicPlan {
     pub name: String,
     pub id: TopicId,
     pub new_id: bool,
+    /// The folders name a topic that this cluster has deleted. They lose that id, because a broker removes such folders.
+    pub was_deleted: bool,
     pub partitions: BTreeMap<i32, PartitionPlan>,
     /// Made empty.
     pub missing: Vec<i32>,
@@ -177,6 +179,7 @@ impl TopicPlan {
             name,
             id,
             new_id: known.is_none(),
+            was_deleted: false,
             partitions,
             missing: Vec::new(),
             config: Vec::new(),
