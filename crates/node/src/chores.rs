@@ -1,7 +1,7 @@
 //! Keeps the replicas on this broker and the metadata in agreement: tells the controller their folders, discards the logs
 //! that have to go, and lists the ones that the metadata does not know.
 
-use crate::facts::{Fact, Replica};
+use crate::facts::{DiscardReason, Fact, Replica};
 use crate::folder::Folder;
 use crate::node::{HousekeepingError, Node, View};
 use crate::outbox::{Effect, JobOutcome, Outbox, Pool};
@@ -129,6 +129,10 @@ impl Node {
         if self.is_registered(image) {
             let deleted = left_over.drain(..).filter(|(_, log)| image.was_deleted(log.topic_id));
             for (folder, log) in deleted {
+                let (topic, path) = (Arc::from(&*log.topic), folder.path().to_owned());
+                let replica = Replica { topic, partition: log.partition, folder: path };
+                let reason = DiscardReason::TopicDeleted;
+                self.facts().note(Fact::LogDiscarded { replica, reason });
                 let job = Box::new(move || -> JobOutcome { Box::new(folder.delete_log(&log)) });
                 out.push(Effect::Job { reply_to: None, job });
             }

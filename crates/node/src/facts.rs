@@ -184,6 +184,8 @@ pub enum DiscardReason {
         "the leader's log differs where this one is compacted or deleted, so it is copied again"
     )]
     CannotBeCut,
+    #[error("the topic was deleted before this start")]
+    TopicDeleted,
 }
 
 /// A partition and where it lies here.

@@ -231,8 +231,7 @@ fn a_deletion_that_a_crash_has_interrupted_is_finished() {
     broker.kill_and_restart();
     keep_house_for_long(&mut broker);
     assert_eq!(folders(&broker), [""; 0]);
-    let facts = broker.node.take_facts();
-    assert!(facts.is_empty(), "{facts:?}");
+    assert_eq!(discards(&broker), [DiscardReason::TopicDeleted]);
 }
 
 /// A leader of three committed batches, of which the second is damaged.
