@@ -44,6 +44,7 @@ mod placement;
 mod preferred_leaders;
 mod producer_ids;
 pub mod quorum;
+mod refused_batches;
 pub mod replica_fetch;
 mod replica_session;
 mod replication_throttle;

@@ -20,6 +20,7 @@ use crate::placement::{Folders, Held};
 use crate::preferred_leaders::LeadershipReviews;
 use crate::producer_ids::ProducerIds;
 use crate::quorum::{QuorumSource, QuorumStatus};
+use crate::refused_batches::RefusedBatches;
 use crate::replica_session::ReplicaSessions;
 use crate::replication_throttle::ReplicationThrottle;
 use crate::request_counts::RequestCounts;
@@ -100,6 +101,7 @@ pub struct Node {
     pub(crate) replica_sessions: ReplicaSessions,
     pub(crate) leader_throttle: ReplicationThrottle,
     pub(crate) producer_ids: ProducerIds,
+    pub(crate) refused_batches: RefusedBatches,
     pub(crate) groups: GroupCoordinator,
     facts: Arc<Facts>,
     pub(crate) fetchers: Arc<Fetchers>,
@@ -163,6 +165,7 @@ impl Node {
             leader_throttle: ReplicationThrottle::default(),
             replica_sessions: ReplicaSessions::default(),
             producer_ids: ProducerIds::default(),
+            refused_batches: RefusedBatches::default(),
             groups: GroupCoordinator::new(start.seed, Arc::clone(&facts)),
             moves: Arc::new(Moves::new(start.seed, Arc::clone(&facts))),
             cleaners: Arc::new(Cleaners::new(start.seed, Arc::clone(&facts))),
@@ -453,6 +456,7 @@ impl Node {
         let view = self.view();
         self.tick_partitions(&view, now, out);
         self.moves.tick(move_rate(&view.settings), now, out);
+        self.refused_batches.tick(now);
         self.scrubber.tick(&view, now, out);
         self.cleaners.tick(&view, now, out);
         self.replicate_all(now, out);

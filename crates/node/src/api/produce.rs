@@ -21,7 +21,7 @@ use headwater_protocol::messages::produce::{
 };
 use headwater_protocol::records::{BatchHeader, BatchLimits, Codec, ReceivedBatches, ValidBatch};
 use headwater_protocol::wire::{Records, RecordsPart, Str};
-use headwater_types::{ErrorCode, PartitionIndex, Ticket};
+use headwater_types::{ErrorCode, PartitionIndex, ProducerId, Ticket, TopicPartition};
 use std::sync::Arc;
 
 /// First version that names topics by id alone.
@@ -82,12 +82,15 @@ impl Terms {
 /// Without a transactional id nobody could end such a batch's transaction, and `read_committed` would stop there for good.
 fn has_transactional_batch(request: &ProduceRequest) -> bool {
     let partitions = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
-    partitions.filter_map(|data| data.records.as_ref()?.parts.first()).any(|part| match part {
-        RecordsPart::Memory(bytes) => {
-            BatchHeader::parse(bytes).is_ok_and(|header| header.attributes.is_transactional())
-        }
-        RecordsPart::External { .. } => false,
-    })
+    partitions.filter_map(header_of).any(|header| header.attributes.is_transactional())
+}
+
+/// The header of a partition's batch, before anything of it is checked.
+fn header_of(data: &PartitionProduceData) -> Option<BatchHeader> {
+    match data.records.as_ref()?.parts.first()? {
+        RecordsPart::Memory(bytes) => BatchHeader::parse(bytes).ok(),
+        RecordsPart::External { .. } => None,
+    }
 }
 
 pub(super) fn handle(call: &mut Call<'_>, request: ProduceRequest) -> Answer<ProduceResponse> {
@@ -152,7 +155,12 @@ fn produce_topic(
         let index = partition_data.index;
         let outcome = match (refusal, topic) {
             (Some(error), _) => Err(Refused::from(error)),
-            (None, Some(topic)) => produce_partition(call, terms, topic, partition_data),
+            (None, Some(topic)) => {
+                let producer = header_of(&partition_data).map(|header| header.producer_id);
+                let id = TopicPartition { topic: topic.id, partition: PartitionIndex(index) };
+                produce_partition(call, terms, topic, partition_data)
+                    .map_err(|refused| refused.for_producer(call, id, producer))
+            }
             (None, None) => Err(Refused::from(ErrorCode::UnknownTopicOrPartition)),
         };
         match outcome {
@@ -208,6 +216,25 @@ struct Refused {
     error: ErrorCode,
     message: Option<String>,
     record_errors: Vec<BatchIndexAndErrorMessage>,
+}
+
+impl Refused {
+    /// The answer for a producer. If it is idempotent, the refusal of its last batch may explain a gap.
+    fn for_producer(
+        self,
+        call: &Call<'_>,
+        id: TopicPartition,
+        producer: Option<ProducerId>,
+    ) -> Self {
+        let Some(producer) = producer.filter(|producer| producer.0 >= 0) else { return self };
+        match call.node.refused_batches.refuse(id, producer, self.error, call.now) {
+            error if error == self.error => self,
+            error => {
+                let message = "a batch before this one was refused".to_owned();
+                Self { message: Some(message), ..error.into() }
+            }
+        }
+    }
 }
 
 impl From<ErrorCode> for Refused {

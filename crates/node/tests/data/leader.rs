@@ -244,6 +244,29 @@ fn with_too_few_in_sync_nothing_is_committed() {
     assert_eq!(partitions(&response)[0].high_watermark, 1);
 }
 
+#[test]
+fn the_batches_behind_a_refused_one_get_its_error() {
+    let mut broker = leader(&[("min.insync.replicas", "2")]);
+    let errors = |broker: &mut Broker, acks, sequences: &[i32]| -> Vec<ErrorCode> {
+        let send = |sequence: &i32| {
+            let records = batch(broker, &["a"], Some((7, 0, *sequence)));
+            outcomes(&broker.ask(BY_NAME, &produce_request(acks, vec![(0, records)])))[0].1
+        };
+        sequences.iter().map(send).collect()
+    };
+    assert_eq!(errors(&mut broker, 1, &[0]), [ErrorCode::None]);
+    pass(&mut broker, 1, &[2, 3], 1);
+    pass(&mut broker, 12, &[], 1);
+    for (seconds, explained) in [(1, 4), (21, 0)] {
+        assert_eq!(errors(&mut broker, -1, &[1]), [ErrorCode::NotEnoughReplicas]);
+        pass(&mut broker, seconds, &[], 1);
+        let mut expected = vec![ErrorCode::NotEnoughReplicas; explained];
+        expected.resize(5, ErrorCode::OutOfOrderSequenceNumber);
+        assert_eq!(errors(&mut broker, 1, &[2, 3, 4, 5, 2]), expected);
+    }
+    assert_eq!(errors(&mut broker, 1, &[1, 2]), [ErrorCode::None; 2]);
+}
+
 /// Another broker takes over the partition.
 fn depose(broker: &mut Broker) {
     broker.command(Command::FenceBroker(ME));
