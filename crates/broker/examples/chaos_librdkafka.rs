@@ -12,6 +12,7 @@ use chaos_member::{COMMIT_EVERY, Positions, report, settings};
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::{ClientContext, DefaultClientContext};
 use rdkafka::config::ClientConfig;
+use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer, ConsumerContext, Rebalance};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::Message;
@@ -80,7 +81,14 @@ fn config(bootstrap: &str) -> ClientConfig {
 
 struct Acknowledgements;
 
-impl ClientContext for Acknowledgements {}
+impl ClientContext for Acknowledgements {
+    /// Tells why the producer raises its epoch, because it may store records twice afterwards.
+    fn log(&self, _: RDKafkaLogLevel, facility: &str, message: &str) {
+        if facility == "ERRSEQ" || message.contains("epoch bump") {
+            eprintln!("librdkafka's producer: {message}");
+        }
+    }
+}
 
 impl ProducerContext for Acknowledgements {
     type DeliveryOpaque = ();
@@ -108,6 +116,8 @@ fn load(load: Load) -> Outcome {
         .set("retry.backoff.ms", "10")
         .set("retry.backoff.max.ms", "50")
         .set("queue.buffering.max.messages", "3000")
+        .set("debug", "eos")
+        .set_log_level(RDKafkaLogLevel::Debug)
         .create_with_context(Acknowledgements)
         .map_err(|error| error.to_string())?;
     let mut pace = Pace::new(load.per_second);
