@@ -242,12 +242,12 @@ impl Plan {
         Self { heals_at, faults, ..self.clone() }
     }
 
-    /// The same run without faults, and without a minority that stays away.
+    /// The same run without faults, without a minority that stays away, and without a recovery.
     #[must_use]
     pub fn calm(&self) -> Self {
         let mut calm = self.with_faults(Vec::new());
         if let Some(cluster) = &mut calm.cluster {
-            cluster.minority_away = None;
+            (cluster.minority_away, cluster.survivor) = (None, None);
         }
         calm
     }

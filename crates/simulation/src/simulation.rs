@@ -1,6 +1,7 @@
 //! A run: machines, network and clients on one agenda, in one thread.
 
 mod phases;
+mod recovery;
 mod replicas;
 mod settling;
 mod strike;
@@ -498,6 +499,10 @@ impl Simulation {
                     self.slow_down_join(id, wish, now);
                 }
                 Observed::Fetch(fetch) => self.oracle.fetched(*fetch),
+                Observed::MetadataLost => {
+                    self.oracle.see(&Sight::DiskLost(id.broker()));
+                    self.oracle.trouble(now + LONGEST_DOWN + self.aftermath);
+                }
             }
         }
         for (rule, what) in reaction.broken {

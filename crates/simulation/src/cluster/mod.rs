@@ -272,7 +272,9 @@ impl Cluster {
 
 /// Whether a fault would do nothing to a single broker.
 fn needs_cluster(kind: &FaultKind) -> bool {
-    use FaultKind::{Demote, Drain, Elect, Emptied, Link, LostTail, Reassign, SlowJoin, Split};
+    use FaultKind::{
+        DamagedMetadata, Demote, Drain, Elect, Emptied, Link, LostTail, Reassign, SlowJoin, Split,
+    };
     matches!(
         kind,
         Elect { .. }
@@ -280,6 +282,7 @@ fn needs_cluster(kind: &FaultKind) -> bool {
             | Drain
             | Demote { .. }
             | Emptied { .. }
+            | DamagedMetadata { .. }
             | LostTail { .. }
             | Link { .. }
             | SlowJoin { .. }

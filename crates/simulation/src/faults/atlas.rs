@@ -7,6 +7,7 @@
 use crate::oracle::{Oracle, TopicKind};
 use crate::random::Random;
 use headwater_log::{Disk, MemoryDisk, OpenMode};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 /// Bytes of a batch's header that no checksum covers: base offset, length, leader epoch.
@@ -56,6 +57,17 @@ pub fn decay(disk: &MemoryDisk, bits: u64, random: &mut Random) -> Rotten {
         |path| is_segment(path) && partition_of(path).is_some_and(has_copy),
         random,
     )
+}
+
+/// Changes the last bit of the batch that begins at an offset of the log in a folder. `None` if there is no such batch.
+pub(crate) fn damage_batch(disk: &MemoryDisk, folder: &Path, offset: i64) -> Option<()> {
+    let files = disk.files().into_iter().map(|(path, _)| path);
+    let is_segment = |path: &PathBuf| path.extension().is_some_and(|ending| ending == "log");
+    files.filter(|path| path.starts_with(folder)).filter(is_segment).find_map(|path| {
+        let (_, bytes) = batches(disk, &path).find(|(base, _)| *base == offset)?;
+        disk.flip_bit(&path, bytes.end * 8 - 1);
+        Some(())
+    })
 }
 
 fn change_bits(
@@ -127,24 +139,22 @@ fn partition_of(path: &Path) -> Option<Damage> {
 /// Whether a byte of a segment is one that a checksum, or the place of the next batch, vouches for.
 /// What Kafka's format leaves without is not damaged here: nobody could tell.
 fn is_covered(disk: &MemoryDisk, path: &Path, byte: u64) -> bool {
-    let Ok(file) = disk.open(path, OpenMode::Read) else { return false };
-    let mut at = 0;
-    loop {
+    let is_within = |bytes: Range<u64>| (bytes.start + UNCOVERED_BYTES..bytes.end).contains(&byte);
+    batches(disk, path).any(|(_, bytes)| is_within(bytes))
+}
+
+/// The base offset and the bytes of each batch of a segment.
+fn batches(disk: &MemoryDisk, path: &Path) -> impl Iterator<Item = (i64, Range<u64>)> + use<> {
+    let (file, mut at) = (disk.open(path, OpenMode::Read).ok(), 0);
+    std::iter::from_fn(move || {
         let mut header = [0; 12];
-        if file.read_at(&mut header, at).ok() != Some(header.len()) {
-            return false;
-        }
-        let [.., a, b, c, d] = header;
-        let length = u64::from(u32::from_be_bytes([a, b, c, d]));
-        if length == 0 {
-            return false;
-        }
-        let end = at + 12 + length;
-        if byte < end {
-            return byte >= at + UNCOVERED_BYTES;
-        }
-        at = end;
-    }
+        file.as_ref()?.read_at(&mut header, at).ok().filter(|read| *read == header.len())?;
+        let [offset @ .., a, b, c, d] = header;
+        let length = Some(u32::from_be_bytes([a, b, c, d])).filter(|length| *length > 0)?;
+        let bytes = at..at + 12 + u64::from(length);
+        at = bytes.end;
+        Some((i64::from_be_bytes(offset), bytes))
+    })
 }
 
 #[cfg(test)]

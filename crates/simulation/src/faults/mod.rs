@@ -5,6 +5,7 @@ mod atlas;
 mod scenes;
 mod swarm;
 
+pub(crate) use atlas::damage_batch;
 pub use atlas::{Damage, Rotten, decay, spared};
 pub use scenes::scenes;
 pub use swarm::draw;
@@ -163,6 +164,14 @@ pub enum FaultKind {
         /// How long until it is started again.
         down: Micros,
     },
+    /// The broker is killed, and a committed entry of its metadata log is damaged. If it refuses to start, an operator
+    /// removes the metadata folder. This is left out until the cluster has recovered from the last lost disk.
+    DamagedMetadata {
+        /// How long until it is started again.
+        down: Micros,
+        /// Which entry.
+        seed: u64,
+    },
     /// An operator asks for the preferred leaders, or for unclean elections where topics expect them.
     Elect {
         /// Which of both.
@@ -257,7 +266,11 @@ impl Fault {
             {
                 return None;
             }
-            FaultKind::Emptied { .. } if hazard != Hazard::LostDisks => return None,
+            FaultKind::Emptied { .. } | FaultKind::DamagedMetadata { .. }
+                if hazard != Hazard::LostDisks =>
+            {
+                return None;
+            }
             // Two voters cannot go on when one of them is lost.
             FaultKind::Demote { .. } if hazard == Hazard::LostDisks => return None,
             // Damage can stay unnoticed for long, so it always hits the same machine.
@@ -280,6 +293,7 @@ impl FaultKind {
             | Self::Blackout { down, .. }
             | Self::Roll { down, .. }
             | Self::LostTail { down, .. }
+            | Self::DamagedMetadata { down, .. }
             | Self::Emptied { down, .. } => down,
             Self::SlowDisk { time } => time + SLOW_COMMANDS_TIME,
             Self::Pause { time }

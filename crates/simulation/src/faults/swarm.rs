@@ -10,12 +10,12 @@ use crate::network::Side;
 use crate::random::Random;
 
 /// Kinds of faults, and how many there are of each in an hour of a run that has it.
-const RATES: [(Kind, u64); 23] = [
+const RATES: [(Kind, u64); 24] = [
     (Kind::Kill, 110),
     (Kind::PowerCut, 60),
     (Kind::Stop, 20),
-    (Kind::Pause, 40),
-    (Kind::Clock, 20),
+    (Kind::Pause, 80),
+    (Kind::Clock, 45),
     (Kind::SlowDisk, 20),
     (Kind::FullDisk, 10),
     (Kind::FailedSync, 15),
@@ -34,6 +34,7 @@ const RATES: [(Kind, u64); 23] = [
     (Kind::Drain, 15),
     (Kind::Demote, 40),
     (Kind::Decay, 90),
+    (Kind::DamagedMetadata, 45),
 ];
 
 /// How many of a thousand faults of a cluster follow the last one so soon that it has not recovered, and how soon.
@@ -67,6 +68,7 @@ enum Kind {
     Drain,
     Demote,
     Decay,
+    DamagedMetadata,
 }
 
 impl Kind {
@@ -85,6 +87,7 @@ impl Kind {
                 | Self::Drain
                 | Self::Demote
                 | Self::Decay
+                | Self::DamagedMetadata
         )
     }
 }
@@ -100,7 +103,7 @@ pub fn draw(seed: u64, machines: usize, from: Micros, until: Micros) -> Vec<Faul
             // What a run is for; it may lack one of them.
             Kind::Kill | Kind::PowerCut => random.per_mille(850),
             // Only runs with the matching hazard keep these.
-            Kind::Emptied | Kind::Decay => true,
+            Kind::Emptied | Kind::Decay | Kind::DamagedMetadata => true,
             _ => random.per_mille(550),
         })
         .collect();
@@ -173,6 +176,7 @@ fn make(kind: Kind, random: &mut Random) -> FaultKind {
             FaultKind::Reassign { seed, cancel_after }
         }
         Kind::Drain => FaultKind::Drain,
+        Kind::DamagedMetadata => FaultKind::DamagedMetadata { down, seed },
         Kind::Demote => FaultKind::Demote { time },
         Kind::Decay => FaultKind::Decay { bits: random.between(1, 8), seed },
     }

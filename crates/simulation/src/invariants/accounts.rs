@@ -1,6 +1,7 @@
 //! Rules for the queues, sessions and files that a broker holds.
 
 use super::{Invariant, Sight};
+use headwater_controller::storage::METADATA_TOPIC;
 
 /// One thing that a broker holds, counted.
 #[derive(Clone, Copy, Debug)]
@@ -49,7 +50,7 @@ impl Invariant for NoTicketHeld {
     }
 }
 
-/// At rest a disk holds each replica of its broker once, and no replica of a known partition that is assigned elsewhere.
+/// At rest a disk holds each replica of its broker once, and no replica that is deleted or assigned elsewhere.
 /// No copy of a move is left, and no index without its segment.
 #[derive(Debug)]
 pub struct NoOrphans;
@@ -66,9 +67,9 @@ impl Invariant for NoOrphans {
             let Some(folder) = file.parent() else { return false };
             let name = folder.file_name().and_then(|name| name.to_str()).unwrap_or_default();
             let Some((topic, index)) = name.rsplit_once('-') else { return false };
-            // A broker keeps the data of topics that the metadata does not know.
-            let Some((topic, index)) = image.topic_named(topic).zip(index.parse().ok()) else {
-                return index == "future";
+            let Ok(index) = index.parse() else { return index == "future" };
+            let Some(topic) = image.topic_named(topic) else {
+                return topic != METADATA_TOPIC && file.extension().is_some_and(|is| is == "log");
             };
             let state = topic.partition(headwater_types::PartitionIndex(index));
             let is_index = file.extension().is_some_and(|ending| ending == "index");
@@ -100,14 +101,23 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_of_a_move_and_a_ticket_must_be_gone_at_rest() {
+    fn a_deleted_topic_a_copy_of_a_move_and_a_ticket_must_be_gone_at_rest() {
         let image = Image::default();
-        let broken = [("/logs/gone-0/0.log", 1), ("/logs/t-0.7-future/0.log", 2)].map(|one| {
-            let (files, parked) = ([one.0.into()].into(), one.1);
-            let sight =
-                Sight::Rests { broker: ONE, image: &image, files: &files, parked, in_flight: 1 };
-            (NoOrphans.see(&sight).is_some(), NoTicketHeld.see(&sight).is_some())
+        let kept = ["/logs-0/meta.properties", "/logs-0/t-0.7-delete/0.log"].map(|path| (path, 1));
+        let left = ["/logs-0/gone-0/0.log", "/logs-0/t-0.7-future/0.log"].map(|path| (path, 2));
+        let broken = [kept, left].map(|pair| {
+            pair.map(|one| {
+                let (files, parked) = ([one.0.into()].into(), one.1);
+                let sight = Sight::Rests {
+                    broker: ONE,
+                    image: &image,
+                    files: &files,
+                    parked,
+                    in_flight: 1,
+                };
+                (NoOrphans.see(&sight).is_some(), NoTicketHeld.see(&sight).is_some())
+            })
         });
-        assert_eq!(broken, [(false, false), (true, true)]);
+        assert_eq!(broken, [[(false, false); 2], [(true, true); 2]]);
     }
 }

@@ -42,6 +42,10 @@ impl Invariant for CurrentJoins {
                 self.wished.extend(members.map(|&(broker, epoch)| (wish.partition, broker, epoch)));
                 None
             }
+            Sight::QuorumRecovered => {
+                self.in_sync.clear();
+                None
+            }
             Sight::Decided { partition, image } => {
                 let epoch_of = |broker| image.broker(broker).map(|known| known.epoch);
                 let broker = self.stranger(partition.id, partition.state, epoch_of)?;

@@ -213,6 +213,8 @@ pub enum Sight<'a> {
     },
     /// A node has lost its disk with the metadata folder.
     DiskLost(BrokerId),
+    /// The quorum was recovered from one survivor. Its metadata may be older than what was seen before.
+    QuorumRecovered,
     /// All replicas of a partition were read from their disks.
     Stored(&'a Stored<'a>),
     /// A controller has sent a message.
@@ -249,6 +251,7 @@ impl Sight<'_> {
             | Self::Wished(_)
             | Self::Offsets { .. }
             | Self::DiskLost(_)
+            | Self::QuorumRecovered
             | Self::Stored(_)
             | Self::Raft(_)
             | Self::TopicCreated { .. } => None,

@@ -127,6 +127,11 @@ impl Invariant for NewIdentity {
                 }
                 None
             }
+            // The new quorum has another name, so its members cannot be taken for the old ones.
+            Sight::QuorumRecovered => {
+                self.is_lost.clear();
+                None
+            }
             Sight::Raft(message) => (*self.is_lost.entry(message.from).or_default())
                 .then(|| format!("{} sends again in term {}", message.from, message.term)),
             _ => None,

@@ -6,6 +6,7 @@ mod connection;
 mod controller;
 mod links;
 mod member;
+mod metadata_folder;
 mod observed;
 mod parcels;
 mod peers;
@@ -224,6 +225,8 @@ pub struct Machine {
     stops_for: Option<Micros>,
     /// Partitions in whose replicas here bits were changed, while other machines kept good copies.
     decayed: Vec<Damage>,
+    /// Whether the metadata log was damaged since the last start.
+    has_damaged_metadata: bool,
 }
 
 impl Machine {
@@ -248,6 +251,7 @@ impl Machine {
             told_of_failure: false,
             stops_for: None,
             decayed: Vec::new(),
+            has_damaged_metadata: false,
         }
     }
 
@@ -495,6 +499,10 @@ impl Machine {
             Ok(process) => {
                 self.refused = None;
                 self.process = Some(process);
+                if self.has_damaged_metadata {
+                    let broken = vec![("a damaged log is not electable", self.config.id.host())];
+                    return Reaction { broken, ..Reaction::default() };
+                }
             }
             Err(reason) => {
                 if !self.disk.lost_power() {
@@ -508,7 +516,15 @@ impl Machine {
     /// A broker does not start.
     fn refuse(&mut self, reason: String, now: Micros) -> Reaction {
         let mut reaction = Reaction::default();
-        if self.is_sound() {
+        if reason.contains("move the folder") && std::mem::take(&mut self.has_damaged_metadata) {
+            // The operator moves the folder away, as the error says.
+            self.replace_disk(self.disk.kill());
+            let error = self.remove_metadata().err();
+            reaction
+                .broken
+                .extend(error.map(|error| ("the simulation is sound", error.to_string())));
+            reaction.observed.push(Observed::MetadataLost);
+        } else if self.is_sound() {
             reaction.broken.push(("a sound broker starts", reason.clone()));
         }
         self.refused = Some(reason);

@@ -18,6 +18,8 @@ pub enum Observed {
     Wish(PartitionAlteration),
     /// A leader has answered its fetch without an error.
     Fetch(AnsweredFetch),
+    /// It has refused to start on a damaged metadata folder, and the operator has removed that.
+    MetadataLost,
 }
 
 /// One partition of a follower's fetch.

@@ -5,6 +5,9 @@ use crate::faults::Hazard;
 use crate::network::MachineId;
 use crate::random::Random;
 
+/// How many of a thousand runs end with the recovery of a lost majority.
+const RECOVERY_PER_MILLE: u64 = 200;
+
 /// How a cluster is set up.
 #[derive(Clone, Debug)]
 pub struct ClusterPlan {
@@ -14,6 +17,8 @@ pub struct ClusterPlan {
     pub hazard: Hazard,
     /// How long a minority of the machines stays away at least, after the faults. `None` if none does.
     pub minority_away: Option<Micros>,
+    /// The machine from which the quorum is recovered at the end. `None` if the quorum keeps its majority.
+    pub survivor: Option<MachineId>,
     /// Whether a topic that sets no durability has `fsync`.
     pub(crate) syncs_by_default: bool,
     machines: usize,
@@ -49,10 +54,15 @@ impl ClusterPlan {
             ("leader.imbalance.check.interval.seconds", one_of(&[5, 20, 300])),
             ("max.incremental.fetch.session.cache.slots", one_of(&[2, 1_000])),
         ];
+        let mut of_recovery = Random::named(seed, "recovery");
+        let recovers = of_recovery.per_mille(RECOVERY_PER_MILLE);
+        let survivor = usize::try_from(of_recovery.below(machines as u64)).ok().map(MachineId);
+        let survivor = survivor.filter(|_| recovers && machines >= 3);
         Self {
             session: session_ms * MS,
             hazard,
             minority_away: (machines >= 3).then(|| random.below(15 * SECOND)),
+            survivor,
             syncs_by_default: true,
             machines,
             racks: random.pick(&[0, 2, 3]).copied().unwrap_or_default(),

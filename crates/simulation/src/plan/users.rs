@@ -26,7 +26,7 @@ impl Plan {
         };
         let mut cluster = (machines > 1).then(|| ClusterPlan::draw(seed, machines));
         if let Some(cluster) = &mut cluster {
-            (cluster.hazard, cluster.minority_away) = (hazard, None);
+            (cluster.hazard, cluster.minority_away, cluster.survivor) = (hazard, None, None);
             cluster.syncs_by_default = !hazard.allows_unsynced();
         }
         let usual = [("auto.create.topics.enable".to_owned(), "true".to_owned())];

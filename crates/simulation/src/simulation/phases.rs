@@ -34,6 +34,13 @@ pub(super) enum Phase {
     WindingDown,
     /// Everything is read; the first time, then once more after a clean stop and a start.
     Reading(usize),
+    /// In place of that stop and start, the quorum is recovered from one machine.
+    Recovering {
+        /// The machine that keeps its metadata.
+        survivor: MachineId,
+        /// Whether the other machines were asked to stop.
+        others_stop: bool,
+    },
     /// All is done.
     Over,
 }
@@ -64,7 +71,6 @@ impl Simulation {
             }
             Phase::WindingDown => {
                 if self.is_at_rest(now) {
-                    self.oracle.history().final_phase();
                     self.begin_reading(0);
                 }
             }
@@ -72,15 +78,19 @@ impl Simulation {
                 if self.is_at_rest(now) {
                     self.check_rest();
                     self.compare_replicas_at_rest(now);
-                    if nth + 1 < FINAL_READERS.len() {
-                        for id in self.machine_ids() {
-                            self.stop(id, SECOND, now);
+                    match self.plan.cluster.as_ref().and_then(|cluster| cluster.survivor) {
+                        _ if nth + 1 == FINAL_READERS.len() => self.phase = Phase::Over,
+                        Some(survivor) => self.begin_recovery(survivor, now),
+                        None => {
+                            self.machine_ids().for_each(|id| self.stop(id, SECOND, now));
+                            self.begin_reading(nth + 1);
                         }
-                        self.oracle.history().final_phase();
-                        self.begin_reading(nth + 1);
-                    } else {
-                        self.phase = Phase::Over;
                     }
+                }
+            }
+            Phase::Recovering { survivor, others_stop } => {
+                if self.recover(survivor, others_stop, now) {
+                    self.begin_reading(1);
                 }
             }
             Phase::Over => {}
@@ -205,6 +215,7 @@ impl Simulation {
     fn begin_reading(&mut self, nth: usize) {
         let now = self.agenda.now();
         self.trace.say(now, || format!("everything is read for the {nth}. time"));
+        self.oracle.history().final_phase();
         self.phase = Phase::Reading(nth);
         self.rest_until = now + REST_TIME_MAX;
         let id = ClientId(self.clients.len());

@@ -22,8 +22,12 @@ impl Simulation {
     pub(super) fn is_survivable(&self, fault: &Fault) -> bool {
         let has_begun =
             self.oracle.image().is_some_and(|image| image.broker_count() == self.machines.len());
-        !matches!(fault.kind, FaultKind::Emptied { .. } | FaultKind::LostTail { .. })
-            || (has_begun && self.impaired.is_none())
+        !matches!(
+            fault.kind,
+            FaultKind::Emptied { .. }
+                | FaultKind::LostTail { .. }
+                | FaultKind::DamagedMetadata { .. }
+        ) || (has_begun && self.impaired.is_none())
     }
 
     /// Has a fault happen.
@@ -108,6 +112,13 @@ impl Simulation {
                         self.oracle.violated("the simulation is sound", error.to_string())
                     }
                 }
+            }
+            FaultKind::DamagedMetadata { down, seed } => {
+                self.end(id, End::Kill, down, now);
+                self.impaired = Some(id);
+                let Some(machine) = self.machines.get_mut(id.0) else { return };
+                let index = machine.damage_metadata(&mut Random::named(seed, "metadata"));
+                self.trace.say(now, || format!("the damaged entry is {index:?}"));
             }
             FaultKind::LostTail { down, seed } => {
                 self.end(id, End::PowerCut { seed }, down, now);
