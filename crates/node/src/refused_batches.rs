@@ -1,12 +1,18 @@
 //! The producers whose batch this broker has just refused for a reason that passes, such as a change of the leader.
 //!
-//! If the reason passes while further batches are on their way, those find a gap in the sequence. Apache Kafka answers
-//! OUT_OF_ORDER_SEQUENCE_NUMBER. librdkafka then raises its epoch and sends the unanswered batches of all partitions as new
-//! ones, so records are stored twice. Therefore such a batch gets the error of the batch before it.
+//! If the reason passes while further batches are on their way, those get the error of the refused batch. Apache Kafka
+//! does not do that, and has two faults therefore:
+//!
+//! - It answers OUT_OF_ORDER_SEQUENCE_NUMBER. librdkafka then raises its epoch and sends the unanswered batches of all
+//!   partitions as new ones, so records are stored twice.
+//! - If the refused batch was the producer's first, it appends the second, because an unknown producer may begin with
+//!   any sequence.
 
+use headwater_protocol::records::BatchHeader;
 use headwater_types::{ErrorCode, Now, ProducerId, TopicPartition};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// How many batches may follow a refused one: an idempotent producer has five in flight. Then a gap is a real one.
 const FOLLOWERS_MAX: u8 = 4;
@@ -17,26 +23,43 @@ const KEPT_MS: u64 = 20_000;
 /// Refusals that are remembered at once. Further ones explain no gap.
 const REFUSALS_MAX: usize = 100_000;
 
-/// Only a produce that fails takes the lock.
+/// The last refusal of each producer and partition.
 #[derive(Default)]
-pub(crate) struct RefusedBatches(Mutex<BTreeMap<(TopicPartition, ProducerId), Refusal>>);
+pub(crate) struct RefusedBatches {
+    refusals: Mutex<BTreeMap<(TopicPartition, ProducerId), Refusal>>,
+    /// Whether any is that of a first batch. Otherwise only a produce that fails takes the lock.
+    has_first: AtomicBool,
+}
 
 struct Refusal {
     error: ErrorCode,
     at_ms: u64,
     followers_left: u8,
+    /// Whether a batch with sequence 0 was among the refused ones.
+    is_first: bool,
 }
 
 impl RefusedBatches {
-    /// A producer's batch is refused. Returns the error for the answer.
+    /// Whether a batch follows a refused first batch of its producer.
+    pub fn follows_first(&self, partition: TopicPartition, batch: &BatchHeader) -> bool {
+        let is_first = |one: &Refusal| one.is_first && one.followers_left > 0;
+        batch.base_sequence > 0
+            && self.has_first.load(Ordering::Relaxed)
+            && self.refusals.lock().get(&(partition, batch.producer_id)).is_some_and(is_first)
+    }
+
+    /// A batch is refused. Returns the error for the answer.
     pub fn refuse(
         &self,
         partition: TopicPartition,
-        producer: ProducerId,
+        batch: &BatchHeader,
         error: ErrorCode,
         now: Now,
     ) -> ErrorCode {
-        let (refusals, key) = (&mut *self.0.lock(), (partition, producer));
+        if batch.producer_id.0 < 0 {
+            return error;
+        }
+        let (refusals, key) = (&mut *self.refusals.lock(), (partition, batch.producer_id));
         if error == ErrorCode::OutOfOrderSequenceNumber {
             let before = refusals.get_mut(&key).filter(|before| before.followers_left > 0);
             return before.map_or(error, |before| {
@@ -44,15 +67,20 @@ impl RefusedBatches {
                 before.error
             });
         }
-        if error.is_retriable() && (refusals.len() < REFUSALS_MAX || refusals.contains_key(&key)) {
-            let at_ms = now.monotonic_ms;
-            refusals.insert(key, Refusal { error, at_ms, followers_left: FOLLOWERS_MAX });
+        let before = refusals.get(&key);
+        if error.is_retriable() && (refusals.len() < REFUSALS_MAX || before.is_some()) {
+            let is_first = batch.base_sequence == 0 || before.is_some_and(|one| one.is_first);
+            let (at_ms, followers_left) = (now.monotonic_ms, FOLLOWERS_MAX);
+            refusals.insert(key, Refusal { error, at_ms, followers_left, is_first });
+            self.has_first.fetch_or(is_first, Ordering::Relaxed);
         }
         error
     }
 
     /// Forgets the old refusals.
     pub fn tick(&self, now: Now) {
-        self.0.lock().retain(|_, one| now.monotonic_ms.saturating_sub(one.at_ms) < KEPT_MS);
+        let refusals = &mut *self.refusals.lock();
+        refusals.retain(|_, one| now.monotonic_ms.saturating_sub(one.at_ms) < KEPT_MS);
+        self.has_first.store(refusals.values().any(|one| one.is_first), Ordering::Relaxed);
     }
 }

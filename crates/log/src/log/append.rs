@@ -114,6 +114,11 @@ impl Log {
         })
     }
 
+    /// Whether the log remembers a producer. One that it does not know may begin with any sequence.
+    pub fn knows_producer(&self, producer: ProducerId) -> bool {
+        self.producers.get(producer.0).is_some()
+    }
+
     fn stage_producers(
         &mut self,
         batches: &[PlacedBatch],

@@ -21,7 +21,7 @@ use headwater_protocol::messages::produce::{
 };
 use headwater_protocol::records::{BatchHeader, BatchLimits, Codec, ReceivedBatches, ValidBatch};
 use headwater_protocol::wire::{Records, RecordsPart, Str};
-use headwater_types::{ErrorCode, PartitionIndex, ProducerId, Ticket, TopicPartition};
+use headwater_types::{ErrorCode, PartitionIndex, Ticket, TopicPartition};
 use std::sync::Arc;
 
 /// First version that names topics by id alone.
@@ -155,12 +155,7 @@ fn produce_topic(
         let index = partition_data.index;
         let outcome = match (refusal, topic) {
             (Some(error), _) => Err(Refused::from(error)),
-            (None, Some(topic)) => {
-                let producer = header_of(&partition_data).map(|header| header.producer_id);
-                let id = TopicPartition { topic: topic.id, partition: PartitionIndex(index) };
-                produce_partition(call, terms, topic, partition_data)
-                    .map_err(|refused| refused.for_producer(call, id, producer))
-            }
+            (None, Some(topic)) => produce_in_order(call, terms, topic, partition_data),
             (None, None) => Err(Refused::from(ErrorCode::UnknownTopicOrPartition)),
         };
         match outcome {
@@ -218,29 +213,35 @@ struct Refused {
     record_errors: Vec<BatchIndexAndErrorMessage>,
 }
 
-impl Refused {
-    /// The answer for a producer. If it is idempotent, the refusal of its last batch may explain a gap.
-    fn for_producer(
-        self,
-        call: &Call<'_>,
-        id: TopicPartition,
-        producer: Option<ProducerId>,
-    ) -> Self {
-        let Some(producer) = producer.filter(|producer| producer.0 >= 0) else { return self };
-        match call.node.refused_batches.refuse(id, producer, self.error, call.now) {
-            error if error == self.error => self,
-            error => {
-                let message = "a batch before this one was refused".to_owned();
-                Self { message: Some(message), ..error.into() }
-            }
-        }
-    }
-}
-
 impl From<ErrorCode> for Refused {
     fn from(error: ErrorCode) -> Self {
         Self { error, message: None, record_errors: Vec::new() }
     }
+}
+
+/// Appends a batch, unless it would overtake one that was just refused: see [`crate::refused_batches`].
+fn produce_in_order(
+    call: &mut Call<'_>,
+    terms: &mut Terms,
+    topic: &TopicImage,
+    data: PartitionProduceData,
+) -> Result<(Arc<Partition>, Appended), Refused> {
+    let Some(batch) = header_of(&data) else { return produce_partition(call, terms, topic, data) };
+    let id = TopicPartition { topic: topic.id, partition: PartitionIndex(data.index) };
+    let refusals = &call.node.refused_batches;
+    let overtakes = refusals.follows_first(id, &batch)
+        && call.view.partitions.get(&id).is_some_and(|one| one.lacks_producer(batch.producer_id));
+    let outcome = match overtakes {
+        true => Err(ErrorCode::OutOfOrderSequenceNumber.into()),
+        false => produce_partition(call, terms, topic, data),
+    };
+    outcome.map_err(|refused| match refusals.refuse(id, &batch, refused.error, call.now) {
+        error if error == refused.error => refused,
+        error => {
+            let message = "a batch before this one was refused".to_owned();
+            Refused { message: Some(message), ..error.into() }
+        }
+    })
 }
 
 fn produce_partition(

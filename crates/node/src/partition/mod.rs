@@ -44,7 +44,7 @@ use headwater_metadata::image::PartitionImage;
 use headwater_protocol::records::ValidBatch;
 use headwater_replication::{Durability, EpochEnd, Leader};
 use headwater_types::{
-    BrokerId, EndOffset, LeaderEpoch, Now, Offset, Ticket, TopicPartition, buggify,
+    BrokerId, EndOffset, LeaderEpoch, Now, Offset, ProducerId, Ticket, TopicPartition, buggify,
 };
 pub(crate) use leading::{ReplicaNews, Room};
 pub(crate) use lifecycle::Ticked;
@@ -357,6 +357,14 @@ impl Partition {
         let appended = self.append_to(&mut state, epoch, batches, min_in_sync, now, out);
         state.counters.produced(bytes, &appended);
         appended
+    }
+
+    /// Whether the log is known to have nothing of a producer.
+    pub(crate) fn lacks_producer(&self, producer: ProducerId) -> bool {
+        match &self.state.lock().phase {
+            Phase::Serving(serving) => !serving.log.knows_producer(producer),
+            phase => matches!(phase, Phase::Closed { has_files: false }),
+        }
     }
 
     fn append_to(

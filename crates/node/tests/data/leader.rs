@@ -254,9 +254,12 @@ fn the_batches_behind_a_refused_one_get_its_error() {
         };
         sequences.iter().map(send).collect()
     };
-    assert_eq!(errors(&mut broker, 1, &[0]), [ErrorCode::None]);
+    send_record(&mut broker, "opens the log");
     pass(&mut broker, 1, &[2, 3], 1);
     pass(&mut broker, 12, &[], 1);
+    assert_eq!(errors(&mut broker, -1, &[0]), [ErrorCode::NotEnoughReplicas]);
+    let expected = [ErrorCode::NotEnoughReplicas, ErrorCode::None];
+    assert_eq!(errors(&mut broker, 1, &[1, 0]), expected, "the first batch is not overtaken");
     for (seconds, explained) in [(1, 4), (21, 0)] {
         assert_eq!(errors(&mut broker, -1, &[1]), [ErrorCode::NotEnoughReplicas]);
         pass(&mut broker, seconds, &[], 1);
