@@ -27,6 +27,8 @@ const PROTOCOL: Str = Str::from_static("by turns");
 impl Member {
     pub(super) fn join(&mut self, desk: &mut Desk<'_>) {
         self.let_go_of_all(desk);
+        // If the request is not sent or not answered, the member has to ask again.
+        self.phase = Phase::Joins;
         self.subscribed = Self::topics(desk);
         let topics = self.subscribed.iter().map(|(name, _)| Str::from(name.as_str()));
         let subscription =
