@@ -27,7 +27,7 @@ use crate::network::MachineId;
 use accounts::{BoundedAccounts, NoOrphans, NoTicketHeld};
 use batches::{GaplessSequences, ServedChecksums};
 use bytes::Bytes;
-use candidates::{CompleteCandidates, CountedCandidates};
+use candidates::{CompleteCandidates, CountedCandidates, KnownEnds};
 use chain::LogChains;
 use deleted::DeletedRecords;
 use ends::HighWatermarks;
@@ -134,6 +134,8 @@ pub enum Sight<'a> {
         log_end: EndOffset,
         /// How far the broker knows it to be committed.
         high_watermark: EndOffset,
+        /// Whether the broker leads in the newest epoch, and tells clients that this is the end.
+        tells_end: bool,
     },
     /// The open log of a broker that leads by its own metadata.
     Leading {
@@ -351,6 +353,7 @@ impl Default for Invariants {
                 Box::new(SoundSets),
                 Box::<CompleteCandidates>::default(),
                 Box::new(CountedCandidates),
+                Box::<KnownEnds>::default(),
                 Box::new(GaplessSequences),
                 Box::new(ServedChecksums),
                 Box::new(BoundedAccounts),

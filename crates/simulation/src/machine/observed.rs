@@ -75,6 +75,8 @@ pub struct LedLog {
     pub durable_end: EndOffset,
     /// How far it is committed.
     pub high_watermark: EndOffset,
+    /// Whether the broker refuses to tell clients the end.
+    pub is_end_unknown: bool,
 }
 
 impl Machine {
@@ -86,6 +88,7 @@ impl Machine {
                 latest_epoch: view.log.latest_epoch(),
                 durable_end: view.log.durable_end(),
                 high_watermark: view.ends.high_watermark,
+                is_end_unknown: view.is_end_unknown,
             })
         });
         seen.ok().flatten().filter(|_| !self.lies)

@@ -4,7 +4,7 @@ use super::Simulation;
 use crate::agenda::Micros;
 use crate::faults::Hazard;
 use crate::invariants::{Known, Sight, Stored};
-use crate::machine::{Machine, Replica};
+use crate::machine::{LedLog, Machine, Replica};
 use crate::network::MachineId;
 use crate::oracle::TopicKind;
 use headwater_metadata::config::Durability;
@@ -56,9 +56,9 @@ impl Simulation {
                 let Some(replica) = view.partitions.get(&partition.id) else { continue };
                 let status = replica.status();
                 let Some(ends) = status.ends else { continue };
-                if status.is_leader && !status.is_damaged {
-                    self.show_leader(id, partition, replica, now);
-                }
+                let is_leader = status.is_leader && !status.is_damaged;
+                let led =
+                    is_leader.then(|| self.show_leader(id, partition, replica, now)).flatten();
                 let (log_end, high_watermark) = (ends.log_end, ends.high_watermark);
                 self.trace.say_of(id, now, || {
                     let (topic, index, start) = (partition.topic, partition.id.partition, ends.log_start);
@@ -68,22 +68,27 @@ impl Simulation {
                     && !self.oracle.was_unclean(partition.id)
                     && !self.has_decayed(broker, &partition)
                 {
-                    self.oracle.see(&Sight::Running { partition, broker, log_end, high_watermark });
+                    let tells_end = led.is_some_and(|log| {
+                        log.epoch == partition.state.leader_epoch && !log.is_end_unknown
+                    });
+                    let sight =
+                        Sight::Running { partition, broker, log_end, high_watermark, tells_end };
+                    self.oracle.see(&sight);
                 }
             }
         }
     }
 
-    /// Shows the open log of a leader.
+    /// Shows the open log of a leader, and returns it.
     fn show_leader(
         &mut self,
         id: MachineId,
         partition: Known<'_>,
         replica: &Partition,
         now: Micros,
-    ) {
-        let Some(machine) = self.machines.get(id.0) else { return };
-        let Some(log) = machine.led_log(replica, now) else { return };
+    ) -> Option<LedLog> {
+        let machine = self.machines.get(id.0)?;
+        let log = machine.led_log(replica, now)?;
         let broker = id.broker();
         self.oracle.see(&Sight::Leading { partition, broker, log });
         let counted = &replica.counted_replicas();
@@ -96,6 +101,7 @@ impl Simulation {
             let is_listed = machine.lists_unsynced(partition.id.topic);
             self.oracle.see(&Sight::Unsynced { partition, broker, log, is_listed });
         }
+        Some(log)
     }
 
     /// The machines whose replicas must be as the metadata says. The controller learns of lost records only when the
