@@ -237,6 +237,15 @@ impl Leader {
         self.high_watermark < self.start
     }
 
+    /// Whether another replica may lead by now, without this leader's knowledge. That is so unless each replica that may
+    /// be elected has fetched in this epoch since a time.
+    pub fn may_be_replaced(&self, since_ms: u64) -> bool {
+        let is_silent = |id: BrokerId| {
+            self.followers.get(&id).is_none_or(|one| one.fetched_ms < Some(since_ms))
+        };
+        self.in_sync.has_eligible() || self.counted().any(|id| id != self.me && is_silent(id))
+    }
+
     /// How many replicas are in sync, this one included.
     pub fn in_sync_count(&self) -> usize {
         self.in_sync.confirmed().len()

@@ -79,9 +79,14 @@ fn find(
     let partition = call.held_partition(topic, asked.partition)?;
     let current = LeaderEpoch(asked.current_leader_epoch);
     let asked = LeaderEpoch(asked.leader_epoch);
-    partition
-        .with_log(current, call.now, |view| end_of(&view, asked))
-        .map_err(|error| code_of(&error))
+    let (own, end) = partition
+        .with_log(current, call.now, |view| (view.epoch, end_of(&view, asked)))
+        .map_err(|error| code_of(&error))?;
+    // A consumer resets its position if its epoch is unknown.
+    if asked > own && partition.may_be_replaced(call.now) {
+        return Err(ErrorCode::NotLeaderOrFollower);
+    }
+    Ok(end)
 }
 
 /// The largest epoch up to the asked one, and where it ends.

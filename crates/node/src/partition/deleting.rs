@@ -21,12 +21,17 @@ impl Partition {
     ) -> Result<Offset, PartitionError> {
         let state = &mut *self.state.lock();
         self.open_if_new(state, now)?;
+        let may_be_replaced = state.may_be_replaced(now);
         let serving = state.phase.serving()?;
         let limit = serving.high_watermark();
         let leader = serving.role.leader_mut().ok_or(PartitionError::NotLeader)?;
         let offset = before.unwrap_or(limit.next());
         if offset < Offset(0) {
             return Err(ChangeError::OutOfRange { offset, limit }.into());
+        }
+        // An earlier or a later leader may have committed the records.
+        if offset > limit.next() && (may_be_replaced || leader.lags_behind_its_start()) {
+            return Err(PartitionError::NotLeader);
         }
         leader.records_deleted(serving.log.delete_records(offset, limit)?);
         state.waiters.followers.notify(Urgency::Now, out);

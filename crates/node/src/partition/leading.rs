@@ -2,6 +2,7 @@
 //! sync.
 
 use super::phase::{Phase, Serving};
+use super::waiters::Waiters;
 use super::{Partition, PartitionError, PartitionRead, ReplicaRead, State, check_epoch, epoch_end};
 use crate::fetch_session::NO_SESSION;
 use crate::outbox::Outbox;
@@ -13,7 +14,7 @@ use headwater_metadata::config::TopicConfig;
 use headwater_metadata::image::{Image, PartitionImage};
 use headwater_replication::{
     Durability, FetchRefused, Fetched, FollowerRun, InSyncAnswer, InSyncLimits, InSyncTerms,
-    InSyncWish, RemovedMarkers, Role,
+    InSyncWish, Leader, RemovedMarkers, Role,
 };
 use headwater_types::{BrokerId, LeaderEpoch, Now, Offset};
 use std::sync::Arc;
@@ -176,7 +177,7 @@ impl Partition {
         })
     }
 
-    /// Reviews who is in sync, if this broker leads and there are other replicas. Gives the set to ask the
+    /// Reviews the in-sync set, if this broker leads and there are other replicas. Gives the set to ask the
     /// controller for, if there is one.
     pub(crate) fn review_in_sync(
         &self,
@@ -188,11 +189,8 @@ impl Partition {
         let State { phase, image, waiters, .. } = &mut *self.state.try_lock()?;
         let Phase::Serving(serving) = phase else { return None };
         let leader = serving.role.leader_mut().filter(|_| image.replicas.len() > 1)?;
-        let (before, epoch) = (leader.high_watermark(), leader.epoch());
-        let watches = waiters.followers.iter().filter(|watch| watch.read.fetch.epoch == epoch);
-        for session in watches.filter_map(|watch| watch.session.upgrade()) {
-            leader.heard(session.run, session.heard_ms());
-        }
+        let before = leader.high_watermark();
+        note_quiet_fetches(leader, waiters);
         let may_join = |id: BrokerId, epoch: i64| {
             let broker = cluster.broker(id).filter(|_| image.replicas.contains(&id));
             broker.is_some_and(|one| image.is_online_on(one) && (epoch == -1 || epoch == one.epoch))
@@ -214,6 +212,11 @@ impl Partition {
         })
     }
 
+    /// See [`State::may_be_replaced`].
+    pub(crate) fn may_be_replaced(&self, now: Now) -> bool {
+        self.state.lock().may_be_replaced(now)
+    }
+
     /// The controller has answered the wish for an in-sync set, or the answer was lost.
     pub(crate) fn in_sync_answered(
         &self,
@@ -232,6 +235,28 @@ impl Partition {
     }
 }
 
+impl State {
+    /// Whether another broker may have led the partition since this one began to.
+    ///
+    /// Then a position beyond this log may be a committed one. The client must not be told that it is wrong, because a
+    /// consumer would reset it and so read records again or skip them.
+    pub(super) fn may_be_replaced(&mut self, now: Now) -> bool {
+        let Phase::Serving(serving) = &mut self.phase else { return true };
+        let Some(leader) = serving.role.leader_mut() else { return true };
+        note_quiet_fetches(leader, &self.waiters);
+        leader.may_be_replaced(now.monotonic_ms.saturating_sub(CONFIRMED_FOR_MS))
+    }
+}
+
+/// Tells a leader of the fetches that have not named its partition, because their last report still holds.
+fn note_quiet_fetches(leader: &mut Leader, waiters: &Waiters) {
+    let epoch = leader.epoch();
+    let watches = waiters.followers.iter().filter(|watch| watch.read.fetch.epoch == epoch);
+    for session in watches.filter_map(|watch| watch.session.upgrade()) {
+        leader.heard(session.run, session.heard_ms());
+    }
+}
+
 pub(super) fn out_of_range(log: &Log, offset: Offset) -> ReadError {
     ReadError::OutOfRange { offset, start: log.log_start(), end: log.log_end() }
 }
@@ -245,7 +270,7 @@ fn refusal(refused: FetchRefused, asked: LeaderEpoch, current: LeaderEpoch) -> P
     }
 }
 
-/// What the metadata and the configuration say of a partition's in-sync set.
+/// The terms of a partition's in-sync set, from the metadata and the configuration.
 pub(super) fn terms(image: &PartitionImage, config: &TopicConfig) -> InSyncTerms {
     let configured = usize::try_from(config.min_insync_replicas).unwrap_or(1);
     InSyncTerms {

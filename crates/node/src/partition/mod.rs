@@ -539,6 +539,11 @@ impl Partition {
             {
                 Err(PartitionError::NotLeader)
             }
+            Err(PartitionError::Read(ReadError::OutOfRange { offset, start, .. }))
+                if offset >= start && state.may_be_replaced(now) =>
+            {
+                Err(PartitionError::NotLeader)
+            }
             read => read,
         }
     }

@@ -13,6 +13,9 @@ use headwater_protocol::messages::delete_records::{
 use headwater_protocol::messages::fetch::{
     FetchPartition, FetchRequest, FetchTopic, PartitionData,
 };
+use headwater_protocol::messages::offset_for_leader_epoch::{
+    OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
 use headwater_protocol::messages::produce::ProduceRequest;
 use headwater_types::{BrokerId, EndOffset, ErrorCode, PartitionIndex, Uuid};
 
@@ -377,20 +380,19 @@ fn deleting(configs: &[(&str, &str)]) -> (Broker, ConnectionId) {
     for replica in [2, 3] {
         fetched(&mut broker, replica, all(2));
     }
-    let partition = DeleteRecordsPartition { offset: 2, ..DeleteRecordsPartition::default() };
+    let client = broker.connect();
+    broker.send_on(client, 2, &delete_before(2));
+    (broker, client)
+}
+
+fn delete_before(offset: i64) -> DeleteRecordsRequest {
+    let partition = DeleteRecordsPartition { offset, ..DeleteRecordsPartition::default() };
     let topic = DeleteRecordsTopic {
         name: "t".into(),
         partitions: vec![partition],
         ..DeleteRecordsTopic::default()
     };
-    let delete = DeleteRecordsRequest {
-        topics: vec![topic],
-        timeout_ms: 1_000,
-        ..DeleteRecordsRequest::default()
-    };
-    let client = broker.connect();
-    broker.send_on(client, 2, &delete);
-    (broker, client)
+    DeleteRecordsRequest { topics: vec![topic], timeout_ms: 1_000, ..Default::default() }
 }
 
 /// The error code and the low watermark, if the client was answered.
@@ -501,6 +503,43 @@ fn the_report_of_a_follower_in_another_epoch_does_not_count() {
 fn a_consumer_whose_last_record_is_of_an_unknown_epoch_is_out_of_range() {
     let mut request = fetch_request(&[(0, 0)]);
     request.topics[0].partitions[0].last_fetched_epoch = 7;
-    let response = leader(&[]).ask(12, &request);
+    let mut broker = leader(&[]);
+    pass(&mut broker, 1, &[2, 3], 0);
+    let response = broker.ask(12, &request);
     assert_eq!(partitions(&response)[0].error_code, ErrorCode::OffsetOutOfRange.code());
+}
+
+/// The errors for clients that have read further than the log reaches: of a fetch, a fetch behind a record of a later
+/// epoch, the question where that epoch ends, and a deletion.
+fn errors_beyond_the_log(broker: &mut Broker) -> [i16; 4] {
+    let beyond = fetch_request(&[(0, 5)]);
+    let mut later = fetch_request(&[(0, 0)]);
+    later.topics[0].partitions[0].last_fetched_epoch = 7;
+    let partition = OffsetForLeaderPartition { leader_epoch: 7, ..Default::default() };
+    let topic = OffsetForLeaderTopic {
+        topic: "t".into(),
+        partitions: vec![partition],
+        ..Default::default()
+    };
+    let epoch_end = OffsetForLeaderEpochRequest { topics: vec![topic], ..Default::default() };
+    [
+        partitions(&broker.ask(BY_NAME, &beyond))[0].error_code,
+        partitions(&broker.ask(12, &later))[0].error_code,
+        broker.ask(4, &epoch_end).topics[0].partitions[0].error_code,
+        broker.ask(2, &delete_before(5)).topics[0].partitions[0].error_code,
+    ]
+}
+
+#[test]
+fn a_leader_that_may_be_replaced_calls_no_position_wrong() {
+    let (wrong, ask_again) = (ErrorCode::OffsetOutOfRange.code(), ErrorCode::NotLeaderOrFollower);
+    let sure = [wrong, wrong, ErrorCode::None.code(), wrong];
+    let mut broker = leader(&[]);
+    pass(&mut broker, 1, &[2, 3], 0);
+    assert_eq!(errors_beyond_the_log(&mut broker), sure);
+    pass(&mut broker, 2, &[2], 0);
+    assert_eq!(errors_beyond_the_log(&mut broker), [ask_again.code(); 4], "broker 3 may lead");
+    pass(&mut broker, 9, &[2], 0);
+    assert_eq!(in_sync(&broker), [1, 2]);
+    assert_eq!(errors_beyond_the_log(&mut broker), sure, "broker 3 cannot be elected");
 }
