@@ -5,7 +5,7 @@ use crate::facts::{DiscardReason, Fact, Replica};
 use crate::folder::Folder;
 use crate::node::{HousekeepingError, Node, View};
 use crate::outbox::{Effect, JobOutcome, Outbox, Pool};
-use crate::partition::{Chore, Partition, Ticked};
+use crate::partition::{Chore, Partition, TICKS_PER_IDLE_VISIT, Ticked};
 use headwater_log::{FolderError, LogIdentity};
 use headwater_metadata::command::{AssignReplicasToDirs, Command, ReplicaDirectory};
 use headwater_metadata::image::Image;
@@ -27,6 +27,7 @@ pub(crate) struct Chores(Mutex<State>);
 
 #[derive(Default)]
 struct State {
+    ticks: u64,
     /// When the controller was last told of folders, on the monotonic clock.
     directories_told_ms: Option<u64>,
     /// Lives as long as the task that discards logs.
@@ -34,6 +35,14 @@ struct State {
     has_listed_strays: bool,
     /// Logs of deleted topics that the start has found. They wait for the registration.
     left_over: Vec<(Arc<Folder>, LogIdentity)>,
+}
+
+impl State {
+    /// Returns whether this tick visits the idle partitions.
+    fn count_tick(&mut self) -> bool {
+        self.ticks += 1;
+        self.ticks.is_multiple_of(TICKS_PER_IDLE_VISIT)
+    }
 }
 
 impl Node {
@@ -44,11 +53,16 @@ impl Node {
         // Before that the metadata may be old.
         let is_registered = self.is_registered(&view.image);
         let mut review = self.begin_review(view, now);
+        let visits_idle = self.chores.0.lock().count_tick();
         self.unsynced.review(self.folders(), out, |listed, out| {
             let mut wanted = BTreeSet::new();
             for (id, partition) in &view.partitions {
-                let Ticked { chore, is_unsynced } =
-                    partition.tick(listed.contains(&id.topic), now, out);
+                let is_listed = listed.contains(&id.topic);
+                if partition.is_idle_at_tick() && !visits_idle {
+                    wanted.extend(is_listed.then_some(id.topic));
+                    continue;
+                }
+                let Ticked { chore, is_unsynced } = partition.tick(is_listed, now, out);
                 if let Some(review) = &mut review {
                     review.visit(partition, now, out);
                 }
@@ -131,9 +145,16 @@ impl Node {
             for (folder, log) in deleted {
                 let (topic, path) = (Arc::from(&*log.topic), folder.path().to_owned());
                 let replica = Replica { topic, partition: log.partition, folder: path };
-                let reason = DiscardReason::TopicDeleted;
-                self.facts().note(Fact::LogDiscarded { replica, reason });
-                let job = Box::new(move || -> JobOutcome { Box::new(folder.delete_log(&log)) });
+                let facts = Arc::clone(self.facts());
+                let job = Box::new(move || -> JobOutcome {
+                    facts.note(match folder.delete_log(&log) {
+                        Ok(()) => {
+                            Fact::LogDiscarded { replica, reason: DiscardReason::TopicDeleted }
+                        }
+                        Err(_) => Fact::StrayReplica { replica },
+                    });
+                    Box::new(())
+                });
                 out.push(Effect::Job { reply_to: None, job });
             }
         }

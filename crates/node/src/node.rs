@@ -290,7 +290,7 @@ impl Node {
         self.scrubber.scrubbed_bytes()
     }
 
-    pub(crate) fn facts(&self) -> &Facts {
+    pub(crate) fn facts(&self) -> &Arc<Facts> {
         &self.facts
     }
 

@@ -152,6 +152,7 @@ impl Partition {
         now: Now,
         out: &mut Outbox,
     ) -> Result<Option<Cut>, NotFollowed> {
+        self.idleness.note_use();
         let mut state = self.state.lock();
         state.replicated.bytes_in +=
             batches.iter().map(|batch| batch.size_bytes() as u64).sum::<u64>();

@@ -19,6 +19,10 @@ use headwater_replication::{
 use headwater_types::{BrokerId, LeaderEpoch, Now, Offset};
 use std::sync::Arc;
 
+/// How long a follower's fetch shows that the follower does not lead, in ms. An idle follower fetches twice as often by
+/// default, and the session of a broker that is cut off lasts three times as long.
+const CONFIRMED_FOR_MS: u64 = 1_000;
+
 /// The room that is left in the answer to a follower.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Room {
@@ -56,6 +60,7 @@ impl Partition {
         now: Now,
         out: &mut Outbox,
     ) -> Result<Option<PartitionRead>, PartitionError> {
+        self.idleness.note_use();
         let mut state = self.state.lock();
         self.begin_opening(&mut state, now, out);
         self.open_if_new(&mut state, now)?;
@@ -131,6 +136,12 @@ impl Partition {
             self.disk_failed(image, error);
         }
         if matches!(news, Ok(ReplicaNews::Read { .. }) | Err(_)) {
+            // The last review of an idle partition is seconds ago, and the next one will not find this session.
+            if let Some(leader) = phase.serving().ok().and_then(|one| one.role.leader_mut())
+                && leader.epoch() == wanted.fetch.epoch
+            {
+                leader.heard(session.run, session.heard_ms());
+            }
             waiters.followers.remove(session);
         }
         news

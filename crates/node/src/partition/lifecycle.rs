@@ -51,6 +51,7 @@ impl Partition {
         patience: &mut Duration,
         out: &mut Outbox,
     ) {
+        self.idleness.note_use();
         let mut deferred = self.deferred.lock();
         match self.state.try_lock_for(*patience) {
             Some(mut state) => {
@@ -108,6 +109,11 @@ impl Partition {
         *config = new_config;
     }
 
+    /// Counts a tick, and returns whether the tick may pass over the partition.
+    pub(crate) fn is_idle_at_tick(&self) -> bool {
+        self.idleness.count_tick()
+    }
+
     /// Asks for a sync if `flush.messages` or `flush.ms` want one. `is_listed` says whether the topic is on the list of
     /// [`crate::unsynced`].
     pub(crate) fn tick(self: &Arc<Self>, is_listed: bool, now: Now, out: &mut Outbox) -> Ticked {
@@ -130,7 +136,11 @@ impl Partition {
             self.list(serving);
         }
         let is_unsynced = self.review_listing(&mut state, is_listed, out);
-        Ticked { chore: self.chore(&state), is_unsynced }
+        let chore = self.chore(&state);
+        if chore.is_some() {
+            self.idleness.note_use();
+        }
+        Ticked { chore, is_unsynced }
     }
 
     /// Removes what is too old, too much or deleted. May block on the disk, and opens a log that has

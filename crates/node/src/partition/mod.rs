@@ -12,6 +12,7 @@ mod discarding;
 mod durability;
 mod following;
 mod full_disk;
+mod idleness;
 mod leading;
 mod lifecycle;
 mod moving;
@@ -46,6 +47,8 @@ use headwater_replication::{Durability, EpochEnd, Leader};
 use headwater_types::{
     BrokerId, EndOffset, LeaderEpoch, Now, Offset, ProducerId, Ticket, TopicPartition, buggify,
 };
+use idleness::Idleness;
+pub(crate) use idleness::TICKS_PER_IDLE_VISIT;
 pub(crate) use leading::{ReplicaNews, Room};
 pub(crate) use lifecycle::Ticked;
 pub use moving::FutureStatus;
@@ -214,6 +217,7 @@ pub struct Partition {
     producer_id_expiration_ms: i64,
     /// [`Phase::needs_opening`], for requests to read without the lock. [`Partition::enter`] writes it.
     needs_opening: AtomicBool,
+    idleness: Idleness,
     /// Held while a move ends or a log is discarded, and taken before `state`. The deletion of the topic waits for it, because a
     /// new topic of that name would get in the way of their renames.
     move_end: Mutex<()>,
@@ -269,6 +273,7 @@ impl Partition {
             fetchers,
             producer_id_expiration_ms,
             needs_opening: AtomicBool::new(phase.needs_opening()),
+            idleness: Idleness::busy(),
             move_end: Mutex::default(),
             deferred: Mutex::default(),
             state: Mutex::new(State {
@@ -293,6 +298,7 @@ impl Partition {
     /// Changes the phase, and returns the one before. This is the only place that does.
     fn enter(&self, phase: &mut Phase, next: Phase) -> Phase {
         self.needs_opening.store(next.needs_opening(), Ordering::Release);
+        self.idleness.note_use();
         std::mem::replace(phase, next)
     }
 
@@ -353,6 +359,7 @@ impl Partition {
         out: &mut Outbox,
     ) -> Result<Appended, PartitionError> {
         let mut state = self.state.lock();
+        self.idleness.note_use();
         let bytes = batches.iter().map(ValidBatch::size_bytes).sum();
         let appended = self.append_to(&mut state, epoch, batches, min_in_sync, now, out);
         state.counters.produced(bytes, &appended);

@@ -198,6 +198,29 @@ fn a_silent_follower_leaves_and_joins_when_it_is_back() {
 }
 
 #[test]
+fn a_silent_follower_of_an_idle_partition_leaves_too() {
+    let mut broker = leader(&[]);
+    // Their sessions keep quiet followers in sync, and do not use the partition.
+    let mut sessions = [2, 3].map(|replica| {
+        let request = fetch(&broker, replica, all(0));
+        let request = FetchRequest { max_wait_ms: 0, session_epoch: 0, ..request };
+        let session_id = broker.ask(V, &request).session_id;
+        FetchRequest { session_id, topics: Vec::new(), ..request }
+    });
+    for (seconds, followers, expected) in [(30, 2, [1, 2, 3].as_slice()), (13, 1, &[1, 2])] {
+        for _ in 0..seconds {
+            broker.pass(1_000);
+            for request in &mut sessions[..followers] {
+                request.session_epoch += 1;
+                assert_eq!(broker.ask(V, request).error_code, ErrorCode::None.code());
+            }
+            broker.tick();
+        }
+        assert_eq!(in_sync(&broker), expected);
+    }
+}
+
+#[test]
 fn a_broker_that_was_stopped_for_a_while_blames_nobody() {
     let mut broker = leader(&[]);
     pass(&mut broker, 2, &[2, 3], 0);

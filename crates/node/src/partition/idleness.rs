@@ -1,0 +1,32 @@
+//! Lets most ticks pass over a partition that nothing uses.
+//!
+//! A visit fetches the partition's state from memory, and that is most of the work of an idle broker. An idle partition is
+//! still visited at every fourth tick. So work that comes without a use is late by three ticks at most.
+
+use std::sync::atomic::{AtomicU8, Ordering};
+
+/// How many ticks visit a partition after a use.
+const BUSY_TICKS: u8 = 10;
+
+/// One of so many ticks visits the idle partitions too.
+pub(crate) const TICKS_PER_IDLE_VISIT: u64 = 4;
+
+/// The ticks until a partition is idle.
+pub(super) struct Idleness(AtomicU8);
+
+impl Idleness {
+    pub fn busy() -> Self {
+        Self(AtomicU8::new(BUSY_TICKS))
+    }
+
+    pub fn note_use(&self) {
+        self.0.store(BUSY_TICKS, Ordering::Relaxed);
+    }
+
+    /// Counts a tick, and returns whether the partition was idle before it.
+    pub fn count_tick(&self) -> bool {
+        self.0
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
+            .is_err()
+    }
+}
