@@ -27,6 +27,7 @@ pub(crate) struct Chores(Mutex<State>);
 
 #[derive(Default)]
 struct State {
+    /// Since the idle partitions were last visited.
     ticks: u64,
     /// When the controller was last told of folders, on the monotonic clock.
     directories_told_ms: Option<u64>,
@@ -38,10 +39,15 @@ struct State {
 }
 
 impl State {
-    /// Returns whether this tick visits the idle partitions.
-    fn count_tick(&mut self) -> bool {
+    /// Returns whether this tick visits the idle partitions. If it cannot review their in-sync sets, the next one visits
+    /// them again.
+    fn count_tick(&mut self, lacks_review: bool) -> bool {
         self.ticks += 1;
-        self.ticks.is_multiple_of(TICKS_PER_IDLE_VISIT)
+        let is_due = self.ticks >= TICKS_PER_IDLE_VISIT;
+        if is_due && !lacks_review {
+            self.ticks = 0;
+        }
+        is_due
     }
 }
 
@@ -53,7 +59,8 @@ impl Node {
         // Before that the metadata may be old.
         let is_registered = self.is_registered(&view.image);
         let mut review = self.begin_review(view, now);
-        let visits_idle = self.chores.0.lock().count_tick();
+        let visits_idle =
+            self.chores.0.lock().count_tick(review.is_none() && view.image.broker_count() > 1);
         self.unsynced.review(self.folders(), out, |listed, out| {
             let mut wanted = BTreeSet::new();
             for (id, partition) in &view.partitions {

@@ -1,6 +1,6 @@
 //! Keeps the in-sync sets of the partitions that this broker leads.
 //!
-//! The leaders review their followers about once a second. Their wishes go to the controller together, in one
+//! The leaders review their followers at each tick, and those of idle partitions at every fourth. Their wishes go to the controller together, in one
 //! command at a time. A leader does not depend on an answer: it counts the old and the new set until it knows
 //! which one is in force, and asks again.
 

@@ -425,6 +425,7 @@ impl Node {
                 has_files: was_found || folder.log_folder().expects_log(&identity_of(topic, index)),
                 facts: Arc::clone(&self.facts),
                 fetchers: Arc::downgrade(&self.fetchers),
+                replica_fetch_wait_ms: taking.settings.replica_fetch_wait_max_ms.unsigned_abs(),
             };
             let partition = Partition::new(
                 place,

@@ -179,10 +179,6 @@ impl InSync {
         &self.counted
     }
 
-    pub fn has_eligible(&self) -> bool {
-        self.terms.has_eligible
-    }
-
     /// Whether the high watermark must not move, because too few replicas are in sync.
     pub fn is_below_min(&self) -> bool {
         self.confirmed.len() < self.terms.min || self.terms.has_eligible

@@ -237,13 +237,13 @@ impl Leader {
         self.high_watermark < self.start
     }
 
-    /// Whether another replica may lead by now, without this leader's knowledge. That is so unless each replica that may
-    /// be elected has fetched in this epoch since a time.
-    pub fn may_be_replaced(&self, since_ms: u64) -> bool {
+    /// Whether another replica may lead by now, without this leader's knowledge. That is so unless each replica that a
+    /// clean election may choose has fetched in this epoch since a time. `eligible` are those outside the in-sync set.
+    pub fn may_be_replaced(&self, eligible: &[BrokerId], since_ms: u64) -> bool {
         let is_silent = |id: BrokerId| {
             self.followers.get(&id).is_none_or(|one| one.fetched_ms < Some(since_ms))
         };
-        self.in_sync.has_eligible() || self.counted().any(|id| id != self.me && is_silent(id))
+        self.counted().chain(eligible.iter().copied()).any(|id| id != self.me && is_silent(id))
     }
 
     /// How many replicas are in sync, this one included.
@@ -399,7 +399,7 @@ impl Leader {
     }
 
     /// Decides which replicas should be in sync. Gives the set to ask the controller for, if it is another one
-    /// or if the answer to an earlier wish was lost. Call it about once a second, and not while a wish is on its
+    /// or if the answer to an earlier wish was lost. Call it every second or two, and not while a wish is on its
     /// way.
     ///
     /// `may_join` says whether the metadata lets a broker join that has registered with this epoch, -1 for any.

@@ -21,7 +21,7 @@ impl Partition {
     ) -> Result<Offset, PartitionError> {
         let state = &mut *self.state.lock();
         self.open_if_new(state, now)?;
-        let may_be_replaced = state.may_be_replaced(now);
+        let may_be_replaced = self.may_be_replaced_in(state, now);
         let serving = state.phase.serving()?;
         let limit = serving.high_watermark();
         let leader = serving.role.leader_mut().ok_or(PartitionError::NotLeader)?;

@@ -1,7 +1,7 @@
 //! Lets most ticks pass over a partition that nothing uses.
 //!
 //! A visit fetches the partition's state from memory, and that is most of the work of an idle broker. An idle partition is
-//! still visited at every fourth tick. So work that comes without a use is late by three ticks at most.
+//! still visited at every fourth tick. So work that comes without a use, such as a repair, begins up to three ticks later.
 
 use std::sync::atomic::{AtomicU8, Ordering};
 
@@ -21,6 +21,10 @@ impl Idleness {
 
     pub fn note_use(&self) {
         self.0.store(BUSY_TICKS, Ordering::Relaxed);
+    }
+
+    pub fn is_idle(&self) -> bool {
+        self.0.load(Ordering::Relaxed) == 0
     }
 
     /// Counts a tick, and returns whether the partition was idle before it.

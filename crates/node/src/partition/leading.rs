@@ -19,9 +19,8 @@ use headwater_replication::{
 use headwater_types::{BrokerId, LeaderEpoch, Now, Offset};
 use std::sync::Arc;
 
-/// How long a follower's fetch shows that the follower does not lead, in ms. An idle follower fetches twice as often by
-/// default, and the session of a broker that is cut off lasts three times as long.
-const CONFIRMED_FOR_MS: u64 = 1_000;
+/// How late a follower's next fetch may be, in ms. Until then its last one shows that the follower does not lead.
+const FETCH_DELAY_MAX_MS: u64 = 500;
 
 /// The room that is left in the answer to a follower.
 #[derive(Clone, Copy, Debug)]
@@ -214,6 +213,7 @@ impl Partition {
             waiters.moved(leader.high_watermark(), out);
         }
         let InSyncWish { leader_epoch, partition_epoch, members } = wish?;
+        self.idleness.note_use();
         Some(PartitionAlteration {
             partition: self.id,
             leader_epoch,
@@ -223,9 +223,20 @@ impl Partition {
         })
     }
 
-    /// See [`State::may_be_replaced`].
+    /// Whether another broker may have led the partition since this one began to.
+    ///
+    /// Then a position beyond this log may be a committed one. The client must not be told that it is wrong, because a
+    /// consumer would reset it and so read records again or skip them.
     pub(crate) fn may_be_replaced(&self, now: Now) -> bool {
-        self.state.lock().may_be_replaced(now)
+        self.may_be_replaced_in(&mut self.state.lock(), now)
+    }
+
+    pub(super) fn may_be_replaced_in(&self, state: &mut State, now: Now) -> bool {
+        let Phase::Serving(serving) = &mut state.phase else { return true };
+        let Some(leader) = serving.role.leader_mut() else { return true };
+        note_quiet_fetches(leader, &state.waiters);
+        let silence_ms = u64::from(self.replica_fetch_wait_ms) + FETCH_DELAY_MAX_MS;
+        leader.may_be_replaced(&state.image.elr, now.monotonic_ms.saturating_sub(silence_ms))
     }
 
     /// The controller has answered the wish for an in-sync set, or the answer was lost.
@@ -246,21 +257,8 @@ impl Partition {
     }
 }
 
-impl State {
-    /// Whether another broker may have led the partition since this one began to.
-    ///
-    /// Then a position beyond this log may be a committed one. The client must not be told that it is wrong, because a
-    /// consumer would reset it and so read records again or skip them.
-    pub(super) fn may_be_replaced(&mut self, now: Now) -> bool {
-        let Phase::Serving(serving) = &mut self.phase else { return true };
-        let Some(leader) = serving.role.leader_mut() else { return true };
-        note_quiet_fetches(leader, &self.waiters);
-        leader.may_be_replaced(now.monotonic_ms.saturating_sub(CONFIRMED_FOR_MS))
-    }
-}
-
 /// Tells a leader of the fetches that have not named its partition, because their last report still holds.
-fn note_quiet_fetches(leader: &mut Leader, waiters: &Waiters) {
+pub(super) fn note_quiet_fetches(leader: &mut Leader, waiters: &Waiters) {
     let epoch = leader.epoch();
     let watches = waiters.followers.iter().filter(|watch| watch.read.fetch.epoch == epoch);
     for session in watches.filter_map(|watch| watch.session.upgrade()) {

@@ -202,6 +202,8 @@ pub(crate) struct Place {
     pub facts: Arc<Facts>,
     /// Where to note a sync that its leader may wait for.
     pub fetchers: Weak<Fetchers>,
+    /// `replica.fetch.wait.max.ms`: an idle follower fetches so often.
+    pub replica_fetch_wait_ms: u32,
 }
 
 /// A partition held by this broker.
@@ -215,6 +217,7 @@ pub struct Partition {
     /// They hold the partitions that they fetch.
     fetchers: Weak<Fetchers>,
     producer_id_expiration_ms: i64,
+    replica_fetch_wait_ms: u32,
     /// [`Phase::needs_opening`], for requests to read without the lock. [`Partition::enter`] writes it.
     needs_opening: AtomicBool,
     idleness: Idleness,
@@ -259,7 +262,8 @@ impl Partition {
         config: Arc<TopicConfig>,
         producer_id_expiration_ms: i64,
     ) -> Self {
-        let Place { id, name, me, folder, has_files, facts, fetchers } = place;
+        let Place { id, name, me, folder, has_files, facts, fetchers, replica_fetch_wait_ms } =
+            place;
         let phase = match folder.has_failed() {
             true => Phase::offline(FOLDER_FAILED),
             false => Phase::Closed { has_files },
@@ -272,6 +276,7 @@ impl Partition {
             facts,
             fetchers,
             producer_id_expiration_ms,
+            replica_fetch_wait_ms,
             needs_opening: AtomicBool::new(phase.needs_opening()),
             idleness: Idleness::busy(),
             move_end: Mutex::default(),
@@ -359,7 +364,6 @@ impl Partition {
         out: &mut Outbox,
     ) -> Result<Appended, PartitionError> {
         let mut state = self.state.lock();
-        self.idleness.note_use();
         let bytes = batches.iter().map(ValidBatch::size_bytes).sum();
         let appended = self.append_to(&mut state, epoch, batches, min_in_sync, now, out);
         state.counters.produced(bytes, &appended);
@@ -388,6 +392,11 @@ impl Partition {
         let serving = phase.serving()?;
         check_epoch(serving.role.leader(), epoch)?;
         let leader = serving.role.leader_mut().ok_or(PartitionError::NotLeader)?;
+        if self.idleness.is_idle() {
+            // The followers had all records until now, and the last review is seconds ago.
+            leading::note_quiet_fetches(leader, waiters);
+        }
+        self.idleness.note_use();
         let in_sync = leader.in_sync_count();
         if let Some(wanted) = min_in_sync.filter(|wanted| in_sync < *wanted) {
             return Err(PartitionError::NotEnoughReplicas { in_sync, wanted });
@@ -547,7 +556,7 @@ impl Partition {
                 Err(PartitionError::NotLeader)
             }
             Err(PartitionError::Read(ReadError::OutOfRange { offset, start, .. }))
-                if offset >= start && state.may_be_replaced(now) =>
+                if offset >= start && self.may_be_replaced_in(&mut state, now) =>
             {
                 Err(PartitionError::NotLeader)
             }

@@ -36,9 +36,10 @@ impl Partition {
                     {
                         // The leader alone tells a consumer that its offset is wrong.
                         let request = ReadRequest { bytes_max: 0, at_least_one: false, ..*request };
-                        let read = serving.read(&request)?;
-                        let near = read.divergence.is_none().then_some(near);
-                        return Ok((read, near));
+                        if let Ok(read) = serving.read(&request) {
+                            let near = read.divergence.is_none().then_some(near);
+                            return Ok((read, near));
+                        }
                     }
                 }
                 Role::Follower(follower) if image.isr.contains(&self.me) && discard.is_none() => {

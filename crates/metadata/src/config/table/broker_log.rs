@@ -65,7 +65,7 @@ configs! {
         "How often it is written down up to where logs are on disk.";
     Long "log.flush.scheduler.interval.ms" = "9223372036854775807", Any,
         High, ReadOnly, Inapplicable:
-        "`flush.ms` is kept to half a second without it.";
+        "`flush.ms` is kept to two seconds without it.";
     Int "log.flush.start.offset.checkpoint.interval.ms" = "60000", AtLeast(0),
         High, ReadOnly, Works:
         "How often it is written down where logs begin.";
