@@ -1,4 +1,4 @@
-//! State machines that live in a compacted topic: groups now; transactions and share groups later.
+//! State machines that live in a compacted topic: groups and transactions.
 //!
 //! The state is the newest value of every record key. A [`Machine`] meets a request and decides;
 //! what it decides are records, and each is in force as soon as it is emitted ([`Turn::emit`]). The
@@ -6,10 +6,10 @@
 //! anything that may be taken back: an answer leaves when the log has committed the last record that
 //! stood when it was given. Loading is the same `apply` over the log ([`Loader`]).
 //!
-//! Nothing here does I/O or knows a clock. Whoever owns the partition appends what an [`Output`]
-//! holds as one batch, at once, and says how that went.
+//! Nothing here does I/O or knows a clock. The owner of the partition appends the records of an [`Output`]
+//! as one batch, at once, and says how that went.
 //!
-//! Time is an input, too. What a machine has to do later it keeps in [`Timers`]:
+//! Time is an input, too. A machine keeps its later work in [`Timers`]:
 //!
 //! ```
 //! use headwater_coordinator::Timers;
@@ -22,6 +22,7 @@
 
 mod load;
 mod machine;
+mod open_transactions;
 mod shard;
 #[cfg(test)]
 mod tests;

@@ -1,10 +1,10 @@
 //! Brings a machine to the state that its log holds.
 
+use crate::open_transactions::OpenTransactions;
 use crate::{Machine, Shard};
 use bytes::Bytes;
 use headwater_protocol::records::{EndTransactionMarker, ValidBatch};
-use headwater_types::{EndOffset, Now, Offset, ProducerId};
-use std::collections::BTreeMap;
+use headwater_types::{EndOffset, Now, Offset};
 
 /// How large a batch may be once it is uncompressed.
 const BATCH_BYTES_MAX: usize = 256 << 20;
@@ -17,8 +17,7 @@ pub struct Loader<M: Machine> {
     machine: M,
     end: EndOffset,
     skipped: Skipped,
-    /// What transactions that have not ended yet have written, by key.
-    open: BTreeMap<ProducerId, BTreeMap<Bytes, M::Record>>,
+    open: OpenTransactions<M::Record>,
 }
 
 /// What a loader could not read.
@@ -40,13 +39,17 @@ impl Skipped {
 impl<M: Machine> Loader<M> {
     /// Begins with an empty machine.
     pub fn new(machine: M) -> Self {
-        Self { machine, end: EndOffset(0), skipped: Skipped::default(), open: BTreeMap::new() }
+        Self {
+            machine,
+            end: EndOffset(0),
+            skipped: Skipped::default(),
+            open: OpenTransactions::default(),
+        }
     }
 
     /// Applies the next batch of the log.
     ///
-    /// What a transaction wrote takes effect with its end; not at all if it was aborted, or if the same
-    /// key was written later by somebody else.
+    /// The records of a transaction take effect when it commits, unless a later record of the same key is in force.
     pub fn apply(&mut self, batch: &ValidBatch) {
         let header = *batch.header();
         self.end = header.end_offset();
@@ -61,7 +64,9 @@ impl<M: Machine> Loader<M> {
             };
             if header.attributes.is_control() {
                 if let Some(marker) = EndTransactionMarker::from_record(&record) {
-                    self.end_transaction(header.producer_id, marker);
+                    for record in self.open.end(header.producer_id, marker.commit) {
+                        self.machine.apply(record);
+                    }
                 }
                 continue;
             }
@@ -72,24 +77,13 @@ impl<M: Machine> Loader<M> {
             match M::decode(key.clone(), record.value) {
                 Ok(None) => {}
                 Ok(Some(read)) if header.attributes.is_transactional() => {
-                    self.open.entry(header.producer_id).or_default().insert(key, read);
+                    self.open.add(header.producer_id, Bytes::copy_from_slice(&key), read);
                 }
                 Ok(Some(read)) => {
-                    for written in self.open.values_mut() {
-                        written.remove(&key);
-                    }
+                    self.open.overwrite(&key);
                     self.machine.apply(read);
                 }
                 Err(error) => self.skipped.add(record.offset, &error),
-            }
-        }
-    }
-
-    fn end_transaction(&mut self, producer: ProducerId, marker: EndTransactionMarker) {
-        let written = self.open.remove(&producer).unwrap_or_default();
-        if marker.commit {
-            for record in written.into_values() {
-                self.machine.apply(record);
             }
         }
     }
@@ -103,6 +97,6 @@ impl<M: Machine> Loader<M> {
     /// `high_watermark` has reached what was read.
     pub fn finish(mut self, now: Now, world: &M::World, high_watermark: EndOffset) -> Shard<M> {
         self.machine.loaded(now, world);
-        Shard::new(self.machine, self.end, high_watermark)
+        Shard::new(self.machine, self.open, self.end, high_watermark)
     }
 }

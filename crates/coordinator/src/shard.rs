@@ -1,7 +1,8 @@
 //! A machine at work on one partition: sees to it that nobody learns what may be taken back.
 
+use crate::open_transactions::OpenTransactions;
 use crate::{LogRecord, Machine, Turn};
-use headwater_types::{EndOffset, ErrorCode, Now, Ticket};
+use headwater_types::{EndOffset, ErrorCode, Now, ProducerId, Ticket};
 use std::collections::VecDeque;
 
 /// How long an answer may wait for its commit, in ms: as long as Apache Kafka lets a coordinator's write take. The
@@ -27,11 +28,14 @@ pub struct Output<R, E> {
 /// A loaded machine, the newest record of which stands in the log of one partition that is led here.
 pub struct Shard<M: Machine> {
     machine: M,
+    open: OpenTransactions<M::Record>,
     /// The end of the log behind the machine's last record.
     written: EndOffset,
     high_watermark: EndOffset,
     /// Answers that rest on records that are not committed yet, in the order of their offsets.
     waiting: VecDeque<Waiting<M::Response>>,
+    /// Effects, each with the end that must be committed first. They wait without a limit.
+    effects: VecDeque<(EndOffset, M::Event)>,
     /// When the last step was taken, on the monotonic clock.
     now_ms: u64,
     /// The last step, while its records are being appended.
@@ -48,12 +52,31 @@ struct Waiting<R> {
 struct Unwritten<M: Machine> {
     undo: Vec<M::Record>,
     replies: Replies<M::Response>,
+    effects: Vec<M::Event>,
+    /// The producer, if the records belong to its transaction.
+    producer: Option<ProducerId>,
+    /// Empty unless they concern open transactions.
+    records: Vec<LogRecord>,
 }
 
 impl<M: Machine> Shard<M> {
-    pub(crate) fn new(machine: M, written: EndOffset, high_watermark: EndOffset) -> Self {
-        let waiting = VecDeque::new();
-        Self { machine, written, high_watermark, waiting, now_ms: 0, unwritten: None }
+    pub(crate) fn new(
+        machine: M,
+        open: OpenTransactions<M::Record>,
+        written: EndOffset,
+        high_watermark: EndOffset,
+    ) -> Self {
+        let (waiting, effects) = (VecDeque::new(), VecDeque::new());
+        Self {
+            machine,
+            open,
+            written,
+            high_watermark,
+            waiting,
+            effects,
+            now_ms: 0,
+            unwritten: None,
+        }
     }
 
     /// Hands a request in. It is answered under its ticket, here or in a later step.
@@ -64,7 +87,35 @@ impl<M: Machine> Shard<M> {
         ticket: Ticket,
         request: M::Request,
     ) -> Output<M::Response, M::Event> {
-        self.step(now, world, |machine, turn| machine.handle(turn, ticket, request))
+        self.step(now, world, None, |machine, turn| machine.handle(turn, ticket, request))
+    }
+
+    /// Hands in a request of a producer's transaction. The owner appends its records as a batch of that transaction, and
+    /// they take effect with [`Shard::transaction_ended`].
+    pub fn handle_in_transaction(
+        &mut self,
+        now: Now,
+        world: &M::World,
+        ticket: Ticket,
+        request: M::Request,
+        producer: ProducerId,
+    ) -> Output<M::Response, M::Event> {
+        self.step(now, world, Some(producer), |machine, turn| machine.handle(turn, ticket, request))
+    }
+
+    /// The owner has appended a producer's marker, and the log ends at `end` now. Later answers wait for its commit.
+    pub fn transaction_ended(&mut self, producer: ProducerId, commit: bool, end: EndOffset) {
+        assert!(self.unwritten.is_none(), "the last step's records come first");
+        for record in self.open.end(producer, commit) {
+            self.machine.apply(record);
+        }
+        self.written = self.written.max(end);
+    }
+
+    /// Takes the effects whose records are committed, oldest first.
+    pub fn take_effects(&mut self) -> Vec<M::Event> {
+        let ready = self.effects.partition_point(|(end, _)| *end <= self.high_watermark);
+        self.effects.drain(..ready).map(|(_, effect)| effect).collect()
     }
 
     /// Tells what has happened elsewhere.
@@ -74,13 +125,13 @@ impl<M: Machine> Shard<M> {
         world: &M::World,
         news: M::News,
     ) -> Output<M::Response, M::Event> {
-        self.step(now, world, |machine, turn| machine.learn(turn, news))
+        self.step(now, world, None, |machine, turn| machine.learn(turn, news))
     }
 
     /// Does what is due.
     pub fn tick(&mut self, now: Now, world: &M::World) -> Output<M::Response, M::Event> {
         let late = self.give_up(now.monotonic_ms);
-        let mut output = self.step(now, world, |machine, turn| machine.tick(turn));
+        let mut output = self.step(now, world, None, |machine, turn| machine.tick(turn));
         output.replies.extend(late);
         output
     }
@@ -103,17 +154,21 @@ impl<M: Machine> Shard<M> {
         &mut self,
         now: Now,
         world: &M::World,
+        producer: Option<ProducerId>,
         decide: impl FnOnce(&mut M, &mut Turn<'_, M>),
     ) -> Output<M::Response, M::Event> {
         assert!(self.unwritten.is_none(), "the last step's records come first");
         self.now_ms = self.now_ms.max(now.monotonic_ms);
-        let mut turn = Turn::new(now, world);
+        let mut turn = Turn::new(now, world, &self.open, producer.is_some());
         decide(&mut self.machine, &mut turn);
-        let Turn { records, undo, replies, events, unwritable, .. } = turn;
-        if records.is_empty() && undo.is_empty() {
+        let Turn { records, undo, replies, events, effects, unwritable, .. } = turn;
+        if records.is_empty() && unwritable.is_none() {
+            self.queue(effects);
             return Output { records, replies: self.release(replies), events };
         }
-        self.unwritten = Some(Unwritten { undo, replies });
+        let concerns_open = producer.is_some() || !self.open.is_empty();
+        let kept = if concerns_open { records.clone() } else { Vec::new() };
+        self.unwritten = Some(Unwritten { undo, replies, effects, producer, records: kept });
         match unwritable {
             None => Output { records, replies: Vec::new(), events },
             Some(_) => {
@@ -126,9 +181,24 @@ impl<M: Machine> Shard<M> {
     /// The records of the last step stand in the log, which ends at `end` now. Returns what can be
     /// sent at once.
     pub fn appended(&mut self, end: EndOffset) -> Replies<M::Response> {
-        let Some(Unwritten { replies, .. }) = self.unwritten.take() else { return Vec::new() };
+        let Some(Unwritten { replies, effects, producer, records, .. }) = self.unwritten.take()
+        else {
+            return Vec::new();
+        };
         debug_assert!(end > self.written, "something was appended");
         self.written = end;
+        for LogRecord { key, value } in records {
+            match producer {
+                // Read as the loader reads it. So the record keeps no request in memory.
+                Some(producer) => {
+                    if let Ok(Some(record)) = M::decode(key.clone(), value) {
+                        self.open.add(producer, key, record);
+                    }
+                }
+                None => self.open.overwrite(&key),
+            }
+        }
+        self.queue(effects);
         self.release(replies)
     }
 
@@ -140,7 +210,7 @@ impl<M: Machine> Shard<M> {
         world: &M::World,
         error: ErrorCode,
     ) -> Replies<M::Response> {
-        let Some(Unwritten { mut undo, replies }) = self.unwritten.take() else {
+        let Some(Unwritten { mut undo, replies, .. }) = self.unwritten.take() else {
             return Vec::new();
         };
         undo.reverse();
@@ -149,7 +219,9 @@ impl<M: Machine> Shard<M> {
         let error = told_for(error);
         let mut failed: Replies<M::Response> =
             replies.into_iter().map(|(ticket, reply)| (ticket, M::fail(reply, error))).collect();
-        failed.extend(self.machine.reverted(now, world, &reverted));
+        if !reverted.is_empty() {
+            failed.extend(self.machine.reverted(now, world, &reverted));
+        }
         failed
     }
 
@@ -160,9 +232,10 @@ impl<M: Machine> Shard<M> {
         self.waiting.drain(..ready).flat_map(|waiting| waiting.replies).collect()
     }
 
-    /// Whether somebody waits for [`Shard::committed`].
+    /// Whether an answer or an effect waits for [`Shard::committed`].
     pub fn awaits_commit(&self) -> bool {
         !self.waiting.is_empty()
+            || self.effects.back().is_some_and(|(end, _)| *end > self.high_watermark)
     }
 
     /// The partition is not led here any more. Everybody who still waits is sent to the new
@@ -182,7 +255,11 @@ impl<M: Machine> Shard<M> {
         &self.machine
     }
 
-    /// What of a step's replies can be sent now; the others wait for the commit of all that stands.
+    fn queue(&mut self, effects: Vec<M::Event>) {
+        self.effects.extend(effects.into_iter().map(|effect| (self.written, effect)));
+    }
+
+    /// Returns the replies of a step that can be sent now. The others wait for the commit of all that stands.
     fn release(&mut self, replies: Replies<M::Response>) -> Replies<M::Response> {
         if self.written <= self.high_watermark || replies.is_empty() {
             return replies;

@@ -281,3 +281,40 @@ fn what_cannot_be_read_is_passed_over_and_told() {
     let shard = loader.finish(Now::default(), &(), EndOffset(3));
     assert_eq!(shard.machine().values, BTreeMap::from([(1, 0)]));
 }
+
+#[test]
+fn of_two_transactions_the_later_record_stays() {
+    let mut loader = Loader::new(Numbers::default());
+    loader.apply(&batch(0, Some(1), &[(1, Some(10))]));
+    loader.apply(&batch(1, Some(2), &[(1, Some(20))]));
+    loader.apply(&ends(2, 2, true));
+    loader.apply(&ends(3, 1, true));
+    let shard = loader.finish(Now::default(), &(), EndOffset(4));
+    assert_eq!(shard.machine().values, BTreeMap::from([(1, 20)]));
+}
+
+#[test]
+fn a_transaction_that_was_open_at_loading_goes_on() {
+    let mut loader = Loader::new(Numbers::default());
+    loader.apply(&batch(0, Some(1), &[(1, Some(10))]));
+    let mut shard = loader.finish(Now::default(), &(), EndOffset(1));
+    let mut write = |key, is_appended| {
+        let output =
+            shard.handle_in_transaction(Now::default(), &(), ticket(1), (key, 5), ProducerId(1));
+        assert_eq!(output.records.len(), 1);
+        match is_appended {
+            true => assert_eq!(shard.appended(EndOffset(2)), []),
+            false => assert_eq!(
+                shard.fails(ErrorCode::InvalidTxnState),
+                [(ticket(1), Err(ErrorCode::InvalidTxnState))]
+            ),
+        }
+    };
+    write(2, true);
+    write(3, false);
+    assert_eq!(shard.committed(EndOffset(2)), [(ticket(1), Ok(5))]);
+    assert_eq!(shard.machine().values, BTreeMap::new());
+    shard.transaction_ended(ProducerId(1), true, EndOffset(3));
+    assert_eq!(shard.machine().values, BTreeMap::from([(1, 10), (2, 5)]));
+    assert_eq!(shard.ask(2, (1, 0)), (0, vec![]), "the marker is not committed yet");
+}

@@ -42,6 +42,11 @@ impl<K: Ord + Clone> Timers<K> {
         }
     }
 
+    /// Whether a timer will come due.
+    pub fn is_set(&self, name: &K) -> bool {
+        self.set.contains_key(name)
+    }
+
     /// The first deadline.
     pub fn next_ms(&self) -> Option<u64> {
         self.due.first().map(|(at_ms, _)| *at_ms)

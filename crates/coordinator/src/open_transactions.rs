@@ -1,0 +1,61 @@
+//! The records of producers' transactions that have not ended yet.
+//!
+//! Such a record takes effect when its transaction commits, unless a record of the same key behind it is in force by
+//! then. Compaction keeps the same record, so a machine is the same after it is loaded again.
+
+use bytes::Bytes;
+use headwater_types::ProducerId;
+use std::collections::BTreeMap;
+
+/// The newest record of each key and producer.
+pub(crate) struct OpenTransactions<R> {
+    /// Each record has its number in the order of the log.
+    written: BTreeMap<ProducerId, BTreeMap<Bytes, (u64, R)>>,
+    count: u64,
+}
+
+impl<R> Default for OpenTransactions<R> {
+    fn default() -> Self {
+        Self { written: BTreeMap::new(), count: 0 }
+    }
+}
+
+impl<R> OpenTransactions<R> {
+    pub fn is_empty(&self) -> bool {
+        self.written.is_empty()
+    }
+
+    /// The records that may yet take effect.
+    pub fn records(&self) -> impl Iterator<Item = &R> {
+        self.written.values().flat_map(BTreeMap::values).map(|(_, record)| record)
+    }
+
+    /// The log has a record of a transaction.
+    pub fn add(&mut self, producer: ProducerId, key: Bytes, record: R) {
+        self.count += 1;
+        self.written.entry(producer).or_default().insert(key, (self.count, record));
+    }
+
+    /// The log has a record outside of transactions.
+    pub fn overwrite(&mut self, key: &Bytes) {
+        self.forget_before(key, u64::MAX);
+    }
+
+    /// The log has a marker. Returns the records that take effect.
+    pub fn end(&mut self, producer: ProducerId, commit: bool) -> Vec<R> {
+        let written = self.written.remove(&producer).filter(|_| commit).unwrap_or_default();
+        let take = |(key, (number, record))| {
+            self.forget_before(&key, number);
+            record
+        };
+        written.into_iter().map(take).collect()
+    }
+
+    fn forget_before(&mut self, key: &Bytes, number: u64) {
+        for written in self.written.values_mut() {
+            if written.get(key).is_some_and(|(own, _)| *own < number) {
+                written.remove(key);
+            }
+        }
+    }
+}
