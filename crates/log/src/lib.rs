@@ -115,5 +115,6 @@ pub use log::{
     AbortedTransaction, ActiveProducer, AppendOptions, Appended, Checkpointed, CleanError,
     Cleanable, Cleaning, CleaningStats, CleaningStep, ColdChunk, Damage, KeyMap, Log, LogIdentity,
     OpenKind, Origin, Read, ReadLimit, ReadSlice, Recovered, Removal, RetentionOutcome,
-    ScrubCursor, ScrubStep, SyncPlan, Taken, TimestampedOffset, TruncationWatch,
+    ScrubCursor, ScrubStep, SyncPlan, Taken, TimestampedOffset, TransactionEnd, TruncationWatch,
+    Verification,
 };

@@ -42,6 +42,7 @@ mod truncations;
 mod txn_index;
 mod types;
 mod varint;
+mod verification;
 mod verified;
 
 pub(crate) use clean::finish_swaps;
@@ -69,6 +70,7 @@ pub use types::{
     OpenKind, Origin, Read, ReadLimit, ReadSlice, Recovered, RetentionOutcome, SyncPlan,
     TimestampedOffset,
 };
+pub use verification::{TransactionEnd, Verification};
 
 use crate::config::LogConfig;
 use crate::disk::{Disk, DiskError, DiskFile};
@@ -102,6 +104,8 @@ pub struct Log {
     /// `log_start <= log_end`.
     log_start: Offset,
     log_end: EndOffset,
+    /// Where the log ended when it was opened.
+    end_at_open: EndOffset,
     producers: Producers,
     refused: Refused,
     epochs: EpochCache,

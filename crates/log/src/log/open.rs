@@ -63,6 +63,7 @@ impl Log {
             active: None,
             log_start: checkpointed.log_start,
             log_end: checkpointed.log_start.as_end(),
+            end_at_open: EndOffset(0),
             producers: Producers::default(),
             refused: Refused::default(),
             epochs: EpochCache::default(),
@@ -89,6 +90,7 @@ impl Log {
             Err(error) => return Err(error.into()),
         }
         log.sync.durable_end = log.log_end;
+        log.end_at_open = log.log_end;
         Ok(log)
     }
 

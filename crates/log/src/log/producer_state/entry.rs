@@ -96,6 +96,9 @@ pub(crate) struct ProducerEntry {
     /// The oldest batch came from a snapshot, which holds only one: the log may have up to four
     /// older ones.
     pub history_unknown: bool,
+    /// Offset of the last marker that this log has appended as the leader without raising the epoch, or -1. No snapshot
+    /// holds it.
+    pub ended_at: i64,
 }
 
 impl Default for ProducerEntry {
@@ -107,6 +110,7 @@ impl Default for ProducerEntry {
             last_timestamp: -1,
             transaction_first: None,
             history_unknown: false,
+            ended_at: -1,
         }
     }
 }

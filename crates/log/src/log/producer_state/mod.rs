@@ -97,6 +97,13 @@ impl Producers {
         self.by_id.get(&producer)
     }
 
+    /// See [`ProducerEntry::ended_at`].
+    pub fn note_end(&mut self, producer: i64, offset: i64) {
+        if let Some(entry) = self.by_id.get_mut(&producer) {
+            entry.ended_at = offset;
+        }
+    }
+
     /// Puts batches found in the log in front of what a snapshot knew of a producer.
     pub fn set_history(&mut self, producer: i64, older: Vec<KnownBatch>) {
         let Some(entry) = self.by_id.get_mut(&producer) else { return };

@@ -82,6 +82,7 @@ impl Line {
             coordinator_epoch: self.coordinator_epoch,
             last_timestamp: self.timestamp,
             transaction_first: (self.transaction_first >= 0).then_some(self.transaction_first),
+            ended_at: -1,
         }
     }
 }

@@ -1,0 +1,102 @@
+//! Keeps a leader from opening a transaction that nobody will end (KIP-890).
+//!
+//! Before a producer's first batch of a transaction, the leader asks the coordinator whether the partition belongs to it.
+//! The transaction may end while the answer is on its way. If its marker raises the epoch, the batch is refused as stale.
+//! Otherwise the [`Verification`] shows that a marker has come since.
+
+use super::Log;
+use super::types::{AppendOptions, Appended, Origin};
+use crate::batch::ValidBatch;
+use crate::error::AppendError;
+use headwater_protocol::records::{BatchHeader, EndTransactionMarker};
+use headwater_types::{EndOffset, LeaderEpoch, ProducerEpoch, ProducerId};
+
+/// The moment before a leader has asked the coordinator. It holds within one leader epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Verification {
+    log_end: EndOffset,
+}
+
+/// A coordinator's order to end a producer's transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TransactionEnd {
+    /// The producer.
+    pub producer: ProducerId,
+    /// The epoch of the marker.
+    pub epoch: ProducerEpoch,
+    /// The outcome, and the coordinator's epoch.
+    pub marker: EndTransactionMarker,
+    /// Whether that epoch is above the transaction's (`transaction.version` 2).
+    pub raises_epoch: bool,
+}
+
+impl Log {
+    /// Begins the verification of a producer's transaction. `None` if its batches need none: the transaction is open here
+    /// already, or the epoch is stale.
+    pub fn begin_verification(
+        &self,
+        producer: ProducerId,
+        epoch: ProducerEpoch,
+    ) -> Option<Verification> {
+        let is_decided = self.producers.get(producer.0).is_some_and(|known| {
+            known.epoch > epoch.0 || known.epoch == epoch.0 && known.transaction_first.is_some()
+        });
+        (!is_decided).then_some(Verification { log_end: self.log_end })
+    }
+
+    /// Checks that a transactional batch may be appended now. `verified` is a verification that the coordinator has
+    /// confirmed.
+    ///
+    /// # Errors
+    /// The batch would open a transaction that the coordinator may not know.
+    pub fn check_verified(
+        &self,
+        batch: &BatchHeader,
+        verified: Option<Verification>,
+    ) -> Result<(), AppendError> {
+        let (producer, epoch) = (batch.producer_id, batch.producer_epoch);
+        let ended_at = self.producers.get(producer.0).map_or(-1, |known| known.ended_at);
+        // A log that was opened since does not know where its markers stand. Only the end of a move between folders does that.
+        let holds =
+            |since: Verification| ended_at < since.log_end.0 && self.end_at_open <= since.log_end;
+        if self.begin_verification(producer, epoch).is_none() || verified.is_some_and(holds) {
+            return Ok(());
+        }
+        let message =
+            format!("Record was not part of an ongoing transaction of producer {producer}");
+        Err(AppendError::InvalidTxnState { message })
+    }
+
+    /// Appends the marker that ends a transaction, as the leader in `epoch`.
+    ///
+    /// # Errors
+    /// The producer or the coordinator has a successor, or the file cannot be written.
+    pub fn append_marker(
+        &mut self,
+        end: TransactionEnd,
+        epoch: LeaderEpoch,
+        now_ms: i64,
+    ) -> Result<Appended, AppendError> {
+        // A late copy of the last marker must not end the next transaction. While none is open, a copy does no harm, and its
+        // coordinator has to go on (KAFKA-19999).
+        if let Some(known) = self.producers.get(end.producer.0)
+            && end.raises_epoch
+            && known.epoch == end.epoch.0
+            && known.transaction_first.is_some()
+            && end.epoch.0 != i16::MAX
+        {
+            let (producer, epoch) = (end.producer, end.epoch);
+            return Err(AppendError::InvalidProducerEpoch { producer, epoch, latest: epoch });
+        }
+        let batch: ValidBatch = end
+            .marker
+            .to_batch(end.producer, end.epoch, now_ms)
+            .map_err(|error| AppendError::Corrupt { problem: error.to_string() })?;
+        let options = AppendOptions { origin: Origin::Coordinator };
+        let appended = self.append_as_leader(vec![batch], epoch, now_ms, options)?;
+        if !end.raises_epoch {
+            self.producers.note_end(end.producer.0, appended.last.0);
+        }
+        Ok(appended)
+    }
+}
