@@ -3,6 +3,7 @@
 use crate::api::{Caller, Response};
 use crate::classic::{ClassicGroup, ClassicMember};
 use crate::groups::{Group, Members};
+use crate::offsets::Pending;
 use crate::record::Record;
 use crate::{Groups, Turn};
 use headwater_protocol::messages::delete_groups::{
@@ -80,12 +81,15 @@ impl Groups {
         request: &DeleteGroupsRequest,
     ) {
         let mut results = Vec::with_capacity(request.groups_names.len());
+        let pending = Pending::of(turn, |_| true);
         for group_id in &request.groups_names {
             let error = match self.groups.get(group_id) {
                 None => ErrorCode::GroupIdNotFound,
                 Some(group) if !group.members.is_empty() => ErrorCode::NonEmptyGroup,
                 Some(group) => {
-                    for tombstone in group.tombstones(group_id) {
+                    let remove = |(topic, index)| Self::offset_tombstone(group_id, topic, index);
+                    let of_transactions = pending.partitions(group_id).map(remove);
+                    for tombstone in of_transactions.chain(group.tombstones(group_id)) {
                         turn.emit(self, tombstone);
                     }
                     ErrorCode::None

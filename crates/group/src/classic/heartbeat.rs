@@ -59,7 +59,7 @@ impl ClassicGroup {
 
     /// Whether offsets may be committed, and by whom: members of this generation while it lasts,
     /// anybody without a generation while there are no members.
-    fn check_commit(&self, request: &OffsetCommitRequest) -> Result<(), ErrorCode> {
+    pub(crate) fn check_commit(&self, request: &OffsetCommitRequest) -> Result<(), ErrorCode> {
         let generation = request.generation_id_or_member_epoch;
         if generation < 0 && self.is_empty() {
             return Ok(());

@@ -1,4 +1,4 @@
-//! OffsetCommit.
+//! OffsetCommit, and TxnOffsetCommit in its form.
 
 use crate::api::{Caller, Response};
 use crate::groups::{Group, Members};
@@ -77,6 +77,9 @@ impl Groups {
         caller: &Caller,
         request: &OffsetCommitRequest,
     ) -> Result<(), ErrorCode> {
+        if turn.is_transactional() {
+            return self.check_transactional_commit(request);
+        }
         match self.groups.get(&*request.group_id) {
             Some(Group { members: Members::Classic(_), .. }) => {
                 self.check_classic_commit(turn, request)
@@ -90,6 +93,26 @@ impl Groups {
                 Err(ErrorCode::GroupIdNotFound)
             }
             None => Err(ErrorCode::IllegalGeneration),
+        }
+    }
+
+    /// A producer commits for a consumer. Producers from before KIP-447 name none, and only their epoch fences them.
+    fn check_transactional_commit(&self, request: &OffsetCommitRequest) -> Result<(), ErrorCode> {
+        let has_generation = request.generation_id_or_member_epoch >= 0;
+        let has_member = !request.member_id.is_empty() || request.group_instance_id.is_some();
+        let checked = match self.groups.get(&*request.group_id).map(|group| &group.members) {
+            _ if request.group_id.is_empty() => Err(ErrorCode::InvalidGroupId),
+            None if has_generation => Err(ErrorCode::IllegalGeneration),
+            None => Ok(()),
+            Some(_) if !has_generation && !has_member => Ok(()),
+            Some(Members::Classic(group)) => group.check_commit(request),
+            Some(Members::Consumer(group)) => group.check_commit(request, GROUP_ID_NOT_FOUND_FROM),
+        };
+        match checked {
+            // The sender is a member of this generation. The next owner waits for the end of the transaction.
+            Err(ErrorCode::RebalanceInProgress) => Ok(()),
+            Err(ErrorCode::StaleMemberEpoch) => Err(ErrorCode::IllegalGeneration),
+            checked => checked,
         }
     }
 }

@@ -1,5 +1,6 @@
 //! OffsetDelete.
 
+use super::Pending;
 use crate::api::{Api, Response};
 use crate::groups::Members;
 use crate::{Groups, Turn};
@@ -29,10 +30,11 @@ impl Groups {
         if let Some(error) = refusal {
             return turn.reply(ticket, Api::OffsetDelete(request).refuse(error));
         }
+        let pending = Pending::of(turn, |group| group == &*request.group_id);
         let topics = request
             .topics
             .iter()
-            .map(|topic| self.delete_offsets_of(turn, &request.group_id, topic))
+            .map(|topic| self.delete_offsets_of(turn, &request.group_id, topic, &pending))
             .collect();
         let answer = OffsetDeleteResponse { topics, ..Default::default() };
         turn.reply(ticket, Response::OffsetDelete(answer));
@@ -43,6 +45,7 @@ impl Groups {
         turn: &mut Turn<'_>,
         group_id: &Str,
         topic: &OffsetDeleteRequestTopic,
+        pending: &Pending<'_>,
     ) -> OffsetDeleteResponseTopic {
         let group = self.groups.get(group_id);
         let outcome = match group.is_some_and(|group| group.members.reads(&topic.name)) {
@@ -53,8 +56,9 @@ impl Groups {
             OffsetDeleteResponseTopic { name: topic.name.clone(), ..Default::default() };
         for partition in topic.partitions.iter().map(|partition| partition.partition_index) {
             let group = self.groups.get(group_id);
-            let exists =
-                group.is_some_and(|group| group.offsets.get(&topic.name, partition).is_some());
+            let exists = group
+                .is_some_and(|group| group.offsets.get(&topic.name, partition).is_some())
+                || pending.has(group_id, &topic.name, partition);
             if exists && outcome == ErrorCode::None {
                 turn.emit(self, Self::offset_tombstone(group_id, &topic.name, partition));
             }

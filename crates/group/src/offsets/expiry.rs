@@ -1,6 +1,6 @@
 //! Offsets that nobody reads on from grow old and go, and with the last of them the group (KIP-211).
 
-use super::CommittedOffset;
+use super::{CommittedOffset, Pending};
 use crate::groups::{Group, Members};
 use crate::sweep::Sweep;
 use crate::timer::Timer;
@@ -25,10 +25,16 @@ impl Groups {
     /// Removes what is too old, a part at a time.
     pub(crate) fn expire_offsets(&mut self, turn: &mut Turn<'_>) {
         let settings = turn.world.settings();
-        let mut sweep = Sweep::default();
+        let (mut sweep, pending) = (Sweep::default(), Pending::of(turn, |_| true));
         let from = self.expiry_goes_on.take().unwrap_or(Bound::Unbounded);
         for (group_id, group) in self.groups.range::<Str, _>((from.as_ref(), Bound::Unbounded)) {
-            group.find_expired(group_id, turn.now, settings.offsets_retention_ms, &mut sweep);
+            group.find_expired(
+                group_id,
+                turn.now,
+                settings.offsets_retention_ms,
+                &pending,
+                &mut sweep,
+            );
             if sweep.is_full() {
                 self.expiry_goes_on = Some(Bound::Included(group_id.clone()));
                 break;
@@ -94,8 +100,15 @@ impl Groups {
 }
 
 impl Group {
-    /// Collects what removes the offsets that are too old, and the group when nothing of it is left.
-    fn find_expired(&self, group_id: &Str, now: Now, retention_ms: i64, sweep: &mut Sweep) {
+    /// Collects the records that remove the offsets that are too old, and the group when nothing of it is left.
+    fn find_expired(
+        &self,
+        group_id: &Str,
+        now: Now,
+        retention_ms: i64,
+        pending: &Pending<'_>,
+        sweep: &mut Sweep,
+    ) {
         let now_ms = now.wall_ms;
         let is_expired = |offset: &CommittedOffset| match offset.expires_ms {
             -1 => self
@@ -106,12 +119,16 @@ impl Group {
                 self.members.offsets_age_from(offset.committed_ms).is_some() && now_ms >= given_ms
             }
         };
-        let mut left = false;
+        // A tombstone would also remove the offset of an open transaction (KAFKA-19163).
+        let mut left = pending.partitions(group_id).next().is_some();
         for (topic, partition, offset) in self.offsets.iter() {
             if sweep.is_full() {
                 return;
             }
-            if !is_expired(offset) || self.members.reads(topic) {
+            if !is_expired(offset)
+                || self.members.reads(topic)
+                || pending.has(group_id, topic, partition)
+            {
                 left = true;
             } else {
                 sweep.push(Groups::offset_tombstone(group_id, topic, partition));

@@ -1,9 +1,9 @@
 //! OffsetFetch.
 //!
-//! An answer leaves when all that stood when it was given is committed, so an offset is always stable
-//! in the sense of `RequireStable`. Transactional commits will be the exception.
+//! An answer leaves when all that stood when it was given is committed, so an offset is stable
+//! in the sense of `RequireStable`, unless an open transaction has a newer one.
 
-use super::{CommittedOffset, Offsets};
+use super::{CommittedOffset, Offsets, Pending};
 use crate::api::Response;
 use crate::groups::Members;
 use crate::{Groups, Turn, World};
@@ -22,7 +22,12 @@ impl Groups {
         ticket: Ticket,
         request: &OffsetFetchRequest,
     ) {
-        let groups = request.groups.iter().map(|group| self.fetch_of(turn.world, group)).collect();
+        let mut groups: Vec<_> =
+            request.groups.iter().map(|group| self.fetch_of(turn.world, group)).collect();
+        if request.require_stable {
+            let pending = Pending::of(turn, |_| true);
+            groups.iter_mut().for_each(|group| refuse_unstable(group, &pending));
+        }
         let answer = OffsetFetchResponse { groups, ..Default::default() };
         turn.reply(ticket, Response::OffsetFetch(answer));
     }
@@ -80,6 +85,18 @@ impl Offsets {
             }
         });
         topics.filter(|topic| !topic.partitions.is_empty()).collect()
+    }
+}
+
+fn refuse_unstable(group: &mut OffsetFetchResponseGroup, pending: &Pending<'_>) {
+    for topic in &mut group.topics {
+        for partition in &mut topic.partitions {
+            let index = partition.partition_index;
+            if pending.has(&group.group_id, &topic.name, index) {
+                let error_code = ErrorCode::UnstableOffsetCommit.code();
+                *partition = OffsetFetchResponsePartitions { error_code, ..answer(index, None) };
+            }
+        }
     }
 }
 

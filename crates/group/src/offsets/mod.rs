@@ -4,6 +4,9 @@ mod commit;
 mod delete;
 mod expiry;
 mod fetch;
+mod pending;
+
+pub(crate) use pending::Pending;
 
 use crate::groups::Groups;
 use crate::keep::kept;

@@ -1,0 +1,35 @@
+//! Offsets that producers have committed in transactions that are still open.
+
+use crate::Turn;
+use crate::record::Record;
+use headwater_protocol::wire::Str;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The partitions with such offsets, by group.
+#[derive(Default)]
+pub(crate) struct Pending<'a>(BTreeMap<&'a str, BTreeSet<(&'a Str, i32)>>);
+
+impl<'a> Pending<'a> {
+    /// Those of the groups that `is_wanted` accepts.
+    pub fn of(turn: &Turn<'a>, is_wanted: impl Fn(&str) -> bool) -> Self {
+        let mut pending = Self::default();
+        for record in turn.pending() {
+            if let Record::OffsetCommit(key, _) = record
+                && is_wanted(&key.group)
+            {
+                pending.0.entry(&key.group).or_default().insert((&key.topic, key.partition));
+            }
+        }
+        pending
+    }
+
+    /// Whether the offset of a partition may change without another commit.
+    pub fn has(&self, group: &str, topic: &Str, partition: i32) -> bool {
+        self.0.get(group).is_some_and(|partitions| partitions.contains(&(topic, partition)))
+    }
+
+    /// The topics and partitions of one group.
+    pub fn partitions(&self, group: &str) -> impl Iterator<Item = (&'a Str, i32)> {
+        self.0.get(group).into_iter().flatten().copied()
+    }
+}
