@@ -5,7 +5,7 @@ use super::Finding;
 use super::packages::{Kind, Package};
 
 /// Each crate and the crates of ours that it may depend on. What a test needs is not asked about.
-const EDGES: [(&str, &[&str]); 21] = [
+const EDGES: [(&str, &[&str]); 22] = [
     ("headwater-types", &[]),
     ("headwater-history", &["types"]),
     (
@@ -29,13 +29,24 @@ const EDGES: [(&str, &[&str]); 21] = [
     ("headwater-replication", &["protocol", "types"]),
     ("headwater-coordinator", &["protocol", "types"]),
     ("headwater-group", &["coordinator", "protocol", "types"]),
+    ("headwater-transaction", &["coordinator", "protocol", "types"]),
     ("headwater-client", &["protocol", "types"]),
     ("headwater-consumer", &["client", "protocol", "types"]),
     ("headwater-producer", &["client", "protocol", "types"]),
     ("headwater-controller", &["log", "metadata", "protocol", "types"]),
     (
         "headwater-node",
-        &["client", "coordinator", "group", "log", "metadata", "protocol", "replication", "types"],
+        &[
+            "client",
+            "coordinator",
+            "group",
+            "log",
+            "metadata",
+            "protocol",
+            "replication",
+            "transaction",
+            "types",
+        ],
     ),
     (
         "headwater-broker",
@@ -69,7 +80,7 @@ const EDGES: [(&str, &[&str]); 21] = [
 
 /// Crates whose time, chance and wakefulness come from outside: what they list in `Cargo.toml`
 /// cannot bring any of the three.
-const PURE: [&str; 9] = [
+const PURE: [&str; 10] = [
     "headwater-types",
     "headwater-history",
     "headwater-protocol",
@@ -78,6 +89,7 @@ const PURE: [&str; 9] = [
     "headwater-replication",
     "headwater-coordinator",
     "headwater-group",
+    "headwater-transaction",
     "headwater-node",
 ];
 

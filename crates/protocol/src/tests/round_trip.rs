@@ -74,6 +74,12 @@ fn consumer_protocol() {
 }
 
 #[test]
+fn records_of_transactions() {
+    reads_back::<messages::transaction_records::TransactionLogKey>();
+    reads_back::<messages::transaction_records::TransactionLogValue>();
+}
+
+#[test]
 fn records_of_groups() {
     use messages::classic_group_records::*;
     use messages::consumer_group_records::*;

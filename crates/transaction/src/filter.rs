@@ -1,0 +1,63 @@
+//! The filters of ListTransactions.
+
+use crate::{State, Transaction};
+use headwater_protocol::messages::list_transactions::ListTransactionsRequest;
+use headwater_protocol::wire::Str;
+use headwater_types::ErrorCode;
+use regex::{Regex, RegexBuilder};
+use std::collections::BTreeSet;
+
+/// Bytes of a compiled pattern.
+const PATTERN_BYTES_MAX: usize = 1 << 20;
+
+/// States that Apache Kafka has in memory only. A filter may name them, and finds nothing by them.
+const PASSING_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
+
+/// The conditions that an id must meet to be listed.
+#[derive(Clone, Debug)]
+pub struct Filter {
+    /// `None` for all.
+    states: Option<BTreeSet<State>>,
+    /// Empty for all.
+    producers: BTreeSet<i64>,
+    /// The newest transaction began longer ago than this, in ms. Negative for all.
+    duration_ms: i64,
+    pattern: Option<Regex>,
+}
+
+impl Filter {
+    /// The filter of a request.
+    ///
+    /// # Errors
+    /// Its pattern is not a regular expression.
+    pub fn new(request: &ListTransactionsRequest) -> Result<Self, ErrorCode> {
+        let names = &request.state_filters;
+        let states = names.iter().filter_map(|name| State::from_name(name));
+        let compile =
+            |pattern: &str| RegexBuilder::new(pattern).size_limit(PATTERN_BYTES_MAX).build();
+        // The first look keeps a pattern from closing the group around it.
+        let whole = |pattern| compile(pattern).and_then(|_| compile(&format!("^(?:{pattern})$")));
+        let pattern = request.transactional_id_pattern.as_deref().filter(|text| !text.is_empty());
+        Ok(Self {
+            states: (!names.is_empty()).then(|| states.collect()),
+            producers: request.producer_id_filters.iter().copied().collect(),
+            duration_ms: request.duration_filter,
+            pattern: pattern.map(whole).transpose().or(Err(ErrorCode::InvalidRegularExpression))?,
+        })
+    }
+
+    /// The names of a request that are no states.
+    pub fn unknown_states(request: &ListTransactionsRequest) -> Vec<Str> {
+        let is_unknown =
+            |name: &str| State::from_name(name).is_none() && !PASSING_STATES.contains(&name);
+        request.state_filters.iter().filter(|name| is_unknown(name)).cloned().collect()
+    }
+
+    pub(crate) fn passes(&self, id: &str, transaction: &Transaction, now_ms: i64) -> bool {
+        self.states.as_ref().is_none_or(|states| states.contains(&transaction.state))
+            && (self.producers.is_empty() || self.producers.contains(&transaction.producer.id.0))
+            && (self.duration_ms < 0
+                || now_ms.saturating_sub(transaction.started_ms) > self.duration_ms)
+            && self.pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
+    }
+}

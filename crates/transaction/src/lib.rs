@@ -1,0 +1,39 @@
+//! The transaction coordinator: it knows the producer of each transactional id, and decides how its transaction ends.
+//!
+//! [`Transactions`] holds the ids of one partition of `__transaction_state`, and is a
+//! [`Machine`](headwater_coordinator::Machine). Each decision is one of Kafka's own records. There is no I/O and no clock:
+//! settings and producer ids come from a [`World`], and markers leave as [`Event::WriteMarkers`].
+//!
+//! ```text
+//! Empty ──> Ongoing ──> PrepareCommit ──> CompleteCommit ──> Ongoing, or Empty for a new producer
+//!              └──────> PrepareAbort ───> CompleteAbort ───> the same
+//! ```
+//!
+//! A transaction is decided once its Prepare record is committed. Then the client gets its answer, and the markers follow.
+//!
+//! ```
+//! use headwater_transaction::State;
+//!
+//! assert_eq!(State::from_name("PrepareCommit"), Some(State::PrepareCommit));
+//! ```
+
+mod api;
+mod decide;
+mod filter;
+mod record;
+mod transaction;
+mod transactions;
+mod world;
+
+pub use api::{Answer, Change, Request, Response};
+pub use filter::Filter;
+pub use record::Record;
+pub use transaction::{Partitions, Producer, Protocol, State, Transaction};
+pub use transactions::Transactions;
+pub use world::{Decision, Event, Markers, News, Settings, World};
+
+/// The transactional ids of one partition of `__transaction_state`, at work.
+pub type Shard = headwater_coordinator::Shard<Transactions>;
+
+/// Loads a [`Shard`].
+pub type Loader = headwater_coordinator::Loader<Transactions>;

@@ -1,0 +1,188 @@
+//! The state of one transactional id.
+
+use headwater_protocol::wire::Str;
+use headwater_types::{ProducerEpoch, ProducerId};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The highest epoch that a producer gets. The one above is for the markers that end its last transaction.
+pub(crate) const LAST_EPOCH: i16 = i16::MAX - 1;
+
+/// Partitions, by the names of their topics.
+pub type Partitions = BTreeMap<Str, BTreeSet<i32>>;
+
+/// A producer in one epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Producer {
+    /// Its id.
+    pub id: ProducerId,
+    /// A higher epoch fences it.
+    pub epoch: ProducerEpoch,
+}
+
+impl Producer {
+    /// The producer that a request names.
+    pub fn new(id: i64, epoch: i16) -> Self {
+        Self { id: ProducerId(id), epoch: ProducerEpoch(epoch) }
+    }
+
+    /// The same id in the next epoch.
+    pub(crate) fn bumped(self) -> Self {
+        Self::new(self.id.0, self.epoch.0.saturating_add(1))
+    }
+}
+
+/// How a producer speaks to its coordinator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Protocol {
+    /// The producer adds its partitions itself, and keeps its epoch (`transaction.version` 0 and 1).
+    First,
+    /// Writes add their partitions, and the end of each transaction raises the epoch (`transaction.version` 2, KIP-890).
+    Second,
+}
+
+impl Protocol {
+    /// The protocol of a level of `transaction.version`.
+    pub fn of_version(version: i16) -> Self {
+        if version >= 2 { Self::Second } else { Self::First }
+    }
+
+    /// The lowest such level.
+    pub fn version(self) -> i8 {
+        match self {
+            Self::First => 0,
+            Self::Second => 2,
+        }
+    }
+}
+
+/// Where a transactional id stands. The numbers are those of Kafka's records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum State {
+    /// The producer has begun no transaction.
+    Empty = 0,
+    /// A transaction has partitions.
+    Ongoing = 1,
+    /// The commit is decided, and its markers are being written.
+    PrepareCommit = 2,
+    /// The abort is decided, and its markers are being written.
+    PrepareAbort = 3,
+    /// Each partition has its commit marker.
+    CompleteCommit = 4,
+    /// Each partition has its abort marker.
+    CompleteAbort = 5,
+}
+
+impl State {
+    pub(crate) const ALL: [Self; 6] = [
+        Self::Empty,
+        Self::Ongoing,
+        Self::PrepareCommit,
+        Self::PrepareAbort,
+        Self::CompleteCommit,
+        Self::CompleteAbort,
+    ];
+
+    /// Kafka's name.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Empty => "Empty",
+            Self::Ongoing => "Ongoing",
+            Self::PrepareCommit => "PrepareCommit",
+            Self::PrepareAbort => "PrepareAbort",
+            Self::CompleteCommit => "CompleteCommit",
+            Self::CompleteAbort => "CompleteAbort",
+        }
+    }
+
+    /// The state of that name.
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|state| state.name() == name)
+    }
+
+    /// Whether markers are being written.
+    pub fn is_prepared(self) -> bool {
+        matches!(self, Self::PrepareCommit | Self::PrepareAbort)
+    }
+
+    /// Whether a partition may have records without a marker.
+    pub fn is_open(self) -> bool {
+        self == Self::Ongoing || self.is_prepared()
+    }
+
+    /// Whether the last transaction commits, if that is decided.
+    pub(crate) fn commits(self) -> Option<bool> {
+        match self {
+            Self::Empty | Self::Ongoing => None,
+            Self::PrepareCommit | Self::CompleteCommit => Some(true),
+            Self::PrepareAbort | Self::CompleteAbort => Some(false),
+        }
+    }
+}
+
+/// The producer of a transactional id, and its newest transaction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Transaction {
+    /// In a Prepare state this is the epoch of the markers.
+    pub producer: Producer,
+    /// The producer id whose epochs were used up before this one.
+    pub previous_id: Option<ProducerId>,
+    /// The producer id that follows once the markers are written, because the epochs are used up.
+    pub next_id: Option<ProducerId>,
+    /// How long a transaction may stay open, in ms.
+    pub timeout_ms: i32,
+    /// Where it stands.
+    pub state: State,
+    /// Empty unless the transaction is open.
+    pub partitions: Partitions,
+    /// The protocol of the last change.
+    pub protocol: Protocol,
+    /// When it last changed, on the wall clock.
+    pub updated_ms: i64,
+    /// When the newest transaction began, on the wall clock; -1 if there was none.
+    pub started_ms: i64,
+    /// A repeated InitProducerId names this epoch. The log does not keep it, as in Kafka.
+    pub(crate) previous_epoch: Option<ProducerEpoch>,
+    /// Whether all markers are written, and only the Complete record is missing. The log does not keep it.
+    pub(crate) has_markers: bool,
+}
+
+impl Transaction {
+    /// A producer without a transaction.
+    pub(crate) fn empty(producer: Producer, timeout_ms: i32, now_ms: i64) -> Self {
+        Self {
+            producer,
+            previous_id: None,
+            next_id: None,
+            timeout_ms,
+            state: State::Empty,
+            partitions: Partitions::new(),
+            protocol: Protocol::First,
+            updated_ms: now_ms,
+            started_ms: -1,
+            previous_epoch: None,
+            has_markers: false,
+        }
+    }
+
+    /// The producer of the next transaction.
+    pub(crate) fn next_producer(&self) -> Producer {
+        self.next_id.map_or(self.producer, |id| Producer::new(id.0, 0))
+    }
+
+    /// The state once all markers are written.
+    pub(crate) fn completed(&self, now_ms: i64) -> Self {
+        Self {
+            producer: self.next_producer(),
+            previous_id: self.next_id.map(|_| self.producer.id).or(self.previous_id),
+            next_id: None,
+            state: match self.state {
+                State::PrepareCommit => State::CompleteCommit,
+                _ => State::CompleteAbort,
+            },
+            partitions: Partitions::new(),
+            updated_ms: now_ms,
+            has_markers: false,
+            ..*self
+        }
+    }
+}

@@ -1,0 +1,337 @@
+//! All transactional ids of one partition of `__transaction_state`, with their timers.
+
+use crate::decide::{Verdict, decide, fenced};
+use crate::{
+    Answer, Change, Decision, Event, Markers, News, Record, Request, Response, State, Transaction,
+    World,
+};
+use bytes::Bytes;
+use headwater_coordinator::{LogRecord, Machine, Replies, Timers};
+use headwater_protocol::wire::{DecodeError, EncodeError, Str};
+use headwater_types::{ErrorCode, Now, Ticket};
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+/// Pause before a record that the log has refused is written again, in ms.
+const RETRY_MS: u64 = 100;
+
+/// Requests of one id that wait for its markers. A producer has one for each leader.
+const HELD_MAX: usize = 64;
+
+/// Ids that one step of the search for expired ones looks at.
+const SEARCHED_AT_ONCE: usize = 1_000;
+
+/// Bytes of the ids that such a step deletes. One more id has 32 KiB at most, and the log takes 1 MiB by Kafka's defaults.
+const EXPIRED_BYTES_MAX: usize = 512 << 10;
+
+/// Pause between two such steps, in ms.
+const SEARCH_PAUSE_MS: u64 = 10;
+
+type Turn<'a> = headwater_coordinator::Turn<'a, Transactions>;
+
+/// The transactional ids of one partition.
+#[derive(Debug, Default)]
+pub struct Transactions {
+    by_id: BTreeMap<Str, Transaction>,
+    /// Changes that wait for the markers of their id, oldest first.
+    held: BTreeMap<Str, Vec<Held>>,
+    timers: Timers<Timer>,
+    /// The search for expired ids goes on behind this one.
+    searched: Option<Str>,
+}
+
+#[derive(Debug)]
+struct Held {
+    ticket: Ticket,
+    change: Change,
+    until_ms: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Timer {
+    /// An open transaction has to move on: it is overdue, or its markers or its Complete record are missing.
+    Open(Str),
+    /// A held change has waited for long enough.
+    Held(Str),
+    /// The search for expired ids.
+    Expiry,
+}
+
+impl Transactions {
+    /// No id yet.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// All ids with their states. Some of these may not be committed yet.
+    pub fn iter(&self) -> impl Iterator<Item = (&Str, &Transaction)> {
+        self.by_id.iter()
+    }
+
+    /// Decides a change, and answers or holds it.
+    fn change(&mut self, turn: &mut Turn<'_>, id: &Str, held: Held) {
+        let known = self.by_id.get(id);
+        let outcome = match decide(known, &held.change, turn.world, turn.now.wall_ms) {
+            Ok(Verdict::Unchanged(producer)) => Ok(producer),
+            Ok(Verdict::Next(next)) => {
+                let producer = next.next_producer();
+                self.enter(turn, id, next);
+                Ok(producer)
+            }
+            Ok(Verdict::Hold) => return self.hold(turn, id, held),
+            Ok(Verdict::Fence) => {
+                turn.tell(Event::Fenced { id: id.clone() });
+                self.fence(turn, id);
+                return self.change(turn, id, held);
+            }
+            Err(error) => Err(error),
+        };
+        turn.reply(held.ticket, Response { id: id.clone(), outcome: outcome.map(Answer::Changed) });
+    }
+
+    fn hold(&mut self, turn: &mut Turn<'_>, id: &Str, held: Held) {
+        let waiting = self.held.get(id).map_or(0, Vec::len);
+        if waiting == HELD_MAX || held.until_ms <= turn.now.monotonic_ms {
+            return turn.reply(held.ticket, refusal(id, ErrorCode::ConcurrentTransactions));
+        }
+        self.timers.remind(Timer::Held(id.clone()), held.until_ms);
+        self.held.entry(id.clone()).or_default().push(held);
+    }
+
+    /// Decides the held changes of an id again.
+    fn release(&mut self, turn: &mut Turn<'_>, id: &Str) {
+        self.timers.cancel(&Timer::Held(id.clone()));
+        for held in self.held.remove(id).unwrap_or_default() {
+            self.change(turn, id, held);
+        }
+    }
+
+    fn fence(&mut self, turn: &mut Turn<'_>, id: &Str) {
+        let protocol = turn.world.settings().protocol;
+        if let Some(next) =
+            self.by_id.get(id).map(|known| fenced(known, protocol, turn.now.wall_ms))
+        {
+            self.enter(turn, id, next);
+        }
+    }
+
+    /// Records the next state of an id, and begins the work that follows from it.
+    fn enter(&mut self, turn: &mut Turn<'_>, id: &Str, next: Transaction) {
+        let state = next.state;
+        match state {
+            State::Ongoing => self.watch(id, &next, turn.now, turn.world, 0),
+            _ => self.timers.cancel(&Timer::Open(id.clone())),
+        }
+        turn.emit(self, Record { id: id.clone(), transaction: Some(next) });
+        if state.is_prepared() {
+            self.go_on(turn, id);
+        }
+    }
+
+    /// Sets the timer of an open transaction, at least `pause_ms` from now. A timer that is set stays.
+    fn watch(
+        &mut self,
+        id: &Str,
+        transaction: &Transaction,
+        now: Now,
+        world: &dyn World,
+        pause_ms: u64,
+    ) {
+        let earliest_ms = now.monotonic_ms.saturating_add(pause_ms);
+        let at_ms = match transaction.state {
+            State::Ongoing => {
+                // The wall clock may have jumped, or be another broker's.
+                let timeout_ms = i64::from(transaction.timeout_ms).max(0);
+                let passed_ms =
+                    now.wall_ms.saturating_sub(transaction.started_ms).clamp(0, timeout_ms);
+                let due_ms = now.deadline_after(timeout_ms - passed_ms + 1).max(earliest_ms);
+                let interval_ms = world.settings().timeout_check_interval_ms.max(1);
+                due_ms.checked_next_multiple_of(interval_ms).unwrap_or(due_ms)
+            }
+            _ => earliest_ms,
+        };
+        let timer = Timer::Open(id.clone());
+        if transaction.state.is_open() && !self.timers.is_set(&timer) {
+            self.timers.remind(timer, at_ms);
+        }
+    }
+
+    /// Takes the next step of an open transaction that no producer takes.
+    fn go_on(&mut self, turn: &mut Turn<'_>, id: &Str) {
+        let Some(known) = self.by_id.get(id) else { return };
+        match decision_of(id, known) {
+            Some(_) if known.has_markers || known.partitions.is_empty() => {
+                let completed = known.completed(turn.now.wall_ms);
+                self.enter(turn, id, completed);
+                self.release(turn, id);
+            }
+            Some(decision) => {
+                turn.effect(Event::WriteMarkers(Markers {
+                    decision,
+                    partitions: known.partitions.clone(),
+                }));
+            }
+            None if known.state == State::Ongoing => {
+                turn.tell(Event::TimedOut { id: id.clone(), timeout_ms: known.timeout_ms });
+                self.fence(turn, id);
+            }
+            None => {}
+        }
+    }
+
+    /// Deletes ids that were idle for too long, a part at a time.
+    fn expire(&mut self, turn: &mut Turn<'_>) {
+        let settings = turn.world.settings();
+        let behind = self.searched.take().map_or(Bound::Unbounded, Bound::Excluded);
+        let (mut expired, mut bytes) = (Vec::new(), 0);
+        let rest = self.by_id.range::<Str, _>((behind, Bound::Unbounded));
+        for (count, (id, known)) in (1..).zip(rest) {
+            let idle_ms = turn.now.wall_ms.saturating_sub(known.updated_ms);
+            if !known.state.is_open() && idle_ms >= settings.expiration_ms {
+                bytes += id.len();
+                expired.push(id.clone());
+            }
+            if count == SEARCHED_AT_ONCE || bytes >= EXPIRED_BYTES_MAX {
+                self.searched = Some(id.clone());
+                break;
+            }
+        }
+        let pause_ms = match self.searched {
+            Some(_) => SEARCH_PAUSE_MS,
+            None => settings.expiration_check_interval_ms.max(1),
+        };
+        self.timers.remind(Timer::Expiry, turn.now.monotonic_ms.saturating_add(pause_ms));
+        for id in expired {
+            turn.emit(self, Record { id, transaction: None });
+        }
+    }
+}
+
+/// The decision of a transaction whose markers are being written.
+fn decision_of(id: &Str, known: &Transaction) -> Option<Decision> {
+    Some(Decision {
+        id: id.clone(),
+        producer: known.producer,
+        commit: known.state.commits().filter(|_| known.state.is_prepared())?,
+        protocol: known.protocol,
+        decided_ms: known.updated_ms,
+    })
+}
+
+fn refusal(id: &Str, error: ErrorCode) -> Response {
+    Response { id: id.clone(), outcome: Err(error) }
+}
+
+impl Machine for Transactions {
+    type Record = Record;
+    type Request = Request;
+    type Response = Response;
+    type World = dyn World;
+    type News = News;
+    type Event = Event;
+
+    fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<Record>, DecodeError> {
+        Record::decode(key, value).map(Some)
+    }
+
+    fn encode(record: &Record) -> Result<LogRecord, EncodeError> {
+        record.encode()
+    }
+
+    fn apply(&mut self, Record { id, transaction }: Record) -> Record {
+        let before = match transaction {
+            Some(transaction) => self.by_id.insert(id.clone(), transaction),
+            None => self.by_id.remove(&id),
+        };
+        Record { id, transaction: before }
+    }
+
+    fn loaded(&mut self, now: Now, world: &dyn World) {
+        let open = self.by_id.iter().filter(|(_, known)| known.state.is_open());
+        for (id, known) in open.map(|(id, known)| (id.clone(), known.clone())).collect::<Vec<_>>() {
+            self.watch(&id, &known, now, world, 0);
+        }
+        let interval_ms = world.settings().expiration_check_interval_ms;
+        self.timers.remind(Timer::Expiry, now.monotonic_ms.saturating_add(interval_ms));
+    }
+
+    fn handle(&mut self, turn: &mut Turn<'_>, ticket: Ticket, request: Request) {
+        match request {
+            Request::Change(id, _) | Request::Describe(id) if id.is_empty() => {
+                turn.reply(ticket, refusal(&id, ErrorCode::InvalidRequest));
+            }
+            Request::Change(id, change) => {
+                // A copy, because a slice would keep its request in memory.
+                let known = self.by_id.get_key_value(&id).map(|(known, _)| known.clone());
+                let id = known.unwrap_or_else(|| Str::from(&*id));
+                let until_ms =
+                    turn.now.monotonic_ms.saturating_add(turn.world.settings().hold_max_ms);
+                self.change(turn, &id, Held { ticket, change, until_ms });
+            }
+            Request::Describe(id) => {
+                let known = self.by_id.get(&id).ok_or(ErrorCode::TransactionalIdNotFound);
+                let outcome = known.map(|known| Answer::Described(Box::new(known.clone())));
+                turn.reply(ticket, Response { id, outcome });
+            }
+            Request::List(filter) => {
+                let now_ms = turn.now.wall_ms;
+                let passed =
+                    self.by_id.iter().filter(|(id, known)| filter.passes(id, known, now_ms));
+                let listed = passed.map(|(id, known)| (id.clone(), known.producer.id, known.state));
+                turn.reply(
+                    ticket,
+                    Response { id: Str::new(), outcome: Ok(Answer::Listed(listed.collect())) },
+                );
+            }
+        }
+    }
+
+    fn learn(&mut self, turn: &mut Turn<'_>, News::MarkersWritten(decision): News) {
+        let id = &decision.id;
+        if let Some(known) = self.by_id.get_mut(id)
+            && decision_of(id, known).as_ref() == Some(&decision)
+        {
+            known.has_markers = true;
+            self.go_on(turn, id);
+        }
+    }
+
+    fn tick(&mut self, turn: &mut Turn<'_>) {
+        // One timer a step, because a refused record takes all effects of its step with it.
+        match self.timers.pop_due(turn.now.monotonic_ms) {
+            Some(Timer::Open(id)) => self.go_on(turn, &id),
+            Some(Timer::Held(id)) => self.release(turn, &id),
+            Some(Timer::Expiry) => self.expire(turn),
+            None => {}
+        }
+    }
+
+    fn next_deadline_ms(&self) -> Option<u64> {
+        self.timers.next_ms()
+    }
+
+    fn reverted(&mut self, now: Now, world: &dyn World, reverted: &[Record]) -> Replies<Response> {
+        for Record { id, .. } in reverted {
+            self.timers.cancel(&Timer::Open(id.clone()));
+            if let Some(known) = self.by_id.get(id).cloned() {
+                self.watch(id, &known, now, world, RETRY_MS);
+            }
+        }
+        Vec::new()
+    }
+
+    fn abandon(self) -> Replies<Response> {
+        let refuse = |(id, held): (Str, Vec<Held>)| {
+            held.into_iter().map(move |held| (held.ticket, refusal(&id, ErrorCode::NotCoordinator)))
+        };
+        self.held.into_iter().flat_map(refuse).collect()
+    }
+
+    fn refuse(request: &Request, error: ErrorCode) -> Response {
+        request.refuse(error)
+    }
+
+    fn fail(response: Response, error: ErrorCode) -> Response {
+        refusal(&response.id, error)
+    }
+}

@@ -1,0 +1,537 @@
+//! The coordinator over a log in memory: Kafka's tables of answers, and random histories against a model.
+
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "helpers of tests")]
+
+use headwater_coordinator::{LogRecord, Output};
+use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord, ReceivedBatch};
+use headwater_transaction::{
+    Answer, Change, Event, Loader, Markers, News, Partitions, Producer, Protocol, Record, Request,
+    Response, Settings, Shard, State, Transaction, Transactions, World,
+};
+use headwater_types::{EndOffset, ErrorCode, Now, Offset, ProducerId, Ticket, WorkerId};
+use proptest::prelude::*;
+use std::cell::Cell;
+use std::collections::BTreeMap;
+
+use ErrorCode::{ConcurrentTransactions, InvalidTxnState, ProducerFenced};
+use Protocol::{First, Second};
+
+const ID: &str = "copier";
+const TIMEOUT_MS: i32 = 30_000;
+
+struct Broker {
+    settings: Settings,
+    last_id: Cell<i64>,
+}
+
+impl World for Broker {
+    fn settings(&self) -> Settings {
+        self.settings
+    }
+
+    fn draw_producer_id(&self) -> Option<ProducerId> {
+        self.last_id.set(self.last_id.get() + 1);
+        Some(ProducerId(self.last_id.get()))
+    }
+}
+
+/// A coordinator with its log.
+struct Rig {
+    shard: Shard,
+    world: Broker,
+    now: Now,
+    log: Vec<Vec<LogRecord>>,
+    committed: usize,
+    is_full: bool,
+    tickets: u32,
+    answers: BTreeMap<u32, Response>,
+    markers: Vec<Markers>,
+}
+
+type Outcome = Result<Producer, ErrorCode>;
+
+impl Rig {
+    fn new(protocol: Protocol) -> Self {
+        let world = Broker {
+            settings: Settings { protocol, ..Settings::default() },
+            last_id: Cell::new(0),
+        };
+        let now = Now { wall_ms: 1_000_000, monotonic_ms: 0 };
+        let shard = Loader::new(Transactions::new()).finish(now, &world, EndOffset(0));
+        let (answers, markers) = (BTreeMap::new(), Vec::new());
+        Self {
+            shard,
+            world,
+            now,
+            log: Vec::new(),
+            committed: 0,
+            is_full: false,
+            tickets: 0,
+            answers,
+            markers,
+        }
+    }
+
+    /// A coordinator whose producer has this epoch and no transaction.
+    fn with_producer(protocol: Protocol, epoch: i16) -> (Self, Producer) {
+        let mut rig = Self::new(protocol);
+        let producer = Producer::new(rig.ask(init(None)).unwrap().id.0, epoch);
+        let mut transaction = rig.state();
+        transaction.producer = producer;
+        rig.log
+            .push(vec![Record { id: ID.into(), transaction: Some(transaction) }.encode().unwrap()]);
+        rig.commit();
+        rig.reload();
+        (rig, producer)
+    }
+
+    fn state(&self) -> Transaction {
+        self.shard.machine().iter().next().unwrap().1.clone()
+    }
+
+    fn carry_out(&mut self, Output { records, mut replies, .. }: Output<Response, Event>) {
+        if !records.is_empty() && self.is_full {
+            replies.extend(self.shard.append_failed(
+                self.now,
+                &self.world,
+                ErrorCode::NotEnoughReplicas,
+            ));
+        } else if !records.is_empty() {
+            self.log.push(records);
+            replies.extend(self.shard.appended(EndOffset(self.log.len() as i64)));
+        }
+        self.take(replies);
+    }
+
+    fn take(&mut self, replies: Vec<(Ticket, Response)>) {
+        for (ticket, response) in replies {
+            assert!(
+                self.answers.insert(ticket.place, response).is_none(),
+                "a request has one answer"
+            );
+        }
+        for effect in self.shard.take_effects() {
+            let Event::WriteMarkers(markers) = effect else { panic!("no effect: {effect:?}") };
+            self.markers.push(markers);
+        }
+    }
+
+    fn commit(&mut self) {
+        self.committed = self.log.len();
+        let replies = self.shard.committed(EndOffset(self.committed as i64));
+        self.take(replies);
+    }
+
+    fn send(&mut self, change: Change) -> u32 {
+        self.tickets += 1;
+        let ticket = Ticket { worker: WorkerId(0), place: self.tickets, generation: 0 };
+        let output =
+            self.shard.handle(self.now, &self.world, ticket, Request::Change(ID.into(), change));
+        self.carry_out(output);
+        self.tickets
+    }
+
+    fn answer(&mut self, ticket: u32) -> Option<Outcome> {
+        self.answers.remove(&ticket).map(|response| response.producer())
+    }
+
+    /// A request that is held gets its answer after the time for that.
+    fn ask(&mut self, change: Change) -> Outcome {
+        let ticket = self.send(change);
+        self.commit();
+        self.answer(ticket).unwrap_or_else(|| {
+            self.pass(100);
+            self.answer(ticket).unwrap()
+        })
+    }
+
+    fn pass(&mut self, ms: u64) {
+        self.now =
+            Now { wall_ms: self.now.wall_ms + ms as i64, monotonic_ms: self.now.monotonic_ms + ms };
+        while self.shard.next_deadline_ms().is_some_and(|at_ms| at_ms <= self.now.monotonic_ms) {
+            let output = self.shard.tick(self.now, &self.world);
+            self.carry_out(output);
+        }
+    }
+
+    /// Writes the markers that were asked for, and returns them.
+    fn write_markers(&mut self) -> Vec<Markers> {
+        let markers = std::mem::take(&mut self.markers);
+        for one in &markers {
+            let output =
+                self.shard.learn(self.now, &self.world, News::MarkersWritten(one.decision.clone()));
+            self.carry_out(output);
+        }
+        markers
+    }
+
+    fn finish(&mut self) -> Vec<Markers> {
+        self.commit();
+        let markers = self.write_markers();
+        self.commit();
+        markers
+    }
+
+    /// Another broker takes over with the committed records.
+    fn reload(&mut self) {
+        self.log.truncate(self.committed);
+        self.markers.clear();
+        let mut loader = Loader::new(Transactions::new());
+        for (offset, records) in self.log.iter().enumerate() {
+            // One offset a step keeps the count simple.
+            for LogRecord { key, value } in records {
+                let mut batch = BatchBuilder::new(BatchOptions {
+                    base_offset: Offset(offset as i64),
+                    ..Default::default()
+                });
+                batch
+                    .push(NewRecord {
+                        key: Some(key),
+                        value: value.as_deref(),
+                        ..Default::default()
+                    })
+                    .unwrap();
+                let bytes = batch.finish().unwrap().into_bytes();
+                loader.apply(&ReceivedBatch::from_bytes(bytes).unwrap().validate().unwrap());
+            }
+        }
+        assert_eq!(loader.skipped().count, 0);
+        let shard = loader.finish(self.now, &self.world, EndOffset(self.committed as i64));
+        let replies = std::mem::replace(&mut self.shard, shard).unload();
+        self.take(replies);
+        self.pass(0);
+    }
+}
+
+fn partitions(index: i32) -> Partitions {
+    [("t".into(), [index].into())].into()
+}
+
+fn init(expected: Option<Producer>) -> Change {
+    Change::Init { timeout_ms: TIMEOUT_MS, expected }
+}
+
+fn add(producer: Producer, index: i32, protocol: Protocol) -> Change {
+    Change::Add { producer, partitions: partitions(index), protocol }
+}
+
+fn end(producer: Producer, commit: bool, protocol: Protocol) -> Change {
+    Change::End { producer, commit, protocol }
+}
+
+fn at(producer: Producer, epoch: i16) -> Producer {
+    Producer::new(producer.id.0, epoch)
+}
+
+#[test]
+fn markers_leave_only_when_the_decision_is_committed() {
+    let (mut rig, producer) = Rig::with_producer(First, 0);
+    rig.ask(add(producer, 0, First)).unwrap();
+    let ticket = rig.send(end(producer, true, First));
+    assert_eq!((rig.answer(ticket), rig.markers.len()), (None, 0));
+    rig.commit();
+    assert_eq!(rig.answer(ticket), Some(Ok(producer)), "the answer does not wait for the markers");
+    assert_eq!(rig.markers[0].partitions, partitions(0));
+    rig.reload();
+    assert!(rig.finish()[0].decision.commit, "a new coordinator sends them again");
+    assert_eq!(rig.state().state, State::CompleteCommit);
+}
+
+#[test]
+fn the_next_transaction_begins_with_the_last_marker() {
+    let (mut rig, producer) = Rig::with_producer(Second, 0);
+    rig.ask(add(producer, 0, Second)).unwrap();
+    let next = rig.ask(end(producer, true, Second)).unwrap();
+    assert_eq!(rig.ask(add(next, 1, Second)), Err(ConcurrentTransactions), "after 100 ms");
+    let ticket = rig.send(add(next, 1, Second));
+    rig.finish();
+    assert_eq!(rig.answer(ticket), Some(Ok(at(producer, 1))));
+    assert_eq!(rig.state().partitions, partitions(1));
+}
+
+#[test]
+fn ends_of_the_first_protocol_get_kafkas_answers() {
+    let (mut rig, producer) = Rig::with_producer(First, 3);
+    for commit in [true, false] {
+        assert_eq!(
+            rig.ask(end(producer, commit, First)),
+            Err(InvalidTxnState),
+            "nothing has begun"
+        );
+    }
+    rig.ask(add(producer, 0, First)).unwrap();
+    assert_eq!(rig.ask(end(at(producer, 2), true, First)), Err(ProducerFenced));
+    let foreign = Producer::new(99, 3);
+    assert_eq!(rig.ask(end(foreign, true, First)), Err(ErrorCode::InvalidProducerIdMapping));
+    assert_eq!(rig.ask(end(producer, true, First)), Ok(producer));
+    assert_eq!(rig.ask(end(producer, true, First)), Err(ConcurrentTransactions));
+    assert_eq!(rig.ask(end(producer, false, First)), Err(InvalidTxnState));
+    rig.finish();
+    assert_eq!(rig.ask(end(producer, true, First)), Ok(producer));
+    assert_eq!(rig.ask(end(producer, false, First)), Err(InvalidTxnState));
+}
+
+#[test]
+fn ends_of_the_second_protocol_get_kafkas_answers() {
+    let (mut rig, producer) = Rig::with_producer(Second, 3);
+    assert_eq!(rig.ask(end(at(producer, 2), false, Second)), Err(ProducerFenced));
+    assert_eq!(rig.ask(end(producer, true, Second)), Err(InvalidTxnState));
+    assert_eq!(rig.ask(end(producer, false, Second)), Ok(at(producer, 4)), "an abort of nothing");
+    assert_eq!((rig.state().state, rig.markers.len()), (State::CompleteAbort, 0));
+    assert_eq!(rig.ask(end(producer, false, Second)), Ok(at(producer, 4)));
+    assert_eq!(rig.ask(end(producer, true, Second)), Err(InvalidTxnState));
+    rig.ask(add(at(producer, 4), 0, Second)).unwrap();
+    assert_eq!(
+        rig.ask(end(producer, false, Second)),
+        Err(ProducerFenced),
+        "a late end ends nothing"
+    );
+    assert_eq!(rig.ask(end(at(producer, 4), true, Second)), Ok(at(producer, 5)));
+    assert_eq!(rig.finish()[0].decision.producer, at(producer, 5));
+    rig.reload();
+    assert_eq!(rig.ask(end(at(producer, 4), true, Second)), Ok(at(producer, 5)));
+    assert_eq!(rig.ask(end(at(producer, 4), false, Second)), Err(InvalidTxnState));
+    assert_eq!(rig.ask(end(at(producer, 5), true, Second)), Err(InvalidTxnState));
+}
+
+#[test]
+fn a_producer_whose_epochs_are_used_up_gets_a_new_id() {
+    let (mut rig, last) = Rig::with_producer(Second, i16::MAX - 1);
+    rig.ask(add(last, 0, Second)).unwrap();
+    let next = rig.ask(end(last, true, Second)).unwrap();
+    assert!(next.id != last.id && next.epoch.0 == 0);
+    rig.reload();
+    assert_eq!(rig.ask(add(next, 0, Second)), Err(ConcurrentTransactions));
+    assert_eq!(rig.finish()[0].decision.producer, at(last, i16::MAX));
+    rig.reload();
+    assert_eq!(rig.ask(end(last, true, Second)), Ok(next), "KAFKA-20310");
+    assert_eq!(rig.ask(add(next, 0, Second)), Ok(next));
+
+    let (mut rig, last) = Rig::with_producer(First, i16::MAX - 1);
+    let next = rig.ask(init(Some(last))).unwrap();
+    assert!(next.id != last.id && next.epoch.0 == 0);
+    assert_eq!(rig.ask(init(Some(last))), Ok(next));
+}
+
+#[test]
+fn a_new_producer_fences_the_one_before() {
+    for protocol in [First, Second] {
+        let (mut rig, old) = Rig::with_producer(protocol, 0);
+        rig.ask(add(old, 0, protocol)).unwrap();
+        let ticket = rig.send(init(None));
+        let decision = rig.finish().remove(0).decision;
+        assert_eq!((decision.commit, decision.producer), (false, at(old, 1)));
+        assert_eq!(rig.answer(ticket), Some(Ok(at(old, 2))));
+        rig.ask(add(at(old, 2), 0, protocol)).unwrap();
+        for change in [
+            add(old, 0, protocol),
+            end(old, true, protocol),
+            end(old, false, protocol),
+            init(Some(old)),
+        ] {
+            assert_eq!(rig.ask(change), Err(ProducerFenced));
+        }
+        assert_eq!(rig.state().state, State::Ongoing, "the live producer goes on");
+    }
+}
+
+#[test]
+fn a_producer_may_repeat_its_request_for_a_new_epoch() {
+    let (mut rig, producer) = Rig::with_producer(First, 4);
+    assert_eq!(rig.ask(init(Some(producer))), Ok(at(producer, 5)));
+    assert_eq!(rig.ask(init(Some(producer))), Ok(at(producer, 5)));
+    assert_eq!(rig.ask(init(Some(at(producer, 3)))), Err(ProducerFenced));
+    for timeout_ms in [0, 900_001] {
+        assert_eq!(
+            rig.ask(Change::Init { timeout_ms, expected: None }),
+            Err(ErrorCode::InvalidTransactionTimeout)
+        );
+    }
+}
+
+#[test]
+fn only_partitions_of_the_open_transaction_are_verified() {
+    let (mut rig, producer) = Rig::with_producer(First, 0);
+    let verify = |index| Change::Verify { producer, partitions: partitions(index) };
+    rig.ask(add(producer, 0, First)).unwrap();
+    assert_eq!(
+        (rig.ask(verify(0)), rig.ask(verify(1))),
+        (Ok(producer), Err(ErrorCode::TransactionAbortable))
+    );
+    rig.ask(end(producer, true, First)).unwrap();
+    rig.finish();
+    assert_eq!(rig.ask(verify(0)), Err(ErrorCode::TransactionAbortable));
+}
+
+#[test]
+fn a_timeout_raises_the_epoch_once_whatever_the_wall_clock_and_the_log_do() {
+    let (mut rig, producer) = Rig::with_producer(Second, 0);
+    rig.ask(add(producer, 0, Second)).unwrap();
+    rig.now.wall_ms += 3_600_000;
+    rig.ask(add(producer, 1, Second)).unwrap();
+    rig.pass(30_000);
+    assert_eq!(rig.state().state, State::Ongoing);
+    rig.is_full = true;
+    rig.pass(10_000);
+    assert_eq!(rig.state().producer, producer);
+    rig.is_full = false;
+    rig.pass(10_000);
+    assert_eq!(rig.finish()[0].decision.producer, at(producer, 1), "KAFKA-19367");
+}
+
+#[test]
+fn a_refused_complete_record_is_written_again_without_further_markers() {
+    let (mut rig, producer) = Rig::with_producer(First, 0);
+    rig.ask(add(producer, 0, First)).unwrap();
+    rig.ask(end(producer, true, First)).unwrap();
+    rig.is_full = true;
+    rig.finish();
+    rig.pass(1_000);
+    assert_eq!(rig.state().state, State::PrepareCommit);
+    rig.is_full = false;
+    rig.pass(1_000);
+    assert_eq!((rig.finish().len(), rig.state().state), (0, State::CompleteCommit));
+}
+
+#[test]
+fn an_idle_id_expires() {
+    let (mut rig, _) = Rig::with_producer(First, 0);
+    let describe = |rig: &mut Rig| {
+        let ticket = Ticket { worker: WorkerId(0), place: 0, generation: 0 };
+        rig.commit();
+        let mut output =
+            rig.shard.handle(rig.now, &rig.world, ticket, Request::Describe(ID.into()));
+        output.replies.remove(0).1.outcome.map(|answer| matches!(answer, Answer::Described(_)))
+    };
+    rig.pass(6 * 86_400_000);
+    assert_eq!(describe(&mut rig), Ok(true));
+    rig.pass(86_400_000);
+    assert_eq!(describe(&mut rig), Err(ErrorCode::TransactionalIdNotFound));
+}
+
+#[test]
+fn a_transaction_has_a_bounded_number_of_partitions() {
+    let (mut rig, producer) = Rig::with_producer(First, 0);
+    let partitions = [("t".into(), (0..200_000).collect())].into();
+    assert_eq!(
+        rig.ask(Change::Add { producer, partitions, protocol: First }),
+        Err(ErrorCode::UnknownServerError)
+    );
+    assert_eq!(rig.state().state, State::Empty);
+}
+
+/// One of two producers that share the id.
+#[derive(Default)]
+struct Client {
+    producer: Option<Producer>,
+    /// The request that it repeats until it has an answer, and the ticket of the last attempt.
+    asked: Option<(Change, u32)>,
+    /// Names its transaction in the model.
+    transaction: usize,
+}
+
+/// Partitions, and what has become of the clients' transactions.
+#[derive(Default)]
+struct Model {
+    /// The transaction that is open in each partition.
+    open: BTreeMap<i32, usize>,
+    /// Whether a transaction has committed, by its markers or by the answer to its end.
+    outcomes: BTreeMap<usize, bool>,
+    count: usize,
+}
+
+impl Model {
+    fn ended(&mut self, transaction: usize, commit: bool) {
+        assert_eq!(
+            *self.outcomes.entry(transaction).or_insert(commit),
+            commit,
+            "a transaction has one outcome"
+        );
+    }
+
+    fn mark(&mut self, markers: Vec<Markers>) {
+        for one in markers {
+            for index in one.partitions.values().flatten() {
+                if let Some(transaction) = self.open.remove(index) {
+                    self.ended(transaction, one.decision.commit);
+                }
+            }
+        }
+    }
+
+    fn hear(&mut self, client: &mut Client, rig: &mut Rig, is_lost: bool) {
+        let Some((change, ticket)) = client.asked.clone() else { return };
+        let Some(outcome) = rig.answer(ticket) else { return };
+        let retriable =
+            [ConcurrentTransactions, ErrorCode::NotCoordinator, ErrorCode::CoordinatorNotAvailable];
+        if is_lost || outcome.is_err_and(|error| retriable.contains(&error)) {
+            client.asked = Some((change.clone(), rig.send(change)));
+            return;
+        }
+        (client.asked, client.producer) = (None, outcome.ok());
+        match change {
+            Change::Add { producer, partitions, .. } if outcome.is_ok() => {
+                // A log refuses the batch if the transaction has ended since the answer.
+                let known = rig.state();
+                let is_open = known.state == State::Ongoing && known.producer == producer;
+                for index in partitions.values().flatten().filter(|_| is_open) {
+                    let before = self.open.insert(*index, client.transaction);
+                    assert!(
+                        before.is_none_or(|before| before == client.transaction),
+                        "transactions do not mix"
+                    );
+                }
+                return;
+            }
+            Change::End { commit, .. } if outcome.is_ok() => self.ended(client.transaction, commit),
+            _ => {}
+        }
+        self.count += 1;
+        client.transaction = self.count;
+    }
+}
+
+proptest! {
+    #[test]
+    fn each_transaction_has_one_outcome_and_none_stays_open(
+        is_second in any::<bool>(),
+        epoch in prop_oneof![Just(0), Just(i16::MAX - 4)],
+        steps in prop::collection::vec((0..20u8, 0..8usize, any::<bool>(), 0..3i32), 0..300),
+    ) {
+        let protocol = if is_second { Second } else { First };
+        let (mut rig, _) = Rig::with_producer(protocol, epoch);
+        let (mut model, mut clients) = (Model::default(), [Client::default(), Client::default()]);
+        for (kind, which, flag, index) in steps {
+            let client = &mut clients[which / 7];
+            match kind {
+                0..=4 if client.asked.is_none() => {
+                    let change = match client.producer {
+                        None => init(None),
+                        Some(producer) if kind < 3 => add(producer, index, protocol),
+                        Some(producer) => end(producer, flag, protocol),
+                    };
+                    client.asked = Some((change.clone(), rig.send(change)));
+                }
+                0..=9 => model.hear(client, &mut rig, flag && index == 0),
+                10..=13 => rig.commit(),
+                14..=15 => model.mark(rig.write_markers()),
+                16 => rig.pass(if index == 0 && flag { 45_000 } else { 150 }),
+                17 => rig.is_full = flag && index == 0,
+                // The old coordinator may have written its markers, and not heard of it.
+                18 if flag && index == 0 => {
+                    model.mark(rig.markers.clone());
+                    rig.reload();
+                }
+                19 if flag && index == 0 => rig.reload(),
+                _ => {}
+            }
+        }
+        rig.is_full = false;
+        for _ in 0..3 {
+            rig.pass(45_000);
+            model.mark(rig.finish());
+        }
+        prop_assert!(!rig.state().state.is_open());
+        prop_assert_eq!(model.open, BTreeMap::new());
+    }
+}
