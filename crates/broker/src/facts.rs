@@ -14,6 +14,11 @@ fn is_small(recovered: Recovered) -> bool {
     recovered.cut_bytes == 0 && recovered.walked_bytes < WALKED_BYTES_TOLD
 }
 
+/// The things that an internal topic holds.
+fn kept_in(topic: &str) -> &'static str {
+    if topic == headwater_node::TRANSACTIONS_TOPIC { "transactions" } else { "groups" }
+}
+
 /// What operators look for when nobody reads: who came and went, and why others had to wait.
 fn tell_of_group(event: &GroupEvent) {
     match event {
@@ -89,14 +94,32 @@ pub(crate) fn tell(facts: Vec<Fact>) {
                 count,
                 first = first.0,
                 problem,
-                "records of groups cannot be read and were passed over"
+                "records of {} cannot be read and were passed over",
+                kept_in(&replica.topic)
             ),
             Fact::GroupsNotLoaded { replica, problem } => tracing::error!(
                 topic = &*replica.topic,
                 partition = replica.partition.0,
                 folder = %replica.folder.display(),
                 problem,
-                "groups are out of service: the log that they are kept in cannot be read"
+                "{} are out of service: the log that they are kept in cannot be read", kept_in(&replica.topic)
+            ),
+            Fact::TransactionTimedOut { id, timeout_ms } => tracing::info!(
+                transactional_id = &*id,
+                timeout_ms,
+                "a transaction is aborted, because it was open for longer than its timeout"
+            ),
+            Fact::TransactionFenced { id } => tracing::info!(
+                transactional_id = &*id,
+                "a transaction is aborted, because a new producer has taken its id over"
+            ),
+            Fact::MarkerRefused { id, topic, partition, error } => tracing::warn!(
+                transactional_id = &*id,
+                topic = &*topic,
+                partition = partition.0,
+                error = error.name(),
+                "a partition has refused the marker that ends a transaction. If this broker still coordinates the id, \
+                 look for a hanging transaction there"
             ),
             Fact::ReplicaMoved { replica, from } => tracing::info!(
                 topic = &*replica.topic,

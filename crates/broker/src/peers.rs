@@ -1,12 +1,13 @@
-//! Carries requests to other brokers, on a thread of its own. A broker that follows no other one has no
+//! Carries requests to other brokers, on a thread of its own. A broker that asks no other one has no
 //! such thread.
 
 use crate::shared::Shared;
 use headwater_client::core::{Address, CallError, ConnectionConfig};
 use headwater_client::{Connection, TcpTransport, Transport};
-use headwater_node::{Ask, Outbox, PeerConnection};
-use headwater_protocol::messages::fetch::{FetchRequest, FetchResponse};
+use headwater_node::{Ask, Outbox, PeerConnection, PeerRequest, PeerResponse};
+use headwater_protocol::Request;
 use headwater_protocol::wire::Str;
+use headwater_types::BrokerId;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -97,6 +98,7 @@ async fn carry(shared: Weak<Shared>, mut asks: mpsc::UnboundedReceiver<Box<Ask>>
     let transport = TcpTransport::with_receive_buffer(
         broker.node.view().settings.replica_socket_receive_buffer_bytes,
     );
+    let me = broker.node.me();
     drop(broker);
     while let Some(ask) = next.take() {
         interference.until_resumed().await;
@@ -107,7 +109,7 @@ async fn carry(shared: Weak<Shared>, mut asks: mpsc::UnboundedReceiver<Box<Ask>>
         let answer = match address {
             // The connection of a request that is given up is closed, so its answer never comes.
             Some(address) => tokio::select! {
-                answer = exchange(&transport, &mut connection, address, &ask) => answer,
+                answer = exchange(&transport, &mut connection, address, me, &ask) => answer,
                 newer = next_ask(&mut asks, &mut last) => {
                     next = newer;
                     continue;
@@ -119,13 +121,15 @@ async fn carry(shared: Weak<Shared>, mut asks: mpsc::UnboundedReceiver<Box<Ask>>
         let carry_out = move || {
             tell(&told, |shared, out| {
                 let now = shared.clock.now();
-                shared.node.answered(ask.broker, ask.connection, ask.number, answer, now, out);
+                shared.node.answered(&ask, answer, now, out);
             });
         };
         match over {
-            // Records are written to disk, and requests to other leaders must not wait for that.
-            PeerConnection::Records => drop(tokio::task::spawn_blocking(carry_out).await),
-            PeerConnection::Reports => carry_out(),
+            // Records and markers are written to disk, and requests to other leaders must not wait for that.
+            PeerConnection::Records | PeerConnection::Markers => {
+                drop(tokio::task::spawn_blocking(carry_out).await)
+            }
+            PeerConnection::Reports | PeerConnection::Verifications => carry_out(),
         }
         next = next_ask(&mut asks, &mut last).await;
     }
@@ -168,32 +172,49 @@ async fn exchange(
     transport: &dyn Transport,
     open: &mut Option<Open>,
     address: (String, u16),
+    me: BrokerId,
     ask: &Ask,
-) -> Result<FetchResponse, String> {
+) -> Result<PeerResponse, String> {
     let reuse = open.take_if(|(known, connection)| *known == address && !connection.is_closed());
     let connection = match reuse {
         Some((_, connection)) => connection,
-        None => connect(transport, &address, ask).await.map_err(|error| error.to_string())?,
+        None => connect(transport, &address, me, ask).await.map_err(|error| error.to_string())?,
     };
     let timeout = Duration::from_millis(ask.timeout_ms);
-    let answer = async {
-        let version = connection.version::<FetchRequest>()?;
-        connection.call(&ask.request, version, timeout).await
+    let answer = match &ask.request {
+        PeerRequest::Fetch(request) => {
+            call(&connection, request, timeout).await.map(PeerResponse::Fetch)
+        }
+        PeerRequest::AddPartitionsToTxn(request) => {
+            call(&connection, request, timeout).await.map(PeerResponse::AddPartitionsToTxn)
+        }
+        PeerRequest::WriteTxnMarkers(request) => {
+            call(&connection, request, timeout).await.map(PeerResponse::WriteTxnMarkers)
+        }
     };
-    let answer = answer.await.map_err(|error| error.to_string());
     *open = Some((address, connection));
-    answer
+    answer.map_err(|error| error.to_string())
+}
+
+async fn call<R: Request>(
+    connection: &Connection,
+    request: &R,
+    timeout: Duration,
+) -> Result<R::Response, CallError> {
+    connection.call(request, connection.version::<R>()?, timeout).await
 }
 
 async fn connect(
     transport: &dyn Transport,
     (host, port): &(String, u16),
+    me: BrokerId,
     ask: &Ask,
 ) -> Result<Connection, CallError> {
-    let me = ask.request.replica_state.replica_id;
     let name = match ask.connection {
         PeerConnection::Records => format!("headwater-replica-{me}"),
         PeerConnection::Reports => format!("headwater-replica-{me}-reports"),
+        PeerConnection::Verifications => format!("headwater-verifications-{me}"),
+        PeerConnection::Markers => format!("headwater-markers-{me}"),
     };
     let config = ConnectionConfig {
         client_id: Some(Str::from(name)),
@@ -209,14 +230,14 @@ async fn connect(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headwater_protocol::Request;
     use headwater_protocol::header::{RequestHeader, encode_response};
     use headwater_protocol::messages::api_versions::{
         ApiVersion, ApiVersionsRequest, ApiVersionsResponse,
     };
-    use headwater_protocol::messages::fetch::{FetchableTopicResponse, PartitionData};
+    use headwater_protocol::messages::fetch::{
+        FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData,
+    };
     use headwater_protocol::wire::{Reader, Records, Writer};
-    use headwater_types::BrokerId;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::{TcpListener, TcpStream};
 
@@ -277,16 +298,18 @@ mod tests {
                 number: 1,
                 timeout_ms: 300_000,
                 answer_bytes_max,
-                request: FetchRequest::default(),
+                request: PeerRequest::Fetch(FetchRequest::default()),
             };
-            let answer = exchange(&TcpTransport, &mut open, address.clone(), &ask).await;
-            answer.map(|answer| answer.responses.len())
+            let answer =
+                exchange(&TcpTransport, &mut open, address.clone(), BrokerId(2), &ask).await;
+            answer
+                .map(|answer| matches!(answer, PeerResponse::Fetch(it) if it.responses.len() == 1))
         };
         for bound in [1_000, answer_bytes - 1] {
             let error = fetch(bound).await.unwrap_err();
             assert!(error.contains(&answer_bytes.to_string()), "{error}");
         }
-        assert_eq!(fetch(answer_bytes).await, Ok(1), "the follower connects again");
+        assert_eq!(fetch(answer_bytes).await, Ok(true), "the follower connects again");
     }
 
     #[tokio::test]
@@ -299,7 +322,7 @@ mod tests {
                 number,
                 timeout_ms: 0,
                 answer_bytes_max: 0,
-                request: FetchRequest::default(),
+                request: PeerRequest::Fetch(FetchRequest::default()),
             };
             assert!(asks.send(Box::new(ask)).is_ok());
         }

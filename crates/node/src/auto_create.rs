@@ -5,7 +5,7 @@
 
 use crate::authorizer::{Operation, Resource};
 use crate::call::Call;
-use crate::groups::{OFFSETS_TOPIC, offsets_topic};
+use crate::coordinators::internal_topic;
 use crate::topic_name::awaits_coordinator;
 use headwater_metadata::command::{Command, CreateTopics, NewTopic};
 use headwater_protocol::wire::Str;
@@ -27,10 +27,10 @@ pub(crate) fn create(call: &mut Call<'_>, missing: Vec<Str>) {
                 || call.allows(Operation::Create, Resource::Topic(name))
         })
         .take(CREATED_AT_ONCE_MAX)
-        .map(|name| match &*name {
-            // Whoever looks at it first must not make it other than groups need it.
-            OFFSETS_TOPIC => offsets_topic(call.node.server(), &call.view.image),
-            _ => NewTopic { name: name.to_string(), ..NewTopic::default() },
+        .map(|name| {
+            // The first client that looks at an internal topic must not make it other than its coordinator needs it.
+            let internal = internal_topic(&name, call.node.server(), &call.view.image);
+            internal.unwrap_or_else(|| NewTopic { name: name.to_string(), ..NewTopic::default() })
         })
         .collect();
     if !topics.is_empty() {

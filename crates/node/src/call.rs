@@ -263,7 +263,7 @@ where
 
     fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<T> {
         match wake {
-            Wake::Reached | Wake::Group(_) => Progress::Waits,
+            Wake::Reached | Wake::Group(_) | Wake::Transaction(_) => Progress::Waits,
             Wake::Deadline if has_lost_quorum(call.node) => {
                 let error = CommandError::new(ErrorCode::RequestTimedOut, NO_QUORUM);
                 Progress::Done((self.finish)(call, Wake::Command(Err(error))))

@@ -5,7 +5,8 @@
 
 use headwater_group::Event;
 use headwater_log::{CleaningStats, Damage, DiskError, Recovered};
-use headwater_types::{BrokerId, Now, Offset, PartitionIndex};
+use headwater_protocol::wire::Str;
+use headwater_types::{BrokerId, ErrorCode, Now, Offset, PartitionIndex};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -50,10 +51,9 @@ pub enum Fact {
         /// What.
         event: Event,
     },
-    /// Some records of groups make no sense and were passed over: what they said of a group or an
-    /// offset is not known any more.
+    /// Some records of groups or transactions make no sense and were passed over, so their keys are not known any more.
     GroupRecordsSkipped {
-        /// Which partition of the offsets topic.
+        /// Which partition of the internal topic.
         replica: Replica,
         /// How many.
         count: usize,
@@ -62,12 +62,35 @@ pub enum Fact {
         /// What is wrong with it.
         problem: String,
     },
-    /// The groups of a partition cannot be coordinated: its log cannot be read.
+    /// The groups or transactions of a partition cannot be coordinated: its log cannot be read.
     GroupsNotLoaded {
-        /// Which partition of the offsets topic.
+        /// Which partition of the internal topic.
         replica: Replica,
         /// Why not.
         problem: String,
+    },
+    /// A coordinator aborts a transaction, because it is open for longer than its timeout.
+    TransactionTimedOut {
+        /// Its transactional id.
+        id: Str,
+        /// Its timeout, in ms.
+        timeout_ms: i32,
+    },
+    /// A coordinator aborts a transaction, because a new producer takes its id over.
+    TransactionFenced {
+        /// Its transactional id.
+        id: Str,
+    },
+    /// A partition has refused the marker of a transaction for good.
+    MarkerRefused {
+        /// The transactional id.
+        id: Str,
+        /// The partition's topic.
+        topic: Str,
+        /// Its number there.
+        partition: PartitionIndex,
+        /// The partition's answer.
+        error: ErrorCode,
     },
     /// A replica has changed its log folder.
     ReplicaMoved {

@@ -4,7 +4,7 @@
 //! them all. A feature's level is what works here: one that is not built yet is at level 0, which
 //! Kafka leaves out of the finalised list.
 
-use headwater_metadata::image::Image;
+use headwater_metadata::image::{FeatureRange, Image};
 use headwater_metadata::version;
 
 /// One feature and the levels this broker can live with.
@@ -30,6 +30,18 @@ const METADATA_VERSION: i16 = 30;
 /// Level 1 says that voters can be added and removed (KIP-853).
 const KRAFT_VERSION: &str = "kraft.version";
 
+/// At level 2 each transaction has its own epoch (KIP-890). A new cluster begins there, and an older one stays at 0 until an
+/// operator raises it.
+pub const TRANSACTION_VERSION: &str = "transaction.version";
+
+/// The levels of [`TRANSACTION_VERSION`].
+pub(crate) const TRANSACTION_LEVELS: FeatureRange = FeatureRange { min_level: 0, max_level: 2 };
+
+/// Whether the metadata decides the level of a feature. The other levels say what this program can do.
+pub(crate) fn is_in_metadata(name: &str) -> bool {
+    [version::FEATURE, TRANSACTION_VERSION].contains(&name)
+}
+
 /// The features that ApiVersions lists, sorted by name.
 pub static SUPPORTED: &[Feature] = &[
     feature("eligible.leader.replicas.version", (0, 1), 1),
@@ -39,14 +51,14 @@ pub static SUPPORTED: &[Feature] = &[
     feature("metadata.version", (7, METADATA_VERSION), METADATA_VERSION),
     feature("share.version", (0, 1), 0),
     feature("streams.version", (0, 1), 0),
-    feature("transaction.version", (0, 2), 0),
+    feature(TRANSACTION_VERSION, (TRANSACTION_LEVELS.min_level, TRANSACTION_LEVELS.max_level), 0),
 ];
 
 /// The finalised features with their levels; those at level 0 are left out.
 pub fn finalized(image: &Image) -> impl Iterator<Item = (&'static str, i16)> {
     let own = image.feature_level(version::FEATURE);
     let levels = SUPPORTED.iter().map(move |feature| match feature.name {
-        version::FEATURE => (feature.name, own),
+        name if is_in_metadata(name) => (name, image.feature_level(name)),
         KRAFT_VERSION => (feature.name, i16::from(own >= version::MEMBERS)),
         name => (name, feature.level),
     });

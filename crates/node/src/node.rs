@@ -7,11 +7,12 @@
 use crate::authorizer::Authorizer;
 use crate::chores::Chores;
 use crate::cleaning::{Cleaners, CleaningFigures, CompactError};
+use crate::coordinators::Coordinator;
 use crate::facts::{Fact, Facts};
 use crate::fetch_session::FetchSessions;
 use crate::fetchers::{self, Fetchers};
 use crate::folder::Folder;
-use crate::groups::{self, GroupCoordinator, GroupStatuses};
+use crate::groups::{self, GroupStatuses, MemberIds};
 use crate::in_sync::InSyncReviews;
 use crate::moves::Moves;
 use crate::outbox::{Effect, JobOutcome, Outbox};
@@ -26,14 +27,17 @@ use crate::replication_throttle::ReplicationThrottle;
 use crate::request_counts::RequestCounts;
 use crate::scrubbing::Scrubber;
 use crate::settings::{NetworkSettings, layers, topic_config};
+use crate::transactions::{MarkerQueue, Verifications};
 use crate::unsynced::UnsyncedTopics;
 use arc_swap::ArcSwap;
+use headwater_group::Groups;
 use headwater_log::{
     CleanStop, Completion, DiskError, FolderError, LogIdentity, PartitionCheckpoint,
 };
 use headwater_metadata::config::{BrokerConfig, ServerConfig, TopicConfig};
 use headwater_metadata::image::{ConfigResourceKind, Configs, Delta, Image, TopicImage};
 use headwater_metadata::limits::RECOVERY_EPOCH_JUMP;
+use headwater_transaction::Transactions;
 use headwater_types::{BrokerId, DirectoryId, Now, PartitionIndex, TopicId, TopicPartition, Uuid};
 use parking_lot::Mutex;
 use rpds::RedBlackTreeMapSync;
@@ -100,9 +104,13 @@ pub struct Node {
     pub(crate) sessions: FetchSessions,
     pub(crate) replica_sessions: ReplicaSessions,
     pub(crate) leader_throttle: ReplicationThrottle,
-    pub(crate) producer_ids: ProducerIds,
+    pub(crate) producer_ids: Arc<ProducerIds>,
     pub(crate) refused_batches: RefusedBatches,
-    pub(crate) groups: GroupCoordinator,
+    pub(crate) groups: Coordinator<Groups>,
+    pub(crate) member_ids: MemberIds,
+    pub(crate) transactions: Coordinator<Transactions>,
+    pub(crate) verifications: Verifications,
+    pub(crate) markers: MarkerQueue,
     facts: Arc<Facts>,
     pub(crate) fetchers: Arc<Fetchers>,
     pub(crate) in_sync: InSyncReviews,
@@ -164,9 +172,13 @@ impl Node {
             applying: Mutex::new(()),
             leader_throttle: ReplicationThrottle::default(),
             replica_sessions: ReplicaSessions::default(),
-            producer_ids: ProducerIds::default(),
+            producer_ids: Arc::default(),
             refused_batches: RefusedBatches::default(),
-            groups: GroupCoordinator::new(start.seed, Arc::clone(&facts)),
+            groups: Coordinator::new(Arc::clone(&facts)),
+            member_ids: MemberIds::new(start.seed),
+            transactions: Coordinator::new(Arc::clone(&facts)),
+            verifications: Verifications::default(),
+            markers: MarkerQueue::default(),
             moves: Arc::new(Moves::new(start.seed, Arc::clone(&facts))),
             cleaners: Arc::new(Cleaners::new(start.seed, Arc::clone(&facts))),
             facts,
@@ -368,9 +380,11 @@ impl Node {
         let group_settings = groups::settings(&settings);
         let view = Arc::new(View { image, partitions, settings, group_settings });
         self.view.store(Arc::clone(&view));
-        // Old metadata may name this broker as a leader that it no longer is. Groups would write in its name.
+        // Old metadata may name this broker as a leader that it no longer is. Coordinators would write in its name.
         if self.is_registered(&view.image) {
             self.groups.follow(self.me, &view, delta, out);
+            self.groups.tell_of_topics(delta, out);
+            self.transactions.follow(self.me, &view, delta, out);
         }
         self.fetchers.follow(self.me, &view, delta, out);
         self.end_round(out);
@@ -458,6 +472,8 @@ impl Node {
         self.tick_partitions(&view, now, out);
         self.moves.tick(move_rate(&view.settings), now, out);
         self.refused_batches.tick(now);
+        // A leader that a marker was sent to may have been replaced.
+        self.markers.attend(self, now, out);
         self.scrubber.tick(&view, now, out);
         self.cleaners.tick(&view, now, out);
         self.replicate_all(now, out);

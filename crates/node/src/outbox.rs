@@ -4,6 +4,7 @@
 //! submitted operations come back as completions of their own.
 
 use crate::ask::Ask;
+use crate::shell::Due;
 use headwater_metadata::command::{AlterPartition, Command, CommandError, CommandReply};
 use headwater_types::{BrokerId, Ticket};
 
@@ -20,6 +21,8 @@ pub enum Wake {
     Job(JobOutcome),
     /// The groups of a partition of the offsets topic have answered.
     Group(Box<(i32, headwater_group::Response)>),
+    /// The coordinator of a transactional id has answered.
+    Transaction(Box<headwater_transaction::Response>),
 }
 
 /// Work that may block for long and so runs on the shell's I/O threads.
@@ -90,6 +93,23 @@ pub enum Effect {
         /// When, on the monotonic clock; at once where that has passed, or is not said.
         at_ms: Option<u64>,
     },
+    /// Call [`Node::run_due`](crate::Node::run_due).
+    Schedule {
+        /// The work.
+        due: Due,
+        /// When, on the monotonic clock; at once where that has passed, or is not said.
+        at_ms: Option<u64>,
+    },
+}
+
+impl Effect {
+    /// Asks for work at a time. Shells of the first release know the work of groups as [`Effect::Attend`].
+    pub(crate) fn schedule(due: Due, at_ms: Option<u64>) -> Self {
+        match due {
+            Due::Groups(partition) => Self::Attend { partition, at_ms },
+            due => Self::Schedule { due, at_ms },
+        }
+    }
 }
 
 impl std::fmt::Debug for Effect {
@@ -114,6 +134,9 @@ impl std::fmt::Debug for Effect {
                 .finish(),
             Effect::AlterPartitions(command) => {
                 f.debug_tuple("AlterPartitions").field(command).finish()
+            }
+            Effect::Schedule { due, at_ms } => {
+                f.debug_struct("Schedule").field("due", due).field("at_ms", at_ms).finish()
             }
             Effect::Ask(ask) => f.debug_tuple("Ask").field(ask).finish(),
             Effect::Replicate { leader, at_ms } => {

@@ -45,6 +45,16 @@ impl ProducerIds {
         Drawn::AskForBlock
     }
 
+    /// Draws the next id, unless the block is used up.
+    pub fn draw_from_stock(&self) -> Option<ProducerId> {
+        self.state.lock().block.next().map(ProducerId)
+    }
+
+    /// Whether the block has an id left.
+    pub fn has_stock(&self) -> bool {
+        !self.state.lock().block.is_empty()
+    }
+
     /// A block has been set aside. Gives those who may try again.
     pub fn refill(&self, block: Range<i64>) -> Vec<Ticket> {
         let mut state = self.state.lock();

@@ -38,6 +38,10 @@ pub enum Due {
     Groups(i32),
     /// [`Node::replicate`] for a leader.
     Replication(BrokerId),
+    /// The coordinator of a partition of `__transaction_state` has work.
+    Transactions(i32),
+    /// Markers of transactions can go on.
+    Markers,
 }
 
 /// The part of the node that waits for the controller's answer.
@@ -73,6 +77,7 @@ impl Outbox {
                 Effect::Replicate { leader, at_ms } => {
                     shell.schedule(Due::Replication(leader), at_ms)
                 }
+                Effect::Schedule { due, at_ms } => shell.schedule(due, at_ms),
                 Effect::Ask(ask) => shell.ask(ask),
             }
         }
@@ -103,6 +108,14 @@ impl Node {
         match due {
             Due::Groups(partition) => self.attend(partition, now, out),
             Due::Replication(leader) => self.replicate(leader, now, out),
+            Due::Transactions(partition) => {
+                self.transactions.attend(self, partition, now, out);
+                self.end_round(out);
+            }
+            Due::Markers => {
+                self.markers.attend(self, now, out);
+                self.end_round(out);
+            }
         }
     }
 

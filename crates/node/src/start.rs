@@ -220,7 +220,14 @@ pub fn adopt_cluster(node: &Node, new: String) -> Result<String, FolderError> {
 
 /// What the first leader of a new cluster does first.
 pub fn initialize(cluster_id: String) -> InitializeCluster {
-    InitializeCluster { cluster_id, features: vec![(version::FEATURE.to_owned(), version::FIRST)] }
+    let levels = [
+        (version::FEATURE, version::FIRST),
+        (features::TRANSACTION_VERSION, features::TRANSACTION_LEVELS.max_level),
+    ];
+    InitializeCluster {
+        cluster_id,
+        features: levels.map(|(name, level)| (name.to_owned(), level)).into(),
+    }
 }
 
 /// By which rules a controller with these settings decides.
@@ -236,7 +243,10 @@ pub fn policy(server: &ServerConfig) -> Policy {
         default_replication_factor: settings.default_replication_factor.or(wanted),
         delete_topic_enable: settings.delete_topic_enable,
         configs: Arc::new(TableRules::of(server.clone())),
-        features: vec![(Arc::from(version::FEATURE), version::SUPPORTED)],
+        features: vec![
+            (Arc::from(version::FEATURE), version::SUPPORTED),
+            (Arc::from(features::TRANSACTION_VERSION), features::TRANSACTION_LEVELS),
+        ],
     }
 }
 
@@ -318,7 +328,7 @@ pub fn registration(node: &Node, endpoints: Vec<Endpoint>, incarnation_id: Uuid)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::groups::offsets_topic;
+    use crate::coordinators::{OFFSETS_TOPIC, internal_topic};
     use headwater_metadata::image::Image;
 
     #[test]
@@ -330,7 +340,9 @@ mod tests {
             ServerConfig::builder().file("server.properties", text).unwrap().build().unwrap()
         };
         let replicas = |server: &ServerConfig| {
-            let offsets = offsets_topic(server, &Image::default()).replication_factor;
+            let offsets = internal_topic(OFFSETS_TOPIC, server, &Image::default())
+                .unwrap()
+                .replication_factor;
             (policy(server).default_replication_factor, offsets)
         };
         assert_eq!(replicas(&build(member)), (Some(3), 3));

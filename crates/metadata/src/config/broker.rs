@@ -88,6 +88,10 @@ typed_config! {
         producer_id_expiration_ms: i64 = "producer.id.expiration.ms";
         producer_id_expiration_check_interval_ms: u64 = "producer.id.expiration.check.interval.ms";
         transactional_id_expiration_ms: i64 = "transactional.id.expiration.ms";
+        transactional_id_expiration_check_interval_ms: u64 = "transaction.remove.expired.transaction.cleanup.interval.ms";
+        transaction_timeout_check_interval_ms: u64 = "transaction.abort.timed.out.transaction.cleanup.interval.ms";
+        transaction_partition_verification_enable: bool = "transaction.partition.verification.enable";
+        add_partitions_to_txn_retry_backoff_max_ms: u64 = "add.partitions.to.txn.retry.backoff.max.ms";
         transaction_max_timeout_ms: i32 = "transaction.max.timeout.ms";
         replica_lag_time_max_ms: u64 = "replica.lag.time.max.ms";
         auto_leader_rebalance_enable: bool = "auto.leader.rebalance.enable";
@@ -148,6 +152,8 @@ typed_config! {
         offsets_topic_num_partitions: i32 = "offsets.topic.num.partitions";
         offsets_topic_replication_factor: i16 = "offsets.topic.replication.factor";
         offsets_topic_segment_bytes: i32 = "offsets.topic.segment.bytes";
+        transaction_state_log_min_isr: i32 = "transaction.state.log.min.isr";
+        transaction_state_log_segment_bytes: i32 = "transaction.state.log.segment.bytes";
         transaction_state_log_num_partitions: i32 = "transaction.state.log.num.partitions";
         transaction_state_log_replication_factor: i16 = "transaction.state.log.replication.factor";
     }

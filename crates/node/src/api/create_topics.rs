@@ -7,7 +7,7 @@ use super::configs::overrides_of;
 use super::support::{ANSWERED_MAX, Refusal, outcome, refusal_at_once, refusal_of, repeated};
 use crate::authorizer::Operation;
 use crate::call::{Answer, AwaitCommand, Call};
-use crate::groups::{OFFSETS_TOPIC, offsets_topic};
+use crate::coordinators::internal_topic;
 use crate::outbox::Wake;
 use crate::settings::{described_topic, layers};
 use crate::topic_name::awaits_coordinator;
@@ -49,8 +49,10 @@ pub(super) fn handle(
             let refusal = (ErrorCode::InvalidTopicException, Some(Str::from_static(text)));
             waiting.results.push(refused(topic.name, refusal));
         } else if may_create(call, &topic.name) {
-            if &*topic.name == OFFSETS_TOPIC {
-                fill_in(&mut topic, offsets_topic(call.node.server(), &call.view.image));
+            if let Some(defaults) =
+                internal_topic(&topic.name, call.node.server(), &call.view.image)
+            {
+                fill_in(&mut topic, defaults);
             }
             waiting.asked.push(Asked {
                 place: waiting.results.len(),

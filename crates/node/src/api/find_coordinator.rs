@@ -1,11 +1,11 @@
-//! FindCoordinator: the broker that coordinates a group.
+//! FindCoordinator: the broker that coordinates a group or a transactional id.
 //!
-//! The first request creates the topic in which groups are kept, and is answered once that exists.
+//! The first request creates the topic in which these are kept, and is answered once that exists.
 
-use super::support::{Refusal, controller_deadline, outcome};
+use super::support::{controller_deadline, outcome};
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, AwaitCommand, Call};
-use crate::groups::{OFFSETS_TOPIC, coordinator_of, offsets_topic};
+use crate::coordinators::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, internal_topic, leader_of};
 use headwater_metadata::command::{Command, CommandReply, CreateTopics};
 use headwater_protocol::messages::find_coordinator::{
     Coordinator, FindCoordinatorRequest, FindCoordinatorResponse,
@@ -28,11 +28,15 @@ pub(super) fn handle(
         false => vec![std::mem::take(&mut request.key)],
     };
     let key_type = request.key_type;
-    let wants_topic = key_type == GROUP && call.view.image.topic_named(OFFSETS_TOPIC).is_none();
-    if !wants_topic || !keys.iter().any(|key| refusal(call, key_type, key).is_none()) {
+    let image = &call.view.image;
+    let missing = keys
+        .iter()
+        .find_map(|key| topic_of(call, key_type, key).ok())
+        .filter(|name| image.topic_named(name).is_none());
+    let Some(topic) = missing.and_then(|name| internal_topic(name, call.node.server(), image))
+    else {
         return Answer::Now(answer(call, key_type, keys));
-    }
-    let topic = offsets_topic(call.node.server(), &call.view.image);
+    };
     let command = CreateTopics { topics: vec![topic], validate_only: false };
     call.command(Command::CreateTopics(command));
     let mut keys = Some(keys);
@@ -64,53 +68,40 @@ fn answer(call: &Call<'_>, key_type: i8, keys: Vec<Str>) -> FindCoordinatorRespo
 }
 
 fn coordinator(call: &Call<'_>, key_type: i8, key: Str) -> Coordinator {
-    let found = match refusal(call, key_type, &key) {
-        Some(refusal) => Err(refusal),
-        None => leader(call, &key).ok_or((ErrorCode::CoordinatorNotAvailable, None)),
-    };
+    let found = topic_of(call, key_type, &key)
+        .and_then(|topic| leader(call, topic, &key).ok_or(ErrorCode::CoordinatorNotAvailable));
     match found {
         Ok((node_id, host, port)) => {
             Coordinator { key, node_id, host, port, ..Coordinator::default() }
         }
-        Err((error, error_message)) => Coordinator {
+        Err(error) => Coordinator {
             key,
             node_id: -1,
             port: -1,
             error_code: error.code(),
-            error_message,
+            error_message: None,
             ..Coordinator::default()
         },
     }
 }
 
-/// Why somebody is not told of a coordinator.
-fn refusal(call: &Call<'_>, key_type: i8, key: &str) -> Option<Refusal> {
-    let (resource, error) = match key_type {
-        GROUP => (Resource::Group(key), ErrorCode::GroupAuthorizationFailed),
-        TRANSACTION => {
-            (Resource::TransactionalId(key), ErrorCode::TransactionalIdAuthorizationFailed)
-        }
-        _ => return Some((ErrorCode::InvalidRequest, None)),
+/// The topic that holds a key, or the reason why the sender is not told of its coordinator.
+fn topic_of(call: &Call<'_>, key_type: i8, key: &str) -> Result<&'static str, ErrorCode> {
+    let (topic, resource, error) = match key_type {
+        GROUP => (OFFSETS_TOPIC, Resource::Group(key), ErrorCode::GroupAuthorizationFailed),
+        TRANSACTION => (
+            TRANSACTIONS_TOPIC,
+            Resource::TransactionalId(key),
+            ErrorCode::TransactionalIdAuthorizationFailed,
+        ),
+        _ => return Err(ErrorCode::InvalidRequest),
     };
-    if !call.allows(Operation::Describe, resource) {
-        return Some((error, None));
-    }
-    if key_type != TRANSACTION {
-        return None;
-    }
-    // librdkafka, which speaks versions up to 2, gives up on this error alone and tries again for ever
-    // after any other. Java takes all of them as final, and shows the text of those that it does not
-    // expect here.
-    let error = match call.api_version >= SEVERAL_FROM {
-        true => ErrorCode::UnsupportedVersion,
-        false => ErrorCode::TransactionalIdAuthorizationFailed,
-    };
-    Some((error, Some(Str::from_static("This broker coordinates groups only, not transactions."))))
+    call.allows(Operation::Describe, resource).then_some(topic).ok_or(error)
 }
 
-/// Who leads the partition that a group belongs to, and where it listens.
-fn leader(call: &Call<'_>, group: &str) -> Option<(i32, Str, i32)> {
-    let broker = call.view.image.broker(coordinator_of(&call.view.image, group)?)?;
+/// The leader of the partition that a key belongs to, and where it listens.
+fn leader(call: &Call<'_>, topic: &str, key: &str) -> Option<(i32, Str, i32)> {
+    let broker = call.view.image.broker(leader_of(&call.view.image, topic, key)?)?;
     let endpoint = broker.endpoint(&call.context.listener)?;
     Some((broker.id.0, Str::from(&*endpoint.host), i32::from(endpoint.port)))
 }

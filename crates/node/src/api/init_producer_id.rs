@@ -1,54 +1,95 @@
-//! InitProducerId: an id for an idempotent producer.
-//!
-//! Transactional ids need the transaction coordinator, which is not built yet; a request for one is
-//! refused for good rather than left to try for ever.
+//! InitProducerId: an id for an idempotent producer, or the next epoch of a transactional id.
 
+use super::support::coordinator_error;
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, Call};
 use crate::node::Node;
 use crate::outbox::Wake;
 use crate::parked::{Parked, Progress};
 use crate::producer_ids::Drawn;
+use crate::transactions::change;
 use headwater_metadata::command::{AllocateProducerIds, Command, CommandReply};
-use headwater_protocol::Refuse;
 use headwater_protocol::messages::init_producer_id::{
     InitProducerIdRequest, InitProducerIdResponse,
 };
+use headwater_transaction::{Change, Producer};
 use headwater_types::{ErrorCode, ProducerEpoch, ProducerId, Ticket};
 
 /// How long the controller may take to set a block of ids aside, in ms.
 const BLOCK_WAIT_MS: i64 = 15_000;
 
+/// First version that knows PRODUCER_FENCED.
+const FENCED_FROM: i16 = 4;
+
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: InitProducerIdRequest,
 ) -> Answer<InitProducerIdResponse> {
-    match request.transactional_id.as_deref() {
-        None => {}
-        Some("") => return Answer::Now(refused(ErrorCode::InvalidRequest)),
+    let named = Producer::new(request.producer_id, request.producer_epoch);
+    if let Some(error) = refusal(call, request.transactional_id.as_deref(), named) {
+        return answer(call, Err(error));
+    }
+    let Some(id) = request.transactional_id else {
+        return with_id(call, |call, drawn| answer(call, drawn.map(|id| Producer::new(id.0, 0))));
+    };
+    let expected = (named.id != ProducerId::NONE).then_some(named);
+    let init = Change::Init { timeout_ms: request.transaction_timeout_ms, expected };
+    with_stock(call, |call| change(call, id, init, answer))
+}
+
+fn refusal(call: &Call<'_>, id: Option<&str>, named: Producer) -> Option<ErrorCode> {
+    match id {
+        Some("") => Some(ErrorCode::InvalidRequest),
         Some(id) if !call.allows(Operation::Write, Resource::TransactionalId(id)) => {
-            return Answer::Now(refused(ErrorCode::TransactionalIdAuthorizationFailed));
+            Some(ErrorCode::TransactionalIdAuthorizationFailed)
         }
-        Some(_) => return Answer::Now(refused(ErrorCode::UnsupportedVersion)),
+        None if !may_be_idempotent(call) => Some(ErrorCode::ClusterAuthorizationFailed),
+        _ => ((named.id == ProducerId::NONE) != (named.epoch == ProducerEpoch::NONE))
+            .then_some(ErrorCode::InvalidRequest),
     }
-    if !may_be_idempotent(call) {
-        return Answer::Now(refused(ErrorCode::ClusterAuthorizationFailed));
+}
+
+fn answer(
+    call: &mut Call<'_>,
+    outcome: Result<Producer, ErrorCode>,
+) -> Answer<InitProducerIdResponse> {
+    let producer = outcome.unwrap_or(Producer::new(-1, -1));
+    Answer::Now(InitProducerIdResponse {
+        error_code: coordinator_error(outcome.err(), call.api_version < FENCED_FROM).code(),
+        producer_id: producer.id.0,
+        producer_epoch: producer.epoch.0,
+        ..InitProducerIdResponse::default()
+    })
+}
+
+/// Calls `then` once this broker has producer ids in stock, because a coordinator cannot wait for one. If the controller
+/// gives none, `then` is called all the same: the coordinator may need none.
+pub(super) fn with_stock<T: 'static>(
+    call: &mut Call<'_>,
+    then: impl FnOnce(&mut Call<'_>) -> Answer<T> + Send + 'static,
+) -> Answer<T> {
+    if call.node.producer_ids.has_stock() {
+        then(call)
+    } else {
+        with_id(call, |call, _| then(call))
     }
-    if (request.producer_id == ProducerId::NONE.0)
-        != (request.producer_epoch == ProducerEpoch::NONE.0)
-    {
-        return Answer::Now(refused(ErrorCode::InvalidRequest));
-    }
+}
+
+/// Calls `then` with a new producer id, or with the reason why there is none.
+fn with_id<T: 'static>(
+    call: &mut Call<'_>,
+    then: impl FnOnce(&mut Call<'_>, Result<ProducerId, ErrorCode>) -> Answer<T> + Send + 'static,
+) -> Answer<T> {
     match draw(call) {
-        Some(id) => Answer::Now(granted(id)),
+        Some(id) => then(call, Ok(id)),
         None => Answer::Later {
-            parked: Box::new(AwaitBlock),
+            parked: Box::new(AwaitBlock(Some(Box::new(then)))),
             deadline_ms: Some(call.now.deadline_after(BLOCK_WAIT_MS)),
         },
     }
 }
 
-/// Whoever may write to any topic may do so idempotently (KIP-679).
+/// A sender that may write to any topic may do so idempotently (KIP-679).
 fn may_be_idempotent(call: &Call<'_>) -> bool {
     call.allows(Operation::IdempotentWrite, Resource::Cluster)
         || call
@@ -75,25 +116,21 @@ fn draw(call: &mut Call<'_>) -> Option<ProducerId> {
     }
 }
 
-fn granted(id: ProducerId) -> InitProducerIdResponse {
-    InitProducerIdResponse {
-        producer_id: id.0,
-        producer_epoch: 0,
-        ..InitProducerIdResponse::default()
+type Then<T> = Box<dyn FnOnce(&mut Call<'_>, Result<ProducerId, ErrorCode>) -> Answer<T> + Send>;
+
+/// Waits for a block of ids, asked for by this request or another.
+struct AwaitBlock<T>(Option<Then<T>>);
+
+impl<T> AwaitBlock<T> {
+    fn finish(&mut self, call: &mut Call<'_>, drawn: Result<ProducerId, ErrorCode>) -> Progress<T> {
+        Progress::Handled(self.0.take().map_or(Answer::Close, |then| then(call, drawn)))
     }
 }
 
-fn refused(error: ErrorCode) -> InitProducerIdResponse {
-    InitProducerIdRequest::default().refused(error, None)
-}
+impl<T> Parked for AwaitBlock<T> {
+    type Response = T;
 
-/// Waits for a block of ids, asked for by this request or another.
-struct AwaitBlock;
-
-impl Parked for AwaitBlock {
-    type Response = InitProducerIdResponse;
-
-    fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<InitProducerIdResponse> {
+    fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<T> {
         match wake {
             Wake::Command(Ok(CommandReply::ProducerIds { first, count })) => {
                 let block = first.0..first.0.saturating_add(i64::from(count));
@@ -105,13 +142,13 @@ impl Parked for AwaitBlock {
                 for waiting in call.node.producer_ids.failed() {
                     call.out.wake(waiting);
                 }
-                return Progress::Done(refused(ErrorCode::CoordinatorLoadInProgress));
+                return self.finish(call, Err(ErrorCode::CoordinatorLoadInProgress));
             }
-            Wake::Deadline => return Progress::Done(refused(ErrorCode::RequestTimedOut)),
-            Wake::Reached | Wake::Job(_) | Wake::Group(_) => {}
+            Wake::Deadline => return self.finish(call, Err(ErrorCode::RequestTimedOut)),
+            Wake::Reached | Wake::Job(_) | Wake::Group(_) | Wake::Transaction(_) => {}
         }
         match draw(call) {
-            Some(id) => Progress::Done(granted(id)),
+            Some(id) => self.finish(call, Ok(id)),
             None => Progress::Waits,
         }
     }

@@ -5,6 +5,7 @@
 //! bottom: parse, authorise, route, act, answer.
 
 mod acls;
+mod add_partitions_to_txn;
 mod alter_configs;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
@@ -28,6 +29,7 @@ mod describe_quorum;
 mod describe_topic_partitions;
 mod describe_user_scram_credentials;
 mod elect_leaders;
+mod end_txn;
 mod fetch;
 mod find_coordinator;
 mod heartbeat;
@@ -50,10 +52,13 @@ mod opening;
 mod own_sync;
 mod produce;
 mod produce_bounds;
+mod produce_transaction;
 mod support;
 mod sync_group;
 mod transactions;
+mod txn_offset_commit;
 mod update_features;
+mod write_txn_markers;
 
 use crate::call::{Call, Step, run};
 use headwater_protocol::messages;
@@ -115,6 +120,11 @@ pub(crate) static TABLE: &[Api] = &[
     api!(delete_records::DeleteRecordsRequest => delete_records::handle),
     api!(init_producer_id::InitProducerIdRequest => init_producer_id::handle),
     api!(offset_for_leader_epoch::OffsetForLeaderEpochRequest => offset_for_leader_epoch::handle),
+    api!(add_partitions_to_txn::AddPartitionsToTxnRequest => add_partitions_to_txn::handle),
+    api!(add_offsets_to_txn::AddOffsetsToTxnRequest => add_partitions_to_txn::add_offsets),
+    api!(end_txn::EndTxnRequest => end_txn::handle),
+    api!(write_txn_markers::WriteTxnMarkersRequest => write_txn_markers::handle),
+    api!(txn_offset_commit::TxnOffsetCommitRequest => txn_offset_commit::handle),
     api!(describe_acls::DescribeAclsRequest => acls::describe),
     api!(create_acls::CreateAclsRequest => acls::create),
     api!(delete_acls::DeleteAclsRequest => acls::delete),

@@ -47,8 +47,8 @@ pub(super) fn handle(
     })
 }
 
-/// What of a topic can be committed, with both its name and its id; the rest is refused.
-fn known(
+/// The part of a topic that can be committed, with both its name and its id. The rest is refused.
+pub(super) fn known(
     call: &Call<'_>,
     mut topic: OffsetCommitRequestTopic,
     refused: &mut Vec<OffsetCommitResponseTopic>,

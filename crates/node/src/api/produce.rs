@@ -3,6 +3,7 @@
 use super::leader_hints::LeaderHints;
 use super::opening::once_open;
 use super::produce_bounds::{DECOMPRESSED_BYTES_MAX, ProduceBounds, repeats_a_partition};
+use super::produce_transaction::{self, Verified};
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, Call};
 use crate::error::{RecordsError, ZSTD_FROM, code_of};
@@ -21,11 +22,12 @@ use headwater_protocol::messages::produce::{
 };
 use headwater_protocol::records::{BatchHeader, BatchLimits, Codec, ReceivedBatches, ValidBatch};
 use headwater_protocol::wire::{Records, RecordsPart, Str};
-use headwater_types::{ErrorCode, PartitionIndex, Ticket, TopicPartition};
+use headwater_transaction::Producer;
+use headwater_types::{ErrorCode, LeaderEpoch, PartitionIndex, Ticket, TopicPartition};
 use std::sync::Arc;
 
 /// First version that names topics by id alone.
-const BY_ID_FROM: i16 = 13;
+pub(super) const BY_ID_FROM: i16 = 13;
 /// First version whose errors carry the leader that should have been asked (KIP-951).
 const NAMES_LEADER_FROM: i16 = 10;
 /// The client id with which Kafka's own tools write to internal topics.
@@ -53,40 +55,38 @@ impl Acks {
     }
 }
 
-/// What holds for all partitions of a request.
+/// The terms for all partitions of a request.
 struct Terms {
     acks: Option<Acks>,
     /// Why nothing of the request is appended.
     refusal: Option<ErrorCode>,
     bounds: ProduceBounds,
+    verified: Verified,
 }
 
 impl Terms {
-    fn of(request: &ProduceRequest) -> Self {
+    /// Also returns the producer, if the request has transactional batches that may be appended.
+    fn of(call: &Call<'_>, request: &ProduceRequest) -> (Self, Option<Producer>) {
         let acks = Acks::parse(request.acks);
-        let refusal = if acks.is_none() {
-            Some(ErrorCode::InvalidRequiredAcks)
+        let producer = if acks.is_none() {
+            Err(ErrorCode::InvalidRequiredAcks)
         } else if repeats_a_partition(request) {
-            Some(ErrorCode::InvalidRequest)
-        } else if request.transactional_id.is_some() {
-            // There is no transaction coordinator yet, so no producer can have begun a transaction.
-            Some(ErrorCode::InvalidTxnState)
+            Err(ErrorCode::InvalidRequest)
         } else {
-            has_transactional_batch(request)
-                .then_some(ErrorCode::TransactionalIdAuthorizationFailed)
+            produce_transaction::producer(call, request)
         };
-        Self { acks, refusal, bounds: ProduceBounds::new() }
+        let terms = Self {
+            acks,
+            refusal: producer.err(),
+            bounds: ProduceBounds::new(),
+            verified: Verified::Nothing,
+        };
+        (terms, producer.unwrap_or(None))
     }
 }
 
-/// Without a transactional id nobody could end such a batch's transaction, and `read_committed` would stop there for good.
-fn has_transactional_batch(request: &ProduceRequest) -> bool {
-    let partitions = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
-    partitions.filter_map(header_of).any(|header| header.attributes.is_transactional())
-}
-
 /// The header of a partition's batch, before anything of it is checked.
-fn header_of(data: &PartitionProduceData) -> Option<BatchHeader> {
+pub(super) fn header_of(data: &PartitionProduceData) -> Option<BatchHeader> {
     match data.records.as_ref()?.parts.first()? {
         RecordsPart::Memory(bytes) => BatchHeader::parse(bytes).ok(),
         RecordsPart::External { .. } => None,
@@ -95,7 +95,14 @@ fn header_of(data: &PartitionProduceData) -> Option<BatchHeader> {
 
 pub(super) fn handle(call: &mut Call<'_>, request: ProduceRequest) -> Answer<ProduceResponse> {
     let unopened = unopened(call, &request);
-    once_open(call, unopened, move |call| append(call, request))
+    once_open(call, unopened, move |call| match Terms::of(call, &request) {
+        (terms, None) => append(call, request, terms),
+        (terms, Some(producer)) => {
+            produce_transaction::verify(call, request, producer, move |call, request, verified| {
+                append(call, request, Terms { verified, ..terms })
+            })
+        }
+    })
 }
 
 /// The partitions that are to be appended to and whose log is still to be opened.
@@ -113,8 +120,11 @@ fn unopened(call: &Call<'_>, request: &ProduceRequest) -> Vec<Arc<Partition>> {
     unopened
 }
 
-fn append(call: &mut Call<'_>, request: ProduceRequest) -> Answer<ProduceResponse> {
-    let mut terms = Terms::of(&request);
+fn append(
+    call: &mut Call<'_>,
+    request: ProduceRequest,
+    mut terms: Terms,
+) -> Answer<ProduceResponse> {
     let mut waiting = Waiting::default();
     for topic in request.topic_data {
         produce_topic(call, &mut terms, topic, &mut waiting);
@@ -267,7 +277,13 @@ fn produce_partition(
     let batch = one_batch(data.records, call.api_version)
         .map_err(|error| Refused { message: Some(error.to_string()), ..code_of(&error).into() })?;
     let min_in_sync = (terms.acks == Some(Acks::All)).then(|| partition.min_in_sync());
-    match partition.append(vec![batch], min_in_sync, call.now, call.out) {
+    let appended = if batch.header().attributes.is_transactional() {
+        let batch = terms.verified.admit(partition.id(), batch, call.api_version)?;
+        partition.append_transactional(LeaderEpoch::NONE, batch, min_in_sync, call.now, call.out)
+    } else {
+        partition.append(vec![batch], min_in_sync, call.now, call.out)
+    };
+    match appended {
         Ok(appended) => Ok((partition, appended)),
         Err(error) => Err(refused_append(&error, &mut terms.bounds)),
     }

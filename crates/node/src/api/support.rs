@@ -72,7 +72,7 @@ pub(super) fn outcome<T>(
         }
         Wake::Command(Err(error)) => Err(error),
         Wake::Deadline => Err(CommandError::bare(ErrorCode::RequestTimedOut)),
-        Wake::Reached | Wake::Job(_) | Wake::Group(_) => {
+        Wake::Reached | Wake::Job(_) | Wake::Group(_) | Wake::Transaction(_) => {
             Err(CommandError::bare(ErrorCode::UnknownServerError))
         }
     }
@@ -118,6 +118,14 @@ impl Call<'_> {
     /// Whether the sender may do `operation` to a topic.
     pub(super) fn allows_on_topic(&self, operation: Operation, topic: &str) -> bool {
         self.allows(operation, Resource::Topic(topic))
+    }
+}
+
+/// The error of a transaction's coordinator, for a client that may be older than PRODUCER_FENCED (KIP-588).
+pub(super) fn coordinator_error(error: Option<ErrorCode>, is_older: bool) -> ErrorCode {
+    match error {
+        Some(ErrorCode::ProducerFenced) if is_older => ErrorCode::InvalidProducerEpoch,
+        error => error.unwrap_or(ErrorCode::None),
     }
 }
 

@@ -1,54 +1,127 @@
-//! ListTransactions and DescribeTransactions: there are no transactions.
+//! ListTransactions and DescribeTransactions (KIP-664).
 
 use super::support::ANSWERED_MAX;
+use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, Call};
+use crate::coordinators::{TRANSACTIONS_TOPIC, partition_in};
+use crate::transactions::ask_each;
 use headwater_protocol::messages::describe_transactions::{
-    DescribeTransactionsRequest, DescribeTransactionsResponse, TransactionState,
+    self, DescribeTransactionsRequest, DescribeTransactionsResponse, TopicData,
 };
 use headwater_protocol::messages::list_transactions::{
-    ListTransactionsRequest, ListTransactionsResponse,
+    self, ListTransactionsRequest, ListTransactionsResponse,
 };
+use headwater_protocol::wire::Str;
+use headwater_transaction::{Answer as Told, Filter, Request, Response};
 use headwater_types::ErrorCode;
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
-/// The states that a transaction may have in Kafka.
-const STATES: &[&str] = &[
-    "Empty",
-    "Ongoing",
-    "PrepareCommit",
-    "PrepareAbort",
-    "CompleteCommit",
-    "CompleteAbort",
-    "Dead",
-    "PrepareEpochFence",
-];
-
+/// Lists the ids that this broker coordinates.
 pub(super) fn list(
-    _: &mut Call<'_>,
+    call: &mut Call<'_>,
     request: ListTransactionsRequest,
 ) -> Answer<ListTransactionsResponse> {
-    let mut unknown_state_filters = request.state_filters;
-    unknown_state_filters.retain(|state| !STATES.contains(&&**state));
-    Answer::Now(ListTransactionsResponse {
-        unknown_state_filters,
-        ..ListTransactionsResponse::default()
+    let refuse = |error: ErrorCode| {
+        Answer::Now(ListTransactionsResponse { error_code: error.code(), ..Default::default() })
+    };
+    let filter = match Filter::new(&request) {
+        Ok(filter) => Arc::new(filter),
+        Err(error) => return refuse(error),
+    };
+    let mut answer = ListTransactionsResponse {
+        unknown_state_filters: Filter::unknown_states(&request),
+        ..Default::default()
+    };
+    let hosted = call.node.transactions.all();
+    let asked = hosted.iter().map(|one| (one.index(), Request::List(Arc::clone(&filter))));
+    ask_each(call, asked.collect(), move |call, responses| {
+        for response in responses {
+            let listed = match response.outcome {
+                Ok(Told::Listed(listed)) => listed,
+                // The partition's new leader lists its ids.
+                Ok(_) | Err(ErrorCode::NotCoordinator) => continue,
+                Err(error) => return refuse(error),
+            };
+            let allowed = listed.into_iter().filter(|(id, ..)| may_describe(call, id));
+            answer.transaction_states.extend(allowed.map(|(id, producer, state)| {
+                list_transactions::TransactionState {
+                    transactional_id: id,
+                    producer_id: producer.0,
+                    transaction_state: Str::from_static(state.name()),
+                    ..Default::default()
+                }
+            }));
+        }
+        Answer::Now(answer)
     })
 }
 
+/// An id that is named again and again is described once, or a small request could demand a giant answer.
 pub(super) fn describe(
-    _: &mut Call<'_>,
+    call: &mut Call<'_>,
     request: DescribeTransactionsRequest,
 ) -> Answer<DescribeTransactionsResponse> {
+    let (mut seen, mut refused, mut asked) = (BTreeSet::new(), Vec::new(), Vec::new());
     let ids = request.transactional_ids.into_iter().take(ANSWERED_MAX);
-    let states = ids.map(|transactional_id| TransactionState {
-        error_code: match transactional_id.is_empty() {
-            true => ErrorCode::InvalidRequest.code(),
-            false => ErrorCode::TransactionalIdNotFound.code(),
-        },
-        transactional_id,
-        ..TransactionState::default()
-    });
-    Answer::Now(DescribeTransactionsResponse {
-        transaction_states: states.collect(),
-        ..DescribeTransactionsResponse::default()
+    for id in ids.filter(|id| seen.insert(id.clone())) {
+        let error = if !may_describe(call, &id) {
+            ErrorCode::TransactionalIdAuthorizationFailed
+        } else if id.is_empty() {
+            ErrorCode::InvalidRequest
+        } else if call.view.image.topic_named(TRANSACTIONS_TOPIC).is_none() {
+            ErrorCode::TransactionalIdNotFound
+        } else {
+            asked.push((
+                partition_in(&call.view.image, TRANSACTIONS_TOPIC, &id),
+                Request::Describe(id),
+            ));
+            continue;
+        };
+        refused.push(Response { id, outcome: Err(error) });
+    }
+    ask_each(call, asked, move |call, responses| {
+        let states = responses.into_iter().chain(refused).map(|response| described(call, response));
+        Answer::Now(DescribeTransactionsResponse {
+            transaction_states: states.collect(),
+            ..Default::default()
+        })
     })
+}
+
+fn may_describe(call: &Call<'_>, id: &str) -> bool {
+    call.allows(Operation::Describe, Resource::TransactionalId(id))
+}
+
+fn described(
+    call: &Call<'_>,
+    Response { id, outcome }: Response,
+) -> describe_transactions::TransactionState {
+    let named =
+        describe_transactions::TransactionState { transactional_id: id, ..Default::default() };
+    let known = match outcome {
+        Ok(Told::Described(known)) => known,
+        other => {
+            let error_code = other.err().unwrap_or(ErrorCode::UnknownServerError).code();
+            return describe_transactions::TransactionState { error_code, ..named };
+        }
+    };
+    let allowed = known
+        .partitions
+        .iter()
+        .filter(|(topic, _)| call.allows_on_topic(Operation::Describe, topic));
+    let topics = allowed.map(|(topic, indexes)| TopicData {
+        topic: topic.clone(),
+        partitions: indexes.iter().copied().collect(),
+        ..Default::default()
+    });
+    describe_transactions::TransactionState {
+        transaction_state: Str::from_static(known.state.name()),
+        transaction_timeout_ms: known.timeout_ms,
+        transaction_start_time_ms: known.started_ms,
+        producer_id: known.producer.id.0,
+        producer_epoch: known.producer.epoch.0,
+        topics: topics.collect(),
+        ..named
+    }
 }

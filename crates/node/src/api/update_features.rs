@@ -5,7 +5,7 @@ use super::support::{Refusal, refusal_at_once};
 use crate::call::{Answer, Call};
 use crate::features;
 use headwater_metadata::command::{Command, FeatureUpdate, UpdateFeatures, UpgradeType};
-use headwater_metadata::{limits, version};
+use headwater_metadata::limits;
 use headwater_protocol::messages::update_features::{
     UpdatableFeatureResult, UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
@@ -33,7 +33,7 @@ pub(super) fn handle(
     })
 }
 
-/// Leaves Apache Kafka's own features out of the command, because their levels say what this program can do.
+/// Leaves the features with fixed levels out of the command.
 fn parse(call: &Call<'_>, request: &UpdateFeaturesRequest) -> Result<UpdateFeatures, Refusal> {
     if let Some(refusal) = refusal_at_once(request.feature_updates.len(), request.timeout_ms) {
         return Err(refusal);
@@ -47,7 +47,9 @@ fn parse(call: &Call<'_>, request: &UpdateFeaturesRequest) -> Result<UpdateFeatu
                 Some("The name of a feature is too long.".into()),
             ));
         }
-        if name != version::FEATURE && features::SUPPORTED.iter().any(|known| known.name == name) {
+        if !features::is_in_metadata(name)
+            && features::SUPPORTED.iter().any(|known| known.name == name)
+        {
             check_fixed(call, name, level)?;
             continue;
         }

@@ -7,7 +7,7 @@
 use super::Held;
 use super::answer::Mention;
 use super::request::{Me, Topics, forgotten};
-use crate::ask::{Ask, PeerConnection};
+use crate::ask::{Ask, PeerConnection, PeerRequest};
 use crate::facts::Fact;
 use crate::fetch_session::{NO_SESSION, next_epoch};
 use crate::outbox::{Effect, Outbox};
@@ -366,7 +366,7 @@ impl Fetcher {
             number,
             timeout_ms,
             answer_bytes_max,
-            request,
+            request: PeerRequest::Fetch(request),
         })));
         Flight::Asked(number)
     }
@@ -374,7 +374,7 @@ impl Fetcher {
     fn flight(&mut self, connection: PeerConnection) -> &mut Flight {
         match connection {
             PeerConnection::Records => &mut self.records,
-            PeerConnection::Reports => &mut self.reports,
+            _ => &mut self.reports,
         }
     }
 
@@ -399,7 +399,7 @@ impl Fetcher {
         let response = response.unwrap_or_default();
         let positions = match connection {
             PeerConnection::Records => &mut self.session.standing,
-            PeerConnection::Reports => &mut self.reported,
+            _ => &mut self.reported,
         };
         let mut mentions = Vec::new();
         for topic in response.responses {
@@ -423,7 +423,7 @@ impl Fetcher {
                 self.session.epoch = next_epoch(self.session.epoch);
             }
             // The leader may not have learnt these.
-            PeerConnection::Reports => {
+            _ => {
                 self.due.extend(std::mem::take(&mut self.reported).into_keys());
             }
         }

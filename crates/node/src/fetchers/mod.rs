@@ -148,9 +148,8 @@ impl Node {
         }
     }
 
-    /// Another broker has answered an [`Ask`](crate::Ask), or cannot be reached for the reason given.
-    /// Writes to disk, and therefore may block for a while.
-    pub fn answered(
+    /// A leader has answered a fetch, or cannot be reached for the reason given.
+    pub(crate) fn fetch_answered(
         &self,
         leader: BrokerId,
         connection: PeerConnection,
@@ -197,7 +196,7 @@ impl Node {
         let Some(me) = Me::of(&view.image, self.me(), self.incarnation()) else { return };
         match connection {
             PeerConnection::Records => fetcher.fetch(leader, &me, &view.settings, now, out),
-            PeerConnection::Reports => fetcher.report(leader, &me, Some(now), out),
+            _ => fetcher.report(leader, &me, Some(now), out),
         }
     }
 }

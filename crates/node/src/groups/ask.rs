@@ -1,11 +1,11 @@
 //! A request's way to the groups it is about, and the answers' way back.
 
-use super::partition_of;
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, Call};
+use crate::coordinators::{InTransaction, OFFSETS_TOPIC, partition_in};
 use crate::outbox::Wake;
 use crate::parked::{Parked, Progress};
-use headwater_group::{Api, Caller, Response};
+use headwater_group::{Api, Caller, Request, Response};
 use headwater_protocol::wire::Str;
 use headwater_types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,7 +44,7 @@ const GROUPS_ANSWERED_MAX: usize = 100_000;
 /// Asks about several groups, each where it is coordinated. `api` makes a request about some of them,
 /// `pick` takes what is said of each out of a response, and `finish` makes one answer of all that.
 ///
-/// Who names a group again and again is told of it once. Kafka does so for DeleteGroups alone; but then
+/// A group that is named again and again is told of once. Kafka does so for DeleteGroups alone; but then
 /// a small request can demand a giant answer.
 pub(crate) fn ask_about<G: Send + 'static, T: 'static>(
     call: &mut Call<'_>,
@@ -92,6 +92,26 @@ pub(crate) fn ask_until<T: 'static>(
     asked: BTreeMap<i32, Api>,
     finish: impl FnOnce(&mut Call<'_>, Vec<Response>) -> Option<T> + Send + 'static,
 ) -> Answer<T> {
+    ask_groups(call, deadline_ms, asked, None, finish)
+}
+
+/// Asks the groups of one partition on behalf of a producer. Their records belong to its transaction.
+pub(crate) fn ask_in_transaction<T: 'static>(
+    call: &mut Call<'_>,
+    asked: (i32, Api),
+    transaction: InTransaction,
+    finish: impl FnOnce(&mut Call<'_>, Vec<Response>) -> Option<T> + Send + 'static,
+) -> Answer<T> {
+    ask_groups(call, None, [asked].into(), Some(transaction), finish)
+}
+
+fn ask_groups<T: 'static>(
+    call: &mut Call<'_>,
+    deadline_ms: Option<u64>,
+    asked: BTreeMap<i32, Api>,
+    transaction: Option<InTransaction>,
+    finish: impl FnOnce(&mut Call<'_>, Vec<Response>) -> Option<T> + Send + 'static,
+) -> Answer<T> {
     // Another broker may coordinate by now. Members would go on to read their partitions beside its members.
     if call.node.is_left_behind() {
         return Answer::Close;
@@ -103,12 +123,10 @@ pub(crate) fn ask_until<T: 'static>(
             client_id: call.context.client_id.clone().unwrap_or(Str::from_static("")),
             host: call.context.peer,
             api_version: call.api_version,
-            fresh_id: call.node.groups.fresh_id(),
+            fresh_id: call.node.member_ids.fresh(),
         };
         let response = match call.node.groups.hosted(partition) {
-            Ok(hosted) => {
-                hosted.ask(call.node, call.now, ticket, call.context, (caller, api), call.out)
-            }
+            Ok(hosted) => hosted.ask(call, ticket, Request { caller, api }, transaction),
             Err(error) => Some(api.refuse(error)),
         };
         waiting.open += usize::from(response.is_none());
@@ -169,7 +187,6 @@ impl<T> Parked for AwaitGroups<T> {
 impl Call<'_> {
     /// Which partition of the offsets topic a group belongs to.
     pub(crate) fn group_partition(&self, group: &str) -> i32 {
-        let topic = self.view.image.topic_named(super::OFFSETS_TOPIC);
-        partition_of(group, topic.map_or(1, |topic| topic.partition_count()))
+        partition_in(&self.view.image, OFFSETS_TOPIC, group)
     }
 }

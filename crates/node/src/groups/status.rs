@@ -1,11 +1,11 @@
 //! Figures of the groups coordinated here, for metrics: so that nobody needs an exporter for lag.
 
-use super::{GroupCoordinator, Hosted};
+use crate::coordinators::{Coordinator, Hosted};
 use crate::node::View;
-use crate::outbox::{Effect, Outbox, Pool};
+use crate::outbox::Outbox;
+use headwater_group::Groups;
 use headwater_protocol::wire::Str;
 use headwater_types::Now;
-use std::sync::Arc;
 
 /// Offsets told one by one in all; behind them groups are told of without their offsets. A page of
 /// metrics must not hold up commits for long, nor grow without end.
@@ -56,7 +56,7 @@ pub struct GroupStatuses {
     pub offsets_count: usize,
 }
 
-impl GroupCoordinator {
+impl Coordinator<Groups> {
     /// The groups as they stand. Logs that nobody has touched since the start are opened beside it.
     pub fn statuses(&self, view: &View, now: Now, out: &mut Outbox) -> GroupStatuses {
         let mut all = GroupStatuses::default();
@@ -72,9 +72,7 @@ impl GroupCoordinator {
                 && opened < OPENED_MAX
             {
                 opened += 1;
-                let partition = Arc::clone(partition);
-                let task = Box::new(move |out: &mut Outbox| partition.open_here(now, out));
-                out.push(Effect::Task { pool: Pool::Open, task });
+                partition.open_soon(now, out);
             }
             // A follower knows the high watermark too. Without a replica this broker cannot tell the lag.
             let end = partition.and_then(|one| one.status().ends).map(|ends| ends.high_watermark);
@@ -84,8 +82,8 @@ impl GroupCoordinator {
     }
 }
 
-fn add(all: &mut GroupStatuses, left: &mut usize, hosted: &Hosted) {
-    hosted.with_groups(|groups| {
+fn add(all: &mut GroupStatuses, left: &mut usize, hosted: &Hosted<Groups>) {
+    hosted.with_machine(|groups| {
         for figures in groups.figures() {
             *all.counts.entry((figures.kind(), figures.state())).or_default() += 1;
             let count = figures.offsets().count();

@@ -20,6 +20,7 @@ mod nearest;
 mod opening;
 mod phase;
 mod syncing;
+mod transactions;
 mod waiters;
 mod warming;
 mod watches;
@@ -29,6 +30,7 @@ use crate::fetchers::Fetchers;
 use crate::folder::Folder;
 use crate::outbox::Outbox;
 use crate::replica_session::Urgency;
+use crate::shell::Due;
 use arc_swap::ArcSwap;
 use cleaning::Compacting;
 pub(crate) use cleaning::Turn;
@@ -58,6 +60,7 @@ use phase::{LongTask, Phase, Serving};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use thiserror::Error;
+pub(crate) use transactions::{Proof, TransactionalBatch};
 use waiters::Waiters;
 use warming::Warming;
 pub(crate) use watches::ReplicaRead;
@@ -365,7 +368,10 @@ impl Partition {
     ) -> Result<Appended, PartitionError> {
         let mut state = self.state.lock();
         let bytes = batches.iter().map(ValidBatch::size_bytes).sum();
-        let appended = self.append_to(&mut state, epoch, batches, min_in_sync, now, out);
+        let write = |log: &mut Log, epoch| {
+            log.append_as_leader(batches, epoch, now.wall_ms, AppendOptions::default())
+        };
+        let appended = self.append_to(&mut state, epoch, write, min_in_sync, now, out);
         state.counters.produced(bytes, &appended);
         appended
     }
@@ -382,7 +388,7 @@ impl Partition {
         self: &Arc<Self>,
         state: &mut State,
         epoch: LeaderEpoch,
-        batches: Vec<ValidBatch>,
+        write: impl FnOnce(&mut Log, LeaderEpoch) -> Result<Appended, AppendError>,
         min_in_sync: Option<usize>,
         now: Now,
         out: &mut Outbox,
@@ -405,8 +411,7 @@ impl Partition {
         if folder.has_failed() {
             return Err(PartitionError::Offline(Arc::from(FOLDER_FAILED)));
         }
-        let options = AppendOptions::default();
-        let appended = serving.log.append_as_leader(batches, leader.epoch(), now.wall_ms, options);
+        let appended = write(&mut serving.log, leader.epoch());
         serving.full_disk.note(matches!(appended, Err(AppendError::Full(_))), now);
         match &appended {
             Ok(_) => self.facts.note_room(folder.path(), now),
@@ -508,16 +513,20 @@ impl Partition {
         committed_end(&mut self.state.lock().phase, epoch)
     }
 
-    /// The same, and has the groups that are kept in this partition attended to once that has moved,
+    /// The same, and has the work `due` of a coordinator done once that has moved,
     /// or will not any more.
     ///
     /// # Errors
     /// As above; nobody is attended to then.
-    pub(crate) fn watch_commits(&self, epoch: LeaderEpoch) -> Result<EndOffset, PartitionError> {
+    pub(crate) fn watch_commits(
+        &self,
+        epoch: LeaderEpoch,
+        due: Due,
+    ) -> Result<EndOffset, PartitionError> {
         let mut state = self.state.lock();
         let end = committed_end(&mut state.phase, epoch);
         if matches!(end, Ok(_) | Err(PartitionError::Opening)) {
-            state.waiters.watch(self.id.partition.0);
+            state.waiters.watch(due);
         }
         end
     }

@@ -17,6 +17,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 impl Partition {
+    /// Has a task open the log if it has files, and does not wait for that.
+    pub(crate) fn open_soon(self: &Arc<Self>, now: Now, out: &mut Outbox) {
+        self.begin_opening(&mut self.state.lock(), now, out);
+    }
+
     /// Whether a task has to open the log before a request can use it. Takes no lock.
     pub fn needs_opening(&self) -> bool {
         self.needs_opening.load(Ordering::Acquire)

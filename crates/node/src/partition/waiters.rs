@@ -3,6 +3,7 @@
 use super::watches::Watches;
 use crate::outbox::{Effect, Outbox};
 use crate::replica_session::Urgency;
+use crate::shell::Due;
 use headwater_types::{EndOffset, Ticket};
 
 /// The requests that wait for one partition.
@@ -20,8 +21,10 @@ pub(super) struct Waiters {
     pub followers: Watches,
     /// Woken once, when the replicas may have deleted more records.
     deleters: Vec<Ticket>,
-    /// The partition's number, where the groups that are kept in it are to be attended to.
-    groups: Option<i32>,
+    /// The work of the coordinator that is kept in this partition, if that waits for a commit.
+    coordinator: Option<Due>,
+    /// Whether a marker of a coordinator on this broker waits for its commit.
+    has_marker: bool,
 }
 
 #[derive(Debug)]
@@ -88,14 +91,20 @@ impl Waiters {
         self.deleters.drain(..).for_each(|ticket| out.wake(ticket));
     }
 
-    /// Has the groups that are kept in this partition attended to at the next move, once.
-    pub fn watch(&mut self, partition: i32) {
-        self.groups = Some(partition);
+    /// Has the coordinator that is kept in this partition attended to at the next move, once.
+    pub fn watch(&mut self, due: Due) {
+        self.coordinator = Some(due);
     }
 
-    fn attend_to_groups(&mut self, out: &mut Outbox) {
-        if let Some(partition) = self.groups.take() {
-            out.push(Effect::Attend { partition, at_ms: None });
+    /// Has the node's markers attended to at the next move, once.
+    pub fn watch_markers(&mut self) {
+        self.has_marker = true;
+    }
+
+    fn attend_to_coordinators(&mut self, out: &mut Outbox) {
+        let markers = std::mem::take(&mut self.has_marker).then_some(Due::Markers);
+        for due in self.coordinator.take().into_iter().chain(markers) {
+            out.push(Effect::schedule(due, None));
         }
     }
 
@@ -114,7 +123,7 @@ impl Waiters {
             reader.wake(out);
         }
         self.followers.notify_of_commit(out);
-        self.attend_to_groups(out);
+        self.attend_to_coordinators(out);
         self.committed(high_watermark, out);
     }
 
@@ -134,7 +143,7 @@ impl Waiters {
         if after > before {
             self.moved(after, out);
         } else {
-            self.attend_to_groups(out);
+            self.attend_to_coordinators(out);
             self.committed(after, out);
         }
     }
@@ -150,7 +159,7 @@ impl Waiters {
     /// The partition is gone, led by another broker, or broken: everybody has to look again.
     pub fn wake_all(&mut self, out: &mut Outbox) {
         self.opened(out);
-        self.attend_to_groups(out);
+        self.attend_to_coordinators(out);
         for (_, ticket) in self.producers.drain(..) {
             out.wake(ticket);
         }

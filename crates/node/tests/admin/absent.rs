@@ -110,7 +110,7 @@ fn delegation_tokens_need_an_authenticated_connection() {
 }
 
 #[test]
-fn there_are_no_transactions() {
+fn without_transactions_none_is_listed_or_described() {
     let mut broker = Broker::start();
     let request = list_transactions::ListTransactionsRequest {
         state_filters: ["Ongoing", "foo", "ongoing"].map(text).to_vec(),
@@ -183,7 +183,7 @@ fn every_partition_has_the_leader_that_it_should_have() {
 #[test]
 fn topics_of_missing_coordinators_are_not_created() {
     let mut broker = Broker::start();
-    let names = ["__transaction_state", "__share_group_state"];
+    let names = ["__share_group_state"];
     let topics = names.map(|name| create_topics::CreatableTopic {
         name: text(name),
         num_partitions: 1,

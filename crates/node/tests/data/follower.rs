@@ -45,8 +45,15 @@ pub(super) fn take(broker: &mut Broker, connection: PeerConnection) -> Ask {
     broker.asks.remove(at.expect("the follower has asked"))
 }
 
+fn fetch_of(ask: &Ask) -> &headwater_protocol::messages::fetch::FetchRequest {
+    let headwater_node::PeerRequest::Fetch(request) = &ask.request else {
+        panic!("no fetch: {ask:?}")
+    };
+    request
+}
+
 pub(super) fn asked(ask: &Ask) -> &FetchPartition {
-    &ask.request.topics[0].partitions[0]
+    &fetch_of(ask).topics[0].partitions[0]
 }
 
 /// One record as the leader of an epoch has appended it.
@@ -68,7 +75,7 @@ pub(super) fn quiet() -> PartitionData {
 
 pub(super) fn answer(broker: &mut Broker, ask: &Ask, data: PartitionData) {
     let topic = FetchableTopicResponse {
-        topic_id: ask.request.topics[0].topic_id,
+        topic_id: fetch_of(ask).topics[0].topic_id,
         partitions: vec![data],
         ..FetchableTopicResponse::default()
     };
@@ -89,7 +96,7 @@ fn a_follower_appends_what_the_leader_sends() {
     assert_eq!((asked(&second).fetch_offset, asked(&second).last_fetched_epoch), (1, 0));
     // The leader holds the second fetch, and learns of the sync all the same.
     let report = take(&mut broker, PeerConnection::Reports);
-    assert_eq!((report.request.max_wait_ms, asked(&report).partition_max_bytes), (0, 0));
+    assert_eq!((fetch_of(&report).max_wait_ms, asked(&report).partition_max_bytes), (0, 0));
     answer(&mut broker, &report, PartitionData { high_watermark: 1, ..quiet() });
     assert_eq!(ends(&broker), (1, 1));
     assert!(broker.asks.is_empty(), "one fetch is under way, and nothing is to be told");
@@ -194,7 +201,7 @@ fn waits_and_pauses_follow_the_settings_and_fit_into_a_session() {
     assert_eq!(broker.node.housekeeping_every_ms(), 7_000);
     for _ in 0..6 {
         let ask = take(&mut broker, PeerConnection::Records);
-        assert_eq!((ask.request.max_wait_ms, ask.timeout_ms), (3_000, 28_000));
+        assert_eq!((fetch_of(&ask).max_wait_ms, ask.timeout_ms), (3_000, 28_000));
         broker.answered(&ask, Err("connection refused".to_owned()));
         broker.pass(50);
     }
@@ -226,7 +233,7 @@ fn a_new_partition_does_not_wait_for_a_fetch_that_the_leader_holds() {
     create_on(&mut broker, "u", &[LEADER.0, ME.0], &[]);
     broker.pass(20);
     let newer = take(&mut broker, PeerConnection::Records);
-    assert_eq!(newer.request.topics.len(), 2);
+    assert_eq!(fetch_of(&newer).topics.len(), 2);
     let data = records(placed(&broker, "a", 0, 0), 0);
     answer(&mut broker, &held, data);
     assert!(broker.asks.is_empty(), "the answer to the first fetch is not wanted any more");
@@ -237,7 +244,8 @@ fn a_follower_names_a_quiet_partition_again_only_if_an_answer_is_lost() {
     let mut broker = follower();
     let first = take(&mut broker, PeerConnection::Records);
     broker.answered(&first, Ok(FetchResponse { session_id: 5, ..FetchResponse::default() }));
-    let session = |Ask { request, .. }: &Ask| {
+    let session = |ask: &Ask| {
+        let request = fetch_of(ask);
         (request.session_id, request.session_epoch, request.topics.len())
     };
     let second = take(&mut broker, PeerConnection::Records);
@@ -273,7 +281,7 @@ fn the_cuts_of_one_answer_share_their_syncs_and_survive_a_power_cut() {
     broker.pass(20);
     let answer_all = |broker: &mut Broker, data: PartitionData| {
         let ask = take(broker, PeerConnection::Records);
-        let topics = ask.request.topics.iter().map(|topic| FetchableTopicResponse {
+        let topics = fetch_of(&ask).topics.iter().map(|topic| FetchableTopicResponse {
             topic_id: topic.topic_id,
             partitions: vec![data.clone()],
             ..FetchableTopicResponse::default()
@@ -309,7 +317,7 @@ fn the_next_fetch_repeats_a_report_that_has_no_answer() {
     broker.pass(500);
     broker.answered(&held, Ok(in_session));
     let next = take(&mut broker, PeerConnection::Records);
-    assert_eq!(next.request.session_id, 7);
+    assert_eq!(fetch_of(&next).session_id, 7);
     assert_eq!(headwater_node::replica_fetch::durable_end(asked(&next)), Some(EndOffset(1)));
 }
 

@@ -25,6 +25,7 @@ mod produce;
 mod roles;
 mod sessions;
 mod throttles;
+mod transactions;
 mod versions;
 
 use headwater_protocol::messages::create_topics::{

@@ -381,17 +381,8 @@ fn producer_ids_are_never_given_twice() {
 }
 
 #[test]
-fn transactions_and_internal_topics_are_refused() {
+fn internal_topics_are_refused() {
     let mut broker = broker_with_topic(&[]);
-    let transactional = InitProducerIdRequest {
-        transactional_id: Some("tx".into()),
-        producer_id: -1,
-        producer_epoch: -1,
-        ..InitProducerIdRequest::default()
-    };
-    let answer = broker.ask(4, &transactional);
-    assert_eq!(answer.error_code, ErrorCode::UnsupportedVersion.code());
-
     create(&mut broker, "__consumer_offsets", 1, &[]);
     let mut request = produce_request(-1, vec![(0, batch(&broker, &["a"], None))]);
     request.topic_data[0].name = "__consumer_offsets".into();

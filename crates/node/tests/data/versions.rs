@@ -22,10 +22,11 @@ fn only_what_works_is_offered() {
     assert_eq!(offered(ApiKey::Produce), Some((0, 13)), "from 0, for old clients' sake");
     assert_eq!(offered(ApiKey::Fetch), Some((4, 18)));
     assert_eq!(offered(ApiKey::JoinGroup), Some((0, 9)));
-    assert_eq!(offered(ApiKey::EndTxn), None);
+    assert_eq!(offered(ApiKey::EndTxn), Some((0, 5)));
+    assert_eq!(offered(ApiKey::ShareFetch), None);
     let transactions =
         response.finalized_features.iter().find(|f| &*f.name == "transaction.version");
-    assert_eq!(transactions, None, "clients would stop adding partitions");
+    assert_eq!(transactions, None, "the metadata of an older cluster has no level");
 }
 
 #[test]

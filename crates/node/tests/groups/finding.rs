@@ -63,7 +63,7 @@ fn an_old_request_names_one_group_and_is_told_where_to_go() {
 }
 
 #[test]
-fn who_coordinates_transactions_is_refused_for_good() {
+fn the_first_search_for_a_transactional_id_creates_its_topic() {
     let mut broker = Broker::start();
     let ask = |broker: &mut Broker, key_type| {
         let request = FindCoordinatorRequest {
@@ -73,17 +73,11 @@ fn who_coordinates_transactions_is_refused_for_good() {
         };
         code(broker.ask(4, &request).coordinators[0].error_code)
     };
-    assert_eq!(ask(&mut broker, 1), ErrorCode::UnsupportedVersion);
     assert_eq!(ask(&mut broker, 9), ErrorCode::InvalidRequest);
-    // librdkafka would try again for ever after any other error.
-    let request = FindCoordinatorRequest { key: "t".into(), key_type: 1, ..Default::default() };
-    let answer = broker.ask(2, &request);
-    assert_eq!(code(answer.error_code), ErrorCode::TransactionalIdAuthorizationFailed);
-    assert_eq!(
-        answer.error_message.as_deref(),
-        Some("This broker coordinates groups only, not transactions.")
-    );
-    assert_eq!(broker.image.topic_count(), 0, "and makes no topic");
+    assert_eq!(broker.image.topic_count(), 0, "an unknown kind of key makes no topic");
+    assert_eq!(ask(&mut broker, 1), ErrorCode::None);
+    let topic = broker.image.topic_named("__transaction_state").expect("created");
+    assert_eq!(topic.partition_count(), 50);
 }
 
 #[test]

@@ -547,7 +547,7 @@ impl Broker {
     /// Another broker answers a request, or cannot be reached.
     pub fn answered(&mut self, ask: &Ask, answer: Result<FetchResponse, String>) {
         let (now, out) = (self.now, &mut self.out);
-        self.node.answered(ask.broker, ask.connection, ask.number, answer, now, out);
+        self.node.answered(ask, answer.map(headwater_node::PeerResponse::Fetch), now, out);
         self.settle();
     }
 

@@ -84,6 +84,8 @@ pub enum Todo {
     DiskDone(Completion),
     /// Something is due at the groups that are kept in a partition.
     Attend(i32),
+    /// Other work that the node has scheduled.
+    Due(headwater_node::Due),
     /// Another thread does something.
     Errand(Errand),
     /// A tick of the controller has passed, where it has peers.
@@ -124,6 +126,7 @@ impl std::fmt::Debug for Todo {
             Self::DiskTask(..) => "disk task",
             Self::DiskDone(_) => "disk done",
             Self::Attend(_) => "attend",
+            Self::Due(_) => "scheduled work",
             Self::Errand(_) => "errand",
             Self::ControllerTick => "tick of the controller",
             Self::ControllerJob(_) => "metadata write",

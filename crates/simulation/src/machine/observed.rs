@@ -4,8 +4,8 @@ use super::Machine;
 use crate::agenda::Micros;
 use headwater_log::{Disk, Fate, FolderOptions, LogFolder};
 use headwater_metadata::command::PartitionAlteration;
-use headwater_node::{Ask, Partition};
-use headwater_protocol::messages::fetch::FetchResponse;
+use headwater_node::Partition;
+use headwater_protocol::messages::fetch::{FetchRequest, FetchResponse};
 use headwater_types::{
     BrokerId, EndOffset, LeaderEpoch, PartitionIndex, TopicId, TopicPartition, Uuid,
 };
@@ -38,12 +38,13 @@ pub struct AnsweredFetch {
 impl AnsweredFetch {
     /// The partitions that a request names and its answer mentions without an error.
     pub(super) fn all<'a>(
-        ask: &'a Ask,
+        leader: BrokerId,
+        request: &'a FetchRequest,
         response: &'a FetchResponse,
         asked_at: Micros,
     ) -> impl Iterator<Item = Self> + 'a {
         response.responses.iter().flat_map(move |topic| {
-            let named = ask.request.topics.iter().filter(|one| one.topic_id == topic.topic_id);
+            let named = request.topics.iter().filter(|one| one.topic_id == topic.topic_id);
             let is_answered = |index| {
                 topic
                     .partitions
@@ -56,7 +57,7 @@ impl AnsweredFetch {
                     topic: topic.topic_id,
                     partition: PartitionIndex(one.partition),
                 },
-                leader: ask.broker,
+                leader,
                 epoch: LeaderEpoch(one.current_leader_epoch),
                 asked_at,
             })

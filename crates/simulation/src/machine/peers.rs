@@ -4,10 +4,9 @@
 use super::process::{Line, Output, Step};
 use crate::network::{MachineId, PipeId, Port};
 use headwater_client::core::{Answer, Connection, ConnectionConfig, Event, SendOptions};
-use headwater_node::{Ask, PeerConnection};
-use headwater_protocol::Message;
-use headwater_protocol::messages::fetch::{FetchRequest, FetchResponse};
+use headwater_node::{Ask, PeerConnection, PeerRequest, PeerResponse};
 use headwater_protocol::wire::Reader;
+use headwater_protocol::{Message, Request};
 use headwater_types::BrokerId;
 use std::collections::BTreeMap;
 
@@ -18,7 +17,7 @@ const CONNECT_TIMEOUT_MS: u64 = 2_000;
 pub type Lane = (BrokerId, PeerConnection);
 
 /// An answer for the node, or why there is none.
-pub type Answered = (Box<Ask>, Result<FetchResponse, String>);
+pub type Answered = (Box<Ask>, Result<PeerResponse, String>);
 
 /// All connections to other brokers.
 #[derive(Default)]
@@ -161,7 +160,7 @@ impl Way {
         address: Option<MachineId>,
         now_ms: u64,
         step: &mut Step,
-    ) -> Option<Result<FetchResponse, String>> {
+    ) -> Option<Result<PeerResponse, String>> {
         if let State::Open { pipe, to, connection, is_sent, until_ms } = &mut self.state {
             let pipe = *pipe;
             connection.tick(now_ms);
@@ -170,7 +169,7 @@ impl Way {
             while let Some(event) = connection.poll_event() {
                 match event {
                     Event::Ready(_) => {}
-                    Event::Answered { answer: came, .. } => answer = Some(read(came)),
+                    Event::Answered { answer: came, .. } => answer = Some(read(came, lane.1)),
                     Event::Failed { error, .. } => answer = Some(Err(error.to_string())),
                     Event::Closed(error) => {
                         is_over = true;
@@ -210,12 +209,17 @@ impl Way {
             State::Asked { .. } | State::Opening { .. } => {}
             State::Open { connection, is_sent, pipe, .. } => {
                 if !*is_sent && connection.versions().is_some() {
-                    let sent = connection.version::<FetchRequest>().and_then(|version| {
-                        let options = SendOptions { version, timeout_ms: ask.timeout_ms };
-                        connection.send(now_ms, &ask.request, options, ())
-                    });
+                    let sent = match &ask.request {
+                        PeerRequest::Fetch(it) => send(connection, it, ask.timeout_ms, now_ms),
+                        PeerRequest::AddPartitionsToTxn(it) => {
+                            send(connection, it, ask.timeout_ms, now_ms)
+                        }
+                        PeerRequest::WriteTxnMarkers(it) => {
+                            send(connection, it, ask.timeout_ms, now_ms)
+                        }
+                    };
                     if let Err(error) = sent {
-                        return Some(Err(error.to_string()));
+                        return Some(Err(error));
                     }
                     *is_sent = true;
                 }
@@ -229,7 +233,29 @@ impl Way {
     }
 }
 
-fn read(answer: Answer) -> Result<FetchResponse, String> {
-    let mut reader = Reader::new(answer.body);
-    FetchResponse::decode(&mut reader, answer.version).map_err(|error| error.to_string())
+fn send<R: Request>(
+    connection: &mut Connection<()>,
+    request: &R,
+    timeout_ms: u64,
+    now_ms: u64,
+) -> Result<(), String> {
+    let version = connection.version::<R>().map_err(|error| error.to_string())?;
+    let sent = connection.send(now_ms, request, SendOptions { version, timeout_ms }, ());
+    sent.map(drop).map_err(|error| error.to_string())
+}
+
+fn read(answer: Answer, connection: PeerConnection) -> Result<PeerResponse, String> {
+    let (reader, version) = (&mut Reader::new(answer.body), answer.version);
+    let read = match connection {
+        PeerConnection::Records | PeerConnection::Reports => {
+            Message::decode(reader, version).map(PeerResponse::Fetch)
+        }
+        PeerConnection::Verifications => {
+            Message::decode(reader, version).map(PeerResponse::AddPartitionsToTxn)
+        }
+        PeerConnection::Markers => {
+            Message::decode(reader, version).map(PeerResponse::WriteTxnMarkers)
+        }
+    };
+    read.map_err(|error| error.to_string())
 }

@@ -472,6 +472,7 @@ impl Process {
             Todo::Attend(partition) => {
                 self.node.attend(partition, clock.now(now), &mut self.out);
             }
+            Todo::Due(due) => self.node.run_due(due, clock.now(now), &mut self.out),
             Todo::ControllerTick => self.with_member(clock, now, step, Member::tick),
             Todo::ControllerJob(job) => {
                 self.with_member(clock, now, step, |member, hands| member.run_job(job, hands));
@@ -617,6 +618,10 @@ impl Process {
                 Effect::Attend { partition, at_ms } => {
                     let at = at_ms.map_or(now, |at_ms| clock.when(at_ms));
                     step.todo.push((at.saturating_sub(now), Todo::Attend(partition)));
+                }
+                Effect::Schedule { due, at_ms } => {
+                    let at = at_ms.map_or(now, |at_ms| clock.when(at_ms));
+                    step.todo.push((at.saturating_sub(now), Todo::Due(due)));
                 }
                 Effect::Ask(ask) => {
                     let lane = self.peers.take(ask, step);

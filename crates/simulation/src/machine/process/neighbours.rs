@@ -13,6 +13,7 @@ use headwater_controller::core::raft_id_of;
 use headwater_metadata::config::{BrokerConfig, Layers, VoterAddress};
 use headwater_metadata::image::Endpoint;
 use headwater_metadata::version;
+use headwater_node::{PeerRequest, PeerResponse};
 use headwater_node::{Wake, start};
 use headwater_types::Uuid;
 
@@ -141,10 +142,14 @@ impl Process {
             let address = self.node.address_of(lane.0);
             let address = address.and_then(|(host, _)| MachineId::of_host(&host));
             let Some(answered) = self.peers.go_on(lane, address, now_ms, step) else { break };
-            if let (ask, Ok(response)) = &answered {
+            if let (ask, Ok(PeerResponse::Fetch(response))) = &answered
+                && let PeerRequest::Fetch(request) = &ask.request
+            {
                 let asked_at = self.asked_at.get(&lane).copied().unwrap_or(0);
-                step.observed
-                    .extend(AnsweredFetch::all(ask, response, asked_at).map(Observed::Fetch));
+                step.observed.extend(
+                    AnsweredFetch::all(ask.broker, request, response, asked_at)
+                        .map(Observed::Fetch),
+                );
             }
             self.answered(answered, clock, now);
         }
@@ -158,7 +163,7 @@ impl Process {
 
     fn answered(&mut self, (ask, answer): Answered, clock: &Clock, now: Micros) {
         let now = clock.now(now);
-        self.node.answered(ask.broker, ask.connection, ask.number, answer, now, &mut self.out);
+        self.node.answered(&ask, answer, now, &mut self.out);
     }
 
     /// The other side of a connection is gone, or has refused it.

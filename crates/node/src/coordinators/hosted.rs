@@ -1,22 +1,23 @@
-//! The groups of one led partition: their machine, and its way to the log.
+//! The machine of one led partition, and its way to the log.
 //!
 //! The machine's lock is held while its records are appended, so that they stand in the log in the
 //! order in which they were decided. It is taken before the partition's own lock, never after. The
-//! cluster is looked at under it, too: groups that have heard of a change must not see what was before.
+//! cluster is looked at under it, too: a machine that has heard of a change must not see the state before it.
 
+use super::Kind;
 use super::loading::{self, LoadError};
-use super::world::SeenBy;
-use crate::context::RequestContext;
+use crate::call::Call;
 use crate::error::code_of;
 use crate::facts::{Fact, Facts};
-use crate::node::{Node, View};
-use crate::outbox::{Effect, Outbox, Pool, Wake};
-use crate::partition::{Partition, PartitionError};
-use headwater_coordinator::{LogRecord, Output, Replies};
-use headwater_group::{Api, Caller, Event, Groups, Loader, News, Request, Response, Shard};
+use crate::node::Node;
+use crate::outbox::{Effect, Outbox, Pool};
+use crate::partition::{Partition, PartitionError, Promise, Proof, TransactionalBatch};
+use headwater_coordinator::{Loader, LogRecord, Output, Replies, Shard};
+use headwater_log::{Origin, TransactionEnd};
 use headwater_protocol::records::{
-    BatchBuilder, BatchError, BatchOptions, Codec, Compression, NewRecord,
+    BatchBuilder, BatchError, BatchOptions, Compression, NewRecord, ProducerStamp,
 };
+use headwater_transaction::Producer;
 use headwater_types::{EndOffset, ErrorCode, LeaderEpoch, Now, Ticket};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -27,41 +28,41 @@ const LOAD_AGAIN_MS: u64 = 50;
 /// The same where the disk has failed again and again: each time it is twice as long, up to this.
 const LOAD_AGAIN_MAX_MS: u64 = 30_000;
 
-/// The groups of one partition of the offsets topic.
-pub(crate) struct Hosted {
+/// The machine of one partition of an internal topic.
+pub(crate) struct Hosted<K: Kind> {
     partition: Arc<Partition>,
     /// In which this broker leads it.
     epoch: LeaderEpoch,
     facts: Arc<Facts>,
-    inner: Mutex<Inner>,
+    inner: Mutex<Inner<K>>,
 }
 
-struct Inner {
-    state: State,
-    /// What the groups are still to be told.
-    news: Vec<News>,
+struct Inner<K: Kind> {
+    state: State<K>,
+    /// The machine has not heard these yet.
+    news: Vec<K::News>,
     /// When [`Hosted::attend`] will be called at the latest, if that was asked for.
     attended_ms: Option<u64>,
     /// How long the log is left alone when it cannot be read the next time, in ms.
     pause_ms: u64,
 }
 
-enum State {
+enum State<K: Kind> {
     /// To be loaded, not before that time.
     Waits { until_ms: u64 },
     /// A task reads the log.
     Loading,
     /// All of the log was read.
-    Loaded(Box<Loader>),
+    Loaded(Box<Loader<K>>),
     /// The log could not be read for a reason that may pass, or the machine is broken.
     Failed,
     /// At work.
-    Active(Box<Shard>),
+    Active(Box<Shard<K>>),
     /// Led elsewhere by now, or out of service.
     Left,
 }
 
-/// Why the groups' records do not stand in the log.
+/// Why a machine's records do not stand in the log.
 enum WriteError {
     Batch(BatchError),
     Partition(PartitionError),
@@ -71,7 +72,7 @@ impl WriteError {
     fn code(&self) -> ErrorCode {
         match self {
             Self::Batch(error) => code_of(error),
-            // A move ends. Members ask this coordinator again.
+            // A move ends. Clients ask this coordinator again.
             Self::Partition(PartitionError::Opening) => ErrorCode::CoordinatorLoadInProgress,
             Self::Partition(
                 PartitionError::NotLeader
@@ -83,8 +84,24 @@ impl WriteError {
     }
 }
 
-impl Hosted {
-    /// The groups of a partition that this broker leads since `epoch`. Nothing is read before
+/// The transaction to which the records of a request belong.
+#[derive(Clone, Copy)]
+pub(crate) struct InTransaction {
+    pub producer: Producer,
+    /// See [`TransactionalBatch::proof`].
+    pub proof: Option<Proof>,
+}
+
+/// The surroundings of a machine's steps.
+struct Step<'a, K: Kind> {
+    node: &'a Node,
+    world: Arc<K::World>,
+    now: Now,
+    out: &'a mut Outbox,
+}
+
+impl<K: Kind> Hosted<K> {
+    /// The machine of a partition that this broker leads since `epoch`. Nothing is read before
     /// [`Hosted::attend`].
     pub fn new(partition: Arc<Partition>, epoch: LeaderEpoch, facts: Arc<Facts>) -> Self {
         let inner = Inner {
@@ -101,41 +118,49 @@ impl Hosted {
         Arc::ptr_eq(&self.partition, partition) && self.epoch == epoch
     }
 
-    /// Which partition of the offsets topic.
+    /// The number of its partition.
     pub fn index(&self) -> i32 {
         self.partition.id().partition.0
     }
 
-    /// Asks the groups. The answer comes back here, or later as [`Wake::Group`].
+    /// The leader epoch of its partition.
+    pub fn epoch(&self) -> LeaderEpoch {
+        self.epoch
+    }
+
+    /// Asks the machine. The answer comes back here, or later as [`Kind::wake`].
     pub fn ask(
         &self,
-        node: &Node,
-        now: Now,
+        call: &mut Call<'_>,
         ticket: Ticket,
-        context: &RequestContext,
-        (caller, api): (Caller, Api),
-        out: &mut Outbox,
-    ) -> Option<Response> {
+        request: K::Request,
+        transaction: Option<InTransaction>,
+    ) -> Option<K::Response> {
+        let (node, now, out) = (call.node, call.now, &mut *call.out);
         let mut inner = self.inner.lock();
         // A machine that panics is not used again: it is loaded anew.
         let mut shard = match std::mem::replace(&mut inner.state, State::Failed) {
             State::Active(shard) => shard,
             State::Left => {
                 inner.state = State::Left;
-                return Some(api.refuse(ErrorCode::NotCoordinator));
+                return Some(K::refuse(&request, ErrorCode::NotCoordinator));
             }
             other => {
                 if matches!(other, State::Failed) {
-                    out.push(Effect::Attend { partition: self.index(), at_ms: None });
+                    out.push(self.attend_now());
                 }
                 inner.state = other;
-                return Some(api.refuse(ErrorCode::CoordinatorLoadInProgress));
+                return Some(K::refuse(&request, ErrorCode::CoordinatorLoadInProgress));
             }
         };
-        let authorizer = node.shared_authorizer();
-        let world = SeenBy { view: node.view(), authorizer, context: context.clone() };
-        let output = shard.handle(now, &world, ticket, Request { caller, api });
-        let mut replies = self.carry_out(&mut shard, output, &world.view, now, out);
+        let step = &mut Step { node, world: K::world(node, Some(call.context)), now, out };
+        let output = match transaction {
+            Some(InTransaction { producer, .. }) => {
+                shard.handle_in_transaction(now, &step.world, ticket, request, producer.id)
+            }
+            None => shard.handle(now, &step.world, ticket, request),
+        };
+        let mut replies = self.carry_out(&mut shard, output, transaction, step);
         inner.state = State::Active(shard);
         let own = replies.iter().position(|(to, _)| *to == ticket);
         let own = own.map(|at| replies.remove(at).1);
@@ -144,10 +169,48 @@ impl Hosted {
         own
     }
 
-    /// Does what has become due: loads, hears news, keeps deadlines, tells of what is committed.
+    /// Begins the verification of a transaction that is to write to this partition.
+    ///
+    /// # Errors
+    /// The code for a client of this coordinator.
+    pub fn begin_verification(&self, producer: Producer, now: Now) -> Result<Proof, ErrorCode> {
+        self.partition.begin_verification(producer, now).map_err(|error| match error {
+            PartitionError::Opening => ErrorCode::CoordinatorLoadInProgress,
+            _ => ErrorCode::NotCoordinator,
+        })
+    }
+
+    /// Appends a marker, and tells the machine.
+    ///
+    /// # Errors
+    /// Nothing was appended. The code is that of a Produce.
+    pub fn end_transaction(
+        &self,
+        end: TransactionEnd,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Result<Promise, ErrorCode> {
+        // A machine that is being loaded could miss the marker.
+        let State::Active(shard) = &mut self.inner.lock().state else {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        };
+        let promise =
+            self.partition.append_marker(self.epoch, end, now, out).map_err(
+                |error| match error {
+                    PartitionError::FencedEpoch { .. } | PartitionError::UnknownEpoch { .. } => {
+                        ErrorCode::NotLeaderOrFollower
+                    }
+                    other => code_of(&other),
+                },
+            )?;
+        shard.transaction_ended(end.producer, end.marker.commit, promise.end());
+        Ok(promise)
+    }
+
+    /// Does the work that is due: loads, hears news, keeps deadlines, and sends what rests on committed records.
     pub fn attend(self: &Arc<Self>, node: &Node, now: Now, out: &mut Outbox) {
         let mut inner = self.inner.lock();
-        let view = &*node.view();
+        let step = &mut Step { node, world: K::world(node, None), now, out };
         if inner.attended_ms.is_some_and(|at_ms| at_ms <= now.monotonic_ms) {
             inner.attended_ms = None;
         }
@@ -156,7 +219,7 @@ impl Hosted {
                 inner.state = State::Loading;
                 let hosted = Arc::clone(self);
                 let task = Box::new(move |out: &mut Outbox| hosted.load(now, out));
-                out.push(Effect::Task { pool: Pool::Open, task });
+                step.out.push(Effect::Task { pool: Pool::Open, task });
             }
             State::Failed => {
                 inner.state =
@@ -164,22 +227,26 @@ impl Hosted {
             }
             State::Loaded(loader) => {
                 inner.pause_ms = LOAD_AGAIN_MS;
-                self.begin(&mut inner, *loader, view, now, out);
+                self.begin(&mut inner, *loader, step);
             }
-            State::Active(shard) => self.work(&mut inner, shard, view, now, out),
+            State::Active(shard) => self.work(&mut inner, shard, step),
             other @ (State::Waits { .. } | State::Loading | State::Left) => inner.state = other,
         }
         inner.ask_for_attention(self.index(), out);
     }
 
-    /// The log was read: the groups can be asked.
-    fn begin(&self, inner: &mut Inner, loader: Loader, view: &View, now: Now, out: &mut Outbox) {
+    fn attend_now(&self) -> Effect {
+        Effect::schedule(K::due(self.index()), None)
+    }
+
+    /// The log was read: the machine can be asked.
+    fn begin(&self, inner: &mut Inner<K>, loader: Loader<K>, step: &mut Step<'_, K>) {
         let high_watermark = match self.partition.committed_end(self.epoch) {
             Ok(high_watermark) => high_watermark,
             // It has moved to another folder meanwhile.
             Err(PartitionError::Opening) => {
                 inner.state =
-                    State::Waits { until_ms: now.monotonic_ms.saturating_add(LOAD_AGAIN_MS) };
+                    State::Waits { until_ms: step.now.monotonic_ms.saturating_add(LOAD_AGAIN_MS) };
                 return;
             }
             // It was lost meanwhile.
@@ -188,37 +255,30 @@ impl Hosted {
                 return;
             }
         };
-        let shard = Box::new(loader.finish(now, view, high_watermark));
-        self.work(inner, shard, view, now, out);
+        let shard = Box::new(loader.finish(step.now, &step.world, high_watermark));
+        self.work(inner, shard, step);
     }
 
-    /// What a loaded machine has to do without being asked.
-    fn work(
-        &self,
-        inner: &mut Inner,
-        mut shard: Box<Shard>,
-        view: &View,
-        now: Now,
-        out: &mut Outbox,
-    ) {
-        let Ok(mut replies) = self.settle(&mut shard) else {
+    /// The work of a loaded machine that no request starts.
+    fn work(&self, inner: &mut Inner<K>, mut shard: Box<Shard<K>>, step: &mut Step<'_, K>) {
+        let Ok(mut replies) = self.settle(&mut shard, step) else {
             // Nothing of it will be committed any more.
             inner.state = State::Left;
-            return self.send(shard.unload(), out);
+            return self.send(shard.unload(), step.out);
         };
         for news in std::mem::take(&mut inner.news) {
-            let output = shard.learn(now, view, news);
-            replies.extend(self.carry_out(&mut shard, output, view, now, out));
+            let output = shard.learn(step.now, &step.world, news);
+            replies.extend(self.carry_out(&mut shard, output, None, step));
         }
-        if shard.next_deadline_ms().is_some_and(|due_ms| due_ms <= now.monotonic_ms) {
-            let output = shard.tick(now, view);
-            replies.extend(self.carry_out(&mut shard, output, view, now, out));
+        if shard.next_deadline_ms().is_some_and(|due_ms| due_ms <= step.now.monotonic_ms) {
+            let output = shard.tick(step.now, &step.world);
+            replies.extend(self.carry_out(&mut shard, output, None, step));
         }
         inner.state = State::Active(shard);
-        self.send(replies, out);
+        self.send(replies, step.out);
     }
 
-    /// Whether a timer of the groups has ended and was not worked on yet.
+    /// Whether a timer of the machine has ended and was not worked on yet.
     pub fn is_due(&self, now: Now) -> bool {
         match &self.inner.lock().state {
             State::Active(shard) => {
@@ -228,26 +288,26 @@ impl Hosted {
         }
     }
 
-    /// The groups are told of something soon.
-    pub fn tell(&self, news: &[News], out: &mut Outbox) {
+    /// The machine is told of something soon.
+    pub fn tell(&self, news: &[K::News], out: &mut Outbox) {
         let mut inner = self.inner.lock();
         // That something changed need not be said twice.
         let fresh = news.iter().filter(|one| !inner.news.contains(one)).cloned();
         let fresh: Vec<_> = fresh.collect();
         inner.news.extend(fresh);
         if matches!(inner.state, State::Active(_)) {
-            out.push(Effect::Attend { partition: self.index(), at_ms: None });
+            out.push(self.attend_now());
         }
     }
 
-    /// Lets `look` see the groups, if they are loaded.
-    pub fn with_groups(&self, look: impl FnOnce(&Groups)) {
+    /// Lets `look` see the machine, if it is loaded.
+    pub fn with_machine(&self, look: impl FnOnce(&K)) {
         if let State::Active(shard) = &self.inner.lock().state {
             look(shard.machine());
         }
     }
 
-    /// The partition is not led here any more: whoever waits is sent to the new coordinator.
+    /// The partition is not led here any more: the requests that wait are sent to the new coordinator.
     pub fn leave(&self, out: &mut Outbox) {
         let before = std::mem::replace(&mut self.inner.lock().state, State::Left);
         if let State::Active(shard) = before {
@@ -255,36 +315,43 @@ impl Hosted {
         }
     }
 
-    /// Puts what was decided into the log. Gives the answers that need not wait for it.
+    /// Puts the decisions of a step into the log. Returns the answers that need not wait for it.
     fn carry_out(
         &self,
-        shard: &mut Shard,
-        output: Output<Response, Event>,
-        view: &View,
-        now: Now,
-        out: &mut Outbox,
-    ) -> Replies<Response> {
+        shard: &mut Shard<K>,
+        output: Output<K::Response, K::Event>,
+        transaction: Option<InTransaction>,
+        step: &mut Step<'_, K>,
+    ) -> Replies<K::Response> {
         let Output { records, mut replies, events } = output;
         for event in events {
-            self.facts.note(Fact::Group { event });
+            K::deliver(step.node, self, event, step.out);
         }
         if !records.is_empty() {
-            replies.extend(match self.append(&records, view, now, out) {
+            replies.extend(match self.append(&records, transaction, step) {
                 Ok(end) => shard.appended(end),
-                Err(error) => shard.append_failed(now, view, error.code()),
+                Err(error) => shard.append_failed(step.now, &step.world, error.code()),
             });
         }
-        // Where it went out of service meanwhile, this is attended to anyway.
-        replies.extend(self.settle(shard).unwrap_or_default());
+        // If it went out of service meanwhile, this is attended to anyway.
+        replies.extend(self.settle(shard, step).unwrap_or_default());
         replies
     }
 
-    /// Gives the answers that rest on what is committed; while there are others, this is attended to
-    /// when more is.
-    fn settle(&self, shard: &mut Shard) -> Result<Replies<Response>, PartitionError> {
+    /// Delivers the effects and returns the answers that rest on committed records. While there are others, this is
+    /// attended to at the next commit.
+    fn settle(
+        &self,
+        shard: &mut Shard<K>,
+        step: &mut Step<'_, K>,
+    ) -> Result<Replies<K::Response>, PartitionError> {
         let mut replies = committed(shard, self.partition.committed_end(self.epoch))?;
         if shard.awaits_commit() {
-            replies.extend(committed(shard, self.partition.watch_commits(self.epoch))?);
+            let end = self.partition.watch_commits(self.epoch, K::due(self.index()));
+            replies.extend(committed(shard, end)?);
+        }
+        for effect in shard.take_effects() {
+            K::deliver(step.node, self, effect, step.out);
         }
         Ok(replies)
     }
@@ -292,16 +359,19 @@ impl Hosted {
     fn append(
         &self,
         records: &[LogRecord],
-        view: &View,
-        now: Now,
-        out: &mut Outbox,
+        transaction: Option<InTransaction>,
+        step: &mut Step<'_, K>,
     ) -> Result<EndOffset, WriteError> {
-        let codec = Codec::ALL.get(view.settings.offsets_topic_compression_codec);
-        let compression = Compression { codec: codec.copied().unwrap_or_default(), level: None };
-        let mut batch = BatchBuilder::new(BatchOptions { compression, ..BatchOptions::default() });
+        let stamp = |Producer { id, epoch }| ProducerStamp { id, epoch, base_sequence: 0 };
+        let mut batch = BatchBuilder::new(BatchOptions {
+            compression: Compression { codec: K::codec(step.node), level: None },
+            producer: transaction.map(|one| stamp(one.producer)),
+            transactional: transaction.is_some(),
+            ..BatchOptions::default()
+        });
         for LogRecord { key, value } in records {
             let record = NewRecord {
-                timestamp: now.wall_ms,
+                timestamp: step.now.wall_ms,
                 key: Some(key),
                 value: value.as_deref(),
                 ..NewRecord::default()
@@ -309,17 +379,25 @@ impl Hosted {
             batch.push(record).map_err(WriteError::Batch)?;
         }
         let batch = batch.finish().map_err(WriteError::Batch)?;
-        let min_in_sync = Some(self.partition.min_in_sync());
-        self.partition
-            .append_in(self.epoch, vec![batch], min_in_sync, now, out)
-            .map(|appended| EndOffset::after(appended.last))
-            .map_err(WriteError::Partition)
+        let (partition, min_in_sync) = (&self.partition, Some(self.partition.min_in_sync()));
+        let appended = match transaction {
+            Some(InTransaction { proof, .. }) => {
+                let batch = TransactionalBatch {
+                    batch,
+                    origin: Origin::Coordinator,
+                    proof,
+                    begins_at_zero: false,
+                };
+                partition.append_transactional(self.epoch, batch, min_in_sync, step.now, step.out)
+            }
+            None => partition.append_in(self.epoch, vec![batch], min_in_sync, step.now, step.out),
+        };
+        appended.map(|appended| EndOffset::after(appended.last)).map_err(WriteError::Partition)
     }
 
-    fn send(&self, replies: Replies<Response>, out: &mut Outbox) {
+    fn send(&self, replies: Replies<K::Response>, out: &mut Outbox) {
         for (ticket, response) in replies {
-            let partition = self.index();
-            out.push(Effect::Wake(ticket, Wake::Group(Box::new((partition, response)))));
+            out.push(Effect::Wake(ticket, K::wake(self.index(), response)));
         }
     }
 
@@ -363,10 +441,10 @@ impl Hosted {
 
 /// The answers that rest on what is committed up to `end`. There is no open log for a moment while a move
 /// ends, and after it until the first record.
-fn committed(
-    shard: &mut Shard,
+fn committed<K: Kind>(
+    shard: &mut Shard<K>,
     end: Result<EndOffset, PartitionError>,
-) -> Result<Replies<Response>, PartitionError> {
+) -> Result<Replies<K::Response>, PartitionError> {
     match end {
         Err(PartitionError::Opening) => Ok(Vec::new()),
         end => Ok(shard.committed(end?)),
@@ -374,25 +452,25 @@ fn committed(
 }
 
 /// Says what loading has come to.
-struct EndsLoading<'a> {
-    hosted: &'a Hosted,
-    state: Option<State>,
+struct EndsLoading<'a, K: Kind> {
+    hosted: &'a Hosted<K>,
+    state: Option<State<K>>,
     out: &'a mut Outbox,
 }
 
-impl Drop for EndsLoading<'_> {
+impl<K: Kind> Drop for EndsLoading<'_, K> {
     fn drop(&mut self) {
         let mut inner = self.hosted.inner.lock();
         if matches!(inner.state, State::Loading)
             && let Some(state) = self.state.take()
         {
             inner.state = state;
-            self.out.push(Effect::Attend { partition: self.hosted.index(), at_ms: None });
+            self.out.push(self.hosted.attend_now());
         }
     }
 }
 
-impl Inner {
+impl<K: Kind> Inner<K> {
     /// Asks to be attended to when something is due next, unless that is known.
     fn ask_for_attention(&mut self, partition: i32, out: &mut Outbox) {
         let due_ms = match &self.state {
@@ -404,7 +482,7 @@ impl Inner {
             && self.attended_ms.is_none_or(|at_ms| at_ms > due_ms)
         {
             self.attended_ms = Some(due_ms);
-            out.push(Effect::Attend { partition, at_ms: Some(due_ms) });
+            out.push(Effect::schedule(K::due(partition), Some(due_ms)));
         }
     }
 }

@@ -1,9 +1,10 @@
-//! Reads a partition of the offsets topic from its start to its end, a piece at a time, so that the
+//! Reads a partition of an internal topic from its start to its end, a piece at a time, so that the
 //! partition's lock is never held for long.
 
+use super::Kind;
 use crate::outbox::Outbox;
 use crate::partition::{Partition, PartitionError};
-use headwater_group::{Groups, Loader};
+use headwater_coordinator::Loader;
 use headwater_log::{DiskError, OpenError, ReadError, ReadLimit, ReadSlice};
 use headwater_protocol::records::{BatchError, BatchLimits, ReceivedBatches};
 use headwater_types::{LeaderEpoch, Now, Offset};
@@ -13,7 +14,7 @@ use thiserror::Error;
 /// Read under one hold of the lock, in bytes; a larger batch is taken whole.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// Why groups could not be loaded.
+/// Why a machine could not be loaded.
 #[derive(Debug)]
 pub(super) enum LoadError {
     /// For a reason that may pass: somebody else opens the log, what was to be read next is gone, or
@@ -38,14 +39,14 @@ enum ReadFailure {
 }
 
 /// Reads all of the log. May take long.
-pub(super) fn load(
+pub(super) fn load<K: Kind>(
     partition: &Arc<Partition>,
     epoch: LeaderEpoch,
     now: Now,
     out: &mut Outbox,
-) -> Result<Loader, LoadError> {
+) -> Result<Loader<K>, LoadError> {
     partition.open_here(now, out);
-    let mut loader = Loader::new(Groups::new());
+    let mut loader = Loader::new(K::default());
     let mut at = None;
     loop {
         match read_on(partition, epoch, at, now, &mut loader) {
@@ -57,12 +58,12 @@ pub(super) fn load(
 }
 
 /// Applies the next piece of the log. Gives where to go on, if there is more.
-fn read_on(
+fn read_on<K: Kind>(
     partition: &Partition,
     epoch: LeaderEpoch,
     at: Option<Offset>,
     now: Now,
-    loader: &mut Loader,
+    loader: &mut Loader<K>,
 ) -> Result<Option<Offset>, ReadFailure> {
     // Also what is not committed yet: no other leader can take it back without a new epoch.
     let read = partition.with_log(epoch, now, |view| {

@@ -1,0 +1,185 @@
+//! AddPartitionsToTxn and AddOffsetsToTxn: partitions join a transaction.
+//!
+//! Producers of the first protocol send versions up to 3. From version 4 on only brokers ask, for several producers at once.
+
+use super::support::coordinator_error;
+use crate::authorizer::{Operation, Resource};
+use crate::call::{Answer, Call};
+use crate::coordinators::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, partition_in};
+use crate::transactions::{ask_each, change};
+use headwater_protocol::messages::add_offsets_to_txn::{
+    AddOffsetsToTxnRequest, AddOffsetsToTxnResponse,
+};
+use headwater_protocol::messages::add_partitions_to_txn::{
+    AddPartitionsToTxnPartitionResult, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,
+    AddPartitionsToTxnResult, AddPartitionsToTxnTopic, AddPartitionsToTxnTopicResult,
+    AddPartitionsToTxnTransaction,
+};
+use headwater_protocol::wire::Str;
+use headwater_transaction::{Change, Partitions, Producer, Protocol, Request};
+use headwater_types::{ErrorCode, PartitionIndex};
+use std::collections::BTreeMap;
+
+/// First version that only brokers send.
+const OF_BROKERS_FROM: i16 = 4;
+/// First version of both APIs that knows PRODUCER_FENCED.
+const FENCED_FROM: i16 = 2;
+
+pub(super) fn handle(
+    call: &mut Call<'_>,
+    request: AddPartitionsToTxnRequest,
+) -> Answer<AddPartitionsToTxnResponse> {
+    if call.api_version >= OF_BROKERS_FROM {
+        return for_broker(call, request.transactions);
+    }
+    let (id, topics) = (request.v3_and_below_transactional_id, request.v3_and_below_topics);
+    let answer = |results_by_topic_v3_and_below| {
+        Answer::Now(AddPartitionsToTxnResponse {
+            results_by_topic_v3_and_below,
+            ..Default::default()
+        })
+    };
+    if !call.allows(Operation::Write, Resource::TransactionalId(&id)) {
+        return answer(results(&topics, |_, _| ErrorCode::TransactionalIdAuthorizationFailed));
+    }
+    let partitions =
+        match check(call, &topics, |topic| call.allows_on_topic(Operation::Write, topic)) {
+            Ok(partitions) => partitions,
+            Err(refused) => return answer(refused),
+        };
+    let producer =
+        Producer::new(request.v3_and_below_producer_id, request.v3_and_below_producer_epoch);
+    change(
+        call,
+        id,
+        Change::Add { producer, partitions, protocol: Protocol::First },
+        move |call, outcome| {
+            let error = coordinator_error(outcome.err(), call.api_version < FENCED_FROM);
+            answer(results(&topics, |_, _| error))
+        },
+    )
+}
+
+fn for_broker(
+    call: &mut Call<'_>,
+    transactions: Vec<AddPartitionsToTxnTransaction>,
+) -> Answer<AddPartitionsToTxnResponse> {
+    if !call.allows_on_cluster(Operation::ClusterAction) {
+        let error_code = ErrorCode::ClusterAuthorizationFailed.code();
+        return Answer::Now(AddPartitionsToTxnResponse { error_code, ..Default::default() });
+    }
+    let result = |transactional_id, topic_results| AddPartitionsToTxnResult {
+        transactional_id,
+        topic_results,
+        ..Default::default()
+    };
+    // The answer names each by its id alone.
+    let by_id: BTreeMap<_, _> =
+        transactions.into_iter().map(|one| (one.transactional_id.clone(), one)).collect();
+    let (mut told, mut asked) = (Vec::new(), Vec::new());
+    for (id, one) in &by_id {
+        let producer = Producer::new(one.producer_id, one.producer_epoch);
+        let question = match check(call, &one.topics, |_| true) {
+            Ok(partitions) if one.verify_only => Change::Verify { producer, partitions },
+            Ok(partitions) => Change::Add { producer, partitions, protocol: Protocol::Second },
+            Err(refused) => {
+                told.push(result(id.clone(), refused));
+                continue;
+            }
+        };
+        asked.push((
+            partition_in(&call.view.image, TRANSACTIONS_TOPIC, id),
+            Request::Change(id.clone(), question),
+        ));
+    }
+    ask_each(call, asked, move |call, responses| {
+        for response in responses {
+            let error = match response.producer().err().unwrap_or(ErrorCode::None) {
+                ErrorCode::TransactionAbortable if call.api_version == OF_BROKERS_FROM => {
+                    ErrorCode::InvalidTxnState
+                }
+                error => error,
+            };
+            let topics = by_id.get(&response.id).map(|one| results(&one.topics, |_, _| error));
+            told.push(result(response.id, topics.unwrap_or_default()));
+        }
+        Answer::Now(AddPartitionsToTxnResponse {
+            results_by_transaction: told,
+            ..Default::default()
+        })
+    })
+}
+
+/// The partitions of a request. If one is forbidden or unknown, none is added, and the error is the answer.
+fn check(
+    call: &Call<'_>,
+    topics: &[AddPartitionsToTxnTopic],
+    is_allowed: impl Fn(&str) -> bool,
+) -> Result<Partitions, Vec<AddPartitionsToTxnTopicResult>> {
+    let refusal = |name: &str, index| {
+        let known = call
+            .view
+            .image
+            .topic_named(name)
+            .and_then(|topic| topic.partition(PartitionIndex(index)));
+        match is_allowed(name) {
+            true => known.is_none().then_some(ErrorCode::UnknownTopicOrPartition),
+            false => Some(ErrorCode::TopicAuthorizationFailed),
+        }
+    };
+    let mut partitions = Partitions::new();
+    for topic in topics {
+        for index in &topic.partitions {
+            if refusal(&topic.name, *index).is_some() {
+                return Err(results(topics, |name, index| {
+                    refusal(name, index).unwrap_or(ErrorCode::OperationNotAttempted)
+                }));
+            }
+            partitions.entry(topic.name.clone()).or_default().insert(*index);
+        }
+    }
+    Ok(partitions)
+}
+
+fn results(
+    topics: &[AddPartitionsToTxnTopic],
+    error: impl Fn(&str, i32) -> ErrorCode,
+) -> Vec<AddPartitionsToTxnTopicResult> {
+    let result = |topic: &AddPartitionsToTxnTopic| {
+        let partitions = topic.partitions.iter().map(|index| AddPartitionsToTxnPartitionResult {
+            partition_index: *index,
+            partition_error_code: error(&topic.name, *index).code(),
+            ..Default::default()
+        });
+        AddPartitionsToTxnTopicResult {
+            name: topic.name.clone(),
+            results_by_partition: partitions.collect(),
+            ..Default::default()
+        }
+    };
+    topics.iter().map(result).collect()
+}
+
+/// AddOffsetsToTxn adds the group's partition of the offsets topic.
+pub(super) fn add_offsets(
+    call: &mut Call<'_>,
+    request: AddOffsetsToTxnRequest,
+) -> Answer<AddOffsetsToTxnResponse> {
+    let answer = |error: ErrorCode| {
+        Answer::Now(AddOffsetsToTxnResponse { error_code: error.code(), ..Default::default() })
+    };
+    if !call.allows(Operation::Write, Resource::TransactionalId(&request.transactional_id)) {
+        return answer(ErrorCode::TransactionalIdAuthorizationFailed);
+    }
+    if !call.allows(Operation::Read, Resource::Group(&request.group_id)) {
+        return answer(ErrorCode::GroupAuthorizationFailed);
+    }
+    let partitions =
+        [(Str::from_static(OFFSETS_TOPIC), [call.group_partition(&request.group_id)].into())]
+            .into();
+    let producer = Producer::new(request.producer_id, request.producer_epoch);
+    let add = Change::Add { producer, partitions, protocol: Protocol::First };
+    change(call, request.transactional_id, add, move |call, outcome| {
+        answer(coordinator_error(outcome.err(), call.api_version < FENCED_FROM))
+    })
+}

@@ -1,0 +1,43 @@
+//! EndTxn: a producer commits or aborts its transaction.
+
+use super::init_producer_id::with_stock;
+use super::support::coordinator_error;
+use crate::authorizer::{Operation, Resource};
+use crate::call::{Answer, Call};
+use crate::transactions::change;
+use headwater_protocol::messages::end_txn::{EndTxnRequest, EndTxnResponse};
+use headwater_transaction::{Change, Producer, Protocol};
+use headwater_types::ErrorCode;
+
+/// First version that knows PRODUCER_FENCED.
+const FENCED_FROM: i16 = 2;
+/// First version whose end raises the epoch (KIP-890).
+const SECOND_PROTOCOL_FROM: i16 = 5;
+/// From this epoch on the next transaction needs a new producer id.
+const NEW_ID_FROM: i16 = i16::MAX - 1;
+
+pub(super) fn handle(call: &mut Call<'_>, request: EndTxnRequest) -> Answer<EndTxnResponse> {
+    if !call.allows(Operation::Write, Resource::TransactionalId(&request.transactional_id)) {
+        return answer(call, Err(ErrorCode::TransactionalIdAuthorizationFailed));
+    }
+    let protocol =
+        if call.api_version >= SECOND_PROTOCOL_FROM { Protocol::Second } else { Protocol::First };
+    let producer = Producer::new(request.producer_id, request.producer_epoch);
+    let end = Change::End { producer, commit: request.committed, protocol };
+    let ask = |call: &mut Call<'_>| change(call, request.transactional_id, end, answer);
+    if protocol == Protocol::Second && producer.epoch.0 >= NEW_ID_FROM {
+        with_stock(call, ask)
+    } else {
+        ask(call)
+    }
+}
+
+fn answer(call: &mut Call<'_>, outcome: Result<Producer, ErrorCode>) -> Answer<EndTxnResponse> {
+    let next = outcome.unwrap_or(Producer::new(-1, -1));
+    Answer::Now(EndTxnResponse {
+        error_code: coordinator_error(outcome.err(), call.api_version < FENCED_FROM).code(),
+        producer_id: next.id.0,
+        producer_epoch: next.epoch.0,
+        ..EndTxnResponse::default()
+    })
+}

@@ -1,0 +1,150 @@
+//! TxnOffsetCommit: a group's offsets that count once the producer's transaction commits.
+//!
+//! The groups get the request in the form of an OffsetCommit.
+
+use super::offset_commit::known;
+use crate::authorizer::{Operation, Resource};
+use crate::call::{Answer, Call};
+use crate::coordinators::{InTransaction, OFFSETS_TOPIC};
+use crate::groups::{answer_to, ask_in_transaction};
+use crate::transactions::verify;
+use headwater_group::Api;
+use headwater_protocol::Refuse;
+use headwater_protocol::messages::offset_commit::{
+    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+    OffsetCommitResponseTopic,
+};
+use headwater_protocol::messages::txn_offset_commit::{
+    TxnOffsetCommitRequest, TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition,
+    TxnOffsetCommitResponseTopic,
+};
+use headwater_protocol::wire::Str;
+use headwater_transaction::{Partitions, Producer, Protocol};
+use headwater_types::ErrorCode;
+
+/// First version whose clients retry after COORDINATOR_LOAD_IN_PROGRESS.
+const LOADING_FROM: i16 = 2;
+/// First version that knows TRANSACTION_ABORTABLE.
+const ABORTABLE_FROM: i16 = 4;
+/// First version that adds the partition of the offsets topic itself (KIP-890).
+const SECOND_PROTOCOL_FROM: i16 = 5;
+
+pub(super) fn handle(
+    call: &mut Call<'_>,
+    request: TxnOffsetCommitRequest,
+) -> Answer<TxnOffsetCommitResponse> {
+    let id = request.transactional_id.clone();
+    let producer = Producer::new(request.producer_id, request.producer_epoch);
+    let mut request = as_offset_commit(request);
+    if let Some(error) = refusal(call, &id, producer, &request.group_id) {
+        return Answer::Now(answer(call, request.refused(error, None).topics));
+    }
+    let mut refused = Vec::new();
+    let topics = std::mem::take(&mut request.topics);
+    request.topics =
+        topics.into_iter().filter_map(|topic| known(call, topic, &mut refused)).collect();
+    if request.topics.is_empty() {
+        return Answer::Now(answer(call, refused));
+    }
+    let partition = call.group_partition(&request.group_id);
+    let protocol =
+        if call.api_version >= SECOND_PROTOCOL_FROM { Protocol::Second } else { Protocol::First };
+    let groups = call.node.groups.hosted(partition);
+    let proof = groups.and_then(|groups| groups.begin_verification(producer, call.now));
+    let is_verified = protocol == Protocol::Second
+        || call.view.settings.transaction_partition_verification_enable;
+    let mut partitions = Partitions::new();
+    if is_verified && proof.is_ok_and(|proof| proof.needs_coordinator()) {
+        partitions.insert(Str::from_static(OFFSETS_TOPIC), [partition].into());
+    }
+    verify(call, &id, (producer, protocol), partitions, move |call, verdict| {
+        let proof = match verdict.map_err(|error| told_for(error, call.api_version)).and(proof) {
+            Ok(proof) => is_verified.then_some(proof),
+            Err(error) => {
+                refused.extend(request.refused(error, None).topics);
+                return Answer::Now(answer(call, refused));
+            }
+        };
+        let transaction = InTransaction { producer, proof };
+        ask_in_transaction(
+            call,
+            (partition, Api::OffsetCommit(request)),
+            transaction,
+            move |call, responses| {
+                refused.extend(answer_to!(OffsetCommit)(responses.into_iter().next()?)?.topics);
+                Some(answer(call, refused))
+            },
+        )
+    })
+}
+
+fn refusal(call: &Call<'_>, id: &str, producer: Producer, group: &str) -> Option<ErrorCode> {
+    if !call.allows(Operation::Write, Resource::TransactionalId(id)) {
+        Some(ErrorCode::TransactionalIdAuthorizationFailed)
+    } else if !call.allows(Operation::Read, Resource::Group(group)) {
+        Some(ErrorCode::GroupAuthorizationFailed)
+    } else {
+        (producer.id.0 < 0 || producer.epoch.0 < 0).then_some(ErrorCode::InvalidProducerIdMapping)
+    }
+}
+
+/// The error for the producer if the transaction's coordinator has not agreed.
+fn told_for(error: ErrorCode, api_version: i16) -> ErrorCode {
+    match error {
+        // After this error the producer asks the same broker again.
+        ErrorCode::CoordinatorNotAvailable | ErrorCode::ConcurrentTransactions => {
+            ErrorCode::CoordinatorLoadInProgress
+        }
+        ErrorCode::TransactionAbortable if api_version < ABORTABLE_FROM => {
+            ErrorCode::InvalidTxnState
+        }
+        other => other,
+    }
+}
+
+fn as_offset_commit(request: TxnOffsetCommitRequest) -> OffsetCommitRequest {
+    let topics = request.topics.into_iter().map(|topic| {
+        let partitions = topic.partitions.into_iter().map(|one| OffsetCommitRequestPartition {
+            partition_index: one.partition_index,
+            committed_offset: one.committed_offset,
+            committed_leader_epoch: one.committed_leader_epoch,
+            committed_metadata: one.committed_metadata,
+            ..Default::default()
+        });
+        OffsetCommitRequestTopic {
+            name: topic.name,
+            partitions: partitions.collect(),
+            ..Default::default()
+        }
+    });
+    OffsetCommitRequest {
+        group_id: request.group_id,
+        generation_id_or_member_epoch: request.generation_id,
+        member_id: request.member_id,
+        group_instance_id: request.group_instance_id,
+        topics: topics.collect(),
+        ..Default::default()
+    }
+}
+
+fn answer(call: &Call<'_>, topics: Vec<OffsetCommitResponseTopic>) -> TxnOffsetCommitResponse {
+    let code = |code| match code == ErrorCode::CoordinatorLoadInProgress.code()
+        && call.api_version < LOADING_FROM
+    {
+        true => ErrorCode::CoordinatorNotAvailable.code(),
+        false => code,
+    };
+    let topics = topics.into_iter().map(|topic| {
+        let partitions = topic.partitions.into_iter().map(|one| TxnOffsetCommitResponsePartition {
+            partition_index: one.partition_index,
+            error_code: code(one.error_code),
+            ..Default::default()
+        });
+        TxnOffsetCommitResponseTopic {
+            name: topic.name,
+            partitions: partitions.collect(),
+            ..Default::default()
+        }
+    });
+    TxnOffsetCommitResponse { topics: topics.collect(), ..Default::default() }
+}

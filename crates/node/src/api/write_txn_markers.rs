@@ -1,0 +1,122 @@
+//! WriteTxnMarkers: a coordinator on another broker ends transactions in partitions that this one leads. An operator aborts a
+//! hanging transaction the same way (KIP-664).
+
+use super::opening::once_open;
+use crate::authorizer::Operation;
+use crate::call::{Answer, Call};
+use crate::error::code_of;
+use crate::partition::{Partition, Promise};
+use crate::transactions::write_marker;
+use crate::waiting::{Condition, wait_for};
+use headwater_log::TransactionEnd;
+use headwater_protocol::messages::write_txn_markers::{
+    WritableTxnMarker, WritableTxnMarkerPartitionResult, WritableTxnMarkerResult,
+    WritableTxnMarkerTopic, WritableTxnMarkerTopicResult, WriteTxnMarkersRequest,
+    WriteTxnMarkersResponse,
+};
+use headwater_protocol::records::EndTransactionMarker;
+use headwater_transaction::Protocol;
+use headwater_types::{ErrorCode, ProducerEpoch, ProducerId};
+use std::sync::Arc;
+
+/// How long the markers may take to be committed, in ms. Then the coordinator writes them again.
+const COMMIT_WAIT_MS: i64 = 5_000;
+
+/// Markers of one request. Each costs an append, and the worker serves nobody else meanwhile.
+const MARKERS_MAX: usize = 100_000;
+
+/// A marker in a log, or the reason why there is none.
+type Written = Result<(Arc<Partition>, Promise), ErrorCode>;
+
+pub(super) fn handle(
+    call: &mut Call<'_>,
+    request: WriteTxnMarkersRequest,
+) -> Answer<WriteTxnMarkersResponse> {
+    if !call.allows_on_cluster(Operation::ClusterAction)
+        && !call.allows_on_cluster(Operation::Alter)
+    {
+        return answer(&request, || ErrorCode::ClusterAuthorizationFailed);
+    }
+    if partitions(&request).count() > MARKERS_MAX {
+        return answer(&request, || ErrorCode::InvalidRequest);
+    }
+    let unopened = call.unopened(partitions(&request).map(|(_, topic, index)| (topic, index)));
+    once_open(call, unopened, move |call| {
+        let written: Vec<_> = partitions(&request)
+            .map(|(marker, topic, index)| write(call, marker, topic, index))
+            .collect();
+        let pending = written.iter().flatten();
+        let pending = pending.map(|(partition, promise)| {
+            (Arc::clone(partition), Condition::Committed(promise.end()))
+        });
+        wait_for(call, pending.collect(), COMMIT_WAIT_MS, move |_| {
+            let mut outcomes = written.into_iter().map(outcome);
+            answer(&request, || outcomes.next().unwrap_or(ErrorCode::UnknownServerError))
+        })
+    })
+}
+
+fn partitions(
+    request: &WriteTxnMarkersRequest,
+) -> impl Iterator<Item = (&WritableTxnMarker, &str, i32)> {
+    request.markers.iter().flat_map(|marker| {
+        let topics = marker.topics.iter();
+        topics.flat_map(move |topic| {
+            topic.partition_indexes.iter().map(move |index| (marker, &*topic.name, *index))
+        })
+    })
+}
+
+fn write(call: &mut Call<'_>, marker: &WritableTxnMarker, topic: &str, index: i32) -> Written {
+    if marker.producer_id < 0 || marker.producer_epoch < 0 {
+        return Err(ErrorCode::InvalidRequest);
+    }
+    let partition = call.held_partition(topic, index)?;
+    let end = TransactionEnd {
+        producer: ProducerId(marker.producer_id),
+        epoch: ProducerEpoch(marker.producer_epoch),
+        marker: EndTransactionMarker {
+            commit: marker.transaction_result,
+            coordinator_epoch: marker.coordinator_epoch,
+        },
+        raises_epoch: Protocol::of_version(marker.transaction_version.into()) == Protocol::Second,
+    };
+    let promise = write_marker(call.node, &partition, end, call.now, call.out)?;
+    Ok((partition, promise))
+}
+
+fn outcome(written: Written) -> ErrorCode {
+    match written.and_then(|(partition, promise)| {
+        partition.is_kept(promise).map_err(|error| code_of(&error))
+    }) {
+        Ok(true) => ErrorCode::None,
+        Ok(false) => ErrorCode::RequestTimedOut,
+        Err(error) => error,
+    }
+}
+
+/// `next_error` is called for each partition, in the order of the request.
+fn answer(
+    request: &WriteTxnMarkersRequest,
+    mut next_error: impl FnMut() -> ErrorCode,
+) -> Answer<WriteTxnMarkersResponse> {
+    let mut topic_result = |topic: &WritableTxnMarkerTopic| {
+        let partitions =
+            topic.partition_indexes.iter().map(|index| WritableTxnMarkerPartitionResult {
+                partition_index: *index,
+                error_code: next_error().code(),
+                ..Default::default()
+            });
+        WritableTxnMarkerTopicResult {
+            name: topic.name.clone(),
+            partitions: partitions.collect(),
+            ..Default::default()
+        }
+    };
+    let markers = request.markers.iter().map(|marker| WritableTxnMarkerResult {
+        producer_id: marker.producer_id,
+        topics: marker.topics.iter().map(&mut topic_result).collect(),
+        ..Default::default()
+    });
+    Answer::Now(WriteTxnMarkersResponse { markers: markers.collect(), ..Default::default() })
+}

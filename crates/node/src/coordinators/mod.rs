@@ -1,0 +1,135 @@
+//! Hosts state machines that live in internal topics: groups and transactions.
+//!
+//! A key belongs to the partition that its hash falls upon, and the leader of that partition coordinates it. A
+//! [`Coordinator`] holds a [`Hosted`] machine for each partition that this broker leads, and follows the metadata. Work
+//! without a request (a timer, the end of loading, a commit) comes in through [`Coordinator::attend`].
+
+mod hosted;
+mod loading;
+mod placement;
+
+pub(crate) use hosted::{Hosted, InTransaction};
+pub use placement::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, coordinator_of};
+pub(crate) use placement::{internal_topic, leader_of, partition_in};
+
+use crate::context::RequestContext;
+use crate::facts::Facts;
+use crate::node::{Node, View};
+use crate::outbox::{Effect, Outbox, Wake};
+use crate::shell::Due;
+use arc_swap::ArcSwap;
+use headwater_coordinator::Machine;
+use headwater_metadata::image::{Delta, TopicImage};
+use headwater_protocol::records::Codec;
+use headwater_types::{BrokerId, ErrorCode, Now};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// A machine that a node can host, and its ties to the node.
+pub(crate) trait Kind:
+    Machine<Record: Send, Response: Send, Event: Send, News: Clone + PartialEq + Send>
+    + Default
+    + Send
+    + 'static
+{
+    /// The topic that holds its records.
+    const TOPIC: &'static str;
+
+    /// The work that attends to the machine of a partition.
+    fn due(partition: i32) -> Due;
+
+    /// Carries an answer to a parked request.
+    fn wake(partition: i32, response: Self::Response) -> Wake;
+
+    /// The cluster as the machine sees it now, on behalf of a request's sender if there is one.
+    fn world(node: &Node, sender: Option<&RequestContext>) -> Arc<Self::World>;
+
+    /// The codec of its batches.
+    fn codec(_: &Node) -> Codec {
+        Codec::None
+    }
+
+    /// Reports an event, or carries out an effect. The machine's lock is held.
+    fn deliver(node: &Node, from: &Hosted<Self>, event: Self::Event, out: &mut Outbox);
+}
+
+/// The machines of one kind on this broker.
+pub(crate) struct Coordinator<K: Kind> {
+    /// By the number of their partition.
+    hosted: ArcSwap<BTreeMap<i32, Arc<Hosted<K>>>>,
+    facts: Arc<Facts>,
+}
+
+impl<K: Kind> Coordinator<K> {
+    pub fn new(facts: Arc<Facts>) -> Self {
+        Self { hosted: ArcSwap::default(), facts }
+    }
+
+    /// The machine of a partition.
+    ///
+    /// # Errors
+    /// The code for a partition that is not led here.
+    pub fn hosted(&self, partition: i32) -> Result<Arc<Hosted<K>>, ErrorCode> {
+        self.hosted.load().get(&partition).map(Arc::clone).ok_or(ErrorCode::NotCoordinator)
+    }
+
+    /// The machines of all partitions that are led here.
+    pub fn all(&self) -> Vec<Arc<Hosted<K>>> {
+        self.hosted.load().values().map(Arc::clone).collect()
+    }
+
+    /// Something is due at one partition.
+    pub fn attend(&self, node: &Node, partition: i32, now: Now, out: &mut Outbox) {
+        // It may be led elsewhere by now.
+        if let Some(hosted) = self.hosted.load().get(&partition) {
+            hosted.attend(node, now, out);
+        }
+    }
+
+    /// The partitions whose machines have timers that have ended.
+    pub fn due(&self, now: Now) -> Vec<i32> {
+        let hosted = self.hosted.load();
+        hosted.iter().filter(|(_, hosted)| hosted.is_due(now)).map(|(index, _)| *index).collect()
+    }
+
+    /// The metadata has changed: hosts the partitions that are led here since, and gives the others up. The caller applies
+    /// one image after the other.
+    pub fn follow(&self, me: BrokerId, view: &View, delta: &Delta, out: &mut Outbox) {
+        let is_ours = |topic: &Arc<TopicImage>| &*topic.name == K::TOPIC;
+        let changed = delta.topics_changed.iter().map(|change| &change.new);
+        let mut touched = delta.topics_created.iter().chain(&delta.topics_deleted).chain(changed);
+        if touched.any(is_ours) {
+            self.take_up_led(me, view, out);
+        }
+    }
+
+    fn take_up_led(&self, me: BrokerId, view: &View, out: &mut Outbox) {
+        let before = self.hosted.load_full();
+        let mut after = BTreeMap::new();
+        let topic = view.image.topic_named(K::TOPIC);
+        for (index, image) in topic.iter().flat_map(|topic| topic.partitions()) {
+            let held = topic.and_then(|topic| view.partition(topic.id, index.0));
+            let Some(partition) = held.filter(|_| image.leader == Some(me)) else { continue };
+            let known = before.get(&index.0);
+            let same = known.filter(|known| known.is_of(partition, image.leader_epoch));
+            let hosted = same.map_or_else(
+                || {
+                    let facts = Arc::clone(&self.facts);
+                    Arc::new(Hosted::new(Arc::clone(partition), image.leader_epoch, facts))
+                },
+                Arc::clone,
+            );
+            if same.is_none() {
+                out.push(Effect::schedule(K::due(index.0), None));
+            }
+            after.insert(index.0, hosted);
+        }
+        // Before a request can find the new ones, because these read all that the old ones have written.
+        for (index, hosted) in &*before {
+            if after.get(index).is_none_or(|new| !Arc::ptr_eq(new, hosted)) {
+                hosted.leave(out);
+            }
+        }
+        self.hosted.store(Arc::new(after));
+    }
+}

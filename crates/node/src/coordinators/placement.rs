@@ -1,0 +1,114 @@
+//! Which partition of an internal topic a key belongs to, and how these topics are made.
+
+use headwater_metadata::command::NewTopic;
+use headwater_metadata::config::{BrokerConfig, Layers, ServerConfig};
+use headwater_metadata::image::Image;
+use headwater_types::{BrokerId, PartitionIndex};
+
+/// The topic that holds groups and their offsets.
+pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
+
+/// The topic that holds transactional ids and their transactions.
+pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
+
+/// The broker that coordinates a group by this metadata, if one does.
+pub fn coordinator_of(image: &Image, group: &str) -> Option<BrokerId> {
+    leader_of(image, OFFSETS_TOPIC, group)
+}
+
+/// The broker that coordinates a key of an internal topic, if one does.
+pub(crate) fn leader_of(image: &Image, topic: &str, key: &str) -> Option<BrokerId> {
+    let topic = image.topic_named(topic)?;
+    topic.partition(PartitionIndex(partition_of(key, topic.partition_count())))?.leader
+}
+
+/// The partition of an internal topic that a key belongs to; 0 while the topic is missing.
+pub(crate) fn partition_in(image: &Image, topic: &str, key: &str) -> i32 {
+    partition_of(key, image.topic_named(topic).map_or(1, |topic| topic.partition_count()))
+}
+
+/// The partition for a key among so many, as every Kafka broker computes it.
+fn partition_of(key: &str, partitions: usize) -> i32 {
+    let partitions = i32::try_from(partitions).unwrap_or(i32::MAX).max(1);
+    // The one number without a positive counterpart counts as 0.
+    java_hash(key).checked_abs().unwrap_or(0) % partitions
+}
+
+/// Java's `String.hashCode`: over UTF-16 units, wrapping.
+fn java_hash(text: &str) -> i32 {
+    text.encode_utf16().fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
+}
+
+/// The topic of a coordinator as the settings want it; `None` for another name. It has no more replicas than the cluster
+/// has nodes. A node that has not registered yet counts: until it has, the controller refuses to create the topic, and
+/// clients ask again.
+pub(crate) fn internal_topic(name: &str, server: &ServerConfig, image: &Image) -> Option<NewTopic> {
+    // All settings of these topics are read-only.
+    let settings = || BrokerConfig::resolve(Layers::at_start(server));
+    let (partitions, replicas, configs) = match name {
+        OFFSETS_TOPIC => {
+            let settings = settings();
+            let configs = vec![
+                // As the coordinator writes it, which has a setting of its own for that.
+                ("compression.type", "producer".to_owned()),
+                ("segment.bytes", settings.offsets_topic_segment_bytes.to_string()),
+            ];
+            (
+                settings.offsets_topic_num_partitions,
+                settings.offsets_topic_replication_factor,
+                configs,
+            )
+        }
+        TRANSACTIONS_TOPIC => {
+            let settings = settings();
+            let configs = vec![
+                ("compression.type", "uncompressed".to_owned()),
+                ("min.insync.replicas", settings.transaction_state_log_min_isr.to_string()),
+                ("segment.bytes", settings.transaction_state_log_segment_bytes.to_string()),
+                ("unclean.leader.election.enable", "false".to_owned()),
+            ];
+            (
+                settings.transaction_state_log_num_partitions,
+                settings.transaction_state_log_replication_factor,
+                configs,
+            )
+        }
+        _ => return None,
+    };
+    let nodes = image.broker_count().max(server.promised_brokers());
+    let configs = [("cleanup.policy", "compact".to_owned())].into_iter().chain(configs);
+    Some(NewTopic {
+        name: name.to_owned(),
+        partitions,
+        replication_factor: replicas.min(i16::try_from(nodes).unwrap_or(i16::MAX)),
+        configs: configs.map(|(name, value)| (name.to_owned(), Some(value))).collect(),
+        ..NewTopic::default()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// As seen from Apache Kafka 4.3.1: where its own offsets topic got its first records.
+    #[test]
+    fn groups_fall_where_kafka_puts_them() {
+        for (group, partition) in
+            [("classicg", 19), ("newg", 13), ("orders-processor", 44), ("a-longer-group", 29)]
+        {
+            assert_eq!(partition_of(group, 50), partition, "{group}");
+        }
+        assert_eq!(partition_of("", 50), 0);
+        assert_eq!(partition_of("anything", 1), 0);
+    }
+
+    #[test]
+    fn hashes_are_javas() {
+        // "polygenelubricants".hashCode() is Integer.MIN_VALUE.
+        assert_eq!(java_hash("polygenelubricants"), i32::MIN);
+        assert_eq!(partition_of("polygenelubricants", 50), 0);
+        assert_eq!(java_hash("billing"), -109_829_509);
+        // A letter beyond 16 bits counts as two.
+        assert_eq!(java_hash("\u{1f600}"), 0xd83d * 31 + 0xde00);
+    }
+}

@@ -1,0 +1,139 @@
+//! A leader's part in transactions: it appends verified batches and markers.
+
+use super::{Partition, PartitionError, Promise, check_epoch};
+use crate::outbox::Outbox;
+use headwater_log::{
+    AppendError, AppendOptions, Appended, Log, Origin, TransactionEnd, Verification,
+};
+use headwater_protocol::records::ValidBatch;
+use headwater_transaction::Producer;
+use headwater_types::{LeaderEpoch, Now};
+use std::sync::Arc;
+
+/// Lets a producer's batch into its transaction: see [`Verification`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Proof {
+    /// Another leader may have appended a marker in a later one.
+    epoch: LeaderEpoch,
+    verification: Option<Verification>,
+}
+
+impl Proof {
+    /// Whether the coordinator has to confirm the transaction before the proof may be used.
+    pub fn needs_coordinator(self) -> bool {
+        self.verification.is_some()
+    }
+}
+
+/// A batch of a transaction.
+pub(crate) struct TransactionalBatch {
+    pub batch: ValidBatch,
+    pub origin: Origin,
+    /// `None` if `transaction.partition.verification.enable` is off.
+    pub proof: Option<Proof>,
+    /// Whether a producer that the log does not know must begin with sequence 0 (`transaction.version` 2).
+    pub begins_at_zero: bool,
+}
+
+impl TransactionalBatch {
+    fn append_to(
+        self,
+        log: &mut Log,
+        epoch: LeaderEpoch,
+        now: Now,
+    ) -> Result<Appended, AppendError> {
+        let header = self.batch.header();
+        if let Some(proof) = self.proof {
+            log.check_verified(header, proof.verification)?;
+        }
+        let (producer, first_sequence) = (header.producer_id, header.base_sequence);
+        if self.begins_at_zero && first_sequence != 0 && !log.knows_producer(producer) {
+            return Err(AppendError::OutOfOrderSequence {
+                producer,
+                first_sequence,
+                last_sequence: -1,
+            });
+        }
+        log.append_as_leader(
+            vec![self.batch],
+            epoch,
+            now.wall_ms,
+            AppendOptions { origin: self.origin },
+        )
+    }
+}
+
+impl Partition {
+    /// Begins the verification of a producer's transaction.
+    ///
+    /// # Errors
+    /// This broker does not lead, or the log is not open.
+    pub(crate) fn begin_verification(
+        &self,
+        producer: Producer,
+        now: Now,
+    ) -> Result<Proof, PartitionError> {
+        let state = &mut *self.state.lock();
+        self.open_if_new(state, now)?;
+        let serving = state.phase.serving()?;
+        let epoch = check_epoch(serving.role.leader(), LeaderEpoch::NONE)?.epoch();
+        Ok(Proof {
+            epoch,
+            verification: serving.log.begin_verification(producer.id, producer.epoch),
+        })
+    }
+
+    /// Appends a batch of a transaction. `epoch` is as for [`Partition::append_in`].
+    ///
+    /// # Errors
+    /// Nothing was appended.
+    pub(crate) fn append_transactional(
+        self: &Arc<Self>,
+        epoch: LeaderEpoch,
+        batch: TransactionalBatch,
+        min_in_sync: Option<usize>,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Result<Appended, PartitionError> {
+        let state = &mut *self.state.lock();
+        let leader = state.phase.serving().ok().and_then(|serving| serving.role.leader());
+        if leader.zip(batch.proof).is_some_and(|(leader, proof)| leader.epoch() != proof.epoch) {
+            return Err(PartitionError::NotLeader);
+        }
+        let bytes = batch.batch.size_bytes();
+        let write = |log: &mut Log, epoch| batch.append_to(log, epoch, now);
+        let appended = self.append_to(state, epoch, write, min_in_sync, now, out);
+        state.counters.produced(bytes, &appended);
+        appended
+    }
+
+    /// Appends a marker, as with acks=all. `epoch` is as for [`Partition::append_in`].
+    ///
+    /// # Errors
+    /// Nothing was appended.
+    pub(crate) fn append_marker(
+        self: &Arc<Self>,
+        epoch: LeaderEpoch,
+        end: TransactionEnd,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Result<Promise, PartitionError> {
+        let min_in_sync = Some(self.min_in_sync());
+        let write = |log: &mut Log, epoch| log.append_marker(end, epoch, now.wall_ms);
+        let appended =
+            self.append_to(&mut self.state.lock(), epoch, write, min_in_sync, now, out)?;
+        Ok(Promise::from(&appended))
+    }
+
+    /// Whether a marker is committed. If not, the node's markers are attended to once that may have changed.
+    ///
+    /// # Errors
+    /// As [`Partition::is_kept`].
+    pub(crate) fn watch_marker(&self, promise: Promise) -> Result<bool, PartitionError> {
+        if self.is_kept(promise)? {
+            return Ok(true);
+        }
+        self.state.lock().waiters.watch_markers();
+        self.is_kept(promise)
+    }
+}

@@ -1,0 +1,90 @@
+//! A request's way to the coordinators on this broker, and the answers' way back.
+
+use crate::call::{Answer, Call};
+use crate::coordinators::{TRANSACTIONS_TOPIC, partition_in};
+use crate::outbox::Wake;
+use crate::parked::{Parked, Progress};
+use headwater_protocol::wire::Str;
+use headwater_transaction::{Change, Producer, Request, Response};
+use headwater_types::ErrorCode;
+
+/// Asks for a change of a transactional id, and calls `finish` with the outcome.
+pub(crate) fn change<T: 'static>(
+    call: &mut Call<'_>,
+    id: Str,
+    change: Change,
+    finish: impl FnOnce(&mut Call<'_>, Result<Producer, ErrorCode>) -> Answer<T> + Send + 'static,
+) -> Answer<T> {
+    let partition = partition_in(&call.view.image, TRANSACTIONS_TOPIC, &id);
+    ask_each(call, vec![(partition, Request::Change(id, change))], |call, responses| {
+        finish(call, outcome_of(&responses))
+    })
+}
+
+/// The outcome of the one change that was asked for.
+pub(super) fn outcome_of(responses: &[Response]) -> Result<Producer, ErrorCode> {
+    responses.first().map_or(Err(ErrorCode::CoordinatorNotAvailable), Response::producer)
+}
+
+/// Asks the coordinators of these partitions, and calls `finish` with their responses in any order. The coordinators keep
+/// the deadlines.
+pub(crate) fn ask_each<T: 'static>(
+    call: &mut Call<'_>,
+    asked: Vec<(i32, Request)>,
+    finish: impl FnOnce(&mut Call<'_>, Vec<Response>) -> Answer<T> + Send + 'static,
+) -> Answer<T> {
+    // Another broker may coordinate by now.
+    if call.node.is_left_behind() {
+        return Answer::Close;
+    }
+    let Some(ticket) = call.ticket() else { return Answer::Close };
+    let count = asked.len();
+    let ask = |(partition, request): (i32, Request)| match call.node.transactions.hosted(partition)
+    {
+        Ok(hosted) => hosted.ask(call, ticket, request, None),
+        Err(error) => Some(request.refuse(error)),
+    };
+    let responses: Vec<_> = asked.into_iter().filter_map(ask).collect();
+    if responses.len() == count {
+        return finish(call, responses);
+    }
+    wait(responses, count, None, finish)
+}
+
+/// Parks a request until it has `count` responses, or until the deadline.
+pub(super) fn wait<T: 'static>(
+    responses: Vec<Response>,
+    count: usize,
+    deadline_ms: Option<u64>,
+    finish: impl FnOnce(&mut Call<'_>, Vec<Response>) -> Answer<T> + Send + 'static,
+) -> Answer<T> {
+    let parked = Box::new(AwaitCoordinators { responses, count, finish: Some(Box::new(finish)) });
+    Answer::Later { parked, deadline_ms }
+}
+
+type Finish<T> = Box<dyn FnOnce(&mut Call<'_>, Vec<Response>) -> Answer<T> + Send>;
+
+struct AwaitCoordinators<T> {
+    responses: Vec<Response>,
+    count: usize,
+    /// Taken when it is called.
+    finish: Option<Finish<T>>,
+}
+
+impl<T> Parked for AwaitCoordinators<T> {
+    type Response = T;
+
+    fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<T> {
+        let is_late = matches!(wake, Wake::Deadline);
+        if let Wake::Transaction(response) = wake {
+            self.responses.push(*response);
+        }
+        if self.responses.len() < self.count && !is_late {
+            return Progress::Waits;
+        }
+        let responses = std::mem::take(&mut self.responses);
+        Progress::Handled(
+            self.finish.take().map_or(Answer::Close, |finish| finish(call, responses)),
+        )
+    }
+}

@@ -1,0 +1,347 @@
+//! Brings the markers of decided transactions to their partitions, and tells the coordinator when all are committed.
+//!
+//! One request is under way to each other broker at a time. The next one takes all markers that have come due meanwhile.
+//! Nothing here is durable: a new coordinator asks for the markers again.
+
+use super::ANSWER_BYTES_MAX;
+use crate::ask::{Ask, PeerConnection, PeerRequest};
+use crate::coordinators::{Hosted, OFFSETS_TOPIC};
+use crate::error::code_of;
+use crate::facts::Fact;
+use crate::node::{Node, View};
+use crate::outbox::{Effect, Outbox};
+use crate::partition::{Partition, Promise};
+use crate::shell::Due;
+use headwater_log::TransactionEnd;
+use headwater_protocol::messages::write_txn_markers::{
+    WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
+};
+use headwater_protocol::records::EndTransactionMarker;
+use headwater_protocol::wire::Str;
+use headwater_transaction::{Decision, Markers, News, Protocol, Transactions};
+use headwater_types::{BrokerId, ErrorCode, LeaderEpoch, Now, PartitionIndex, ProducerId};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Pause before a marker that has failed is written again, in ms.
+const RETRY_MS: u64 = 50;
+
+/// How long another broker may take to answer, in ms. It waits 5 s for a commit.
+const ANSWER_MAX_MS: u64 = 10_000;
+
+/// Partitions in one request.
+const SENT_AT_ONCE: usize = 10_000;
+
+/// Appends a marker to a partition that this broker leads. The groups of a partition of the offsets topic learn of it.
+///
+/// # Errors
+/// Nothing was appended.
+pub(crate) fn write_marker(
+    node: &Node,
+    partition: &Arc<Partition>,
+    end: TransactionEnd,
+    now: Now,
+    out: &mut Outbox,
+) -> Result<Promise, ErrorCode> {
+    if &**partition.name() != OFFSETS_TOPIC {
+        return partition
+            .append_marker(LeaderEpoch::NONE, end, now, out)
+            .map_err(|error| code_of(&error));
+    }
+    let groups =
+        node.groups.hosted(partition.id().partition.0).or(Err(ErrorCode::NotLeaderOrFollower))?;
+    groups.end_transaction(end, now, out)
+}
+
+/// The markers that the coordinators on this broker have asked for.
+#[derive(Default)]
+pub(crate) struct MarkerQueue {
+    /// A coordinator adds to these under its own lock, so no other lock is taken under this one.
+    added: Mutex<Vec<Job>>,
+    /// Taken before the locks of coordinators and partitions.
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// An answer names a marker by its producer id alone.
+    jobs: BTreeMap<ProducerId, Job>,
+    /// The number of the request that is under way to each broker.
+    flights: BTreeMap<BrokerId, u64>,
+    last_number: u64,
+    /// When the next retry is scheduled.
+    retry_ms: Option<u64>,
+}
+
+/// The markers of one transaction.
+struct Job {
+    /// The coordinator's partition.
+    coordinator: i32,
+    /// The leader epoch of that partition.
+    coordinator_epoch: LeaderEpoch,
+    decision: Decision,
+    /// The partitions whose marker is not committed yet.
+    left: BTreeMap<(Str, i32), Stage>,
+}
+
+enum Stage {
+    /// The marker is to be written, but not before this time.
+    Due(u64),
+    /// The request of this number has taken it to a broker.
+    Sent(BrokerId, u64),
+    /// It stands in a log of this broker.
+    Written(Arc<Partition>, Promise),
+}
+
+impl MarkerQueue {
+    /// A coordinator's decision is committed.
+    pub fn add(&self, from: &Hosted<Transactions>, markers: Markers, out: &mut Outbox) {
+        let Markers { decision, partitions } = markers;
+        let left = partitions.iter().flat_map(|(topic, indexes)| {
+            indexes.iter().map(|index| ((topic.clone(), *index), Stage::Due(0)))
+        });
+        let (coordinator, coordinator_epoch) = (from.index(), from.epoch());
+        self.added.lock().push(Job {
+            coordinator,
+            coordinator_epoch,
+            decision,
+            left: left.collect(),
+        });
+        out.push(Effect::schedule(Due::Markers, None));
+    }
+
+    /// Takes each marker as far as it can go now.
+    pub fn attend(&self, node: &Node, now: Now, out: &mut Outbox) {
+        let State { jobs, flights, last_number, retry_ms } = &mut *self.state.lock();
+        let added = std::mem::take(&mut *self.added.lock());
+        jobs.extend(added.into_iter().map(|job| (job.decision.producer.id, job)));
+        // After the jobs, so that it knows each topic that they name.
+        let view = &node.view();
+        let mut round = Round {
+            node,
+            view,
+            now,
+            out,
+            flights,
+            last_number,
+            requests: BTreeMap::new(),
+            retry_ms: None,
+        };
+        jobs.retain(|_, job| round.advance(job));
+        let Round { requests, retry_ms: next_ms, .. } = round;
+        for (broker, Outgoing { number, markers, .. }) in requests {
+            flights.insert(broker, number);
+            out.push(Effect::Ask(Box::new(Ask {
+                broker,
+                connection: PeerConnection::Markers,
+                number,
+                timeout_ms: ANSWER_MAX_MS,
+                answer_bytes_max: ANSWER_BYTES_MAX,
+                request: PeerRequest::WriteTxnMarkers(WriteTxnMarkersRequest {
+                    markers,
+                    ..Default::default()
+                }),
+            })));
+        }
+        retry_ms.take_if(|at_ms| *at_ms <= now.monotonic_ms);
+        if next_ms.is_some_and(|next_ms| retry_ms.is_none_or(|at_ms| at_ms > next_ms)) {
+            *retry_ms = next_ms;
+            out.push(Effect::schedule(Due::Markers, next_ms));
+        }
+    }
+
+    /// Another broker has answered. `None` if it cannot be reached.
+    pub fn answered(
+        &self,
+        node: &Node,
+        (broker, number): (BrokerId, u64),
+        response: Option<WriteTxnMarkersResponse>,
+        now: Now,
+        out: &mut Outbox,
+    ) {
+        let State { jobs, flights, .. } = &mut *self.state.lock();
+        if flights.get(&broker) != Some(&number) {
+            return;
+        }
+        flights.remove(&broker);
+        let was_sent = |stage: &Stage| matches!(stage, Stage::Sent(_, own) if *own == number);
+        for marker in response.unwrap_or_default().markers {
+            let Some(job) = jobs.get_mut(&ProducerId(marker.producer_id)) else { continue };
+            for topic in marker.topics {
+                for result in topic.partitions {
+                    let key = (topic.name.clone(), result.partition_index);
+                    let error = ErrorCode::from_code(result.error_code)
+                        .unwrap_or(ErrorCode::UnknownServerError);
+                    if job.left.get(&key).is_some_and(was_sent)
+                        && is_final(node, &job.decision, &key, error)
+                    {
+                        job.left.remove(&key);
+                    }
+                }
+            }
+        }
+        let failed =
+            jobs.values_mut().flat_map(|job| job.left.values_mut()).filter(|stage| was_sent(stage));
+        failed.for_each(|stage| *stage = Stage::Due(now.monotonic_ms.saturating_add(RETRY_MS)));
+        out.push(Effect::schedule(Due::Markers, None));
+    }
+}
+
+/// Whether a partition needs no further attempt after this outcome.
+fn is_final(
+    node: &Node,
+    decision: &Decision,
+    (topic, partition): &(Str, i32),
+    error: ErrorCode,
+) -> bool {
+    // After the first two a later coordinator has ended the transaction, and this one can commit nothing more.
+    let is_refused = matches!(
+        error,
+        ErrorCode::InvalidProducerEpoch
+            | ErrorCode::TransactionCoordinatorFenced
+            | ErrorCode::UnsupportedVersion
+            | ErrorCode::UnsupportedForMessageFormat
+    );
+    if is_refused {
+        let (id, topic, partition) =
+            (decision.id.clone(), Str::from(&**topic), PartitionIndex(*partition));
+        node.facts().note(Fact::MarkerRefused { id, topic, partition, error });
+    }
+    is_refused || error == ErrorCode::None
+}
+
+/// One visit of all jobs.
+struct Round<'a> {
+    node: &'a Node,
+    view: &'a View,
+    now: Now,
+    out: &'a mut Outbox,
+    flights: &'a BTreeMap<BrokerId, u64>,
+    last_number: &'a mut u64,
+    requests: BTreeMap<BrokerId, Outgoing>,
+    /// The first retry.
+    retry_ms: Option<u64>,
+}
+
+/// The next request to one broker.
+struct Outgoing {
+    number: u64,
+    markers: Vec<WritableTxnMarker>,
+    partitions: usize,
+}
+
+impl Round<'_> {
+    /// Returns whether the job has work left.
+    fn advance(&mut self, job: &mut Job) -> bool {
+        let hosted = self.node.transactions.hosted(job.coordinator).ok();
+        let Some(hosted) = hosted.filter(|hosted| hosted.epoch() == job.coordinator_epoch) else {
+            return false;
+        };
+        let Job { decision, coordinator_epoch, left, .. } = job;
+        let end = TransactionEnd {
+            producer: decision.producer.id,
+            epoch: decision.producer.epoch,
+            marker: EndTransactionMarker {
+                commit: decision.commit,
+                coordinator_epoch: coordinator_epoch.0,
+            },
+            raises_epoch: decision.protocol == Protocol::Second,
+        };
+        left.retain(|key, stage| {
+            let is_done = match self.step(key, stage, end) {
+                Ok(is_done) => is_done,
+                Err(error) => {
+                    *stage = Stage::Due(self.now.monotonic_ms.saturating_add(RETRY_MS));
+                    is_final(self.node, decision, key, error)
+                }
+            };
+            if let Stage::Due(at_ms) = *stage
+                && !is_done
+                && at_ms > self.now.monotonic_ms
+            {
+                self.retry_ms = Some(self.retry_ms.map_or(at_ms, |first_ms| first_ms.min(at_ms)));
+            }
+            !is_done
+        });
+        if left.is_empty() {
+            hosted.tell(&[News::MarkersWritten(decision.clone())], self.out);
+        }
+        !left.is_empty()
+    }
+
+    /// Returns whether the partition needs nothing more.
+    fn step(
+        &mut self,
+        key: &(Str, i32),
+        stage: &mut Stage,
+        end: TransactionEnd,
+    ) -> Result<bool, ErrorCode> {
+        let topic = self.view.image.topic_named(&key.0);
+        let found = topic
+            .and_then(|topic| Some((topic.id, topic.partition(PartitionIndex(key.1))?.leader)));
+        // A deleted partition blocks no transaction.
+        let Some((topic, leader)) = found else { return Ok(true) };
+        match stage {
+            Stage::Written(partition, promise) => {
+                return partition.watch_marker(*promise).map_err(|error| code_of(&error));
+            }
+            // A broker that has lost the leadership may never answer.
+            Stage::Sent(broker, _) if leader == Some(*broker) => return Ok(false),
+            Stage::Due(at_ms) if *at_ms > self.now.monotonic_ms => return Ok(false),
+            Stage::Sent(..) | Stage::Due(_) => {}
+        }
+        let leader = leader.ok_or(ErrorCode::LeaderNotAvailable)?;
+        if leader != self.node.me() {
+            *stage = self
+                .send(leader, key, end)
+                .map_or(Stage::Due(0), |number| Stage::Sent(leader, number));
+            return Ok(false);
+        }
+        let partition = self.view.partition(topic, key.1).ok_or(ErrorCode::NotLeaderOrFollower)?;
+        if partition.needs_opening() {
+            partition.open_soon(self.now, self.out);
+        }
+        let promise = write_marker(self.node, partition, end, self.now, self.out)?;
+        *stage = Stage::Written(Arc::clone(partition), promise);
+        partition.watch_marker(promise).map_err(|error| code_of(&error))
+    }
+
+    /// Adds a marker to the next request to a broker, and returns the number of that request. `None` if the marker has to
+    /// wait for an answer of that broker.
+    fn send(
+        &mut self,
+        broker: BrokerId,
+        (topic, index): &(Str, i32),
+        end: TransactionEnd,
+    ) -> Option<u64> {
+        if self.flights.contains_key(&broker) {
+            return None;
+        }
+        let request = self.requests.entry(broker).or_insert_with(|| {
+            *self.last_number += 1;
+            Outgoing { number: *self.last_number, markers: Vec::new(), partitions: 0 }
+        });
+        if request.partitions == SENT_AT_ONCE {
+            return None;
+        }
+        request.partitions += 1;
+        if request.markers.last().is_none_or(|last| last.producer_id != end.producer.0) {
+            let protocol = if end.raises_epoch { Protocol::Second } else { Protocol::First };
+            request.markers.push(WritableTxnMarker {
+                producer_id: end.producer.0,
+                producer_epoch: end.epoch.0,
+                transaction_result: end.marker.commit,
+                coordinator_epoch: end.marker.coordinator_epoch,
+                transaction_version: protocol.version(),
+                ..Default::default()
+            });
+        }
+        let topics = &mut request.markers.last_mut()?.topics;
+        if topics.last().is_none_or(|last| last.name != *topic) {
+            topics.push(WritableTxnMarkerTopic { name: topic.clone(), ..Default::default() });
+        }
+        topics.last_mut()?.partition_indexes.push(*index);
+        Some(request.number)
+    }
+}

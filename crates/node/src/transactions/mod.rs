@@ -1,0 +1,87 @@
+//! This broker's part in transactions.
+//!
+//! [`crate::coordinators`] hosts the transactional ids of each partition of `__transaction_state` that is led here. Two
+//! messages connect a coordinator and the leaders of partitions:
+//!
+//! | message | from | to | between brokers |
+//! |---|---|---|---|
+//! | [`verification`]: does this partition belong to the transaction, or add it | a leader | the coordinator | AddPartitionsToTxn |
+//! | [`markers`]: end the transaction in this partition | the coordinator | a leader | WriteTxnMarkers |
+//!
+//! Within one broker they are messages too: no partition's lock is held while another partition is called.
+
+mod ask;
+mod markers;
+mod verification;
+
+pub(crate) use ask::{ask_each, change};
+pub(crate) use markers::{MarkerQueue, write_marker};
+pub(crate) use verification::{Verifications, verify};
+
+use crate::context::RequestContext;
+use crate::coordinators::{Hosted, Kind, TRANSACTIONS_TOPIC};
+use crate::facts::Fact;
+use crate::features::TRANSACTION_VERSION;
+use crate::node::Node;
+use crate::outbox::{Outbox, Wake};
+use crate::producer_ids::ProducerIds;
+use crate::shell::Due;
+use headwater_transaction::{Event, Protocol, Response, Settings, Transactions, World};
+use headwater_types::ProducerId;
+use std::sync::Arc;
+
+/// Bytes of the largest answer of another broker.
+const ANSWER_BYTES_MAX: usize = 64 << 20;
+
+impl Kind for Transactions {
+    const TOPIC: &'static str = TRANSACTIONS_TOPIC;
+
+    fn due(partition: i32) -> Due {
+        Due::Transactions(partition)
+    }
+
+    fn wake(_: i32, response: Response) -> Wake {
+        Wake::Transaction(Box::new(response))
+    }
+
+    fn world(node: &Node, _: Option<&RequestContext>) -> Arc<Self::World> {
+        let view = node.view();
+        let settings = Settings {
+            protocol: Protocol::of_version(view.image.feature_level(TRANSACTION_VERSION)),
+            timeout_max_ms: view.settings.transaction_max_timeout_ms,
+            timeout_check_interval_ms: view.settings.transaction_timeout_check_interval_ms,
+            expiration_ms: view.settings.transactional_id_expiration_ms,
+            expiration_check_interval_ms: view
+                .settings
+                .transactional_id_expiration_check_interval_ms,
+            hold_max_ms: view.settings.add_partitions_to_txn_retry_backoff_max_ms,
+        };
+        Arc::new(Broker { settings, producer_ids: Arc::clone(&node.producer_ids) })
+    }
+
+    fn deliver(node: &Node, from: &Hosted<Self>, event: Event, out: &mut Outbox) {
+        match event {
+            Event::WriteMarkers(markers) => node.markers.add(from, markers, out),
+            Event::TimedOut { id, timeout_ms } => {
+                node.facts().note(Fact::TransactionTimedOut { id, timeout_ms })
+            }
+            Event::Fenced { id } => node.facts().note(Fact::TransactionFenced { id }),
+        }
+    }
+}
+
+/// The node as a coordinator sees it during one step.
+struct Broker {
+    settings: Settings,
+    producer_ids: Arc<ProducerIds>,
+}
+
+impl World for Broker {
+    fn settings(&self) -> Settings {
+        self.settings
+    }
+
+    fn draw_producer_id(&self) -> Option<ProducerId> {
+        self.producer_ids.draw_from_stock()
+    }
+}

@@ -1,0 +1,214 @@
+//! A leader asks a coordinator whether partitions belong to a transaction, or has them added (KIP-890).
+//!
+//! One request is under way to each other broker at a time. The next one takes all questions that have come meanwhile.
+
+use super::ANSWER_BYTES_MAX;
+use super::ask::{change, outcome_of, wait};
+use crate::ask::{Ask, PeerConnection, PeerRequest};
+use crate::call::{Answer, Call};
+use crate::coordinators::{TRANSACTIONS_TOPIC, leader_of};
+use crate::outbox::{Effect, Outbox, Wake};
+use headwater_protocol::messages::add_partitions_to_txn::{
+    AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnResult,
+    AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
+};
+use headwater_protocol::wire::Str;
+use headwater_transaction::{Change, Partitions, Producer, Protocol, Response};
+use headwater_types::{BrokerId, ErrorCode, Now, Ticket};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, VecDeque};
+
+/// How long a write waits for another broker's answer, in ms. Then the producer retries.
+const WAIT_MAX_MS: u64 = 3_000;
+
+/// Questions that wait for one broker. Each connection has one at most, but a client may connect again and again.
+const QUEUED_MAX: usize = 100_000;
+
+/// Questions in one request.
+const ASKED_AT_ONCE: usize = 1_000;
+
+/// Asks the coordinator of `id`, and calls `then` with its verdict. In the second protocol the question adds the partitions.
+/// Later requests of the connection wait meanwhile, so that sequences keep their order.
+///
+/// The errors are those of the newest AddPartitionsToTxn, but for a coordinator that cannot answer now: that is always
+/// COORDINATOR_NOT_AVAILABLE.
+pub(crate) fn verify<T: 'static>(
+    call: &mut Call<'_>,
+    id: &str,
+    (producer, protocol): (Producer, Protocol),
+    partitions: Partitions,
+    then: impl FnOnce(&mut Call<'_>, Result<(), ErrorCode>) -> Answer<T> + Send + 'static,
+) -> Answer<T> {
+    if partitions.is_empty() {
+        return then(call, Ok(()));
+    }
+    let then = |call: &mut Call<'_>, outcome: Result<Producer, ErrorCode>| {
+        then(call, outcome.map(drop).map_err(told_for))
+    };
+    // A copy, because a slice would keep the records in memory.
+    let id = Str::from(id);
+    let Some(broker) = leader_of(&call.view.image, TRANSACTIONS_TOPIC, &id) else {
+        return then(call, Err(ErrorCode::CoordinatorNotAvailable));
+    };
+    if broker == call.node.me() {
+        let question = match protocol {
+            Protocol::First => Change::Verify { producer, partitions },
+            Protocol::Second => Change::Add { producer, partitions, protocol },
+        };
+        return change(call, id, question, then);
+    }
+    let Some(ticket) = call.ticket() else { return Answer::Close };
+    let until_ms = call.now.monotonic_ms.saturating_add(WAIT_MAX_MS);
+    let question = Question { ticket, until_ms, id, producer, protocol, partitions };
+    if !call.node.verifications.queue(broker, question, call.now, call.out) {
+        return then(call, Err(ErrorCode::CoordinatorNotAvailable));
+    }
+    wait(Vec::new(), 1, Some(until_ms), |call, responses| then(call, outcome_of(&responses)))
+}
+
+fn told_for(error: ErrorCode) -> ErrorCode {
+    match error {
+        ErrorCode::CoordinatorLoadInProgress | ErrorCode::NotCoordinator => {
+            ErrorCode::CoordinatorNotAvailable
+        }
+        ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
+        // This broker may not ask, and the producer cannot help that.
+        ErrorCode::ClusterAuthorizationFailed => ErrorCode::InvalidTxnState,
+        other => other,
+    }
+}
+
+struct Question {
+    ticket: Ticket,
+    until_ms: u64,
+    id: Str,
+    producer: Producer,
+    protocol: Protocol,
+    partitions: Partitions,
+}
+
+impl Question {
+    fn to_request(&self) -> AddPartitionsToTxnTransaction {
+        let topics = self.partitions.iter().map(|(name, indexes)| AddPartitionsToTxnTopic {
+            name: name.clone(),
+            partitions: indexes.iter().copied().collect(),
+            ..Default::default()
+        });
+        AddPartitionsToTxnTransaction {
+            transactional_id: self.id.clone(),
+            producer_id: self.producer.id.0,
+            producer_epoch: self.producer.epoch.0,
+            verify_only: self.protocol == Protocol::First,
+            topics: topics.collect(),
+            ..Default::default()
+        }
+    }
+
+    fn answer(self, error: ErrorCode, out: &mut Outbox) {
+        let changed = headwater_transaction::Answer::Changed(self.producer);
+        let outcome = (error == ErrorCode::None).then_some(changed).ok_or(error);
+        out.push(Effect::Wake(
+            self.ticket,
+            Wake::Transaction(Box::new(Response { id: self.id, outcome })),
+        ));
+    }
+}
+
+/// The questions for other brokers.
+#[derive(Default)]
+pub(crate) struct Verifications(Mutex<BTreeMap<BrokerId, Lane>>);
+
+#[derive(Default)]
+struct Lane {
+    queued: VecDeque<Question>,
+    /// The questions of the request that is under way. An answer names them by transactional id alone.
+    asked: BTreeMap<Str, Question>,
+    /// Of that request.
+    number: u64,
+}
+
+impl Verifications {
+    /// Returns false if too many questions wait.
+    fn queue(&self, broker: BrokerId, question: Question, now: Now, out: &mut Outbox) -> bool {
+        let mut lanes = self.0.lock();
+        let lane = lanes.entry(broker).or_default();
+        let has_room = lane.queued.len() < QUEUED_MAX;
+        if has_room {
+            lane.queued.push_back(question);
+            lane.send(broker, now, out);
+        }
+        has_room
+    }
+
+    /// Another broker has answered. `None` if it cannot be reached.
+    pub fn answered(
+        &self,
+        broker: BrokerId,
+        number: u64,
+        response: Option<AddPartitionsToTxnResponse>,
+        now: Now,
+        out: &mut Outbox,
+    ) {
+        let mut lanes = self.0.lock();
+        let Some(lane) = lanes.get_mut(&broker).filter(|lane| lane.number == number) else {
+            return;
+        };
+        let response = response.unwrap_or_default();
+        for result in &response.results_by_transaction {
+            if let Some(question) = lane.asked.remove(&result.transactional_id) {
+                question.answer(error_of(result), out);
+            }
+        }
+        let error =
+            ErrorCode::from_code(response.error_code).filter(|error| *error != ErrorCode::None);
+        for question in std::mem::take(&mut lane.asked).into_values() {
+            question.answer(error.unwrap_or(ErrorCode::CoordinatorNotAvailable), out);
+        }
+        lane.send(broker, now, out);
+    }
+}
+
+/// The error of the partition that has made the others fail.
+fn error_of(result: &AddPartitionsToTxnResult) -> ErrorCode {
+    let partitions = result.topic_results.iter().flat_map(|topic| &topic.results_by_partition);
+    let errors = partitions.map(|one| ErrorCode::from_code(one.partition_error_code));
+    let errors = errors.map(|error| error.unwrap_or(ErrorCode::UnknownServerError));
+    let weight =
+        |error: &ErrorCode| (*error != ErrorCode::None, *error != ErrorCode::OperationNotAttempted);
+    errors.max_by_key(weight).unwrap_or(ErrorCode::CoordinatorNotAvailable)
+}
+
+impl Lane {
+    /// Sends the questions that wait, unless a request is under way.
+    fn send(&mut self, broker: BrokerId, now: Now, out: &mut Outbox) {
+        if !self.asked.is_empty() {
+            return;
+        }
+        for question in std::mem::take(&mut self.queued) {
+            if question.until_ms <= now.monotonic_ms {
+                continue;
+            }
+            if self.asked.len() == ASKED_AT_ONCE || self.asked.contains_key(&question.id) {
+                self.queued.push_back(question);
+            } else {
+                self.asked.insert(question.id.clone(), question);
+            }
+        }
+        if self.asked.is_empty() {
+            return;
+        }
+        self.number += 1;
+        let transactions = self.asked.values().map(Question::to_request).collect();
+        out.push(Effect::Ask(Box::new(Ask {
+            broker,
+            connection: PeerConnection::Verifications,
+            number: self.number,
+            timeout_ms: WAIT_MAX_MS,
+            answer_bytes_max: ANSWER_BYTES_MAX,
+            request: PeerRequest::AddPartitionsToTxn(AddPartitionsToTxnRequest {
+                transactions,
+                ..Default::default()
+            }),
+        })));
+    }
+}

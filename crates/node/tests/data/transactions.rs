@@ -1,0 +1,514 @@
+//! Transactions through the APIs: on one broker, and with a second one that the test plays.
+
+use super::{create, create_on, fetch_request, outcomes, partitions, produce_request};
+use crate::support::{Broker, ME, Options};
+use headwater_node::{Ask, Outbox, PeerConnection, PeerRequest, PeerResponse, TRANSACTIONS_TOPIC};
+use headwater_protocol::messages::add_offsets_to_txn::AddOffsetsToTxnRequest;
+use headwater_protocol::messages::add_partitions_to_txn::{
+    AddPartitionsToTxnPartitionResult, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,
+    AddPartitionsToTxnResult, AddPartitionsToTxnTopic, AddPartitionsToTxnTopicResult,
+};
+use headwater_protocol::messages::delete_groups::DeleteGroupsRequest;
+use headwater_protocol::messages::describe_transactions::DescribeTransactionsRequest;
+use headwater_protocol::messages::end_txn::EndTxnRequest;
+use headwater_protocol::messages::fetch::FetchRequest;
+use headwater_protocol::messages::find_coordinator::FindCoordinatorRequest;
+use headwater_protocol::messages::init_producer_id::InitProducerIdRequest;
+use headwater_protocol::messages::list_transactions::ListTransactionsRequest;
+use headwater_protocol::messages::offset_commit::{
+    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use headwater_protocol::messages::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestTopic};
+use headwater_protocol::messages::produce::ProduceRequest;
+use headwater_protocol::messages::txn_offset_commit::{
+    TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
+use headwater_protocol::messages::write_txn_markers::{
+    WritableTxnMarker, WritableTxnMarkerPartitionResult, WritableTxnMarkerResult,
+    WritableTxnMarkerTopic, WritableTxnMarkerTopicResult, WriteTxnMarkersRequest,
+    WriteTxnMarkersResponse,
+};
+use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord, ProducerStamp};
+use headwater_protocol::wire::Records;
+use headwater_types::{BrokerId, ErrorCode, ProducerEpoch, ProducerId, Uuid};
+
+const ID: &str = "copier";
+const OK: ErrorCode = ErrorCode::None;
+
+/// A producer id and an epoch.
+type Producer = (i64, i16);
+
+fn code(code: i16) -> ErrorCode {
+    ErrorCode::from_code(code).expect("a known code")
+}
+
+/// A broker with topic `t`, both coordinators, and a producer.
+fn started() -> (Broker, Producer) {
+    let settings =
+        vec![("transaction.state.log.num.partitions", "2"), ("offsets.topic.num.partitions", "2")];
+    let mut broker = Broker::start_with(Options { settings, ..Options::default() });
+    create(&mut broker, "t", 2, &[]);
+    for key_type in [0, 1] {
+        let request = FindCoordinatorRequest { key: ID.into(), key_type, ..Default::default() };
+        assert_eq!(broker.ask(3, &request).node_id, ME.0);
+    }
+    let producer = init(&mut broker);
+    (broker, producer)
+}
+
+fn init(broker: &mut Broker) -> Producer {
+    let request = InitProducerIdRequest {
+        transactional_id: Some(ID.into()),
+        transaction_timeout_ms: 5_000,
+        ..Default::default()
+    };
+    let answer = broker.ask(5, &request);
+    assert_eq!(code(answer.error_code), OK);
+    (answer.producer_id, answer.producer_epoch)
+}
+
+fn add(broker: &mut Broker, (id, epoch): Producer, indexes: &[i32]) -> Vec<ErrorCode> {
+    let topic = AddPartitionsToTxnTopic {
+        name: "t".into(),
+        partitions: indexes.to_vec(),
+        ..Default::default()
+    };
+    let request = AddPartitionsToTxnRequest {
+        v3_and_below_transactional_id: ID.into(),
+        v3_and_below_producer_id: id,
+        v3_and_below_producer_epoch: epoch,
+        v3_and_below_topics: vec![topic],
+        ..Default::default()
+    };
+    let results =
+        broker.ask(3, &request).results_by_topic_v3_and_below.remove(0).results_by_partition;
+    results.iter().map(|one| code(one.partition_error_code)).collect()
+}
+
+fn record(
+    broker: &Broker,
+    (id, epoch): Producer,
+    partition: i32,
+    base_sequence: i32,
+) -> ProduceRequest {
+    let producer =
+        Some(ProducerStamp { id: ProducerId(id), epoch: ProducerEpoch(epoch), base_sequence });
+    let mut batch =
+        BatchBuilder::new(BatchOptions { producer, transactional: true, ..Default::default() });
+    batch
+        .push(NewRecord { timestamp: broker.now.wall_ms, ..NewRecord::default() })
+        .expect("a small record");
+    let records = Records::in_memory(batch.finish().expect("a batch").into_bytes());
+    ProduceRequest {
+        transactional_id: Some(ID.into()),
+        ..produce_request(-1, vec![(partition, records)])
+    }
+}
+
+fn write(
+    broker: &mut Broker,
+    version: i16,
+    producer: Producer,
+    partition: i32,
+    sequence: i32,
+) -> ErrorCode {
+    let request = record(broker, producer, partition, sequence);
+    outcomes(&broker.ask(version, &request))[0].1
+}
+
+fn end(
+    broker: &mut Broker,
+    version: i16,
+    (producer_id, producer_epoch): Producer,
+    committed: bool,
+) -> (ErrorCode, Producer) {
+    let request = EndTxnRequest {
+        transactional_id: ID.into(),
+        producer_id,
+        producer_epoch,
+        committed,
+        ..Default::default()
+    };
+    let answer = broker.ask(version, &request);
+    (code(answer.error_code), (answer.producer_id, answer.producer_epoch))
+}
+
+/// The last stable offset, the high watermark, and where aborted transactions begin.
+fn stable(broker: &mut Broker, partition: i32) -> (i64, i64, Vec<i64>) {
+    let request =
+        FetchRequest { isolation_level: 1, max_wait_ms: 0, ..fetch_request(&[(partition, 0)]) };
+    let response = broker.ask(12, &request);
+    let data = partitions(&response)[0];
+    let aborted = data.aborted_transactions.iter().flatten().map(|one| one.first_offset);
+    (data.last_stable_offset, data.high_watermark, aborted.collect())
+}
+
+fn state(broker: &mut Broker) -> String {
+    let request =
+        DescribeTransactionsRequest { transactional_ids: vec![ID.into()], ..Default::default() };
+    broker.ask(0, &request).transaction_states[0].transaction_state.to_string()
+}
+
+fn commit_offset(
+    broker: &mut Broker,
+    version: i16,
+    (producer_id, producer_epoch): Producer,
+    offset: i64,
+) -> ErrorCode {
+    let partitions =
+        vec![TxnOffsetCommitRequestPartition { committed_offset: offset, ..Default::default() }];
+    let request = TxnOffsetCommitRequest {
+        transactional_id: ID.into(),
+        group_id: "g".into(),
+        producer_id,
+        producer_epoch,
+        topics: vec![TxnOffsetCommitRequestTopic {
+            name: "t".into(),
+            partitions,
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    code(broker.ask(version, &request).topics[0].partitions[0].error_code)
+}
+
+fn commit_plainly(broker: &mut Broker, offset: i64) {
+    let partitions =
+        vec![OffsetCommitRequestPartition { committed_offset: offset, ..Default::default() }];
+    let topics =
+        vec![OffsetCommitRequestTopic { name: "t".into(), partitions, ..Default::default() }];
+    let request = OffsetCommitRequest { group_id: "g".into(), topics, ..Default::default() };
+    assert_eq!(broker.ask(8, &request).topics[0].partitions[0].error_code, 0);
+}
+
+fn offset(broker: &mut Broker, require_stable: bool) -> (ErrorCode, i64) {
+    let topic = OffsetFetchRequestTopic {
+        name: "t".into(),
+        partition_indexes: vec![0],
+        ..Default::default()
+    };
+    let request = OffsetFetchRequest {
+        group_id: "g".into(),
+        topics: Some(vec![topic]),
+        require_stable,
+        ..Default::default()
+    };
+    let answer = broker.ask(7, &request).topics.remove(0).partitions.remove(0);
+    (code(answer.error_code), answer.committed_offset)
+}
+
+fn marker(
+    broker: &mut Broker,
+    (producer_id, producer_epoch): Producer,
+    version: i8,
+    coordinator_epoch: i32,
+) -> ErrorCode {
+    let topic = WritableTxnMarkerTopic {
+        name: "t".into(),
+        partition_indexes: vec![0],
+        ..Default::default()
+    };
+    let marker = WritableTxnMarker {
+        producer_id,
+        producer_epoch,
+        topics: vec![topic],
+        coordinator_epoch,
+        transaction_version: version,
+        ..Default::default()
+    };
+    let request = WriteTxnMarkersRequest { markers: vec![marker], ..Default::default() };
+    let connection = broker.connect();
+    code(broker.ask_on(connection, 2, &request).markers[0].topics[0].partitions[0].error_code)
+}
+
+#[test]
+fn records_and_offsets_of_the_first_protocol_count_from_the_commit_on() {
+    let (mut broker, producer) = started();
+    let unknown = [ErrorCode::OperationNotAttempted, ErrorCode::UnknownTopicOrPartition];
+    assert_eq!(add(&mut broker, producer, &[0, 7]), unknown);
+    assert_eq!(
+        write(&mut broker, 10, producer, 0, 0),
+        ErrorCode::InvalidTxnState,
+        "it was not added"
+    );
+    assert_eq!(write(&mut broker, 11, producer, 0, 0), ErrorCode::TransactionAbortable);
+    assert_eq!(commit_offset(&mut broker, 3, producer, 5), ErrorCode::InvalidTxnState);
+    assert_eq!(add(&mut broker, producer, &[0, 1]), [OK; 2]);
+    let (producer_id, producer_epoch) = producer;
+    let request = AddOffsetsToTxnRequest {
+        transactional_id: ID.into(),
+        producer_id,
+        producer_epoch,
+        group_id: "g".into(),
+        ..Default::default()
+    };
+    assert_eq!(broker.ask(3, &request).error_code, 0);
+    assert_eq!(
+        (write(&mut broker, 10, producer, 0, 0), commit_offset(&mut broker, 3, producer, 5)),
+        (OK, OK)
+    );
+    assert_eq!(stable(&mut broker, 0), (0, 1, vec![]));
+    assert_eq!(offset(&mut broker, true), (ErrorCode::UnstableOffsetCommit, -1));
+    assert_eq!(offset(&mut broker, false), (OK, -1));
+    assert_eq!(end(&mut broker, 4, producer, true).0, OK);
+    assert_eq!((stable(&mut broker, 0), stable(&mut broker, 1)), ((2, 2, vec![]), (1, 1, vec![])));
+    assert_eq!(
+        (offset(&mut broker, true), state(&mut broker)),
+        ((OK, 5), "CompleteCommit".to_owned())
+    );
+    assert_eq!(
+        write(&mut broker, 10, producer, 0, 1),
+        ErrorCode::InvalidTxnState,
+        "a late batch opens nothing"
+    );
+}
+
+#[test]
+fn writes_of_the_second_protocol_add_their_partitions() {
+    let (mut broker, producer) = started();
+    assert_eq!(write(&mut broker, 12, producer, 0, 3), ErrorCode::OutOfOrderSequenceNumber);
+    assert_eq!(
+        (write(&mut broker, 12, producer, 0, 0), commit_offset(&mut broker, 5, producer, 5)),
+        (OK, OK)
+    );
+    let next = (producer.0, producer.1 + 1);
+    assert_eq!(end(&mut broker, 5, producer, false), (OK, next));
+    assert_eq!((stable(&mut broker, 0), offset(&mut broker, true)), ((2, 2, vec![0]), (OK, -1)));
+    for partition in [0, 1] {
+        assert_eq!(write(&mut broker, 12, producer, partition, 0), ErrorCode::InvalidProducerEpoch);
+    }
+    assert_eq!(write(&mut broker, 12, next, 0, 0), OK);
+    assert_eq!(
+        marker(&mut broker, next, 2, 0),
+        ErrorCode::InvalidProducerEpoch,
+        "a late copy of the last marker"
+    );
+    assert_eq!(stable(&mut broker, 0), (2, 3, vec![0]));
+}
+
+#[test]
+fn an_open_transaction_outlives_a_kill_and_ends_with_its_timeout() {
+    for commits in [true, false] {
+        let (mut broker, producer) = started();
+        assert_eq!(
+            (write(&mut broker, 12, producer, 0, 0), commit_offset(&mut broker, 5, producer, 5)),
+            (OK, OK)
+        );
+        broker.kill_and_restart();
+        assert_eq!(offset(&mut broker, true).0, ErrorCode::UnstableOffsetCommit);
+        if commits {
+            assert_eq!(end(&mut broker, 5, producer, true).0, OK);
+        }
+        // The markers wait for logs that are not open yet.
+        for ms in [15_000, 100] {
+            broker.pass(ms);
+        }
+        let expected =
+            if commits { ((2, 2, vec![]), (OK, 5)) } else { ((2, 2, vec![0]), (OK, -1)) };
+        assert_eq!((stable(&mut broker, 0), offset(&mut broker, true)), expected);
+    }
+}
+
+#[test]
+fn a_new_producer_aborts_the_open_transaction_and_old_versions_get_their_own_error() {
+    let (mut broker, old) = started();
+    assert_eq!(write(&mut broker, 12, old, 0, 0), OK);
+    assert_eq!(init(&mut broker), (old.0, old.1 + 2));
+    assert_eq!(stable(&mut broker, 0), (2, 2, vec![0]));
+    assert_eq!(end(&mut broker, 2, old, true).0, ErrorCode::ProducerFenced);
+    assert_eq!(end(&mut broker, 1, old, true).0, ErrorCode::InvalidProducerEpoch);
+}
+
+#[test]
+fn a_later_commit_or_deletion_wins_over_a_transaction() {
+    let (mut broker, producer) = started();
+    assert_eq!(commit_offset(&mut broker, 5, producer, 5), OK);
+    commit_plainly(&mut broker, 3);
+    let (_, next) = end(&mut broker, 5, producer, true);
+    assert_eq!(offset(&mut broker, true), (OK, 3));
+    assert_eq!(commit_offset(&mut broker, 5, next, 9), OK);
+    let request = DeleteGroupsRequest { groups_names: vec!["g".into()], ..Default::default() };
+    assert_eq!(broker.ask(2, &request).results[0].error_code, 0);
+    end(&mut broker, 5, next, true);
+    assert_eq!(offset(&mut broker, true), (OK, -1));
+}
+
+#[test]
+fn expiry_leaves_the_offsets_of_an_open_transaction() {
+    let (mut broker, producer) = started();
+    commit_plainly(&mut broker, 3);
+    broker.pass(7 * 86_400_000 - 700_000);
+    broker.pass(599_000);
+    let producer = (producer.0, init(&mut broker).1);
+    assert_eq!(commit_offset(&mut broker, 5, producer, 5), OK);
+    broker.now.wall_ms += 200_000;
+    broker.pass(2_000);
+    assert_eq!(offset(&mut broker, false), (OK, 3));
+    end(&mut broker, 5, producer, true);
+    assert_eq!(offset(&mut broker, true), (OK, 5), "KAFKA-19163");
+}
+
+#[test]
+fn a_deleted_topic_blocks_no_transaction() {
+    let (mut broker, producer) = started();
+    assert_eq!(write(&mut broker, 12, producer, 0, 0), OK);
+    broker.delete_topic("t");
+    assert_eq!(end(&mut broker, 5, producer, true).0, OK);
+    assert_eq!(state(&mut broker), "CompleteCommit");
+}
+
+#[test]
+fn a_deposed_coordinator_writes_no_marker() {
+    let (mut broker, producer) = started();
+    assert_eq!(marker(&mut broker, producer, 2, 7), OK);
+    assert_eq!(marker(&mut broker, producer, 2, 7), OK, "KAFKA-19999");
+    assert_eq!(marker(&mut broker, producer, 2, 6), ErrorCode::TransactionCoordinatorFenced);
+}
+
+#[test]
+fn transactions_are_listed_by_their_filters() {
+    let (mut broker, producer) = started();
+    assert_eq!(write(&mut broker, 12, producer, 0, 0), OK);
+    broker.pass(1_000);
+    let all = ListTransactionsRequest::default;
+    for (request, expected) in [
+        (all(), (OK, 1)),
+        (ListTransactionsRequest { state_filters: vec!["Ongoing".into()], ..all() }, (OK, 1)),
+        (ListTransactionsRequest { state_filters: vec!["Dead".into()], ..all() }, (OK, 0)),
+        (ListTransactionsRequest { producer_id_filters: vec![producer.0 + 1], ..all() }, (OK, 0)),
+        (ListTransactionsRequest { duration_filter: 999, ..all() }, (OK, 1)),
+        (ListTransactionsRequest { duration_filter: 1_000, ..all() }, (OK, 0)),
+        (
+            ListTransactionsRequest { transactional_id_pattern: Some("cop.*".into()), ..all() },
+            (OK, 1),
+        ),
+        (
+            ListTransactionsRequest { transactional_id_pattern: Some("cop".into()), ..all() },
+            (OK, 0),
+        ),
+        (
+            ListTransactionsRequest { transactional_id_pattern: Some("a)(b".into()), ..all() },
+            (ErrorCode::InvalidRegularExpression, 0),
+        ),
+    ] {
+        let answer = broker.ask(2, &request);
+        assert_eq!(
+            (code(answer.error_code), answer.transaction_states.len()),
+            expected,
+            "{request:?}"
+        );
+    }
+}
+
+/// A broker that holds one of `__transaction_state` and `t`. Broker 2 holds the other.
+fn beside_another(coordinates: bool) -> Broker {
+    let mut broker = Broker::start();
+    broker.register(BrokerId(2), vec![Uuid([200; 16])]);
+    let (coordinator, leader) = if coordinates { (ME.0, 2) } else { (2, ME.0) };
+    create_on(&mut broker, TRANSACTIONS_TOPIC, &[coordinator], &[]);
+    create_on(&mut broker, "t", &[leader], &[]);
+    broker
+}
+
+fn reply(broker: &mut Broker, ask: &Ask, answer: Result<PeerResponse, String>) {
+    let mut out = Outbox::new();
+    broker.node.answered(ask, answer, broker.now, &mut out);
+    out.deliver(broker);
+    broker.pass(0);
+}
+
+fn verdict(error: ErrorCode) -> Result<PeerResponse, String> {
+    let partition = AddPartitionsToTxnPartitionResult {
+        partition_error_code: error.code(),
+        ..Default::default()
+    };
+    let topic = AddPartitionsToTxnTopicResult {
+        name: "t".into(),
+        results_by_partition: vec![partition],
+        ..Default::default()
+    };
+    let result = AddPartitionsToTxnResult {
+        transactional_id: ID.into(),
+        topic_results: vec![topic],
+        ..Default::default()
+    };
+    Ok(PeerResponse::AddPartitionsToTxn(AddPartitionsToTxnResponse {
+        results_by_transaction: vec![result],
+        ..Default::default()
+    }))
+}
+
+fn produced(broker: &mut Broker) -> Option<ErrorCode> {
+    broker.answer::<ProduceRequest>(10).map(|response| outcomes(&response)[0].1)
+}
+
+#[test]
+fn later_batches_wait_behind_a_verification() {
+    let mut broker = beside_another(false);
+    for sequence in [0, 1] {
+        let request = record(&broker, (7, 0), 0, sequence);
+        broker.send(10, &request);
+    }
+    assert_eq!((produced(&mut broker), broker.asks.len(), broker.waiting_frames()), (None, 1, 1));
+    let ask = broker.asks.remove(0);
+    assert!(
+        matches!(&ask.request, PeerRequest::AddPartitionsToTxn(it) if it.transactions[0].verify_only)
+    );
+    reply(&mut broker, &ask, verdict(OK));
+    assert_eq!([produced(&mut broker), produced(&mut broker)], [Some(OK); 2]);
+    assert!(broker.asks.is_empty(), "the transaction is open here");
+}
+
+#[test]
+fn a_batch_does_not_overtake_one_whose_verification_has_failed() {
+    let mut broker = beside_another(false);
+    for (sequence, answer) in [(0, Err("connection refused".to_owned())), (1, verdict(OK))] {
+        let request = record(&broker, (7, 0), 0, sequence);
+        broker.send(10, &request);
+        let ask = broker.asks.remove(0);
+        reply(&mut broker, &ask, answer);
+        assert_eq!(produced(&mut broker), Some(ErrorCode::NotEnoughReplicas));
+    }
+}
+
+#[test]
+fn a_marker_during_the_verification_voids_it() {
+    let mut broker = beside_another(false);
+    let request = record(&broker, (7, 0), 0, 0);
+    broker.send(10, &request);
+    let ask = broker.asks.remove(0);
+    assert_eq!(marker(&mut broker, (7, 0), 0, 0), OK);
+    reply(&mut broker, &ask, verdict(OK));
+    assert_eq!(produced(&mut broker), Some(ErrorCode::InvalidTxnState), "KAFKA-14402");
+    assert_eq!(stable(&mut broker, 0), (1, 1, vec![]));
+}
+
+#[test]
+fn a_marker_is_sent_again_until_its_leader_has_it() {
+    let mut broker = beside_another(true);
+    let producer = init(&mut broker);
+    assert_eq!(add(&mut broker, producer, &[0]), [OK]);
+    assert_eq!(end(&mut broker, 4, producer, true).0, OK);
+    let answer = |error: ErrorCode| {
+        let partitions = vec![WritableTxnMarkerPartitionResult {
+            error_code: error.code(),
+            ..Default::default()
+        }];
+        let topics = vec![WritableTxnMarkerTopicResult {
+            name: "t".into(),
+            partitions,
+            ..Default::default()
+        }];
+        let markers =
+            vec![WritableTxnMarkerResult { producer_id: producer.0, topics, ..Default::default() }];
+        Ok(PeerResponse::WriteTxnMarkers(WriteTxnMarkersResponse { markers, ..Default::default() }))
+    };
+    for answer in [Err("timeout".to_owned()), answer(ErrorCode::NotLeaderOrFollower), answer(OK)] {
+        assert_eq!((state(&mut broker), broker.asks.len()), ("PrepareCommit".to_owned(), 1));
+        let ask = broker.asks.remove(0);
+        assert_eq!((ask.broker, ask.connection), (BrokerId(2), PeerConnection::Markers));
+        reply(&mut broker, &ask, answer);
+        broker.pass(50);
+    }
+    assert_eq!((state(&mut broker), broker.asks.len()), ("CompleteCommit".to_owned(), 0));
+}
