@@ -73,7 +73,7 @@ fn take(
     let plan = plan_repair(&**disk, &stage, &partition.source.around, progress)
         .map_err(Failure::failed)?;
     let whole = plan.execute(&**disk, progress).map_err(Failure::failed)?;
-    let transactions = match partition.open_transactions.is_empty() {
+    let transactions = match partition.open_transactions.iter().all(|one| one.is_kept) {
         true => OpenTransactions::Keep,
         // The plan is refused unless they are to be aborted.
         false => OpenTransactions::Abort,

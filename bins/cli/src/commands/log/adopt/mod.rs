@@ -60,6 +60,10 @@ pub struct Adopt {
     #[arg(long)]
     groups: bool,
 
+    /// Also the transactional ids (the topic __transaction_state); the broker then ends their open transactions
+    #[arg(long)]
+    transactions: bool,
+
     /// Make partitions that are missing in between, empty
     #[arg(long)]
     fill_missing: bool,
@@ -126,7 +130,8 @@ struct Place {
 impl Adopt {
     pub fn run(self, format: Format) -> Result<(), Failures> {
         let place = self.place()?;
-        let wanted = Wanted { topics: &self.topic, groups: self.groups };
+        let wanted =
+            Wanted { topics: &self.topic, groups: self.groups, transactions: self.transactions };
         let Found { mut topics, groups_left } = plan::find(&*place.disk, &self.sources, &wanted)?;
         if topics.is_empty() {
             return Err(Failure::failed("there is no partition to adopt").into());
@@ -135,6 +140,7 @@ impl Adopt {
         let options = plan::Options {
             fill_missing: self.fill_missing,
             abort_transactions: self.abort_transactions,
+            has_coordinator: topics.iter().any(|topic| topic.name == plan::TRANSACTIONS_TOPIC),
         };
         for topic in &mut topics {
             let mut configs: BTreeMap<_, _> = plan::configs_of(&topic.name).into_iter().collect();
@@ -142,6 +148,7 @@ impl Adopt {
             topic.config = configs.into_iter().collect();
             topic.look(&place, options)?;
         }
+        plan::reserve_producer_ids(&mut topics);
         let mut offline = None;
         if self.execute {
             offline = Some(Offline::open(&place.disk, &place.data)?);
@@ -274,10 +281,11 @@ fn table(document: &Document, out: &mut dyn Write) -> io::Result<()> {
             for step in &row.steps {
                 writeln!(out, "    {}", printable(step))?;
             }
-            for OpenTransaction { producer_id, first_offset } in &row.open_transactions {
+            for OpenTransaction { producer_id, first_offset, is_kept } in &row.open_transactions {
+                let verb = if *is_kept { "keep" } else { "abort" };
                 writeln!(
                     out,
-                    "    abort the transaction of producer {producer_id}, open from offset \
+                    "    {verb} the transaction of producer {producer_id}, open from offset \
                      {first_offset}"
                 )?;
             }

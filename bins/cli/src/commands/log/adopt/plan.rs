@@ -14,6 +14,12 @@ use std::path::{Path, PathBuf};
 /// Where groups keep their committed offsets.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
+/// Where coordinators keep their transactions.
+pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
+
+/// How far producer ids jump ahead for that topic. It names producers that have written to no log.
+const PRODUCER_ID_JUMP: i64 = 1 << 32;
+
 /// The changes to the adopted topics that the caller allows.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
@@ -21,6 +27,8 @@ pub struct Options {
     pub fill_missing: bool,
     /// Open transactions are aborted.
     pub abort_transactions: bool,
+    /// Their coordinator is adopted too. Then they stay open in any case, because only it knows how they must end.
+    pub has_coordinator: bool,
 }
 
 /// Partitions of one topic at most, so that a wild name does not make a million empty ones.
@@ -63,6 +71,9 @@ pub struct PartitionPlan {
 pub struct OpenTransaction {
     pub producer_id: i64,
     pub first_offset: i64,
+    /// Whether it is left to its coordinator.
+    #[serde(skip)]
+    pub is_kept: bool,
 }
 
 /// Which topics of the sources are wanted.
@@ -72,6 +83,8 @@ pub struct Wanted<'a> {
     pub topics: &'a [String],
     /// Also the groups with their offsets.
     pub groups: bool,
+    /// Also the transactional ids with their transactions.
+    pub transactions: bool,
 }
 
 impl Wanted<'_> {
@@ -80,7 +93,9 @@ impl Wanted<'_> {
             [] => !topic.starts_with("__"),
             named => named.iter().any(|name| name == topic),
         };
-        is_named || self.groups && topic == OFFSETS_TOPIC
+        is_named
+            || self.groups && topic == OFFSETS_TOPIC
+            || self.transactions && topic == TRANSACTIONS_TOPIC
     }
 }
 
@@ -130,7 +145,7 @@ pub fn configs_of(topic: &str) -> Vec<(String, String)> {
     let table = ConfigTable::get();
     let segment_bytes = match topic {
         OFFSETS_TOPIC => "offsets.topic.segment.bytes",
-        "__transaction_state" => "transaction.state.log.segment.bytes",
+        TRANSACTIONS_TOPIC => "transaction.state.log.segment.bytes",
         "__share_group_state" => "share.coordinator.state.topic.segment.bytes",
         _ => return Vec::new(),
     };
@@ -140,7 +155,23 @@ pub fn configs_of(topic: &str) -> Vec<(String, String)> {
         ("compression.type".to_owned(), "producer".to_owned()),
     ];
     configs.extend(default.map(|bytes| ("segment.bytes".to_owned(), bytes.to_owned())));
+    if topic == TRANSACTIONS_TOPIC {
+        let min_isr =
+            table.broker("transaction.state.log.min.isr").and_then(|config| config.default_text());
+        configs.extend(min_isr.map(|count| ("min.insync.replicas".to_owned(), count.to_owned())));
+        configs.push(("unclean.leader.election.enable".to_owned(), "false".to_owned()));
+    }
     configs
+}
+
+/// Keeps the producer ids that only an adopted coordinator knows from being handed out again.
+pub fn reserve_producer_ids(topics: &mut [TopicPlan]) {
+    let partitions = topics.iter().flat_map(|topic| topic.partitions.values());
+    let last = partitions.filter_map(|one| one.last_producer).max().map_or(0, |id| id.0);
+    let coordinators = topics.iter_mut().filter(|topic| topic.name == TRANSACTIONS_TOPIC);
+    for partition in coordinators.flat_map(|topic| topic.partitions.values_mut()) {
+        partition.last_producer = Some(ProducerId(last.saturating_add(PRODUCER_ID_JUMP)));
+    }
 }
 
 impl TopicPlan {
@@ -204,15 +235,19 @@ impl TopicPlan {
             ));
         }
         for partition in self.partitions.values_mut() {
-            let problems = partition.look(place, &self.name)?;
+            let problems = partition.look(place, &self.name, options.has_coordinator)?;
             self.refused.extend(problems);
         }
         let has_open = |partition: &PartitionPlan| !partition.open_transactions.is_empty();
-        if !options.abort_transactions && self.partitions.values().any(has_open) {
+        if !options.abort_transactions
+            && !options.has_coordinator
+            && self.partitions.values().any(has_open)
+        {
             self.refused.push(
                 "transactions were open when the other broker stopped, and nothing would end them: \
                  consumers that read only committed records would wait for ever; \
-                 --abort-transactions aborts them, as their timeout would"
+                 --transactions takes their coordinator too, which ends them as it has decided; \
+                 --abort-transactions aborts them, also if their commit was confirmed"
                     .to_owned(),
             );
         }
@@ -228,7 +263,7 @@ impl TopicPlan {
 
 impl PartitionPlan {
     /// Returns why it cannot be adopted.
-    fn look(&mut self, place: &Place, topic: &str) -> Result<Vec<String>, Failure> {
+    fn look(&mut self, place: &Place, topic: &str, is_kept: bool) -> Result<Vec<String>, Failure> {
         let folder = &self.source.folder;
         let mut refused = Vec::new();
         let target = place.data.join(format!("{topic}-{}", self.source.partition));
@@ -251,7 +286,7 @@ impl PartitionPlan {
         self.steps = plan.steps().to_vec();
         let open = |producer: &ActiveProducer| {
             let first_offset = producer.transaction_start?.0;
-            Some(OpenTransaction { producer_id: producer.producer.0, first_offset })
+            Some(OpenTransaction { producer_id: producer.producer.0, first_offset, is_kept })
         };
         self.open_transactions = plan.open_transactions().filter_map(open).collect();
         let damaged = plan.lost().len() + plan.left().len();
