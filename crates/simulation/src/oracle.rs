@@ -5,7 +5,7 @@ mod cluster;
 
 use crate::agenda::{MS, Micros};
 use crate::claims::Claims;
-use crate::client::RECORD_KEYS;
+use crate::client::{Books, RECORD_KEYS};
 use crate::faults::Hazard;
 use crate::invariants::{Invariants, Sight};
 use crate::network::MachineId;
@@ -152,6 +152,7 @@ pub struct Oracle {
     /// What members of groups have done with.
     processed: BTreeMap<(String, Key), Progress>,
     claims: Claims,
+    books: Books,
     rotten: BTreeSet<Key>,
     invariants: Invariants,
     violations: Vec<Violation>,
@@ -357,7 +358,12 @@ impl Oracle {
         self.processed.get(&(group.to_owned(), key)).map_or(0, Progress::before)
     }
 
-    /// Who reads what in groups.
+    /// The transfers of the bank.
+    pub(crate) fn books(&mut self) -> &mut Books {
+        &mut self.books
+    }
+
+    /// The owners of partitions in groups.
     pub fn claims(&mut self) -> &mut Claims {
         &mut self.claims
     }

@@ -56,6 +56,8 @@ pub struct Plan {
     pub readers: Vec<ReaderPlan>,
     /// The members of groups.
     pub members: Vec<MemberPlan>,
+    /// How many transactional producers make transfers in the bank.
+    pub tellers: u32,
     /// The programs that write with our own library.
     pub producer_programs: Vec<ProgramPlan>,
     /// The programs that read with our own library.
@@ -110,6 +112,8 @@ impl Plan {
             .set("log.cleaner.threads", &random.between(1, 3).to_string())
             .set("log.cleaner.dedupe.buffer.size", &random.between(500, 5_000).to_string())
             .set("offsets.topic.num.partitions", "3")
+            .set("transaction.state.log.num.partitions", "2")
+            .set("transaction.abort.timed.out.transaction.cleanup.interval.ms", "1000")
             .set("group.min.session.timeout.ms", &SESSION_MS.to_string())
             .set("group.initial.rebalance.delay.ms", "300")
             .set("group.consumer.min.session.timeout.ms", &SESSION_MS.to_string())
@@ -214,6 +218,7 @@ impl Plan {
             producer_programs,
             consumer_programs,
             members,
+            tellers: *Random::named(seed, "tellers").pick(&[0, 1, 3, 3]).unwrap_or(&0),
             seed,
             heals_at,
             machines: all,

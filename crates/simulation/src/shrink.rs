@@ -12,6 +12,10 @@ pub fn shrink_plan(plan: &Plan, tries: usize, fails: impl Fn(&Plan) -> bool) -> 
     shrink_list(&mut plan, |plan| &mut plan.faults, tries, &fails);
     shrink_list(&mut plan, |plan| &mut plan.consumer_programs, tries, &fails);
     shrink_list(&mut plan, |plan| &mut plan.producer_programs, tries, &fails);
+    let without_bank = Plan { tellers: 0, ..plan.clone() };
+    if plan.tellers > 0 && fails(&without_bank) {
+        plan = without_bank;
+    }
     shrink_list(&mut plan, |plan| &mut plan.members, tries, &fails);
     shrink_list(&mut plan, |plan| &mut plan.readers, tries, &fails);
     shrink_list(&mut plan, |plan| &mut plan.producers, tries, &fails);

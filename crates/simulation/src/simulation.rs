@@ -9,7 +9,8 @@ mod strike;
 use crate::agenda::{Agenda, MS, Micros, SECOND};
 use crate::client::cores::{ConsumerProgram, ProducerProgram, Running};
 use crate::client::{
-    Administrator, Client, Member, Operator, Producer, Reader, Single, Tables, Wish, Workload,
+    Administrator, Auditor, Client, Member, Operator, Producer, Reader, Single, Tables, Teller,
+    Wish, Workload,
 };
 use crate::faults::{Fault, REPLACE_TIME};
 use crate::invariants::Sight;
@@ -173,6 +174,12 @@ impl Simulation {
         }
         for member in &plan.members {
             add(Box::new(Member::new(*member)));
+        }
+        for number in 0..plan.tellers {
+            add(Box::new(Teller::new(number, hazard)));
+        }
+        if plan.tellers > 0 {
+            add(Box::<Auditor>::default());
         }
         for program in &plan.producer_programs {
             let mut random = stream(&format!("client {}", clients.len()));

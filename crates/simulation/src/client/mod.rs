@@ -3,6 +3,7 @@
 //! of the producer's and the consumer's crates, with as many connections as their shells open.
 
 mod administrator;
+mod bank;
 pub mod cores;
 mod desk;
 mod member;
@@ -14,6 +15,7 @@ mod single;
 mod tables;
 
 pub use administrator::{AdminPlan, Administrator};
+pub(crate) use bank::{Auditor, Books, Teller};
 pub use desk::{Desk, Role, Workload};
 pub use member::{Member, MemberPlan, Protocol, SESSION_MS};
 pub(crate) use operator::Operator;

@@ -5,7 +5,7 @@ use crate::agenda::Micros;
 use headwater_log::{
     Disk, Fate, FolderOptions, Log, LogConfig, LogFolder, LogIdentity, ReadLimit, ReadSlice,
 };
-use headwater_protocol::records::ReceivedBatches;
+use headwater_protocol::records::{ControlType, ReceivedBatches};
 use headwater_types::{
     EndOffset, LeaderEpoch, Offset, ProducerEpoch, ProducerId, SplitMix64, TopicPartition, Uuid,
 };
@@ -31,7 +31,8 @@ pub struct Replica {
     pub high_watermark: EndOffset,
     /// By offset, a number that differs where records do.
     pub records: BTreeMap<i64, u64>,
-    /// By a digest of each key, the offset of its newest record, unless that is a tombstone.
+    /// By a digest of each key, the offset of its newest record, unless that is a tombstone. Records of a transaction count
+    /// from its commit on.
     pub table: BTreeMap<u64, i64>,
     /// The leader epochs of its batches, in their order and without repeats.
     pub epochs: Vec<LeaderEpoch>,
@@ -93,6 +94,8 @@ fn read(topic: String, log: &Log) -> Result<Replica, String> {
     let mut replica = Replica { topic, start, end, ..Replica::default() };
     let mut from = log.log_start();
     let limit = ReadLimit { max_bytes: READ_BYTES, at_least_one: true, upper: log.log_end() };
+    // Keys and offsets of the transactions that have not ended.
+    let mut open = BTreeMap::<ProducerId, Vec<(u64, i64)>>::new();
     while from.0 < log.log_end().0 {
         let read = log.read(from, limit).map_err(|error| error.to_string())?;
         for slice in read.slices {
@@ -117,10 +120,21 @@ fn read(topic: String, log: &Log) -> Result<Replica, String> {
                     let record = record.map_err(|error| error.to_string())?;
                     let key = digest(0, record.key);
                     replica.records.insert(record.offset.0, digest(key ^ epoch, record.value));
-                    match record.value {
-                        Some(_) => replica.table.insert(key, record.offset.0),
-                        None => replica.table.remove(&key),
-                    };
+                    if header.attributes.is_control() {
+                        let is_commit =
+                            record.key.and_then(ControlType::from_key) == Some(ControlType::Commit);
+                        let written = open.remove(&header.producer_id).filter(|_| is_commit);
+                        for (key, offset) in written.unwrap_or_default() {
+                            let newest = replica.table.entry(key).or_insert(offset);
+                            *newest = offset.max(*newest);
+                        }
+                    } else if header.attributes.is_transactional() {
+                        open.entry(header.producer_id).or_default().push((key, record.offset.0));
+                    } else if record.value.is_some() {
+                        replica.table.insert(key, record.offset.0);
+                    } else {
+                        replica.table.remove(&key);
+                    }
                 }
             }
         }

@@ -42,6 +42,7 @@ impl Plan {
             faults: faults.filter_map(|fault| fault.within(hazard)).collect(),
             readers: Vec::new(),
             members: Vec::new(),
+            tellers: 0,
             producer_programs: Vec::new(),
             consumer_programs: Vec::new(),
             ..plan

@@ -1,0 +1,124 @@
+//! The transfers of the bank: how each has ended for its teller, and which of its records were read.
+
+use std::collections::BTreeSet;
+
+/// How a transfer stands for its teller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Fate {
+    /// No commit was asked for.
+    Uncommitted,
+    /// A commit was asked for, and not confirmed.
+    Unknown,
+    Committed,
+}
+
+#[derive(Debug)]
+struct Transfer {
+    id: &'static str,
+    partitions: BTreeSet<i32>,
+    read: BTreeSet<i32>,
+    fate: Fate,
+}
+
+/// A transaction has one outcome in all its partitions and offsets (I9).
+#[derive(Debug, Default)]
+pub struct Books {
+    /// By number.
+    transfers: Vec<Transfer>,
+    /// The tellers that have not gone home.
+    tellers: BTreeSet<u32>,
+}
+
+impl Books {
+    /// A teller is at work, or has gone home.
+    pub(super) fn note_teller(&mut self, number: u32, works: bool) {
+        match works {
+            true => self.tellers.insert(number),
+            false => self.tellers.remove(&number),
+        };
+    }
+
+    /// Whether no transfer has begun.
+    pub(super) fn is_empty(&self) -> bool {
+        self.transfers.is_empty()
+    }
+
+    /// A transfer begins. Returns its number.
+    pub(super) fn begin(&mut self, id: &'static str, partitions: BTreeSet<i32>) -> usize {
+        self.transfers.push(Transfer {
+            id,
+            partitions,
+            read: BTreeSet::new(),
+            fate: Fate::Uncommitted,
+        });
+        self.transfers.len() - 1
+    }
+
+    /// A commit was sent, or is confirmed.
+    pub(super) fn note_commit(&mut self, number: usize, is_confirmed: bool) {
+        if let Some(transfer) = self.transfers.get_mut(number) {
+            transfer.fate = if is_confirmed { Fate::Committed } else { Fate::Unknown };
+        }
+    }
+
+    /// A `read_committed` consumer has got a record.
+    ///
+    /// # Errors
+    /// It must not have.
+    pub(super) fn read(&mut self, number: usize, partition: i32) -> Result<(), String> {
+        let transfer =
+            self.transfers.get_mut(number).filter(|one| one.partitions.contains(&partition));
+        match transfer {
+            None => Err(format!("nobody has written transfer {number} to partition {partition}")),
+            Some(one) if one.fate == Fate::Uncommitted => {
+                Err(format!("transfer {number} was never committed"))
+            }
+            Some(one) => match one.read.insert(partition) {
+                true => Ok(()),
+                false => Err(format!("transfer {number} stands twice in partition {partition}")),
+            },
+        }
+    }
+
+    /// The reason why the books cannot be closed yet.
+    pub(super) fn open_item(&self) -> Option<String> {
+        if !self.tellers.is_empty() {
+            return Some("the tellers".to_owned());
+        }
+        let counts = |one: &Transfer| one.fate == Fate::Committed || !one.read.is_empty();
+        let (number, one) = self
+            .transfers
+            .iter()
+            .enumerate()
+            .find(|(_, one)| counts(one) && one.read != one.partitions)?;
+        Some(format!("the rest of transfer {number}: {one:?}"))
+    }
+
+    /// The offset that the group of a transactional id must have: the number of its last transfer that was read.
+    pub(super) fn offset_of(&self, id: &str) -> i64 {
+        let last = self.transfers.iter().rposition(|one| one.id == id && !one.read.is_empty());
+        last.and_then(|number| i64::try_from(number).ok()).unwrap_or(-1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn aborted_doubled_and_torn_transfers_are_reported() {
+        let mut books = Books::default();
+        let number = books.begin("a", [0, 1].into());
+        assert!(books.read(number, 0).is_err());
+        books.note_commit(number, false);
+        assert_eq!(
+            (books.open_item(), books.offset_of("a")),
+            (None, -1),
+            "it may have been aborted"
+        );
+        assert_eq!(books.read(number, 0), Ok(()));
+        assert!(books.read(number, 0).is_err() && books.open_item().is_some());
+        assert_eq!(books.read(number, 1), Ok(()));
+        assert_eq!((books.open_item(), books.offset_of("a")), (None, 0));
+    }
+}

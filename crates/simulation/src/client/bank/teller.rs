@@ -1,0 +1,458 @@
+//! A transactional producer that speaks either protocol, one request at a time. It commits, aborts, falls silent, and
+//! starts again.
+
+use super::{
+    GROUP, IDS, PARTITIONS, RETRY_MS, TOPIC, TRANSACTION, TRANSACTION_TIMEOUT_MS, found, search,
+    turn_to_leader,
+};
+use crate::agenda::Micros;
+use crate::client::administrator::{TIMEOUT_MS, creation};
+use crate::client::desk::{Desk, Role, Workload};
+use crate::faults::Hazard;
+use crate::machine::Clock;
+use crate::network::MachineId;
+use headwater_client::core::Answer;
+use headwater_protocol::Request;
+use headwater_protocol::messages::add_offsets_to_txn::{
+    AddOffsetsToTxnRequest, AddOffsetsToTxnResponse,
+};
+use headwater_protocol::messages::add_partitions_to_txn::{
+    AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnTopic,
+};
+use headwater_protocol::messages::create_topics::CreateTopicsResponse;
+use headwater_protocol::messages::end_txn::{EndTxnRequest, EndTxnResponse};
+use headwater_protocol::messages::init_producer_id::{
+    InitProducerIdRequest, InitProducerIdResponse,
+};
+use headwater_protocol::messages::produce::{
+    PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,
+};
+use headwater_protocol::messages::txn_offset_commit::{
+    TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+    TxnOffsetCommitResponse,
+};
+use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord, ProducerStamp};
+use headwater_protocol::wire::Records;
+use headwater_types::{ErrorCode, ProducerEpoch, ProducerId};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// Longest pause between two transfers, in ms. Half of them follow at once, and so meet the markers of the last.
+const PAUSE_MAX_MS: u64 = 1_500;
+
+/// Longest pause of a teller that was fenced, in ms.
+const FENCED_PAUSE_MAX_MS: u64 = 5_000;
+
+/// How often in a row there may be no connection to a coordinator, before it is looked for again.
+const MISSES_MAX: u32 = 3;
+
+/// One request of a teller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    Create,
+    Find(i8),
+    Init,
+    Add(i32),
+    Write(i32),
+    AddOffsets,
+    CommitOffset,
+    End {
+        commit: bool,
+    },
+    /// No request: the teller leaves its transaction to the timeout.
+    FallSilent,
+}
+
+/// One teller.
+#[derive(Debug)]
+pub struct Teller {
+    number: u32,
+    hazard: Option<Hazard>,
+    /// The first one is under way, or is retried.
+    steps: VecDeque<Step>,
+    waits: bool,
+    not_before: Micros,
+    misses: u32,
+    /// By the type of the key.
+    coordinators: BTreeMap<i8, MachineId>,
+    producer: (i64, i16),
+    is_second_protocol: bool,
+    /// The next one of each partition.
+    sequences: BTreeMap<i32, i32>,
+    transfer: usize,
+    /// When the transfer began, unless the teller has given a reason to fence it since.
+    sound_since: Option<Micros>,
+    winding_down: bool,
+}
+
+impl Teller {
+    /// Teller 0 has its id alone, and all others share one.
+    pub fn new(number: u32, hazard: Option<Hazard>) -> Self {
+        Self {
+            number,
+            hazard,
+            steps: [Step::Create, Step::Find(GROUP), Step::Find(TRANSACTION), Step::Init].into(),
+            waits: false,
+            not_before: 0,
+            misses: 0,
+            coordinators: BTreeMap::new(),
+            producer: (-1, -1),
+            is_second_protocol: false,
+            sequences: BTreeMap::new(),
+            transfer: 0,
+            sound_since: None,
+            winding_down: false,
+        }
+    }
+
+    fn id(&self) -> &'static str {
+        let [alone, shared] = IDS;
+        if self.number == 0 { alone } else { shared }
+    }
+
+    fn begin_transfer(&mut self, desk: &mut Desk<'_>) {
+        let mut draw =
+            |_| i32::try_from(desk.random.below(PARTITIONS.unsigned_abs().into())).unwrap_or(0);
+        let partitions: BTreeSet<i32> = (0..PARTITIONS).map(&mut draw).collect();
+        let adds = !self.is_second_protocol;
+        for partition in &partitions {
+            self.steps.extend(
+                adds.then_some(Step::Add(*partition)).into_iter().chain([Step::Write(*partition)]),
+            );
+        }
+        self.steps.extend(adds.then_some(Step::AddOffsets).into_iter().chain([Step::CommitOffset]));
+        self.steps.extend(desk.random.per_mille(30).then_some(Step::FallSilent));
+        self.steps.push_back(match desk.random.below(20) {
+            0 => Step::Init,
+            draw => Step::End { commit: draw > 4 },
+        });
+        self.transfer = desk.oracle.books().begin(self.id(), partitions);
+        self.sound_since = (self.number == 0).then_some(desk.now());
+    }
+
+    fn turn(&mut self, desk: &mut Desk<'_>) {
+        if self.waits || desk.now() < self.not_before {
+            return;
+        }
+        if self.steps.is_empty() {
+            self.begin_transfer(desk);
+        }
+        let Some(step) = self.steps.front().copied() else { return };
+        self.waits = self.send(step, desk).unwrap_or(false);
+        self.misses = if self.waits { 0 } else { self.misses + 1 };
+        if self.misses > MISSES_MAX {
+            self.look_again(step);
+        }
+    }
+
+    /// The coordinator that gets a step's request may have moved.
+    fn look_again(&mut self, step: Step) {
+        self.misses = 0;
+        match step {
+            Step::CommitOffset => self.steps.push_front(Step::Find(GROUP)),
+            Step::Init | Step::Add(_) | Step::AddOffsets | Step::End { .. } => {
+                self.steps.push_front(Step::Find(TRANSACTION))
+            }
+            Step::Create | Step::Find(_) | Step::Write(_) | Step::FallSilent => {}
+        }
+    }
+
+    /// Returns whether a request is under way.
+    fn send(&mut self, step: Step, desk: &mut Desk<'_>) -> Option<bool> {
+        let (transactional_id, (producer_id, producer_epoch)) = (self.id().into(), self.producer);
+        // The last version of the first protocol, or the first of the second.
+        let version = |last_of_first: i16| last_of_first + i16::from(self.is_second_protocol);
+        match step {
+            Step::Create | Step::Find(_) | Step::FallSilent => desk.turn_home(),
+            Step::Write(partition) => turn_to_leader(partition, desk).then_some(())?,
+            Step::CommitOffset => desk.turn_to(*self.coordinators.get(&GROUP)?),
+            _ => desk.turn_to(*self.coordinators.get(&TRANSACTION)?),
+        }
+        match step {
+            Step::Create => {
+                let copies = self.hazard.map_or(1, Hazard::copies_min).to_string();
+                let replicas = desk.oracle.machines().min(3);
+                ask(
+                    &creation(
+                        TOPIC,
+                        PARTITIONS.unsigned_abs().into(),
+                        replicas,
+                        vec![("min.insync.replicas", copies)],
+                    ),
+                    7,
+                    desk,
+                )
+            }
+            Step::Find(key_type) => ask(&search(key_type, self.id()), 4, desk),
+            Step::Init => {
+                let transaction_timeout_ms = i32::try_from(TRANSACTION_TIMEOUT_MS).ok()?;
+                let transactional_id = Some(transactional_id);
+                ask(
+                    &InitProducerIdRequest {
+                        transactional_id,
+                        transaction_timeout_ms,
+                        ..Default::default()
+                    },
+                    5,
+                    desk,
+                )
+            }
+            Step::Add(partition) => {
+                let topic = AddPartitionsToTxnTopic {
+                    name: TOPIC.into(),
+                    partitions: vec![partition],
+                    ..Default::default()
+                };
+                let request = AddPartitionsToTxnRequest {
+                    v3_and_below_transactional_id: transactional_id,
+                    v3_and_below_producer_id: producer_id,
+                    v3_and_below_producer_epoch: producer_epoch,
+                    v3_and_below_topics: vec![topic],
+                    ..Default::default()
+                };
+                ask(&request, 3, desk)
+            }
+            Step::Write(partition) => ask(&self.record(partition, desk)?, version(11), desk),
+            Step::AddOffsets => {
+                let group_id = self.id().into();
+                ask(
+                    &AddOffsetsToTxnRequest {
+                        transactional_id,
+                        producer_id,
+                        producer_epoch,
+                        group_id,
+                        ..Default::default()
+                    },
+                    4,
+                    desk,
+                )
+            }
+            Step::CommitOffset => ask(&self.offset()?, version(4), desk),
+            Step::End { commit: committed } => {
+                let request = EndTxnRequest {
+                    transactional_id,
+                    producer_id,
+                    producer_epoch,
+                    committed,
+                    ..Default::default()
+                };
+                let is_sent = ask(&request, version(4), desk)?;
+                if is_sent && committed {
+                    desk.oracle.books().note_commit(self.transfer, false);
+                }
+                Some(is_sent)
+            }
+            Step::FallSilent => {
+                self.steps.pop_front();
+                self.sound_since = None;
+                self.pause(2 * TRANSACTION_TIMEOUT_MS, desk);
+                None
+            }
+        }
+    }
+
+    fn record(&self, index: i32, desk: &Desk<'_>) -> Option<ProduceRequest> {
+        let base_sequence = self.sequences.get(&index).copied().unwrap_or(0);
+        let (id, epoch) = (ProducerId(self.producer.0), ProducerEpoch(self.producer.1));
+        let producer = Some(ProducerStamp { id, epoch, base_sequence });
+        let mut batch =
+            BatchBuilder::new(BatchOptions { producer, transactional: true, ..Default::default() });
+        let (timestamp, value) =
+            (Clock::default().now(desk.now()).wall_ms, (self.transfer as u64).to_be_bytes());
+        batch.push(NewRecord { timestamp, value: Some(&value), ..NewRecord::default() }).ok()?;
+        let records = Some(Records::in_memory(batch.finish().ok()?.into_bytes()));
+        let partition_data = vec![PartitionProduceData { index, records, ..Default::default() }];
+        let topic_data =
+            vec![TopicProduceData { name: TOPIC.into(), partition_data, ..Default::default() }];
+        let transactional_id = Some(self.id().into());
+        Some(ProduceRequest {
+            transactional_id,
+            acks: -1,
+            timeout_ms: TIMEOUT_MS,
+            topic_data,
+            ..Default::default()
+        })
+    }
+
+    fn offset(&self) -> Option<TxnOffsetCommitRequest> {
+        let committed_offset = i64::try_from(self.transfer).ok()?;
+        let partitions =
+            vec![TxnOffsetCommitRequestPartition { committed_offset, ..Default::default() }];
+        Some(TxnOffsetCommitRequest {
+            transactional_id: self.id().into(),
+            group_id: self.id().into(),
+            producer_id: self.producer.0,
+            producer_epoch: self.producer.1,
+            topics: vec![TxnOffsetCommitRequestTopic {
+                name: TOPIC.into(),
+                partitions,
+                ..Default::default()
+            }],
+            ..Default::default()
+        })
+    }
+
+    /// Takes in the answer to a step, and returns its error code.
+    fn read(&mut self, step: Step, answer: Answer, desk: &mut Desk<'_>) -> Option<i16> {
+        Some(match step {
+            Step::Create => {
+                let code = desk.read::<CreateTopicsResponse>(answer)?.topics.first()?.error_code;
+                let is_there = code == 0 || code == ErrorCode::TopicAlreadyExists.code();
+                // Brokers may be missing still.
+                if is_there { 0 } else { ErrorCode::RequestTimedOut.code() }
+            }
+            Step::Find(key_type) => match found(&desk.read(answer)?) {
+                Some(machine) => {
+                    self.coordinators.insert(key_type, machine);
+                    0
+                }
+                None => ErrorCode::CoordinatorNotAvailable.code(),
+            },
+            Step::Init => {
+                let response = desk.read::<InitProducerIdResponse>(answer)?;
+                self.enter_epoch((response.producer_id, response.producer_epoch));
+                self.is_second_protocol = desk.random.per_mille(600);
+                response.error_code
+            }
+            Step::Add(_) => {
+                let response = desk.read::<AddPartitionsToTxnResponse>(answer)?;
+                response
+                    .results_by_topic_v3_and_below
+                    .first()?
+                    .results_by_partition
+                    .first()?
+                    .partition_error_code
+            }
+            Step::Write(partition) => {
+                let code = desk
+                    .read::<ProduceResponse>(answer)?
+                    .responses
+                    .first()?
+                    .partition_responses
+                    .first()?
+                    .error_code;
+                *self.sequences.entry(partition).or_default() += i32::from(code == 0);
+                code
+            }
+            Step::AddOffsets => desk.read::<AddOffsetsToTxnResponse>(answer)?.error_code,
+            Step::CommitOffset => {
+                desk.read::<TxnOffsetCommitResponse>(answer)?
+                    .topics
+                    .first()?
+                    .partitions
+                    .first()?
+                    .error_code
+            }
+            Step::End { commit } => {
+                let response = desk.read::<EndTxnResponse>(answer)?;
+                if response.error_code == 0 && commit {
+                    desk.oracle.books().note_commit(self.transfer, true);
+                }
+                if response.error_code == 0 && self.is_second_protocol {
+                    self.enter_epoch((response.producer_id, response.producer_epoch));
+                }
+                response.error_code
+            }
+            Step::FallSilent => return None,
+        })
+    }
+
+    fn enter_epoch(&mut self, producer: (i64, i16)) {
+        self.producer = producer;
+        self.sequences.clear();
+    }
+
+    /// Gives the transfer up, as a program does that starts again.
+    fn start_again(&mut self) {
+        self.steps = [Step::Find(TRANSACTION), Step::Init].into();
+    }
+
+    fn pause(&mut self, max_ms: u64, desk: &mut Desk<'_>) {
+        self.not_before = desk.now() + desk.random.below(max_ms) * crate::agenda::MS;
+    }
+
+    fn refused(&mut self, step: Step, error: Option<ErrorCode>, desk: &mut Desk<'_>) {
+        let told = format!("{}: {step:?} of transfer {}: {error:?}", self.name(), self.transfer);
+        match error {
+            Some(ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable) => {
+                self.look_again(step)
+            }
+            Some(error) if error.is_retriable() || error == ErrorCode::ConcurrentTransactions => {}
+            // The last two are the answers of a deposed coordinator, and those behind a timeout.
+            Some(
+                ErrorCode::ProducerFenced
+                | ErrorCode::InvalidProducerEpoch
+                | ErrorCode::InvalidTxnState
+                | ErrorCode::TransactionAbortable,
+            ) if self
+                .sound_since
+                .is_none_or(|since| !desk.oracle.is_calm_for(desk.now() - since)) =>
+            {
+                self.start_again();
+                return self.pause(FENCED_PAUSE_MAX_MS, desk);
+            }
+            _ => desk.oracle.violated("a sound transaction is not refused", told),
+        }
+        self.pause(2 * RETRY_MS, desk);
+    }
+}
+
+fn ask<R: Request>(request: &R, version: i16, desk: &mut Desk<'_>) -> Option<bool> {
+    desk.version::<R>()?;
+    Some(desk.send(request, version, 0))
+}
+
+impl Workload for Teller {
+    fn name(&self) -> String {
+        format!("teller {}", self.number)
+    }
+
+    fn role(&self) -> Role {
+        Role::Changes
+    }
+
+    fn ready(&mut self, _: &mut Desk<'_>) {}
+
+    fn answered(&mut self, _: u64, answer: Answer, desk: &mut Desk<'_>) {
+        self.waits = false;
+        desk.oracle.count_operation();
+        let Some(step) = self.steps.front().copied() else { return };
+        match self.read(step, answer, desk).and_then(ErrorCode::from_code) {
+            Some(ErrorCode::None) => drop(self.steps.pop_front()),
+            error => self.refused(step, error, desk),
+        }
+        if self.steps.is_empty() && desk.random.per_mille(500) {
+            self.pause(PAUSE_MAX_MS, desk);
+        }
+        desk.wake_after_ms(0);
+    }
+
+    fn failed(&mut self, _: u64, _: &mut Desk<'_>) {
+        self.waits = false;
+        let Some(step) = self.steps.front().copied() else { return };
+        match step {
+            Step::Create | Step::Find(_) => {}
+            // In the first protocol a late request could join or end the next transaction (KAFKA-17754).
+            _ if !self.is_second_protocol => self.start_again(),
+            step => self.look_again(step),
+        }
+    }
+
+    /// A teller goes home in the middle of a transfer too, and leaves it to the timeout.
+    fn wake(&mut self, desk: &mut Desk<'_>) {
+        desk.oracle.books().note_teller(self.number, !self.is_done());
+        if !self.winding_down {
+            self.turn(desk);
+        }
+        if !self.is_done() {
+            desk.wake_after_ms(RETRY_MS);
+        }
+    }
+
+    fn wind_down(&mut self) {
+        self.winding_down = true;
+    }
+
+    fn missing(&self) -> Option<String> {
+        (!self.winding_down || self.waits).then(|| "an answer".to_owned())
+    }
+}
