@@ -113,13 +113,13 @@ pub(crate) fn tell(facts: Vec<Fact>) {
                 transactional_id = &*id,
                 "a transaction is aborted, because a new producer has taken its id over"
             ),
-            Fact::MarkerRefused { id, topic, partition, error } => tracing::warn!(
+            Fact::MarkerNotWritten { id, topic, partition, error } => tracing::warn!(
                 transactional_id = &*id,
                 topic = &*topic,
                 partition = partition.0,
                 error = error.name(),
-                "a partition has refused the marker that ends a transaction. If this broker still coordinates the id, \
-                 look for a hanging transaction there"
+                "the marker that ends a transaction cannot be written: until it is, the producer and the partition's \
+                 read_committed consumers wait"
             ),
             Fact::ReplicaMoved { replica, from } => tracing::info!(
                 topic = &*replica.topic,

@@ -125,7 +125,7 @@ async fn carry(shared: Weak<Shared>, mut asks: mpsc::UnboundedReceiver<Box<Ask>>
             });
         };
         match over {
-            // Records and markers are written to disk, and requests to other leaders must not wait for that.
+            // Records are written to disk, and so are the markers that follow an answer. Requests to other leaders must not wait for that.
             PeerConnection::Records | PeerConnection::Markers => {
                 drop(tokio::task::spawn_blocking(carry_out).await)
             }

@@ -51,7 +51,7 @@ pub enum Fact {
         /// What.
         event: Event,
     },
-    /// Some records of groups or transactions make no sense and were passed over, so their keys are not known any more.
+    /// Some records of groups or transactions make no sense and were passed over, so the older values of their keys stay in force.
     GroupRecordsSkipped {
         /// Which partition of the internal topic.
         replica: Replica,
@@ -81,15 +81,15 @@ pub enum Fact {
         /// Its transactional id.
         id: Str,
     },
-    /// A partition has refused the marker of a transaction for good.
-    MarkerRefused {
+    /// The marker of a transaction has failed for long, or a partition can take none.
+    MarkerNotWritten {
         /// The transactional id.
         id: Str,
         /// The partition's topic.
         topic: Str,
         /// Its number there.
         partition: PartitionIndex,
-        /// The partition's answer.
+        /// The last failure.
         error: ErrorCode,
     },
     /// A replica has changed its log folder.

@@ -472,8 +472,7 @@ impl Node {
         self.tick_partitions(&view, now, out);
         self.moves.tick(move_rate(&view.settings), now, out);
         self.refused_batches.tick(now);
-        // A leader that a marker was sent to may have been replaced.
-        self.markers.attend(self, now, out);
+        self.markers.review(out);
         self.scrubber.tick(&view, now, out);
         self.cleaners.tick(&view, now, out);
         self.replicate_all(now, out);

@@ -7,6 +7,8 @@
 //!   partitions as new ones, so records are stored twice.
 //! - If the refused batch was the producer's first, it appends the second, because an unknown producer may begin with
 //!   any sequence.
+//!
+//! A log has a rule of its own for a full disk, because it is used without a node too.
 
 use headwater_protocol::records::BatchHeader;
 use headwater_types::{ErrorCode, Now, ProducerId, TopicPartition};
@@ -35,14 +37,18 @@ struct Refusal {
     error: ErrorCode,
     at_ms: u64,
     followers_left: u8,
-    /// Whether a batch with sequence 0 was among the refused ones.
-    is_first: bool,
+    /// The lowest sequence of the refused batches that may be their producer's first in the log: those with sequence 0, and
+    /// those of transactions, because a failed verification refuses them while the log takes others.
+    first_sequence: Option<i32>,
 }
 
 impl RefusedBatches {
     /// Whether a batch follows a refused first batch of its producer.
     pub fn follows_first(&self, partition: TopicPartition, batch: &BatchHeader) -> bool {
-        let is_first = |one: &Refusal| one.is_first && one.followers_left > 0;
+        let is_first = |one: &Refusal| {
+            one.first_sequence.is_some_and(|first| first < batch.base_sequence)
+                && one.followers_left > 0
+        };
         batch.base_sequence > 0
             && self.has_first.load(Ordering::Relaxed)
             && self.refusals.lock().get(&(partition, batch.producer_id)).is_some_and(is_first)
@@ -69,10 +75,13 @@ impl RefusedBatches {
         }
         let before = refusals.get(&key);
         if error.is_retriable() && (refusals.len() < REFUSALS_MAX || before.is_some()) {
-            let is_first = batch.base_sequence == 0 || before.is_some_and(|one| one.is_first);
+            let own = Some(batch.base_sequence)
+                .filter(|own| *own == 0 || batch.attributes.is_transactional());
+            let first_sequence =
+                own.into_iter().chain(before.and_then(|one| one.first_sequence)).min();
             let (at_ms, followers_left) = (now.monotonic_ms, FOLLOWERS_MAX);
-            refusals.insert(key, Refusal { error, at_ms, followers_left, is_first });
-            self.has_first.fetch_or(is_first, Ordering::Relaxed);
+            refusals.insert(key, Refusal { error, at_ms, followers_left, first_sequence });
+            self.has_first.fetch_or(first_sequence.is_some(), Ordering::Relaxed);
         }
         error
     }
@@ -81,6 +90,7 @@ impl RefusedBatches {
     pub fn tick(&self, now: Now) {
         let refusals = &mut *self.refusals.lock();
         refusals.retain(|_, one| now.monotonic_ms.saturating_sub(one.at_ms) < KEPT_MS);
-        self.has_first.store(refusals.values().any(|one| one.is_first), Ordering::Relaxed);
+        self.has_first
+            .store(refusals.values().any(|one| one.first_sequence.is_some()), Ordering::Relaxed);
     }
 }

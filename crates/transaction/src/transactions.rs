@@ -80,7 +80,7 @@ impl Transactions {
             }
             Ok(Verdict::Hold) => return self.hold(turn, id, held),
             Ok(Verdict::Fence) => {
-                turn.tell(Event::Fenced { id: id.clone() });
+                turn.effect(Event::Fenced { id: id.clone() });
                 self.fence(turn, id);
                 return self.change(turn, id, held);
             }
@@ -101,7 +101,10 @@ impl Transactions {
     /// Decides the held changes of an id again.
     fn release(&mut self, turn: &mut Turn<'_>, id: &Str) {
         self.timers.cancel(&Timer::Held(id.clone()));
-        for held in self.held.remove(id).unwrap_or_default() {
+        let mut held = self.held.remove(id).unwrap_or_default();
+        // A repeated end belongs to the last transaction, also if it has come behind the beginning of the next.
+        held.sort_by_key(|one| !matches!(one.change, Change::End { .. }));
+        for held in held {
             self.change(turn, id, held);
         }
     }
@@ -172,7 +175,7 @@ impl Transactions {
                 }));
             }
             None if known.state == State::Ongoing => {
-                turn.tell(Event::TimedOut { id: id.clone(), timeout_ms: known.timeout_ms });
+                turn.effect(Event::TimedOut { id: id.clone(), timeout_ms: known.timeout_ms });
                 self.fence(turn, id);
             }
             None => {}

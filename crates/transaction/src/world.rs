@@ -75,10 +75,10 @@ pub enum News {
     MarkersWritten(Decision),
 }
 
-/// Something that the coordinator asks for or reports.
+/// Something that the coordinator asks for or reports, once the decision is committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// An effect: the decision is committed, and the broker has to write its markers.
+    /// The broker has to write the markers of a decision.
     WriteMarkers(Markers),
     /// The coordinator aborts a transaction, because it is open for longer than its timeout.
     TimedOut {

@@ -1,6 +1,6 @@
 //! The coordinator over a log in memory: Kafka's tables of answers, and random histories against a model.
 
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "helpers of tests")]
 
 use headwater_coordinator::{LogRecord, Output};
 use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord, ReceivedBatch};
@@ -111,8 +111,9 @@ impl Rig {
             );
         }
         for effect in self.shard.take_effects() {
-            let Event::WriteMarkers(markers) = effect else { panic!("no effect: {effect:?}") };
-            self.markers.push(markers);
+            if let Event::WriteMarkers(markers) = effect {
+                self.markers.push(markers);
+            }
         }
     }
 
@@ -247,6 +248,17 @@ fn the_next_transaction_begins_with_the_last_marker() {
     rig.finish();
     assert_eq!(rig.answer(ticket), Some(Ok(at(producer, 1))));
     assert_eq!(rig.state().partitions, partitions(1));
+}
+
+#[test]
+fn a_held_copy_of_an_end_does_not_end_the_next_transaction() {
+    let (mut rig, producer) = Rig::with_producer(First, 0);
+    rig.ask(add(producer, 0, First)).unwrap();
+    rig.ask(end(producer, true, First)).unwrap();
+    rig.send(add(producer, 1, First));
+    rig.send(end(producer, true, First));
+    rig.finish();
+    assert_eq!(rig.state().state, State::Ongoing);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! The rounds: which foreign client, with which words, against which settings.
 //!
-//! Everything named here passes against Apache Kafka 4.3.1 whose APIs for transactions and access
+//! Everything named here passes against Apache Kafka 4.3.1 whose APIs for access
 //! lists are hidden. What needs those is left out by name, and comes in with them.
 
 use crate::brokers::Setting;
@@ -88,11 +88,11 @@ const REPLICATED: Round = Round {
     ..LIBRDKAFKA
 };
 
-/// librdkafka's core set without 0055, which begins a transaction.
+/// librdkafka's core set without 0055, which asserts latencies.
 const LIBRDKAFKA_CORE: &str = "0001-0003,0005,0007,0008,0011-0013,0015,0017,0020-0022,0031,0034-0036,\
 0038-0042,0044,0048,0053,0054,0057,0059,0060,0063-0065,0070,0073,0083-0086,0110,0112,0114,0123,0125,0127";
 
-/// librdkafka's set of groups without those that begin a transaction (0061 0137), those that take long
+/// librdkafka's set of groups without those that begin a transaction (0061 0137: see their round), those that take long
 /// (0033 0089 0091 0102 0113: see the round for them), and 0153, which is for the newer protocol.
 const LIBRDKAFKA_GROUPS: &str = "0014,0018,0019,0026,0029,0030,0045,0050,0051,0056,0067,0069,0093,\
 0099,0118,0122,0130,0132,0140";
@@ -274,6 +274,36 @@ pub const ROUNDS: &[Round] = &[
         ],
         skips: &["TestIssueProduceBrokerTooOldFailsRecords"],
         ..BASE
+    },
+    Round {
+        name: "franz-go-transactions",
+        nodes: 3,
+        program: Program::Suite("kgo-suite"),
+        words: &[
+            "run",
+            "--bootstrap",
+            "{bootstrap}",
+            "--set",
+            "txn",
+            "--rf",
+            "3",
+            "--records",
+            "5000",
+            "--log",
+            "{scratch}",
+        ],
+        ..BASE
+    },
+    Round {
+        name: "librdkafka-transactions",
+        program: Program::Librdkafka("0061,0090,0137"),
+        ..LIBRDKAFKA
+    },
+    Round {
+        name: "librdkafka-transactions-replicated",
+        program: Program::Librdkafka("0098,0103"),
+        words: &["--parallel", "2", "--limit", "600"],
+        ..REPLICATED
     },
     Round {
         name: "groups-under-fire",

@@ -214,6 +214,11 @@ impl Log {
         self.producers.last_stable(high_watermark).max(self.log_start.as_end()).min(high_watermark)
     }
 
+    /// Tells the log a high watermark, so that it keeps no more of ended transactions than [`Log::last_stable`] needs.
+    pub fn note_committed(&self, high_watermark: EndOffset) {
+        self.producers.note_committed(high_watermark);
+    }
+
     /// Takes a changed configuration.
     pub fn set_config(&mut self, config: Arc<LogConfig>) {
         self.config = config;

@@ -1,10 +1,9 @@
 //! EndTxn: a producer commits or aborts its transaction.
 
-use super::init_producer_id::with_stock;
+use super::init_producer_id::change_with_stock;
 use super::support::coordinator_error;
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, Call};
-use crate::transactions::change;
 use headwater_protocol::messages::end_txn::{EndTxnRequest, EndTxnResponse};
 use headwater_transaction::{Change, Producer, Protocol};
 use headwater_types::ErrorCode;
@@ -13,8 +12,6 @@ use headwater_types::ErrorCode;
 const FENCED_FROM: i16 = 2;
 /// First version whose end raises the epoch (KIP-890).
 const SECOND_PROTOCOL_FROM: i16 = 5;
-/// From this epoch on the next transaction needs a new producer id.
-const NEW_ID_FROM: i16 = i16::MAX - 1;
 
 pub(super) fn handle(call: &mut Call<'_>, request: EndTxnRequest) -> Answer<EndTxnResponse> {
     if !call.allows(Operation::Write, Resource::TransactionalId(&request.transactional_id)) {
@@ -24,12 +21,7 @@ pub(super) fn handle(call: &mut Call<'_>, request: EndTxnRequest) -> Answer<EndT
         if call.api_version >= SECOND_PROTOCOL_FROM { Protocol::Second } else { Protocol::First };
     let producer = Producer::new(request.producer_id, request.producer_epoch);
     let end = Change::End { producer, commit: request.committed, protocol };
-    let ask = |call: &mut Call<'_>| change(call, request.transactional_id, end, answer);
-    if protocol == Protocol::Second && producer.epoch.0 >= NEW_ID_FROM {
-        with_stock(call, ask)
-    } else {
-        ask(call)
-    }
+    change_with_stock(call, request.transactional_id, end, answer)
 }
 
 fn answer(call: &mut Call<'_>, outcome: Result<Producer, ErrorCode>) -> Answer<EndTxnResponse> {

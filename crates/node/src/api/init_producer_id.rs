@@ -12,6 +12,7 @@ use headwater_metadata::command::{AllocateProducerIds, Command, CommandReply};
 use headwater_protocol::messages::init_producer_id::{
     InitProducerIdRequest, InitProducerIdResponse,
 };
+use headwater_protocol::wire::Str;
 use headwater_transaction::{Change, Producer};
 use headwater_types::{ErrorCode, ProducerEpoch, ProducerId, Ticket};
 
@@ -34,7 +35,7 @@ pub(super) fn handle(
     };
     let expected = (named.id != ProducerId::NONE).then_some(named);
     let init = Change::Init { timeout_ms: request.transaction_timeout_ms, expected };
-    with_stock(call, |call| change(call, id, init, answer))
+    change_with_stock(call, id, init, answer)
 }
 
 fn refusal(call: &Call<'_>, id: Option<&str>, named: Producer) -> Option<ErrorCode> {
@@ -62,17 +63,22 @@ fn answer(
     })
 }
 
-/// Calls `then` once this broker has producer ids in stock, because a coordinator cannot wait for one. If the controller
-/// gives none, `then` is called all the same: the coordinator may need none.
-pub(super) fn with_stock<T: 'static>(
+/// Asks for a change that may need a new producer id. A coordinator cannot wait for one. So if it has refused while the stock
+/// is empty, the request waits for the next block and asks again.
+pub(super) fn change_with_stock<T: 'static>(
     call: &mut Call<'_>,
-    then: impl FnOnce(&mut Call<'_>) -> Answer<T> + Send + 'static,
+    id: Str,
+    asked: Change,
+    finish: fn(&mut Call<'_>, Result<Producer, ErrorCode>) -> Answer<T>,
 ) -> Answer<T> {
-    if call.node.producer_ids.has_stock() {
-        then(call)
-    } else {
-        with_id(call, |call, _| then(call))
-    }
+    change(call, id.clone(), asked.clone(), move |call, outcome| {
+        if outcome != Err(ErrorCode::CoordinatorLoadInProgress)
+            || call.node.producer_ids.has_stock()
+        {
+            return finish(call, outcome);
+        }
+        with_id(call, move |call, _| change(call, id, asked, finish))
+    })
 }
 
 /// Calls `then` with a new producer id, or with the reason why there is none.

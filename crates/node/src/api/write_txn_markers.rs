@@ -4,6 +4,7 @@
 use super::opening::once_open;
 use crate::authorizer::Operation;
 use crate::call::{Answer, Call};
+use crate::coordinators::TRANSACTIONS_TOPIC;
 use crate::error::code_of;
 use crate::partition::{Partition, Promise};
 use crate::transactions::write_marker;
@@ -42,8 +43,16 @@ pub(super) fn handle(
     }
     let unopened = call.unopened(partitions(&request).map(|(_, topic, index)| (topic, index)));
     once_open(call, unopened, move |call| {
+        let coordinators = call
+            .view
+            .image
+            .topic_named(TRANSACTIONS_TOPIC)
+            .into_iter()
+            .flat_map(|topic| topic.partitions());
+        let newest_epoch =
+            coordinators.map(|(_, partition)| partition.leader_epoch.0).max().unwrap_or(-1);
         let written: Vec<_> = partitions(&request)
-            .map(|(marker, topic, index)| write(call, marker, topic, index))
+            .map(|(marker, topic, index)| write(call, marker, topic, index, newest_epoch))
             .collect();
         let pending = written.iter().flatten();
         let pending = pending.map(|(partition, promise)| {
@@ -67,11 +76,21 @@ fn partitions(
     })
 }
 
-fn write(call: &mut Call<'_>, marker: &WritableTxnMarker, topic: &str, index: i32) -> Written {
+fn write(
+    call: &mut Call<'_>,
+    marker: &WritableTxnMarker,
+    topic: &str,
+    index: i32,
+    newest_epoch: i32,
+) -> Written {
     if marker.producer_id < 0 || marker.producer_epoch < 0 {
         return Err(ErrorCode::InvalidRequest);
     }
     let partition = call.held_partition(topic, index)?;
+    // A marker from the future would fence the real coordinator. This broker's metadata may be late, so the error is retriable.
+    if marker.coordinator_epoch > newest_epoch {
+        return Err(ErrorCode::UnknownLeaderEpoch);
+    }
     let end = TransactionEnd {
         producer: ProducerId(marker.producer_id),
         epoch: ProducerEpoch(marker.producer_epoch),

@@ -10,7 +10,7 @@ mod placement;
 
 pub(crate) use hosted::{Hosted, InTransaction};
 pub use placement::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, coordinator_of};
-pub(crate) use placement::{internal_topic, leader_of, partition_in};
+pub(crate) use placement::{internal_topic, leader_of, partition_in, partition_of};
 
 use crate::context::RequestContext;
 use crate::facts::Facts;

@@ -28,7 +28,7 @@ pub(crate) fn partition_in(image: &Image, topic: &str, key: &str) -> i32 {
 }
 
 /// The partition for a key among so many, as every Kafka broker computes it.
-fn partition_of(key: &str, partitions: usize) -> i32 {
+pub(crate) fn partition_of(key: &str, partitions: usize) -> i32 {
     let partitions = i32::try_from(partitions).unwrap_or(i32::MAX).max(1);
     // The one number without a positive counterpart counts as 0.
     java_hash(key).checked_abs().unwrap_or(0) % partitions

@@ -2,7 +2,7 @@
 
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, Call};
-use crate::coordinators::{InTransaction, OFFSETS_TOPIC, partition_in};
+use crate::coordinators::{InTransaction, OFFSETS_TOPIC, partition_of};
 use crate::outbox::Wake;
 use crate::parked::{Parked, Progress};
 use headwater_group::{Api, Caller, Request, Response};
@@ -187,6 +187,10 @@ impl<T> Parked for AwaitGroups<T> {
 impl Call<'_> {
     /// Which partition of the offsets topic a group belongs to.
     pub(crate) fn group_partition(&self, group: &str) -> i32 {
-        partition_in(&self.view.image, OFFSETS_TOPIC, group)
+        // A transaction may add the partition before the topic exists.
+        let topic = self.view.image.topic_named(OFFSETS_TOPIC).map(|topic| topic.partition_count());
+        let configured =
+            || usize::try_from(self.view.settings.offsets_topic_num_partitions).unwrap_or(1);
+        partition_of(group, topic.unwrap_or_else(configured))
     }
 }

@@ -197,6 +197,7 @@ impl Partition {
                 if let Some(high_watermark) = follower.appended(log.log_end()) {
                     waiters.moved(high_watermark, out);
                 }
+                log.note_committed(follower.high_watermark());
                 // The leader has deleted records, because of its age limit or on a client's request.
                 if log_start > log.log_start() {
                     let high_watermark = follower.high_watermark();

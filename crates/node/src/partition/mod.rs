@@ -411,6 +411,7 @@ impl Partition {
         if folder.has_failed() {
             return Err(PartitionError::Offline(Arc::from(FOLDER_FAILED)));
         }
+        serving.log.note_committed(leader.high_watermark());
         let appended = write(&mut serving.log, leader.epoch());
         serving.full_disk.note(matches!(appended, Err(AppendError::Full(_))), now);
         match &appended {

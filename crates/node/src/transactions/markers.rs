@@ -23,11 +23,19 @@ use headwater_types::{BrokerId, ErrorCode, LeaderEpoch, Now, PartitionIndex, Pro
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Pause before a marker that has failed is written again, in ms.
 const RETRY_MS: u64 = 50;
 
-/// How long another broker may take to answer, in ms. It waits 5 s for a commit.
+/// After failures for so long the broker warns of a transaction, in ms.
+const STUCK_AFTER_MS: u64 = 15_000;
+
+/// The pause from then on, in ms.
+const STUCK_RETRY_MS: u64 = 1_000;
+
+/// How long another broker may take to answer, in ms. It waits 5 s for a commit. If it has to open a log first, the
+/// request may be repeated.
 const ANSWER_MAX_MS: u64 = 10_000;
 
 /// Partitions in one request.
@@ -61,6 +69,10 @@ pub(crate) struct MarkerQueue {
     added: Mutex<Vec<Job>>,
     /// Taken before the locks of coordinators and partitions.
     state: Mutex<State>,
+    /// Whether a thread has found another one at work, and left its round to that one.
+    is_wanted: AtomicBool,
+    /// Whether the last round has left a request under way.
+    has_flights: AtomicBool,
 }
 
 #[derive(Default)]
@@ -83,6 +95,10 @@ struct Job {
     decision: Decision,
     /// The partitions whose marker is not committed yet.
     left: BTreeMap<(Str, i32), Stage>,
+    /// When the first attempt has failed.
+    failing_since_ms: Option<u64>,
+    /// Whether the broker has warned of it.
+    is_reported: bool,
 }
 
 enum Stage {
@@ -102,18 +118,45 @@ impl MarkerQueue {
             indexes.iter().map(|index| ((topic.clone(), *index), Stage::Due(0)))
         });
         let (coordinator, coordinator_epoch) = (from.index(), from.epoch());
-        self.added.lock().push(Job {
+        let left = left.collect();
+        let added = &mut *self.added.lock();
+        // One round takes all that a commit has decided.
+        if added.is_empty() {
+            out.push(Effect::schedule(Due::Markers, None));
+        }
+        added.push(Job {
             coordinator,
             coordinator_epoch,
             decision,
-            left: left.collect(),
+            left,
+            failing_since_ms: None,
+            is_reported: false,
         });
-        out.push(Effect::schedule(Due::Markers, None));
     }
 
-    /// Takes each marker as far as it can go now.
+    /// Takes each marker as far as it can go now. One thread does that at a time, and no other waits for it, because a
+    /// stalled disk may hold it up.
     pub fn attend(&self, node: &Node, now: Now, out: &mut Outbox) {
-        let State { jobs, flights, last_number, retry_ms } = &mut *self.state.lock();
+        self.is_wanted.store(true, Ordering::SeqCst);
+        let Some(mut state) = self.state.try_lock() else { return };
+        self.is_wanted.store(false, Ordering::SeqCst);
+        self.advance_all(&mut state, node, now, out);
+        drop(state);
+        std::sync::atomic::fence(Ordering::SeqCst);
+        if self.is_wanted.load(Ordering::SeqCst) {
+            out.push(Effect::schedule(Due::Markers, None));
+        }
+    }
+
+    /// The leadership of partitions may have changed, so a marker that was sent may be for another broker now.
+    pub fn review(&self, out: &mut Outbox) {
+        if self.has_flights.load(Ordering::SeqCst) {
+            out.push(Effect::schedule(Due::Markers, None));
+        }
+    }
+
+    fn advance_all(&self, state: &mut State, node: &Node, now: Now, out: &mut Outbox) {
+        let State { jobs, flights, last_number, retry_ms } = state;
         let added = std::mem::take(&mut *self.added.lock());
         jobs.extend(added.into_iter().map(|job| (job.decision.producer.id, job)));
         // After the jobs, so that it knows each topic that they name.
@@ -144,6 +187,7 @@ impl MarkerQueue {
                 }),
             })));
         }
+        self.has_flights.store(!flights.is_empty(), Ordering::SeqCst);
         retry_ms.take_if(|at_ms| *at_ms <= now.monotonic_ms);
         if next_ms.is_some_and(|next_ms| retry_ms.is_none_or(|at_ms| at_ms > next_ms)) {
             *retry_ms = next_ms;
@@ -160,55 +204,72 @@ impl MarkerQueue {
         now: Now,
         out: &mut Outbox,
     ) {
+        out.push(Effect::schedule(Due::Markers, None));
         let State { jobs, flights, .. } = &mut *self.state.lock();
         if flights.get(&broker) != Some(&number) {
             return;
         }
         flights.remove(&broker);
-        let was_sent = |stage: &Stage| matches!(stage, Stage::Sent(_, own) if *own == number);
+        let mut errors = BTreeMap::new();
         for marker in response.unwrap_or_default().markers {
-            let Some(job) = jobs.get_mut(&ProducerId(marker.producer_id)) else { continue };
             for topic in marker.topics {
                 for result in topic.partitions {
-                    let key = (topic.name.clone(), result.partition_index);
                     let error = ErrorCode::from_code(result.error_code)
                         .unwrap_or(ErrorCode::UnknownServerError);
-                    if job.left.get(&key).is_some_and(was_sent)
-                        && is_final(node, &job.decision, &key, error)
-                    {
-                        job.left.remove(&key);
-                    }
+                    errors.insert(
+                        (marker.producer_id, (topic.name.clone(), result.partition_index)),
+                        error,
+                    );
                 }
             }
         }
-        let failed =
-            jobs.values_mut().flat_map(|job| job.left.values_mut()).filter(|stage| was_sent(stage));
-        failed.for_each(|stage| *stage = Stage::Due(now.monotonic_ms.saturating_add(RETRY_MS)));
-        out.push(Effect::schedule(Due::Markers, None));
+        for (producer, job) in jobs {
+            let sent = job
+                .left
+                .iter()
+                .filter(|(_, stage)| matches!(stage, Stage::Sent(_, own) if *own == number));
+            for key in sent.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
+                let error = errors.get(&(producer.0, key.clone())).copied();
+                job.settle(node, key, error.unwrap_or(ErrorCode::NetworkException), now);
+            }
+        }
     }
 }
 
-/// Whether a partition needs no further attempt after this outcome.
-fn is_final(
-    node: &Node,
-    decision: &Decision,
-    (topic, partition): &(Str, i32),
-    error: ErrorCode,
-) -> bool {
-    // After the first two a later coordinator has ended the transaction, and this one can commit nothing more.
-    let is_refused = matches!(
-        error,
-        ErrorCode::InvalidProducerEpoch
-            | ErrorCode::TransactionCoordinatorFenced
-            | ErrorCode::UnsupportedVersion
-            | ErrorCode::UnsupportedForMessageFormat
-    );
-    if is_refused {
-        let (id, topic, partition) =
-            (decision.id.clone(), Str::from(&**topic), PartitionIndex(*partition));
-        node.facts().note(Fact::MarkerRefused { id, topic, partition, error });
+impl Job {
+    /// An attempt has failed. Returns the next stage of the partition; `None` if it can take no marker at all.
+    ///
+    /// A marker that is refused for its epochs is retried too. The transaction must not count as complete without it, and a
+    /// coordinator that has a successor learns that from the metadata.
+    fn failed(
+        &mut self,
+        node: &Node,
+        (topic, partition): &(Str, i32),
+        error: ErrorCode,
+        now: Now,
+    ) -> Option<Stage> {
+        let is_skipped =
+            matches!(error, ErrorCode::UnsupportedVersion | ErrorCode::UnsupportedForMessageFormat);
+        let since_ms = *self.failing_since_ms.get_or_insert(now.monotonic_ms);
+        let is_stuck = now.monotonic_ms.saturating_sub(since_ms) >= STUCK_AFTER_MS;
+        if (is_skipped || is_stuck) && !std::mem::replace(&mut self.is_reported, true) {
+            let (id, topic, partition) =
+                (self.decision.id.clone(), Str::from(&**topic), PartitionIndex(*partition));
+            node.facts().note(Fact::MarkerNotWritten { id, topic, partition, error });
+        }
+        let pause_ms = if is_stuck { STUCK_RETRY_MS } else { RETRY_MS };
+        (!is_skipped).then(|| Stage::Due(now.monotonic_ms.saturating_add(pause_ms)))
     }
-    is_refused || error == ErrorCode::None
+
+    /// Takes in the outcome of an attempt.
+    fn settle(&mut self, node: &Node, key: (Str, i32), error: ErrorCode, now: Now) {
+        let next =
+            if error == ErrorCode::None { None } else { self.failed(node, &key, error, now) };
+        match next {
+            Some(stage) => self.left.insert(key, stage),
+            None => self.left.remove(&key),
+        };
+    }
 }
 
 /// One visit of all jobs.
@@ -248,22 +309,21 @@ impl Round<'_> {
             },
             raises_epoch: decision.protocol == Protocol::Second,
         };
+        let mut failed = Vec::new();
         left.retain(|key, stage| {
-            let is_done = match self.step(key, stage, end) {
-                Ok(is_done) => is_done,
-                Err(error) => {
-                    *stage = Stage::Due(self.now.monotonic_ms.saturating_add(RETRY_MS));
-                    is_final(self.node, decision, key, error)
-                }
-            };
-            if let Stage::Due(at_ms) = *stage
-                && !is_done
-                && at_ms > self.now.monotonic_ms
-            {
-                self.retry_ms = Some(self.retry_ms.map_or(at_ms, |first_ms| first_ms.min(at_ms)));
-            }
-            !is_done
+            let is_done = self.step(key, stage, end);
+            failed.extend(is_done.err().map(|error| (key.clone(), error)));
+            is_done != Ok(true)
         });
+        for (key, error) in failed {
+            job.settle(self.node, key, error, self.now);
+        }
+        let Job { decision, left, .. } = job;
+        let retries = left.values().filter_map(|stage| match stage {
+            Stage::Due(at_ms) => Some(*at_ms).filter(|at_ms| *at_ms > self.now.monotonic_ms),
+            Stage::Sent(..) | Stage::Written(..) => None,
+        });
+        self.retry_ms = retries.chain(self.retry_ms).min();
         if left.is_empty() {
             hosted.tell(&[News::MarkersWritten(decision.clone())], self.out);
         }

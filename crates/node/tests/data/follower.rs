@@ -46,10 +46,11 @@ pub(super) fn take(broker: &mut Broker, connection: PeerConnection) -> Ask {
 }
 
 fn fetch_of(ask: &Ask) -> &headwater_protocol::messages::fetch::FetchRequest {
-    let headwater_node::PeerRequest::Fetch(request) = &ask.request else {
-        panic!("no fetch: {ask:?}")
+    let request = match &ask.request {
+        headwater_node::PeerRequest::Fetch(request) => Some(request),
+        _ => None,
     };
-    request
+    request.expect("a fetch")
 }
 
 pub(super) fn asked(ask: &Ask) -> &FetchPartition {

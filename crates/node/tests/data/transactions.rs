@@ -85,6 +85,17 @@ fn add(broker: &mut Broker, (id, epoch): Producer, indexes: &[i32]) -> Vec<Error
     results.iter().map(|one| code(one.partition_error_code)).collect()
 }
 
+fn add_offsets(broker: &mut Broker, (producer_id, producer_epoch): Producer) {
+    let request = AddOffsetsToTxnRequest {
+        transactional_id: ID.into(),
+        producer_id,
+        producer_epoch,
+        group_id: "g".into(),
+        ..Default::default()
+    };
+    assert_eq!(broker.ask(3, &request).error_code, 0);
+}
+
 fn record(
     broker: &Broker,
     (id, epoch): Producer,
@@ -234,15 +245,7 @@ fn records_and_offsets_of_the_first_protocol_count_from_the_commit_on() {
     assert_eq!(write(&mut broker, 11, producer, 0, 0), ErrorCode::TransactionAbortable);
     assert_eq!(commit_offset(&mut broker, 3, producer, 5), ErrorCode::InvalidTxnState);
     assert_eq!(add(&mut broker, producer, &[0, 1]), [OK; 2]);
-    let (producer_id, producer_epoch) = producer;
-    let request = AddOffsetsToTxnRequest {
-        transactional_id: ID.into(),
-        producer_id,
-        producer_epoch,
-        group_id: "g".into(),
-        ..Default::default()
-    };
-    assert_eq!(broker.ask(3, &request).error_code, 0);
+    add_offsets(&mut broker, producer);
     assert_eq!(
         (write(&mut broker, 10, producer, 0, 0), commit_offset(&mut broker, 3, producer, 5)),
         (OK, OK)
@@ -360,9 +363,26 @@ fn a_deleted_topic_blocks_no_transaction() {
 #[test]
 fn a_deposed_coordinator_writes_no_marker() {
     let (mut broker, producer) = started();
-    assert_eq!(marker(&mut broker, producer, 2, 7), OK);
-    assert_eq!(marker(&mut broker, producer, 2, 7), OK, "KAFKA-19999");
-    assert_eq!(marker(&mut broker, producer, 2, 6), ErrorCode::TransactionCoordinatorFenced);
+    assert_eq!(marker(&mut broker, producer, 2, 0), OK);
+    assert_eq!(marker(&mut broker, producer, 2, 0), OK, "KAFKA-19999");
+    assert_eq!(marker(&mut broker, producer, 2, -1), ErrorCode::TransactionCoordinatorFenced);
+    assert_eq!(
+        marker(&mut broker, producer, 2, 1),
+        ErrorCode::UnknownLeaderEpoch,
+        "none has that epoch"
+    );
+}
+
+#[test]
+fn offsets_may_join_a_transaction_before_their_topic_exists() {
+    let mut broker = Broker::start();
+    create(&mut broker, "t", 1, &[]);
+    let find = |key_type| FindCoordinatorRequest { key: ID.into(), key_type, ..Default::default() };
+    broker.ask(3, &find(1));
+    let producer = init(&mut broker);
+    add_offsets(&mut broker, producer);
+    broker.ask(3, &find(0));
+    assert_eq!(commit_offset(&mut broker, 3, producer, 5), OK);
 }
 
 #[test]
@@ -462,7 +482,7 @@ fn later_batches_wait_behind_a_verification() {
 #[test]
 fn a_batch_does_not_overtake_one_whose_verification_has_failed() {
     let mut broker = beside_another(false);
-    for (sequence, answer) in [(0, Err("connection refused".to_owned())), (1, verdict(OK))] {
+    for (sequence, answer) in [(100, Err("connection refused".to_owned())), (101, verdict(OK))] {
         let request = record(&broker, (7, 0), 0, sequence);
         broker.send(10, &request);
         let ask = broker.asks.remove(0);
@@ -503,7 +523,12 @@ fn a_marker_is_sent_again_until_its_leader_has_it() {
             vec![WritableTxnMarkerResult { producer_id: producer.0, topics, ..Default::default() }];
         Ok(PeerResponse::WriteTxnMarkers(WriteTxnMarkersResponse { markers, ..Default::default() }))
     };
-    for answer in [Err("timeout".to_owned()), answer(ErrorCode::NotLeaderOrFollower), answer(OK)] {
+    for answer in [
+        Err("timeout".to_owned()),
+        answer(ErrorCode::NotLeaderOrFollower),
+        answer(ErrorCode::TransactionCoordinatorFenced),
+        answer(OK),
+    ] {
         assert_eq!((state(&mut broker), broker.asks.len()), ("PrepareCommit".to_owned(), 1));
         let ask = broker.asks.remove(0);
         assert_eq!((ask.broker, ask.connection), (BrokerId(2), PeerConnection::Markers));

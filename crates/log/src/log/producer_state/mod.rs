@@ -18,9 +18,6 @@ use headwater_types::{EndOffset, Offset, ProducerEpoch, ProducerId};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-/// Ended transactions kept before those that are committed are sorted out.
-const ENDED_KEPT: usize = 256;
-
 /// All producers of a log.
 #[derive(Debug, Default)]
 pub(crate) struct Producers {
@@ -198,9 +195,10 @@ impl Producers {
     /// A transaction is over; returns what the index has to say of it.
     fn end(&mut self, ended: Ended) -> Option<AbortedTransaction> {
         self.ongoing.remove(&ended.first);
-        if self.ended.len() >= ENDED_KEPT {
-            let committed = self.committed.load(Ordering::Relaxed);
-            self.forget_committed(EndOffset(committed));
+        let committed = self.committed.load(Ordering::Relaxed);
+        while let Some(oldest) = self.ended.first_entry().filter(|oldest| *oldest.get() < committed)
+        {
+            oldest.remove();
         }
         self.ended.insert(ended.first, ended.last);
         let stable = self.ongoing.keys().next().map_or(ended.last + 1, |first| *first);
@@ -212,9 +210,14 @@ impl Producers {
         })
     }
 
+    /// The next marker may forget the transactions that have ended before this high watermark.
+    pub fn note_committed(&self, high_watermark: EndOffset) {
+        self.committed.fetch_max(high_watermark.0, Ordering::Relaxed);
+    }
+
     /// The last stable offset under a high watermark.
     pub fn last_stable(&self, high_watermark: EndOffset) -> EndOffset {
-        self.committed.fetch_max(high_watermark.0, Ordering::Relaxed);
+        self.note_committed(high_watermark);
         let ongoing = self.ongoing.keys().next().copied();
         let uncommitted = self
             .ended
