@@ -189,7 +189,7 @@ mod tests {
         assert!(find(ApiKey::Produce.code(), 2).is_none(), "offered, but not answered");
         assert!(find(ApiKey::Produce.code(), 3).is_some());
         assert!(find(ApiKey::Produce.code(), 99).is_none());
-        assert!(find(ApiKey::EndTxn.code(), 3).is_none(), "not until transactions work");
+        assert!(find(ApiKey::ShareFetch.code(), 1).is_none(), "not until share groups work");
         assert!(find(ApiKey::ApiVersions.code(), 99).is_some(), "it has an answer to any version");
         assert!(find(-1, 0).is_none());
     }

@@ -40,8 +40,6 @@ pub struct TransactionLogValue {
     pub next_producer_id: i64,
     /// `ProducerEpoch`.
     pub producer_epoch: i16,
-    /// `NextProducerEpoch`, version 1, tag 3.
-    pub next_producer_epoch: i16,
     /// `TransactionTimeoutMs`.
     pub transaction_timeout_ms: i32,
     /// `TransactionStatus`.
@@ -54,6 +52,8 @@ pub struct TransactionLogValue {
     pub transaction_start_timestamp_ms: i64,
     /// `ClientTransactionVersion`, version 1, tag 2.
     pub client_transaction_version: i16,
+    /// `NextProducerEpoch`, version 1, tag 3.
+    pub next_producer_epoch: i16,
     /// Tagged fields that the schema does not know.
     pub unknown_tagged_fields: TaggedFields,
 }
@@ -65,13 +65,13 @@ impl Default for TransactionLogValue {
             previous_producer_id: -1,
             next_producer_id: -1,
             producer_epoch: 0,
-            next_producer_epoch: -1,
             transaction_timeout_ms: 0,
             transaction_status: 0,
             transaction_partitions: Some(Vec::new()),
             transaction_last_update_timestamp_ms: 0,
             transaction_start_timestamp_ms: 0,
             client_transaction_version: 0,
+            next_producer_epoch: -1,
             unknown_tagged_fields: TaggedFields::default(),
         }
     }
@@ -91,16 +91,16 @@ impl Body for TransactionLogValue {
             transaction_start_timestamp_ms: r.i64()?,
             previous_producer_id: -1,
             next_producer_id: -1,
-            next_producer_epoch: -1,
             client_transaction_version: 0,
+            next_producer_epoch: -1,
             unknown_tagged_fields: TaggedFields::default(),
         };
         it.unknown_tagged_fields = r.tagged_fields_with(|r, tag| {
             match tag {
                 0 => it.previous_producer_id = r.i64()?,
                 1 => it.next_producer_id = r.i64()?,
-                3 => it.next_producer_epoch = r.i16()?,
                 2 => it.client_transaction_version = r.i16()?,
+                3 => it.next_producer_epoch = r.i16()?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -128,10 +128,10 @@ impl Body for TransactionLogValue {
             absent(self.next_producer_id == -1, "NextProducerId", v)?;
         }
         if v < 1 {
-            absent(self.next_producer_epoch == -1, "NextProducerEpoch", v)?;
+            absent(self.client_transaction_version == 0, "ClientTransactionVersion", v)?;
         }
         if v < 1 {
-            absent(self.client_transaction_version == 0, "ClientTransactionVersion", v)?;
+            absent(self.next_producer_epoch == -1, "NextProducerEpoch", v)?;
         }
         w.tagged_fields_with(
             &self.unknown_tagged_fields,
@@ -144,12 +144,12 @@ impl Body for TransactionLogValue {
                     w.i64(self.next_producer_id);
                     Ok(())
                 }),
-                (3, self.next_producer_epoch != -1, &|w: &mut Writer| {
-                    w.i16(self.next_producer_epoch);
-                    Ok(())
-                }),
                 (2, self.client_transaction_version != 0, &|w: &mut Writer| {
                     w.i16(self.client_transaction_version);
+                    Ok(())
+                }),
+                (3, self.next_producer_epoch != -1, &|w: &mut Writer| {
+                    w.i16(self.next_producer_epoch);
                     Ok(())
                 }),
             ],
