@@ -226,6 +226,13 @@ pub const ROUNDS: &[Round] = &[
         ..BASE
     },
     Round {
+        name: "transactions",
+        bounded: false,
+        program: Program::Folders { script: "round_transactions.py" },
+        limit_s: 1_200,
+        ..BASE
+    },
+    Round {
         name: "franz-go-replicated",
         program: Program::Suite("kgo-suite"),
         words: &[
