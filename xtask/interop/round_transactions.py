@@ -68,7 +68,8 @@ def a_copier_of_the_second_protocol_survives_kills():
 
 @case
 def a_copier_of_the_first_protocol_survives_kills():
-    copy_through_kills(0)
+    # Without a group a new copier reads its offset before it fences the old one. So it waits for the timeout, at most 60 s.
+    copy_through_kills(0, "--transaction-timeout", "20000")
 
 
 def begin(at, name, value, timeout_ms=60_000):
