@@ -43,7 +43,7 @@ const ELECTIONS: Micros = 5 * SECOND;
 /// How long a broker is down at most.
 const LONGEST_DOWN: Micros = 4 * SECOND;
 /// The last number of the address from which machines connect.
-const PEER_OF_MACHINES: u8 = 250;
+pub(crate) const PEER_OF_MACHINES: u8 = 250;
 
 /// Kinds of events in the hash of a run.
 const KIND_ALARM: u64 = 1;

@@ -19,12 +19,20 @@ pub struct ServerConnection {
     outgoing: VecDeque<Reply>,
     /// Whether the socket takes nothing now, and somebody will look again.
     blocked: bool,
+    /// Whether another broker has opened it.
+    pub(super) is_of_broker: bool,
 }
 
 impl ServerConnection {
     /// A connection on which nothing has come yet.
     pub fn new(pipe: PipeId) -> Self {
-        Self { pipe, received: BytesMut::new(), outgoing: VecDeque::new(), blocked: false }
+        Self {
+            pipe,
+            received: BytesMut::new(),
+            outgoing: VecDeque::new(),
+            blocked: false,
+            is_of_broker: false,
+        }
     }
 
     /// On which pipe it is.

@@ -16,6 +16,7 @@ use super::{Errand, MachineConfig, Todo};
 use crate::agenda::{MS, Micros, SECOND};
 use crate::network::{MachineId, PipeId, Port};
 use crate::random::Random;
+use crate::simulation::PEER_OF_MACHINES;
 use bytes::Bytes;
 use headwater_controller::messages::RaftMessage;
 use headwater_controller::{ControllerOptions, Driver, SnapshotEvery};
@@ -318,7 +319,9 @@ impl Process {
         let Some(side) = self.workers.get_mut(index) else { return };
         let peer = IpAddr::V4(Ipv4Addr::new(10, 0, 0, listener_peer));
         let id = side.worker.connect(|id| RequestContext::anonymous(id, Arc::from(LISTENER), peer));
-        side.connections.insert(id, ServerConnection::new(pipe));
+        let mut connection = ServerConnection::new(pipe);
+        connection.is_of_broker = listener_peer == PEER_OF_MACHINES;
+        side.connections.insert(id, connection);
         self.places.insert(pipe, (index, id));
     }
 
@@ -410,6 +413,14 @@ impl Process {
             match connection.take_outgoing() {
                 Ok(sent) => {
                     step.outputs.extend(sent.into_iter().map(|bytes| Output::Send(pipe, bytes)));
+                }
+                // A follower gets records that are not committed. A deposed leader may cut them before the socket has
+                // taken them, and the shell then closes the connection.
+                Err(error)
+                    if connection.is_of_broker
+                        && error.kind() == std::io::ErrorKind::UnexpectedEof =>
+                {
+                    over = true
                 }
                 Err(error) => {
                     step.failures.push(format!("an answer's file: {error}"));
