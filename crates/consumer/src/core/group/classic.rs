@@ -43,6 +43,8 @@ pub(crate) struct ClassicMember {
     /// Nothing is sent before that time.
     resume_ms: u64,
     beat_ms: u64,
+    /// When the first JoinGroup of this rebalance was sent.
+    joining_since_ms: Option<u64>,
     backoff: Backoff,
     /// Empty until the coordinator has given one.
     member_id: Str,
@@ -99,6 +101,7 @@ impl ClassicMember {
             under_way: false,
             resume_ms: 0,
             beat_ms: 0,
+            joining_since_ms: None,
             backoff: Backoff::new(settings.backoff, settings.seed),
             member_id: Str::new(),
             generation: -1,
@@ -173,6 +176,7 @@ impl ClassicMember {
             _ => return self.refused(now_ms, ApiKey::JoinGroup, response.error_code),
         }
         self.backoff.succeeded();
+        self.joining_since_ms = None;
         self.member_id = response.member_id;
         self.generation = response.generation_id;
         self.beat_ms = now_ms.saturating_add(self.group.heartbeat_interval_ms);
@@ -320,7 +324,11 @@ impl ClassicMember {
             }
             _ => {
                 self.resume_ms = now_ms.saturating_add(wait_ms);
-                self.phase = Phase::Outside;
+                // No rebalance takes so long, so others have the partitions by now. A group of the newer protocol does
+                // not say so: it takes a removed member back under its old id.
+                let is_late = |since_ms| now_ms.saturating_sub(since_ms) >= self.wait_ms();
+                let has_lost = self.joining_since_ms.is_some_and(is_late) && !self.owned.is_empty();
+                self.phase = if has_lost { Phase::Fenced } else { Phase::Outside };
             }
         }
     }
@@ -389,6 +397,7 @@ impl Member for ClassicMember {
                         self.phase = Phase::Releasing;
                         return Step::Own(BTreeSet::new());
                     }
+                    self.joining_since_ms.get_or_insert(now_ms);
                     return self.join(topics, cluster);
                 }
                 Phase::Leading { members, asked, skip_assignment } => {

@@ -224,6 +224,21 @@ fn a_member_that_was_thrown_out_loses_everything() {
 }
 
 #[test]
+fn a_cooperative_member_that_has_missed_a_rebalance_loses_everything() {
+    let mut member = with(Assignor::CooperativeSticky, &[0]);
+    beaten_with(&mut member, ErrorCode::RebalanceInProgress);
+    let error_code = ErrorCode::NotCoordinator.code();
+    let moved = || Ok(GroupAnswer::Join(JoinGroupResponse { error_code, ..Default::default() }));
+    joining(&mut member, 3_000);
+    member.answered(4_000, moved());
+    joining(&mut member, 10_000);
+    let late_ms = 3_000 + member.wait_ms();
+    member.answered(late_ms, moved());
+    let step = member.poll(late_ms, &topics(), &cluster(4));
+    assert!(matches!(step, Step::Lose), "{step:?}");
+}
+
+#[test]
 fn a_static_member_is_expected_back() {
     let mut member = with(Assignor::Range, &[0]);
     assert!(matches!(member.leave(), Some(GroupCall::Leave(_))));
