@@ -4,7 +4,11 @@
 use crate::message::message;
 use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Writer};
 
-message!(StreamsGroupDescribeRequest, 0..=0, Some(0), StreamsGroupDescribe => StreamsGroupDescribeResponse);
+message!(StreamsGroupDescribeRequest, 0..=0, Some(0), StreamsGroupDescribe => StreamsGroupDescribeResponse {
+    groups [each group_ids DescribedGroup {
+        error_code [code] error_message [message] group_id [it]
+    }]
+});
 message!(StreamsGroupDescribeResponse, 0..=0, Some(0); throttle_time_ms);
 
 /// Kafka's `StreamsGroupDescribeRequest`, version 0.

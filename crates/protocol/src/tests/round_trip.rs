@@ -84,6 +84,7 @@ fn records_of_groups() {
     use messages::classic_group_records::*;
     use messages::consumer_group_records::*;
     use messages::group_record_keys::*;
+    use messages::streams_group_records as streams;
     reads_back::<OffsetCommitKey>();
     reads_back::<OffsetCommitValue>();
     reads_back::<GroupMetadataKey>();
@@ -98,4 +99,10 @@ fn records_of_groups() {
     reads_back::<ConsumerGroupTargetAssignmentMemberValue>();
     reads_back::<ConsumerGroupCurrentMemberAssignmentValue>();
     reads_back::<ConsumerGroupRegularExpressionValue>();
+    reads_back::<streams::StreamsGroupMetadataValue>();
+    reads_back::<streams::StreamsGroupMemberMetadataValue>();
+    reads_back::<streams::StreamsGroupTargetAssignmentMetadataValue>();
+    reads_back::<streams::StreamsGroupTargetAssignmentMemberValue>();
+    reads_back::<streams::StreamsGroupCurrentMemberAssignmentValue>();
+    reads_back::<streams::StreamsGroupTopologyValue>();
 }
