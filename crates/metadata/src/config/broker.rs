@@ -141,6 +141,12 @@ typed_config! {
         group_consumer_migration_policy: String = "group.consumer.migration.policy",
             |from, name| from.text(name).unwrap_or_default().to_owned();
         group_consumer_regex_refresh_interval_ms: i32 = "group.consumer.regex.refresh.interval.ms";
+        group_streams_session_timeout_ms: i32 = "group.streams.session.timeout.ms";
+        group_streams_heartbeat_interval_ms: i32 = "group.streams.heartbeat.interval.ms";
+        group_streams_assignment_interval_ms: i32 = "group.streams.assignment.interval.ms";
+        group_streams_initial_rebalance_delay_ms: i32 = "group.streams.initial.rebalance.delay.ms";
+        group_streams_num_standby_replicas: i32 = "group.streams.num.standby.replicas";
+        group_streams_max_size: usize = "group.streams.max.size";
         offset_metadata_max_bytes: usize = "offset.metadata.max.bytes";
         offsets_commit_timeout_ms: i32 = "offsets.commit.timeout.ms";
         /// In ms.

@@ -109,31 +109,31 @@ configs! {
         "How long a share group's member may hold a record.";
     Int "group.share.session.timeout.ms" = "45000", AtLeast(1), Medium, ReadOnly, Later:
         "A share-group member that is silent this long is taken out.";
-    Int "group.streams.assignment.interval.ms" = "1000", AtLeast(0), Medium, ClusterWide, Later:
+    Int "group.streams.assignment.interval.ms" = "1000", AtLeast(0), Medium, ClusterWide, Works:
         "The least time between two new assignments of a streams group.";
-    Int "group.streams.heartbeat.interval.ms" = "5000", AtLeast(1), Medium, ReadOnly, Later:
+    Int "group.streams.heartbeat.interval.ms" = "5000", AtLeast(1), Medium, ReadOnly, Works:
         "How often members of a streams group report.";
-    Int "group.streams.initial.rebalance.delay.ms" = "3000", AtLeast(0), Medium, ReadOnly, Later:
+    Int "group.streams.initial.rebalance.delay.ms" = "3000", AtLeast(0), Medium, ReadOnly, Works:
         "How long an empty streams group waits for more members before it begins.";
-    Int "group.streams.max.assignment.interval.ms" = "15000", AtLeast(0), Medium, ReadOnly, Later:
+    Int "group.streams.max.assignment.interval.ms" = "15000", AtLeast(0), Medium, ReadOnly, Works:
         "The longest assignment interval that a group may set.";
-    Int "group.streams.max.heartbeat.interval.ms" = "15000", AtLeast(1), Medium, ReadOnly, Later:
+    Int "group.streams.max.heartbeat.interval.ms" = "15000", AtLeast(1), Medium, ReadOnly, Works:
         "The longest heartbeat interval that a group may set.";
-    Int "group.streams.max.session.timeout.ms" = "60000", AtLeast(1), Medium, ReadOnly, Later:
+    Int "group.streams.max.session.timeout.ms" = "60000", AtLeast(1), Medium, ReadOnly, Works:
         "The longest session timeout that a group may set.";
-    Int "group.streams.max.size" = "2147483647", AtLeast(1), Medium, ReadOnly, Later:
+    Int "group.streams.max.size" = "2147483647", AtLeast(1), Medium, ReadOnly, Works:
         "Members of a streams group at most.";
-    Int "group.streams.max.standby.replicas" = "2", AtLeast(0), Medium, ReadOnly, Later:
+    Int "group.streams.max.standby.replicas" = "2", AtLeast(0), Medium, ReadOnly, Works:
         "The most standby copies that a group may set.";
-    Int "group.streams.min.assignment.interval.ms" = "0", AtLeast(0), Medium, ReadOnly, Later:
+    Int "group.streams.min.assignment.interval.ms" = "0", AtLeast(0), Medium, ReadOnly, Works:
         "The shortest assignment interval that a group may set.";
-    Int "group.streams.min.heartbeat.interval.ms" = "5000", AtLeast(1), Medium, ReadOnly, Later:
+    Int "group.streams.min.heartbeat.interval.ms" = "5000", AtLeast(1), Medium, ReadOnly, Works:
         "The shortest heartbeat interval that a group may set.";
-    Int "group.streams.min.session.timeout.ms" = "45000", AtLeast(1), Medium, ReadOnly, Later:
+    Int "group.streams.min.session.timeout.ms" = "45000", AtLeast(1), Medium, ReadOnly, Works:
         "The shortest session timeout that a group may set.";
-    Int "group.streams.num.standby.replicas" = "0", AtLeast(0), Medium, ReadOnly, Later:
+    Int "group.streams.num.standby.replicas" = "0", AtLeast(0), Medium, ReadOnly, Works:
         "Copies of each streams task that stand by.";
-    Int "group.streams.session.timeout.ms" = "45000", AtLeast(1), Medium, ReadOnly, Later:
+    Int "group.streams.session.timeout.ms" = "45000", AtLeast(1), Medium, ReadOnly, Works:
         "A streams-group member that is silent this long is taken out.";
     Int "offset.metadata.max.bytes" = "4096", Any, High, ReadOnly, Works:
         "The longest note that a committed offset may carry.";

@@ -30,14 +30,14 @@ configs! {
         "Whether members may hold on to a record by renewing.";
     Int "share.session.timeout.ms" = "45000", AtLeast(1), Medium, ClusterWide, Later:
         "A share-group member that is silent this long is taken out.";
-    Int "streams.assignment.interval.ms" = "1000", AtLeast(0), Medium, ClusterWide, Later:
+    Int "streams.assignment.interval.ms" = "1000", AtLeast(0), Medium, ClusterWide, Works:
         "The least time between two new assignments of a streams group.";
-    Int "streams.heartbeat.interval.ms" = "5000", AtLeast(1), Medium, ClusterWide, Later:
+    Int "streams.heartbeat.interval.ms" = "5000", AtLeast(1), Medium, ClusterWide, Works:
         "How often members of a streams group report.";
-    Int "streams.initial.rebalance.delay.ms" = "3000", AtLeast(0), Medium, ClusterWide, Later:
+    Int "streams.initial.rebalance.delay.ms" = "3000", AtLeast(0), Medium, ClusterWide, Works:
         "How long an empty streams group waits for more members before it begins.";
-    Int "streams.num.standby.replicas" = "0", AtLeast(0), Medium, ClusterWide, Later:
+    Int "streams.num.standby.replicas" = "0", AtLeast(0), Medium, ClusterWide, Works:
         "Copies of each streams task that stand by.";
-    Int "streams.session.timeout.ms" = "45000", AtLeast(1), Medium, ClusterWide, Later:
+    Int "streams.session.timeout.ms" = "45000", AtLeast(1), Medium, ClusterWide, Works:
         "A streams-group member that is silent this long is taken out.";
 }
