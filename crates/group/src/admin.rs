@@ -52,7 +52,7 @@ impl Groups {
         let describe = |group_id: &Str| match self.groups.get(group_id).map(|group| &group.members)
         {
             Some(Members::Classic(group)) => group.describe(group_id),
-            found @ (Some(Members::Consumer(_)) | None) => {
+            found @ (Some(Members::Consumer(_) | Members::Streams(_)) | None) => {
                 let mut answer = DescribedGroup {
                     group_id: group_id.clone(),
                     group_state: "Dead".into(),
@@ -113,6 +113,7 @@ impl Group {
                 (group.protocol_type().cloned().unwrap_or_default(), group.state(), "classic")
             }
             Members::Consumer(group) => ("consumer".into(), group.state(), "consumer"),
+            Members::Streams(group) => ("streams".into(), group.state(), "streams"),
         };
         ListedGroup {
             group_id: group_id.clone(),
@@ -129,10 +130,7 @@ impl Group {
         let mut all: Vec<Record> = offsets
             .map(|(topic, partition, _)| Groups::offset_tombstone(group_id, topic, partition))
             .collect();
-        match &self.members {
-            Members::Classic(_) => all.push(Groups::classic_tombstone(group_id)),
-            Members::Consumer(group) => all.extend(group.tombstones(group_id)),
-        }
+        all.extend(self.members.tombstones(group_id));
         all
     }
 }

@@ -1,5 +1,6 @@
 //! What can be asked of a partition's groups, and how each API spells a refusal.
 
+use crate::StreamsHeartbeatAnswer;
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::consumer_group_describe::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse,
@@ -20,6 +21,10 @@ use headwater_protocol::messages::offset_delete::{OffsetDeleteRequest, OffsetDel
 use headwater_protocol::messages::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse,
 };
+use headwater_protocol::messages::streams_group_describe::{
+    StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
+};
+use headwater_protocol::messages::streams_group_heartbeat::StreamsGroupHeartbeatRequest;
 use headwater_protocol::messages::sync_group::{SyncGroupRequest, SyncGroupResponse};
 use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, Uuid};
@@ -77,6 +82,10 @@ pub enum Api {
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatRequest),
     /// What consumer groups are like.
     ConsumerGroupDescribe(ConsumerGroupDescribeRequest),
+    /// Join, stay in or leave a streams group (KIP-1071).
+    StreamsGroupHeartbeat(Box<StreamsGroupHeartbeatRequest>),
+    /// Describe streams groups.
+    StreamsGroupDescribe(StreamsGroupDescribeRequest),
 }
 
 /// The answer to an [`Api`] of the same name.
@@ -95,6 +104,8 @@ pub enum Response {
     DeleteGroups(DeleteGroupsResponse),
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse),
     ConsumerGroupDescribe(ConsumerGroupDescribeResponse),
+    StreamsGroupHeartbeat(Box<StreamsHeartbeatAnswer>),
+    StreamsGroupDescribe(StreamsGroupDescribeResponse),
 }
 
 impl Api {
@@ -107,13 +118,15 @@ impl Api {
             Self::Heartbeat(it) => Some(&it.group_id),
             Self::LeaveGroup(it) => Some(&it.group_id),
             Self::ConsumerGroupHeartbeat(it) => Some(&it.group_id),
+            Self::StreamsGroupHeartbeat(it) => Some(&it.group_id),
             Self::OffsetCommit(_)
             | Self::OffsetFetch(_)
             | Self::OffsetDelete(_)
             | Self::ListGroups(_)
             | Self::DescribeGroups(_)
             | Self::DeleteGroups(_)
-            | Self::ConsumerGroupDescribe(_) => None,
+            | Self::ConsumerGroupDescribe(_)
+            | Self::StreamsGroupDescribe(_) => None,
         }
     }
 
@@ -132,6 +145,12 @@ impl Api {
             Self::DeleteGroups(it) => Response::DeleteGroups(it.refused(error, None)),
             Self::ConsumerGroupHeartbeat(it) => {
                 Response::ConsumerGroupHeartbeat(it.refused(error, None))
+            }
+            Self::StreamsGroupHeartbeat(it) => {
+                Response::StreamsGroupHeartbeat(Box::new(it.refused(error, None).into()))
+            }
+            Self::StreamsGroupDescribe(it) => {
+                Response::StreamsGroupDescribe(it.refused(error, None))
             }
             Self::ConsumerGroupDescribe(it) => {
                 Response::ConsumerGroupDescribe(it.refused(error, None))
@@ -173,6 +192,14 @@ impl Response {
             Self::DeleteGroups(answer) => {
                 let groups_names = answer.results.into_iter().map(|group| group.group_id).collect();
                 Api::DeleteGroups(DeleteGroupsRequest { groups_names, ..Default::default() })
+            }
+            Self::StreamsGroupHeartbeat(_) => Api::StreamsGroupHeartbeat(Box::default()),
+            Self::StreamsGroupDescribe(answer) => {
+                let group_ids = answer.groups.into_iter().map(|group| group.group_id).collect();
+                Api::StreamsGroupDescribe(StreamsGroupDescribeRequest {
+                    group_ids,
+                    ..Default::default()
+                })
             }
             Self::ConsumerGroupDescribe(answer) => {
                 let group_ids = answer.groups.into_iter().map(|group| group.group_id).collect();

@@ -25,6 +25,7 @@ impl<'a> GroupFigures<'a> {
         match &self.group_state.members {
             Members::Classic(_) => "classic",
             Members::Consumer(_) => "consumer",
+            Members::Streams(_) => "streams",
         }
     }
 
@@ -33,6 +34,7 @@ impl<'a> GroupFigures<'a> {
         match &self.group_state.members {
             Members::Classic(group) => group.state(),
             Members::Consumer(group) => group.state(),
+            Members::Streams(group) => group.state(),
         }
     }
 
@@ -41,6 +43,7 @@ impl<'a> GroupFigures<'a> {
         match &self.group_state.members {
             Members::Classic(group) => group.members().len(),
             Members::Consumer(group) => group.members_count(),
+            Members::Streams(group) => group.members().count(),
         }
     }
 

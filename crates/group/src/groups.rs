@@ -6,6 +6,7 @@ use crate::consumer::ConsumerGroup;
 use crate::keep::kept;
 use crate::offsets::Offsets;
 use crate::record::Record;
+use crate::streams::StreamsGroup;
 use crate::timer::Timer;
 use crate::{Event, News, Turn, World};
 use bytes::Bytes;
@@ -40,13 +41,14 @@ pub(crate) struct Group {
     pub offsets: Offsets,
 }
 
-/// Who is in a group, by the protocol that they speak. A group that only commits offsets is a classic
-/// one that never had members. Share and streams groups will be further kinds.
+/// The members of a group, by the protocol that they speak. A group that only commits offsets is a classic
+/// one that never had members.
 #[derive(Debug)]
 #[allow(clippy::large_enum_variant, reason = "most groups are of the larger kind")]
 pub(crate) enum Members {
     Classic(ClassicGroup),
     Consumer(ConsumerGroup),
+    Streams(Box<StreamsGroup>),
 }
 
 impl Default for Members {
@@ -61,6 +63,7 @@ impl Members {
         match self {
             Self::Classic(group) => group.is_empty(),
             Self::Consumer(group) => group.is_empty(),
+            Self::Streams(group) => group.is_empty(),
         }
     }
 
@@ -69,6 +72,7 @@ impl Members {
         match self {
             Self::Classic(group) => group.reads(topic),
             Self::Consumer(group) => group.reads(topic),
+            Self::Streams(group) => group.reads(topic),
         }
     }
 
@@ -76,7 +80,16 @@ impl Members {
     pub fn offsets_age_from(&self, committed_ms: i64) -> Option<i64> {
         match self {
             Self::Classic(group) => group.offsets_age_from(committed_ms),
-            Self::Consumer(_) => Some(committed_ms),
+            Self::Consumer(_) | Self::Streams(_) => Some(committed_ms),
+        }
+    }
+
+    /// The records that remove the group from the log.
+    pub fn tombstones(&self, group_id: &Str) -> Vec<Record> {
+        match self {
+            Self::Classic(_) => vec![Groups::classic_tombstone(group_id)],
+            Self::Consumer(group) => group.tombstones(group_id),
+            Self::Streams(group) => group.tombstones(group_id),
         }
     }
 }
@@ -86,7 +99,7 @@ impl Group {
     pub fn classic_mut(&mut self) -> Option<&mut ClassicGroup> {
         match &mut self.members {
             Members::Classic(group) => Some(group),
-            Members::Consumer(_) => None,
+            Members::Consumer(_) | Members::Streams(_) => None,
         }
     }
 }
@@ -116,7 +129,8 @@ impl Groups {
             for timer in [
                 Timer::Join { group: group.clone() },
                 Timer::Sync { group: group.clone() },
-                Timer::Consumer { group },
+                Timer::Consumer { group: group.clone() },
+                Timer::Streams { group },
             ] {
                 self.timers.cancel(&timer);
             }
@@ -137,7 +151,7 @@ impl Groups {
     ) -> Record {
         let before = match value {
             Some(value) => {
-                if self.is_consumer_group(&key.group, true) {
+                if self.is_classic_group(&key.group) == Some(false) {
                     self.replace_members(&key.group, Members::default());
                 }
                 self.group_mut(&key.group).classic_mut().and_then(|it| it.written.replace(value))
@@ -145,8 +159,7 @@ impl Groups {
             None => {
                 let group = self.groups.get_mut(&key.group);
                 let before = group.and_then(Group::classic_mut).and_then(|it| it.written.take());
-                if self.groups.contains_key(&key.group) && !self.is_consumer_group(&key.group, true)
-                {
+                if self.is_classic_group(&key.group) == Some(true) {
                     self.replace_members(&key.group, Members::default());
                 }
                 self.forget_if_vacant(&key.group);
@@ -188,11 +201,26 @@ impl Groups {
         }
     }
 
+    /// `None` if there is no group of that name.
+    fn is_classic_group(&self, group_id: &str) -> Option<bool> {
+        self.groups.get(group_id).map(|group| matches!(group.members, Members::Classic(_)))
+    }
+
+    /// An empty group of another protocol gives way to a member of the classic one.
+    pub(crate) fn make_classic_if_empty(&mut self, turn: &mut Turn<'_>, group_id: &Str) {
+        let members = self.groups.get(group_id).map(|group| &group.members);
+        let replaced =
+            members.filter(|members| members.is_empty() && !matches!(members, Members::Classic(_)));
+        for record in replaced.map(|members| members.tombstones(group_id)).unwrap_or_default() {
+            turn.emit(self, record);
+        }
+    }
+
     /// Whether there is a consumer group of that name; an empty one only if it `may_be_empty`.
     fn is_consumer_group(&self, group_id: &str, may_be_empty: bool) -> bool {
         match self.groups.get(group_id).map(|group| &group.members) {
             Some(Members::Consumer(group)) => may_be_empty || !group.is_empty(),
-            Some(Members::Classic(_)) | None => false,
+            Some(Members::Classic(_) | Members::Streams(_)) | None => false,
         }
     }
 }
@@ -224,6 +252,12 @@ impl Machine for Groups {
             | Record::ConsumerGroupTargetAssignmentMember(..)
             | Record::ConsumerGroupCurrentMemberAssignment(..)
             | Record::ConsumerGroupRegularExpression(..) => self.apply_consumer(record),
+            Record::StreamsGroupMetadata(..)
+            | Record::StreamsGroupMemberMetadata(..)
+            | Record::StreamsGroupTargetAssignmentMetadata(..)
+            | Record::StreamsGroupTargetAssignmentMember(..)
+            | Record::StreamsGroupCurrentMemberAssignment(..)
+            | Record::StreamsGroupTopology(..) => self.apply_streams(record),
         }
     }
 
@@ -231,6 +265,7 @@ impl Machine for Groups {
         let ids: Vec<Str> = self.groups.keys().cloned().collect();
         for group_id in ids {
             self.restore_classic(&group_id, now);
+            self.arm_streams_group(now, world, &group_id);
             let classic = self.groups.get_mut(&group_id).and_then(Group::classic_mut);
             let members_max = world.settings().group_max_size;
             if let Some(until_ms) = classic.and_then(|classic| classic.shrink(members_max, now)) {
@@ -245,7 +280,9 @@ impl Machine for Groups {
         let Request { caller, api } = request;
         if api.member_group().is_some_and(|group_id| group_id.is_empty()) {
             let error = match api {
-                Api::ConsumerGroupHeartbeat(_) => ErrorCode::InvalidRequest,
+                Api::ConsumerGroupHeartbeat(_) | Api::StreamsGroupHeartbeat(_) => {
+                    ErrorCode::InvalidRequest
+                }
                 _ => ErrorCode::InvalidGroupId,
             };
             return turn.reply(ticket, api.refuse(error));
@@ -284,13 +321,20 @@ impl Machine for Groups {
                 self.consumer_group_heartbeat(turn, ticket, &caller, it);
             }
             Api::ConsumerGroupDescribe(it) => self.consumer_group_describe(turn, ticket, it),
+            Api::StreamsGroupHeartbeat(it) => {
+                self.streams_group_heartbeat(turn, ticket, &caller, &it)
+            }
+            Api::StreamsGroupDescribe(it) => self.streams_group_describe(turn, ticket, it),
         }
         self.answer_displaced(turn);
     }
 
     fn learn(&mut self, turn: &mut Turn<'_>, news: News) {
         match news {
-            News::TopicsChanged => self.consumer_groups_topics_changed(),
+            News::TopicsChanged => {
+                self.consumer_groups_topics_changed();
+                self.streams_groups_topics_changed();
+            }
             News::TopicsDeleted(topics) => self.topics_deleted(turn.now, topics),
         }
     }
@@ -304,6 +348,7 @@ impl Machine for Groups {
                 Timer::Join { group } => self.classic_join_due(turn, &group),
                 Timer::Sync { group } => self.classic_sync_due(turn, &group),
                 Timer::Consumer { group } => self.consumer_timer(turn, &group),
+                Timer::Streams { group } => self.streams_timer(turn, &group),
                 Timer::Expiry => self.expire_offsets(turn),
                 Timer::DeletedTopics => self.forget_deleted_topics(turn),
             }
@@ -332,6 +377,7 @@ impl Machine for Groups {
             }
         }
         self.consumer_groups_reverted(now, world, reverted);
+        self.streams_groups_reverted(now, world, reverted);
         told
     }
 
@@ -343,7 +389,7 @@ impl Machine for Groups {
                     told.extend(group.abandon(ErrorCode::NotCoordinator));
                 }
                 // Nobody waits there.
-                Members::Consumer(_) => {}
+                Members::Consumer(_) | Members::Streams(_) => {}
             }
         }
         told

@@ -3,7 +3,7 @@
 //! [`Groups`] holds the groups of one partition of `__consumer_offsets` and is a
 //! [`Machine`](headwater_coordinator::Machine): requests come in as the protocol's own messages, what
 //! is decided leaves as Kafka's own records. Classic groups lie in `classic`, those of KIP-848 in
-//! `consumer`, committed offsets, which both have, in `offsets`.
+//! `consumer`, those of KIP-1071 in `streams`, and the committed offsets of all in `offsets`.
 //!
 //! No I/O and no clock; what else must be known (topics, settings) is asked of a [`World`].
 //!
@@ -26,12 +26,15 @@ mod admin;
 mod api;
 mod classic;
 mod consumer;
+mod deadlines;
 mod event;
 mod figures;
 mod groups;
 mod keep;
+mod metadata_hash;
 mod offsets;
 mod record;
+mod streams;
 mod sweep;
 mod timer;
 mod world;
@@ -41,7 +44,8 @@ pub use event::{Cause, Event, Removal};
 pub use figures::GroupFigures;
 pub use groups::Groups;
 pub use record::Record;
-pub use world::{GroupSettings, MigrationPolicy, News, Settings, Topic, World};
+pub use streams::StreamsHeartbeatAnswer;
+pub use world::{GroupSettings, MigrationPolicy, News, Settings, StreamsSettings, Topic, World};
 
 /// The groups of one partition of `__consumer_offsets`, at work.
 pub type Shard = headwater_coordinator::Shard<Groups>;

@@ -1,7 +1,7 @@
 //! Kafka's records of `__consumer_offsets`.
 //!
 //! A key begins with the kind of the record, a value with its version. All versions are read that
-//! Kafka ever wrote; written are those that Apache Kafka 4.3.1 writes. Records of share and streams
+//! Kafka ever wrote; written are those that Apache Kafka 4.3.1 writes. Records of share
 //! groups are left where they are.
 
 use crate::keep::kept_bytes;
@@ -19,10 +19,15 @@ use headwater_protocol::messages::group_record_keys::{
     ConsumerGroupKey, ConsumerGroupMemberKey, ConsumerGroupRegularExpressionKey, GroupMetadataKey,
     OffsetCommitKey,
 };
+use headwater_protocol::messages::streams_group_records::{
+    StreamsGroupCurrentMemberAssignmentValue, StreamsGroupMemberMetadataValue,
+    StreamsGroupMetadataValue, StreamsGroupTargetAssignmentMemberValue,
+    StreamsGroupTargetAssignmentMetadataValue, StreamsGroupTopologyValue,
+};
 use headwater_protocol::wire::{DecodeError, EncodeError, Reader, Writer};
 
-/// Kinds of share groups (9 to 15) and streams groups (17 to 23).
-const OTHER_GROUPS: [i16; 14] = [9, 10, 11, 12, 13, 14, 15, 17, 18, 19, 20, 21, 22, 23];
+/// Kinds of share groups (9 to 15), and one of streams groups that no release of Kafka writes (18).
+const OTHER_GROUPS: [i16; 8] = [9, 10, 11, 12, 13, 14, 15, 18];
 
 /// Declares the enum and its codec: `variant(key, value) = kind`.
 macro_rules! records {
@@ -111,6 +116,27 @@ records! {
         ConsumerGroupRegularExpressionKey,
         ConsumerGroupRegularExpressionValue
     ) = 16,
+    /// The epoch of a streams group.
+    StreamsGroupMetadata(ConsumerGroupKey, StreamsGroupMetadataValue) = 17,
+    /// A member of a streams group.
+    StreamsGroupMemberMetadata(ConsumerGroupMemberKey, StreamsGroupMemberMetadataValue) = 19,
+    /// The epoch of its target assignment.
+    StreamsGroupTargetAssignmentMetadata(
+        ConsumerGroupKey,
+        StreamsGroupTargetAssignmentMetadataValue
+    ) = 20,
+    /// The tasks that a member shall have.
+    StreamsGroupTargetAssignmentMember(
+        ConsumerGroupMemberKey,
+        StreamsGroupTargetAssignmentMemberValue
+    ) = 21,
+    /// The tasks that a member has.
+    StreamsGroupCurrentMemberAssignment(
+        ConsumerGroupMemberKey,
+        StreamsGroupCurrentMemberAssignmentValue
+    ) = 22,
+    /// The topology of a streams group.
+    StreamsGroupTopology(ConsumerGroupKey, StreamsGroupTopologyValue) = 23,
 }
 
 /// In which version a value is written today.
@@ -141,6 +167,12 @@ impl Written for ConsumerGroupTargetAssignmentMetadataValue {}
 impl Written for ConsumerGroupTargetAssignmentMemberValue {}
 impl Written for ConsumerGroupCurrentMemberAssignmentValue {}
 impl Written for ConsumerGroupRegularExpressionValue {}
+impl Written for StreamsGroupMetadataValue {}
+impl Written for StreamsGroupMemberMetadataValue {}
+impl Written for StreamsGroupTargetAssignmentMetadataValue {}
+impl Written for StreamsGroupTargetAssignmentMemberValue {}
+impl Written for StreamsGroupCurrentMemberAssignmentValue {}
+impl Written for StreamsGroupTopologyValue {}
 
 /// Kafka reads what a newer version adds behind the fields it knows as if it were not there.
 fn decode_value<V: Message>(value: Option<Bytes>) -> Result<Option<V>, DecodeError> {

@@ -28,6 +28,11 @@ pub(crate) enum Timer {
         /// Which.
         group: Str,
     },
+    /// The same for a streams group.
+    Streams {
+        /// Which.
+        group: Str,
+    },
     /// Offsets may have grown too old.
     Expiry,
     /// Offsets of deleted topics are left.

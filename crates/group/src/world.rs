@@ -11,6 +11,11 @@ pub trait World {
     /// What was set for one group (config resources of type GROUP).
     fn group_settings(&self, group: &str) -> GroupSettings;
 
+    /// The settings of one streams group.
+    fn streams_settings(&self, _group: &str) -> StreamsSettings {
+        StreamsSettings::default()
+    }
+
     /// The topic of a name.
     fn topic(&self, name: &str) -> Option<Topic>;
 
@@ -51,6 +56,40 @@ pub struct GroupSettings {
     pub consumer_heartbeat_interval_ms: Option<i32>,
     /// `consumer.assignment.interval.ms`.
     pub consumer_assignment_interval_ms: Option<i32>,
+}
+
+/// The settings of one streams group: its own `streams.*`, or the broker's `group.streams.*`. Times are in ms.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StreamsSettings {
+    /// `group.coordinator.rebalance.protocols` has `streams`.
+    pub is_enabled: bool,
+    /// How long a member may be silent.
+    pub session_timeout_ms: i32,
+    /// How often members report.
+    pub heartbeat_interval_ms: i32,
+    /// The least time between two assignments.
+    pub assignment_interval_ms: i32,
+    /// How long an empty group waits for more members.
+    pub initial_rebalance_delay_ms: i32,
+    /// Copies of each task with state that stand by.
+    pub standby_replicas: i32,
+    /// Members at most.
+    pub max_size: usize,
+}
+
+impl Default for StreamsSettings {
+    fn default() -> Self {
+        Self {
+            is_enabled: true,
+            session_timeout_ms: 45_000,
+            heartbeat_interval_ms: 5_000,
+            assignment_interval_ms: 1_000,
+            initial_rebalance_delay_ms: 3_000,
+            standby_replicas: 0,
+            max_size: usize::MAX,
+        }
+    }
 }
 
 /// Whether groups may move between the classic and the consumer protocol while they are in use.

@@ -62,7 +62,7 @@ impl Groups {
             let answer = refused_join(request.member_id, error);
             return turn.reply(ticket, Response::JoinGroup(answer));
         }
-        self.forget_empty_consumer_group(turn, &group_id);
+        self.make_classic_if_empty(turn, &group_id);
         if !self.groups.contains_key(&group_id) {
             // From now on there is such a group, whether or not anybody gets as far as to be in it.
             turn.emit(self, ClassicGroup::new_record(&group_id, turn.now));

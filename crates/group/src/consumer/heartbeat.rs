@@ -210,6 +210,7 @@ impl Groups {
             }
             _ if !joins => Err(Refusal::UnknownGroup(group_id.clone())),
             Some(Members::Classic(_)) => self.upgrade(turn, group_id),
+            Some(Members::Streams(_)) => Err(Refusal::UnknownGroup(group_id.clone())),
             None => Ok(()),
         }
     }

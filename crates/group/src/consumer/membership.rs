@@ -1,10 +1,10 @@
 //! Members that go, are replaced, or have not been heard of for too long.
 
-use super::deadlines::Deadlines;
 use super::heartbeat::WILL_BE_BACK;
 use super::reconcile::{CurrentAssignment, MemberState, Owned};
 use super::state::{current_value, target_value};
 use super::{ConsumerGroup, group_key, member_key};
+use crate::deadlines::Deadlines;
 use crate::record::Record;
 use crate::sweep::Sweep;
 use crate::{Event, Groups, Turn, World};

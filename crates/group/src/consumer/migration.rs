@@ -51,14 +51,6 @@ impl Groups {
         Ok(())
     }
 
-    /// An empty group takes the protocol of whoever comes: this one's is the classic one.
-    pub(crate) fn forget_empty_consumer_group(&mut self, turn: &mut Turn<'_>, group_id: &Str) {
-        let Some(group) = self.consumer(group_id).filter(|group| group.is_empty()) else { return };
-        for record in group.tombstones(group_id) {
-            turn.emit(self, record);
-        }
-    }
-
     /// Whether the group is to be a classic one once `leaving` have gone.
     pub(super) fn becomes_classic(
         &self,

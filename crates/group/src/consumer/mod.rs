@@ -8,11 +8,9 @@
 
 mod assignor;
 mod classic_members;
-mod deadlines;
 mod describe;
 mod heartbeat;
 mod membership;
-mod metadata_hash;
 mod migration;
 mod offsets;
 mod pattern;
@@ -20,6 +18,7 @@ mod reconcile;
 mod state;
 mod target;
 
+pub(crate) use offsets::EPOCHS_FROM;
 pub(crate) use state::ConsumerGroup;
 
 use crate::groups::{Group, Members};
@@ -159,7 +158,6 @@ impl Record {
     /// The consumer group that the record is about, if it is.
     fn consumer_group(&self) -> Option<&Str> {
         match self {
-            Record::OffsetCommit(..) | Record::GroupMetadata(..) => None,
             Record::ConsumerGroupMetadata(key, _)
             | Record::ConsumerGroupPartitionMetadata(key, _)
             | Record::ConsumerGroupTargetAssignmentMetadata(key, _) => Some(&key.group_id),
@@ -167,14 +165,15 @@ impl Record {
             | Record::ConsumerGroupTargetAssignmentMember(key, _)
             | Record::ConsumerGroupCurrentMemberAssignment(key, _) => Some(&key.group_id),
             Record::ConsumerGroupRegularExpression(key, _) => Some(&key.group_id),
+            _ => None,
         }
     }
 }
 
-fn group_key(group_id: &Str) -> ConsumerGroupKey {
+pub(crate) fn group_key(group_id: &Str) -> ConsumerGroupKey {
     ConsumerGroupKey { group_id: group_id.clone() }
 }
 
-fn member_key(group_id: &Str, member_id: &Str) -> ConsumerGroupMemberKey {
+pub(crate) fn member_key(group_id: &Str, member_id: &Str) -> ConsumerGroupMemberKey {
     ConsumerGroupMemberKey { group_id: group_id.clone(), member_id: member_id.clone() }
 }

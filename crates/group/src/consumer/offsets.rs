@@ -6,7 +6,7 @@ use headwater_types::{ErrorCode, PartitionIndex, TopicPartition};
 
 /// The first version of OffsetCommit that members of the consumer protocol may use: older ones do not
 /// tell them how to go on when they are refused.
-const EPOCHS_FROM: i16 = 9;
+pub(crate) const EPOCHS_FROM: i16 = 9;
 
 impl ConsumerGroup {
     /// Whether the sender may commit all that the request names.

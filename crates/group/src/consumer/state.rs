@@ -4,8 +4,8 @@
 //! the one that was, so that a failed write can be taken back and loading is the same as deciding.
 //! They accept records in any order: compaction leaves tombstones whose originals are gone.
 
-use super::deadlines::Deadlines;
 use super::reconcile::{CurrentAssignment, MemberState, Owned};
+use crate::deadlines::Deadlines;
 use crate::keep::{kept, kept_bytes};
 use headwater_protocol::messages::consumer_group_records::{
     ClassicMemberMetadata, ConsumerGroupCurrentMemberAssignmentValue,

@@ -2,11 +2,11 @@
 //! epoch, and every member's way there.
 
 use super::assignor::{Assignor, Candidate, PartitionCounts};
-use super::metadata_hash::{HashedTopic, hash_group, hash_topic};
 use super::pattern::TopicPattern;
 use super::reconcile::{Goal, MemberState};
 use super::state::{current_value, target_value};
 use super::{ConsumerGroup, group_key, member_key};
+use crate::metadata_hash::hash_of_topics;
 use crate::record::Record;
 use crate::{Groups, Settings, Turn, World};
 use headwater_protocol::messages::consumer_group_records::{
@@ -191,12 +191,7 @@ pub(super) fn assignment_due_in_ms(group: &ConsumerGroup, group_id: &str, turn: 
 
 /// The hash of all topics that anybody subscribes to and that exist.
 fn hash_of(group: &ConsumerGroup, world: &(impl World + ?Sized)) -> i64 {
-    let topics = group.topics().into_iter().filter_map(|name| Some((name, world.topic(name)?)));
-    hash_group(topics.map(|(name, topic)| {
-        let racks: Vec<Vec<Str>> =
-            (0..topic.partitions).map(|partition| world.racks(topic.id, partition)).collect();
-        hash_topic(HashedTopic { id: topic.id, name, racks })
-    }))
+    hash_of_topics(group.topics(), world)
 }
 
 /// What members shall have that they were not to have until now.

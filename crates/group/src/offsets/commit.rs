@@ -87,6 +87,9 @@ impl Groups {
             Some(Group { members: Members::Consumer(group), .. }) => {
                 group.check_commit(request, caller.api_version)
             }
+            Some(Group { members: Members::Streams(group), .. }) => {
+                group.check_commit(request, caller.api_version)
+            }
             // Somebody who only keeps offsets here, and begins to.
             None if request.generation_id_or_member_epoch < 0 => Ok(()),
             None if caller.api_version >= GROUP_ID_NOT_FOUND_FROM => {
@@ -107,6 +110,7 @@ impl Groups {
             Some(_) if !has_generation && !has_member => Ok(()),
             Some(Members::Classic(group)) => group.check_commit(request),
             Some(Members::Consumer(group)) => group.check_commit(request, GROUP_ID_NOT_FOUND_FROM),
+            Some(Members::Streams(group)) => group.check_commit(request, GROUP_ID_NOT_FOUND_FROM),
         };
         match checked {
             // The sender is a member of this generation. The next owner waits for the end of the transaction.

@@ -25,7 +25,7 @@ impl Groups {
             Some(Members::Classic(group)) if !group.is_empty() && !group.is_of_consumers() => {
                 Some(ErrorCode::NonEmptyGroup)
             }
-            Some(Members::Classic(_) | Members::Consumer(_)) => None,
+            Some(Members::Classic(_) | Members::Consumer(_) | Members::Streams(_)) => None,
         };
         if let Some(error) = refusal {
             return turn.reply(ticket, Api::OffsetDelete(request).refuse(error));

@@ -1,7 +1,8 @@
 //! Offsets that nobody reads on from grow old and go, and with the last of them the group (KIP-211).
 
 use super::{CommittedOffset, Pending};
-use crate::groups::{Group, Members};
+use crate::groups::Group;
+use crate::record::Record;
 use crate::sweep::Sweep;
 use crate::timer::Timer;
 use crate::{Groups, Turn};
@@ -70,23 +71,33 @@ impl Groups {
     /// the log has refused is found again.
     pub(crate) fn forget_deleted_topics(&mut self, turn: &mut Turn<'_>) {
         let deleted = &self.deleted_topics;
-        let of_deleted = self.groups.iter().flat_map(|(group_id, group)| {
-            let topics = group.offsets.topics.iter();
-            topics.filter_map(move |(topic, partitions)| {
-                deleted.get(topic).map(|ids| (group_id, topic, partitions, ids))
+        let is_gone = |topic: &str, id: TopicId| {
+            deleted.get(topic).is_some_and(|ids| id == Uuid::ZERO || ids.contains(&id))
+        };
+        let committed = self.groups.iter().flat_map(|(group_id, group)| {
+            let topics =
+                group.offsets.topics.iter().filter(|(topic, _)| deleted.contains_key(*topic));
+            topics.flat_map(move |(topic, partitions)| {
+                let gone =
+                    partitions.iter().filter(move |(_, offset)| is_gone(topic, offset.topic_id));
+                gone.map(move |(partition, _)| Self::offset_tombstone(group_id, topic, *partition))
             })
         });
-        let mut tombstones = of_deleted.flat_map(|(group_id, topic, partitions, ids)| {
-            let is_gone = |id: TopicId| id == Uuid::ZERO || ids.contains(&id);
-            let gone = partitions.iter().filter(move |(_, offset)| is_gone(offset.topic_id));
-            gone.map(move |(partition, _)| Self::offset_tombstone(group_id, topic, *partition))
+        // Otherwise the commit of an open transaction would give an offset to a new topic of the same name.
+        let pending = turn.pending().filter_map(|record| match record {
+            Record::OffsetCommit(key, Some(value)) if is_gone(&key.topic, value.topic_id) => {
+                Some(Self::offset_tombstone(&key.group, &key.topic, key.partition))
+            }
+            _ => None,
         });
+        let mut tombstones = committed.chain(pending);
         let mut sweep = Sweep::default();
         while !sweep.is_full()
             && let Some(tombstone) = tombstones.next()
         {
             sweep.push(tombstone);
         }
+        drop(tombstones);
         let tombstones = sweep.into_tombstones();
         if tombstones.is_empty() {
             self.deleted_topics.clear();
@@ -135,10 +146,7 @@ impl Group {
             }
         }
         if !left && self.members.is_empty() {
-            match &self.members {
-                Members::Classic(_) => sweep.push(Groups::classic_tombstone(group_id)),
-                Members::Consumer(group) => sweep.extend(group.tombstones(group_id)),
-            }
+            sweep.extend(self.members.tombstones(group_id));
         }
     }
 }

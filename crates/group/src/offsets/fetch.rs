@@ -41,10 +41,13 @@ impl Groups {
         let mut answer =
             OffsetFetchResponseGroup { group_id: request.group_id.clone(), ..Default::default() };
         let group = self.groups.get(&*request.group_id);
-        if let Some(Members::Consumer(members)) = group.map(|group| &group.members)
-            && let Err(error) =
-                members.check_fetch(request.member_id.as_deref(), request.member_epoch)
-        {
+        let (member_id, epoch) = (request.member_id.as_deref(), request.member_epoch);
+        let checked = match group.map(|group| &group.members) {
+            Some(Members::Consumer(members)) => members.check_fetch(member_id, epoch),
+            Some(Members::Streams(members)) => members.check_fetch(member_id, epoch),
+            Some(Members::Classic(_)) | None => Ok(()),
+        };
+        if let Err(error) = checked {
             answer.error_code = error.code();
             return answer;
         }

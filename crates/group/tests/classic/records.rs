@@ -42,7 +42,7 @@ fn what_kafka_writes_today_is_written_the_same() {
     let same = records(EVERY_RECORD).filter(|record| {
         decode(record).is_some_and(|read| read.encode().expect("written") == *record)
     });
-    assert_eq!(same.count(), 2 + 1 + 7);
+    assert_eq!(same.count(), 2 + 1 + 7 + 1);
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn every_version_of_a_group_is_read() {
 #[test]
 fn records_of_other_groups_are_left_alone_and_unknown_ones_reported() {
     let others = records(EVERY_RECORD).filter(|record| decode(record).is_none());
-    assert_eq!(others.count(), 2, "of a share group and a streams group");
+    assert_eq!(others.count(), 1, "of a share group");
     assert!(Record::decode(bytes("0063000167"), None).is_err(), "kind 99");
     let newer = Record::decode(bytes("0002000167"), Some(bytes("000500")));
     assert!(newer.is_err(), "version 5 of a group");

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use headwater_coordinator::{LogRecord, Output, Replies};
 use headwater_group::{
     Api, Caller, Event, GroupSettings, Groups, Loader, News, Record, Request, Response, Settings,
-    Shard, Topic, World,
+    Shard, StreamsSettings, Topic, World,
 };
 use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord, ValidBatch};
 use headwater_protocol::wire::Str;
@@ -24,6 +24,7 @@ const BATCH_BYTES_MAX: usize = 1_048_588;
 #[derive(Clone, Debug, Default)]
 pub struct Cluster {
     pub settings: Settings,
+    pub streams: StreamsSettings,
     pub group_settings: BTreeMap<String, GroupSettings>,
     topics: BTreeMap<Str, Topic>,
     /// How many topics there ever were: ids are never used again.
@@ -68,6 +69,10 @@ impl World for Cluster {
 
     fn group_settings(&self, group: &str) -> GroupSettings {
         self.group_settings.get(group).copied().unwrap_or_default()
+    }
+
+    fn streams_settings(&self, _: &str) -> StreamsSettings {
+        self.streams
     }
 
     fn topic(&self, name: &str) -> Option<Topic> {

@@ -1,27 +1,39 @@
 //! The hash by which a group notices that one of its topics has changed (KIP-1101).
 //!
 //! It lies in the group's record, so it is computed as Apache Kafka does: XXH3 over the same bytes.
-//! Whoever takes over the log of the other finds its groups settled, and none must rebalance.
+//! A broker that takes over the log of the other finds its groups settled, and none must rebalance.
 
+use crate::World;
 use headwater_protocol::wire::Str;
 use headwater_types::TopicId;
+use std::collections::BTreeSet;
 use twox_hash::XxHash3_64;
 
 /// The number that Kafka's bytes begin with, should they ever change.
 const LAYOUT: u8 = 0;
 
-/// What of a topic is hashed.
-pub(crate) struct HashedTopic<'a> {
+/// The hash of those of the named topics that exist.
+pub(crate) fn hash_of_topics(names: BTreeSet<&Str>, world: &(impl World + ?Sized)) -> i64 {
+    let topics = names.into_iter().filter_map(|name| Some((name, world.topic(name)?)));
+    hash_group(topics.map(|(name, topic)| {
+        let racks =
+            (0..topic.partitions).map(|partition| world.racks(topic.id, partition)).collect();
+        hash_topic(HashedTopic { id: topic.id, name, racks })
+    }))
+}
+
+/// The hashed parts of a topic.
+struct HashedTopic<'a> {
     /// Its id.
-    pub(crate) id: TopicId,
+    id: TopicId,
     /// Its name.
-    pub(crate) name: &'a str,
+    name: &'a str,
     /// The racks of each partition's replicas, where known.
-    pub(crate) racks: Vec<Vec<Str>>,
+    racks: Vec<Vec<Str>>,
 }
 
 /// The hash of one topic.
-pub(crate) fn hash_topic(mut topic: HashedTopic<'_>) -> u64 {
+fn hash_topic(mut topic: HashedTopic<'_>) -> u64 {
     let mut bytes = vec![LAYOUT];
     let (high, low) = topic.id.0.split_at(8);
     bytes.extend(high.iter().rev().chain(low.iter().rev()));
@@ -40,7 +52,7 @@ pub(crate) fn hash_topic(mut topic: HashedTopic<'_>) -> u64 {
 
 /// The hash of all topics that a group subscribes to and that exist, from theirs in the order of
 /// their names; 0 of none.
-pub(crate) fn hash_group(topics: impl IntoIterator<Item = u64>) -> i64 {
+fn hash_group(topics: impl IntoIterator<Item = u64>) -> i64 {
     let bytes: Vec<u8> = topics.into_iter().flat_map(u64::to_le_bytes).collect();
     if bytes.is_empty() { 0 } else { XxHash3_64::oneshot(&bytes).cast_signed() }
 }

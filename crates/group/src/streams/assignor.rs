@@ -1,0 +1,205 @@
+//! The `sticky` assignor: all members get equally many active tasks, and a task stays where its state is.
+
+use super::tasks::{Role, Task, Tasks};
+use headwater_protocol::wire::Str;
+use std::collections::BTreeMap;
+
+/// A member as the assignor sees it.
+pub(super) struct Candidate<'a> {
+    pub process_id: &'a Str,
+    /// Its target so far.
+    pub previous: Option<&'a Tasks>,
+}
+
+/// The tasks of one subtopology.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct TaskCount {
+    pub subtopology: Str,
+    pub count: i32,
+    /// Only tasks with state get standbys.
+    pub has_state: bool,
+}
+
+/// The target of each member, in their order. No process gets a task twice, so a group of few processes lacks standbys.
+pub(super) fn assign(
+    members: &[Candidate<'_>],
+    counts: &[TaskCount],
+    standbys: usize,
+) -> Vec<Tasks> {
+    let tasks_of = |one: &TaskCount| {
+        let subtopology = one.subtopology.clone();
+        (0..one.count).map(move |partition| Task {
+            role: Role::Active,
+            subtopology: subtopology.clone(),
+            partition,
+        })
+    };
+    let mut plan = Plan::new(members);
+    plan.assign_active(counts.iter().flat_map(tasks_of).collect());
+    plan.assign_standbys(
+        &counts.iter().filter(|one| one.has_state).flat_map(tasks_of).collect::<Vec<_>>(),
+        standbys,
+    );
+    plan.seats.into_iter().map(|seat| seat.tasks).collect()
+}
+
+struct Plan {
+    /// One for each member.
+    seats: Vec<Seat>,
+    processes: Vec<Process>,
+    /// The seats that had each task.
+    previous: BTreeMap<Task, Vec<usize>>,
+}
+
+struct Seat {
+    process: usize,
+    tasks: Tasks,
+}
+
+#[derive(Clone, Default)]
+struct Process {
+    members: usize,
+    /// In the role [`Role::Active`], whatever role they have.
+    tasks: Tasks,
+}
+
+impl Plan {
+    fn new(members: &[Candidate<'_>]) -> Self {
+        let (mut numbers, mut plan) = (
+            BTreeMap::new(),
+            Self { seats: Vec::new(), processes: Vec::new(), previous: BTreeMap::new() },
+        );
+        for (seat, member) in members.iter().enumerate() {
+            let process = *numbers.entry(member.process_id).or_insert(plan.processes.len());
+            plan.processes.resize(numbers.len(), Process::default());
+            plan.processes.get_mut(process).into_iter().for_each(|process| process.members += 1);
+            plan.seats.push(Seat { process, tasks: Tasks::new() });
+            for task in member.previous.into_iter().flatten() {
+                plan.previous.entry(task.clone()).or_default().push(seat);
+            }
+        }
+        plan
+    }
+
+    fn assign_active(&mut self, mut tasks: Vec<Task>) {
+        let Some(share) = tasks.len().checked_div(self.seats.len()) else { return };
+        // So many members get one task more than the share.
+        let mut extra = tasks.len() % self.seats.len();
+        // A member that gives tasks up keeps equal partitions of different subtopologies together.
+        tasks.sort_by_key(|task| task.partition);
+        for had_as in [Some(Role::Active), Some(Role::Standby), None] {
+            if had_as.is_none() {
+                // In this order each subtopology is spread over all processes.
+                tasks.sort();
+            }
+            tasks.retain(|task| {
+                let most = share + usize::from(extra > 0);
+                let Some(count) = self.give(task, had_as, most) else { return true };
+                extra -= usize::from(count > share);
+                false
+            });
+        }
+    }
+
+    fn assign_standbys(&mut self, tasks: &[Task], standbys: usize) {
+        let standbys = standbys.min(self.processes.len().saturating_sub(1));
+        let active: usize = self.seats.iter().map(|seat| seat.tasks.len()).sum();
+        let share = (active + tasks.len() * standbys).div_ceil(self.seats.len().max(1));
+        let copies = tasks
+            .iter()
+            .flat_map(|task| std::iter::repeat_n(task.as_role(Role::Standby), standbys));
+        let mut copies: Vec<_> = copies.collect();
+        for (had_as, most) in
+            [(Some(Role::Standby), share), (Some(Role::Active), share), (None, usize::MAX)]
+        {
+            copies.retain(|task| self.give(task, had_as, most).is_none());
+        }
+    }
+
+    /// Gives a task to the least loaded member that has fewer than `most`, and that had the task in a role if one is named.
+    /// Returns that member's number of tasks.
+    fn give(&mut self, task: &Task, had_as: Option<Role>, most: usize) -> Option<usize> {
+        let key = task.as_role(Role::Active);
+        let load = |number: usize| {
+            let seat = self.seats.get(number).filter(|seat| seat.tasks.len() < most)?;
+            let process =
+                self.processes.get(seat.process).filter(|process| !process.tasks.contains(&key))?;
+            // Tasks for each member, with 20 bits of fraction.
+            Some(((process.tasks.len() << 20) / process.members, seat.tasks.len(), number))
+        };
+        let (_, _, chosen) = match had_as {
+            Some(role) => {
+                self.previous.get(&task.as_role(role))?.iter().copied().filter_map(load).min()
+            }
+            None => (0..self.seats.len()).filter_map(load).min(),
+        }?;
+        let seat = self.seats.get_mut(chosen)?;
+        self.processes.get_mut(seat.process)?.tasks.insert(key);
+        seat.tasks.insert(task.clone());
+        Some(seat.tasks.len())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    fn targets(
+        processes: &[Str],
+        previous: &[Tasks],
+        counts: &[TaskCount],
+        standbys: usize,
+    ) -> Vec<Tasks> {
+        let member =
+            |(seat, process_id)| Candidate { process_id, previous: previous.get::<usize>(seat) };
+        assign(&processes.iter().enumerate().map(member).collect::<Vec<_>>(), counts, standbys)
+    }
+
+    fn active(tasks: &Tasks) -> Tasks {
+        tasks.iter().filter(|task| task.role == Role::Active).cloned().collect()
+    }
+
+    proptest! {
+        #[test]
+        fn tasks_are_even_complete_apart_and_sticky(
+            processes in prop::collection::vec(0..4, 1..7),
+            counts in prop::collection::vec((1..9, any::<bool>()), 1..4),
+            standbys in 0..3_usize,
+        ) {
+            let mut processes: Vec<Str> = processes.iter().map(|number: &i32| number.to_string().into()).collect();
+            let counts = (0..).zip(counts).map(|(id, (count, has_state)): (i32, _)| TaskCount { subtopology: id.to_string().into(), count, has_state });
+            let counts: Vec<_> = counts.collect();
+            let first = targets(&processes, &[], &counts, standbys);
+            let sizes = || first.iter().map(|tasks| active(tasks).len());
+            prop_assert!(sizes().max().unwrap() - sizes().min().unwrap() <= 1);
+            let distinct = processes.iter().collect::<std::collections::BTreeSet<_>>().len();
+            for (one, partition) in counts.iter().flat_map(|one| (0..one.count).map(move |partition| (one, partition))) {
+                let task = Task { role: Role::Active, subtopology: one.subtopology.clone(), partition };
+                let holders = |role| -> Vec<&Str> {
+                    processes.iter().zip(&first).filter(|(_, tasks)| tasks.contains(&task.as_role(role))).map(|(process, _)| process).collect()
+                };
+                let mut all = [holders(Role::Active), holders(Role::Standby)].concat();
+                prop_assert_eq!(holders(Role::Active).len(), 1);
+                all.sort();
+                all.dedup();
+                prop_assert_eq!(all.len(), if one.has_state { 1 + standbys.min(distinct - 1) } else { 1 });
+            }
+            processes.push("new".into());
+            for (before, after) in first.iter().zip(targets(&processes, &first, &counts, standbys)) {
+                let gained = active(&after).difference(before).count();
+                prop_assert!(gained == 0 || active(before).is_subset(&after), "a member swaps no tasks");
+            }
+        }
+    }
+
+    #[test]
+    fn a_standby_takes_over() {
+        let counts = [TaskCount { subtopology: "0".into(), count: 3, has_state: true }];
+        let mut before = targets(&["a".into(), "b".into(), "c".into()], &[], &counts, 1);
+        let orphan = active(&before.pop().unwrap()).pop_first().unwrap();
+        let after = targets(&["a".into(), "b".into()], &before, &counts, 1);
+        let heir = after.iter().position(|tasks| tasks.contains(&orphan)).unwrap();
+        assert!(before[heir].contains(&orphan.as_role(Role::Standby)));
+    }
+}

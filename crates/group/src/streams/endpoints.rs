@@ -1,0 +1,60 @@
+//! The partitions behind each instance's endpoint, for interactive queries.
+
+use super::state::StreamsGroup;
+use super::tasks::{Role, Task, by_subtopology};
+use super::topology::source_topics;
+use crate::World;
+use headwater_protocol::messages::streams_group_heartbeat::{
+    Endpoint, EndpointToPartitions, TopicPartition,
+};
+use headwater_protocol::wire::Str;
+use std::collections::{BTreeMap, BTreeSet};
+
+impl StreamsGroup {
+    /// One entry for each endpoint, because the threads of an instance share it and Java's client keeps only the last entry.
+    pub(super) fn endpoints(&self, world: &dyn World) -> Vec<EndpointToPartitions> {
+        let mut all: BTreeMap<_, BTreeSet<&Task>> = BTreeMap::new();
+        for (_, member, metadata) in self.members() {
+            if let Some(endpoint) = &metadata.user_endpoint {
+                all.entry((endpoint.host.clone(), endpoint.port))
+                    .or_default()
+                    .extend(member.current().assigned.keys());
+            }
+        }
+        let each = all.into_iter().map(|((host, port), tasks)| EndpointToPartitions {
+            user_endpoint: Endpoint { host, port, ..Default::default() },
+            active_partitions: self.partitions_of(Role::Active, &tasks, world),
+            standby_partitions: self.partitions_of(Role::Standby, &tasks, world),
+            ..Default::default()
+        });
+        each.collect()
+    }
+
+    fn partitions_of(
+        &self,
+        role: Role,
+        tasks: &BTreeSet<&Task>,
+        world: &dyn World,
+    ) -> Vec<TopicPartition> {
+        let mut all: BTreeMap<&Str, BTreeSet<i32>> = BTreeMap::new();
+        for (id, numbers) in by_subtopology(role, tasks.iter().copied()) {
+            let subtopologies = self.topology.iter().flat_map(|topology| &topology.subtopologies);
+            let topics: BTreeSet<_> = subtopologies
+                .filter(|one| one.subtopology_id == id)
+                .flat_map(source_topics)
+                .collect();
+            for topic in topics {
+                let count = world.topic(topic).map_or(0, |found| found.partitions);
+                all.entry(topic)
+                    .or_default()
+                    .extend(numbers.iter().take_while(|number| **number < count));
+            }
+        }
+        let each = all.into_iter().map(|(topic, partitions)| TopicPartition {
+            topic: topic.clone(),
+            partitions: partitions.into_iter().collect(),
+            ..Default::default()
+        });
+        each.collect()
+    }
+}

@@ -1,0 +1,337 @@
+//! StreamsGroupHeartbeat: a member joins, tells which tasks it has, and learns which it shall have.
+//!
+//! A request is checked as a whole before the first record, so a refused one leaves no trace.
+
+use super::reconcile::Current;
+use super::refusal::{JOINS, LEAVES, Refusal, check};
+use super::state::StreamsGroup;
+use super::tasks::{Role, Task, Tasks, by_subtopology, tasks_of};
+use super::topology::{self, Configured, parse_pairs, status};
+use crate::api::{Caller, Response};
+use crate::classic::java_address;
+use crate::consumer::{group_key, member_key};
+use crate::groups::Members;
+use crate::keep::kept;
+use crate::record::Record;
+use crate::{Groups, StreamsSettings, Turn, World};
+use headwater_protocol::messages::streams_group_heartbeat::{
+    Endpoint, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TaskIds,
+};
+use headwater_protocol::messages::streams_group_records::{
+    self as records, StreamsGroupMemberMetadataValue, StreamsGroupTopologyValue, TopicInfo,
+};
+use headwater_types::Ticket;
+use std::sync::Arc;
+
+/// The answer to a member of a streams group, and the topics that the broker has to create in its name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StreamsHeartbeatAnswer {
+    /// For the member. Its last status names the missing topics, if there are any.
+    pub response: StreamsGroupHeartbeatResponse,
+    /// Repartition and changelog topics. A replication factor of 0 means the default.
+    pub missing_topics: Vec<TopicInfo>,
+}
+
+impl From<StreamsGroupHeartbeatResponse> for StreamsHeartbeatAnswer {
+    fn from(response: StreamsGroupHeartbeatResponse) -> Self {
+        Self { response, missing_topics: Vec::new() }
+    }
+}
+
+/// A heartbeat that has passed all checks.
+struct Admitted {
+    /// If the group has none yet.
+    new_topology: Option<StreamsGroupTopologyValue>,
+    configured: Arc<Configured>,
+    /// The member's tasks, if it names them.
+    owned: Option<Tasks>,
+}
+
+impl Groups {
+    pub(crate) fn streams_group_heartbeat(
+        &mut self,
+        turn: &mut Turn<'_>,
+        ticket: Ticket,
+        caller: &Caller,
+        request: &StreamsGroupHeartbeatRequest,
+    ) {
+        let settings = turn.world.streams_settings(&request.group_id);
+        let checked = if settings.is_enabled { check(request) } else { Err(Refusal::Disabled) };
+        let answer = checked.and_then(|()| match request.member_epoch {
+            LEAVES => self.leave_streams_group(turn, request),
+            _ => {
+                let admitted = self.admit_to_streams_group(turn.world, request, settings)?;
+                self.stay_in_streams_group(turn, caller, request, admitted, settings)
+            }
+        });
+        let answer = answer.unwrap_or_else(|refusal| {
+            let (error_code, error_message) =
+                (refusal.code().code(), Some(refusal.to_string().into()));
+            StreamsGroupHeartbeatResponse { error_code, error_message, ..Default::default() }.into()
+        });
+        turn.reply(ticket, Response::StreamsGroupHeartbeat(Box::new(answer)));
+    }
+
+    /// The streams group of a name; `None` if a member that joins may begin one.
+    pub(super) fn find_streams_group(
+        &self,
+        group_id: &str,
+        joins: bool,
+    ) -> Result<Option<&StreamsGroup>, Refusal> {
+        match self.groups.get(group_id).map(|group| &group.members) {
+            Some(Members::Streams(group)) => Ok(Some(group)),
+            Some(Members::Classic(group)) if joins && group.is_empty() => Ok(None),
+            Some(_) => Err(Refusal::OtherKind(kept(group_id))),
+            None if joins => Ok(None),
+            None => Err(Refusal::UnknownGroup(kept(group_id))),
+        }
+    }
+
+    fn admit_to_streams_group(
+        &self,
+        world: &dyn World,
+        request: &StreamsGroupHeartbeatRequest,
+        settings: StreamsSettings,
+    ) -> Result<Admitted, Refusal> {
+        let joins = request.member_epoch == JOINS;
+        let told = request.topology.as_ref().map(topology::parse).transpose()?;
+        let group = self.find_streams_group(&request.group_id, joins)?;
+        let owned = owned_tasks(request);
+        match group.and_then(|group| group.member(&request.member_id)) {
+            Some((member, _)) => {
+                check_epoch(member.current(), request.member_epoch, owned.as_ref())?
+            }
+            None if !joins => return Err(Refusal::UnknownMember(request.member_id.clone())),
+            None if group.is_some_and(|group| group.members().count() >= settings.max_size) => {
+                return Err(Refusal::Full(settings.max_size));
+            }
+            None => {}
+        }
+        let known = group.and_then(|group| group.topology.as_ref());
+        if known.zip(told.as_ref()).is_some_and(|(known, told)| {
+            told.epoch >= known.epoch && !topology::is_same(known, told)
+        }) {
+            return Err(Refusal::Invalid("Topology updates are not supported yet."));
+        }
+        let in_force = known
+            .or(told.as_ref())
+            .ok_or_else(|| Refusal::UnknownMember(request.member_id.clone()))?;
+        let configured = match group.and_then(|group| group.soft.configured.clone()) {
+            Some(configured) => configured,
+            None => Arc::new(topology::configure(in_force, world)?),
+        };
+        if configured.problem.is_none() {
+            let member = group.and_then(|group| group.member(&request.member_id));
+            // A task that the member was given stays valid until it is revoked, also if its topic has been replaced.
+            let mut strange = owned.iter().flatten().filter(|task| {
+                member.is_none_or(|(member, _)| member.current().holds_since(task).is_none())
+            });
+            let exists = |task: &Task| {
+                configured.tasks.iter().any(|one| {
+                    one.subtopology == task.subtopology && (0..one.count).contains(&task.partition)
+                })
+            };
+            if let Some(task) = strange.find(|task| !exists(task)) {
+                return Err(Refusal::UnknownTask {
+                    subtopology: task.subtopology.clone(),
+                    partition: task.partition,
+                });
+            }
+        }
+        Ok(Admitted { new_topology: told.filter(|_| known.is_none()), configured, owned })
+    }
+
+    fn stay_in_streams_group(
+        &mut self,
+        turn: &mut Turn<'_>,
+        caller: &Caller,
+        request: &StreamsGroupHeartbeatRequest,
+        Admitted { new_topology, configured, owned }: Admitted,
+        settings: StreamsSettings,
+    ) -> Result<StreamsHeartbeatAnswer, Refusal> {
+        let (group_id, member_id) = (&request.group_id, &request.member_id);
+        if matches!(
+            self.groups.get(group_id).map(|group| &group.members),
+            Some(Members::Classic(_))
+        ) {
+            turn.emit(self, Self::classic_tombstone(group_id));
+        }
+        let group = self.streams(group_id);
+        let was_empty = group.is_none_or(StreamsGroup::is_empty);
+        let before = group.and_then(|group| group.member(member_id)).map(|(_, metadata)| metadata);
+        let told =
+            Some(metadata_after(before, caller, request)).filter(|told| Some(told) != before);
+        let has_changed = told.is_some();
+        if has_changed {
+            turn.emit(
+                self,
+                Record::StreamsGroupMemberMetadata(member_key(group_id, member_id), told),
+            );
+        }
+        if new_topology.is_some() {
+            turn.emit(self, Record::StreamsGroupTopology(group_key(group_id), new_topology));
+        }
+        let gone = || Refusal::UnknownGroup(group_id.clone());
+        let soft = &mut self.streams_mut(group_id).ok_or_else(gone)?.soft;
+        soft.configured = Some(Arc::clone(&configured));
+        soft.endpoints_epoch
+            .get_or_insert(i32::try_from(turn.now.wall_ms & 0x3fff_ffff).unwrap_or(0));
+        if was_empty {
+            soft.delayed_until_ms =
+                turn.now.deadline_after(settings.initial_rebalance_delay_ms.into());
+            soft.shutdown_by = None;
+        }
+        if request.shutdown_application {
+            soft.shutdown_by.get_or_insert_with(|| kept(member_id));
+        }
+        self.review_streams_epoch(turn, group_id, &configured, settings, has_changed);
+        let delay_ms = self.assign_tasks(turn, group_id, &configured, settings);
+        let has_other_tasks = self.reconcile_tasks(turn, request, owned.as_ref(), settings);
+
+        let group = self.streams(group_id).ok_or_else(gone)?;
+        let mut response =
+            group.answer(request, owned.as_ref(), has_other_tasks, turn.world).ok_or_else(gone)?;
+        response.heartbeat_interval_ms = settings.heartbeat_interval_ms;
+        let statuses = response.status.get_or_insert_default();
+        if delay_ms > 0 {
+            statuses.push(status::new(
+                status::ASSIGNMENT_DELAYED,
+                "The assignment waits for more members, or for its interval.",
+            ));
+            // A client gives missing source topics a few intervals, so those stay as they are.
+            if configured.problem.is_none() {
+                response.heartbeat_interval_ms =
+                    i32::try_from(delay_ms).unwrap_or(i32::MAX).min(settings.heartbeat_interval_ms);
+            }
+        }
+        statuses.extend(configured.problem.clone());
+        Ok(StreamsHeartbeatAnswer { response, missing_topics: configured.missing.clone() })
+    }
+
+    fn leave_streams_group(
+        &mut self,
+        turn: &mut Turn<'_>,
+        request: &StreamsGroupHeartbeatRequest,
+    ) -> Result<StreamsHeartbeatAnswer, Refusal> {
+        let (group_id, member_id) = (&request.group_id, request.member_id.clone());
+        if self
+            .find_streams_group(group_id, false)?
+            .and_then(|group| group.member(&member_id))
+            .is_none()
+        {
+            return Err(Refusal::UnknownMember(member_id));
+        }
+        if let Some(group) = self.streams_mut(group_id).filter(|_| request.shutdown_application) {
+            group.soft.shutdown_by.get_or_insert_with(|| kept(&member_id));
+        }
+        self.remove_streams_members(turn, group_id, std::slice::from_ref(&member_id));
+        Ok(StreamsGroupHeartbeatResponse { member_id, member_epoch: LEAVES, ..Default::default() }
+            .into())
+    }
+}
+
+impl StreamsGroup {
+    /// The parts of an answer that the group's state gives.
+    fn answer(
+        &self,
+        request: &StreamsGroupHeartbeatRequest,
+        owned: Option<&Tasks>,
+        has_other_tasks: bool,
+        world: &dyn World,
+    ) -> Option<StreamsGroupHeartbeatResponse> {
+        let (member, metadata) = self.member(&request.member_id)?;
+        let current = member.current();
+        // The member may have missed the last answer.
+        let is_behind = request.member_epoch != current.epoch
+            || owned.is_some_and(|owned| !owned.iter().eq(current.assigned.keys()));
+        let tasks = |role: Option<Role>| {
+            let ids = |(subtopology_id, partitions)| TaskIds {
+                subtopology_id,
+                partitions,
+                ..Default::default()
+            };
+            let all =
+                role.into_iter().flat_map(|role| by_subtopology(role, current.assigned.keys()));
+            (has_other_tasks || is_behind).then(|| all.map(ids).collect())
+        };
+        let topology_epoch = self.topology.as_ref()?.epoch;
+        let stale = (metadata.topology_epoch < topology_epoch).then(|| {
+            let text = format!(
+                "The member's topology epoch {} is behind the group's {topology_epoch}.",
+                metadata.topology_epoch
+            );
+            status::new(status::STALE_TOPOLOGY, text)
+        });
+        let shutdown = self.soft.shutdown_by.as_ref().map(|by| {
+            status::new(
+                status::SHUTDOWN_APPLICATION,
+                format!(
+                    "Member {by} has met a fatal error and asks the whole application to shut down."
+                ),
+            )
+        });
+        let endpoints_epoch = self.soft.endpoints_epoch.unwrap_or_default();
+        Some(StreamsGroupHeartbeatResponse {
+            member_id: request.member_id.clone(),
+            member_epoch: current.epoch,
+            status: Some(stale.into_iter().chain(shutdown).collect()),
+            active_tasks: tasks(Some(Role::Active)),
+            standby_tasks: tasks(Some(Role::Standby)),
+            warmup_tasks: tasks(None),
+            endpoint_information_epoch: endpoints_epoch,
+            partitions_by_user_endpoint: (endpoints_epoch != request.endpoint_information_epoch)
+                .then(|| self.endpoints(world)),
+            ..Default::default()
+        })
+    }
+}
+
+fn owned_tasks(request: &StreamsGroupHeartbeatRequest) -> Option<Tasks> {
+    let lists = [
+        (Role::Active, request.active_tasks.as_ref()?),
+        (Role::Standby, request.standby_tasks.as_ref()?),
+    ];
+    let each = lists.into_iter().flat_map(|(role, all)| all.iter().map(move |ids| (role, ids)));
+    Some(
+        each.flat_map(|(role, ids)| tasks_of(role, &ids.subtopology_id, &ids.partitions)).collect(),
+    )
+}
+
+/// The epoch before is as good as the newest if the member has only tasks that are its own, because an answer may be lost.
+fn check_epoch(current: &Current, named: i32, owned: Option<&Tasks>) -> Result<(), Refusal> {
+    let is_within =
+        || owned.is_some_and(|owned| owned.iter().all(|task| current.assigned.contains_key(task)));
+    let is_known =
+        named == JOINS || named == current.epoch || named == current.previous_epoch && is_within();
+    is_known.then_some(()).ok_or(Refusal::FencedEpoch { named, known: current.epoch })
+}
+
+/// The member's record after this request. A field that the request leaves out stays.
+fn metadata_after(
+    before: Option<&StreamsGroupMemberMetadataValue>,
+    caller: &Caller,
+    request: &StreamsGroupHeartbeatRequest,
+) -> StreamsGroupMemberMetadataValue {
+    let before = before.cloned().unwrap_or_default();
+    let endpoint = |it: &Endpoint| records::Endpoint {
+        host: kept(&it.host),
+        port: it.port,
+        ..Default::default()
+    };
+    StreamsGroupMemberMetadataValue {
+        rack_id: request.rack_id.as_deref().map(kept).or(before.rack_id),
+        client_id: kept(&caller.client_id),
+        client_host: java_address(caller.host),
+        rebalance_timeout_ms: Some(request.rebalance_timeout_ms)
+            .filter(|ms| *ms != -1)
+            .unwrap_or(before.rebalance_timeout_ms),
+        topology_epoch: request
+            .topology
+            .as_ref()
+            .map_or(before.topology_epoch, |topology| topology.epoch),
+        process_id: request.process_id.as_deref().map_or(before.process_id, kept),
+        user_endpoint: request.user_endpoint.as_ref().map(endpoint).or(before.user_endpoint),
+        client_tags: request.client_tags.as_deref().map_or(before.client_tags, parse_pairs),
+        ..before
+    }
+}

@@ -1,0 +1,217 @@
+//! The records that follow from a heartbeat or from silence: a new epoch, a new target, a member's step, its removal.
+
+use super::assignor::{Candidate, assign};
+use super::state::{member_tombstones, target_value};
+use super::tasks::Tasks;
+use super::topology::Configured;
+use crate::consumer::{group_key, member_key};
+use crate::deadlines::Deadlines;
+use crate::keep::kept;
+use crate::record::Record;
+use crate::sweep::Sweep;
+use crate::timer::Timer;
+use crate::{Event, Groups, StreamsSettings, Turn, World};
+use headwater_protocol::messages::streams_group_heartbeat::StreamsGroupHeartbeatRequest;
+use headwater_protocol::messages::streams_group_records::{
+    KeyValue, StreamsGroupMetadataValue, StreamsGroupTargetAssignmentMetadataValue,
+};
+use headwater_protocol::wire::Str;
+use headwater_types::Now;
+
+impl Groups {
+    /// Begins a new epoch if the members, the topics or the number of standbys have changed.
+    pub(super) fn review_streams_epoch(
+        &mut self,
+        turn: &mut Turn<'_>,
+        group_id: &Str,
+        configured: &Configured,
+        settings: StreamsSettings,
+        members_changed: bool,
+    ) {
+        let Some(group) = self.streams(group_id) else { return };
+        let standbys = KeyValue {
+            key: Str::from_static("num.standby.replicas"),
+            value: settings.standby_replicas.to_string().into(),
+            ..Default::default()
+        };
+        let validated = group.topology.as_ref().filter(|_| configured.problem.is_none());
+        let mut metadata = StreamsGroupMetadataValue {
+            epoch: group.epoch(),
+            metadata_hash: configured.metadata_hash,
+            validated_topology_epoch: validated.map_or(-1, |topology| topology.epoch),
+            last_assignment_configs: Some(vec![standbys]),
+            ..Default::default()
+        };
+        if members_changed || group.metadata.as_ref() != Some(&metadata) {
+            metadata.epoch = metadata.epoch.saturating_add(1);
+            turn.emit(self, Record::StreamsGroupMetadata(group_key(group_id), Some(metadata)));
+        }
+    }
+
+    /// Makes the target of the group's epoch. Returns how long that has to wait, in ms.
+    pub(super) fn assign_tasks(
+        &mut self,
+        turn: &mut Turn<'_>,
+        group_id: &Str,
+        configured: &Configured,
+        settings: StreamsSettings,
+    ) -> u64 {
+        let Some(group) =
+            self.streams(group_id).filter(|group| group.epoch() > group.assignment_epoch())
+        else {
+            return 0;
+        };
+        let last_ms = group.target.as_ref().map_or(0, |target| target.assignment_timestamp);
+        // If the wall clock was set back, the interval is over.
+        let passed_ms = u64::try_from(turn.now.wall_ms.saturating_sub(last_ms)).unwrap_or(u64::MAX);
+        let interval_left_ms =
+            u64::from(settings.assignment_interval_ms.unsigned_abs()).saturating_sub(passed_ms);
+        let delay_ms =
+            group.soft.delayed_until_ms.saturating_sub(turn.now.monotonic_ms).max(interval_left_ms);
+        if delay_ms > 0 {
+            return delay_ms;
+        }
+        let candidates = group.members().map(|(_, member, metadata)| Candidate {
+            process_id: &metadata.process_id,
+            previous: member.target(),
+        });
+        let targets = assign(
+            &candidates.collect::<Vec<_>>(),
+            &configured.tasks,
+            usize::try_from(settings.standby_replicas).unwrap_or(0),
+        );
+        let changed = group
+            .members()
+            .zip(targets)
+            .filter(|((_, member, _), target)| member.target() != Some(target));
+        let records = changed.map(|((id, ..), target)| {
+            Record::StreamsGroupTargetAssignmentMember(
+                member_key(group_id, id),
+                Some(target_value(&target)),
+            )
+        });
+        let value = StreamsGroupTargetAssignmentMetadataValue {
+            assignment_epoch: group.epoch(),
+            assignment_timestamp: turn.now.wall_ms,
+            ..Default::default()
+        };
+        let last = Record::StreamsGroupTargetAssignmentMetadata(group_key(group_id), Some(value));
+        for record in records.chain([last]).collect::<Vec<_>>() {
+            turn.emit(self, record);
+        }
+        0
+    }
+
+    /// Takes a member's next step, and renews its session. Returns whether it has other tasks now.
+    pub(super) fn reconcile_tasks(
+        &mut self,
+        turn: &mut Turn<'_>,
+        request: &StreamsGroupHeartbeatRequest,
+        owned: Option<&Tasks>,
+        settings: StreamsSettings,
+    ) -> bool {
+        let (group_id, member_id) = (&request.group_id, &request.member_id);
+        let Some(group) = self.streams(group_id) else { return false };
+        let Some((member, metadata)) = group.member(member_id) else { return false };
+        let mut deadlines = Deadlines {
+            session_ms: Some(turn.now.deadline_after(settings.session_timeout_ms.into())),
+            ..member.deadlines
+        };
+        let mut has_other_tasks = false;
+        if let Some(next) = group.next_step(member_id, owned) {
+            has_other_tasks = !next.assigned.keys().eq(member.current().assigned.keys());
+            deadlines.revoke_ms = (!next.revoking.is_empty())
+                .then(|| turn.now.deadline_after(metadata.rebalance_timeout_ms.into()));
+            turn.emit(
+                self,
+                Record::StreamsGroupCurrentMemberAssignment(
+                    member_key(group_id, member_id),
+                    Some(next.to_record()),
+                ),
+            );
+        }
+        self.set_streams_deadlines(group_id, member_id, deadlines);
+        has_other_tasks
+    }
+
+    /// Takes members out. The next heartbeat of another member shares their tasks.
+    pub(super) fn remove_streams_members(
+        &mut self,
+        turn: &mut Turn<'_>,
+        group_id: &Str,
+        members: &[Str],
+    ) {
+        let Some(group) = self.streams(group_id).filter(|_| !members.is_empty()) else { return };
+        let metadata = StreamsGroupMetadataValue {
+            epoch: group.epoch().saturating_add(1),
+            ..group.metadata.clone().unwrap_or_default()
+        };
+        for tombstone in members.iter().flat_map(|id| member_tombstones(group_id, id)) {
+            turn.emit(self, tombstone);
+        }
+        turn.emit(self, Record::StreamsGroupMetadata(group_key(group_id), Some(metadata)));
+    }
+
+    /// A member may have been silent for too long, or be late with its revocation.
+    pub(crate) fn streams_timer(&mut self, turn: &mut Turn<'_>, group_id: &Str) {
+        let Some(group) = self.streams(group_id) else { return };
+        let (mut sweep, mut gone) = (Sweep::default(), Vec::new());
+        for (id, member, _) in group.members() {
+            if let Some(removal) =
+                member.deadlines.missed(turn.now.monotonic_ms).filter(|_| !sweep.is_full())
+            {
+                sweep.extend(member_tombstones(group_id, id));
+                gone.push(id.clone());
+                turn.tell(Event::MemberRemoved {
+                    group: group_id.clone(),
+                    member: id.clone(),
+                    removal,
+                });
+            }
+        }
+        self.remove_streams_members(turn, group_id, &gone);
+        let members = self.streams(group_id).into_iter().flat_map(|group| group.members());
+        if let Some(next_ms) =
+            members.filter_map(|(_, member, _)| member.deadlines.first_ms()).min()
+        {
+            self.timers.remind(Timer::Streams { group: group_id.clone() }, next_ms);
+        }
+    }
+
+    /// After loading, and after a failed write: the deadlines follow the records.
+    pub(crate) fn arm_streams_group(&mut self, now: Now, world: &dyn World, group_id: &Str) {
+        let Some(group) = self.streams(group_id) else { return };
+        let session_ms =
+            now.deadline_after(world.streams_settings(group_id).session_timeout_ms.into());
+        let all = group.members().map(|(id, member, metadata)| {
+            let revoke_ms = member
+                .deadlines
+                .revoke_ms
+                .unwrap_or(now.deadline_after(metadata.rebalance_timeout_ms.into()));
+            let revoke_ms = (!member.current().revoking.is_empty()).then_some(revoke_ms);
+            (
+                id.clone(),
+                Deadlines {
+                    session_ms: member.deadlines.session_ms.or(Some(session_ms)),
+                    revoke_ms,
+                    ..Deadlines::default()
+                },
+            )
+        });
+        for (member_id, deadlines) in all.collect::<Vec<_>>() {
+            self.set_streams_deadlines(group_id, &member_id, deadlines);
+        }
+    }
+
+    fn set_streams_deadlines(&mut self, group_id: &str, member_id: &str, deadlines: Deadlines) {
+        let Some(place) =
+            self.streams_mut(group_id).and_then(|group| group.deadlines_mut(member_id))
+        else {
+            return;
+        };
+        *place = deadlines;
+        if let Some(first_ms) = deadlines.first_ms() {
+            self.timers.remind(Timer::Streams { group: kept(group_id) }, first_ms);
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! Streams groups (KIP-1071): the members of a Kafka Streams application share its tasks, and the coordinator assigns them.
+//!
+//! A task is one partition number of one subtopology. Start reading at `heartbeat`. `topology` finds the tasks and the
+//! internal topics, `assignor` makes the target, and `reconcile` takes a member's next step towards it.
+//!
+//! As in Apache Kafka 4.3.1 there are no static members, warm-up tasks, topic patterns or updates of a topology.
+
+mod assignor;
+mod describe;
+mod endpoints;
+mod heartbeat;
+mod membership;
+mod offsets;
+mod reconcile;
+mod refusal;
+mod state;
+mod tasks;
+mod topology;
+
+pub use heartbeat::StreamsHeartbeatAnswer;
+pub(crate) use state::StreamsGroup;
+
+use crate::groups::{Group, Members};
+use crate::record::Record;
+use crate::{Groups, World};
+use headwater_protocol::wire::Str;
+use headwater_types::Now;
+use std::collections::BTreeSet;
+use std::mem;
+
+impl Groups {
+    fn streams(&self, group_id: &str) -> Option<&StreamsGroup> {
+        match self.groups.get(group_id) {
+            Some(Group { members: Members::Streams(group), .. }) => Some(group),
+            _ => None,
+        }
+    }
+
+    fn streams_mut(&mut self, group_id: &str) -> Option<&mut StreamsGroup> {
+        match self.groups.get_mut(group_id) {
+            Some(Group { members: Members::Streams(group), .. }) => Some(group),
+            _ => None,
+        }
+    }
+
+    /// Puts a record of a streams group into force, and returns the one that takes it back.
+    pub(crate) fn apply_streams(&mut self, mut record: Record) -> Record {
+        let Some(group_id) = record.streams_group().cloned() else { return record };
+        // The group begins with its first record, and ends with its last.
+        let known = self.streams_mut(&group_id).map(mem::take);
+        let was_known = known.is_some();
+        let mut group = known.unwrap_or_default();
+        group.exchange(&mut record);
+        match self.streams_mut(&group_id) {
+            _ if group.is_forgotten() && was_known => {
+                self.replace_members(&group_id, Members::default())
+            }
+            _ if group.is_forgotten() => {}
+            Some(place) => *place = group,
+            None => self.replace_members(&group_id, Members::Streams(Box::new(group))),
+        }
+        self.forget_if_vacant(&group_id);
+        record
+    }
+
+    /// A write has failed. Members that it had taken out are back, and the groups look at their topics again.
+    pub(crate) fn streams_groups_reverted(
+        &mut self,
+        now: Now,
+        world: &dyn World,
+        reverted: &[Record],
+    ) {
+        for group_id in reverted.iter().filter_map(Record::streams_group).collect::<BTreeSet<_>>() {
+            self.arm_streams_group(now, world, group_id);
+        }
+    }
+
+    /// Each group looks at its topics when it next hears from a member.
+    pub(crate) fn streams_groups_topics_changed(&mut self) {
+        for group in self.groups.values_mut() {
+            if let Members::Streams(group) = &mut group.members {
+                group.soft.configured = None;
+            }
+        }
+    }
+}
+
+impl Record {
+    /// The streams group that the record is about, if it is.
+    fn streams_group(&self) -> Option<&Str> {
+        match self {
+            Record::StreamsGroupMetadata(key, _)
+            | Record::StreamsGroupTargetAssignmentMetadata(key, _)
+            | Record::StreamsGroupTopology(key, _) => Some(&key.group_id),
+            Record::StreamsGroupMemberMetadata(key, _)
+            | Record::StreamsGroupTargetAssignmentMember(key, _)
+            | Record::StreamsGroupCurrentMemberAssignment(key, _) => Some(&key.group_id),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! The checks of those who commit and fetch the offsets of a streams group.
+
+use super::StreamsGroup;
+use super::tasks::{Role, Task};
+use crate::consumer::EPOCHS_FROM;
+use headwater_protocol::messages::offset_commit::OffsetCommitRequest;
+use headwater_types::ErrorCode;
+
+impl StreamsGroup {
+    /// Checks that the sender may commit all that the request names. A member that has not seen its newest epoch may commit
+    /// for the tasks that it has had since the epoch that it names.
+    pub(crate) fn check_commit(
+        &self,
+        request: &OffsetCommitRequest,
+        api_version: i16,
+    ) -> Result<(), ErrorCode> {
+        let named = request.generation_id_or_member_epoch;
+        // An administrator.
+        if named < 0 && self.is_empty() {
+            return Ok(());
+        }
+        let current =
+            self.member(&request.member_id).ok_or(ErrorCode::UnknownMemberId)?.0.current();
+        if api_version < EPOCHS_FROM {
+            return Err(ErrorCode::UnsupportedVersion);
+        }
+        let is_own = |topic: &str, partition: i32| {
+            let mut tasks = self.subtopologies_reading(topic).map(|id| Task {
+                role: Role::Active,
+                subtopology: id.clone(),
+                partition,
+            });
+            tasks.any(|task| current.holds_since(&task).is_some_and(|epoch| named >= epoch))
+        };
+        let are_own = || {
+            request.topics.iter().all(|topic| {
+                topic.partitions.iter().all(|it| is_own(&topic.name, it.partition_index))
+            })
+        };
+        (named == current.epoch || named < current.epoch && are_own())
+            .then_some(())
+            .ok_or(ErrorCode::StaleMemberEpoch)
+    }
+
+    /// Checks that a member is in its epoch. A sender that names no member may fetch.
+    pub(crate) fn check_fetch(&self, member_id: Option<&str>, epoch: i32) -> Result<(), ErrorCode> {
+        if member_id.is_none() && epoch < 0 {
+            return Ok(());
+        }
+        let (member, _) =
+            self.member(member_id.unwrap_or_default()).ok_or(ErrorCode::UnknownMemberId)?;
+        (member.current().epoch == epoch).then_some(()).ok_or(ErrorCode::StaleMemberEpoch)
+    }
+}

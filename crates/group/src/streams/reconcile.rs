@@ -1,0 +1,123 @@
+//! A member's way to its target: it revokes first, and gets a task only when no other member is in the way.
+
+use super::state::StreamsGroup;
+use super::tasks::{Held, Role, Task, Tasks, active_to_record, from_record, to_record};
+use headwater_protocol::messages::streams_group_records::StreamsGroupCurrentMemberAssignmentValue;
+
+/// Kafka's numbers for where a member stands.
+const STABLE: i8 = 1;
+const UNREVOKED_TASKS: i8 = 2;
+const UNRELEASED_TASKS: i8 = 3;
+
+/// The tasks that a member has.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Current {
+    pub epoch: i32,
+    pub previous_epoch: i32,
+    state: i8,
+    pub assigned: Held,
+    /// It has these until a heartbeat says otherwise.
+    pub revoking: Held,
+}
+
+impl Current {
+    /// A member that has just joined.
+    pub const NOTHING: Self = Self {
+        epoch: 0,
+        previous_epoch: -1,
+        state: STABLE,
+        assigned: Held::new(),
+        revoking: Held::new(),
+    };
+
+    pub fn has_reached(&self, epoch: i32) -> bool {
+        self.state == STABLE && self.epoch == epoch
+    }
+
+    /// The epoch since which the member has or may still have a task.
+    pub fn holds_since(&self, task: &Task) -> Option<i32> {
+        self.assigned.get(task).or_else(|| self.revoking.get(task)).copied()
+    }
+
+    pub fn from_record(value: &StreamsGroupCurrentMemberAssignmentValue) -> Self {
+        let epoch = value.member_epoch;
+        Self {
+            epoch,
+            previous_epoch: value.previous_member_epoch,
+            state: value.state,
+            assigned: from_record(&value.active_tasks, &value.standby_tasks, epoch),
+            revoking: from_record(
+                &value.active_tasks_pending_revocation,
+                &value.standby_tasks_pending_revocation,
+                epoch,
+            ),
+        }
+    }
+
+    pub fn to_record(&self) -> StreamsGroupCurrentMemberAssignmentValue {
+        StreamsGroupCurrentMemberAssignmentValue {
+            member_epoch: self.epoch,
+            previous_member_epoch: self.previous_epoch,
+            state: self.state,
+            active_tasks: active_to_record(&self.assigned),
+            standby_tasks: to_record(Role::Standby, self.assigned.keys()),
+            active_tasks_pending_revocation: active_to_record(&self.revoking),
+            standby_tasks_pending_revocation: to_record(Role::Standby, self.revoking.keys()),
+            ..Default::default()
+        }
+    }
+}
+
+impl StreamsGroup {
+    /// The next step of a member that says that it has `owned`, if it says so. `None` if there is none now.
+    pub(super) fn next_step(&self, member_id: &str, owned: Option<&Tasks>) -> Option<Current> {
+        let ((member, metadata), target_epoch) = (self.member(member_id)?, self.assignment_epoch());
+        let current = member.current();
+        let may_have =
+            |tasks: &Held| tasks.keys().any(|task| owned.is_none_or(|owned| owned.contains(task)));
+        if current.has_reached(target_epoch) || may_have(&current.revoking) {
+            return None;
+        }
+        let is_wanted = |task: &Task| member.target().is_some_and(|target| target.contains(task));
+        let (mut assigned, revoking): (Held, Held) =
+            current.assigned.clone().into_iter().partition(|(task, _)| is_wanted(task));
+        if may_have(&revoking) {
+            return Some(Current { state: UNREVOKED_TASKS, assigned, revoking, ..*current });
+        }
+        let mut state = STABLE;
+        for task in member
+            .target()
+            .into_iter()
+            .flatten()
+            .filter(|task| !current.assigned.contains_key(task))
+        {
+            match self.is_in_the_way(member_id, &metadata.process_id, task) {
+                true => state = UNRELEASED_TASKS,
+                false => drop(assigned.insert(task.clone(), target_epoch)),
+            }
+        }
+        let previous_epoch =
+            if current.epoch == target_epoch { current.previous_epoch } else { current.epoch };
+        Some(Current {
+            epoch: target_epoch,
+            previous_epoch,
+            state,
+            assigned,
+            revoking: Held::new(),
+        })
+        .filter(|next| next != current)
+    }
+
+    /// Whether another member keeps a member from a task. A task is active once, and the threads of a process share its
+    /// folder of state.
+    fn is_in_the_way(&self, member_id: &str, process_id: &str, task: &Task) -> bool {
+        let (active, standby) = (task.as_role(Role::Active), task.as_role(Role::Standby));
+        self.members().filter(|(id, ..)| *id != member_id).any(|(_, other, metadata)| {
+            let has = |task| other.current().holds_since(task).is_some();
+            match metadata.process_id == process_id {
+                true => has(&active) || has(&standby),
+                false => task.role == Role::Active && has(&active),
+            }
+        })
+    }
+}

@@ -1,0 +1,101 @@
+//! The reasons why a heartbeat changes nothing, and the checks of a request by itself.
+
+use super::topology::{ID_BYTES_MAX, TASKS_MAX};
+use headwater_protocol::messages::streams_group_heartbeat::{
+    StreamsGroupHeartbeatRequest, TaskIds,
+};
+use headwater_protocol::wire::Str;
+use headwater_types::ErrorCode;
+use thiserror::Error;
+
+/// `MemberEpoch` of a member that joins.
+pub(super) const JOINS: i32 = 0;
+
+/// `MemberEpoch` of a member that leaves.
+pub(super) const LEAVES: i32 = -1;
+
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub(super) enum Refusal {
+    #[error("group.coordinator.rebalance.protocols has no `streams`")]
+    Disabled,
+    #[error("{0}")]
+    Invalid(&'static str),
+    #[error("{0}")]
+    InvalidTopology(String),
+    #[error("Task {partition} of subtopology {subtopology} does not exist in the topology.")]
+    UnknownTask { subtopology: Str, partition: i32 },
+    #[error("Group {0} not found.")]
+    UnknownGroup(Str),
+    #[error("Group {0} is not a streams group.")]
+    OtherKind(Str),
+    #[error("The streams group has reached its maximum capacity of {0} members.")]
+    Full(usize),
+    #[error("{0} is not a member of the group.")]
+    UnknownMember(Str),
+    #[error(
+        "The member names epoch {named} and is in {known}. It must give up all tasks and join again."
+    )]
+    FencedEpoch { named: i32, known: i32 },
+}
+
+impl Refusal {
+    pub fn code(&self) -> ErrorCode {
+        match self {
+            Self::Disabled => ErrorCode::UnsupportedVersion,
+            Self::Invalid(_) | Self::UnknownTask { .. } => ErrorCode::InvalidRequest,
+            Self::InvalidTopology(_) => ErrorCode::StreamsInvalidTopology,
+            Self::UnknownGroup(_) | Self::OtherKind(_) => ErrorCode::GroupIdNotFound,
+            Self::Full(_) => ErrorCode::GroupMaxSizeReached,
+            Self::UnknownMember(_) => ErrorCode::UnknownMemberId,
+            Self::FencedEpoch { .. } => ErrorCode::FencedMemberEpoch,
+        }
+    }
+}
+
+/// Checks a request by itself.
+pub(super) fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusal> {
+    let blank = |text: &str| text.trim().is_empty();
+    let joins = request.member_epoch == JOINS;
+    let lists = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
+    let is_empty = |list: &&Option<Vec<TaskIds>>| list.as_ref().is_some_and(Vec::is_empty);
+    let owned = || lists.iter().copied().flatten().flatten();
+    let broken = [
+        (
+            owned().map(|ids| ids.partitions.len()).sum::<usize>() > TASKS_MAX
+                || owned().any(|ids| ids.subtopology_id.len() > ID_BYTES_MAX),
+            "The member names tasks that no topology can have.",
+        ),
+        (
+            blank(&request.member_id) || blank(&request.group_id),
+            "MemberId and GroupId must not be empty.",
+        ),
+        (request.rack_id.as_deref().is_some_and(blank), "RackId must not be empty."),
+        (request.instance_id.is_some(), "Static membership is not yet supported."),
+        (request.member_epoch < LEAVES, "There is no such MemberEpoch."),
+        (
+            joins && request.rebalance_timeout_ms == -1,
+            "A joining member must send its RebalanceTimeoutMs.",
+        ),
+        (joins && !lists.iter().all(is_empty), "A joining member must send empty lists of tasks."),
+        (
+            joins != request.topology.is_some(),
+            "A member sends its Topology when it joins, and only then.",
+        ),
+        (
+            lists.iter().any(|list| list.is_some() != request.active_tasks.is_some()),
+            "A member sends all lists of tasks or none.",
+        ),
+        (
+            request.task_offsets.is_some() || request.task_end_offsets.is_some(),
+            "TaskOffsets are not supported yet.",
+        ),
+        (
+            request.warmup_tasks.iter().flatten().next().is_some(),
+            "WarmupTasks are not supported yet.",
+        ),
+    ];
+    broken
+        .into_iter()
+        .find(|(is_broken, _)| *is_broken)
+        .map_or(Ok(()), |(_, text)| Err(Refusal::Invalid(text)))
+}

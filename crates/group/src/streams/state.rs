@@ -1,0 +1,219 @@
+//! A streams group as its records have it. They may come in any order, because compaction leaves gaps.
+
+use super::reconcile::Current;
+use super::tasks::{Role, Tasks, from_record, to_record};
+use super::topology::{Configured, source_topics};
+use crate::consumer::{group_key, member_key};
+use crate::deadlines::Deadlines;
+use crate::keep::kept;
+use crate::record::Record;
+use headwater_protocol::messages::streams_group_records::{
+    StreamsGroupMemberMetadataValue, StreamsGroupMetadataValue,
+    StreamsGroupTargetAssignmentMemberValue, StreamsGroupTargetAssignmentMetadataValue,
+    StreamsGroupTopologyValue,
+};
+use headwater_protocol::wire::Str;
+use std::collections::BTreeMap;
+use std::mem;
+use std::sync::Arc;
+
+/// The epoch of a group without records. A member in epoch 0 would be one that joins.
+const FIRST_EPOCH: i32 = 1;
+
+/// One group of KIP-1071.
+#[derive(Debug, Default)]
+pub(crate) struct StreamsGroup {
+    pub(super) metadata: Option<StreamsGroupMetadataValue>,
+    pub(super) target: Option<StreamsGroupTargetAssignmentMetadataValue>,
+    pub(super) topology: Option<StreamsGroupTopologyValue>,
+    members: BTreeMap<Str, Member>,
+    pub(super) soft: Soft,
+}
+
+/// The state that only memory has.
+#[derive(Debug, Default)]
+pub(super) struct Soft {
+    /// The topology with the topics as they are; `None` if these may have changed.
+    pub configured: Option<Arc<Configured>>,
+    /// Before this time of the monotonic clock the group waits for more members.
+    pub delayed_until_ms: u64,
+    /// The member that has asked all to shut down. The request stands until the group is empty.
+    pub shutdown_by: Option<Str>,
+    /// Changes whenever the tasks behind an endpoint do. It begins at the wall clock, so that it differs from the one that
+    /// members know from an earlier coordinator.
+    pub endpoints_epoch: Option<i32>,
+}
+
+/// The three records of one member.
+#[derive(Debug, Default)]
+pub(crate) struct Member {
+    /// Only with this it is a member.
+    metadata: Option<StreamsGroupMemberMetadataValue>,
+    target: Option<Tasks>,
+    current: Option<Current>,
+    pub(super) deadlines: Deadlines,
+}
+
+impl StreamsGroup {
+    /// Puts the value of a record into force, and leaves the value before in the record.
+    pub(super) fn exchange(&mut self, record: &mut Record) {
+        match record {
+            Record::StreamsGroupMetadata(_, value) => mem::swap(&mut self.metadata, value),
+            Record::StreamsGroupTargetAssignmentMetadata(_, value) => {
+                mem::swap(&mut self.target, value)
+            }
+            Record::StreamsGroupTopology(_, value) => {
+                mem::swap(&mut self.topology, value);
+                self.soft.configured = None;
+            }
+            Record::StreamsGroupMemberMetadata(key, value) => {
+                self.change_member(&key.member_id, |member| mem::swap(&mut member.metadata, value));
+            }
+            Record::StreamsGroupTargetAssignmentMember(key, value) => {
+                let tasks = value.as_ref().map(|it| {
+                    from_record(&it.active_tasks, &it.standby_tasks, 0).into_keys().collect()
+                });
+                let before = self.change_member(&key.member_id, |member| {
+                    mem::replace(&mut member.target, tasks)
+                });
+                *value = before.as_ref().map(target_value);
+            }
+            Record::StreamsGroupCurrentMemberAssignment(key, value) => {
+                let current = value.as_ref().map(Current::from_record);
+                let before = self.change_member(&key.member_id, |member| {
+                    mem::replace(&mut member.current, current)
+                });
+                *value = before.as_ref().map(Current::to_record);
+            }
+            _ => {}
+        }
+    }
+
+    fn change_member<T>(&mut self, id: &str, change: impl FnOnce(&mut Member) -> T) -> T {
+        let member = self.members.entry(kept(id)).or_default();
+        let has_endpoint =
+            |member: &Member| member.metadata.as_ref().is_some_and(|it| it.user_endpoint.is_some());
+        let had_endpoint = has_endpoint(member);
+        let before = change(member);
+        if had_endpoint || has_endpoint(member) {
+            self.soft.endpoints_epoch =
+                self.soft.endpoints_epoch.map(|epoch| epoch.wrapping_add(1));
+        }
+        if member.metadata.is_none() && member.target.is_none() && member.current.is_none() {
+            self.members.remove(id);
+        }
+        before
+    }
+
+    /// Whether no record is left.
+    pub(super) fn is_forgotten(&self) -> bool {
+        self.metadata.is_none()
+            && self.target.is_none()
+            && self.topology.is_none()
+            && self.members.is_empty()
+    }
+
+    /// Grows whenever a new target is needed.
+    pub(super) fn epoch(&self) -> i32 {
+        self.metadata.as_ref().map_or(FIRST_EPOCH, |metadata| metadata.epoch)
+    }
+
+    /// The epoch for which there is a target.
+    pub(super) fn assignment_epoch(&self) -> i32 {
+        self.target.as_ref().map_or(FIRST_EPOCH, |target| target.assignment_epoch)
+    }
+
+    pub(crate) fn members(
+        &self,
+    ) -> impl Iterator<Item = (&Str, &Member, &StreamsGroupMemberMetadataValue)> {
+        self.members.iter().filter_map(|(id, member)| Some((id, member, member.metadata.as_ref()?)))
+    }
+
+    pub(super) fn member(&self, id: &str) -> Option<(&Member, &StreamsGroupMemberMetadataValue)> {
+        let member = self.members.get(id)?;
+        Some((member, member.metadata.as_ref()?))
+    }
+
+    pub(super) fn deadlines_mut(&mut self, id: &str) -> Option<&mut Deadlines> {
+        self.members.get_mut(id).map(|member| &mut member.deadlines)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.members().next().is_none()
+    }
+
+    /// Whether members read a topic. Then its offsets do not expire.
+    pub(crate) fn reads(&self, topic: &str) -> bool {
+        !self.is_empty() && self.subtopologies_reading(topic).next().is_some()
+    }
+
+    pub(super) fn subtopologies_reading<'a>(
+        &'a self,
+        topic: &'a str,
+    ) -> impl Iterator<Item = &'a Str> {
+        let all = self.topology.iter().flat_map(|topology| &topology.subtopologies);
+        all.filter(move |one| source_topics(one).any(|name| name == topic))
+            .map(|one| &one.subtopology_id)
+    }
+
+    /// Kafka's name of its state.
+    pub(crate) fn state(&self) -> &'static str {
+        let validated = self.metadata.as_ref().map(|metadata| metadata.validated_topology_epoch);
+        if self.is_empty() {
+            "Empty"
+        } else if self.topology.as_ref().is_none_or(|topology| Some(topology.epoch) != validated) {
+            "NotReady"
+        } else if self.epoch() > self.assignment_epoch() {
+            "Assigning"
+        } else if self
+            .members()
+            .all(|(_, member, _)| member.current().has_reached(self.assignment_epoch()))
+        {
+            "Stable"
+        } else {
+            "Reconciling"
+        }
+    }
+
+    /// The records that remove the group from the log, in Kafka's order.
+    pub(crate) fn tombstones(&self, group_id: &Str) -> Vec<Record> {
+        let mut records: Vec<_> =
+            self.members.keys().flat_map(|id| member_tombstones(group_id, id)).collect();
+        records.extend([
+            Record::StreamsGroupTargetAssignmentMetadata(group_key(group_id), None),
+            Record::StreamsGroupMetadata(group_key(group_id), None),
+            Record::StreamsGroupTopology(group_key(group_id), None),
+        ]);
+        records
+    }
+}
+
+impl Member {
+    /// The tasks that it shall have; `None` before that was decided.
+    pub(super) fn target(&self) -> Option<&Tasks> {
+        self.target.as_ref()
+    }
+
+    pub(super) fn current(&self) -> &Current {
+        const NOTHING: &Current = &Current::NOTHING;
+        self.current.as_ref().unwrap_or(NOTHING)
+    }
+}
+
+pub(super) fn target_value(tasks: &Tasks) -> StreamsGroupTargetAssignmentMemberValue {
+    StreamsGroupTargetAssignmentMemberValue {
+        active_tasks: to_record(Role::Active, tasks),
+        standby_tasks: to_record(Role::Standby, tasks),
+        ..Default::default()
+    }
+}
+
+/// The records that remove a member from the log, in Kafka's order.
+pub(super) fn member_tombstones(group_id: &Str, member_id: &Str) -> [Record; 3] {
+    let key = || member_key(group_id, member_id);
+    [
+        Record::StreamsGroupCurrentMemberAssignment(key(), None),
+        Record::StreamsGroupTargetAssignmentMember(key(), None),
+        Record::StreamsGroupMemberMetadata(key(), None),
+    ]
+}

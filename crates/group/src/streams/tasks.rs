@@ -1,0 +1,91 @@
+//! Sets of tasks, and their forms in messages and records.
+
+use crate::keep::kept;
+use headwater_protocol::messages::streams_group_records::TaskIds;
+use headwater_protocol::wire::Str;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// How a member has a task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Role {
+    /// It processes the task's records.
+    Active,
+    /// It keeps a copy of the task's state.
+    Standby,
+}
+
+/// One task in one role.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Task {
+    pub role: Role,
+    pub subtopology: Str,
+    pub partition: i32,
+}
+
+impl Task {
+    pub fn as_role(&self, role: Role) -> Self {
+        Self { role, ..self.clone() }
+    }
+}
+
+pub(super) type Tasks = BTreeSet<Task>;
+
+/// Tasks, each with the epoch in which the member got it.
+pub(super) type Held = BTreeMap<Task, i32>;
+
+/// The tasks of one subtopology in a message. They share no memory with it.
+pub(super) fn tasks_of<'a>(
+    role: Role,
+    subtopology: &str,
+    partitions: &'a [i32],
+) -> impl Iterator<Item = Task> + use<'a> {
+    let subtopology = kept(subtopology);
+    partitions.iter().map(move |&partition| Task {
+        role,
+        subtopology: subtopology.clone(),
+        partition,
+    })
+}
+
+/// The partitions of each subtopology in one role. The tasks come in order.
+pub(super) fn by_subtopology<'a>(
+    role: Role,
+    tasks: impl IntoIterator<Item = &'a Task>,
+) -> impl Iterator<Item = (Str, Vec<i32>)> {
+    let mut all: BTreeMap<Str, Vec<i32>> = BTreeMap::new();
+    for task in tasks.into_iter().filter(|task| task.role == role) {
+        all.entry(task.subtopology.clone()).or_default().push(task.partition);
+    }
+    all.into_iter()
+}
+
+/// The tasks of a record. One without an epoch may be as new as `epoch`.
+pub(super) fn from_record(active: &[TaskIds], standby: &[TaskIds], epoch: i32) -> Held {
+    let mut held = Held::new();
+    for (role, all) in [(Role::Active, active), (Role::Standby, standby)] {
+        for ids in all {
+            let epochs =
+                ids.assignment_epochs.iter().flatten().copied().chain(std::iter::repeat(epoch));
+            held.extend(tasks_of(role, &ids.subtopology_id, &ids.partitions).zip(epochs));
+        }
+    }
+    held
+}
+
+/// Tasks as a record has them, without epochs.
+pub(super) fn to_record<'a>(role: Role, tasks: impl IntoIterator<Item = &'a Task>) -> Vec<TaskIds> {
+    let ids =
+        |(subtopology_id, partitions)| TaskIds { subtopology_id, partitions, ..Default::default() };
+    by_subtopology(role, tasks).map(ids).collect()
+}
+
+/// The active tasks as a record has them, with their epochs.
+pub(super) fn active_to_record(held: &Held) -> Vec<TaskIds> {
+    let mut all = to_record(Role::Active, held.keys());
+    // Active tasks come first.
+    let mut epochs = held.values().copied();
+    for ids in &mut all {
+        ids.assignment_epochs = Some(epochs.by_ref().take(ids.partitions.len()).collect());
+    }
+    all
+}

@@ -1,0 +1,378 @@
+//! A topology meets the topics of the cluster: how many partitions its internal topics need, and which tasks it has.
+
+use super::assignor::TaskCount;
+use super::refusal::Refusal;
+use crate::World;
+use crate::keep::kept;
+use crate::metadata_hash::hash_of_topics;
+use headwater_protocol::messages::streams_group_heartbeat as wire;
+use headwater_protocol::messages::streams_group_records::{
+    CopartitionGroup, KeyValue, StreamsGroupTopologyValue, Subtopology, TopicInfo,
+};
+use headwater_protocol::wire::Str;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Subtopologies of one group. The other groups of the partition wait while the counts of partitions are found.
+const SUBTOPOLOGIES_MAX: usize = 1_000;
+
+/// Topics and members of copartition groups that a topology names, each time counted.
+const MENTIONS_MAX: usize = 10_000;
+
+/// Tasks of one group.
+pub(super) const TASKS_MAX: usize = 50_000;
+
+/// Bytes of a subtopology's id, because each comparison of two tasks reads it. Kafka Streams uses small numbers.
+pub(super) const ID_BYTES_MAX: usize = 255;
+
+/// Topics that a status names.
+const NAMED_MAX: usize = 3;
+
+/// Kafka's numbers for the statuses that a member is told.
+pub(super) mod status {
+    pub const STALE_TOPOLOGY: i8 = 0;
+    pub const MISSING_SOURCE_TOPICS: i8 = 1;
+    pub const INCORRECTLY_PARTITIONED_TOPICS: i8 = 2;
+    pub const MISSING_INTERNAL_TOPICS: i8 = 3;
+    pub const SHUTDOWN_APPLICATION: i8 = 4;
+    pub const ASSIGNMENT_DELAYED: i8 = 5;
+
+    /// A status with its text.
+    pub fn new(status_code: i8, detail: impl Into<super::Str>) -> super::wire::Status {
+        super::wire::Status { status_code, status_detail: detail.into(), ..Default::default() }
+    }
+}
+
+/// A topology with the topics as they are.
+#[derive(Debug, Default)]
+pub(super) struct Configured {
+    pub metadata_hash: i64,
+    /// The reason why the group is not ready.
+    pub problem: Option<wire::Status>,
+    /// Empty unless it is ready.
+    pub tasks: Vec<TaskCount>,
+    /// Internal topics that have to be created, with their numbers of partitions.
+    pub missing: Vec<TopicInfo>,
+}
+
+/// Why a topology has no tasks.
+enum Problem {
+    /// Other topics would cure it.
+    NotReady(wire::Status),
+    Refused(Refusal),
+}
+
+fn invalid(text: impl Into<String>) -> Problem {
+    Problem::Refused(Refusal::InvalidTopology(text.into()))
+}
+
+fn mispartitioned(text: String) -> Problem {
+    Problem::NotReady(status::new(status::INCORRECTLY_PARTITIONED_TOPICS, text))
+}
+
+/// The topics that a subtopology reads.
+pub(super) fn source_topics(one: &Subtopology) -> impl Iterator<Item = &Str> {
+    one.source_topics.iter().chain(one.repartition_source_topics.iter().map(|topic| &topic.name))
+}
+
+fn internal_topics(one: &Subtopology) -> impl Iterator<Item = &TopicInfo> {
+    one.repartition_source_topics.iter().chain(&one.state_changelog_topics)
+}
+
+/// The record of a member's topology. It shares no memory with the request.
+pub(super) fn parse(topology: &wire::Topology) -> Result<StreamsGroupTopologyValue, Refusal> {
+    let refuse = |text: String| Err(Refusal::InvalidTopology(text));
+    let mentions = |one: &wire::Subtopology| {
+        let grouped = one
+            .copartition_groups
+            .iter()
+            .map(|it| 1 + it.source_topics.len() + it.repartition_source_topics.len());
+        let internal = one.repartition_source_topics.len() + one.state_changelog_topics.len();
+        one.source_topics.len()
+            + one.repartition_sink_topics.len()
+            + internal
+            + grouped.sum::<usize>()
+    };
+    let all = &topology.subtopologies;
+    if all.len() > SUBTOPOLOGIES_MAX || all.iter().map(mentions).sum::<usize>() > MENTIONS_MAX {
+        return refuse(format!(
+            "A topology may have {SUBTOPOLOGIES_MAX} subtopologies and name {MENTIONS_MAX} topics."
+        ));
+    }
+    let mut ids = BTreeSet::new();
+    for one in all {
+        if one.subtopology_id.len() > ID_BYTES_MAX {
+            return refuse(format!("The id of a subtopology may have {ID_BYTES_MAX} bytes."));
+        }
+        if !one.source_topic_regex.is_empty() {
+            return Err(Refusal::Invalid(
+                "Regular expressions for source topics are not supported yet.",
+            ));
+        }
+        if let Some(wire::TopicInfo { name, partitions, .. }) =
+            one.state_changelog_topics.iter().find(|it| it.partitions != 0)
+        {
+            return refuse(format!(
+                "Changelog topic {name} must have an undefined partition count, but it is set to {partitions}."
+            ));
+        }
+        let has_negative =
+            topology.epoch < 0 || one.repartition_source_topics.iter().any(|it| it.partitions < 0);
+        if !ids.insert(&one.subtopology_id) || has_negative {
+            return refuse(format!(
+                "Subtopology {} comes twice, or has a negative number.",
+                one.subtopology_id
+            ));
+        }
+    }
+    let subtopologies = all.iter().map(parse_subtopology).collect();
+    Ok(StreamsGroupTopologyValue { epoch: topology.epoch, subtopologies, ..Default::default() })
+}
+
+fn parse_subtopology(one: &wire::Subtopology) -> Subtopology {
+    let names = |names: &[Str]| names.iter().map(|name| kept(name)).collect();
+    let topic = |it: &wire::TopicInfo| TopicInfo {
+        name: kept(&it.name),
+        partitions: it.partitions,
+        replication_factor: it.replication_factor,
+        topic_configs: parse_pairs(&it.topic_configs),
+        ..Default::default()
+    };
+    let group = |it: &wire::CopartitionGroup| CopartitionGroup {
+        source_topics: it.source_topics.clone(),
+        repartition_source_topics: it.repartition_source_topics.clone(),
+        ..Default::default()
+    };
+    Subtopology {
+        subtopology_id: kept(&one.subtopology_id),
+        source_topics: names(&one.source_topics),
+        state_changelog_topics: one.state_changelog_topics.iter().map(topic).collect(),
+        repartition_sink_topics: names(&one.repartition_sink_topics),
+        repartition_source_topics: one.repartition_source_topics.iter().map(topic).collect(),
+        copartition_groups: one.copartition_groups.iter().map(group).collect(),
+        ..Default::default()
+    }
+}
+
+/// Copies of configs or tags. The first of equal keys counts, because Apache Kafka cannot load a record with both.
+pub(super) fn parse_pairs(pairs: &[wire::KeyValue]) -> Vec<KeyValue> {
+    let mut seen = BTreeSet::new();
+    pairs
+        .iter()
+        .filter(|it| seen.insert(&it.key))
+        .map(|it| KeyValue { key: kept(&it.key), value: kept(&it.value), ..Default::default() })
+        .collect()
+}
+
+/// Whether two topologies differ at most in the order of their subtopologies.
+pub(super) fn is_same(one: &StreamsGroupTopologyValue, other: &StreamsGroupTopologyValue) -> bool {
+    fn by_id(topology: &StreamsGroupTopologyValue) -> BTreeMap<&Str, &Subtopology> {
+        topology.subtopologies.iter().map(|it| (&it.subtopology_id, it)).collect()
+    }
+    one.epoch == other.epoch && by_id(one) == by_id(other)
+}
+
+/// Holds a topology against the topics of the cluster.
+pub(super) fn configure(
+    topology: &StreamsGroupTopologyValue,
+    world: &dyn World,
+) -> Result<Configured, Refusal> {
+    let all = &topology.subtopologies[..];
+    let names = all.iter().flat_map(|one| {
+        one.source_topics.iter().chain(internal_topics(one).map(|topic| &topic.name))
+    });
+    let metadata_hash = hash_of_topics(names.collect(), world);
+    match (Counts { all, world, decided: BTreeMap::new() }).configure() {
+        Ok(configured) => Ok(Configured { metadata_hash, ..configured }),
+        Err(Problem::NotReady(status)) => {
+            Ok(Configured { metadata_hash, problem: Some(status), ..Configured::default() })
+        }
+        Err(Problem::Refused(refusal)) => Err(refusal),
+    }
+}
+
+/// The numbers of partitions of a topology's topics.
+struct Counts<'a> {
+    all: &'a [Subtopology],
+    world: &'a dyn World,
+    /// Those that the internal topics need.
+    decided: BTreeMap<&'a Str, i32>,
+}
+
+impl<'a> Counts<'a> {
+    fn configure(mut self) -> Result<Configured, Problem> {
+        let sources = self.all.iter().flat_map(|one| &one.source_topics);
+        let absent: BTreeSet<_> = sources.filter(|name| self.world.topic(name).is_none()).collect();
+        if !absent.is_empty() {
+            let text = format!("Source topics {} are missing.", summary(absent.into_iter()));
+            return Err(Problem::NotReady(status::new(status::MISSING_SOURCE_TOPICS, text)));
+        }
+        self.decide_repartition_topics()?;
+        for one in self.all {
+            one.copartition_groups.iter().try_for_each(|group| self.copartition(one, group))?;
+        }
+        let mut tasks = Vec::new();
+        for one in self.all {
+            let count = source_topics(one).filter_map(|name| self.count(name)).max();
+            let count = count.ok_or_else(|| {
+                invalid(format!("No source topics found for subtopology {}", one.subtopology_id))
+            })?;
+            self.decided
+                .extend(one.state_changelog_topics.iter().map(|topic| (&topic.name, count)));
+            tasks.push(TaskCount {
+                subtopology: one.subtopology_id.clone(),
+                count,
+                has_state: !one.state_changelog_topics.is_empty(),
+            });
+        }
+        if tasks.iter().map(|one| one.count.unsigned_abs() as usize).fold(0, usize::saturating_add)
+            > TASKS_MAX
+        {
+            return Err(invalid(format!("A topology may have {TASKS_MAX} tasks.")));
+        }
+        let missing = self.missing()?;
+        if missing.is_empty() {
+            return Ok(Configured { tasks, ..Configured::default() });
+        }
+        let text = format!(
+            "Internal topics are missing: {}",
+            summary(missing.iter().map(|topic| &topic.name))
+        );
+        Ok(Configured {
+            problem: Some(status::new(status::MISSING_INTERNAL_TOPICS, text)),
+            missing,
+            ..Configured::default()
+        })
+    }
+
+    /// A topic that exists counts as it is.
+    fn count(&self, name: &Str) -> Option<i32> {
+        self.world
+            .topic(name)
+            .map(|topic| topic.partitions)
+            .or_else(|| self.decided.get(name).copied())
+    }
+
+    /// A repartition topic without a number of its own gets that of the widest source of the subtopology that writes it.
+    fn decide_repartition_topics(&mut self) -> Result<(), Problem> {
+        let read = || self.all.iter().flat_map(|one| &one.repartition_source_topics);
+        self.decided.extend(
+            read()
+                .filter(|topic| topic.partitions != 0)
+                .map(|topic| (&topic.name, topic.partitions)),
+        );
+        let mut waiting: Vec<_> = self.all.iter().collect();
+        while !waiting.is_empty() {
+            let before = waiting.len();
+            waiting.retain(|one| {
+                let external = one
+                    .source_topics
+                    .iter()
+                    .filter_map(|name| Some(self.world.topic(name)?.partitions));
+                let internal = one
+                    .repartition_source_topics
+                    .iter()
+                    .filter_map(|topic| self.decided.get(&topic.name).copied());
+                let Some(count) = external.chain(internal).max() else {
+                    return one
+                        .repartition_sink_topics
+                        .iter()
+                        .any(|name| !self.decided.contains_key(name));
+                };
+                for name in &one.repartition_sink_topics {
+                    self.decided.entry(name).or_insert(count);
+                }
+                false
+            });
+            if waiting.len() == before {
+                return Err(invalid("The repartition topics of the topology form a loop."));
+            }
+        }
+        match read().find(|topic| !self.decided.contains_key(&topic.name)) {
+            Some(topic) => Err(invalid(format!(
+                "No subtopology writes to the repartition topic {}.",
+                topic.name
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Topics that are joined need equal numbers. Repartition topics without a number of their own follow the others.
+    fn copartition(
+        &mut self,
+        one: &'a Subtopology,
+        group: &CopartitionGroup,
+    ) -> Result<(), Problem> {
+        let unknown = || {
+            invalid(format!(
+                "A copartition group of subtopology {} names no topic of it.",
+                one.subtopology_id
+            ))
+        };
+        let external = chosen(&one.source_topics, &group.source_topics).ok_or_else(unknown)?;
+        let internal = chosen(&one.repartition_source_topics, &group.repartition_source_topics)
+            .ok_or_else(unknown)?;
+        let with_count = |name: &'a Str| Some((name, self.count(name)?));
+        let fixed = internal.iter().filter(|topic| topic.partitions != 0).map(|topic| &topic.name);
+        let fixed: BTreeMap<_, _> = fixed.filter_map(with_count).collect();
+        let external: BTreeMap<_, _> = external.into_iter().filter_map(with_count).collect();
+        let given = if external.is_empty() { &fixed } else { &external };
+        // Applications show these texts as their errors, and Kafka's tests compare them.
+        if given.values().min() != given.values().max() {
+            let each: Vec<_> =
+                given.iter().map(|(name, count)| format!("{name}={count}")).collect();
+            let text = format!(
+                "Following topics do not have the same number of partitions: [{{{}}}]",
+                each.join(", ")
+            );
+            return Err(mispartitioned(text));
+        }
+        if let Some(source) = external.values().next()
+            && let Some((name, count)) = fixed.iter().find(|(_, count)| *count != source)
+        {
+            return Err(mispartitioned(format!(
+                "Number of partitions [{count}] of repartition topic [{name}] doesn't match number of partitions [{source}] of the source topic."
+            )));
+        }
+        let widest = || internal.iter().filter_map(|topic| self.count(&topic.name)).max();
+        if let Some(count) = given.values().next().copied().or_else(widest) {
+            self.decided.extend(
+                internal
+                    .iter()
+                    .filter(|topic| topic.partitions == 0)
+                    .map(|topic| (&topic.name, count)),
+            );
+        }
+        Ok(())
+    }
+
+    fn missing(&self) -> Result<Vec<TopicInfo>, Problem> {
+        let internal: BTreeMap<_, _> =
+            self.all.iter().flat_map(internal_topics).map(|topic| (&topic.name, topic)).collect();
+        let mut missing = Vec::new();
+        for (name, topic) in internal {
+            let partitions = self.decided.get(name).copied().unwrap_or(topic.partitions);
+            match self.world.topic(name).map(|found| found.partitions) {
+                None => missing.push(TopicInfo { partitions, ..topic.clone() }),
+                Some(found) if found == partitions => {}
+                Some(found) => {
+                    let text = format!(
+                        "Existing topic {name} has different number of partitions: expected {partitions}, found {found}"
+                    );
+                    return Err(mispartitioned(text));
+                }
+            }
+        }
+        Ok(missing)
+    }
+}
+
+/// `None` if an index is out of range.
+fn chosen<'a, T>(all: &'a [T], indexes: &[i16]) -> Option<Vec<&'a T>> {
+    indexes.iter().map(|index| all.get(usize::try_from(*index).ok()?)).collect()
+}
+
+fn summary<'a>(names: impl ExactSizeIterator<Item = &'a Str>) -> String {
+    let more = names.len().saturating_sub(NAMED_MAX);
+    let first = names.take(NAMED_MAX).map(|name| &**name).collect::<Vec<_>>().join(", ");
+    if more == 0 { first } else { format!("{first} and {more} additional topics") }
+}

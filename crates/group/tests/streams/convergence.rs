@@ -1,0 +1,99 @@
+//! Random members, lost answers, failed writes and moves: no task is active twice, and the group settles.
+
+use crate::harness::Coordinator;
+use crate::{alive, coordinator, having, joining, numbers};
+use headwater_types::ErrorCode;
+use proptest::prelude::*;
+
+const NAMES: [&str; 4] = ["a1", "a2", "b1", "c1"];
+const TASKS: i32 = 5;
+
+#[derive(Clone, Debug, Default)]
+struct Member {
+    epoch: i32,
+    active: Vec<i32>,
+    standby: Vec<i32>,
+}
+
+#[derive(Clone, Debug)]
+enum Step {
+    Beat { seat: usize, is_lost: bool, write_fails: bool },
+    Leave(usize),
+    Move,
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    let rare = || prop::bool::weighted(0.15);
+    prop_oneof![
+        12 => (0..NAMES.len(), rare(), rare()).prop_map(|(seat, is_lost, write_fails)| Step::Beat { seat, is_lost, write_fails }),
+        1 => (0..NAMES.len()).prop_map(Step::Leave),
+        1 => Just(Step::Move),
+    ]
+}
+
+fn beat(group: &mut Coordinator, name: &str, member: &mut Member, is_lost: bool) {
+    let request = match member.epoch {
+        0 => joining(name),
+        epoch => having(name, epoch, &member.active, &member.standby),
+    };
+    let answer = group.heartbeat(request).response;
+    match ErrorCode::from_code(answer.error_code).unwrap() {
+        ErrorCode::None if is_lost => {}
+        ErrorCode::None => {
+            member.epoch = answer.member_epoch;
+            member.active = numbers(answer.active_tasks).unwrap_or(member.active.clone());
+            member.standby = numbers(answer.standby_tasks).unwrap_or(member.standby.clone());
+        }
+        ErrorCode::FencedMemberEpoch => *member = Member::default(),
+        error => assert!(group.append_error.is_some(), "{error:?}"),
+    }
+}
+
+/// The active tasks of all, after a check that no process has a task twice.
+fn active(members: &[Member]) -> Vec<i32> {
+    let mut shared: Vec<_> =
+        members[..2].iter().flat_map(|one| one.active.iter().chain(&one.standby)).collect();
+    shared.sort();
+    assert!(shared.is_sorted_by(|one, other| one < other), "{members:?}");
+    let mut all: Vec<_> = members.iter().flat_map(|one| one.active.clone()).collect();
+    all.sort_unstable();
+    all
+}
+
+proptest! {
+    #[test]
+    fn tasks_stay_apart_and_settle(steps in prop::collection::vec(step(), 0..80)) {
+        let mut group = coordinator(&[("in", TASKS), ("store", TASKS)]);
+        group.cluster.streams.standby_replicas = 1;
+        let mut members = vec![Member::default(); NAMES.len()];
+        for step in steps {
+            match step {
+                Step::Beat { seat, is_lost, write_fails } => {
+                    let before = group.describe();
+                    group.append_error = write_fails.then_some(ErrorCode::KafkaStorageError);
+                    beat(&mut group, NAMES[seat], &mut members[seat], is_lost);
+                    group.append_error = None;
+                    prop_assert!(!write_fails || group.describe() == before);
+                }
+                Step::Leave(seat) => {
+                    members[seat] = Member::default();
+                    group.heartbeat(alive(NAMES[seat], -1));
+                }
+                Step::Move => {
+                    let before = group.describe();
+                    group.fail_over(0);
+                    prop_assert_eq!(group.describe(), before);
+                }
+            }
+            prop_assert!(active(&members).is_sorted_by(|one, other| one < other), "{:?}", members);
+        }
+        for _ in 0..6 {
+            for (name, member) in NAMES.iter().zip(&mut members) {
+                beat(&mut group, name, member, false);
+            }
+        }
+        prop_assert_eq!(group.state(), "Stable");
+        prop_assert_eq!(active(&members), Vec::from_iter(0..TASKS));
+        prop_assert_eq!(members.iter().flat_map(|one| &one.standby).count(), 5);
+    }
+}

@@ -1,0 +1,131 @@
+//! Streams groups as their members see them.
+
+#![allow(
+    clippy::expect_used,
+    clippy::unwrap_used,
+    clippy::panic,
+    clippy::indexing_slicing,
+    reason = "helpers of tests"
+)]
+
+#[path = "../harness/mod.rs"]
+mod harness;
+
+mod convergence;
+mod members;
+mod topologies;
+
+use harness::{Cluster, Coordinator};
+use headwater_group::{Api, Response, StreamsHeartbeatAnswer};
+use headwater_protocol::messages::streams_group_describe::{
+    DescribedGroup, StreamsGroupDescribeRequest,
+};
+use headwater_protocol::messages::streams_group_heartbeat::{
+    StreamsGroupHeartbeatRequest as Beat, Subtopology, TaskIds, TopicInfo, Topology,
+};
+use headwater_types::ErrorCode;
+
+fn internal(name: &str) -> TopicInfo {
+    TopicInfo { name: name.into(), ..Default::default() }
+}
+
+fn topology(subtopologies: Vec<Subtopology>) -> Option<Topology> {
+    Some(Topology { subtopologies, ..Default::default() })
+}
+
+/// Reads `in`, and keeps its state in `store`.
+fn counting() -> Subtopology {
+    Subtopology {
+        subtopology_id: "0".into(),
+        source_topics: vec!["in".into()],
+        state_changelog_topics: vec![internal("store")],
+        ..Default::default()
+    }
+}
+
+/// A heartbeat that says only that the member is there.
+fn alive(member: &str, member_epoch: i32) -> Beat {
+    Beat { group_id: "app".into(), member_id: member.into(), member_epoch, ..Default::default() }
+}
+
+/// A heartbeat with the member's tasks of subtopology 0.
+fn having(member: &str, epoch: i32, active: &[i32], standby: &[i32]) -> Beat {
+    let tasks = |partitions: &[i32]| {
+        let ids = TaskIds {
+            subtopology_id: "0".into(),
+            partitions: partitions.to_vec(),
+            ..Default::default()
+        };
+        Some([ids].into_iter().filter(|ids| !ids.partitions.is_empty()).collect())
+    };
+    Beat {
+        active_tasks: tasks(active),
+        standby_tasks: tasks(standby),
+        warmup_tasks: tasks(&[]),
+        ..alive(member, epoch)
+    }
+}
+
+/// The first heartbeat of a member. The first letter of its name is its process.
+fn joining(member: &str) -> Beat {
+    Beat {
+        rebalance_timeout_ms: 10_000,
+        process_id: Some(member[..1].into()),
+        topology: topology(vec![counting()]),
+        ..having(member, 0, &[], &[])
+    }
+}
+
+fn numbers(tasks: Option<Vec<TaskIds>>) -> Option<Vec<i32>> {
+    Some(tasks?.into_iter().flat_map(|ids| ids.partitions).collect())
+}
+
+/// A group whose assignments never wait.
+fn coordinator(topics: &[(&str, i32)]) -> Coordinator {
+    let mut cluster = Cluster::with(topics);
+    cluster.streams.assignment_interval_ms = 0;
+    cluster.streams.initial_rebalance_delay_ms = 0;
+    Coordinator::new(cluster)
+}
+
+impl Coordinator {
+    fn heartbeat(&mut self, request: Beat) -> StreamsHeartbeatAnswer {
+        match self.ask(Api::StreamsGroupHeartbeat(Box::new(request))) {
+            Response::StreamsGroupHeartbeat(answer) => *answer,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// A heartbeat that is not refused: the epoch, and the active tasks if they are told.
+    fn beat(&mut self, request: Beat) -> (i32, Option<Vec<i32>>) {
+        let answer = self.heartbeat(request).response;
+        assert_eq!((answer.error_code, answer.error_message), (0, None));
+        (answer.member_epoch, numbers(answer.active_tasks))
+    }
+
+    fn statuses(&mut self, request: Beat) -> Vec<i8> {
+        let answer = self.heartbeat(request).response;
+        answer.status.unwrap().iter().map(|status| status.status_code).collect()
+    }
+
+    /// The error of a heartbeat, which must write nothing.
+    fn refusal(&mut self, request: Beat) -> ErrorCode {
+        let writes = self.writes();
+        let answer = self.heartbeat(request).response;
+        assert_eq!(self.writes(), writes);
+        ErrorCode::from_code(answer.error_code).unwrap()
+    }
+
+    fn describe(&mut self) -> DescribedGroup {
+        let request =
+            StreamsGroupDescribeRequest { group_ids: vec!["app".into()], ..Default::default() };
+        match self.ask(Api::StreamsGroupDescribe(request)) {
+            Response::StreamsGroupDescribe(mut answer) => answer.groups.remove(0),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn state(&mut self) -> String {
+        self.describe().group_state.to_string()
+    }
+}

@@ -1,0 +1,142 @@
+//! Members come and go, and commit offsets.
+
+use crate::harness::Coordinator;
+use crate::{Beat, alive, coordinator, having, joining};
+use headwater_group::{Api, Response};
+use headwater_protocol::messages::delete_groups::DeleteGroupsRequest;
+use headwater_protocol::messages::offset_commit::{
+    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use headwater_protocol::messages::streams_group_heartbeat::Endpoint;
+use headwater_types::ErrorCode;
+
+/// `a` has both tasks, in the epoch that is returned.
+fn group_of_one() -> (Coordinator, i32) {
+    let mut group = coordinator(&[("in", 2), ("store", 2)]);
+    let (epoch, tasks) = group.beat(joining("a"));
+    assert_eq!(tasks, Some(vec![0, 1]));
+    (group, epoch)
+}
+
+fn commit(group: &mut Coordinator, member: &str, epoch: i32, partition_index: i32) -> ErrorCode {
+    let partitions = vec![OffsetCommitRequestPartition { partition_index, ..Default::default() }];
+    let request = OffsetCommitRequest {
+        group_id: "app".into(),
+        member_id: member.into(),
+        generation_id_or_member_epoch: epoch,
+        topics: vec![OffsetCommitRequestTopic {
+            name: "in".into(),
+            partitions,
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    let Response::OffsetCommit(answer) = group.ask(Api::OffsetCommit(request)) else { panic!() };
+    ErrorCode::from_code(answer.topics[0].partitions[0].error_code).unwrap()
+}
+
+fn delete(group: &mut Coordinator) -> ErrorCode {
+    let request = DeleteGroupsRequest { groups_names: vec!["app".into()], ..Default::default() };
+    let Response::DeleteGroups(answer) = group.ask(Api::DeleteGroups(request)) else { panic!() };
+    ErrorCode::from_code(answer.results[0].error_code).unwrap()
+}
+
+#[test]
+fn a_task_moves_after_its_member_has_revoked_it() {
+    let (mut group, first) = group_of_one();
+    assert_eq!(group.beat(joining("b")), (first + 1, Some(vec![])));
+    assert_eq!(group.beat(alive("a", first)), (first, Some(vec![0])));
+    assert_eq!((group.beat(alive("b", first + 1)).1, &*group.state()), (None, "Reconciling"));
+    assert_eq!(commit(&mut group, "a", first, 1), ErrorCode::None);
+    assert_eq!(group.beat(having("a", first, &[0], &[])).0, first + 1);
+    assert_eq!((group.beat(alive("b", first + 1)).1, &*group.state()), (Some(vec![1]), "Stable"));
+    assert_eq!(commit(&mut group, "a", first, 0), ErrorCode::None);
+    assert_eq!(commit(&mut group, "a", first, 1), ErrorCode::StaleMemberEpoch);
+    assert_eq!(commit(&mut group, "", -1, 1), ErrorCode::UnknownMemberId);
+    assert_eq!(group.refusal(having("a", first, &[0, 1], &[])), ErrorCode::FencedMemberEpoch);
+}
+
+#[test]
+fn a_member_that_is_silent_or_keeps_a_task_is_removed_also_after_a_move() {
+    let (mut group, first) = group_of_one();
+    group.beat(joining("b"));
+    group.beat(alive("a", first));
+    group.fail_over(0);
+    group.pass(9_999);
+    assert_eq!(group.describe().members.len(), 2);
+    group.pass(1);
+    assert_eq!(group.refusal(alive("a", first)), ErrorCode::UnknownMemberId);
+    assert_eq!(group.beat(alive("b", first + 1)).1, Some(vec![0, 1]));
+    group.pass(45_000);
+    assert_eq!(group.state(), "Empty");
+}
+
+#[test]
+fn a_new_group_waits_for_more_members() {
+    let mut group = coordinator(&[("in", 2), ("store", 2)]);
+    group.cluster.streams.initial_rebalance_delay_ms = 3_000;
+    let first = group.heartbeat(joining("a")).response;
+    assert_eq!((first.status.unwrap()[0].status_code, first.heartbeat_interval_ms), (5, 3_000));
+    let (epoch, _) = group.beat(joining("b"));
+    assert!(epoch > 0, "epoch 0 would make the next heartbeat a join");
+    group.pass(3_000);
+    assert_eq!(group.beat(alive("a", first.member_epoch)).1, Some(vec![0]));
+    assert_eq!(group.beat(alive("b", epoch)).1, Some(vec![1]));
+}
+
+#[test]
+fn the_threads_of_an_instance_share_its_endpoint() {
+    let mut group = coordinator(&[("in", 2), ("store", 2)]);
+    group.cluster.streams.initial_rebalance_delay_ms = 1;
+    let user_endpoint = Some(Endpoint { host: "a".into(), port: 80, ..Default::default() });
+    let [(first, _), (second, _)] = ["a1", "a2"]
+        .map(|name| group.beat(Beat { user_endpoint: user_endpoint.clone(), ..joining(name) }));
+    group.pass(1);
+    group.beat(alive("a1", first));
+    let told = group.heartbeat(alive("a2", second)).response.partitions_by_user_endpoint.unwrap();
+    assert_eq!((told.len(), &told[0].active_partitions[0].partitions[..]), (1, &[0, 1][..]));
+}
+
+#[test]
+fn a_shutdown_reaches_all_members_and_ends_with_the_last() {
+    let (mut group, epoch) = group_of_one();
+    group.beat(joining("b"));
+    group.beat(Beat { shutdown_application: true, ..alive("b", -1) });
+    assert_eq!(group.statuses(alive("a", epoch)), [4]);
+    group.beat(alive("a", -1));
+    assert_eq!(group.statuses(joining("c")), [0; 0]);
+}
+
+#[test]
+fn a_deleted_group_leaves_nothing() {
+    let (mut group, epoch) = group_of_one();
+    assert_eq!(commit(&mut group, "a", epoch, 0), ErrorCode::None);
+    assert_eq!(delete(&mut group), ErrorCode::NonEmptyGroup);
+    group.beat(alive("a", -1));
+    assert_eq!(commit(&mut group, "", -1, 1), ErrorCode::None);
+    assert_eq!(delete(&mut group), ErrorCode::None);
+    group.fail_over(0);
+    assert_eq!(group.describe().error_code, ErrorCode::GroupIdNotFound.code());
+    assert!(!group.remembers("app"));
+}
+
+#[test]
+fn wrong_heartbeats_are_refused() {
+    let (mut group, epoch) = group_of_one();
+    group.cluster.streams.max_size = 1;
+    for (request, error) in [
+        (joining("b"), ErrorCode::GroupMaxSizeReached),
+        (alive("b", epoch), ErrorCode::UnknownMemberId),
+        (alive("a", epoch + 1), ErrorCode::FencedMemberEpoch),
+        (alive("a", -3), ErrorCode::InvalidRequest),
+        (having("a", epoch, &[7], &[]), ErrorCode::InvalidRequest),
+        (having("b", epoch, &[0; 50_001], &[]), ErrorCode::InvalidRequest),
+        (Beat { topology: None, ..joining("a") }, ErrorCode::InvalidRequest),
+        (Beat { instance_id: Some("i".into()), ..joining("a") }, ErrorCode::InvalidRequest),
+        (Beat { group_id: "other".into(), ..alive("a", epoch) }, ErrorCode::GroupIdNotFound),
+    ] {
+        assert_eq!(group.refusal(request.clone()), error, "{request:?}");
+    }
+    group.cluster.streams.is_enabled = false;
+    assert_eq!(group.refusal(alive("a", epoch)), ErrorCode::UnsupportedVersion);
+}
