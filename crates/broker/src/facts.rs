@@ -121,6 +121,15 @@ pub(crate) fn tell(facts: Vec<Fact>) {
                 "the marker that ends a transaction cannot be written: until it is, the producer and the partition's \
                  read_committed consumers wait"
             ),
+            Fact::PartitionBlocked { replica, producer, first, id } => tracing::warn!(
+                topic = &*replica.topic,
+                partition = replica.partition.0,
+                transactional_id = id.as_deref(),
+                producer_id = producer.0,
+                start_offset = first.0,
+                "a transaction has held read_committed consumers up for longer than transaction.max.timeout.ms \
+                 (headwater transaction hanging)"
+            ),
             Fact::ReplicaMoved { replica, from } => tracing::info!(
                 topic = &*replica.topic,
                 partition = replica.partition.0,

@@ -22,6 +22,21 @@ const HELP: &[(&str, &str)] = &[
         "headwater_topic_auto_creation_failures_total",
         "Automatic creations of topics that the controller has refused.",
     ),
+    ("headwater_transactional_ids", "Transactional ids that this broker coordinates."),
+    ("headwater_transactions_completed_total", "Transactions whose markers were all written."),
+    (
+        "headwater_transactions_completion_ms_total",
+        "Time from their decisions to their last markers.",
+    ),
+    (
+        "headwater_transactions_oldest_age_ms",
+        "Age of the oldest open transaction coordinated here.",
+    ),
+    ("headwater_transactions_open", "Transactions coordinated here that are not complete."),
+    (
+        "kafka_cluster_partition_laststableoffsetlag",
+        "Committed records that wait behind an open transaction.",
+    ),
     ("kafka_consumergroup_current_offset", "The next offset that a group will read."),
     ("kafka_consumergroup_lag", "Committed records that a group has not read."),
     ("kafka_consumergroup_lag_sum", "Committed records that a group has not read, in all."),
@@ -61,6 +76,14 @@ const HELP: &[(&str, &str)] = &[
     ),
     ("kafka_coordinator_group_groupmetadatamanager_numgroupsstable", "Classic groups that read."),
     ("kafka_coordinator_group_groupmetadatamanager_numoffsets", "Committed offsets."),
+    (
+        "kafka_coordinator_transaction_transactionmarkerchannelmanager_logappendretryqueuesize",
+        "Transactions whose Complete record the log has refused.",
+    ),
+    (
+        "kafka_coordinator_transaction_transactionmarkerchannelmanager_unknowndestinationqueuesize",
+        "Markers whose partition has no leader.",
+    ),
     ("kafka_log_log_logendoffset", "The offset that the partition's next record gets."),
     ("kafka_log_log_logstartoffset", "The offset of the partition's first record."),
     ("kafka_log_log_numlogsegments", "Segments of the partition."),
@@ -154,6 +177,18 @@ const HELP: &[(&str, &str)] = &[
         "kafka_network_socketserver_networkprocessoravgidle_percent",
         "Share of their time that workers wait for work, from 0 to 1.",
     ),
+    (
+        "kafka_server_addpartitionstotxnmanager_verificationfailurerate_count",
+        "Writes that a coordinator has not confirmed.",
+    ),
+    (
+        "kafka_server_addpartitionstotxnmanager_verificationtimems_count",
+        "Writes that waited for their transaction's coordinator.",
+    ),
+    (
+        "kafka_server_addpartitionstotxnmanager_verificationtimems_mean",
+        "Mean ms that a write waited for its transaction's coordinator.",
+    ),
     ("kafka_server_brokertopicmetrics_bytesin_total", "Bytes that were produced."),
     ("kafka_server_brokertopicmetrics_bytesout_total", "Bytes that were fetched."),
     (
@@ -234,6 +269,10 @@ const HELP: &[(&str, &str)] = &[
     ("kafka_server_replicamanager_leadercount", "Partitions that this broker leads."),
     ("kafka_server_replicamanager_offlinereplicacount", "Replicas in folders out of service."),
     ("kafka_server_replicamanager_partitioncount", "Partitions that this broker holds."),
+    (
+        "kafka_server_replicamanager_partitionswithlatetransactionscount",
+        "Partitions led here with a transaction that should have ended.",
+    ),
     (
         "kafka_server_replicamanager_reassigningpartitions",
         "Partitions led here that move between brokers.",

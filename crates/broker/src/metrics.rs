@@ -3,6 +3,7 @@
 
 mod raft;
 mod replicas;
+mod transactions;
 
 use crate::latency::{Latencies, MEASURED};
 use crate::metric_help::help;
@@ -72,6 +73,7 @@ pub(crate) fn render(shared: &Arc<Shared>) -> String {
     cluster(&mut page, shared, &statuses);
     replicas::render(&mut page, shared);
     raft::render(&mut page, shared);
+    transactions::render(&mut page, shared);
     cleaning(&mut page, shared);
     let mut out = Outbox::new();
     groups(&mut page, &shared.node.group_statuses(shared.clock.now(), &mut out));
@@ -109,11 +111,14 @@ fn partitions(page: &mut Page, statuses: &Statuses) {
     if statuses.len() > LISTED_PARTITIONS_MAX {
         return;
     }
-    let figures: [(&str, Figure); 4] = [
+    let figures: [(&str, Figure); 5] = [
         ("kafka_log_log_size", |status| i64::try_from(status.size_bytes?).ok()),
         ("kafka_log_log_numlogsegments", |status| i64::try_from(status.segments?).ok()),
         ("kafka_log_log_logstartoffset", |status| Some(status.ends?.log_start.0)),
         ("kafka_log_log_logendoffset", |status| Some(status.ends?.log_end.0)),
+        ("kafka_cluster_partition_laststableoffsetlag", |status| {
+            status.ends.map(|ends| ends.high_watermark.0 - ends.last_stable.0)
+        }),
     ];
     for (name, figure) in figures {
         page.head(name, "gauge");
@@ -286,7 +291,7 @@ fn groups(page: &mut Page, statuses: &GroupStatuses) {
     }
     let name = "kafka_server_group_coordinator_metrics_group_count";
     page.head(name, "gauge");
-    for protocol in ["classic", "consumer"] {
+    for protocol in ["classic", "consumer", "streams"] {
         let of_type = statuses.counts.iter().filter(|((kind, _), _)| *kind == protocol);
         let count: usize = of_type.map(|(_, count)| count).sum();
         page.line(name, &[("protocol", protocol)], count);

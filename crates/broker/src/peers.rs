@@ -129,7 +129,9 @@ async fn carry(shared: Weak<Shared>, mut asks: mpsc::UnboundedReceiver<Box<Ask>>
             PeerConnection::Records | PeerConnection::Markers => {
                 drop(tokio::task::spawn_blocking(carry_out).await)
             }
-            PeerConnection::Reports | PeerConnection::Verifications => carry_out(),
+            PeerConnection::Reports
+            | PeerConnection::Verifications
+            | PeerConnection::TransactionalIds => carry_out(),
         }
         next = next_ask(&mut asks, &mut last).await;
     }
@@ -188,6 +190,9 @@ async fn exchange(
         PeerRequest::AddPartitionsToTxn(request) => {
             call(&connection, request, timeout).await.map(PeerResponse::AddPartitionsToTxn)
         }
+        PeerRequest::ListTransactions(request) => {
+            call(&connection, request, timeout).await.map(PeerResponse::ListTransactions)
+        }
         PeerRequest::WriteTxnMarkers(request) => {
             call(&connection, request, timeout).await.map(PeerResponse::WriteTxnMarkers)
         }
@@ -215,6 +220,7 @@ async fn connect(
         PeerConnection::Reports => format!("headwater-replica-{me}-reports"),
         PeerConnection::Verifications => format!("headwater-verifications-{me}"),
         PeerConnection::Markers => format!("headwater-markers-{me}"),
+        PeerConnection::TransactionalIds => format!("headwater-transactional-ids-{me}"),
     };
     let config = ConnectionConfig {
         client_id: Some(Str::from(name)),

@@ -6,6 +6,9 @@ use headwater_protocol::messages::add_partitions_to_txn::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,
 };
 use headwater_protocol::messages::fetch::{FetchRequest, FetchResponse};
+use headwater_protocol::messages::list_transactions::{
+    ListTransactionsRequest, ListTransactionsResponse,
+};
 use headwater_protocol::messages::write_txn_markers::{
     WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
@@ -22,6 +25,8 @@ pub enum PeerConnection {
     Verifications,
     /// For the markers that end transactions.
     Markers,
+    /// For the transactional ids that a warning names.
+    TransactionalIds,
 }
 
 /// A request of one broker to another.
@@ -31,6 +36,7 @@ pub enum PeerRequest {
     Fetch(FetchRequest),
     AddPartitionsToTxn(AddPartitionsToTxnRequest),
     WriteTxnMarkers(WriteTxnMarkersRequest),
+    ListTransactions(ListTransactionsRequest),
 }
 
 /// The answer to a [`PeerRequest`] of the same name.
@@ -40,6 +46,7 @@ pub enum PeerResponse {
     Fetch(FetchResponse),
     AddPartitionsToTxn(AddPartitionsToTxnResponse),
     WriteTxnMarkers(WriteTxnMarkersResponse),
+    ListTransactions(ListTransactionsResponse),
 }
 
 /// A request for another broker. [`Node::answered`] takes its answer. If another request is
@@ -81,7 +88,12 @@ impl Node {
             Ok(PeerResponse::WriteTxnMarkers(response)) => {
                 self.markers.answered(self, (broker, number), Some(response), now, out)
             }
+            Ok(PeerResponse::ListTransactions(response)) => {
+                self.blocked.answered(&response, self.facts())
+            }
             Err(problem) => match ask.request {
+                // The warning comes without the id.
+                PeerRequest::ListTransactions(_) => {}
                 PeerRequest::Fetch(_) => {
                     self.fetch_answered(broker, connection, number, Err(problem), now, out)
                 }

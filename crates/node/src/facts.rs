@@ -6,7 +6,7 @@
 use headwater_group::Event;
 use headwater_log::{CleaningStats, Damage, DiskError, Recovered};
 use headwater_protocol::wire::Str;
-use headwater_types::{BrokerId, ErrorCode, Now, Offset, PartitionIndex};
+use headwater_types::{BrokerId, ErrorCode, Now, Offset, PartitionIndex, ProducerId};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -91,6 +91,17 @@ pub enum Fact {
         partition: PartitionIndex,
         /// The last failure.
         error: ErrorCode,
+    },
+    /// A transaction has been open in a partition for longer than `transaction.max.timeout.ms`.
+    PartitionBlocked {
+        /// Which partition.
+        replica: Replica,
+        /// The transaction's producer.
+        producer: ProducerId,
+        /// Its first record.
+        first: Offset,
+        /// Its transactional id, if a coordinator knows the producer.
+        id: Option<Str>,
     },
     /// A replica has changed its log folder.
     ReplicaMoved {

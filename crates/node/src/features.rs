@@ -50,7 +50,7 @@ pub static SUPPORTED: &[Feature] = &[
     feature(KRAFT_VERSION, (0, 1), 0),
     feature("metadata.version", (7, METADATA_VERSION), METADATA_VERSION),
     feature("share.version", (0, 1), 0),
-    feature("streams.version", (0, 1), 0),
+    feature("streams.version", (0, 1), 1),
     feature(TRANSACTION_VERSION, (TRANSACTION_LEVELS.min_level, TRANSACTION_LEVELS.max_level), 0),
 ];
 

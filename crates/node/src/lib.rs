@@ -81,4 +81,5 @@ pub use partition::{
 pub use reply::{Reply, ReplyPart};
 pub use settings::NetworkSettings;
 pub use shell::{Asker, Due, Shell};
+pub use transactions::{Timed, TransactionFigures};
 pub use worker::{FrameError, Worker};

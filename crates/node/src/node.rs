@@ -27,7 +27,7 @@ use crate::replication_throttle::ReplicationThrottle;
 use crate::request_counts::RequestCounts;
 use crate::scrubbing::Scrubber;
 use crate::settings::{NetworkSettings, layers, topic_config};
-use crate::transactions::{MarkerQueue, Verifications};
+use crate::transactions::{BlockedPartitions, MarkerQueue, TransactionCounters, Verifications};
 use crate::unsynced::UnsyncedTopics;
 use arc_swap::ArcSwap;
 use headwater_group::Groups;
@@ -111,6 +111,8 @@ pub struct Node {
     pub(crate) transactions: Coordinator<Transactions>,
     pub(crate) verifications: Verifications,
     pub(crate) markers: MarkerQueue,
+    pub(crate) blocked: BlockedPartitions,
+    pub(crate) transaction_counters: TransactionCounters,
     facts: Arc<Facts>,
     pub(crate) fetchers: Arc<Fetchers>,
     pub(crate) in_sync: InSyncReviews,
@@ -179,6 +181,8 @@ impl Node {
             transactions: Coordinator::new(Arc::clone(&facts)),
             verifications: Verifications::default(),
             markers: MarkerQueue::default(),
+            blocked: BlockedPartitions::default(),
+            transaction_counters: TransactionCounters::default(),
             moves: Arc::new(Moves::new(start.seed, Arc::clone(&facts))),
             cleaners: Arc::new(Cleaners::new(start.seed, Arc::clone(&facts))),
             facts,
@@ -473,6 +477,7 @@ impl Node {
         self.moves.tick(move_rate(&view.settings), now, out);
         self.refused_batches.tick(now);
         self.markers.review(out);
+        self.blocked.tick(self, &view, now, out);
         self.scrubber.tick(&view, now, out);
         self.cleaners.tick(&view, now, out);
         self.replicate_all(now, out);

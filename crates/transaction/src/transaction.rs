@@ -164,6 +164,11 @@ impl Transaction {
         }
     }
 
+    /// Whether all markers are written, and the log has refused the Complete record so far.
+    pub fn lacks_complete_record(&self) -> bool {
+        self.has_markers
+    }
+
     /// The producer of the next transaction.
     pub(crate) fn next_producer(&self) -> Producer {
         self.next_id.map_or(self.producer, |id| Producer::new(id.0, 0))

@@ -6,6 +6,7 @@ use headwater_protocol::header::{RequestHeader, encode_response};
 use headwater_protocol::messages::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use headwater_protocol::messages::create_topics::CreateTopicsRequest;
 use headwater_protocol::messages::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
+use headwater_protocol::messages::end_txn::EndTxnRequest;
 use headwater_protocol::messages::fetch::{FetchRequest, FetchResponse};
 use headwater_protocol::messages::find_coordinator::FindCoordinatorRequest;
 use headwater_protocol::messages::heartbeat::HeartbeatRequest;
@@ -40,6 +41,7 @@ pub enum Api {
     DeleteTopics,
     InitProducerId,
     ConsumerGroupHeartbeat,
+    EndTxn,
 }
 
 impl Api {
@@ -61,6 +63,7 @@ impl Api {
             ApiKey::DeleteTopics => Self::DeleteTopics,
             ApiKey::InitProducerId => Self::InitProducerId,
             ApiKey::ConsumerGroupHeartbeat => Self::ConsumerGroupHeartbeat,
+            ApiKey::EndTxn => Self::EndTxn,
             _ => return None,
         })
     }
@@ -96,6 +99,7 @@ pub(crate) fn refuse(api: Api, frame: Bytes, code: ErrorCode) -> Option<Refused>
         Api::LeaveGroup => told::<LeaveGroupRequest>(frame, code),
         Api::SyncGroup => told::<SyncGroupRequest>(frame, code),
         Api::CreateTopics => told::<CreateTopicsRequest>(frame, code),
+        Api::EndTxn => told::<EndTxnRequest>(frame, code),
         Api::InitProducerId => told::<InitProducerIdRequest>(frame, code),
         Api::ConsumerGroupHeartbeat => told::<ConsumerGroupHeartbeatRequest>(frame, code),
     }

@@ -207,6 +207,11 @@ impl Log {
         self.producers.list()
     }
 
+    /// The producer whose open transaction has begun first.
+    pub fn oldest_open_transaction(&self) -> Option<ActiveProducer> {
+        self.producers.oldest_open()
+    }
+
     /// The last stable offset: the high watermark, or the start of the first transaction before it
     /// that is open, or whose end is not committed.
     pub fn last_stable(&self, high_watermark: EndOffset) -> EndOffset {

@@ -10,8 +10,8 @@ use headwater_protocol::messages::consumer_group_describe::{
 use headwater_protocol::wire::Str;
 use headwater_types::ErrorCode;
 
-/// Kafka's words to whoever may see a group, but not all that it reads.
-const TOPICS_HIDDEN: Str = Str::from_static(
+/// Kafka's words to a client that may see a group, but not all that it reads.
+pub(super) const TOPICS_HIDDEN: Str = Str::from_static(
     "The group has described topic(s) that the client is not authorized to describe.",
 );
 

@@ -84,7 +84,7 @@ fn widest(topics: &[CreatableTopic]) -> usize {
     topics.len().max(configs).max(assignments)
 }
 
-fn may_create(call: &Call<'_>, name: &str) -> bool {
+pub(super) fn may_create(call: &Call<'_>, name: &str) -> bool {
     call.allows_on_cluster(Operation::Create) || call.allows_on_topic(Operation::Create, name)
 }
 

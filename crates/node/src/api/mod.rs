@@ -53,6 +53,8 @@ mod own_sync;
 mod produce;
 mod produce_bounds;
 mod produce_transaction;
+mod streams_group_describe;
+mod streams_group_heartbeat;
 mod support;
 mod sync_group;
 mod transactions;
@@ -165,6 +167,8 @@ pub(crate) static TABLE: &[Api] = &[
         describe_topic_partitions::handle),
     api!(add_raft_voter::AddRaftVoterRequest => members::add_voter),
     api!(remove_raft_voter::RemoveRaftVoterRequest => members::remove_voter),
+    api!(streams_group_heartbeat::StreamsGroupHeartbeatRequest => streams_group_heartbeat::handle),
+    api!(streams_group_describe::StreamsGroupDescribeRequest => streams_group_describe::handle),
 ];
 
 /// The row for a request with its number, if its API works and its version is answered.

@@ -39,8 +39,11 @@ pub(super) fn list(
         for response in responses {
             let listed = match response.outcome {
                 Ok(Told::Listed(listed)) => listed,
-                // The partition's new leader lists its ids.
-                Ok(_) | Err(ErrorCode::NotCoordinator) => continue,
+                Ok(_) => continue,
+                // The partition has just moved, or its log is damaged. A list without its ids would look complete.
+                Err(ErrorCode::NotCoordinator) => {
+                    return refuse(ErrorCode::CoordinatorNotAvailable);
+                }
                 Err(error) => return refuse(error),
             };
             let allowed = listed.into_iter().filter(|(id, ..)| may_describe(call, id));

@@ -92,7 +92,18 @@ pub(crate) fn ask_until<T: 'static>(
     asked: BTreeMap<i32, Api>,
     finish: impl FnOnce(&mut Call<'_>, Vec<Response>) -> Option<T> + Send + 'static,
 ) -> Answer<T> {
-    ask_groups(call, deadline_ms, asked, None, finish)
+    ask_groups(call, deadline_ms, asked, None, |call, responses| answered(finish(call, responses)))
+}
+
+/// Asks about one group. `then` may have the request wait for more.
+pub(crate) fn ask_then<T: 'static>(
+    call: &mut Call<'_>,
+    group: &str,
+    api: Api,
+    then: impl FnOnce(&mut Call<'_>, Option<Response>) -> Answer<T> + Send + 'static,
+) -> Answer<T> {
+    let asked = [(call.group_partition(group), api)].into();
+    ask_groups(call, None, asked, None, |call, responses| then(call, responses.into_iter().next()))
 }
 
 /// Asks the groups of one partition on behalf of a producer. Their records belong to its transaction.
@@ -102,7 +113,9 @@ pub(crate) fn ask_in_transaction<T: 'static>(
     transaction: InTransaction,
     finish: impl FnOnce(&mut Call<'_>, Vec<Response>) -> Option<T> + Send + 'static,
 ) -> Answer<T> {
-    ask_groups(call, None, [asked].into(), Some(transaction), finish)
+    ask_groups(call, None, [asked].into(), Some(transaction), |call, responses| {
+        answered(finish(call, responses))
+    })
 }
 
 fn ask_groups<T: 'static>(
@@ -110,7 +123,7 @@ fn ask_groups<T: 'static>(
     deadline_ms: Option<u64>,
     asked: BTreeMap<i32, Api>,
     transaction: Option<InTransaction>,
-    finish: impl FnOnce(&mut Call<'_>, Vec<Response>) -> Option<T> + Send + 'static,
+    finish: impl FnOnce(&mut Call<'_>, Vec<Response>) -> Answer<T> + Send + 'static,
 ) -> Answer<T> {
     // Another broker may coordinate by now. Members would go on to read their partitions beside its members.
     if call.node.is_left_behind() {
@@ -133,7 +146,7 @@ fn ask_groups<T: 'static>(
         waiting.responses.insert(partition, response);
     }
     if waiting.open == 0 {
-        return answered(finish(call, waiting.take()));
+        return finish(call, waiting.take());
     }
     waiting.finish = Some(Box::new(finish));
     Answer::Later { parked: Box::new(waiting), deadline_ms }
@@ -143,7 +156,7 @@ fn answered<T>(answer: Option<T>) -> Answer<T> {
     answer.map_or(Answer::Close, Answer::Now)
 }
 
-type Finish<T> = Box<dyn FnOnce(&mut Call<'_>, Vec<Response>) -> Option<T> + Send>;
+type Finish<T> = Box<dyn FnOnce(&mut Call<'_>, Vec<Response>) -> Answer<T> + Send>;
 
 /// A request that waits for the groups of some partitions.
 struct AwaitGroups<T> {
@@ -178,7 +191,7 @@ impl<T> Parked for AwaitGroups<T> {
         }
         let responses = self.take();
         match self.finish.take() {
-            Some(finish) => Progress::Handled(answered(finish(call, responses))),
+            Some(finish) => Progress::Handled(finish(call, responses)),
             None => Progress::Handled(Answer::Close),
         }
     }

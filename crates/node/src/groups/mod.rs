@@ -7,7 +7,9 @@ mod ask;
 mod status;
 mod world;
 
-pub(crate) use ask::{answer_to, ask, ask_about, ask_each, ask_in_transaction, ask_until};
+pub(crate) use ask::{
+    answer_to, ask, ask_about, ask_each, ask_in_transaction, ask_then, ask_until,
+};
 pub use status::{GroupStatus, GroupStatuses, OffsetStatus};
 pub(crate) use world::settings;
 

@@ -3,12 +3,22 @@
 use crate::authorizer::{Authorizer, Operation, Resource, Verdict};
 use crate::context::RequestContext;
 use crate::node::View;
-use headwater_group::{GroupSettings, MigrationPolicy, Settings, Topic, World};
+use headwater_group::{GroupSettings, MigrationPolicy, Settings, StreamsSettings, Topic, World};
 use headwater_metadata::config::BrokerConfig;
 use headwater_metadata::image::{ConfigResource, ConfigResourceKind};
 use headwater_protocol::wire::Str;
 use headwater_types::{PartitionIndex, TopicId};
 use std::sync::Arc;
+
+impl View {
+    /// Looks up the numbers that are set for one group. They were checked when they were set.
+    fn group_configs(&self, group: &str) -> impl Fn(&str) -> Option<i32> {
+        let set = self
+            .image
+            .configs(&ConfigResource { kind: ConfigResourceKind::Group, name: Arc::from(group) });
+        move |name| set?.get(name)?.trim().parse().ok()
+    }
+}
 
 impl World for View {
     fn settings(&self) -> &Settings {
@@ -16,15 +26,33 @@ impl World for View {
     }
 
     fn group_settings(&self, group: &str) -> GroupSettings {
-        let resource = ConfigResource { kind: ConfigResourceKind::Group, name: Arc::from(group) };
-        let Some(set) = self.image.configs(&resource) else { return GroupSettings::default() };
-        // What was set was checked then.
-        let int = |name: &str| set.get(name).and_then(|value| value.trim().parse().ok());
+        let int = self.group_configs(group);
         GroupSettings {
             consumer_session_timeout_ms: int("consumer.session.timeout.ms"),
             consumer_heartbeat_interval_ms: int("consumer.heartbeat.interval.ms"),
             consumer_assignment_interval_ms: int("consumer.assignment.interval.ms"),
         }
+    }
+
+    fn streams_settings(&self, group: &str) -> StreamsSettings {
+        let (int, broker, mut own) =
+            (self.group_configs(group), &self.settings, StreamsSettings::default());
+        own.is_enabled = broker
+            .group_coordinator_rebalance_protocols
+            .iter()
+            .any(|protocol| protocol == "streams");
+        own.session_timeout_ms =
+            int("streams.session.timeout.ms").unwrap_or(broker.group_streams_session_timeout_ms);
+        own.heartbeat_interval_ms = int("streams.heartbeat.interval.ms")
+            .unwrap_or(broker.group_streams_heartbeat_interval_ms);
+        own.assignment_interval_ms = int("streams.assignment.interval.ms")
+            .unwrap_or(broker.group_streams_assignment_interval_ms);
+        own.initial_rebalance_delay_ms = int("streams.initial.rebalance.delay.ms")
+            .unwrap_or(broker.group_streams_initial_rebalance_delay_ms);
+        own.standby_replicas = int("streams.num.standby.replicas")
+            .unwrap_or(broker.group_streams_num_standby_replicas);
+        own.max_size = broker.group_streams_max_size;
+        own
     }
 
     fn topic(&self, name: &str) -> Option<Topic> {
@@ -67,6 +95,10 @@ impl World for SeenBy {
 
     fn group_settings(&self, group: &str) -> GroupSettings {
         self.view.group_settings(group)
+    }
+
+    fn streams_settings(&self, group: &str) -> StreamsSettings {
+        self.view.streams_settings(group)
     }
 
     fn topic(&self, name: &str) -> Option<Topic> {

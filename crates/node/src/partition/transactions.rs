@@ -1,9 +1,9 @@
 //! A leader's part in transactions: it appends verified batches and markers.
 
-use super::{Partition, PartitionError, Promise, check_epoch};
+use super::{Partition, PartitionError, Phase, Promise, check_epoch};
 use crate::outbox::Outbox;
 use headwater_log::{
-    AppendError, AppendOptions, Appended, Log, Origin, TransactionEnd, Verification,
+    ActiveProducer, AppendError, AppendOptions, Appended, Log, Origin, TransactionEnd, Verification,
 };
 use headwater_protocol::records::ValidBatch;
 use headwater_transaction::Producer;
@@ -123,6 +123,13 @@ impl Partition {
         let appended =
             self.append_to(&mut self.state.lock(), epoch, write, min_in_sync, now, out)?;
         Ok(Promise::from(&appended))
+    }
+
+    /// The producer whose open transaction has begun first, if this broker leads. The outer `None` says that another thread
+    /// holds the partition.
+    pub(crate) fn try_oldest_transaction(&self) -> Option<Option<ActiveProducer>> {
+        let Phase::Serving(serving) = &self.state.try_lock()?.phase else { return Some(None) };
+        Some(serving.role.leader().and_then(|_| serving.log.oldest_open_transaction()))
     }
 
     /// Whether a marker is committed. If not, the node's markers are attended to once that may have changed.

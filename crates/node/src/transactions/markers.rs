@@ -134,8 +134,8 @@ impl MarkerQueue {
         });
     }
 
-    /// Takes each marker as far as it can go now. One thread does that at a time, and no other waits for it, because a
-    /// stalled disk may hold it up.
+    /// Takes each marker as far as it can go now. One thread does that at a time. A second call leaves its work to the
+    /// first and returns, because a stalled disk may hold that one up.
     pub fn attend(&self, node: &Node, now: Now, out: &mut Outbox) {
         self.is_wanted.store(true, Ordering::SeqCst);
         let Some(mut state) = self.state.try_lock() else { return };
@@ -170,9 +170,11 @@ impl MarkerQueue {
             last_number,
             requests: BTreeMap::new(),
             retry_ms: None,
+            leaderless: 0,
         };
         jobs.retain(|_, job| round.advance(job));
-        let Round { requests, retry_ms: next_ms, .. } = round;
+        let Round { requests, retry_ms: next_ms, leaderless, .. } = round;
+        node.transaction_counters.leaderless_markers.store(leaderless, Ordering::Relaxed);
         for (broker, Outgoing { number, markers, .. }) in requests {
             flights.insert(broker, number);
             out.push(Effect::Ask(Box::new(Ask {
@@ -283,6 +285,8 @@ struct Round<'a> {
     requests: BTreeMap<BrokerId, Outgoing>,
     /// The first retry.
     retry_ms: Option<u64>,
+    /// Markers whose partition has no leader.
+    leaderless: u64,
 }
 
 /// The next request to one broker.
@@ -325,6 +329,11 @@ impl Round<'_> {
         });
         self.retry_ms = retries.chain(self.retry_ms).min();
         if left.is_empty() {
+            let counters = &self.node.transaction_counters;
+            let timer = if decision.commit { &counters.commits } else { &counters.aborts };
+            timer.add(
+                u64::try_from(self.now.wall_ms.saturating_sub(decision.decided_ms)).unwrap_or(0),
+            );
             hosted.tell(&[News::MarkersWritten(decision.clone())], self.out);
         }
         !left.is_empty()
@@ -342,6 +351,7 @@ impl Round<'_> {
             .and_then(|topic| Some((topic.id, topic.partition(PartitionIndex(key.1))?.leader)));
         // A deleted partition blocks no transaction.
         let Some((topic, leader)) = found else { return Ok(true) };
+        self.leaderless += u64::from(leader.is_none());
         match stage {
             Stage::Written(partition, promise) => {
                 return partition.watch_marker(*promise).map_err(|error| code_of(&error));

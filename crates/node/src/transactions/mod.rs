@@ -11,10 +11,15 @@
 //! Within one broker they are messages too: no partition's lock is held while another partition is called.
 
 mod ask;
+mod blocked;
+mod figures;
 mod markers;
 mod verification;
 
 pub(crate) use ask::{ask_each, change};
+pub(crate) use blocked::BlockedPartitions;
+pub(crate) use figures::TransactionCounters;
+pub use figures::{Timed, TransactionFigures};
 pub(crate) use markers::{MarkerQueue, write_marker};
 pub(crate) use verification::{Verifications, verify};
 

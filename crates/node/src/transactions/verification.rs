@@ -17,6 +17,7 @@ use headwater_transaction::{Change, Partitions, Producer, Protocol, Response};
 use headwater_types::{BrokerId, ErrorCode, Now, Ticket};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::Ordering::Relaxed;
 
 /// How long a write waits for another broker's answer, in ms. Then the producer retries.
 const WAIT_MAX_MS: u64 = 3_000;
@@ -42,7 +43,11 @@ pub(crate) fn verify<T: 'static>(
     if partitions.is_empty() {
         return then(call, Ok(()));
     }
-    let then = |call: &mut Call<'_>, outcome: Result<Producer, ErrorCode>| {
+    let began_ms = call.now.monotonic_ms;
+    let then = move |call: &mut Call<'_>, outcome: Result<Producer, ErrorCode>| {
+        let counters = &call.node.transaction_counters;
+        counters.verifications.add(call.now.monotonic_ms.saturating_sub(began_ms));
+        counters.failed_verifications.fetch_add(outcome.is_err().into(), Relaxed);
         then(call, outcome.map(drop).map_err(told_for))
     };
     // A copy, because a slice would keep the records in memory.

@@ -2,7 +2,9 @@
 
 use super::{create, create_on, fetch_request, outcomes, partitions, produce_request};
 use crate::support::{Broker, ME, Options};
-use headwater_node::{Ask, Outbox, PeerConnection, PeerRequest, PeerResponse, TRANSACTIONS_TOPIC};
+use headwater_node::{
+    Ask, Fact, Outbox, PeerConnection, PeerRequest, PeerResponse, TRANSACTIONS_TOPIC,
+};
 use headwater_protocol::messages::add_offsets_to_txn::AddOffsetsToTxnRequest;
 use headwater_protocol::messages::add_partitions_to_txn::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,
@@ -14,7 +16,9 @@ use headwater_protocol::messages::end_txn::EndTxnRequest;
 use headwater_protocol::messages::fetch::FetchRequest;
 use headwater_protocol::messages::find_coordinator::FindCoordinatorRequest;
 use headwater_protocol::messages::init_producer_id::InitProducerIdRequest;
-use headwater_protocol::messages::list_transactions::ListTransactionsRequest;
+use headwater_protocol::messages::list_transactions::{
+    ListTransactionsRequest, ListTransactionsResponse, TransactionState,
+};
 use headwater_protocol::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -352,12 +356,15 @@ fn expiry_leaves_the_offsets_of_an_open_transaction() {
 }
 
 #[test]
-fn a_deleted_topic_blocks_no_transaction() {
+fn a_deleted_topic_blocks_no_transaction_and_gets_no_offset_from_it() {
     let (mut broker, producer) = started();
     assert_eq!(write(&mut broker, 12, producer, 0, 0), OK);
+    assert_eq!(commit_offset(&mut broker, 5, producer, 5), OK);
     broker.delete_topic("t");
+    broker.pass(1);
     assert_eq!(end(&mut broker, 5, producer, true).0, OK);
     assert_eq!(state(&mut broker), "CompleteCommit");
+    assert_eq!(offset(&mut broker, true), (OK, -1));
 }
 
 #[test]
@@ -536,4 +543,81 @@ fn a_marker_is_sent_again_until_its_leader_has_it() {
         broker.pass(50);
     }
     assert_eq!((state(&mut broker), broker.asks.len()), ("CompleteCommit".to_owned(), 0));
+}
+
+/// The transactional ids in the warnings of blocked partitions since the last call.
+fn warned_of(broker: &mut Broker) -> Vec<Option<String>> {
+    let blocked = |fact| match fact {
+        Fact::PartitionBlocked { id, .. } => Some(id.map(|id| id.to_string())),
+        _ => None,
+    };
+    broker.node.take_facts().into_iter().filter_map(blocked).collect()
+}
+
+fn look_after(broker: &mut Broker, ms: u64) {
+    broker.pass(ms);
+    broker.tick();
+}
+
+#[test]
+fn a_hanging_transaction_is_reported_once_with_its_id_if_a_coordinator_knows_it() {
+    for is_known in [true, false] {
+        let settings = vec![("transaction.partition.verification.enable", "false")];
+        let mut broker = Broker::start_with(Options { settings, ..Options::default() });
+        create(&mut broker, "t", 1, &[]);
+        create(&mut broker, TRANSACTIONS_TOPIC, 1, &[]);
+        let producer = if is_known { init(&mut broker) } else { (77, 0) };
+        assert_eq!(write(&mut broker, 11, producer, 0, 0), OK, "nobody asks the coordinator");
+        for ms in [30_000, 900_000] {
+            look_after(&mut broker, ms);
+        }
+        assert_eq!(warned_of(&mut broker), [], "it may last for the maximum timeout");
+        assert_eq!(broker.node.transaction_figures(broker.now).late_partitions, 0);
+        for ms in [30_000, 30_000, 300_000] {
+            look_after(&mut broker, ms);
+        }
+        assert_eq!(warned_of(&mut broker), [is_known.then(|| ID.to_owned())]);
+        assert_eq!(broker.node.transaction_figures(broker.now).late_partitions, 1);
+        assert_eq!(marker(&mut broker, producer, 0, -1), OK);
+        look_after(&mut broker, 30_000);
+        assert_eq!(broker.node.transaction_figures(broker.now).late_partitions, 0);
+    }
+}
+
+#[test]
+fn a_leader_asks_other_brokers_for_the_id_that_blocks_its_partition() {
+    let mut broker = beside_another(false);
+    let request = record(&broker, (7, 0), 0, 0);
+    broker.send(10, &request);
+    let ask = broker.asks.remove(0);
+    reply(&mut broker, &ask, verdict(OK));
+    assert_eq!(produced(&mut broker), Some(OK));
+    for ms in [30_000, 900_001] {
+        look_after(&mut broker, ms);
+    }
+    let ask = super::follower::take(&mut broker, PeerConnection::TransactionalIds);
+    assert!(
+        matches!(&ask.request, PeerRequest::ListTransactions(it) if it.producer_id_filters == [7])
+    );
+    let listed =
+        TransactionState { transactional_id: ID.into(), producer_id: 7, ..Default::default() };
+    let response =
+        ListTransactionsResponse { transaction_states: vec![listed], ..Default::default() };
+    reply(&mut broker, &ask, Ok(PeerResponse::ListTransactions(response)));
+    assert_eq!(warned_of(&mut broker), [Some(ID.to_owned())]);
+}
+
+#[test]
+fn figures_count_open_and_completed_transactions() {
+    let (mut broker, producer) = started();
+    assert_eq!(write(&mut broker, 11, producer, 0, 0), ErrorCode::TransactionAbortable);
+    assert_eq!(write(&mut broker, 12, producer, 0, 0), OK);
+    broker.pass(700);
+    let figures = broker.node.transaction_figures(broker.now);
+    assert_eq!((figures.ids, figures.open, figures.oldest_age_ms), (1, 1, 700));
+    assert_eq!((figures.verifications.count, figures.failed_verifications), (2, 1));
+    assert_eq!(end(&mut broker, 5, producer, true).0, OK);
+    broker.pass(0);
+    let figures = broker.node.transaction_figures(broker.now);
+    assert_eq!((figures.open, figures.commits.count, figures.aborts.count), (0, 1, 0));
 }

@@ -12,6 +12,7 @@ mod loading;
 mod members;
 mod offsets;
 mod rights;
+mod streams;
 
 use headwater_metadata::command::{Command, CreateTopics, NewTopic};
 use headwater_protocol::messages::find_coordinator::FindCoordinatorRequest;

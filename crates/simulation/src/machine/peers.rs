@@ -214,6 +214,9 @@ impl Way {
                         PeerRequest::AddPartitionsToTxn(it) => {
                             send(connection, it, ask.timeout_ms, now_ms)
                         }
+                        PeerRequest::ListTransactions(it) => {
+                            send(connection, it, ask.timeout_ms, now_ms)
+                        }
                         PeerRequest::WriteTxnMarkers(it) => {
                             send(connection, it, ask.timeout_ms, now_ms)
                         }
@@ -252,6 +255,9 @@ fn read(answer: Answer, connection: PeerConnection) -> Result<PeerResponse, Stri
         }
         PeerConnection::Verifications => {
             Message::decode(reader, version).map(PeerResponse::AddPartitionsToTxn)
+        }
+        PeerConnection::TransactionalIds => {
+            Message::decode(reader, version).map(PeerResponse::ListTransactions)
         }
         PeerConnection::Markers => {
             Message::decode(reader, version).map(PeerResponse::WriteTxnMarkers)

@@ -264,16 +264,24 @@ impl Producers {
         self.by_id.iter().map(|(producer, entry)| (*producer, last(entry))).collect()
     }
 
+    /// The producer whose open transaction has begun first.
+    pub fn oldest_open(&self) -> Option<ActiveProducer> {
+        self.by_id.get_key_value(self.ongoing.values().next()?).map(describe)
+    }
+
     pub fn list(&self) -> Vec<ActiveProducer> {
-        let describe = |(producer, entry): (&i64, &ProducerEntry)| ActiveProducer {
-            producer: ProducerId(*producer),
-            epoch: ProducerEpoch(entry.epoch),
-            last_sequence: entry.last_sequence(),
-            last_timestamp: entry.last_timestamp,
-            coordinator_epoch: entry.coordinator_epoch,
-            transaction_start: entry.transaction_first.map(Offset),
-        };
         self.by_id.iter().map(describe).collect()
+    }
+}
+
+fn describe((producer, entry): (&i64, &ProducerEntry)) -> ActiveProducer {
+    ActiveProducer {
+        producer: ProducerId(*producer),
+        epoch: ProducerEpoch(entry.epoch),
+        last_sequence: entry.last_sequence(),
+        last_timestamp: entry.last_timestamp,
+        coordinator_epoch: entry.coordinator_epoch,
+        transaction_start: entry.transaction_first.map(Offset),
     }
 }
 

@@ -1,0 +1,52 @@
+//! Metrics of transactions. A coordinator counts its own ids, so the sum over all brokers is right.
+
+use super::Page;
+use crate::shared::Shared;
+
+pub(super) fn render(page: &mut Page, shared: &Shared) {
+    let figures = shared.node.transaction_figures(shared.clock.now());
+    let verifications = figures.verifications;
+    for (name, value) in [
+        ("headwater_transactional_ids", figures.ids as f64),
+        ("headwater_transactions_open", figures.open as f64),
+        ("headwater_transactions_oldest_age_ms", figures.oldest_age_ms as f64),
+        (
+            "kafka_coordinator_transaction_transactionmarkerchannelmanager_logappendretryqueuesize",
+            figures.awaiting_log as f64,
+        ),
+        (
+            "kafka_coordinator_transaction_transactionmarkerchannelmanager_unknowndestinationqueuesize",
+            figures.leaderless_markers as f64,
+        ),
+        (
+            "kafka_server_replicamanager_partitionswithlatetransactionscount",
+            figures.late_partitions as f64,
+        ),
+        (
+            "kafka_server_addpartitionstotxnmanager_verificationtimems_mean",
+            verifications.sum_ms as f64 / verifications.count.max(1) as f64,
+        ),
+    ] {
+        page.head(name, "gauge");
+        page.line(name, &[], value);
+    }
+    for (name, value) in [
+        ("kafka_server_addpartitionstotxnmanager_verificationtimems_count", verifications.count),
+        (
+            "kafka_server_addpartitionstotxnmanager_verificationfailurerate_count",
+            figures.failed_verifications,
+        ),
+    ] {
+        page.head(name, "counter");
+        page.line(name, &[], value);
+    }
+    let (commits, aborts) = (figures.commits, figures.aborts);
+    for (name, committed, aborted) in [
+        ("headwater_transactions_completed_total", commits.count, aborts.count),
+        ("headwater_transactions_completion_ms_total", commits.sum_ms, aborts.sum_ms),
+    ] {
+        page.head(name, "counter");
+        page.line(name, &[("outcome", "commit")], committed);
+        page.line(name, &[("outcome", "abort")], aborted);
+    }
+}

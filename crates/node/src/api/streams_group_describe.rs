@@ -1,0 +1,58 @@
+//! StreamsGroupDescribe: streams groups with their topologies, members and tasks (KIP-1071).
+
+use super::consumer_group_describe::TOPICS_HIDDEN;
+use crate::authorizer::{Operation, Resource, authorized_operations};
+use crate::call::{Answer, Call};
+use crate::groups::{answer_to, ask_about};
+use headwater_group::Api;
+use headwater_protocol::messages::streams_group_describe::{
+    DescribedGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
+};
+use headwater_types::ErrorCode;
+
+pub(super) fn handle(
+    call: &mut Call<'_>,
+    request: StreamsGroupDescribeRequest,
+) -> Answer<StreamsGroupDescribeResponse> {
+    let says_operations = request.include_authorized_operations;
+    let api = |group_ids| {
+        Api::StreamsGroupDescribe(StreamsGroupDescribeRequest { group_ids, ..Default::default() })
+    };
+    let pick = |response| {
+        answer_to!(StreamsGroupDescribe)(response).map(|answer| answer.groups).unwrap_or_default()
+    };
+    ask_about(call, Operation::Describe, request.group_ids, api, pick, move |call, groups| {
+        let groups =
+            groups.into_iter().map(|group| as_allowed(call, group, says_operations)).collect();
+        StreamsGroupDescribeResponse { groups, ..Default::default() }
+    })
+}
+
+fn as_allowed(call: &Call<'_>, mut group: DescribedGroup, says_operations: bool) -> DescribedGroup {
+    let subtopologies =
+        group.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten());
+    let topics = subtopologies.flat_map(|one| {
+        let internal = one.repartition_source_topics.iter().chain(&one.state_changelog_topics);
+        one.source_topics
+            .iter()
+            .chain(&one.repartition_sink_topics)
+            .chain(internal.map(|topic| &topic.name))
+    });
+    if !{ topics }.all(|topic| call.allows_on_topic(Operation::Describe, topic)) {
+        let error_code = ErrorCode::TopicAuthorizationFailed.code();
+        return DescribedGroup {
+            group_id: group.group_id,
+            error_code,
+            error_message: Some(TOPICS_HIDDEN),
+            ..Default::default()
+        };
+    }
+    if says_operations && group.error_code == ErrorCode::None.code() {
+        group.authorized_operations = authorized_operations(
+            call.node.authorizer(),
+            call.context,
+            Resource::Group(&group.group_id),
+        );
+    }
+    group
+}

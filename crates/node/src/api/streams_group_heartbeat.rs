@@ -1,0 +1,150 @@
+//! StreamsGroupHeartbeat: a member of a Kafka Streams application joins, stays in or leaves its group (KIP-1071). The broker
+//! creates missing internal topics with the member's permissions.
+
+use super::create_topics::may_create;
+use super::support::outcome;
+use crate::authorizer::{Operation, Resource};
+use crate::call::{Answer, AwaitCommand, Call};
+use crate::groups::{answer_to, ask_then};
+use crate::topic_name::{is_internal, is_valid_topic_name};
+use headwater_group::{Api, StreamsHeartbeatAnswer};
+use headwater_metadata::command::{Command, CommandReply, CreateTopics, NewTopic};
+use headwater_metadata::limits::RECORDS_PER_COMMAND_MAX;
+use headwater_protocol::Refuse;
+use headwater_protocol::messages::streams_group_heartbeat::{
+    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
+};
+use headwater_protocol::messages::streams_group_records::TopicInfo;
+use headwater_protocol::wire::Str;
+use headwater_types::ErrorCode;
+
+/// How long a heartbeat waits for the controller, in ms. The next one asks again.
+const CREATION_WAIT_MS: i64 = 2_000;
+
+/// Topics that one heartbeat creates.
+const CREATED_AT_ONCE: usize = 500;
+
+/// A member whose topics were created reports again after so many ms at most.
+const AFTER_CREATION_MS: i32 = 500;
+
+pub(super) fn handle(
+    call: &mut Call<'_>,
+    request: StreamsGroupHeartbeatRequest,
+) -> Answer<StreamsGroupHeartbeatResponse> {
+    if let Err((error, message)) = check(call, &request) {
+        return Answer::Now(request.refused(error, message));
+    }
+    let group = request.group_id.clone();
+    ask_then(call, &group, Api::StreamsGroupHeartbeat(Box::new(request)), |call, response| {
+        match response.and_then(answer_to!(StreamsGroupHeartbeat)) {
+            Some(answer) => create_missing(call, *answer),
+            None => Answer::Close,
+        }
+    })
+}
+
+fn check(
+    call: &Call<'_>,
+    request: &StreamsGroupHeartbeatRequest,
+) -> Result<(), (ErrorCode, Option<Str>)> {
+    if !call.allows(Operation::Read, Resource::Group(&request.group_id)) {
+        return Err((ErrorCode::GroupAuthorizationFailed, None));
+    }
+    let mut topics =
+        request.topology.iter().flat_map(|topology| &topology.subtopologies).flat_map(|one| {
+            let internal = one.repartition_source_topics.iter().chain(&one.state_changelog_topics);
+            one.source_topics
+                .iter()
+                .chain(&one.repartition_sink_topics)
+                .chain(internal.map(|topic| &topic.name))
+        });
+    topics.try_for_each(|name| {
+        let refuse = |text: String| Err((ErrorCode::StreamsInvalidTopology, Some(text.into())));
+        if is_internal(name) {
+            refuse(format!(
+                "Use of Kafka internal topics {name} in a Kafka Streams topology is prohibited."
+            ))
+        } else if !is_valid_topic_name(name) {
+            refuse(format!("Topic names {name:.300} are not valid topic names."))
+        } else if !call.allows_on_topic(Operation::Describe, name) {
+            Err((ErrorCode::TopicAuthorizationFailed, None))
+        } else {
+            Ok(())
+        }
+    })
+}
+
+fn create_missing(
+    call: &mut Call<'_>,
+    answer: StreamsHeartbeatAnswer,
+) -> Answer<StreamsGroupHeartbeatResponse> {
+    let StreamsHeartbeatAnswer { mut response, missing_topics } = answer;
+    if missing_topics.is_empty() {
+        return Answer::Now(response);
+    }
+    if let Some(topic) = missing_topics.iter().find(|topic| !may_create(call, &topic.name)) {
+        explain(&mut response, &format!("Unauthorized to CREATE on topics {}", topic.name));
+        return Answer::Now(response);
+    }
+    // The controller refuses a whole command that has too many records. Later heartbeats create the other topics.
+    let mut records = 0;
+    let fitting = missing_topics.iter().take(CREATED_AT_ONCE).take_while(|topic| {
+        let is_first = records == 0;
+        records += 1 + topic.partitions.unsigned_abs() as usize + topic.topic_configs.len();
+        is_first || records <= RECORDS_PER_COMMAND_MAX
+    });
+    let topics = fitting.map(new_topic).collect();
+    call.command(Command::CreateTopics(CreateTopics { topics, validate_only: false }));
+    AwaitCommand::park(Some(call.now.deadline_after(CREATION_WAIT_MS)), move |_, wake| {
+        let created = outcome(wake, |reply| match reply {
+            CommandReply::TopicsCreated(each) => Some(each),
+            _ => None,
+        });
+        let failure = match created {
+            Ok(each) => {
+                let mut failed = missing_topics
+                    .iter()
+                    .zip(each)
+                    .filter_map(|(topic, one)| Some((topic, one.err()?)));
+                // Another member's heartbeat may have been faster.
+                failed
+                    .find(|(_, error)| error.code != ErrorCode::TopicAlreadyExists)
+                    .map(|(topic, error)| format!("{} ({error})", topic.name))
+            }
+            Err(error) => Some(error.to_string()),
+        };
+        match failure {
+            Some(failure) => explain(&mut response, &format!("Creation failed: {failure}")),
+            None => {
+                response.heartbeat_interval_ms =
+                    response.heartbeat_interval_ms.min(AFTER_CREATION_MS)
+            }
+        }
+        std::mem::take(&mut response)
+    })
+}
+
+/// Adds to the status that names the missing topics.
+fn explain(response: &mut StreamsGroupHeartbeatResponse, reason: &str) {
+    if let Some(status) = response.status.iter_mut().flatten().last() {
+        status.status_detail = format!("{}; {reason}.", status.status_detail).into();
+    }
+}
+
+fn new_topic(topic: &TopicInfo) -> NewTopic {
+    NewTopic {
+        name: topic.name.to_string(),
+        partitions: topic.partitions,
+        replication_factor: if topic.replication_factor == 0 {
+            -1
+        } else {
+            topic.replication_factor
+        },
+        configs: topic
+            .topic_configs
+            .iter()
+            .map(|config| (config.key.to_string(), Some(config.value.to_string())))
+            .collect(),
+        ..NewTopic::default()
+    }
+}

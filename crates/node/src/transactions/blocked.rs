@@ -1,0 +1,163 @@
+//! Warns of a partition whose `read_committed` consumers have stood still for longer than any transaction may last.
+//!
+//! A log knows only the producer id. So the leader asks all coordinators for the transactional id before it warns.
+
+use super::ANSWER_BYTES_MAX;
+use crate::ask::{Ask, PeerConnection, PeerRequest};
+use crate::facts::{Fact, Facts, Replica};
+use crate::node::{Node, View};
+use crate::outbox::{Effect, Outbox};
+use headwater_protocol::messages::list_transactions::{
+    ListTransactionsRequest, ListTransactionsResponse,
+};
+use headwater_protocol::wire::Str;
+use headwater_types::{Now, Offset, ProducerId, TopicPartition};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Pause between two looks at all partitions, in ms. Coordinators have that long to name an id.
+const LOOK_EVERY_MS: u64 = 30_000;
+
+/// Kafka counts a transaction as late if its last write is this much older than the maximum timeout, in ms.
+const LATE_PADDING_MS: i64 = 300_000;
+
+/// The oldest open transaction of each partition that this broker leads.
+#[derive(Default)]
+pub(crate) struct BlockedPartitions(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    next_look_ms: u64,
+    oldest: BTreeMap<TopicPartition, Oldest>,
+}
+
+struct Oldest {
+    replica: Replica,
+    producer: ProducerId,
+    first: Offset,
+    /// When this broker first saw it. The timestamps of records would not do, because clients choose them.
+    seen_ms: u64,
+    is_late: bool,
+    stage: Stage,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Watched,
+    /// The coordinators were asked for its transactional id.
+    Asked,
+    Reported,
+}
+
+impl Oldest {
+    fn report(&mut self, id: Option<Str>, facts: &Facts) {
+        if std::mem::replace(&mut self.stage, Stage::Reported) == Stage::Asked {
+            let (replica, producer, first) = (self.replica.clone(), self.producer, self.first);
+            facts.note(Fact::PartitionBlocked { replica, producer, first, id });
+        }
+    }
+}
+
+impl BlockedPartitions {
+    /// Kafka's PartitionsWithLateTransactionsCount, as of the last look.
+    pub fn late_count(&self) -> usize {
+        self.0.lock().oldest.values().filter(|oldest| oldest.is_late).count()
+    }
+
+    /// Looks at all partitions, if that is due.
+    pub fn tick(&self, node: &Node, view: &View, now: Now, out: &mut Outbox) {
+        let overdue = self.0.lock().look(node.facts(), view, now);
+        if overdue.is_empty() {
+            return;
+        }
+        let mut names = BTreeMap::new();
+        for hosted in node.transactions.all() {
+            hosted.with_machine(|transactions| {
+                let all = transactions.iter().map(|(id, known)| (known.producer.id, id));
+                names.extend(
+                    all.filter(|(it, _)| overdue.contains(it)).map(|(it, id)| (it, id.clone())),
+                );
+            });
+        }
+        let unnamed = overdue.iter().filter(|producer| !names.contains_key(producer));
+        let unnamed: Vec<i64> = unnamed.map(|producer| producer.0).collect();
+        self.name(&names, node.facts());
+        let others =
+            view.image.brokers().filter(|other| other.is_active() && other.id != node.me());
+        for other in others.filter(|_| !unnamed.is_empty()) {
+            let request = ListTransactionsRequest {
+                producer_id_filters: unnamed.clone(),
+                ..Default::default()
+            };
+            out.push(Effect::Ask(Box::new(Ask {
+                broker: other.id,
+                connection: PeerConnection::TransactionalIds,
+                number: now.monotonic_ms,
+                timeout_ms: LOOK_EVERY_MS,
+                answer_bytes_max: ANSWER_BYTES_MAX,
+                request: PeerRequest::ListTransactions(request),
+            })));
+        }
+    }
+
+    /// Another broker has listed transactional ids.
+    pub fn answered(&self, response: &ListTransactionsResponse, facts: &Facts) {
+        let listed = response.transaction_states.iter();
+        let names =
+            listed.map(|one| (ProducerId(one.producer_id), Str::from(&*one.transactional_id)));
+        self.name(&names.collect(), facts);
+    }
+
+    fn name(&self, names: &BTreeMap<ProducerId, Str>, facts: &Facts) {
+        for oldest in self.0.lock().oldest.values_mut().filter(|one| one.stage == Stage::Asked) {
+            if let Some(id) = names.get(&oldest.producer) {
+                oldest.report(Some(id.clone()), facts);
+            }
+        }
+    }
+}
+
+impl State {
+    /// Returns the producers whose transactions have become overdue.
+    fn look(&mut self, facts: &Facts, view: &View, now: Now) -> BTreeSet<ProducerId> {
+        let mut overdue = BTreeSet::new();
+        if now.monotonic_ms < self.next_look_ms {
+            return overdue;
+        }
+        self.next_look_ms = now.monotonic_ms.saturating_add(LOOK_EVERY_MS);
+        let timeout_ms = view.settings.transaction_max_timeout_ms;
+        let mut before = std::mem::take(&mut self.oldest);
+        for (id, partition) in &view.partitions {
+            let known = before.remove(id);
+            let Some(found) = partition.try_oldest_transaction() else {
+                self.oldest.extend(known.map(|known| (*id, known)));
+                continue;
+            };
+            let Some((found, first)) = found.and_then(|it| Some((it, it.transaction_start?)))
+            else {
+                continue;
+            };
+            let mut oldest = known.filter(|known| known.first == first).unwrap_or_else(|| Oldest {
+                replica: partition.replica(),
+                producer: found.producer,
+                first,
+                seen_ms: now.monotonic_ms,
+                is_late: false,
+                stage: Stage::Watched,
+            });
+            let silent_ms = now.wall_ms.saturating_sub(found.last_timestamp);
+            oldest.is_late = silent_ms > i64::from(timeout_ms) + LATE_PADDING_MS;
+            let open_ms = now.monotonic_ms.saturating_sub(oldest.seen_ms);
+            match oldest.stage {
+                Stage::Watched if open_ms > u64::from(timeout_ms.unsigned_abs()) => {
+                    oldest.stage = Stage::Asked;
+                    overdue.insert(oldest.producer);
+                }
+                Stage::Asked => oldest.report(None, facts),
+                Stage::Watched | Stage::Reported => {}
+            }
+            self.oldest.insert(*id, oldest);
+        }
+        overdue
+    }
+}

@@ -1,0 +1,102 @@
+//! Figures of transactions, for metrics.
+
+use crate::node::Node;
+use headwater_types::Now;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+/// How transactions stand on one broker. Counts begin with its start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TransactionFigures {
+    /// Transactional ids that it coordinates.
+    pub ids: usize,
+    /// Their transactions that are not complete.
+    pub open: usize,
+    /// The age of the oldest one, in ms.
+    pub oldest_age_ms: i64,
+    /// Transactions whose Complete record the log has refused so far.
+    pub awaiting_log: usize,
+    /// Markers whose partition has no leader.
+    pub leaderless_markers: u64,
+    /// Committed transactions, each from its decision until all markers are committed.
+    pub commits: Timed,
+    /// The same for aborted ones.
+    pub aborts: Timed,
+    /// Questions of this broker's partitions to coordinators.
+    pub verifications: Timed,
+    /// Those that a coordinator has refused or not answered.
+    pub failed_verifications: u64,
+    /// Led partitions whose oldest open transaction has been silent for 5 minutes beyond the maximum timeout.
+    pub late_partitions: usize,
+}
+
+/// How often something has happened, and how long it took.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Timed {
+    /// How often.
+    pub count: u64,
+    /// All times together, in ms.
+    pub sum_ms: u64,
+}
+
+/// The figures that are counted as they happen.
+#[derive(Default)]
+pub(crate) struct TransactionCounters {
+    pub(super) leaderless_markers: AtomicU64,
+    pub(super) commits: Timer,
+    pub(super) aborts: Timer,
+    pub(super) verifications: Timer,
+    pub(super) failed_verifications: AtomicU64,
+}
+
+#[derive(Default)]
+pub(super) struct Timer {
+    count: AtomicU64,
+    sum_ms: AtomicU64,
+}
+
+impl Timer {
+    pub fn add(&self, took_ms: u64) {
+        self.count.fetch_add(1, Relaxed);
+        self.sum_ms.fetch_add(took_ms, Relaxed);
+    }
+
+    fn read(&self) -> Timed {
+        Timed { count: self.count.load(Relaxed), sum_ms: self.sum_ms.load(Relaxed) }
+    }
+}
+
+impl Node {
+    /// How transactions stand on this broker.
+    pub fn transaction_figures(&self, now: Now) -> TransactionFigures {
+        let counters = &self.transaction_counters;
+        let mut all = TransactionFigures {
+            leaderless_markers: counters.leaderless_markers.load(Relaxed),
+            commits: counters.commits.read(),
+            aborts: counters.aborts.read(),
+            verifications: counters.verifications.read(),
+            failed_verifications: counters.failed_verifications.load(Relaxed),
+            late_partitions: self.blocked.late_count(),
+            ..TransactionFigures::default()
+        };
+        for hosted in self.transactions.all() {
+            hosted.with_machine(|transactions| {
+                for (_, known) in transactions.iter() {
+                    all.ids += 1;
+                    all.awaiting_log += usize::from(known.lacks_complete_record());
+                    if known.state.is_open() {
+                        all.open += 1;
+                        // An abort in the second protocol may end a transaction that never began.
+                        let age_ms = now.wall_ms.saturating_sub(known.started_ms);
+                        all.oldest_age_ms = all.oldest_age_ms.max(if known.partitions.is_empty() {
+                            0
+                        } else {
+                            age_ms
+                        });
+                    }
+                }
+            });
+        }
+        all
+    }
+}
