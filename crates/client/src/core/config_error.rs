@@ -1,4 +1,4 @@
-//! Why a client cannot be set up: one error for all kinds of clients.
+//! Why a client cannot start: one error for all kinds of clients.
 
 use super::address::AddressError;
 use super::setting_names::setting_meant;
@@ -55,6 +55,9 @@ pub enum ConfigError {
         "there is no tokio runtime: make the client within one, or take BlockingProducer or BlockingConsumer"
     )]
     NoRuntime,
+    /// A transactional producer cannot take its id over.
+    #[error("the transactional producer cannot start: {0}")]
+    NotStarted(Box<super::AdminError>),
     /// The system gave no thread to a client that has its own.
     #[error("no thread for the client: {reason}")]
     NoThread {

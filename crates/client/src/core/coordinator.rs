@@ -1,4 +1,4 @@
-//! Which broker answers for a group: what FindCoordinator asks, and what its answers say.
+//! FindCoordinator: the requests for groups and transactional ids, and the meaning of their answers.
 
 use super::cluster::BrokerAddress;
 use super::retry::{Advice, advice_for};
@@ -8,8 +8,9 @@ use headwater_protocol::messages::find_coordinator::{
 use headwater_protocol::wire::Str;
 use headwater_types::{BrokerId, ErrorCode};
 
-/// Kafka's number for groups among what has a coordinator.
+/// Kafka's numbers of the keys that have coordinators.
 const KEY_TYPE_GROUP: i8 = 0;
+const KEY_TYPE_TRANSACTION: i8 = 1;
 
 /// What a cluster said about the coordinator of one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,6 +35,12 @@ pub fn coordinator_requests(groups: &[String], version: i16) -> Vec<FindCoordina
         ..Default::default()
     });
     each.collect()
+}
+
+/// The request for the coordinator of a transactional id.
+pub(crate) fn transaction_coordinator_request(id: &str, version: i16) -> FindCoordinatorRequest {
+    let request = coordinator_requests(&[id.to_owned()], version).pop().unwrap_or_default();
+    FindCoordinatorRequest { key_type: KEY_TYPE_TRANSACTION, ..request }
 }
 
 /// What the answer to one of [`coordinator_requests`] says.

@@ -183,7 +183,7 @@ pub enum SendError {
 }
 
 /// Why a request brought no answer that can be used.
-#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CallError {
     /// No connection came about.
@@ -368,6 +368,8 @@ pub enum Subject {
     Group(String),
     /// A member of a group.
     Member(String),
+    /// A transactional id.
+    TransactionalId(String),
     /// A log folder of a broker.
     LogDir {
         /// The broker.
@@ -390,6 +392,7 @@ impl fmt::Display for Subject {
             Self::Broker(id) => write!(f, "broker {id}"),
             Self::Group(id) => write!(f, "group {id}"),
             Self::Member(id) => write!(f, "member {id}"),
+            Self::TransactionalId(id) => write!(f, "transactional id {id}"),
             Self::LogDir { broker, path } => write!(f, "log folder {path} of broker {broker}"),
             Self::Resource(text) => f.write_str(text),
         }
@@ -480,6 +483,7 @@ impl Refusal {
             ErrorCode::InvalidConfig => "`headwater config list` shows the names and defaults",
             ErrorCode::TopicAuthorizationFailed
             | ErrorCode::ClusterAuthorizationFailed
+            | ErrorCode::TransactionalIdAuthorizationFailed
             | ErrorCode::GroupAuthorizationFailed => {
                 "use a principal with the permission, or grant it by an ACL"
             }
@@ -496,6 +500,12 @@ impl Refusal {
             ErrorCode::GroupSubscribedToTopic => {
                 "stop the members that are subscribed to the topic first"
             }
+            ErrorCode::TransactionalIdNotFound => {
+                "`headwater transaction list` shows which ids exist"
+            }
+            ErrorCode::InvalidTransactionTimeout => {
+                "transaction.timeout.ms must not be above the brokers' transaction.max.timeout.ms"
+            }
             ErrorCode::TopicDeletionDisabled => "set delete.topic.enable=true on the brokers",
             _ => return None,
         })
@@ -503,7 +513,7 @@ impl Refusal {
 }
 
 /// Why an admin call failed for one of the things it was about.
-#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum AdminError {
     /// The request brought no usable answer.

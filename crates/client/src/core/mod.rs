@@ -15,6 +15,7 @@ mod config_error;
 mod connection;
 mod coordinator;
 mod error;
+mod group_member;
 mod inbox;
 pub mod limits;
 mod metadata;
@@ -38,6 +39,7 @@ pub use coordinator::{FoundCoordinator, coordinator_requests, coordinators_found
 pub use error::{
     AdminError, Broker, CallError, ConnectionError, Disposition, Refusal, SendError, Subject,
 };
+pub use group_member::GroupMember;
 pub use headwater_protocol::frame::FrameError;
 pub use inbox::Inbox;
 pub use metadata::{MetadataRequestFor, metadata_request};

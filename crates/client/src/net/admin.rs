@@ -2,16 +2,19 @@
 
 use super::client::Client;
 use crate::core::admin::{
-    ActiveProducer, AddRaftVoter, AlterConfigs, AlterGroupOffsets, AlterPartitionReassignments,
-    AlterReplicaLogDirs, ClusterDescription, ConfigEntry, ConfigResource, ConfigResourceKind,
-    CreatePartitions, CreateTopics, CreatedTopic, DeleteGroupOffsets, DeleteGroups, DeleteRecords,
-    DeleteTopics, DescribeClassicGroups, DescribeCluster, DescribeClusterByMetadata,
-    DescribeConfigs, DescribeConsumerGroups, DescribeLogDirs, DescribeProducers, DescribeQuorum,
-    DescribeTopicsByMetadata, ElectLeaders, GroupDescription, GroupListing, GroupOffsets,
-    GroupState, GroupType, ListConfigResources, ListGroupOffsets, ListGroups, ListOffsets,
-    ListPartitionReassignments, ListTopics, ListedOffset, LogDirDescription, MemberToRemove,
-    PartitionKey, QuorumDescription, Reassignment, RemoveGroupMembers, RemoveRaftVoter,
-    TopicDescription, TopicKey, TopicListing, TopicPages, UnregisterBroker, UpdateFeatures,
+    AbortTransaction, ActiveProducer, AddRaftVoter, AlterConfigs, AlterGroupOffsets,
+    AlterPartitionReassignments, AlterReplicaLogDirs, ClusterDescription, ConfigEntry,
+    ConfigResource, ConfigResourceKind, CreatePartitions, CreateTopics, CreatedTopic,
+    DeleteGroupOffsets, DeleteGroups, DeleteRecords, DeleteTopics, DescribeClassicGroups,
+    DescribeCluster, DescribeClusterByMetadata, DescribeConfigs, DescribeConsumerGroups,
+    DescribeLogDirs, DescribeProducers, DescribeQuorum, DescribeStreamsGroups,
+    DescribeTopicsByMetadata, DescribeTransactions, ElectLeaders, FindTransactionCoordinators,
+    GroupDescription, GroupListing, GroupOffsets, GroupState, GroupType, ListConfigResources,
+    ListGroupOffsets, ListGroups, ListOffsets, ListPartitionReassignments, ListTopics,
+    ListTransactions, ListedOffset, LogDirDescription, MemberToRemove, PartitionKey,
+    QuorumDescription, Reassignment, RemoveGroupMembers, RemoveRaftVoter, TopicDescription,
+    TopicKey, TopicListing, TopicPages, TransactionDescription, TransactionListing,
+    UnregisterBroker, UpdateFeatures,
 };
 use crate::core::{
     AdminError, BrokerVersions, CallError, ClientConfig, MetadataRequestFor, Operation, Route,
@@ -294,6 +297,64 @@ impl AdminClient {
         self.client.run(DescribeProducers { partitions }).await
     }
 
+    /// Lists transactional ids, by the broker that coordinates them. If the call names no brokers, all are asked.
+    ///
+    /// Cancel-safe: it changes nothing.
+    ///
+    /// # Errors
+    /// When no broker says which brokers there are.
+    pub async fn list_transactions(
+        &self,
+        mut call: ListTransactions,
+    ) -> Result<Outcomes<BrokerId, Vec<TransactionListing>>, AdminError> {
+        if call.brokers.is_empty() {
+            call.brokers = self.broker_ids().await?;
+        }
+        Ok(self.client.run(call).await)
+    }
+
+    /// Describes transactional ids.
+    ///
+    /// Cancel-safe.
+    pub async fn describe_transactions(
+        &self,
+        ids: impl IntoIterator<Item = String>,
+    ) -> Outcomes<String, TransactionDescription> {
+        let (mut ids, mut outcomes): (Vec<_>, _) = (ids.into_iter().collect(), Outcomes::new());
+        let (began, config) = (tokio::time::Instant::now(), self.client.config());
+        loop {
+            let mut coordinators = BTreeMap::new();
+            for (id, found) in self.client.run(FindTransactionCoordinators { ids }).await {
+                match found {
+                    Ok(broker) => drop(coordinators.insert(id, broker)),
+                    Err(error) => drop(outcomes.insert(id, Err(error))),
+                }
+            }
+            ids = Vec::new();
+            for ((id, _), outcome) in self.client.run(DescribeTransactions { coordinators }).await {
+                let has_moved = |error: &AdminError| {
+                    error.is_unreachable() || error.error_code() == Some(ErrorCode::NotCoordinator)
+                };
+                ids.extend(outcome.as_ref().is_err_and(has_moved).then(|| id.clone()));
+                outcomes.insert(id, outcome);
+            }
+            if ids.is_empty() || began.elapsed() >= config.call_timeout {
+                return outcomes;
+            }
+            tokio::time::sleep(std::time::Duration::from_millis(config.backoff.initial_ms)).await;
+        }
+    }
+
+    /// Aborts a hanging transaction in one partition.
+    ///
+    /// If the future is dropped, the abort may still take effect.
+    ///
+    /// # Errors
+    /// The producer or its coordinator has a newer epoch.
+    pub async fn abort_transaction(&self, call: AbortTransaction) -> Result<(), AdminError> {
+        only(self.client.run(call).await)
+    }
+
     /// Lists the things that have configs: those of these kinds, or all.
     ///
     /// Cancel-safe: it changes nothing.
@@ -320,9 +381,7 @@ impl AdminClient {
         states: Vec<GroupState>,
         types: Vec<GroupType>,
     ) -> Result<Outcomes<BrokerId, Vec<GroupListing>>, AdminError> {
-        let cluster = self.describe_cluster(DescribeCluster::default()).await?;
-        self.client.refresh(&MetadataRequestFor::NoTopics).await?;
-        let brokers = cluster.brokers.iter().map(|broker| broker.id).collect();
+        let brokers = self.broker_ids().await?;
         Ok(self.client.run(ListGroups { brokers, states, types }).await)
     }
 
@@ -346,6 +405,17 @@ impl AdminClient {
         if !groups.is_empty() {
             outcomes.extend(self.client.run(DescribeClassicGroups { groups }).await);
         }
+        let is_unknown =
+            |error: &AdminError| error.error_code() == Some(ErrorCode::GroupIdNotFound);
+        let unknown =
+            outcomes.iter().filter(|(_, outcome)| outcome.as_ref().is_err_and(is_unknown));
+        let groups = unknown.map(|(group, _)| group.clone()).collect();
+        let streams = self.client.run(DescribeStreamsGroups { groups }).await;
+        outcomes.extend(
+            streams
+                .into_iter()
+                .filter_map(|(group, outcome)| Some((group, Ok(outcome.ok()?.into())))),
+        );
         outcomes
     }
 
@@ -409,6 +479,13 @@ impl AdminClient {
     /// Dropped before it ends, some or all of what it asks for may have been carried out.
     pub async fn run<O: Operation>(&self, operation: O) -> Outcomes<O::Key, O::Value> {
         self.client.run(operation).await
+    }
+
+    /// All brokers that serve. The client can reach them afterwards.
+    async fn broker_ids(&self) -> Result<Vec<BrokerId>, AdminError> {
+        let cluster = self.describe_cluster(DescribeCluster::default()).await?;
+        self.client.refresh(&MetadataRequestFor::NoTopics).await?;
+        Ok(cluster.brokers.iter().map(|broker| broker.id).collect())
     }
 
     /// The broker's time for a change is the client's for the whole request.

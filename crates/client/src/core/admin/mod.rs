@@ -21,6 +21,7 @@ mod list_topics;
 mod members;
 mod reassignments;
 mod resource;
+mod transactions;
 
 pub use alter_configs::{AlterConfigs, ConfigChange, ConfigOperation};
 pub use alter_replica_log_dirs::AlterReplicaLogDirs;
@@ -42,8 +43,9 @@ pub use describe_topics::{
 pub use elect_leaders::{ElectLeaders, ElectionType};
 pub use groups::{
     AlterGroupOffsets, CommittedOffset, DeleteGroupOffsets, DeleteGroups, DescribeClassicGroups,
-    DescribeConsumerGroups, GroupDescription, GroupListing, GroupMember, GroupOffsets, GroupState,
-    GroupType, ListGroupOffsets, ListGroups, MemberToRemove, RemoveGroupMembers,
+    DescribeConsumerGroups, DescribeStreamsGroups, GroupDescription, GroupListing, GroupMember,
+    GroupOffsets, GroupState, GroupType, ListGroupOffsets, ListGroups, MemberToRemove,
+    RemoveGroupMembers,
 };
 pub use headwater_protocol::extension::Compaction;
 pub use list_config_resources::ListConfigResources;
@@ -54,6 +56,10 @@ pub use members::{
 };
 pub use reassignments::{AlterPartitionReassignments, ListPartitionReassignments, Reassignment};
 pub use resource::{ConfigResource, ConfigResourceKind};
+pub use transactions::{
+    AbortTransaction, DescribeTransactions, FindTransactionCoordinators, ListTransactions,
+    TransactionDescription, TransactionListing,
+};
 
 /// A partition by the name of its topic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,0 +1,112 @@
+//! StreamsGroupDescribe: the groups of Kafka Streams applications (KIP-1071).
+
+use super::{GroupDescription, GroupMember, GroupState, GroupType};
+use crate::core::admin::{PartitionKey, text};
+use crate::core::operation::{Answers, Operation, answer};
+use crate::core::{Advice, Destination, Refusal, Subject};
+use headwater_protocol::messages::streams_group_describe::{
+    Assignment, DescribedGroup, Member, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
+    Subtopology,
+};
+
+/// Describes streams groups in the protocol's own words. Other groups are answered with GROUP_ID_NOT_FOUND.
+#[derive(Clone, Debug, Default)]
+pub struct DescribeStreamsGroups {
+    /// Which groups.
+    pub groups: Vec<String>,
+}
+
+impl Operation for DescribeStreamsGroups {
+    type Key = String;
+    type Value = DescribedGroup;
+    type Request = StreamsGroupDescribeRequest;
+
+    fn keys(&self) -> Vec<String> {
+        self.groups.clone()
+    }
+
+    fn subject(&self, key: &String) -> Subject {
+        super::subject(key)
+    }
+
+    fn destination(&self, key: &String) -> Destination {
+        super::coordinator(key)
+    }
+
+    fn request(&self, keys: &[String], _: i16) -> Result<Self::Request, &'static str> {
+        Ok(StreamsGroupDescribeRequest {
+            group_ids: keys.iter().map(|group| text(group)).collect(),
+            ..Default::default()
+        })
+    }
+
+    fn answered(
+        &self,
+        _: &[String],
+        response: StreamsGroupDescribeResponse,
+        _: i16,
+    ) -> Answers<Self> {
+        let each = response.groups.into_iter().map(|mut group| {
+            let message = group.error_message.take();
+            answer(self, group.group_id.to_string(), group.error_code, message.as_deref(), group)
+        });
+        each.collect()
+    }
+
+    fn advice(&self, refusal: &Refusal) -> Advice {
+        super::advice(refusal)
+    }
+}
+
+/// A streams group as a group of consumers. A member has the partitions of its active tasks. If the sources of a subtopology
+/// differ in size, some of these do not exist.
+impl From<DescribedGroup> for GroupDescription {
+    fn from(group: DescribedGroup) -> Self {
+        let subtopologies =
+            group.topology.and_then(|topology| topology.subtopologies).unwrap_or_default();
+        let partitions = |assignment: &Assignment| {
+            let mut all = Vec::new();
+            for tasks in &assignment.active_tasks {
+                let own =
+                    subtopologies.iter().filter(|one| one.subtopology_id == tasks.subtopology_id);
+                for topic in own.flat_map(sources) {
+                    all.extend(
+                        tasks
+                            .partitions
+                            .iter()
+                            .map(|partition| PartitionKey::new(&topic, *partition)),
+                    );
+                }
+            }
+            all.sort();
+            all
+        };
+        let member = |member: &Member| GroupMember {
+            id: member.member_id.to_string(),
+            client_id: member.client_id.to_string(),
+            host: member.client_host.to_string(),
+            epoch: Some(member.member_epoch),
+            topics: subtopologies.iter().flat_map(sources).collect(),
+            assignment: partitions(&member.assignment),
+            target: Some(partitions(&member.target_assignment)),
+            rack: member.rack_id.as_deref().map(str::to_owned),
+            instance_id: member.instance_id.as_deref().map(str::to_owned),
+            topic_regex: None,
+        };
+        Self {
+            group: group.group_id.to_string(),
+            kind: GroupType::Streams,
+            protocol_type: "streams".to_owned(),
+            state: GroupState::from_name(&group.group_state),
+            assignor: "sticky".to_owned(),
+            epoch: Some(group.group_epoch),
+            assignment_epoch: Some(group.assignment_epoch),
+            members: group.members.iter().map(member).collect(),
+        }
+    }
+}
+
+fn sources(one: &Subtopology) -> impl Iterator<Item = String> {
+    let repartitioned = one.repartition_source_topics.iter().map(|topic| &topic.name);
+    one.source_topics.iter().chain(repartitioned).map(ToString::to_string)
+}
