@@ -46,7 +46,8 @@
 //!
 //! # Transactions
 //!
-//! There are none yet, and `transactional.id` is refused.
+//! The records of a `TransactionalProducer` become visible together or not at all. The crate `headwater-exactly-once` joins
+//! it with a consumer.
 
 pub mod calls;
 pub mod core;
@@ -55,9 +56,10 @@ mod net;
 
 pub use crate::core::{
     Acks, CustomPartitioner, Draft, ProduceError, ProducerConfig, ProducerInterceptor, Record,
-    RecordPlace, TraceHeader, Written, murmur2,
+    RecordPlace, TraceHeader, TransactionalConfig, Written, murmur2,
 };
-pub use headwater_client::core::TraceContext;
+pub use headwater_client::core::admin::PartitionKey;
+pub use headwater_client::core::{GroupMember, TraceContext};
 pub use headwater_client::metrics::{Metric, Metrics};
 #[cfg(feature = "json")]
 pub use headwater_client::typed::Json;

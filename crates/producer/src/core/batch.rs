@@ -5,8 +5,7 @@ use super::error::ProduceError;
 use super::partition::Rules;
 use bytes::BytesMut;
 use headwater_protocol::records::{
-    BatchBuilder, BatchError, BatchOptions, Compression, HEADER_BYTES, NewRecord, ProducerStamp,
-    ValidBatch,
+    BatchBuilder, BatchError, BatchOptions, HEADER_BYTES, NewRecord, ProducerStamp, ValidBatch,
 };
 use std::ops::Range;
 use std::sync::Arc;
@@ -53,14 +52,9 @@ pub(super) struct Batch<T> {
 }
 
 impl<T> Batch<T> {
-    pub fn open(
-        key: BatchKey,
-        token: T,
-        opened_ms: u64,
-        buffer: BytesMut,
-        compression: Compression,
-    ) -> Self {
-        let options = BatchOptions { compression, ..BatchOptions::default() };
+    pub fn open(key: BatchKey, token: T, opened_ms: u64, buffer: BytesMut, rules: &Rules) -> Self {
+        let Rules { compression, transactional, .. } = *rules;
+        let options = BatchOptions { compression, transactional, ..BatchOptions::default() };
         Self {
             key,
             token: Some(token),
@@ -123,12 +117,7 @@ impl<T> Batch<T> {
 
     /// Makes two batches of one that a broker finds too large. `None` where there is only one
     /// record, or the records cannot be read.
-    pub fn split(
-        &self,
-        sealed: &ValidBatch,
-        compression: Compression,
-        limit_bytes: usize,
-    ) -> Option<[Self; 2]>
+    pub fn split(&self, sealed: &ValidBatch, rules: &Rules, limit_bytes: usize) -> Option<[Self; 2]>
     where
         T: Clone,
     {
@@ -141,7 +130,7 @@ impl<T> Batch<T> {
         let part = |from: u32, count: u32| {
             let key = (self.key.0, self.key.1.saturating_add(from));
             let buffer = BytesMut::with_capacity(sealed.size_bytes() / 2 + HEADER_BYTES);
-            let mut part = Self::open(key, token.clone(), self.opened_ms, buffer, compression);
+            let mut part = Self::open(key, token.clone(), self.opened_ms, buffer, rules);
             let views = records.views().skip(usize::try_from(from).ok()?);
             for view in views.take(usize::try_from(count).ok()?) {
                 let view = view.ok()?;

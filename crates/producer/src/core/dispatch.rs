@@ -5,6 +5,7 @@
 
 use super::batch::{BatchKey, Content};
 use super::config::Acks;
+use super::producer::TransactionProtocol;
 use super::topics::Place;
 use headwater_protocol::messages::produce::{
     PartitionProduceData, ProduceRequest, TopicProduceData,
@@ -16,6 +17,9 @@ use headwater_types::{BrokerId, TopicId};
 /// The last version of Produce that names topics; later ones have their ids.
 const LAST_VERSION_WITH_NAMES: i16 = 12;
 
+/// The last version of Produce that does not add its partitions to a transaction.
+const LAST_VERSION_OF_FIRST_PROTOCOL: i16 = 11;
+
 /// Batches for one broker. Hand it back by [`Producer::answered`](super::Producer::answered),
 /// whatever happens.
 #[derive(Debug)]
@@ -26,6 +30,8 @@ pub struct Dispatch {
     /// By topic, so that each is named once.
     pub(super) batches: Vec<Outgoing>,
     pub(super) sealed: Sealed,
+    /// The transactional id, if the batches belong to a transaction.
+    pub(super) transaction: Option<(Str, TransactionProtocol)>,
 }
 
 /// What a request holds.
@@ -115,6 +121,9 @@ impl Dispatch {
 
     /// The highest version that it can be sent in: topics without an id have only a name.
     pub fn version_max(&self) -> i16 {
+        if matches!(self.transaction, Some((_, TransactionProtocol::First))) {
+            return LAST_VERSION_OF_FIRST_PROTOCOL;
+        }
         let named = self.batches.iter().any(|batch| batch.topic_id.is_zero());
         if named { LAST_VERSION_WITH_NAMES } else { i16::MAX }
     }
@@ -144,7 +153,7 @@ impl Dispatch {
             }
         }
         ProduceRequest {
-            transactional_id: None,
+            transactional_id: self.transaction.as_ref().map(|(id, _)| id.clone()),
             acks: self.acks.code(),
             timeout_ms: i32::try_from(self.timeout_ms).unwrap_or(i32::MAX),
             topic_data: topics,

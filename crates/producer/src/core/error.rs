@@ -1,7 +1,7 @@
 //! Why a record did not arrive. Each error names the topic and, where there is one, the partition,
 //! the broker and the API; says whether trying again can help; and what a person can do about it.
 
-use headwater_client::core::{CallError, Disposition, Refusal};
+use headwater_client::core::{AdminError, CallError, Disposition, Refusal};
 use headwater_client::typed::{FormatError, Part};
 use headwater_protocol::records::BatchError;
 use headwater_types::ErrorCode;
@@ -127,6 +127,33 @@ pub enum ProduceError {
         /// What is wrong with it.
         cause: FormatError,
     },
+    /// The transaction cannot be committed. Abort it; the producer goes on with the next one.
+    #[error("the transaction is aborted: {cause}")]
+    Abortable {
+        /// The first failure in it.
+        cause: Arc<ProduceError>,
+    },
+    /// The program has aborted the record's transaction before a broker acknowledged the record.
+    #[error("the transaction was aborted")]
+    Aborted,
+    /// The transactional producer has ended, and its open transaction is not committed. Mostly a newer producer has
+    /// fenced it. To go on, create a new one.
+    #[error("the transactional producer has ended: {cause}")]
+    Fenced {
+        /// The failure of its last request.
+        cause: AdminError,
+    },
+    /// The coordinator has not confirmed a commit, so the transaction may be committed or not. The producer has ended. A new
+    /// one settles the transaction when it starts.
+    #[error("the transaction may be committed or not: {cause}")]
+    CommitInDoubt {
+        /// The failure of the last attempt.
+        cause: AdminError,
+    },
+    /// A coordinator has refused partitions or offsets of a transaction, or has not answered. It is the cause of an
+    /// [`ProduceError::Abortable`].
+    #[error("{0}")]
+    Coordinator(AdminError),
     /// The producer is closed, or was before the record was acknowledged.
     #[error("the producer is closed")]
     Closed,
@@ -148,7 +175,11 @@ impl ProduceError {
             Self::Call { cause, .. }
             | Self::NoMetadata { cause }
             | Self::NoProducerId { cause } => cause.disposition(),
+            Self::Abortable { .. } | Self::Aborted => Disposition::Abortable,
+            Self::Coordinator(cause) => cause.disposition(),
             Self::RecordTooLarge { .. }
+            | Self::Fenced { .. }
+            | Self::CommitInDoubt { .. }
             | Self::UnknownPartition { .. }
             | Self::Batch { .. }
             | Self::Format { .. }
@@ -194,6 +225,13 @@ impl ProduceError {
                 Some(last) => last.remedy(),
                 None => Some("create it: `headwater topic create`"),
             },
+            Self::Abortable { cause } => cause.remedy(),
+            Self::Fenced { cause: AdminError::Refused(_) } => Some(
+                "another producer has the same transactional.id, or the transaction took longer than transaction.timeout.ms",
+            ),
+            Self::Fenced { cause } | Self::CommitInDoubt { cause } | Self::Coordinator(cause) => {
+                cause.remedy()
+            }
             Self::RecordTooLarge { .. } => {
                 Some("raise max.request.size and the topic's max.message.bytes, or send less")
             }
@@ -201,9 +239,11 @@ impl ProduceError {
             Self::Full { .. } => {
                 Some("the brokers are slower than this program: send less, or raise buffer.memory")
             }
-            Self::NotAnswered { .. } | Self::Batch { .. } | Self::Format { .. } | Self::Closed => {
-                None
-            }
+            Self::NotAnswered { .. }
+            | Self::Batch { .. }
+            | Self::Format { .. }
+            | Self::Aborted
+            | Self::Closed => None,
         }
     }
 
@@ -219,6 +259,10 @@ impl ProduceError {
             Self::UnknownTopic { last, .. } => {
                 last.as_ref().is_some_and(|last| last.is_unreachable())
             }
+            Self::Abortable { cause } => cause.is_unreachable(),
+            Self::Fenced { cause } | Self::CommitInDoubt { cause } | Self::Coordinator(cause) => {
+                cause.is_unreachable()
+            }
             Self::Refused(_)
             | Self::RefusedWithOthers(_)
             | Self::ProducerIdRefused(_)
@@ -229,6 +273,7 @@ impl ProduceError {
             | Self::Full { .. }
             | Self::Batch { .. }
             | Self::Format { .. }
+            | Self::Aborted
             | Self::Closed => false,
         }
     }
@@ -241,6 +286,10 @@ impl ProduceError {
             | Self::ProducerIdRefused(refusal)
             | Self::TopicRefused(refusal) => refusal.error_code(),
             Self::NotAcknowledged { last, .. } => last.as_ref()?.error_code(),
+            Self::Abortable { cause } => cause.error_code(),
+            Self::Fenced { cause } | Self::CommitInDoubt { cause } | Self::Coordinator(cause) => {
+                cause.error_code()
+            }
             Self::Call { .. }
             | Self::NotAnswered { .. }
             | Self::NoMetadata { .. }
@@ -251,6 +300,7 @@ impl ProduceError {
             | Self::Full { .. }
             | Self::Batch { .. }
             | Self::Format { .. }
+            | Self::Aborted
             | Self::Closed => None,
         }
     }

@@ -19,6 +19,7 @@ mod properties;
 mod record;
 mod spare;
 mod topics;
+mod transactional_config;
 mod verdict;
 
 pub use config::{Acks, ProducerConfig};
@@ -26,8 +27,11 @@ pub use dispatch::{Dispatch, Sealed};
 pub use error::ProduceError;
 pub use interceptor::{Draft, DraftHeader, ProducerInterceptor, TraceHeader};
 pub use partitioner::{CustomPartitioner, murmur2};
-pub use producer::{Accepted, Action, Answer, Identity, Opening, Producer, Refused};
+pub use producer::{
+    Accepted, Action, Answer, Identity, Opening, Producer, Refused, TransactionProtocol,
+};
 pub use record::{Record, RecordPlace, Written};
+pub use transactional_config::TransactionalConfig;
 
 #[cfg(test)]
 mod tests;

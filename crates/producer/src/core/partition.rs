@@ -14,6 +14,8 @@
 //!   old epoch is refused by the broker, so nothing can be written twice.
 //! * A partition that was forgotten, having been idle, counts with another epoch when it is back: the
 //!   broker remembers its last batches, and would take new ones for repeats of them.
+//! * A transactional producer never raises an epoch itself. A lost batch fails its transaction, and the coordinator gives
+//!   the next one a new epoch.
 
 use super::batch::{Batch, BatchKey, Content, advance};
 use super::limits::FIRST_BATCH_BYTES;
@@ -44,6 +46,7 @@ pub(super) struct Rules {
     pub availability_timeout_ms: u64,
     pub in_flight_max: usize,
     pub idempotent: bool,
+    pub transactional: bool,
     pub compression: Compression,
 }
 
@@ -68,6 +71,8 @@ pub(super) struct Partition<T> {
     pub anew: Option<Anew>,
     /// Whether the broker has taken a batch of this count.
     pub established: bool,
+    /// Whether its batches wait until the coordinator has added it to the transaction.
+    pub awaits_coordinator: bool,
     /// Batches with a request.
     under_way: usize,
     /// Who has them.
@@ -90,6 +95,7 @@ impl<T> Partition<T> {
             next_sequence: 0,
             anew: None,
             established: false,
+            awaits_coordinator: false,
             under_way: 0,
             sent_to: None,
             capacity_bytes: FIRST_BATCH_BYTES,
@@ -126,9 +132,9 @@ impl<T> Partition<T> {
         token: T,
         opened_ms: u64,
         buffer: BytesMut,
-        compression: Compression,
+        rules: &Rules,
     ) {
-        self.batches.push_back(Batch::open(key, token, opened_ms, buffer, compression));
+        self.batches.push_back(Batch::open(key, token, opened_ms, buffer, rules));
     }
 
     /// The batch that may go now.
@@ -140,6 +146,7 @@ impl<T> Partition<T> {
             || elsewhere
             || now_ms < self.resume_ms
             || self.anew.is_some()
+            || self.awaits_coordinator
             || self.under_way >= in_flight_max
         {
             return None;
@@ -164,9 +171,11 @@ impl<T> Partition<T> {
         identity: Option<Identity>,
         rules: &Rules,
     ) -> Option<(BatchKey, Option<ProducerStamp>, Content)> {
-        if rules.idempotent && self.identity.is_none() {
+        let is_outdated = rules.transactional && self.identity != identity;
+        if rules.idempotent && (self.identity.is_none() || is_outdated) {
             self.identity = Some(identity?);
             self.next_sequence = 0;
+            self.established = false;
         }
         let batch = self.batches.get_mut(index)?;
         if !batch.closed {

@@ -6,6 +6,9 @@
 
 mod serve;
 mod settle;
+mod transaction;
+
+pub use transaction::TransactionProtocol;
 
 use super::batch::Content;
 use super::config::ProducerConfig;
@@ -24,6 +27,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
+use transaction::Transaction;
 
 /// Who an idempotent producer is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -143,6 +147,8 @@ pub struct Producer<T> {
     /// When a partition is to be looked at; each stands here once at most.
     agenda: BTreeSet<(u64, Place)>,
     identity: Option<Identity>,
+    /// The open transaction of a transactional producer.
+    transaction: Option<Transaction>,
     identifying: Question,
     refreshing: Question,
     /// Metadata is needed before its time.
@@ -188,6 +194,7 @@ impl<T: Clone> Producer<T> {
                 },
                 in_flight_max: config.in_flight_max,
                 idempotent: config.idempotence,
+                transactional: false,
                 compression: config.compression,
             },
             random,
@@ -195,6 +202,7 @@ impl<T: Clone> Producer<T> {
             lanes: BTreeMap::new(),
             agenda: BTreeSet::new(),
             identity: None,
+            transaction: None,
             refresh_wanted: false,
             new_topic: false,
             refresh_due_ms: u64::MAX,
@@ -256,7 +264,10 @@ impl<T: Clone> Producer<T> {
             let key = (self.next_serial, 0);
             self.next_serial += 1;
             let buffer = self.spare.take(partition.wanted_bytes(bytes));
-            partition.open(key, token, now_ms, buffer, self.rules.compression);
+            partition.open(key, token, now_ms, buffer, &self.rules);
+            if let Some(transaction) = &mut self.transaction {
+                partition.awaits_coordinator |= transaction.join(place);
+            }
             topic.used_ms = now_ms;
             self.unsettled.insert(key);
             look_ms = Some(now_ms.saturating_add(due_ms));
@@ -295,6 +306,9 @@ impl<T: Clone> Producer<T> {
     fn admit(&mut self, record: &Record<'_>) -> Result<(usize, usize), Refused> {
         if self.closed {
             return Err(Refused::Error(ProduceError::Closed));
+        }
+        if let Some(error) = self.transaction.as_ref().and_then(|open| open.failure.clone()) {
+            return Err(Refused::Error(error));
         }
         let bytes = record.bytes_max();
         let limit_bytes = self.config.request_bytes_max.min(self.config.buffer_bytes);
@@ -339,6 +353,7 @@ impl<T: Clone> Producer<T> {
         for broker in waiting {
             self.serve(now_ms, broker);
         }
+        self.note_failed_batches();
         let tidy_ms = self.spare.tidy(now_ms, self.unsettled.is_empty());
         let question_ms = self.ask(now_ms);
         actions.append(&mut self.actions);

@@ -182,8 +182,13 @@ impl ProducerConfig {
                 self.connect_timeout_max = setting.millis()?;
             }
             "socket.connection.setup.timeout.ms" => self.connect_timeout = setting.millis()?,
-            "transactional.id" | "transaction.two.phase.commit.enable" => {
-                return Err(setting.lacks("there are no transactions"));
+            "transactional.id" => {
+                return Err(setting
+                    .lacks("a plain producer has no transactions; TransactionalConfig takes it"));
+            }
+            "transaction.two.phase.commit.enable" if setting.switch() == Ok(false) => {}
+            "transaction.two.phase.commit.enable" => {
+                return Err(setting.lacks("there is no two-phase commit"));
             }
             "partitioner.class" => {
                 return Err(setting.lacks(

@@ -110,18 +110,21 @@ impl<T> Topics<T> {
     pub fn forget_idle(&mut self, now_ms: u64, idle_ms: u64) -> Vec<Identity> {
         let mut used = Vec::new();
         for (place, slot) in self.all.iter_mut().enumerate() {
-            let Some(topic) = slot else { continue };
-            let idle = now_ms.saturating_sub(topic.used_ms) > idle_ms
-                && topic.partitions.iter().all(|partition| partition.batches.is_empty());
-            // Who waits for it says so again.
-            topic.used_ms = topic.used_ms.min(now_ms);
-            if idle && let Some(topic) = slot.take() {
+            if let Some(topic) = slot.take_if(|topic| topic.is_idle(now_ms, idle_ms)) {
                 used.extend(topic.partitions.iter().filter_map(Partition::identity));
                 self.names.remove(&topic.name);
                 self.free.push(place);
             }
         }
         used
+    }
+
+    /// The topics that [`Topics::forget_idle`] would keep.
+    pub fn in_use(&mut self, now_ms: u64, idle_ms: u64) -> Vec<String> {
+        let topics = self.all.iter_mut().flatten();
+        topics
+            .filter_map(|topic| (!topic.is_idle(now_ms, idle_ms)).then(|| topic.name.to_string()))
+            .collect()
     }
 
     /// Takes what the cluster says of the topics.
@@ -164,6 +167,14 @@ pub(super) struct Chooser<'a> {
 }
 
 impl<T> Topic<T> {
+    /// Whether nothing waits for it, and nothing was sent to it for so long.
+    fn is_idle(&mut self, now_ms: u64, idle_ms: u64) -> bool {
+        // A sender that waits for the topic sets `IN_USE` again.
+        self.used_ms = self.used_ms.min(now_ms);
+        now_ms - self.used_ms > idle_ms
+            && self.partitions.iter().all(|partition| partition.batches.is_empty())
+    }
+
     /// Whether an answer newer than the first asking still knows no such partition.
     pub fn lacks(&mut self, partition: i32, answers: u64) -> bool {
         match self.missing {

@@ -1,8 +1,8 @@
 //! A producer for programs without a runtime: the same producer, with a thread of its own.
 
 use super::shared::Threads;
-use super::{CloseError, Delivery, Producer};
-use crate::core::{ProduceError, ProducerConfig, Record};
+use super::{CloseError, Delivery, Producer, Transaction, TransactionalProducer};
+use crate::core::{ProduceError, ProducerConfig, Record, TransactionalConfig};
 use headwater_client::core::ConfigError;
 use headwater_client::{OwnRuntime, TcpTransport};
 use std::ops::Deref;
@@ -86,5 +86,64 @@ impl Deref for BlockingProducer {
 
     fn deref(&self) -> &Producer {
         &self.producer
+    }
+}
+
+/// A [`TransactionalProducer`] for programs without a runtime. Its methods panic in async code.
+///
+/// ```no_run
+/// use headwater_producer::{BlockingTransactionalProducer, ProducerConfig, Record};
+///
+/// let mut producer = BlockingTransactionalProducer::new(ProducerConfig::new("localhost:9092"), "billing-1")?;
+/// let transaction = producer.begin();
+/// drop(transaction.blocking_send(Record::to("bills").value("a bill"))?);
+/// transaction.blocking_commit()?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Debug)]
+pub struct BlockingTransactionalProducer {
+    producer: TransactionalProducer,
+    runtime: OwnRuntime,
+}
+
+impl BlockingTransactionalProducer {
+    /// Starts a producer and its thread: see [`TransactionalProducer::new`].
+    ///
+    /// # Errors
+    /// The same, or the system gives no thread.
+    pub fn new(config: ProducerConfig, transactional_id: &str) -> Result<Self, ConfigError> {
+        Self::with_config(TransactionalConfig::new(config, transactional_id))
+    }
+
+    /// See [`TransactionalProducer::with_config`].
+    ///
+    /// # Errors
+    /// As [`BlockingTransactionalProducer::new`].
+    pub fn with_config(config: TransactionalConfig) -> Result<Self, ConfigError> {
+        let runtime = OwnRuntime::start("headwater-producer")?;
+        let producer = runtime.wait(TransactionalProducer::start(
+            config,
+            Box::new(TcpTransport),
+            Threads::Own,
+        ))?;
+        Ok(Self { producer, runtime })
+    }
+
+    /// Begins a transaction. Use its methods that begin with `blocking`.
+    pub fn begin(&mut self) -> Transaction<'_> {
+        self.producer.begin()
+    }
+
+    /// Runs async code with the producer, and waits for it.
+    pub fn wait<T>(&mut self, work: impl AsyncFnOnce(&mut TransactionalProducer) -> T) -> T {
+        self.runtime.wait(work(&mut self.producer))
+    }
+
+    /// See [`TransactionalProducer::close`].
+    ///
+    /// # Errors
+    /// The same.
+    pub fn close(self) -> Result<(), ProduceError> {
+        self.runtime.wait(self.producer.close())
     }
 }

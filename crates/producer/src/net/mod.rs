@@ -8,6 +8,7 @@
 mod blocking;
 mod clock;
 mod completion;
+mod coordination;
 mod figures;
 mod lane;
 mod producer;
@@ -16,8 +17,8 @@ mod shared;
 mod transaction;
 mod typed;
 
-pub use blocking::BlockingProducer;
+pub use blocking::{BlockingProducer, BlockingTransactionalProducer};
 pub use completion::Delivery;
 pub use producer::{CloseError, Producer, TrySendError};
-pub use transaction::{GroupMember, Transaction, TransactionalProducer};
+pub use transaction::{Transaction, TransactionalProducer};
 pub use typed::TypedProducer;

@@ -2,7 +2,7 @@
 
 use super::completion::Delivery;
 use super::queue::Place;
-use super::shared::{Shared, Threads};
+use super::shared::{Shared, Threads, Token};
 use crate::core::{self, Draft, ProduceError, ProducerConfig, Record, Refused};
 use headwater_client::core::{ConfigError, ConnectionConfig};
 use headwater_client::metrics::Metrics;
@@ -90,9 +90,27 @@ impl Producer {
         threads: Threads,
     ) -> Result<Self, ConfigError> {
         config.check()?;
+        Self::start_with(
+            &config.clone(),
+            None,
+            |seed| core::Producer::new(config, seed),
+            transport,
+            threads,
+        )
+    }
+
+    /// Starts the tasks around a core. `core` gets the seed.
+    pub(super) fn start_with(
+        config: &ProducerConfig,
+        call_timeout: Option<Duration>,
+        core: impl FnOnce(u64) -> core::Producer<Token>,
+        transport: Box<dyn Transport>,
+        threads: Threads,
+    ) -> Result<Self, ConfigError> {
         let runtime = Handle::try_current().map_err(|_| ConfigError::NoRuntime)?;
         let bootstrap = parse_bootstrap(&config.bootstrap_servers)?;
         let seed = config.seed.unwrap_or_else(environment::seed);
+        let defaults = ClientConfig::new(bootstrap);
         let client = ClientConfig {
             connection: ConnectionConfig {
                 client_id: Some(Str::from(config.client_id.as_str())),
@@ -104,11 +122,12 @@ impl Producer {
             request_timeout: config.request_timeout,
             backoff: config.backoff,
             reconnect_backoff: config.reconnect_backoff,
+            call_timeout: call_timeout.unwrap_or(defaults.call_timeout),
             seed: Some(seed),
-            ..ClientConfig::new(bootstrap)
+            ..defaults
         };
         let client = Client::with_transport(client, transport);
-        let shared = Shared::start(core::Producer::new(config, seed), client, runtime, threads);
+        let shared = Shared::start(core(seed), client, runtime, threads);
         Ok(Self { inner: Arc::new(Inner { shared }) })
     }
 
@@ -220,6 +239,10 @@ impl Producer {
     /// records that were.
     pub(super) fn give_up(&self) -> u64 {
         self.inner.shared.with(|core, _| core.abandon())
+    }
+
+    pub(super) fn shared(&self) -> &Arc<Shared> {
+        &self.inner.shared
     }
 
     /// The client beneath.

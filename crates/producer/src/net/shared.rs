@@ -29,7 +29,7 @@ use tracing::Span;
 use tracing::field::Empty;
 use tracing::level_filters::LevelFilter;
 
-type Token = Arc<Completion>;
+pub(super) type Token = Arc<Completion>;
 
 pub(super) struct Shared {
     state: Mutex<State>,
@@ -43,6 +43,8 @@ pub(super) struct Shared {
     earlier: Notify,
     /// A topic is known, or batches are settled.
     pub news: Notify,
+    /// Batches wait until the coordinator has added their partitions to the transaction.
+    pub unadded: Notify,
 }
 
 struct State {
@@ -103,6 +105,7 @@ impl Shared {
             started: Instant::now(),
             earlier: Notify::new(),
             news: Notify::new(),
+            unadded: Notify::new(),
         });
         shared.runtime.spawn(keep_time(LastRites(Arc::clone(&shared))));
         shared
@@ -173,6 +176,11 @@ impl Shared {
         self.until(|state| state.telling.first().is_none_or(|&first| first >= tellings)).await;
     }
 
+    /// Waits until no batch waits and none is under way.
+    pub async fn quiet(&self) {
+        self.until(|state| state.core.is_quiet()).await;
+    }
+
     async fn until(&self, is_so: impl Fn(&State) -> bool) {
         loop {
             let mut news = pin!(self.news.notified());
@@ -233,7 +241,13 @@ impl Shared {
         }
         let has_room = state.core.used_bytes() < state.queue.full_bytes || state.core.is_closed();
         let first = if has_room { state.queue.first() } else { None };
+        // The answer to batches that were given up settles nothing, and an abort waits for it.
+        settled |= state.core.transaction_failure().is_some();
+        let has_unadded = state.core.has_partitions_to_add();
         drop(guard);
+        if has_unadded {
+            self.unadded.notify_one();
+        }
         if let Some(first) = first {
             first.notify_one();
         }

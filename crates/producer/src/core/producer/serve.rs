@@ -81,6 +81,7 @@ impl<T: Clone> Producer<T> {
                 timeout_ms: millis(self.config.request_timeout),
                 batches,
                 sealed: Sealed::default(),
+                transaction: self.transaction.as_ref().map(|open| (open.id.clone(), open.protocol)),
             }));
         }
         self.lanes.insert(broker, lane);
@@ -160,13 +161,18 @@ impl<T: Clone> Producer<T> {
             };
             if due_ms <= now_ms {
                 let idle_ms = millis(self.config.metadata_max_idle);
-                for used in self.topics.forget_idle(now_ms, idle_ms) {
-                    self.outgrow(used);
-                }
+                // A transactional producer keeps the counts of idle topics, because it cannot raise its epoch.
+                let names = if self.rules.transactional {
+                    self.topics.in_use(now_ms, idle_ms)
+                } else {
+                    for used in self.topics.forget_idle(now_ms, idle_ms) {
+                        self.outgrow(used);
+                    }
+                    self.topics.names().map(|name| name.to_string()).collect()
+                };
                 if self.topics.is_empty() {
                     return u64::MAX;
                 }
-                let names = self.topics.names().map(|name| name.to_string()).collect();
                 self.refreshing.under_way = true;
                 (self.new_topic, self.refresh_wanted) = (false, false);
                 self.actions.push(Action::Refresh(names));
@@ -174,7 +180,7 @@ impl<T: Clone> Producer<T> {
                 next_ms = due_ms;
             }
         }
-        let nobody = self.rules.idempotent && self.identity.is_none();
+        let nobody = self.rules.idempotent && !self.rules.transactional && self.identity.is_none();
         if nobody && !self.identifying.under_way && !self.topics.is_empty() {
             if self.identifying.not_before_ms <= now_ms {
                 self.identifying.under_way = true;

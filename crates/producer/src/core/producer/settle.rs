@@ -22,7 +22,7 @@ impl<T: Clone> Producer<T> {
         content: Content,
         verdict: Verdict,
     ) {
-        let compression = self.rules.compression;
+        let rules = self.rules;
         let Some(topic) = self.topics.get_mut(sent.place.topic) else { return };
         let Some(partition) = topic.partitions.get_mut(sent.place.partition) else { return };
         let Some(index) = partition.back(sent.key, content) else { return };
@@ -40,7 +40,7 @@ impl<T: Clone> Producer<T> {
             }
             Verdict::TooLarge(error) => {
                 let parts = match &batch.content {
-                    Content::Sealed(sealed) => batch.split(sealed, compression, usize::MAX),
+                    Content::Sealed(sealed) => batch.split(sealed, &rules, usize::MAX),
                     Content::Records(_) | Content::Broken(_) | Content::Away => None,
                 };
                 let Some(parts) = parts else {
@@ -59,6 +59,9 @@ impl<T: Clone> Producer<T> {
                 return;
             }
             Verdict::Again { error, refresh, attempt } => (error, refresh, attempt),
+            Verdict::OutOfCount { error, .. } if index == 0 && rules.transactional => {
+                return self.finish(sent.place, index, Err(error));
+            }
             Verdict::OutOfCount { error, anew } => {
                 if index == 0 {
                     partition.anew = Some(anew);

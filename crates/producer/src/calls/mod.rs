@@ -1,6 +1,10 @@
 //! The way from an [`Action`](crate::core::Action) to its outcome, for whatever opens connections:
 //! tokio's shell and the simulation both send what the core asks for through here.
 
+mod coordinator;
+
+pub use coordinator::Coordinator;
+
 use crate::core::{Answer, Dispatch, Identity, ProduceError};
 use headwater_client::calls::{Brokers, Link, call, connection};
 use headwater_client::core::{CallError, Destination, Refusal, Route, Subject};

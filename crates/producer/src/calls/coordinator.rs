@@ -1,0 +1,399 @@
+//! The requests of a transactional producer to its coordinator and to those of groups, one at a time.
+//!
+//! In the first protocol a request that comes late can reach the next transaction (KAFKA-17754). So the producer takes a
+//! new epoch after each abort, and after each request that has got no answer.
+
+use crate::core::{Identity, ProduceError, TransactionProtocol, TransactionalConfig};
+use headwater_client::calls::{Brokers, Link, connection_to, run};
+use headwater_client::core::admin::{FindTransactionCoordinators, PartitionKey};
+use headwater_client::core::{
+    AdminError, Advice, Backoff, BrokerVersions, CallError, Destination, Disposition, GroupMember,
+    Refusal, Subject, Unroutable, advice_for,
+};
+use headwater_protocol::Request;
+use headwater_protocol::messages::add_offsets_to_txn::AddOffsetsToTxnRequest;
+use headwater_protocol::messages::add_partitions_to_txn::{
+    AddPartitionsToTxnRequest, AddPartitionsToTxnTopic,
+};
+use headwater_protocol::messages::api_versions::ApiVersionsRequest;
+use headwater_protocol::messages::end_txn::EndTxnRequest;
+use headwater_protocol::messages::init_producer_id::InitProducerIdRequest;
+use headwater_protocol::messages::txn_offset_commit::{
+    TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
+use headwater_protocol::wire::Str;
+use headwater_types::{BrokerId, ErrorCode, ProducerEpoch, ProducerId};
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+/// The versions of InitProducerId that can raise an epoch without fencing a successor (KIP-360, Kafka 2.5).
+const INIT_VERSIONS: RangeInclusive<i16> = 3..=i16::MAX;
+
+/// The versions of AddPartitionsToTxn for clients.
+const ADD_VERSIONS: RangeInclusive<i16> = 0..=3;
+
+/// The first version of EndTxn and of TxnOffsetCommit in the second protocol.
+const SECOND_PROTOCOL_FROM: i16 = 5;
+
+const ANY_VERSION: RangeInclusive<i16> = 0..=i16::MAX;
+
+/// Pause before the first retries while the coordinator writes markers, in ms.
+const MARKERS_PAUSE_MS: u64 = 20;
+
+/// So many retries have that short pause.
+const QUICK_RETRIES_MAX: u32 = 5;
+
+/// The way of one producer to its transaction coordinator.
+#[derive(Debug)]
+pub struct Coordinator<B> {
+    brokers: B,
+    id: Str,
+    timeout_ms: i32,
+    /// How long a request may take with its retries.
+    patience_ms: u64,
+    /// How long the known `transaction.version` counts.
+    version_age_max_ms: u64,
+    /// When `transaction.version` is asked for again.
+    version_due_ms: u64,
+    /// `None` while it has to be looked for.
+    broker: Option<BrokerId>,
+    identity: Identity,
+    protocol: TransactionProtocol,
+    needs_new_epoch: bool,
+    /// Whether the last request was sent more than once, or got no answer.
+    was_repeated: bool,
+}
+
+impl<B: Brokers> Coordinator<B> {
+    /// Takes a transactional id over. The coordinator fences the producer before, and ends its transaction.
+    ///
+    /// # Errors
+    /// The coordinator has refused, or has not answered within `max.block.ms`.
+    pub async fn start(brokers: B, config: &TransactionalConfig) -> Result<Self, AdminError> {
+        let ms = |time: std::time::Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        let mut coordinator = Self {
+            brokers,
+            id: Str::from(config.transactional_id.as_str()),
+            timeout_ms: config.timeout_ms(),
+            patience_ms: ms(config.producer.block_max),
+            version_age_max_ms: ms(config.producer.metadata_max_age),
+            version_due_ms: 0,
+            broker: None,
+            identity: Identity { id: ProducerId::NONE, epoch: ProducerEpoch(-1) },
+            protocol: TransactionProtocol::First,
+            needs_new_epoch: true,
+            was_repeated: false,
+        };
+        coordinator.prepare().await?;
+        coordinator.patience_ms = ms(config.producer.delivery_timeout);
+        Ok(coordinator)
+    }
+
+    /// The identity and the protocol of the next transaction.
+    ///
+    /// # Errors
+    /// The producer cannot go on.
+    pub async fn prepare(&mut self) -> Result<(Identity, TransactionProtocol), AdminError> {
+        if self.brokers.now_ms() >= self.version_due_ms {
+            // A producer that has started keeps its protocol, and asks again before its next transaction.
+            let has_started = self.identity.id != ProducerId::NONE;
+            self.choose_protocol().await.or_else(|error| has_started.then_some(()).ok_or(error))?;
+        }
+        if self.needs_new_epoch {
+            let request = InitProducerIdRequest {
+                transactional_id: Some(self.id.clone()),
+                transaction_timeout_ms: self.timeout_ms,
+                producer_id: self.identity.id.0,
+                producer_epoch: self.identity.epoch.0,
+                ..Default::default()
+            };
+            let answer =
+                self.call(None, &request, INIT_VERSIONS, |answer| answer.error_code).await?;
+            self.identity = Identity {
+                id: ProducerId(answer.producer_id),
+                epoch: ProducerEpoch(answer.producer_epoch),
+            };
+            self.needs_new_epoch = false;
+        }
+        Ok((self.identity, self.protocol))
+    }
+
+    async fn choose_protocol(&mut self) -> Result<(), AdminError> {
+        let config = &self.brokers.config().connection;
+        let request = ApiVersionsRequest {
+            client_software_name: config.software_name.clone(),
+            client_software_version: config.software_version.clone(),
+            ..Default::default()
+        };
+        let answer = self.call(None, &request, ANY_VERSION, |answer| answer.error_code).await?;
+        let versions = BrokerVersions::from_response(&answer);
+        let mut features = versions.finalized_features().0.iter();
+        let protocol = match features
+            .any(|feature| feature.name == "transaction.version" && feature.max >= 2)
+        {
+            true => TransactionProtocol::Second,
+            false => TransactionProtocol::First,
+        };
+        self.needs_new_epoch |= protocol != self.protocol;
+        self.protocol = protocol;
+        self.version_due_ms = self.brokers.now_ms().saturating_add(self.version_age_max_ms);
+        Ok(())
+    }
+
+    /// Adds partitions to the transaction, in the first protocol.
+    ///
+    /// # Errors
+    /// The transaction has to be aborted.
+    pub async fn add_partitions(&mut self, partitions: &[PartitionKey]) -> Result<(), AdminError> {
+        let topics = by_topic(partitions.iter().map(|key| (key, key.partition)));
+        let topics = topics.map(|(name, partitions)| AddPartitionsToTxnTopic {
+            name,
+            partitions,
+            ..Default::default()
+        });
+        let request = AddPartitionsToTxnRequest {
+            v3_and_below_transactional_id: self.id.clone(),
+            v3_and_below_producer_id: self.identity.id.0,
+            v3_and_below_producer_epoch: self.identity.epoch.0,
+            v3_and_below_topics: topics.collect(),
+            ..Default::default()
+        };
+        let answer = self.call(None, &request, ADD_VERSIONS, |answer| {
+            let results = answer
+                .results_by_topic_v3_and_below
+                .iter()
+                .flat_map(|topic| &topic.results_by_partition);
+            worst(results.map(|one| one.partition_error_code), partitions.len())
+        });
+        answer.await.map(drop)
+    }
+
+    /// Adds a group's offsets to the transaction.
+    ///
+    /// # Errors
+    /// The transaction has to be aborted.
+    pub async fn commit_offsets(
+        &mut self,
+        member: &GroupMember,
+        offsets: &BTreeMap<PartitionKey, i64>,
+    ) -> Result<(), AdminError> {
+        let (transactional_id, group_id) = (self.id.clone(), Str::from(member.group.as_str()));
+        let (producer_id, producer_epoch) = (self.identity.id.0, self.identity.epoch.0);
+        if self.protocol == TransactionProtocol::First {
+            let (transactional_id, group_id) = (transactional_id.clone(), group_id.clone());
+            let request = AddOffsetsToTxnRequest {
+                transactional_id,
+                producer_id,
+                producer_epoch,
+                group_id,
+                ..Default::default()
+            };
+            self.call(None, &request, ANY_VERSION, |answer| answer.error_code).await?;
+        }
+        let partitions = offsets.iter().map(|(key, &committed_offset)| {
+            (
+                key,
+                TxnOffsetCommitRequestPartition {
+                    partition_index: key.partition,
+                    committed_offset,
+                    ..Default::default()
+                },
+            )
+        });
+        let topics = by_topic(partitions).map(|(name, partitions)| TxnOffsetCommitRequestTopic {
+            name,
+            partitions,
+            ..Default::default()
+        });
+        let request = TxnOffsetCommitRequest {
+            transactional_id,
+            group_id,
+            producer_id,
+            producer_epoch,
+            generation_id: member.epoch,
+            member_id: Str::from(member.member_id.as_str()),
+            group_instance_id: member.instance_id.as_deref().map(Str::from),
+            topics: topics.collect(),
+            ..Default::default()
+        };
+        let answer = self.call(Some(&member.group), &request, self.versions(), |answer| {
+            worst(
+                answer.topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.error_code),
+                offsets.len(),
+            )
+        });
+        answer.await.map(drop)
+    }
+
+    /// Commits the transaction. All its batches must be acknowledged.
+    ///
+    /// # Errors
+    /// After [`ProduceError::Abortable`] the caller has to abort. After the others the producer cannot go on.
+    pub async fn commit(&mut self) -> Result<(), ProduceError> {
+        self.end(true).await.map_err(|cause| match cause.error_code() {
+            // The coordinator has aborted the transaction itself.
+            Some(ErrorCode::InvalidTxnState | ErrorCode::TransactionAbortable) => {
+                ProduceError::Abortable { cause: Arc::new(ProduceError::Coordinator(cause)) }
+            }
+            Some(_) if !self.was_repeated => ProduceError::Fenced { cause },
+            Some(_) | None => ProduceError::CommitInDoubt { cause },
+        })
+    }
+
+    /// Aborts the transaction. None of its batches may be under way.
+    ///
+    /// # Errors
+    /// The producer cannot go on.
+    pub async fn abort(&mut self) -> Result<(), AdminError> {
+        self.needs_new_epoch |= self.protocol == TransactionProtocol::First;
+        match self.end(false).await {
+            // In the first protocol the coordinator says so if no partition was added.
+            Err(error) if error.error_code() == Some(ErrorCode::InvalidTxnState) => {
+                self.needs_new_epoch = true;
+                Ok(())
+            }
+            outcome => outcome,
+        }
+    }
+
+    async fn end(&mut self, committed: bool) -> Result<(), AdminError> {
+        let request = EndTxnRequest {
+            transactional_id: self.id.clone(),
+            producer_id: self.identity.id.0,
+            producer_epoch: self.identity.epoch.0,
+            committed,
+            ..Default::default()
+        };
+        let answer = self.call(None, &request, self.versions(), |answer| answer.error_code).await?;
+        if answer.producer_id >= 0 && self.protocol == TransactionProtocol::Second {
+            self.identity = Identity {
+                id: ProducerId(answer.producer_id),
+                epoch: ProducerEpoch(answer.producer_epoch),
+            };
+        }
+        Ok(())
+    }
+
+    /// The versions of EndTxn and TxnOffsetCommit in the present protocol.
+    fn versions(&self) -> RangeInclusive<i16> {
+        match self.protocol {
+            TransactionProtocol::First => 0..=SECOND_PROTOCOL_FROM - 1,
+            TransactionProtocol::Second => SECOND_PROTOCOL_FROM..=i16::MAX,
+        }
+    }
+
+    /// Sends a request to the coordinator of a group or, without one, of the transaction. Retries as long as that can help.
+    async fn call<R: Request + Sync>(
+        &mut self,
+        group: Option<&str>,
+        request: &R,
+        versions: RangeInclusive<i16>,
+        code_of: impl Fn(&R::Response) -> i16,
+    ) -> Result<R::Response, AdminError> {
+        let began_ms = self.brokers.now_ms();
+        let mut backoff = Backoff::new(self.brokers.config().backoff, self.brokers.seed());
+        let mut quick_retries = 0;
+        self.was_repeated = false;
+        loop {
+            let error = match self.attempt(group, request, &versions, &code_of).await {
+                Ok(answer) => return Ok(answer),
+                Err(error) => error,
+            };
+            let is_out_of_reach = matches!(error, AdminError::Call(CallError::Unroutable(_)))
+                && error.error_code().is_none();
+            if error.disposition() != Disposition::Retriable && !is_out_of_reach {
+                return Err(error);
+            }
+            self.was_repeated = true;
+            let waited_ms = self.brokers.now_ms().saturating_sub(began_ms);
+            if waited_ms >= self.patience_ms {
+                return Err(CallError::TimedOut {
+                    api: R::KEY,
+                    waited_ms,
+                    last: Some(Box::new(error)),
+                }
+                .into());
+            }
+            let is_busy = error.error_code() == Some(ErrorCode::ConcurrentTransactions);
+            match group {
+                _ if is_busy => quick_retries += 1,
+                Some(group) => {
+                    self.brokers.update_cluster(|cluster| cluster.without_coordinator(group))
+                }
+                None => self.broker = None,
+            }
+            let pause_ms = if is_busy && quick_retries <= QUICK_RETRIES_MAX {
+                MARKERS_PAUSE_MS
+            } else {
+                backoff.failed()
+            };
+            self.brokers.sleep_until(self.brokers.now_ms().saturating_add(pause_ms)).await;
+        }
+    }
+
+    async fn attempt<R: Request + Sync>(
+        &mut self,
+        group: Option<&str>,
+        request: &R,
+        versions: &RangeInclusive<i16>,
+        code_of: impl Fn(&R::Response) -> i16,
+    ) -> Result<R::Response, AdminError> {
+        let destination = match group {
+            Some(group) => Destination::Coordinator { group: group.to_owned() },
+            None => Destination::Broker(self.find().await?),
+        };
+        let connection = connection_to(&self.brokers, &destination).await?;
+        let version = connection.version::<R>()?.min(*versions.end());
+        if !versions.contains(&version) {
+            let reason = "transactions need Apache Kafka 2.5 or later";
+            return Err(CallError::Inexpressible { api: R::KEY, version, reason }.into());
+        }
+        let answer = connection.call(request, version, self.brokers.config().request_timeout).await;
+        self.needs_new_epoch |= answer.is_err() && self.protocol == TransactionProtocol::First;
+        let answer = answer?;
+        let subject = || match group {
+            Some(group) => Subject::Group(group.to_owned()),
+            None => Subject::TransactionalId(self.id.to_string()),
+        };
+        match Refusal::from_code(R::KEY, subject, code_of(&answer), None) {
+            Some(refusal) => {
+                Err(Refusal { broker: Some(connection.broker().clone()), ..refusal }.into())
+            }
+            None => Ok(answer),
+        }
+    }
+
+    async fn find(&mut self) -> Result<BrokerId, AdminError> {
+        if let Some(broker) = self.broker {
+            return Ok(broker);
+        }
+        let search = FindTransactionCoordinators { ids: vec![self.id.to_string()] };
+        let found = run(&self.brokers, search).await.into_values().next();
+        let broker = found.unwrap_or(Err(CallError::Unroutable(Unroutable::NoBroker).into()))?;
+        Ok(*self.broker.insert(broker))
+    }
+}
+
+fn by_topic<'a, T>(
+    partitions: impl Iterator<Item = (&'a PartitionKey, T)>,
+) -> impl Iterator<Item = (Str, Vec<T>)> {
+    let mut topics: BTreeMap<Str, Vec<T>> = BTreeMap::new();
+    for (key, partition) in partitions {
+        topics.entry(Str::from(key.topic.as_str())).or_default().push(partition);
+    }
+    topics.into_iter()
+}
+
+/// The code that counts for a request about `asked` partitions. A final error counts before a retriable one.
+fn worst(codes: impl Iterator<Item = i16>, asked: usize) -> i16 {
+    let codes: Vec<_> = codes.collect();
+    let weight = |code: &i16| match ErrorCode::from_code(*code) {
+        Some(ErrorCode::None) => 0,
+        Some(ErrorCode::OperationNotAttempted) => 1,
+        _ if advice_for(*code) != Advice::GiveUp => 2,
+        _ => 3,
+    };
+    let missing = (codes.len() < asked).then_some(ErrorCode::UnknownServerError.code());
+    codes.into_iter().chain(missing).max_by_key(weight).unwrap_or_default()
+}

@@ -1,0 +1,138 @@
+//! The batches of a transaction: its partitions, and its first failure.
+//!
+//! [`Coordinator`](crate::calls::Coordinator) makes the requests around them.
+
+use super::super::topics::Place;
+use super::super::{ProduceError, TransactionalConfig};
+use super::{Action, Identity, Producer, index_of};
+use headwater_client::core::admin::PartitionKey;
+use headwater_protocol::wire::Str;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// How a producer speaks to its coordinator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TransactionProtocol {
+    /// The producer adds its partitions itself, and keeps its epoch.
+    First,
+    /// Writes add their partitions, and each transaction has its own epoch (KIP-890).
+    Second,
+}
+
+/// The open transaction.
+#[derive(Debug)]
+pub(super) struct Transaction {
+    pub id: Str,
+    pub protocol: TransactionProtocol,
+    /// The error for each further record.
+    pub failure: Option<ProduceError>,
+    /// The partitions that have got records.
+    partitions: BTreeSet<Place>,
+    /// Those that the coordinator has yet to add, oldest first.
+    unadded: Vec<Place>,
+}
+
+impl Transaction {
+    /// A partition begins a batch. Returns whether the coordinator has to add the partition first.
+    pub fn join(&mut self, place: Place) -> bool {
+        let is_unadded =
+            self.partitions.insert(place) && self.protocol == TransactionProtocol::First;
+        self.unadded.extend(is_unadded.then_some(place));
+        is_unadded
+    }
+}
+
+impl<T: Clone> Producer<T> {
+    /// A producer whose records belong to transactions. It sends nothing before [`Producer::begin_transaction`].
+    pub fn transactional(config: TransactionalConfig, seed: u64) -> Self {
+        let mut producer = Self::new(config.producer, seed);
+        producer.rules.transactional = true;
+        producer.transaction = Some(Transaction {
+            id: Str::from(config.transactional_id),
+            protocol: TransactionProtocol::First,
+            failure: None,
+            partitions: BTreeSet::new(),
+            unadded: Vec::new(),
+        });
+        producer
+    }
+
+    /// Begins the next transaction. The caller has ended the last one, and [`Producer::is_quiet`] holds.
+    pub fn begin_transaction(&mut self, identity: Identity, protocol: TransactionProtocol) {
+        assert!(self.is_quiet(), "a batch of the last transaction would go with the next");
+        let Some(transaction) = &mut self.transaction else { return };
+        for place in transaction.unadded.drain(..) {
+            if let Some(partition) = self.topics.partition_mut(place) {
+                partition.awaits_coordinator = false;
+            }
+        }
+        transaction.partitions.clear();
+        (transaction.protocol, transaction.failure) = (protocol, None);
+        self.identity = Some(identity);
+    }
+
+    /// Whether the transaction has got a record.
+    pub fn has_records_in_transaction(&self) -> bool {
+        self.transaction.as_ref().is_some_and(|open| !open.partitions.is_empty())
+    }
+
+    /// Whether batches wait for [`Producer::partitions_added`].
+    pub fn has_partitions_to_add(&self) -> bool {
+        self.transaction
+            .as_ref()
+            .is_some_and(|open| open.failure.is_none() && !open.unadded.is_empty())
+    }
+
+    /// The partitions that the coordinator has yet to add, oldest first.
+    pub fn partitions_to_add(&mut self) -> Vec<PartitionKey> {
+        let open = self.transaction.iter().filter(|open| open.failure.is_none());
+        let key = |place: &Place| {
+            Some(PartitionKey::new(&*self.topics.get_mut(place.topic)?.name, index_of(*place)))
+        };
+        open.flat_map(|open| &open.unadded).filter_map(key).collect()
+    }
+
+    /// The coordinator has added the first `count` of [`Producer::partitions_to_add`].
+    pub fn partitions_added(&mut self, now_ms: u64, count: usize) {
+        let Some(open) = &mut self.transaction else { return };
+        for place in open.unadded.drain(..count.min(open.unadded.len())).collect::<Vec<_>>() {
+            if let Some(partition) = self.topics.partition_mut(place) {
+                partition.awaits_coordinator = false;
+            }
+            self.look(now_ms, place);
+        }
+    }
+
+    /// Gives up the records of the transaction, and refuses further ones. The first error stays.
+    pub fn fail_transaction(&mut self, error: ProduceError) {
+        if let Some(transaction) = &mut self.transaction {
+            let error = transaction.failure.get_or_insert(error).clone();
+            self.give_up(&error);
+        }
+    }
+
+    /// The reason why the transaction cannot be committed.
+    pub fn transaction_failure(&mut self) -> Option<ProduceError> {
+        self.note_failed_batches();
+        self.transaction.as_ref()?.failure.clone()
+    }
+
+    /// Whether no batch waits, and no request with batches is under way.
+    pub fn is_quiet(&self) -> bool {
+        self.unsettled.is_empty() && self.lanes.values().all(|lane| lane.requests == 0)
+    }
+
+    /// A batch that has failed takes its transaction with it.
+    pub(super) fn note_failed_batches(&mut self) {
+        if self.transaction.as_ref().is_none_or(|open| open.failure.is_some()) {
+            return;
+        }
+        let failed = self.actions.iter().find_map(|action| match action {
+            Action::Settle { outcome: Err(error), .. } => Some(error.clone()),
+            _ => None,
+        });
+        if let Some(cause) = failed {
+            self.fail_transaction(ProduceError::Abortable { cause: Arc::new(cause) });
+        }
+    }
+}
