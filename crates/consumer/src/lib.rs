@@ -45,7 +45,8 @@ pub use core::{
 /// Admin calls, connections, and everything else that errors and settings are made of.
 pub use headwater_client as client;
 pub use headwater_client::core::{
-    AdminError, BackoffPolicy, CallError, ConfigError, Disposition, Refusal, Subject, TraceContext,
+    AdminError, BackoffPolicy, CallError, ConfigError, Disposition, GroupMember, Refusal, Subject,
+    TraceContext,
 };
 pub use headwater_client::metrics::{Metric, Metrics};
 #[cfg(feature = "json")]

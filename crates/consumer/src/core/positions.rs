@@ -58,6 +58,8 @@ pub(super) struct Assigned {
     pub processed: Option<Place>,
     /// What the group knows.
     pub committed: Option<i64>,
+    /// Where to begin if the pending lookup finds no committed offset, instead of `auto.offset.reset`.
+    pub fallback: Option<i64>,
     /// The position's epoch that an older leader has called out of range, and when it first did so.
     doubted: Option<(i32, u64)>,
     /// The application wants no records for now.
@@ -136,6 +138,7 @@ impl Positions {
             next: None,
             processed: None,
             committed: None,
+            fallback: None,
             doubted: None,
             paused: false,
             leaving: false,
@@ -178,6 +181,7 @@ impl Positions {
         let Some(assigned) = self.partitions.get_mut(source) else { return };
         assigned.generation = generation;
         assigned.resume_ms = 0;
+        assigned.fallback = None;
         match start {
             StartAt::Offset(offset) => assigned.begin(Place::at(offset.max(0))),
             start => {
@@ -283,10 +287,13 @@ impl Positions {
                     assigned.begin(Place { offset: found.offset, epoch: found.leader_epoch });
                     assigned.committed = Some(found.offset);
                 }
-                Ok(None) => {
-                    let error = ConsumerError::NoOffset { partition: source.clone() };
-                    errors.extend(self.reset(&source, error));
-                }
+                Ok(None) => match assigned.fallback.take() {
+                    Some(offset) => assigned.begin(Place::at(offset)),
+                    None => {
+                        let error = ConsumerError::NoOffset { partition: source.clone() };
+                        errors.extend(self.reset(&source, error));
+                    }
+                },
                 Err(error) => {
                     assigned.ask_again(again_ms);
                     errors.push(error.into());

@@ -218,6 +218,13 @@ impl ConsumerConfig {
         self
     }
 
+    /// Sets the consumer up for transactions that commit its offsets: it reads only committed records, and commits nothing
+    /// by itself.
+    #[must_use]
+    pub fn for_transactions(self) -> Self {
+        self.isolation(Isolation::ReadCommitted).auto_commit(None)
+    }
+
     /// Reads from replicas in this rack, where the brokers allow it (`client.rack`).
     #[must_use]
     pub fn rack(mut self, rack: impl Into<String>) -> Self {

@@ -11,6 +11,7 @@ use crate::core::{
     Batch, CommittedOffset, ConsumerError, Isolation, Next, Pattern, Rebalance, Record, Settings,
     StartAt, TopicPartition, Topics,
 };
+use headwater_client::core::GroupMember;
 use headwater_client::{Client, ConfigError, environment};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
@@ -174,6 +175,60 @@ impl Consumer {
         let waiting = Waiting(self);
         let records_max = waiting.0.records_max;
         poll_fn(|cx| waiting.0.poll_records(cx, records_max)).await
+    }
+
+    /// As [`Consumer::poll_batch`], but `None` if partitions are about to go or were lost. The consumer keeps those that go
+    /// until another kind of poll, so the caller can end its transaction first.
+    ///
+    /// Cancel-safe: dropped before it ends, no record is lost.
+    ///
+    /// # Errors
+    /// As [`Consumer::poll_batch`].
+    pub async fn poll_until_revoked(&mut self) -> Result<Option<Batch>, ConsumerError> {
+        let waiting = Waiting(self);
+        let records_max = waiting.0.records_max;
+        poll_fn(|cx| waiting.0.poll_next(cx, records_max, OnRevoke::Stop)).await
+    }
+
+    /// The member in whose name a transaction commits this consumer's offsets. It waits while the group is sharing its
+    /// partitions anew.
+    ///
+    /// Cancel-safe: it changes nothing.
+    ///
+    /// # Errors
+    /// [`ConsumerError::Rebalanced`] if the partitions were lost since the last records: abort the transaction.
+    /// [`ConsumerError::NoGroup`] without a `group.id`.
+    pub async fn group_member(&mut self) -> Result<GroupMember, ConsumerError> {
+        poll_fn(|cx| {
+            let mut state = self.handle.shared.state.lock();
+            let member =
+                if state.finished { Err(ConsumerError::Closed) } else { state.core.group_member() };
+            state.awaits_member = matches!(member, Ok(None)).then(|| cx.waker().clone());
+            member.transpose().map_or(Poll::Pending, Poll::Ready)
+        })
+        .await
+    }
+
+    /// Seeks back after an aborted transaction. If the partitions were lost since the last records, nothing changes: they
+    /// come back at the group's offsets.
+    pub fn seek_unless_lost(&self, places: impl IntoIterator<Item = (TopicPartition, StartAt)>) {
+        self.handle.change(|core| core.seek_unless_lost(places));
+    }
+
+    /// Seeks back after a transaction whose outcome is unknown. The group names its offsets when the transaction has ended. A
+    /// partition that has none goes to the offset that is given, whatever `auto.offset.reset` says.
+    pub fn seek_to_committed_or(&self, offsets: impl IntoIterator<Item = (TopicPartition, i64)>) {
+        self.handle.change(|core| core.seek_to_committed_or(offsets));
+    }
+
+    /// `isolation.level`
+    pub fn isolation(&self) -> Isolation {
+        self.isolation
+    }
+
+    /// Whether the consumer has a group and `enable.auto.commit`.
+    pub fn commits_by_itself(&self) -> bool {
+        self.handle.shared.state.lock().core.commits_by_itself()
     }
 
     /// The next record. The one before is done.
@@ -384,6 +439,17 @@ impl Consumer {
         cx: &mut Context<'_>,
         count: usize,
     ) -> Poll<Result<Batch, ConsumerError>> {
+        let batch = ready!(self.poll_next(cx, count, OnRevoke::GoOn))?;
+        // Only `OnRevoke::Stop` gives no batch.
+        Poll::Ready(batch.ok_or(ConsumerError::Rebalanced))
+    }
+
+    fn poll_next(
+        &mut self,
+        cx: &mut Context<'_>,
+        count: usize,
+        on_revoke: OnRevoke,
+    ) -> Poll<Result<Option<Batch>, ConsumerError>> {
         if !self.waiting {
             self.waiting = true;
             if self.handle.shared.state.lock().core.come() {
@@ -421,7 +487,7 @@ impl Consumer {
                             }
                             if !records.is_empty() {
                                 self.go();
-                                return Poll::Ready(Ok(Batch::new(source, records)));
+                                return Poll::Ready(Ok(Some(Batch::new(source, records))));
                             }
                         }
                         Err(cause) => {
@@ -433,6 +499,12 @@ impl Consumer {
                             return Poll::Ready(Err(error));
                         }
                     }
+                }
+                Next::Rebalance(Rebalance::Revoked(_) | Rebalance::Lost(_))
+                    if on_revoke == OnRevoke::Stop =>
+                {
+                    self.go();
+                    return Poll::Ready(Ok(None));
                 }
                 Next::Rebalance(rebalance) => {
                     self.hear(&rebalance);
@@ -472,6 +544,15 @@ impl Consumer {
             self.handle.shared.state.lock().core.go(now_ms);
         }
     }
+}
+
+/// How a poll treats the news that partitions go.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OnRevoke {
+    /// It tells the listener, and lets them go.
+    GoOn,
+    /// It ends, and leaves the news to a later poll.
+    Stop,
 }
 
 /// The application waits for records until this is dropped.

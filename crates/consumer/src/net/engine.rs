@@ -53,6 +53,8 @@ pub(super) struct State {
     pub(super) core: core::Consumer,
     /// Who waits for records.
     pub(super) reader: Option<Waker>,
+    /// Waits for the end of a rebalance.
+    pub(super) awaits_member: Option<Waker>,
     /// Who waits for commits.
     pub(super) commits: BTreeMap<CommitId, oneshot::Sender<Result<(), ConsumerError>>>,
     /// The task has ended.
@@ -66,8 +68,14 @@ impl Shared {
         let group = settings.group.as_ref().map(|group| group.id.clone());
         let interceptors = settings.interceptors.clone();
         let core = core::Consumer::new(settings, client.now_ms());
-        let state =
-            State { core, reader: None, commits: BTreeMap::new(), finished: false, closer: None };
+        let state = State {
+            core,
+            reader: None,
+            awaits_member: None,
+            commits: BTreeMap::new(),
+            finished: false,
+            closer: None,
+        };
         Self {
             state: Mutex::new(state),
             changed: Notify::new(),
@@ -134,7 +142,9 @@ impl Shared {
         }
         let reader = if state.core.has_something() { state.reader.take() } else { None };
         let unknown = state.core.take_unknown_topics();
+        let awaits_member = state.awaits_member.take();
         drop(state);
+        awaits_member.into_iter().for_each(Waker::wake);
         for topic in unknown {
             tracing::warn!(topic, "the topic does not exist; it is read when it does");
         }
@@ -152,7 +162,7 @@ impl Drop for LastRites {
         let mut state = self.0.state.lock();
         state.finished = true;
         state.core.close();
-        let wakers = [state.reader.take(), state.closer.take()];
+        let wakers = [state.reader.take(), state.closer.take(), state.awaits_member.take()];
         // Whoever waits for a commit learns from the closed channel.
         let commits = std::mem::take(&mut state.commits);
         drop(state);

@@ -11,7 +11,7 @@ use super::super::positions::{Assigned, Place};
 use super::super::record::Record;
 use super::super::settings::StartAt;
 use super::{Closing, Consumer, Given, Source, check_offset};
-use headwater_client::core::Refusal;
+use headwater_client::core::{GroupMember, Refusal};
 use headwater_types::BrokerId;
 use std::collections::BTreeMap;
 
@@ -227,6 +227,50 @@ impl Consumer {
         }
         let offsets = offsets.into_iter().map(|(partition, offset)| (partition.key(), offset));
         self.commits.push(offsets.collect())
+    }
+
+    /// The member in whose name a transaction commits offsets. `None` while the group is sharing its partitions anew.
+    ///
+    /// # Errors
+    /// [`ConsumerError::NoGroup`], or [`ConsumerError::Rebalanced`] if the application has yet to hear of lost partitions.
+    pub fn group_member(&self) -> Result<Option<GroupMember>, ConsumerError> {
+        let mut told =
+            GroupMember::outside(&*self.settings.group.as_ref().ok_or(ConsumerError::NoGroup)?.id);
+        let Source::Group { member, .. } = &self.source else { return Ok(Some(told)) };
+        let member = member.as_ref().filter(|_| !self.ownership.has_lost());
+        let Some(identity) = member.ok_or(ConsumerError::Rebalanced)?.identity() else {
+            return Ok(None);
+        };
+        (told.member_id, told.epoch) = (identity.member_id.to_string(), identity.epoch);
+        told.instance_id = identity.instance_id.map(|id| id.to_string());
+        Ok(Some(told))
+    }
+
+    /// Seeks in the partitions that the application believes to have. If they were lost meanwhile, nothing changes, because
+    /// other members may have committed more.
+    pub fn seek_unless_lost(
+        &mut self,
+        places: impl IntoIterator<Item = (TopicPartition, StartAt)>,
+    ) {
+        if !self.ownership.has_lost() {
+            // An error says that the partition is not assigned, so there is nothing to read again.
+            places.into_iter().for_each(|(partition, to)| drop(self.seek(&partition, to)));
+        }
+    }
+
+    /// The same towards the group's offsets. A partition that has none goes to the offset that is given.
+    pub fn seek_to_committed_or(
+        &mut self,
+        offsets: impl IntoIterator<Item = (TopicPartition, i64)>,
+    ) {
+        for (partition, offset) in offsets {
+            if !self.ownership.has_lost()
+                && self.seek(&partition, StartAt::Committed).is_ok()
+                && let Some(assigned) = self.positions.get_mut(&partition)
+            {
+                assigned.fallback = Some(offset.max(0));
+            }
+        }
     }
 
     /// Goes on elsewhere in a partition.
