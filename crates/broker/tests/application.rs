@@ -4,9 +4,13 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, reason = "tests")]
 
 use headwater_broker::testing::{Api, DiskState, ErrorCode, TestBroker};
-use headwater_consumer::{Consumer, ConsumerConfig, OffsetReset};
-use headwater_producer::{BlockingProducer, Producer, ProducerConfig, Record};
+use headwater_consumer::{Consumer, ConsumerConfig, OffsetReset, StartAt};
+use headwater_exactly_once::exactly_once;
+use headwater_producer::{
+    BlockingProducer, Producer, ProducerConfig, Record, TransactionalProducer,
+};
 use std::time::Duration;
+use tokio::sync::Notify;
 
 #[tokio::test]
 async fn an_order_is_published_and_billed() {
@@ -68,6 +72,61 @@ async fn orders_survive_whatever_happens_to_the_broker() {
     let waits = send("once the broker is back").await;
     broker.restart();
     assert_eq!(waits.await.unwrap().offset.unwrap().0, 3);
+}
+
+#[tokio::test]
+async fn each_order_is_billed_once_although_the_service_is_killed() {
+    let broker = TestBroker::start_with([("group.initial.rebalance.delay.ms", "0")]);
+    let shop = Producer::new(ProducerConfig::new(broker.bootstrap())).unwrap();
+    let order = async |order: &str| {
+        shop.send(Record::to("orders").value(order)).await.unwrap().await.unwrap()
+    };
+    let reader = |group: &str, topic: &str| {
+        let config =
+            ConsumerConfig::new(broker.bootstrap()).unwrap().group(group).for_transactions();
+        let mut consumer = Consumer::new(config.offset_reset(OffsetReset::Earliest)).unwrap();
+        consumer.assign([((topic, 0), StartAt::Committed)]);
+        consumer
+    };
+    let billing = async |crashes: bool| {
+        let config = ProducerConfig::new(broker.bootstrap());
+        let mut producer = TransactionalProducer::new(config, "billing").await.unwrap();
+        let mut orders = reader("billing", "orders");
+        let crash = Notify::new();
+        let mut service =
+            Box::pin(exactly_once(&mut orders, &mut producer, async |orders, transaction| {
+                for order in &orders {
+                    transaction
+                        .send(Record::to("bills").value(order.value().unwrap()))
+                        .await?
+                        .await?;
+                }
+                if crashes {
+                    crash.notify_one();
+                    std::future::pending::<()>().await;
+                }
+                Ok(())
+            }));
+        tokio::select! {
+            ended = &mut service => panic!("{ended:?}"),
+            // As after `kill -9`, no destructor aborts the transaction.
+            () = crash.notified() => std::mem::forget(service),
+        }
+    };
+
+    order("first").await;
+    billing(true).await;
+    order("second").await;
+    let mut bills = reader("audit", "bills");
+    let audit = async {
+        for expected in ["first", "second"] {
+            assert_eq!(bills.poll_one().await.unwrap().value_as(), Ok(expected));
+        }
+    };
+    tokio::select! {
+        () = billing(false) => {}
+        () = audit => {}
+    }
 }
 
 #[test]

@@ -5,7 +5,7 @@ use super::Finding;
 use super::packages::{Kind, Package};
 
 /// Each crate and the crates of ours that it may depend on. What a test needs is not asked about.
-const EDGES: [(&str, &[&str]); 22] = [
+const EDGES: [(&str, &[&str]); 23] = [
     ("headwater-types", &[]),
     ("headwater-history", &["types"]),
     (
@@ -33,6 +33,7 @@ const EDGES: [(&str, &[&str]); 22] = [
     ("headwater-client", &["protocol", "types"]),
     ("headwater-consumer", &["client", "protocol", "types"]),
     ("headwater-producer", &["client", "protocol", "types"]),
+    ("headwater-exactly-once", &["consumer", "producer"]),
     ("headwater-controller", &["log", "metadata", "protocol", "types"]),
     (
         "headwater-node",

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicI64, AtomicU32, Ordering};
 use std::time::Duration;
 
 const RECORDS: i64 = 20;
-const AT_ONCE: BackoffPolicy = BackoffPolicy { initial_ms: 1, max_ms: 5 };
+pub const AT_ONCE: BackoffPolicy = BackoffPolicy { initial_ms: 1, max_ms: 5 };
 
 /// Apache Kafka takes its time over each connection: there every so many bytes of ours must do.
 const KAFKA_STEPS: usize = 83;
@@ -46,7 +46,7 @@ async fn filled(cluster: Cluster) -> (Cluster, ClientConfig) {
 
 /// Runs something over connections that break once: after each number of bytes that it needs, in steps,
 /// in either direction.
-async fn cut_everywhere(step: usize, run: impl AsyncFn(Cutting)) {
+pub async fn cut_everywhere(step: usize, run: impl AsyncFn(Cutting)) {
     for direction in [Cut::Requests, Cut::Answers] {
         let plenty = 1 << 20;
         let network = Cutting::new(direction(plenty));

@@ -5,7 +5,9 @@
 
 mod cuts;
 mod disturbances;
+mod exactly_once;
 mod given_up;
 mod leaders;
 mod outages;
 mod three_nodes;
+mod transactions;
