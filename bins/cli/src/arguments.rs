@@ -3,7 +3,7 @@
 use crate::client_settings::ClientSettings;
 use crate::commands::{
     cluster, completions, config, consume, dev, generate, group, log, manual, partition, perf,
-    produce, profile, quorum, topic,
+    produce, profile, quorum, streams, topic, transaction,
 };
 use crate::time::parse_duration;
 use clap::error::{ContextKind, ContextValue};
@@ -103,6 +103,12 @@ pub enum Command {
     /// Show consumer groups, their lag and members, and change their offsets
     #[command(subcommand)]
     Group(group::Command),
+    /// Show, reset and delete Kafka Streams applications
+    #[command(subcommand)]
+    Streams(streams::Command),
+    /// Show transactions, find those that hang, and abort them
+    #[command(subcommand)]
+    Transaction(transaction::Command),
     /// Describe the cluster, check its health, and take nodes out
     #[command(subcommand)]
     Cluster(cluster::Command),

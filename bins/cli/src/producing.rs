@@ -9,7 +9,9 @@ use crate::signals::Signals;
 use clap::Args;
 use headwater_client::AdminClient;
 use headwater_client::core::{AdminError, MetadataRequestFor};
-use headwater_producer::{ProduceError, Producer, ProducerConfig};
+use headwater_producer::{
+    ConfigError, ProduceError, Producer, ProducerConfig, TransactionalConfig, TransactionalProducer,
+};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
@@ -39,6 +41,12 @@ impl ProducerSettings {
     /// # Errors
     /// A setting that does not exist, or does not fit the others.
     pub fn config(&self, global: &Global) -> Result<ProducerConfig, Failures> {
+        ProducerConfig::from_properties(self.properties(global))
+            .map_err(|error| Failure::usage(error).into())
+    }
+
+    /// The settings by Kafka's names. A later one counts more.
+    pub fn properties<'a>(&'a self, global: &'a Global) -> Vec<(&'a str, String)> {
         let ms = |time: Duration| time.as_millis().to_string();
         // What lingers counts as well, so an answer gets half of the time.
         let request = (global.timeout / 2).min(REQUEST_TIMEOUT_MAX);
@@ -53,7 +61,7 @@ impl ProducerSettings {
         settings.extend(self.acks.clone().map(|acks| ("acks", acks)));
         settings.extend(self.compression.clone().map(|codec| ("compression.type", codec)));
         settings.extend(self.set.iter().map(|(name, value)| (name.as_str(), value.clone())));
-        ProducerConfig::from_properties(settings).map_err(|error| Failure::usage(error).into())
+        settings
     }
 }
 
@@ -68,6 +76,21 @@ pub async fn start(admin: &AdminClient, config: ProducerConfig) -> Result<Produc
     // A client reports outages only of brokers that it knows, and the first record may come much later.
     producer.client().refresh(&MetadataRequestFor::NoTopics).await.map_err(AdminError::from)?;
     Ok(producer)
+}
+
+/// The same for a transactional producer.
+///
+/// # Errors
+/// No broker can be reached, or the coordinator refuses the id.
+pub async fn start_transactional(
+    admin: &AdminClient,
+    config: TransactionalConfig,
+) -> Result<TransactionalProducer, Failure> {
+    admin.client().refresh(&MetadataRequestFor::NoTopics).await.map_err(AdminError::from)?;
+    TransactionalProducer::with_config(config).await.map_err(|error| match error {
+        ConfigError::NotStarted(cause) => Failure::from(*cause),
+        other => Failure::usage(other),
+    })
 }
 
 /// How long a command waits for its last records: as long as each of them has by itself

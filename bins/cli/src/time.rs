@@ -78,6 +78,18 @@ pub fn parse_moment_ms(text: &str) -> Result<i64, String> {
     }
 }
 
+/// How long ago a time was, in the largest unit that fits.
+pub fn age(time_ms: i64) -> String {
+    let then = UNIX_EPOCH + Duration::from_millis(u64::try_from(time_ms).unwrap_or(0));
+    let seconds = SystemTime::now().duration_since(then).unwrap_or_default().as_secs();
+    match seconds {
+        0..60 => format!("{seconds}s"),
+        60..3_600 => format!("{}m", seconds / 60),
+        3_600..86_400 => format!("{}h", seconds / 3_600),
+        _ => format!("{}d", seconds / 86_400),
+    }
+}
+
 /// So many milliseconds before now, in milliseconds since 1970.
 pub fn before_now_ms(ms: u64) -> i64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

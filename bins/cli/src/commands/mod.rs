@@ -14,7 +14,9 @@ pub mod perf;
 pub mod produce;
 pub mod profile;
 pub mod quorum;
+pub mod streams;
 pub mod topic;
+pub mod transaction;
 
 use crate::arguments::{Arguments, Command};
 use crate::exit::Failures;
@@ -31,6 +33,8 @@ pub fn run(arguments: Arguments) -> Result<(), Failures> {
         Command::Partition(command) => partition::run(&global()?, command),
         Command::Config(command) => config::run(&global()?, command),
         Command::Group(command) => group::run(&global()?, command),
+        Command::Streams(command) => streams::run(&global()?, command),
+        Command::Transaction(command) => transaction::run(&global()?, command),
         Command::Cluster(command) => cluster::run(&global()?, command),
         Command::Quorum(command) => quorum::run(&given, command),
         Command::Produce(command) => command.run(&global()?),

@@ -23,6 +23,8 @@ pub struct Survey {
     pub failed_folders: Vec<String>,
     /// Topics with throttled replicas.
     pub throttled: Vec<String>,
+    /// Brokers that cannot coordinate some of their transactional ids.
+    pub failed_coordinators: Vec<BrokerId>,
 }
 
 /// How much a finding matters.
@@ -137,7 +139,7 @@ impl Survey {
         }
     }
 
-    fn outages(&self) -> [Finding; 3] {
+    fn outages(&self) -> [Finding; 4] {
         [
             self.no_quorum(),
             Finding {
@@ -153,6 +155,13 @@ impl Survey {
                 message: "partitions below min.insync.replicas",
                 subjects: self.partitions(|one| !one.is_offline() && one.in_sync.len() < one.minimum),
                 remedy: "start their brokers; until then these partitions commit no records".into(),
+            },
+            Finding {
+                severity: Severity::Critical,
+                kind: "transactions_out_of_service",
+                message: "brokers that cannot coordinate some of their transactions",
+                subjects: texts(&self.failed_coordinators),
+                remedy: "their logs name the partition of __transaction_state; if it is damaged, see `headwater log repair`".into(),
             },
         ]
     }

@@ -8,8 +8,9 @@ use crate::layout::{LOOK_EVERY, Layout, PROBE_TIMEOUT, config_values, moving, no
 use crate::output::{alarming, print, printable};
 use clap::Args;
 use headwater_client::AdminClient;
-use headwater_client::core::Disposition;
-use headwater_types::BrokerId;
+use headwater_client::core::{Destination, Disposition};
+use headwater_protocol::messages::list_transactions::ListTransactionsRequest;
+use headwater_types::{BrokerId, ErrorCode};
 use serde::Serialize;
 use std::io::{self, Write};
 use std::time::Instant;
@@ -90,7 +91,25 @@ async fn survey(admin: &mut AdminClient) -> Result<Survey, Failures> {
     let minimums =
         minimums.filter_map(|(topic, value)| Some((topic.name, value.parse().ok()?))).collect();
     let throttled = throttled_topics(admin, &layout).await?;
-    Ok(Survey { layout, quorum, minimums, failed_folders, throttled })
+    let failed_coordinators = coordinators_out_of_service(admin, &layout).await;
+    Ok(Survey { layout, quorum, minimums, failed_folders, throttled, failed_coordinators })
+}
+
+/// The brokers that lead a partition of `__transaction_state` and cannot read it.
+async fn coordinators_out_of_service(admin: &AdminClient, layout: &Layout) -> Vec<BrokerId> {
+    // No id has this producer, so the answers are short.
+    let request = ListTransactionsRequest { producer_id_filters: vec![-1], ..Default::default() };
+    let mut brokers = Vec::new();
+    for broker in layout.active() {
+        let destination = Destination::Broker(broker);
+        let answer =
+            tokio::time::timeout(PROBE_TIMEOUT, admin.client().call(&destination, &request)).await;
+        if matches!(answer, Ok(Ok(answer)) if answer.error_code == ErrorCode::CoordinatorNotAvailable.code())
+        {
+            brokers.push(broker);
+        }
+    }
+    brokers
 }
 
 fn table(report: &Report, out: &mut dyn Write) -> io::Result<()> {

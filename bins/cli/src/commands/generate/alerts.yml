@@ -107,6 +107,15 @@ groups:
           summary: "{{ $value }} partitions of {{ $labels.instance }} cannot be compacted"
           description: "They grow without end. The broker's log says why."
 
+      - alert: HeadwaterLateTransactions
+        expr: |
+          kafka_server_replicamanager_partitionswithlatetransactionscount{job="${JOB}"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Transactions block {{ $value }} partitions of {{ $labels.instance }}"
+          description: "Their read_committed consumers stand still. `headwater transaction hanging` shows the cause."
+
       - alert: HeadwaterProduceFails
         expr: |
           sum by (topic) (rate(kafka_server_brokertopicmetrics_failedproducerequests_total{job="${JOB}", topic!=""}[5m])) > 0

@@ -49,6 +49,11 @@ struct Row {
 }
 
 impl List {
+    /// Lists all groups of one type.
+    pub fn of_type(kind: &str) -> Self {
+        Self { state: Vec::new(), kind: vec![kind.to_owned()] }
+    }
+
     pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
         let states = self.state.iter().map(|state| GroupState::from_name(state)).collect();
         let types = self.kind.iter().map(|kind| GroupType::from_name(kind)).collect();

@@ -3,9 +3,9 @@
 mod delete;
 mod delete_offsets;
 mod describe;
-mod list;
+pub mod list;
 mod members;
-mod places;
+pub mod places;
 mod reset;
 mod selection;
 

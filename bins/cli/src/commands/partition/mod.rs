@@ -41,7 +41,7 @@ pub fn run(global: &Global, command: Command) -> Result<(), Failures> {
 
 /// The partitions that a command is about.
 #[derive(Debug, Args)]
-struct Selection {
+pub struct Selection {
     /// The topics [default: all, internal ones included]
     #[arg(value_name = "TOPIC")]
     topics: Vec<String>,
@@ -52,7 +52,8 @@ struct Selection {
 }
 
 impl Selection {
-    fn keys(&self, layout: &Layout) -> Result<Vec<PartitionKey>, Failure> {
+    /// The chosen partitions, in order.
+    pub fn keys(&self, layout: &Layout) -> Result<Vec<PartitionKey>, Failure> {
         for topic in &self.topics {
             for &partition in [0].iter().chain(&self.partition) {
                 check_exists(layout, &PartitionKey::new(topic, partition))?;

@@ -6,6 +6,7 @@ mod keys;
 mod latency;
 mod paced;
 mod produce;
+mod transactions;
 
 use crate::arguments::Global;
 use crate::exit::Failures;
@@ -20,6 +21,8 @@ pub enum Command {
     Consume(consume::Consume),
     /// Measure how long a record takes from its producer to its consumer
     EndToEnd(end_to_end::EndToEnd),
+    /// Measure how long a transaction takes, and how many one producer commits a second
+    Transactions(transactions::Transactions),
 }
 
 /// Carries out one of them.
@@ -31,5 +34,6 @@ pub fn run(global: &Global, command: Command) -> Result<(), Failures> {
         Command::Produce(command) => command.run(global),
         Command::Consume(command) => command.run(global),
         Command::EndToEnd(command) => command.run(global),
+        Command::Transactions(command) => command.run(global),
     }
 }

@@ -54,6 +54,14 @@ pub struct Parsed {
 }
 
 impl Parsed {
+    /// Its headers as a producer takes them.
+    pub fn borrowed_headers(&self) -> Vec<Header<'_>> {
+        self.headers
+            .iter()
+            .map(|(name, value)| Header { key: name.as_bytes(), value: value.as_deref() })
+            .collect()
+    }
+
     /// As a producer takes it. `headers` holds those of the record.
     pub fn record<'a>(&'a self, topic: &'a str, headers: &'a [Header<'a>]) -> Record<'a> {
         Record {

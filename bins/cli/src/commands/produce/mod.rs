@@ -2,6 +2,7 @@
 
 mod input;
 mod json;
+mod transactions;
 
 use crate::arguments::Global;
 use crate::commands::config::parse_pair;
@@ -14,7 +15,9 @@ use crate::progress::Progress;
 use crate::signals::Signals;
 use clap::Args;
 use headwater_client::AdminClient;
-use headwater_producer::{Delivery, Header, ProduceError, Producer, ProducerConfig, RecordPlace};
+use headwater_producer::{
+    Delivery, ProduceError, Producer, ProducerConfig, RecordPlace, TransactionalConfig,
+};
 use input::{Cut, Parsed, Shape};
 use serde::Serialize;
 use std::collections::{BTreeMap, VecDeque};
@@ -23,6 +26,7 @@ use std::path::PathBuf;
 use std::pin::pin;
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
+use tokio::task::JoinHandle;
 
 /// Records that wait for their acknowledgements, of which the outcome is kept.
 const WAITING_MAX: usize = 100_000;
@@ -76,6 +80,14 @@ pub struct Produce {
     #[arg(long, value_name = "RECORDS", value_parser = parse_rate)]
     rate: Option<f64>,
 
+    /// Write the input as one transaction under this id: all records, or none
+    #[arg(long, value_name = "ID")]
+    transactional_id: Option<String>,
+
+    /// Commit after so many records, and begin the next transaction
+    #[arg(long, value_name = "RECORDS", value_parser = clap::value_parser!(u64).range(1..))]
+    transaction_records: Option<u64>,
+
     #[command(flatten)]
     settings: ProducerSettings,
 }
@@ -123,6 +135,17 @@ impl Produce {
     /// # Errors
     /// Input that is none, and records that were not written.
     pub fn run(self, global: &Global) -> Result<(), Failures> {
+        let mut properties = self.settings.properties(global);
+        properties.extend(self.transactional_id.clone().map(|id| ("transactional.id", id)));
+        let is_transactional = properties.iter().any(|(name, _)| *name == "transactional.id");
+        if self.transaction_records.is_some() && !is_transactional {
+            return Err(Failure::usage("--transaction-records needs --transactional-id").into());
+        }
+        if is_transactional {
+            let config =
+                TransactionalConfig::from_properties(properties).map_err(Failure::usage)?;
+            return with_admin(global, |admin| self.write_transactions(admin, config, global));
+        }
         let config = self.settings.config(global)?;
         with_admin(global, |admin| self.write(admin, config, global))
     }
@@ -137,19 +160,7 @@ impl Produce {
         let producer = start(&admin, config).await?;
         // Until here the system ends the command: nothing is written yet.
         let mut signals = Signals::listen()?;
-        let is_typed = self.files.is_empty() && io::stdin().is_terminal();
-        if is_typed {
-            // Nobody is left to tell when that fails.
-            let _ = writeln!(io::stderr(), "headwater: each line is a record; Ctrl-D ends");
-        }
-        let ahead = self.rate.map_or(READ_AHEAD, |rate| (rate as usize).clamp(1, READ_AHEAD));
-        let (sender, mut records) = mpsc::channel(ahead);
-        let (files, cut) = (self.files.clone(), self.cut());
-        // Reading blocks; the producer must go on meanwhile.
-        let reading = tokio::task::spawn_blocking(move || {
-            let mut take = |parsed| sender.blocking_send(parsed).is_ok();
-            input::read(&files, &cut, bytes_max, &mut take)
-        });
+        let (mut records, reading) = self.start_reading(bytes_max);
         let mut outcomes = Outcomes::default();
         let writing = async {
             let wish = self.send_all(&producer, &mut records, &mut outcomes, &mut signals).await;
@@ -172,25 +183,50 @@ impl Produce {
             let left = std::iter::from_fn(|| records.try_recv().ok()).count() as u64;
             outcomes.failed.add_unsent(left + u64::from(outcomes.in_hand));
         }
-        let partitions: Vec<Written> = outcomes.partitions.into_values().collect();
-        let report = Report {
-            topic: self.topic,
-            written: partitions.iter().map(|partition| partition.records).sum(),
-            failed: outcomes.failed.records,
-            partitions,
-        };
-        let printed = print(global.output, &report, table);
+        let printed = self.print(outcomes.partitions, outcomes.failed.records, global);
         outcomes.failed.check()?;
         if wish != Wish::GoOn {
             // The reader may wait for input for ever. At a terminal Ctrl-C is a way to end it.
             let text = "interrupted: the rest of the input was not read";
-            return if is_typed { printed } else { Err(Failure::failed(text).into()) };
+            return if self.is_typed() { printed } else { Err(Failure::failed(text).into()) };
         }
-        match reading.await {
-            Ok(read) => read?,
-            Err(error) => return Err(Failure::failed(format!("cannot read: {error}")).into()),
-        }
+        was_read(reading).await?;
         printed
+    }
+
+    fn is_typed(&self) -> bool {
+        self.files.is_empty() && io::stdin().is_terminal()
+    }
+
+    fn start_reading(&self, bytes_max: usize) -> (mpsc::Receiver<Parsed>, Reading) {
+        if self.is_typed() {
+            // Nobody is left to tell when that fails.
+            let _ = writeln!(io::stderr(), "headwater: each line is a record; Ctrl-D ends");
+        }
+        let ahead = self.rate.map_or(READ_AHEAD, |rate| (rate as usize).clamp(1, READ_AHEAD));
+        let (sender, records) = mpsc::channel(ahead);
+        let (files, cut) = (self.files.clone(), self.cut());
+        // Reading blocks; the producer must go on meanwhile.
+        let reading = tokio::task::spawn_blocking(move || {
+            let mut take = |parsed| sender.blocking_send(parsed).is_ok();
+            input::read(&files, &cut, bytes_max, &mut take)
+        });
+        (records, reading)
+    }
+
+    fn print(
+        &self,
+        partitions: BTreeMap<i32, Written>,
+        failed: u64,
+        global: &Global,
+    ) -> Result<(), Failures> {
+        let partitions: Vec<Written> = partitions.into_values().collect();
+        let written = partitions.iter().map(|partition| partition.records).sum();
+        print(
+            global.output,
+            &Report { topic: self.topic.clone(), written, failed, partitions },
+            table,
+        )
     }
 
     /// Sends records until there are no more, or one is not taken. After a signal no more are read, and those
@@ -238,12 +274,7 @@ impl Produce {
             outcomes.in_hand = true;
             pace.next().await;
             let parsed = self.complete(parsed);
-            let headers: Vec<Header<'_>> = parsed
-                .headers
-                .iter()
-                .map(|(name, value)| Header { key: name.as_bytes(), value: value.as_deref() })
-                .collect();
-            let taken = producer.send(parsed.record(&self.topic, &headers)).await;
+            let taken = producer.send(parsed.record(&self.topic, &parsed.borrowed_headers())).await;
             outcomes.in_hand = false;
             match taken {
                 Ok(delivery) => outcomes.add(delivery).await,
@@ -279,6 +310,16 @@ impl Produce {
         let total: Option<u64> = sizes.sum();
         total.filter(|&total| total > 0).map(|total| Progress::new("producing", total))
     }
+}
+
+/// The thread that reads the input.
+type Reading = JoinHandle<Result<(), Failure>>;
+
+/// Waits for the end of the input, and checks that all of it was records.
+async fn was_read(
+    reading: impl Future<Output = <Reading as Future>::Output>,
+) -> Result<(), Failure> {
+    reading.await.map_err(|error| Failure::failed(format!("cannot read: {error}")))?
 }
 
 impl Outcomes {

@@ -3,6 +3,7 @@
 use crate::arguments::Format;
 use crate::exit::{Failure, Failures};
 use crate::output::{JsonError, Table, conclude, joined, noted, printable};
+use crate::time::age;
 use clap::Args;
 use headwater_client::AdminClient;
 use headwater_client::core::admin::{
@@ -13,7 +14,6 @@ use headwater_types::{BrokerId, ErrorCode};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// Describes topics.
 #[derive(Debug, Args)]
@@ -328,18 +328,6 @@ fn compaction_cells(compaction: &Compacted) -> [String; 3] {
     };
     let dirty = format!("{:.0}%", compaction.dirty_ratio * 100.0);
     [dirty, compaction.clean_end.to_string(), last]
-}
-
-/// How long ago a time was, in the largest unit that fits.
-fn age(time_ms: i64) -> String {
-    let then = UNIX_EPOCH + Duration::from_millis(u64::try_from(time_ms).unwrap_or(0));
-    let seconds = SystemTime::now().duration_since(then).unwrap_or_default().as_secs();
-    match seconds {
-        0..60 => format!("{seconds}s"),
-        60..3_600 => format!("{}m", seconds / 60),
-        3_600..86_400 => format!("{}h", seconds / 3_600),
-        _ => format!("{}d", seconds / 86_400),
-    }
 }
 
 fn joined_ids(ids: &Vec<i32>) -> String {
