@@ -11,7 +11,7 @@ from java_tools import SCRATCH, tool
 from under_fire import PATIENCE_S, Client, same_records, three_nodes
 
 RECORDS = 100_000
-KILLS = 10
+KILLS = 20
 
 
 def committed(at, name):

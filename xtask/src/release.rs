@@ -26,6 +26,10 @@ const PARTS: &[(&str, &[&str])] = &[
     ("chaos", &["chaos", "--single", "--rounds", "200", "--dump"]),
     ("chaos-3", &["chaos", "--brokers", "3", "--rounds", "1000", "--load", "25"]),
     ("chaos-5", &["chaos", "--brokers", "5", "--rounds", "300", "--load", "25"]),
+    (
+        "chaos-transactions",
+        &["chaos", "--brokers", "3", "--rounds", "200", "--load", "10", "--transactions"],
+    ),
     ("simulate", &["simulate", "--seeds", "10000"]),
     ("simulate-builds", &["simulate", "--seeds", "200", "--twice", "--builds"]),
     ("simulate-mutants", &["simulate", "--mutants"]),

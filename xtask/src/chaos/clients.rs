@@ -17,6 +17,9 @@ use std::time::Instant;
 /// Numbers that the producers of one loader may take.
 pub const PRODUCERS_EACH: u32 = 10;
 
+/// The program that has the transactional clients.
+const TRANSACTIONAL: &str = "chaos_transactions";
+
 /// A client library.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Client {
@@ -144,10 +147,14 @@ pub enum Event {
 
 impl Programs {
     /// Builds them.
-    pub fn build(clients: &[Client]) -> Result<()> {
+    pub fn build(clients: &[Client], with_transactions: bool) -> Result<()> {
         let mut command = commands::cargo(&["build", "--locked", "--workspace"])?;
-        for client in clients {
-            command.args(["--example", client.program()]);
+        for program in clients
+            .iter()
+            .map(|client| client.program())
+            .chain(with_transactions.then_some(TRANSACTIONAL))
+        {
+            command.args(["--example", program]);
         }
         commands::run(&mut command)
     }
@@ -158,9 +165,23 @@ impl Programs {
         Ok(Self { folder, log: log.to_owned() })
     }
 
+    /// A path in the folder of the run.
+    pub fn beside_log(&self, name: &str) -> PathBuf {
+        self.log.with_file_name(name)
+    }
+
+    /// The program that has the transactional clients.
+    pub fn transactional(&self) -> Result<Command> {
+        self.program(TRANSACTIONAL, &[])
+    }
+
     fn command(&self, client: Client, words: &[&str]) -> Result<Command> {
+        self.program(client.program(), words)
+    }
+
+    fn program(&self, name: &str, words: &[&str]) -> Result<Command> {
         let log = OpenOptions::new().create(true).append(true).open(&self.log)?;
-        let mut command = Command::new(self.folder.join(client.program()));
+        let mut command = Command::new(self.folder.join(name));
         command.args(words).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log);
         Ok(command)
     }

@@ -21,10 +21,11 @@ pub const SESSION: Duration = Duration::from_secs(3);
 pub const REPLICAS: usize = 3;
 
 /// Timeouts so short that slow followers and silent members of a group are removed within a round.
-const CLUSTER_SETTINGS: [brokers::Setting<'static>; 8] = [
+const CLUSTER_SETTINGS: [brokers::Setting<'static>; 9] = [
     ("broker.heartbeat.interval.ms", "500"),
     ("replica.lag.time.max.ms", "5000"),
     ("offsets.topic.num.partitions", "5"),
+    ("transaction.state.log.num.partitions", "5"),
     ("group.initial.rebalance.delay.ms", "200"),
     ("group.consumer.min.session.timeout.ms", "6000"),
     ("group.consumer.session.timeout.ms", "6000"),

@@ -12,6 +12,7 @@ mod cluster;
 mod disk;
 mod dump;
 mod group;
+mod ledger;
 mod network;
 mod outage;
 mod proxy;
@@ -43,6 +44,7 @@ cargo xtask chaos --brokers 3 [OPTIONS]
                    writes too, and a group reads. Brokers are killed, frozen, restarted and cut off, a disk
                    fills up, and partitions move
   --blows A,B      only these faults of a cluster, like CutOff or Kill:Leader; docs/testing.md lists them
+  --transactions   transactional writers and copiers work too, and are killed, frozen and fenced
   --in-sync        strikes only when all replicas are in sync, so that each outage is that of one fault
   --proxy          cuts links in a proxy, even if the machine allows namespaces
   --rounds 20      faults
@@ -86,6 +88,7 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     let mut blows =
         arguments.value("--blows")?.map_or(Ok(Blows::all()), |list| Blows::named(&list))?;
     let with_dump = arguments.flag("--dump");
+    let with_transactions = arguments.flag("--transactions");
     let wants_proxy = arguments.flag("--proxy");
     let awaits_sync = arguments.flag("--in-sync");
     let binary = arguments.value("--broker")?;
@@ -105,7 +108,7 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     let sandbox = Sandbox::current()?;
     // A build may need the network, so it comes before the sandbox.
     if sandbox.is_none() {
-        Programs::build(Client::writers(brokers))?;
+        Programs::build(Client::writers(brokers), with_transactions)?;
         if brokers > 1 {
             let reason = if wants_proxy { anyhow!("--proxy") } else { Sandbox::enter() };
             println!("SKIPPED: full disks need namespaces, and a proxy cuts the links: {reason:#}");
@@ -113,7 +116,19 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
         }
     }
     play(
-        Plan { binary, cli, brokers, port, seed, chapters, blows, sandbox, with_dump, awaits_sync },
+        Plan {
+            binary,
+            cli,
+            brokers,
+            port,
+            seed,
+            chapters,
+            blows,
+            sandbox,
+            with_dump,
+            with_transactions,
+            awaits_sync,
+        },
         length,
     )
 }
@@ -132,6 +147,7 @@ struct Plan {
     blows: Blows,
     sandbox: Option<Sandbox>,
     with_dump: bool,
+    with_transactions: bool,
     /// Whether every blow waits until all replicas are in sync.
     awaits_sync: bool,
 }
@@ -155,9 +171,10 @@ pub fn bounded(binary: &Path, cli: &Path, port: u16) -> Result<()> {
         blows: Blows::all(),
         sandbox: None,
         with_dump: false,
+        with_transactions: false,
         awaits_sync: false,
     };
-    Programs::build(Client::writers(plan.brokers))?;
+    Programs::build(Client::writers(plan.brokers), plan.with_transactions)?;
     play(plan, |_| Length::Rounds(10))
 }
 

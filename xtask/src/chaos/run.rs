@@ -4,6 +4,7 @@
 mod members;
 mod moves;
 mod struck;
+mod transactions;
 
 use super::blows::{Blow, Target};
 use super::book::Book;
@@ -222,15 +223,20 @@ impl Run {
     }
 
     fn create(&mut self, chapter: &Chapter, topic: &str) -> Result<()> {
+        self.create_topic(topic, chapter.partitions, chapter.configs)?;
+        self.books.push(Book::new(topic, chapter.partitions, chapter.kept));
+        Ok(())
+    }
+
+    fn create_topic(&mut self, topic: &str, partitions: i32, configs: &[&str]) -> Result<()> {
         let deadline = Instant::now() + PATIENCE;
-        while !ended(self.make(topic, chapter.partitions, chapter.configs)?)? {
+        while !ended(self.make(topic, partitions, configs)?)? {
             // A cluster that has just started may not have enough active brokers yet.
             if self.cluster.is_alone() || Instant::now() > deadline {
                 bail!("{topic} cannot be created");
             }
             self.pump_for(Duration::from_millis(100))?;
         }
-        self.books.push(Book::new(topic, chapter.partitions, chapter.kept));
         Ok(())
     }
 
@@ -264,6 +270,8 @@ impl Run {
             self.outage = Outage::begin(Instant::now(), chapter.partitions);
             self.await_writes()?;
         }
+        let mut transactions =
+            self.plan.with_transactions.then(|| self.start_transactions()).transpose()?;
         // Some writers never learn what became of their last values.
         let abrupt = self.random.one_in(3);
         for round in 0..rounds {
@@ -279,11 +287,13 @@ impl Run {
                 }
                 self.is_loaded = false;
             }
+            transactions.iter_mut().try_for_each(|all| self.replace_transactional(all))?;
             if self.cluster.is_alone() {
                 self.round(chapter)?;
             } else {
                 self.cluster_round(chapter)?;
             }
+            transactions.iter_mut().try_for_each(|all| self.await_commits(all))?;
         }
         if abrupt {
             loaders.values_mut().try_for_each(Loader::kill)?;
@@ -295,7 +305,8 @@ impl Run {
         self.is_loaded = false;
         loaders.into_values().try_for_each(Loader::wait)?;
         self.pump_for(Duration::ZERO)?;
-        members.map_or(Ok(()), |members| self.finish_group(chapter, members))
+        members.map_or(Ok(()), |members| self.finish_group(chapter, members))?;
+        transactions.map_or(Ok(()), |all| self.finish_transactions(all))
     }
 
     fn loader(

@@ -26,6 +26,10 @@ pub struct Tally {
     pub consumed: u64,
     pub committed: u64,
     pub assigned: u64,
+    /// Ledgers, the processes that have worked on them, and the transactions that their writers have committed.
+    pub ledgers: u64,
+    pub transactional_clients: u64,
+    pub transfers: u64,
     pub wrong: Wrong,
     pub copies: u64,
     pub unacknowledged: u64,
@@ -115,6 +119,13 @@ impl fmt::Display for Tally {
             "besides {} topics created and {} deleted, kills between",
             self.topics_made, self.topics_deleted
         )?;
+        if self.ledgers > 0 {
+            writeln!(
+                f,
+                "{} transfers committed and copied by {} processes",
+                self.transfers, self.transactional_clients
+            )?;
+        }
         if self.listening.is_empty() {
             writeln!(
                 f,

@@ -1,6 +1,6 @@
 //! Apache Kafka's own integration tests in Java. The suite starts our broker itself, for each test class.
 //!
-//! The lists hold the classes of which every test passes. The others need transactions, share or streams
+//! The lists hold the classes of which every test passes. The others need share
 //! groups, a way to stop one broker of several, access lists, or objects inside a Java broker; they join as those features do.
 
 use super::rounds::{BASE, Program, Round};
@@ -24,8 +24,10 @@ const fn classes(set: &'static str, only: &'static str) -> [&'static str; 13] {
     ]
 }
 
-const STREAMS_SHORT: &[&str] =
-    &classes("streams", "WordCountTest,PurgeRepartitionTopicIntegrationTest");
+const STREAMS_SHORT: &[&str] = &classes(
+    "streams",
+    "WordCountTest,PurgeRepartitionTopicIntegrationTest,StandbyTaskCreationIntegrationTest",
+);
 
 /// Offsets and records of a consumer, and a pattern that the broker evaluates.
 const CLIENTS_SHORT: &[&str] = &classes(
@@ -61,6 +63,17 @@ const STREAMS: &[&str] = &classes(
      TaskMetadataIntegrationTest,TimeWindowedKStreamIntegrationTest,\
      TimestampedKeyValueStoreWithHeadersTest,TimestampedWindowStoreWithHeadersTest,\
      VersionedKeyValueStoreIntegrationTest,WordCountTest",
+);
+
+/// Classes with exactly once, or with streams groups.
+const STREAMS_NEWER: &[&str] = &classes(
+    "streams",
+    "EOSUncleanShutdownIntegrationTest,GlobalKTableEOSIntegrationTest,\
+     HandlingSourceTopicDeletionIntegrationTest,IQv2EndpointToPartitionsIntegrationTest,IQv2IntegrationTest,\
+     InternalTopicIntegrationTest,JoinWithIncompleteMetadataIntegrationTest,\
+     KStreamRepartitionIntegrationTest,KTableSourceTopicRestartIntegrationTest,MetricsIntegrationTest,\
+     RebalanceProtocolMigrationIntegrationTest,RestoreIntegrationTest,SmokeTestDriverIntegrationTest,\
+     StandbyTaskCreationIntegrationTest,StreamsUncaughtExceptionHandlerIntegrationTest",
 );
 
 const CONNECT: &[&str] = &classes(
@@ -114,6 +127,7 @@ pub const ROUNDS: &[Round] = &[
     short("java-streams-short", STREAMS_SHORT),
     short("java-clients-short", CLIENTS_SHORT),
     round("java-streams", STREAMS),
+    round("java-streams-newer", STREAMS_NEWER),
     round("java-connect", CONNECT),
     round("java-mirror", MIRROR),
     round("java-clients", CLIENTS),
