@@ -18,12 +18,12 @@
 )]
 #![allow(clippy::disallowed_methods, reason = "members report at a pace")]
 
+mod remote;
+
 use bytes::Bytes;
+use headwater_client::core::Address;
 use headwater_client::core::admin::{CreateTopics, NewTopic};
-use headwater_client::core::{Address, ConnectionConfig};
-use headwater_client::{
-    AdminClient, Client, ClientConfig, Connection, TcpTransport, parse_bootstrap,
-};
+use headwater_client::{AdminClient, Client, ClientConfig, Connection};
 use headwater_protocol::messages::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use headwater_protocol::messages::consumer_protocol::{
     AssignedTopicPartition, ConsumerProtocolAssignment, ConsumerProtocolSubscription,
@@ -40,6 +40,7 @@ use headwater_protocol::messages::offset_fetch::{
 use headwater_protocol::messages::sync_group::{SyncGroupRequest, SyncGroupRequestAssignment};
 use headwater_protocol::wire::{Reader, Str, Writer};
 use headwater_protocol::{Message, Request};
+use remote::{Broker, PATIENCE};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -54,23 +55,12 @@ const BY_NAME: i16 = 9;
 const SPAN: Duration = Duration::from_secs(20);
 
 fn main() {
-    // A member that fails ends all.
-    std::panic::set_hook(Box::new(|panic| {
-        println!("{panic}");
-        std::process::exit(1);
-    }));
-    // `cargo bench` adds options of its own.
-    let words: Vec<String> = std::env::args().skip(1).filter(|it| !it.starts_with("--")).collect();
-    let [at, pid, what, rest @ ..] = &words[..] else {
-        println!("name a broker, its process and what to measure; see the head of this file");
-        return;
-    };
-    let broker = Broker { at: parse_bootstrap(at).unwrap().remove(0), pid: pid.parse().unwrap() };
+    let Some((broker, what, rest)) = remote::parse_arguments() else { return };
     let consumer = rest.first().is_some_and(|word| word == "consumer");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     LocalSet::new().block_on(&runtime, async {
         if what != "loaded" {
-            create_topic(at).await;
+            create_topic(&broker.at).await;
         }
         match what.as_str() {
             "heartbeats" => heartbeats(&broker, consumer).await,
@@ -192,33 +182,7 @@ async fn loaded(broker: &Broker) {
     );
 }
 
-const PATIENCE: Duration = Duration::from_secs(60);
-
-struct Broker {
-    at: Address,
-    pid: u32,
-}
-
 impl Broker {
-    async fn connect(&self) -> Connection {
-        let config = ConnectionConfig::default();
-        Connection::open(&TcpTransport, &self.at, None, config, PATIENCE).await.unwrap()
-    }
-
-    /// CPU time of its process so far, in steps of 10 ms.
-    fn cpu(&self) -> Duration {
-        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.pid)).unwrap();
-        let fields: Vec<&str> = stat.rsplit(')').next().unwrap().split_whitespace().collect();
-        let ticks: u64 = fields[11].parse::<u64>().unwrap() + fields[12].parse::<u64>().unwrap();
-        Duration::from_millis(10 * ticks)
-    }
-
-    async fn cores_during(&self, span: Duration) -> f64 {
-        let (cpu, began) = (self.cpu(), Instant::now());
-        sleep(span).await;
-        (self.cpu() - cpu).as_secs_f64() / began.elapsed().as_secs_f64()
-    }
-
     /// Members of a group, each with its own connection, that join and report from now on.
     async fn group(
         &self,
@@ -439,8 +403,8 @@ fn written<M: Message>(message: &M) -> Bytes {
 }
 
 /// Sees to it that there is a topic, which there may be already, and a coordinator.
-async fn create_topic(at: &str) {
-    let client = Client::new(ClientConfig::new(parse_bootstrap(at).unwrap()));
+async fn create_topic(at: &Address) {
+    let client = Client::new(ClientConfig::new(vec![at.clone()]));
     let new = NewTopic { partitions: Some(PARTITIONS), ..Default::default() };
     let call = CreateTopics { topics: [(TOPIC.to_owned(), new)].into(), ..Default::default() };
     AdminClient::on(client.clone()).create_topics(call).await;
