@@ -68,7 +68,7 @@ const STREAMS: &[&str] = &classes(
 /// Classes with exactly once, or with streams groups.
 const STREAMS_NEWER: &[&str] = &classes(
     "streams",
-    "EOSUncleanShutdownIntegrationTest,GlobalKTableEOSIntegrationTest,\
+    "EOSUncleanShutdownIntegrationTest,EosIntegrationTest,GlobalKTableEOSIntegrationTest,\
      HandlingSourceTopicDeletionIntegrationTest,IQv2EndpointToPartitionsIntegrationTest,IQv2IntegrationTest,\
      InternalTopicIntegrationTest,JoinWithIncompleteMetadataIntegrationTest,\
      KStreamRepartitionIntegrationTest,KTableSourceTopicRestartIntegrationTest,MetricsIntegrationTest,\
