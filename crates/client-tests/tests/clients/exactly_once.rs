@@ -100,8 +100,9 @@ async fn two_members(cluster: &Cluster, topic: &str, protocol: GroupProtocol) {
     create(cluster, topic).await;
     let (has_read_all, stop) = (Notify::new(), Arc::new(Notify::new()));
     let mut first = member(config(cluster, topic).group_protocol(protocol), topic);
-    let (mut of_first, mut of_second) =
-        (producer(cluster, "first").await, producer(cluster, "second").await);
+    // After a downgrade to level 0 Apache Kafka refuses an id that has used the second protocol.
+    let mut of_first = producer(cluster, &format!("{topic}-first")).await;
+    let mut of_second = producer(cluster, &format!("{topic}-second")).await;
     let mut seen = 0;
     let count = async |records: Batch, transaction: &Transaction<'_>| {
         seen += records.len();
