@@ -1,7 +1,8 @@
 //! Reads the bank with `read_committed`, and closes the books once the tellers have gone home.
 
 use super::{
-    GROUP, IDS, PARTITIONS, RETRY_MS, TOPIC, TRANSACTION_TIMEOUT_MS, found, search, turn_to_leader,
+    GROUP, IDS, PARTITIONS, RETRY_MS, TOPIC, TRANSACTION_TIMEOUT_MS, found, search,
+    stable_offset_of, turn_to_leader,
 };
 use crate::agenda::{MS, Micros};
 use crate::client::desk::{Desk, Role, Workload};
@@ -10,9 +11,7 @@ use headwater_client::core::Answer;
 use headwater_protocol::messages::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData,
 };
-use headwater_protocol::messages::offset_fetch::{
-    OffsetFetchRequest, OffsetFetchRequestTopic, OffsetFetchResponse,
-};
+use headwater_protocol::messages::offset_fetch::{OffsetFetchRequest, OffsetFetchResponse};
 use headwater_protocol::records::ReceivedBatches;
 use headwater_protocol::wire::Records;
 use std::collections::{BTreeMap, BTreeSet};
@@ -80,18 +79,7 @@ impl Auditor {
         };
         desk.turn_to(coordinator);
         desk.version::<OffsetFetchRequest>()?;
-        let topic = OffsetFetchRequestTopic {
-            name: TOPIC.into(),
-            partition_indexes: vec![0],
-            ..Default::default()
-        };
-        let request = OffsetFetchRequest {
-            group_id: id.into(),
-            topics: Some(vec![topic]),
-            require_stable: true,
-            ..Default::default()
-        };
-        desk.send(&request, 7, 0).then_some(Task::Offset(id))
+        desk.send(&stable_offset_of(id), 7, 0).then_some(Task::Offset(id))
     }
 
     fn fetch(&mut self, is_last: bool, desk: &mut Desk<'_>) -> Option<Task> {

@@ -56,7 +56,9 @@ impl Books {
 
     /// A commit was sent, or is confirmed.
     pub(super) fn note_commit(&mut self, number: usize, is_confirmed: bool) {
-        if let Some(transfer) = self.transfers.get_mut(number) {
+        if let Some(transfer) =
+            self.transfers.get_mut(number).filter(|one| one.fate != Fate::Committed)
+        {
             transfer.fate = if is_confirmed { Fate::Committed } else { Fate::Unknown };
         }
     }

@@ -16,6 +16,7 @@ use crate::network::MachineId;
 use headwater_protocol::messages::find_coordinator::{
     FindCoordinatorRequest, FindCoordinatorResponse,
 };
+use headwater_protocol::messages::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestTopic};
 use headwater_types::TopicId;
 
 const TOPIC: &str = "bank";
@@ -48,4 +49,19 @@ fn search(key_type: i8, id: &'static str) -> FindCoordinatorRequest {
 fn found(response: &FindCoordinatorResponse) -> Option<MachineId> {
     let coordinator = response.coordinators.first().filter(|one| one.error_code == 0)?;
     Some(MachineId::of_host(&coordinator.host).unwrap_or(MachineId(0)))
+}
+
+/// Asks for the offset of a transactional id's group, in version 7.
+fn stable_offset_of(id: &str) -> OffsetFetchRequest {
+    let topic = OffsetFetchRequestTopic {
+        name: TOPIC.into(),
+        partition_indexes: vec![0],
+        ..Default::default()
+    };
+    OffsetFetchRequest {
+        group_id: id.into(),
+        topics: Some(vec![topic]),
+        require_stable: true,
+        ..Default::default()
+    }
 }

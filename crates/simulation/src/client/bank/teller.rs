@@ -3,7 +3,7 @@
 
 use super::{
     GROUP, IDS, PARTITIONS, RETRY_MS, TOPIC, TRANSACTION, TRANSACTION_TIMEOUT_MS, found, search,
-    turn_to_leader,
+    stable_offset_of, turn_to_leader,
 };
 use crate::agenda::Micros;
 use crate::client::administrator::{TIMEOUT_MS, creation};
@@ -24,6 +24,7 @@ use headwater_protocol::messages::end_txn::{EndTxnRequest, EndTxnResponse};
 use headwater_protocol::messages::init_producer_id::{
     InitProducerIdRequest, InitProducerIdResponse,
 };
+use headwater_protocol::messages::offset_fetch::OffsetFetchResponse;
 use headwater_protocol::messages::produce::{
     PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,
 };
@@ -58,6 +59,8 @@ enum Step {
     End {
         commit: bool,
     },
+    /// Behind a commit: the group must not name an older offset.
+    FetchOffset,
     /// No request: the teller leaves its transaction to the timeout.
     FallSilent,
 }
@@ -125,6 +128,12 @@ impl Teller {
             0 => Step::Init,
             draw => Step::End { commit: draw > 4 },
         });
+        let commit = Step::End { commit: true };
+        if self.steps.back() == Some(&commit) {
+            // As if the first answer were lost.
+            self.steps.extend(desk.random.per_mille(100).then_some(commit));
+            self.steps.extend(desk.random.per_mille(300).then_some(Step::FetchOffset));
+        }
         self.transfer = desk.oracle.books().begin(self.id(), partitions);
         self.sound_since = (self.number == 0).then_some(desk.now());
     }
@@ -148,7 +157,7 @@ impl Teller {
     fn look_again(&mut self, step: Step) {
         self.misses = 0;
         match step {
-            Step::CommitOffset => self.steps.push_front(Step::Find(GROUP)),
+            Step::CommitOffset | Step::FetchOffset => self.steps.push_front(Step::Find(GROUP)),
             Step::Init | Step::Add(_) | Step::AddOffsets | Step::End { .. } => {
                 self.steps.push_front(Step::Find(TRANSACTION))
             }
@@ -164,7 +173,7 @@ impl Teller {
         match step {
             Step::Create | Step::Find(_) | Step::FallSilent => desk.turn_home(),
             Step::Write(partition) => turn_to_leader(partition, desk).then_some(())?,
-            Step::CommitOffset => desk.turn_to(*self.coordinators.get(&GROUP)?),
+            Step::CommitOffset | Step::FetchOffset => desk.turn_to(*self.coordinators.get(&GROUP)?),
             _ => desk.turn_to(*self.coordinators.get(&TRANSACTION)?),
         }
         match step {
@@ -227,6 +236,7 @@ impl Teller {
                 )
             }
             Step::CommitOffset => ask(&self.offset()?, version(4), desk),
+            Step::FetchOffset => ask(&stable_offset_of(self.id()), 7, desk),
             Step::End { commit: committed } => {
                 let request = EndTxnRequest {
                     transactional_id,
@@ -347,13 +357,38 @@ impl Teller {
                 if response.error_code == 0 && commit {
                     desk.oracle.books().note_commit(self.transfer, true);
                 }
-                if response.error_code == 0 && self.is_second_protocol {
+                let is_repeated = self.steps.get(1) == Some(&step);
+                if response.error_code == 0 && self.is_second_protocol && !is_repeated {
                     self.enter_epoch((response.producer_id, response.producer_epoch));
                 }
                 response.error_code
             }
+            Step::FetchOffset => self.check_offset(&desk.read(answer)?, desk)?,
             Step::FallSilent => return None,
         })
+    }
+
+    /// Returns the error code of the answer.
+    fn check_offset(&self, response: &OffsetFetchResponse, desk: &mut Desk<'_>) -> Option<i16> {
+        if response.error_code != 0 {
+            return Some(response.error_code);
+        }
+        let found = response.topics.first()?.partitions.first()?;
+        let is_old = usize::try_from(found.committed_offset) != Ok(self.transfer);
+        // A deposed coordinator may name an old one.
+        if found.error_code == 0 && is_old && self.is_undisturbed(desk) {
+            let told = format!(
+                "offset {} after the commit of transfer {}",
+                found.committed_offset, self.transfer
+            );
+            desk.oracle.violated("a stable offset has all confirmed commits", told);
+        }
+        Some(found.error_code)
+    }
+
+    /// Whether neither a fault nor another teller has met the transfer.
+    fn is_undisturbed(&self, desk: &Desk<'_>) -> bool {
+        self.sound_since.is_some_and(|since| desk.oracle.is_calm_for(desk.now() - since))
     }
 
     fn enter_epoch(&mut self, producer: (i64, i16)) {
@@ -383,10 +418,7 @@ impl Teller {
                 | ErrorCode::InvalidProducerEpoch
                 | ErrorCode::InvalidTxnState
                 | ErrorCode::TransactionAbortable,
-            ) if self
-                .sound_since
-                .is_none_or(|since| !desk.oracle.is_calm_for(desk.now() - since)) =>
-            {
+            ) if !self.is_undisturbed(desk) => {
                 self.start_again();
                 return self.pause(FENCED_PAUSE_MAX_MS, desk);
             }
