@@ -172,6 +172,8 @@ pub struct Driver<T> {
     snapshot_due: Option<(SnapshotMark, Arc<Image>)>,
     /// A snapshot that is durable, and the entry up to which the log can be deleted for it.
     prune_due: Option<(WrittenSnapshot, u64)>,
+    /// A sync for a snapshot has failed. That ends the controller, because its log lies in the same folder.
+    failed_sync: Option<StorageError>,
     /// A snapshot of a peer, which the folder does not list yet.
     received: Option<WrittenSnapshot>,
     source: SnapshotSource,
@@ -297,6 +299,7 @@ impl<T> Driver<T> {
             told_stalled: false,
             snapshot_due: None,
             prune_due: None,
+            failed_sync: None,
             received: None,
             source,
             copying: Copying::default(),
@@ -502,6 +505,9 @@ impl<T> Driver<T> {
         }
         loop {
             self.use_folder(world)?;
+            if let Some(error) = self.failed_sync.take() {
+                return Err(error.into());
+            }
             let mut effects = std::mem::take(&mut self.effects);
             self.core.poll(&mut effects)?;
             if effects.is_empty() {
@@ -617,7 +623,7 @@ impl<T> Driver<T> {
             Ended::Pruned(storage, outcome) => {
                 self.storage = Some(storage);
                 if let Err(error) = outcome {
-                    self.snapshot_failed(&error);
+                    self.snapshot_failed(error);
                 }
             }
             Ended::PieceTaken(incoming, outcome) => {
@@ -649,6 +655,7 @@ impl<T> Driver<T> {
             Err(error @ StorageError::SnapshotDamaged { .. }) => {
                 world.snapshot_refused(&error.to_string())
             }
+            Err(error) if error.is_of_sync() => self.failed_sync = Some(error),
             Err(error) => {
                 tracing::warn!(%error, from, "a metadata snapshot of a peer cannot be used");
             }
@@ -687,16 +694,16 @@ impl<T> Driver<T> {
                 self.snapshot_ended(job.run(), now_ms);
             }
             Ok(job) => world.write_snapshot(job),
-            Err(error) => self.snapshot_failed(&error),
+            Err(error) => self.snapshot_failed(error),
         }
     }
 
-    /// The outcome of a snapshot that was written elsewhere. The log goes on without one that failed.
-    /// Call [`Driver::work`] afterwards.
+    /// The outcome of a snapshot that was written elsewhere. The log goes on without one that failed, unless
+    /// a sync failed. Call [`Driver::work`] afterwards.
     pub fn snapshot_ended(&mut self, outcome: Result<WrittenSnapshot, StorageError>, now_ms: i64) {
         let written = match outcome {
             Ok(written) => written,
-            Err(error) => return self.snapshot_failed(&error),
+            Err(error) => return self.snapshot_failed(error),
         };
         let keep_from = self.core.handle_snapshot_written(written.mark.clone());
         match self.storage.take_if(|_| !self.core.has_peers()) {
@@ -705,7 +712,7 @@ impl<T> Driver<T> {
                 if let Ended::Pruned(storage, outcome) = job.run() {
                     self.storage = Some(storage);
                     if let Err(error) = outcome {
-                        self.snapshot_failed(&error);
+                        self.snapshot_failed(error);
                     }
                 }
             }
@@ -713,10 +720,11 @@ impl<T> Driver<T> {
         }
     }
 
-    fn snapshot_failed(&mut self, error: &StorageError) {
-        // The log grows until the next one; that is all that is lost.
+    fn snapshot_failed(&mut self, error: StorageError) {
+        // The log grows until the next one.
         tracing::warn!(%error, "a metadata snapshot was not written");
         self.core.handle_snapshot_failed();
+        self.failed_sync = self.failed_sync.take().or(error.is_of_sync().then_some(error));
     }
 
     /// What is committed now.

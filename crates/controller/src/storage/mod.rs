@@ -120,7 +120,19 @@ impl StorageError {
     /// Whether only space is missing: nothing was written by halves, and it is worth another try.
     pub fn is_full(&self) -> bool {
         match self {
-            Self::Disk(error) | Self::AppendLog(AppendError::Full(error)) => error.is_full(),
+            Self::Disk(error) | Self::AppendLog(AppendError::Full(error)) => {
+                error.lacks_only_room()
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether a sync has failed. The folder may have lost names of other files with it, and no later sync tells of that.
+    pub(crate) fn is_of_sync(&self) -> bool {
+        match self {
+            Self::Disk(error)
+            | Self::AppendLog(AppendError::Offline(error))
+            | Self::ChangeLog(ChangeError::Offline(error)) => error.is_of_sync(),
             _ => false,
         }
     }

@@ -3,8 +3,8 @@
 
 use crate::core::{Committed, SnapshotEvery};
 use crate::driver::{ControllerOptions, Driver, Surroundings};
-use crate::storage::SnapshotJob;
-use headwater_log::{Disk, Fate, MemoryDisk, PendingEffect};
+use crate::storage::{SnapshotJob, StorageError};
+use headwater_log::{Disk, DiskError, Fate, MemoryDisk, PendingEffect};
 use headwater_metadata::command::{
     Command, CommandError, CommandReply, CreateTopics, DeleteTopics, InitializeCluster, NewTopic,
     RegisterBroker, TopicRef,
@@ -12,6 +12,7 @@ use headwater_metadata::command::{
 use headwater_metadata::decide::Policy;
 use headwater_types::{BrokerId, Uuid};
 use std::collections::BTreeSet;
+use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -167,7 +168,7 @@ fn what_was_answered_survives_a_failure_at_any_operation() {
     for ordinal in 0..operations {
         let disk = disk();
         disk.plan_failures(|plan| {
-            plan.by_ordinal.insert(ordinal, std::io::ErrorKind::Other);
+            plan.by_ordinal.insert(ordinal, ErrorKind::Other);
         });
         let answered = run(&disk);
         for (name, fate) in FATES {
@@ -192,4 +193,25 @@ fn what_was_answered_survives_a_failure_at_any_operation() {
             assert!(machine.topics().contains("h"), "{context}");
         }
     }
+}
+
+#[test]
+fn a_failed_sync_ends_the_controller_also_if_it_was_for_a_snapshot() {
+    let whole = disk();
+    run(&whole);
+    for number in 0..whole.syncs() {
+        let disk = disk();
+        disk.plan_failures(|plan| plan.sync_lost = Some(number));
+        let Ok(mut machine) = Machine::open(&disk) else { continue };
+        let ends =
+            (0..).zip(script()).any(|(ticket, command)| machine.ask(ticket, &command).is_err());
+        assert!(ends, "the controller went on behind sync {number}");
+    }
+}
+
+#[test]
+fn a_sync_that_finds_no_room_is_not_repeated() {
+    let error = |operation| DiskError::new(operation, Path::new("/data"), ErrorKind::StorageFull);
+    assert!(StorageError::from(error("write")).is_full());
+    assert!(!StorageError::from(error("sync")).is_full());
 }
