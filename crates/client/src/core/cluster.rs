@@ -145,39 +145,33 @@ impl Cluster {
         match destination {
             Destination::AnyBroker => Ok(Route::AnyBroker),
             Destination::Controller => {
-                let id = self.controller.ok_or(Unroutable::NoController)?;
-                self.known(id)
+                self.controller.and_then(|id| self.known(id)).ok_or(Unroutable::NoController)
             }
-            Destination::Broker(id) => self.known(*id),
+            Destination::Broker(id) => {
+                self.known(*id).ok_or(Unroutable::UnknownBroker { broker: *id })
+            }
             Destination::Leader { topic, partition } => {
                 let unknown_topic = || Unroutable::UnknownTopic { topic: topic.clone() };
                 let found = self.topics.get(topic).ok_or_else(unknown_topic)?;
                 let (topic, partition) = (topic.clone(), *partition);
                 match found.partitions.get(&partition) {
                     None => Err(Unroutable::UnknownPartition { topic, partition }),
-                    Some(Partition { leader: None, .. }) => {
-                        Err(Unroutable::NoLeader { topic, partition })
-                    }
-                    Some(Partition { leader: Some(id), .. }) => self.known(*id),
+                    Some(Partition { leader, .. }) => leader
+                        .and_then(|id| self.known(id))
+                        .ok_or(Unroutable::NoLeader { topic, partition }),
                 }
             }
             Destination::Coordinator { group } => {
-                let code = match self.coordinators.get(group) {
-                    Some(Ok(id)) => return self.known(*id),
-                    Some(Err(code)) => Some(*code),
-                    None => None,
-                };
-                Err(Unroutable::NoCoordinator { group: group.clone(), code })
+                let code = self.coordinators.get(group).and_then(|outcome| outcome.err());
+                let route = self.coordinator(group).and_then(|id| self.known(id));
+                route.ok_or_else(|| Unroutable::NoCoordinator { group: group.clone(), code })
             }
         }
     }
 
-    fn known(&self, broker: BrokerId) -> Result<Route, Unroutable> {
-        if self.brokers.contains_key(&broker) {
-            Ok(Route::Broker(broker))
-        } else {
-            Err(Unroutable::UnknownBroker { broker })
-        }
+    /// If a broker has left the picture, its roles are vacant until the cluster names successors.
+    fn known(&self, broker: BrokerId) -> Option<Route> {
+        self.brokers.contains_key(&broker).then_some(Route::Broker(broker))
     }
 
     /// The picture after an answer to a request for every topic: what it does not name is gone.
@@ -442,6 +436,20 @@ mod tests {
         let address = BrokerAddress { id: BrokerId(7), host: "h".to_owned(), port: 1, rack: None };
         let moved = now.after_hint(&hint(6, 7, Some(address))).unwrap();
         assert_eq!(moved.route(&leader_of("a")), Ok(Route::Broker(BrokerId(7))));
+    }
+
+    #[test]
+    fn the_roles_of_a_broker_that_has_left_are_vacant() {
+        let (id, group) = (BrokerId(7), "g".to_owned());
+        let outcome = Ok(BrokerAddress { id, host: "h".to_owned(), port: 1, rack: None });
+        let found = vec![FoundCoordinator { group: group.clone(), outcome }];
+        let mut without = response(vec![topic("a", 1, id.0, 5)]);
+        without.controller_id = id.0;
+        let cluster = Cluster::default().after_coordinators(found).after_all_topics(&without);
+        for role in [Destination::Coordinator { group }, Destination::Controller, leader_of("a")] {
+            let error = crate::core::CallError::from(cluster.route(&role).unwrap_err());
+            assert_eq!(error.disposition(), crate::core::Disposition::Retriable, "{role}");
+        }
     }
 
     #[test]
