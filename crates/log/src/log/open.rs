@@ -215,6 +215,7 @@ impl Log {
             largest_timestamp: Mutex::new(None),
             unindexed_found: OnceLock::new(),
             first_timestamp: OnceLock::new(),
+            has_aborted: OnceLock::new(),
             verified,
         };
         self.sealed.insert(base, segment);

@@ -350,6 +350,7 @@ impl Log {
                 false => old.unindexed_found,
             },
             first_timestamp: OnceLock::from(old.first_timestamp.unwrap_or(-1)),
+            has_aborted: OnceLock::new(),
             verified: old.verified.closed(),
         };
         self.sealed.insert(old.base, segment);

@@ -56,6 +56,22 @@ fn aborted_transactions_survive_rolls_and_restarts() {
 }
 
 #[test]
+fn a_reader_looks_once_for_the_aborts_of_a_segment_without_any() {
+    let config = LogConfig { segment_bytes: 350, ..small() };
+    let (disk, mut log) = new_log(config.clone());
+    for _ in 0..20 {
+        append(&mut log, &records(2, 1)).unwrap();
+    }
+    let known = log.close_clean().unwrap();
+    let log = open_on(&disk, config, OpenKind::AfterCleanStop(known)).unwrap();
+    assert!(log.segments_count() > 2);
+    assert_eq!(aborted(&log, 0, 1), []);
+    let before = disk.operations();
+    assert_eq!(aborted(&log, 0, 1), []);
+    assert_eq!(disk.operations(), before);
+}
+
+#[test]
 fn what_breaks_the_rules_of_transactions_is_refused() {
     let (_disk, mut log) = new_log(small());
     append(&mut log, &transactional(1, 0, 0, 1)).unwrap();

@@ -313,6 +313,7 @@ impl Log {
                 largest_timestamp: Mutex::new(Some(part.largest_timestamp)),
                 unindexed_found: OnceLock::new(),
                 first_timestamp: OnceLock::from(part.first_timestamp),
+                has_aborted: OnceLock::new(),
                 // All of it was checked and written by this process.
                 verified: Verified::default(),
             };
