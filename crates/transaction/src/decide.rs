@@ -3,7 +3,7 @@
 use crate::transaction::LAST_EPOCH;
 use crate::{Change, Partitions, Producer, Protocol, State, Transaction, World};
 use headwater_protocol::wire::Str;
-use headwater_types::{ErrorCode, ProducerId};
+use headwater_types::{ErrorCode, ProducerId, buggify};
 
 /// Bytes that the partitions of one transaction take in its record. The log takes 1 MiB by Kafka's defaults, and the record
 /// that ends the transaction must fit.
@@ -108,6 +108,12 @@ fn init(
         _ => {
             let (producer, previous_id) = match known.producer.epoch.0 >= LAST_EPOCH {
                 true => (Producer::new(draw(world)?.0, 0), Some(known.producer.id)),
+                false
+                    if known.producer.epoch.0 < LAST_EPOCH - 1
+                        && buggify::fires("epochs run out") =>
+                {
+                    (Producer::new(known.producer.id.0, LAST_EPOCH - 1), known.previous_id)
+                }
                 false => (known.producer.bumped(), known.previous_id),
             };
             let previous_epoch = expected.map(|sender| sender.epoch);
@@ -202,8 +208,14 @@ fn end_second(
 ) -> Result<Verdict, ErrorCode> {
     let is_repeat = sender.epoch.0 <= LAST_EPOCH && sender.bumped() == known.producer
         || repeats_overflow(known, sender);
+    // A commit of the first protocol is a successor's. It leaves the epoch as it is, so it looks like the sender's.
+    let is_foreign = known.protocol == Protocol::First && known.state.commits() == Some(true);
     // A producer that was fenced in its last epoch has no next one.
-    if is_repeat && known.state.commits().is_some() && known.next_producer().epoch.0 <= LAST_EPOCH {
+    if is_repeat
+        && !is_foreign
+        && known.state.commits().is_some()
+        && known.next_producer().epoch.0 <= LAST_EPOCH
+    {
         return repeated_end(known, commit);
     }
     check_sender(known, sender)?;

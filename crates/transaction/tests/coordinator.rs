@@ -251,6 +251,16 @@ fn the_next_transaction_begins_with_the_last_marker() {
 }
 
 #[test]
+fn no_request_waits_for_markers_that_are_stuck() {
+    let (mut rig, producer) = Rig::with_producer(Second, 0);
+    rig.ask(add(producer, 0, Second)).unwrap();
+    let next = rig.ask(end(producer, true, Second)).unwrap();
+    rig.pass(1_000);
+    let ticket = rig.send(add(next, 1, Second));
+    assert_eq!(rig.answer(ticket), Some(Err(ConcurrentTransactions)));
+}
+
+#[test]
 fn a_held_copy_of_an_end_does_not_end_the_next_transaction() {
     let (mut rig, producer) = Rig::with_producer(First, 0);
     rig.ask(add(producer, 0, First)).unwrap();
@@ -323,6 +333,20 @@ fn a_producer_whose_epochs_are_used_up_gets_a_new_id() {
     let next = rig.ask(init(Some(last))).unwrap();
     assert!(next.id != last.id && next.epoch.0 == 0);
     assert_eq!(rig.ask(init(Some(last))), Ok(next));
+}
+
+#[test]
+fn the_commit_of_a_successor_is_no_answer_to_a_fenced_producer() {
+    let (mut rig, last) = Rig::with_producer(Second, i16::MAX - 1);
+    rig.ask(add(last, 0, Second)).unwrap();
+    let ticket = rig.send(init(None));
+    rig.finish();
+    let successor = rig.answer(ticket).unwrap().unwrap();
+    rig.ask(add(successor, 0, First)).unwrap();
+    rig.ask(end(successor, true, First)).unwrap();
+    rig.finish();
+    rig.reload();
+    assert_eq!(rig.ask(end(last, true, Second)), Err(ProducerFenced));
 }
 
 #[test]
