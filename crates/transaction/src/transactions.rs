@@ -9,7 +9,7 @@ use bytes::Bytes;
 use headwater_coordinator::{LogRecord, Machine, Replies, Timers};
 use headwater_protocol::wire::{DecodeError, EncodeError, Str};
 use headwater_types::{ErrorCode, Now, Ticket};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 /// Pause before a record that the log has refused is written again, in ms.
@@ -17,6 +17,10 @@ const RETRY_MS: u64 = 100;
 
 /// Requests of one id that wait for its markers. A producer has one for each leader.
 const HELD_MAX: usize = 64;
+
+/// If a decision lacks markers for so long, no request waits for them, in ms. A waiting request delays the questions of other
+/// producers that a leader has sent with it.
+const STUCK_AFTER_MS: i64 = 1_000;
 
 /// Ids that one step of the search for expired ones looks at.
 const SEARCHED_AT_ONCE: usize = 1_000;
@@ -33,6 +37,8 @@ type Turn<'a> = headwater_coordinator::Turn<'a, Transactions>;
 #[derive(Debug, Default)]
 pub struct Transactions {
     by_id: BTreeMap<Str, Transaction>,
+    /// The ids whose transaction is not complete.
+    open: BTreeSet<Str>,
     /// Changes that wait for the markers of their id, oldest first.
     held: BTreeMap<Str, Vec<Held>>,
     timers: Timers<Timer>,
@@ -68,6 +74,16 @@ impl Transactions {
         self.by_id.iter()
     }
 
+    /// The number of ids.
+    pub fn count(&self) -> usize {
+        self.by_id.len()
+    }
+
+    /// The ids whose transaction is not complete, with their states.
+    pub fn open(&self) -> impl Iterator<Item = (&Str, &Transaction)> {
+        self.open.iter().filter_map(|id| self.by_id.get_key_value(id))
+    }
+
     /// Decides a change, and answers or holds it.
     fn change(&mut self, turn: &mut Turn<'_>, id: &Str, held: Held) {
         let known = self.by_id.get(id);
@@ -91,7 +107,9 @@ impl Transactions {
 
     fn hold(&mut self, turn: &mut Turn<'_>, id: &Str, held: Held) {
         let waiting = self.held.get(id).map_or(0, Vec::len);
-        if waiting == HELD_MAX || held.until_ms <= turn.now.monotonic_ms {
+        let age_ms = |known: &Transaction| turn.now.wall_ms.saturating_sub(known.updated_ms);
+        let is_stuck = self.by_id.get(id).is_some_and(|known| age_ms(known) >= STUCK_AFTER_MS);
+        if is_stuck || waiting == HELD_MAX || held.until_ms <= turn.now.monotonic_ms {
             return turn.reply(held.ticket, refusal(id, ErrorCode::ConcurrentTransactions));
         }
         self.timers.remind(Timer::Held(id.clone()), held.until_ms);
@@ -242,6 +260,11 @@ impl Machine for Transactions {
     }
 
     fn apply(&mut self, Record { id, transaction }: Record) -> Record {
+        if transaction.as_ref().is_some_and(|next| next.state.is_open()) {
+            self.open.insert(id.clone());
+        } else {
+            self.open.remove(&id);
+        }
         let before = match transaction {
             Some(transaction) => self.by_id.insert(id.clone(), transaction),
             None => self.by_id.remove(&id),
@@ -250,8 +273,8 @@ impl Machine for Transactions {
     }
 
     fn loaded(&mut self, now: Now, world: &dyn World) {
-        let open = self.by_id.iter().filter(|(_, known)| known.state.is_open());
-        for (id, known) in open.map(|(id, known)| (id.clone(), known.clone())).collect::<Vec<_>>() {
+        let open: Vec<_> = self.open().map(|(id, known)| (id.clone(), known.clone())).collect();
+        for (id, known) in open {
             self.watch(&id, &known, now, world, 0);
         }
         let interval_ms = world.settings().expiration_check_interval_ms;

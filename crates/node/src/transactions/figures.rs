@@ -81,18 +81,14 @@ impl Node {
         };
         for hosted in self.transactions.all() {
             hosted.with_machine(|transactions| {
-                for (_, known) in transactions.iter() {
-                    all.ids += 1;
+                all.ids += transactions.count();
+                for (_, known) in transactions.open() {
+                    all.open += 1;
                     all.awaiting_log += usize::from(known.lacks_complete_record());
-                    if known.state.is_open() {
-                        all.open += 1;
-                        // An abort in the second protocol may end a transaction that never began.
+                    // An abort in the second protocol may end a transaction that never began.
+                    if !known.partitions.is_empty() {
                         let age_ms = now.wall_ms.saturating_sub(known.started_ms);
-                        all.oldest_age_ms = all.oldest_age_ms.max(if known.partitions.is_empty() {
-                            0
-                        } else {
-                            age_ms
-                        });
+                        all.oldest_age_ms = all.oldest_age_ms.max(age_ms);
                     }
                 }
             });

@@ -99,6 +99,10 @@ struct Job {
     failing_since_ms: Option<u64>,
     /// Whether the broker has warned of it.
     is_reported: bool,
+    /// Rounds pass over the job before this time, because all its markers wait for a retry.
+    rests_until_ms: u64,
+    /// Its markers whose partition had no leader at the last visit.
+    leaderless: u64,
 }
 
 enum Stage {
@@ -131,6 +135,8 @@ impl MarkerQueue {
             left,
             failing_since_ms: None,
             is_reported: false,
+            rests_until_ms: 0,
+            leaderless: 0,
         });
     }
 
@@ -170,10 +176,10 @@ impl MarkerQueue {
             last_number,
             requests: BTreeMap::new(),
             retry_ms: None,
-            leaderless: 0,
         };
         jobs.retain(|_, job| round.advance(job));
-        let Round { requests, retry_ms: next_ms, leaderless, .. } = round;
+        let Round { requests, retry_ms: next_ms, .. } = round;
+        let leaderless = jobs.values().map(|job| job.leaderless).sum();
         node.transaction_counters.leaderless_markers.store(leaderless, Ordering::Relaxed);
         for (broker, Outgoing { number, markers, .. }) in requests {
             flights.insert(broker, number);
@@ -225,7 +231,9 @@ impl MarkerQueue {
                 }
             }
         }
-        for (producer, job) in jobs {
+        for (producer, job) in
+            jobs.iter_mut().filter(|(_, job)| job.rests_until_ms <= now.monotonic_ms)
+        {
             let sent = job
                 .left
                 .iter()
@@ -285,8 +293,6 @@ struct Round<'a> {
     requests: BTreeMap<BrokerId, Outgoing>,
     /// The first retry.
     retry_ms: Option<u64>,
-    /// Markers whose partition has no leader.
-    leaderless: u64,
 }
 
 /// The next request to one broker.
@@ -299,11 +305,16 @@ struct Outgoing {
 impl Round<'_> {
     /// Returns whether the job has work left.
     fn advance(&mut self, job: &mut Job) -> bool {
+        if job.rests_until_ms > self.now.monotonic_ms {
+            self.retry_ms = self.retry_ms.into_iter().chain([job.rests_until_ms]).min();
+            return true;
+        }
         let hosted = self.node.transactions.hosted(job.coordinator).ok();
         let Some(hosted) = hosted.filter(|hosted| hosted.epoch() == job.coordinator_epoch) else {
             return false;
         };
-        let Job { decision, coordinator_epoch, left, .. } = job;
+        let Job { decision, coordinator_epoch, left, leaderless, .. } = job;
+        *leaderless = 0;
         let end = TransactionEnd {
             producer: decision.producer.id,
             epoch: decision.producer.epoch,
@@ -315,18 +326,21 @@ impl Round<'_> {
         };
         let mut failed = Vec::new();
         left.retain(|key, stage| {
-            let is_done = self.step(key, stage, end);
+            let is_done = self.step(key, stage, end, leaderless);
             failed.extend(is_done.err().map(|error| (key.clone(), error)));
             is_done != Ok(true)
         });
         for (key, error) in failed {
             job.settle(self.node, key, error, self.now);
         }
-        let Job { decision, left, .. } = job;
+        let Job { decision, left, rests_until_ms, .. } = job;
         let retries = left.values().filter_map(|stage| match stage {
             Stage::Due(at_ms) => Some(*at_ms).filter(|at_ms| *at_ms > self.now.monotonic_ms),
             Stage::Sent(..) | Stage::Written(..) => None,
         });
+        if retries.clone().count() == left.len() {
+            *rests_until_ms = retries.clone().min().unwrap_or(0);
+        }
         self.retry_ms = retries.chain(self.retry_ms).min();
         if left.is_empty() {
             let counters = &self.node.transaction_counters;
@@ -345,13 +359,14 @@ impl Round<'_> {
         key: &(Str, i32),
         stage: &mut Stage,
         end: TransactionEnd,
+        leaderless: &mut u64,
     ) -> Result<bool, ErrorCode> {
         let topic = self.view.image.topic_named(&key.0);
         let found = topic
             .and_then(|topic| Some((topic.id, topic.partition(PartitionIndex(key.1))?.leader)));
         // A deleted partition blocks no transaction.
         let Some((topic, leader)) = found else { return Ok(true) };
-        self.leaderless += u64::from(leader.is_none());
+        *leaderless += u64::from(leader.is_none());
         match stage {
             Stage::Written(partition, promise) => {
                 return partition.watch_marker(*promise).map_err(|error| code_of(&error));
