@@ -136,7 +136,8 @@ fn run(options: &Options) -> ExitCode {
             (true, None) => Trace::followed(),
             (false, _) => Trace::default(),
         };
-        let (outcome, _) = Simulation::new(plan.clone(), trace).run();
+        let (outcome, _, counts) = Simulation::new(plan.clone(), trace).run_and_count();
+        counts.into_iter().for_each(|(name, count)| *sum.counts.entry(name).or_default() += count);
         if options.hashes {
             println!("seed {seed} hash {:016x} events {}", outcome.hash, outcome.events);
         }
@@ -236,6 +237,7 @@ struct Sum {
     acknowledged: u64,
     read: u64,
     committed: u64,
+    counts: std::collections::BTreeMap<&'static str, u64>,
     kinds: std::collections::BTreeMap<String, u64>,
 }
 
@@ -265,12 +267,15 @@ impl Sum {
             hours * 3_600.0 / took.as_secs_f64().max(1e-9),
             self.events
         );
+        let counts =
+            self.counts.iter().map(|(name, count)| format!(", {:.0} {name}", per_hour(*count)));
         println!(
-            "an hour: {:.0} operations, {:.0} records acknowledged, {:.0} read, {:.0} offsets committed",
+            "an hour: {:.0} operations, {:.0} records acknowledged, {:.0} read, {:.0} offsets committed{}",
             per_hour(self.operations),
             per_hour(self.acknowledged),
             per_hour(self.read),
-            per_hour(self.committed)
+            per_hour(self.committed),
+            counts.collect::<String>()
         );
         let kinds =
             self.kinds.iter().map(|(kind, count)| format!("{:.0} {kind}", per_hour(*count)));

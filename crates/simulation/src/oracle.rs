@@ -153,6 +153,12 @@ pub struct Oracle {
     processed: BTreeMap<(String, Key), Progress>,
     claims: Claims,
     books: Books,
+    /// The work of the bank, by its name in a report.
+    counts: BTreeMap<&'static str, u64>,
+    /// Whether a fault has set the wall clock of a machine.
+    clocks_differ: bool,
+    /// When a transaction coordinator last moved while the clocks differed.
+    misjudged_at: Option<Micros>,
     rotten: BTreeSet<Key>,
     invariants: Invariants,
     violations: Vec<Violation>,
@@ -361,6 +367,26 @@ impl Oracle {
     /// The transfers of the bank.
     pub(crate) fn books(&mut self) -> &mut Books {
         &mut self.books
+    }
+
+    /// Counts something that has happened to transactions.
+    pub(crate) fn count(&mut self, name: &'static str) {
+        *self.counts.entry(name).or_default() += 1;
+    }
+
+    pub(crate) fn counts(&self) -> &BTreeMap<&'static str, u64> {
+        &self.counts
+    }
+
+    /// A fault has set the wall clock of a machine.
+    pub(crate) fn note_set_clock(&mut self) {
+        self.clocks_differ = true;
+    }
+
+    /// Whether a transaction that began at `since` may be aborted before its timeout. A new coordinator compares its own
+    /// wall clock with the start time that its predecessor has stored.
+    pub(crate) fn may_time_out_early(&self, since: Micros) -> bool {
+        self.misjudged_at.is_some_and(|at| at >= since)
     }
 
     /// The owners of partitions in groups.

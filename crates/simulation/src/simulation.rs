@@ -238,7 +238,15 @@ impl Simulation {
     }
 
     /// Runs to the end, or until something is found wrong.
-    pub fn run(mut self) -> (Outcome, Trace) {
+    pub fn run(self) -> (Outcome, Trace) {
+        let (outcome, trace, _) = self.run_and_count();
+        (outcome, trace)
+    }
+
+    /// As [`Simulation::run`]. It also returns how often transactions were committed, aborted, fenced and so on.
+    pub fn run_and_count(
+        mut self,
+    ) -> (Outcome, Trace, std::collections::BTreeMap<&'static str, u64>) {
         headwater_types::buggify::arm(self.plan.seed);
         for id in 0..self.clients.len() {
             self.schedule_wake(ClientId(id));
@@ -269,7 +277,7 @@ impl Simulation {
             lives: self.machines.iter().map(Machine::life).sum(),
             violations: self.oracle.violations().to_vec(),
         };
-        (outcome, self.trace)
+        (outcome, self.trace, self.oracle.counts().clone())
     }
 
     fn check_history(&mut self) {
@@ -587,6 +595,11 @@ impl Simulation {
 
     /// A broker must not call damaged what nobody has damaged.
     fn judge(&mut self, id: MachineId, fact: &Fact) {
+        match fact {
+            Fact::TransactionFenced { .. } => self.oracle.count("transactions fenced"),
+            Fact::TransactionTimedOut { .. } => self.oracle.count("transactions timed out"),
+            _ => {}
+        }
         let (Fact::LogDamaged { replica, .. }
         | Fact::LogUnusable { replica, .. }
         | Fact::LogUncleanable { replica, .. }) = fact

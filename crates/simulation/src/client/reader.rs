@@ -226,7 +226,13 @@ impl Reader {
         let Some(place) = self.places.get(&key) else { return };
         desk.turn_to_leader(&place.partition);
         let Some(version) = desk.version::<ListOffsetsRequest>() else { return };
-        desk.send(&offset_request(&place.partition, LATEST), version, TOKEN_END);
+        // A deposed leader knows an old end. It refuses a client that names a newer epoch.
+        let topic = desk.oracle.image().and_then(|image| image.topic(place.partition.id));
+        let known = topic.and_then(|topic| {
+            topic.partition(headwater_types::PartitionIndex(place.partition.index))
+        });
+        let epoch = known.map_or(-1, |known| known.leader_epoch.0);
+        desk.send(&offset_request(&place.partition, LATEST, epoch), version, TOKEN_END);
     }
 
     fn end_came(&self, answer: Answer, desk: &mut Desk<'_>) {
@@ -251,7 +257,7 @@ impl Reader {
         let Some(place) = self.places.get(&key) else { return };
         desk.turn_to_leader(&place.partition);
         let Some(version) = desk.version::<ListOffsetsRequest>() else { return };
-        if desk.send(&offset_request(&place.partition, EARLIEST), version, TOKEN_RESET) {
+        if desk.send(&offset_request(&place.partition, EARLIEST, -1), version, TOKEN_RESET) {
             self.resetting = Some(key);
         }
     }
@@ -402,14 +408,18 @@ impl Reader {
     }
 }
 
-fn offset_request(partition: &Partition, timestamp: i64) -> ListOffsetsRequest {
+fn offset_request(
+    partition: &Partition,
+    timestamp: i64,
+    current_leader_epoch: i32,
+) -> ListOffsetsRequest {
     ListOffsetsRequest {
         replica_id: -1,
         topics: vec![ListOffsetsTopic {
             name: Str::from(partition.topic.as_str()),
             partitions: vec![ListOffsetsPartition {
                 partition_index: partition.index,
-                current_leader_epoch: -1,
+                current_leader_epoch,
                 timestamp,
                 ..ListOffsetsPartition::default()
             }],

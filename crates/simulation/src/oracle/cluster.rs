@@ -32,11 +32,23 @@ impl Oracle {
             if let Some(leader) = state.leader {
                 self.see(&Sight::Leads { partition: id, epoch: state.leader_epoch, leader });
             }
+            if partition.topic == "__transaction_state" {
+                self.note_coordinator(partition);
+            }
             if state.leader_recovering {
                 self.elected_uncleanly(partition);
             }
         }
         Some(self.image.replace(Arc::clone(image)).unwrap_or_default())
+    }
+
+    fn note_coordinator(&mut self, Known { id, state, .. }: Known<'_>) {
+        let before =
+            self.image.as_ref().and_then(|image| image.topic(id.topic)?.partition(id.partition));
+        if state.leader.is_some() && before.is_some_and(|before| before.leader != state.leader) {
+            self.count("moves of transaction coordinators");
+            self.misjudged_at = self.clocks_differ.then_some(self.now);
+        }
     }
 
     /// A follower has got an answer without an error.

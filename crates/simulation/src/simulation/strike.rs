@@ -56,7 +56,10 @@ impl Simulation {
                 }
             }
             FaultKind::SlowJoin { time, down } => self.slow_join = Some(SlowJoin { time, down }),
-            FaultKind::Clock { offset_ms } => machine.set_clock(offset_ms),
+            FaultKind::Clock { offset_ms } => {
+                machine.set_clock(offset_ms);
+                self.oracle.note_set_clock();
+            }
             FaultKind::SlowDisk { time } => machine.slow_disk(now + time),
             FaultKind::FullDisk { room, time } => {
                 machine.limit_room(Some(room));

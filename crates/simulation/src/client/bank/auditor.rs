@@ -49,7 +49,12 @@ struct Place {
 
 #[derive(Clone, Copy, Debug)]
 enum Task {
-    Fetch { partition: i32, is_last: bool },
+    Fetch {
+        partition: i32,
+        is_last: bool,
+    },
+    /// A fetch with `read_uncommitted`, whose records do not count.
+    Peek,
     Find,
     Offset(&'static str),
 }
@@ -94,14 +99,19 @@ impl Auditor {
             ..FetchPartition::default()
         }];
         let topics = vec![FetchTopic { topic: TOPIC.into(), partitions, ..FetchTopic::default() }];
+        let peeks = desk.random.per_mille(50);
         let request = FetchRequest {
             replica_id: -1,
-            isolation_level: 1,
+            isolation_level: (!peeks).into(),
             session_epoch: -1,
             topics,
             ..Default::default()
         };
-        desk.send(&request, 12, 0).then_some(Task::Fetch { partition, is_last })
+        desk.send(&request, 12, 0).then_some(if peeks {
+            Task::Peek
+        } else {
+            Task::Fetch { partition, is_last }
+        })
     }
 
     fn fetched(
@@ -192,6 +202,19 @@ impl Workload for Auditor {
                     data.map(|data| self.fetched(partition, is_last, data, desk))
                 {
                     desk.oracle.violated("only committed transactions are read, and once", wrong);
+                }
+            }
+            Some(Task::Peek) => {
+                let topics = desk.read::<FetchResponse>(answer).unwrap_or_default().responses;
+                let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
+                if let Some(data) = partitions
+                    .find(|data| data.error_code == 0 && data.aborted_transactions.is_some())
+                {
+                    let told = format!("partition {}", data.partition_index);
+                    desk.oracle.violated(
+                        "only `read_committed` gets a list of aborted transactions",
+                        told,
+                    );
                 }
             }
             Some(Task::Find) => self.coordinator = desk.read(answer).as_ref().and_then(found),

@@ -46,14 +46,23 @@ const FENCED_PAUSE_MAX_MS: u64 = 5_000;
 /// How often in a row there may be no connection to a coordinator, before it is looked for again.
 const MISSES_MAX: u32 = 3;
 
+/// The last epoch of a producer id in which a transaction can begin.
+const LAST_EPOCH: i16 = i16::MAX - 1;
+
 /// One request of a teller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     Create,
     Find(i8),
     Init,
+    /// Behind a silence: asks for the epoch behind its own, which a timeout must leave possible.
+    Resume,
     Add(i32),
     Write(i32),
+    /// A transactional batch in a request without an id. It must be refused.
+    WriteWithoutId(i32),
+    /// Behind an end in the second protocol: a late copy of the transfer's batch.
+    WriteLate(i32),
     AddOffsets,
     CommitOffset,
     End {
@@ -79,6 +88,8 @@ pub struct Teller {
     coordinators: BTreeMap<i8, MachineId>,
     producer: (i64, i16),
     is_second_protocol: bool,
+    /// The producer of the newest transfer.
+    writer: (i64, i16),
     /// The next one of each partition.
     sequences: BTreeMap<i32, i32>,
     transfer: usize,
@@ -99,6 +110,7 @@ impl Teller {
             misses: 0,
             coordinators: BTreeMap::new(),
             producer: (-1, -1),
+            writer: (-1, -1),
             is_second_protocol: false,
             sequences: BTreeMap::new(),
             transfer: 0,
@@ -117,25 +129,50 @@ impl Teller {
             |_| i32::try_from(desk.random.below(PARTITIONS.unsigned_abs().into())).unwrap_or(0);
         let partitions: BTreeSet<i32> = (0..PARTITIONS).map(&mut draw).collect();
         let adds = !self.is_second_protocol;
+        let first = partitions.first().copied().unwrap_or(0);
+        // A partition that joins the transaction, and may get no record.
+        self.steps
+            .extend((adds && desk.random.per_mille(100)).then_some(Step::Add(PARTITIONS - 1)));
         for partition in &partitions {
             self.steps.extend(
                 adds.then_some(Step::Add(*partition)).into_iter().chain([Step::Write(*partition)]),
             );
         }
+        self.steps.extend(desk.random.per_mille(20).then_some(Step::WriteWithoutId(first)));
         self.steps.extend(adds.then_some(Step::AddOffsets).into_iter().chain([Step::CommitOffset]));
-        self.steps.extend(desk.random.per_mille(30).then_some(Step::FallSilent));
-        self.steps.push_back(match desk.random.below(20) {
-            0 => Step::Init,
-            draw => Step::End { commit: draw > 4 },
-        });
-        let commit = Step::End { commit: true };
-        if self.steps.back() == Some(&commit) {
-            // As if the first answer were lost.
-            self.steps.extend(desk.random.per_mille(100).then_some(commit));
-            self.steps.extend(desk.random.per_mille(300).then_some(Step::FetchOffset));
-        }
+        self.plan_end(first, desk);
+        self.writer = self.producer;
         self.transfer = desk.oracle.books().begin(self.id(), partitions);
         self.sound_since = (self.number == 0).then_some(desk.now());
+    }
+
+    /// Draws how the transfer ends. It has written to `partition`.
+    fn plan_end(&mut self, partition: i32, desk: &mut Desk<'_>) {
+        // The rare ends are common where the epochs run out.
+        let weight = if self.producer.1 == LAST_EPOCH { 6 } else { 1 };
+        if desk.random.per_mille(30 * weight) {
+            self.steps.push_back(Step::FallSilent);
+            let level = desk.oracle.image().map(|image| image.feature_level("transaction.version"));
+            if self.number == 0
+                && level.is_none_or(|level| level == 2)
+                && desk.random.per_mille(500)
+            {
+                return self.steps.push_back(Step::Resume);
+            }
+        }
+        let draw = desk.random.below(20);
+        if draw == 0 {
+            return self.steps.push_back(Step::Init);
+        }
+        let end = Step::End { commit: draw > 4 };
+        self.steps.push_back(end);
+        if draw > 4 {
+            // As if the first answer were lost.
+            self.steps.extend(desk.random.per_mille(100 * weight).then_some(end));
+            self.steps.extend(desk.random.per_mille(300).then_some(Step::FetchOffset));
+        }
+        let is_late = self.is_second_protocol && desk.random.per_mille(50 * weight);
+        self.steps.extend(is_late.then_some(Step::WriteLate(partition)));
     }
 
     fn turn(&mut self, desk: &mut Desk<'_>) {
@@ -158,10 +195,10 @@ impl Teller {
         self.misses = 0;
         match step {
             Step::CommitOffset | Step::FetchOffset => self.steps.push_front(Step::Find(GROUP)),
-            Step::Init | Step::Add(_) | Step::AddOffsets | Step::End { .. } => {
+            Step::Init | Step::Resume | Step::Add(_) | Step::AddOffsets | Step::End { .. } => {
                 self.steps.push_front(Step::Find(TRANSACTION))
             }
-            Step::Create | Step::Find(_) | Step::Write(_) | Step::FallSilent => {}
+            _ => {}
         }
     }
 
@@ -172,7 +209,9 @@ impl Teller {
         let version = |last_of_first: i16| last_of_first + i16::from(self.is_second_protocol);
         match step {
             Step::Create | Step::Find(_) | Step::FallSilent => desk.turn_home(),
-            Step::Write(partition) => turn_to_leader(partition, desk).then_some(())?,
+            Step::Write(partition)
+            | Step::WriteWithoutId(partition)
+            | Step::WriteLate(partition) => turn_to_leader(partition, desk).then_some(())?,
             Step::CommitOffset | Step::FetchOffset => desk.turn_to(*self.coordinators.get(&GROUP)?),
             _ => desk.turn_to(*self.coordinators.get(&TRANSACTION)?),
         }
@@ -192,13 +231,17 @@ impl Teller {
                 )
             }
             Step::Find(key_type) => ask(&search(key_type, self.id()), 4, desk),
-            Step::Init => {
+            Step::Init | Step::Resume => {
+                let (producer_id, producer_epoch) =
+                    if step == Step::Init { (-1, -1) } else { self.producer };
                 let transaction_timeout_ms = i32::try_from(TRANSACTION_TIMEOUT_MS).ok()?;
                 let transactional_id = Some(transactional_id);
                 ask(
                     &InitProducerIdRequest {
                         transactional_id,
                         transaction_timeout_ms,
+                        producer_id,
+                        producer_epoch,
                         ..Default::default()
                     },
                     5,
@@ -220,7 +263,14 @@ impl Teller {
                 };
                 ask(&request, 3, desk)
             }
-            Step::Write(partition) => ask(&self.record(partition, desk)?, version(11), desk),
+            Step::Write(partition) | Step::WriteLate(partition) => {
+                ask(&self.record(partition, desk)?, version(11), desk)
+            }
+            Step::WriteWithoutId(partition) => {
+                let request =
+                    ProduceRequest { transactional_id: None, ..self.record(partition, desk)? };
+                ask(&request, version(11), desk)
+            }
             Step::AddOffsets => {
                 let group_id = self.id().into();
                 ask(
@@ -253,7 +303,7 @@ impl Teller {
             }
             Step::FallSilent => {
                 self.steps.pop_front();
-                self.sound_since = None;
+                self.sound_since.take_if(|_| self.steps.front() != Some(&Step::Resume));
                 self.pause(2 * TRANSACTION_TIMEOUT_MS, desk);
                 None
             }
@@ -262,7 +312,7 @@ impl Teller {
 
     fn record(&self, index: i32, desk: &Desk<'_>) -> Option<ProduceRequest> {
         let base_sequence = self.sequences.get(&index).copied().unwrap_or(0);
-        let (id, epoch) = (ProducerId(self.producer.0), ProducerEpoch(self.producer.1));
+        let (id, epoch) = (ProducerId(self.writer.0), ProducerEpoch(self.writer.1));
         let producer = Some(ProducerStamp { id, epoch, base_sequence });
         let mut batch =
             BatchBuilder::new(BatchOptions { producer, transactional: true, ..Default::default() });
@@ -317,10 +367,12 @@ impl Teller {
                 }
                 None => ErrorCode::CoordinatorNotAvailable.code(),
             },
-            Step::Init => {
+            Step::Init | Step::Resume => {
                 let response = desk.read::<InitProducerIdResponse>(answer)?;
-                self.enter_epoch((response.producer_id, response.producer_epoch));
-                self.is_second_protocol = desk.random.per_mille(600);
+                if response.error_code == 0 {
+                    self.enter_epoch((response.producer_id, response.producer_epoch), desk);
+                    self.is_second_protocol = desk.random.per_mille(600);
+                }
                 response.error_code
             }
             Step::Add(_) => {
@@ -333,16 +385,22 @@ impl Teller {
                     .partition_error_code
             }
             Step::Write(partition) => {
-                let code = desk
-                    .read::<ProduceResponse>(answer)?
-                    .responses
-                    .first()?
-                    .partition_responses
-                    .first()?
-                    .error_code;
+                let code = code_of(&desk.read(answer)?)?;
                 *self.sequences.entry(partition).or_default() += i32::from(code == 0);
                 code
             }
+            Step::WriteWithoutId(_) => {
+                let code = code_of(&desk.read(answer)?)?;
+                if code == 0 {
+                    desk.oracle.violated("a transactional batch needs its id", self.name());
+                }
+                0
+            }
+            // Before the marker the batch is a repeat, and behind it its epoch is stale.
+            Step::WriteLate(_) => match code_of(&desk.read(answer)?)? {
+                code if code == ErrorCode::InvalidProducerEpoch.code() => 0,
+                code => code,
+            },
             Step::AddOffsets => desk.read::<AddOffsetsToTxnResponse>(answer)?.error_code,
             Step::CommitOffset => {
                 desk.read::<TxnOffsetCommitResponse>(answer)?
@@ -358,8 +416,15 @@ impl Teller {
                     desk.oracle.books().note_commit(self.transfer, true);
                 }
                 let is_repeated = self.steps.get(1) == Some(&step);
-                if response.error_code == 0 && self.is_second_protocol && !is_repeated {
-                    self.enter_epoch((response.producer_id, response.producer_epoch));
+                if response.error_code == 0 && !is_repeated {
+                    desk.oracle.count(if commit {
+                        "transactions committed"
+                    } else {
+                        "transactions aborted"
+                    });
+                    if self.is_second_protocol {
+                        self.enter_epoch((response.producer_id, response.producer_epoch), desk);
+                    }
                 }
                 response.error_code
             }
@@ -388,10 +453,15 @@ impl Teller {
 
     /// Whether neither a fault nor another teller has met the transfer.
     fn is_undisturbed(&self, desk: &Desk<'_>) -> bool {
-        self.sound_since.is_some_and(|since| desk.oracle.is_calm_for(desk.now() - since))
+        self.sound_since.is_some_and(|since| {
+            desk.oracle.is_calm_for(desk.now() - since) && !desk.oracle.may_time_out_early(since)
+        })
     }
 
-    fn enter_epoch(&mut self, producer: (i64, i16)) {
+    fn enter_epoch(&mut self, producer: (i64, i16), desk: &mut Desk<'_>) {
+        if self.producer.1 == LAST_EPOCH && producer.0 != self.producer.0 {
+            desk.oracle.count("overflows of producer epochs");
+        }
         self.producer = producer;
         self.sequences.clear();
     }
@@ -426,6 +496,10 @@ impl Teller {
         }
         self.pause(2 * RETRY_MS, desk);
     }
+}
+
+fn code_of(response: &ProduceResponse) -> Option<i16> {
+    Some(response.responses.first()?.partition_responses.first()?.error_code)
 }
 
 fn ask<R: Request>(request: &R, version: i16, desk: &mut Desk<'_>) -> Option<bool> {
