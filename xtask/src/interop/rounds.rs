@@ -88,6 +88,11 @@ const REPLICATED: Round = Round {
     ..LIBRDKAFKA
 };
 
+/// A whole system from Maven Central, on three nodes that its script starts. Too long for the gate.
+const fn system(name: &'static str, script: &'static str) -> Round {
+    Round { name, bounded: false, program: Program::Folders { script }, limit_s: 1_200, ..BASE }
+}
+
 /// librdkafka's core set without 0055, which asserts latencies.
 const LIBRDKAFKA_CORE: &str = "0001-0003,0005,0007,0008,0011-0013,0015,0017,0020-0022,0031,0034-0036,\
 0038-0042,0044,0048,0053,0054,0057,0059,0060,0063-0065,0070,0073,0083-0086,0110,0112,0114,0123,0125,0127";
@@ -232,6 +237,7 @@ pub const ROUNDS: &[Round] = &[
         limit_s: 1_200,
         ..BASE
     },
+    system("streams-under-fire", "round_streams.py"),
     Round {
         name: "franz-go-replicated",
         program: Program::Suite("kgo-suite"),
