@@ -238,6 +238,7 @@ pub const ROUNDS: &[Round] = &[
         ..BASE
     },
     system("streams-under-fire", "round_streams.py"),
+    system("connect-under-fire", "round_connect.py"),
     Round {
         name: "franz-go-replicated",
         program: Program::Suite("kgo-suite"),
