@@ -240,6 +240,7 @@ pub const ROUNDS: &[Round] = &[
     system("streams-under-fire", "round_streams.py"),
     system("connect-under-fire", "round_connect.py"),
     system("flink-under-fire", "round_flink.py"),
+    system("spark-under-fire", "round_spark.py"),
     Round {
         name: "franz-go-replicated",
         program: Program::Suite("kgo-suite"),
