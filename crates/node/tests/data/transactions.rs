@@ -545,6 +545,47 @@ fn a_marker_is_sent_again_until_its_leader_has_it() {
     assert_eq!((state(&mut broker), broker.asks.len()), ("CompleteCommit".to_owned(), 0));
 }
 
+#[test]
+fn a_marker_that_fails_for_long_is_reported_once() {
+    let mut broker = beside_another(true);
+    let producer = init(&mut broker);
+    assert_eq!(add(&mut broker, producer, &[0]), [OK]);
+    assert_eq!(end(&mut broker, 4, producer, true).0, OK);
+    let mut warned_after = Vec::new();
+    for seconds in 0..20 {
+        let ask = super::follower::take(&mut broker, PeerConnection::Markers);
+        reply(&mut broker, &ask, Err("refused".to_owned()));
+        let is_warning =
+            |fact: &Fact| matches!(fact, Fact::MarkerNotWritten { id, .. } if *id == ID);
+        warned_after
+            .extend(broker.node.take_facts().into_iter().filter(is_warning).map(|_| seconds));
+        broker.pass(1_000);
+    }
+    assert_eq!((warned_after, state(&mut broker)), (vec![15], "PrepareCommit".to_owned()));
+}
+
+#[test]
+fn a_full_disk_postpones_the_end_of_a_transaction() {
+    for commits in [true, false] {
+        let (mut broker, producer) = started();
+        assert_eq!(write(&mut broker, 12, producer, 0, 0), OK);
+        broker.fill_disk(true);
+        assert!(end(&mut broker, 5, producer, true).0.is_retriable());
+        if !commits {
+            // Its timeout passes.
+            broker.pass(30_000);
+        }
+        assert_eq!((state(&mut broker), stable(&mut broker, 0).0), ("Ongoing".to_owned(), 0));
+        broker.fill_disk(false);
+        match commits {
+            true => assert_eq!(end(&mut broker, 5, producer, true).0, OK),
+            false => broker.pass(10_000),
+        }
+        broker.pass(100);
+        assert_eq!(stable(&mut broker, 0), (2, 2, if commits { vec![] } else { vec![0] }));
+    }
+}
+
 /// The transactional ids in the warnings of blocked partitions since the last call.
 fn warned_of(broker: &mut Broker) -> Vec<Option<String>> {
     let blocked = |fact| match fact {
