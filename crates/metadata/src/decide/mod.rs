@@ -24,7 +24,7 @@ mod topics;
 mod transition;
 
 pub use placement::Placer;
-pub use topic_changes::INTERNAL_TOPICS;
+pub use topic_changes::{INTERNAL_TOPICS, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 pub use topics::{DEFAULT_REPLICATION_FACTOR_MAX, check_assignment, check_topic_name};
 
 use crate::command::{Command, CommandError, CommandReply, InitializeCluster};

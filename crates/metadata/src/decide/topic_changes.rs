@@ -17,8 +17,13 @@ use std::sync::Arc;
 
 /// Topics that brokers keep for themselves. What stands in them lies in the partition that its name falls
 /// upon, by their number.
-pub const INTERNAL_TOPICS: [&str; 3] =
-    ["__consumer_offsets", "__transaction_state", "__share_group_state"];
+pub const INTERNAL_TOPICS: [&str; 3] = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, "__share_group_state"];
+
+/// The topic in which groups keep their members and committed offsets.
+pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
+
+/// The topic in which coordinators keep their transactions.
+pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
 pub(super) fn create_partitions(
     out: &mut Emitter,

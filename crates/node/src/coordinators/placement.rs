@@ -5,11 +5,7 @@ use headwater_metadata::config::{BrokerConfig, Layers, ServerConfig};
 use headwater_metadata::image::Image;
 use headwater_types::{BrokerId, PartitionIndex};
 
-/// The topic that holds groups and their offsets.
-pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
-
-/// The topic that holds transactional ids and their transactions.
-pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
+pub use headwater_metadata::decide::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 
 /// The broker that coordinates a group by this metadata, if one does.
 pub fn coordinator_of(image: &Image, group: &str) -> Option<BrokerId> {

@@ -7,7 +7,7 @@ use crate::invariants::{Known, Sight};
 use crate::machine::AnsweredFetch;
 use crate::network::MachineId;
 use headwater_metadata::image::Image;
-use headwater_node::coordinator_of;
+use headwater_node::{TRANSACTIONS_TOPIC, coordinator_of};
 use headwater_types::{EndOffset, LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ impl Oracle {
             if let Some(leader) = state.leader {
                 self.see(&Sight::Leads { partition: id, epoch: state.leader_epoch, leader });
             }
-            if partition.topic == "__transaction_state" {
+            if partition.topic == TRANSACTIONS_TOPIC {
                 self.note_coordinator(partition);
             }
             if state.leader_recovering {

@@ -19,13 +19,11 @@ use headwater_client::core::admin::{
     AbortTransaction, ActiveProducer, ListOffsets, ListTransactions, OffsetSpec, PartitionKey,
     TransactionDescription,
 };
+use headwater_metadata::decide::TRANSACTIONS_TOPIC;
 use headwater_types::ProducerId;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
-
-/// The topic of the coordinators.
-const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
 /// Kafka's default `transaction.max.timeout.ms`.
 const TIMEOUT_MAX_MS: u64 = 900_000;

@@ -11,11 +11,7 @@ use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-/// Where groups keep their committed offsets.
-pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
-
-/// Where coordinators keep their transactions.
-pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
+pub use headwater_metadata::decide::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 
 /// How far producer ids jump ahead for that topic. It names producers that have written to no log.
 const PRODUCER_ID_JUMP: i64 = 1 << 32;
