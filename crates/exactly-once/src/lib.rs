@@ -1,4 +1,5 @@
-//! Consume, process and produce exactly once, with Headwater or with Apache Kafka 2.5 and later.
+//! Consume, process and produce exactly once, with Headwater or with Apache Kafka. It needs the requests of Kafka 2.5, and
+//! is tested against 4.3.1.
 //!
 //! The records that a program writes and the offsets that it has read become visible together or not at all, whichever
 //! process is killed in between.
