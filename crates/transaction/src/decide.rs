@@ -208,8 +208,8 @@ fn end_second(
 ) -> Result<Verdict, ErrorCode> {
     let is_repeat = sender.epoch.0 <= LAST_EPOCH && sender.bumped() == known.producer
         || repeats_overflow(known, sender);
-    // A commit of the first protocol is a successor's. It leaves the epoch as it is, so it looks like the sender's.
-    let is_foreign = known.protocol == Protocol::First && known.state.commits() == Some(true);
+    // An end of the first protocol may be a successor's. It leaves the epoch as it is, so it looks like the sender's.
+    let is_foreign = known.protocol == Protocol::First;
     // A producer that was fenced in its last epoch has no next one.
     if is_repeat
         && !is_foreign

@@ -350,6 +350,16 @@ fn the_commit_of_a_successor_is_no_answer_to_a_fenced_producer() {
 }
 
 #[test]
+fn a_fenced_producer_does_not_get_the_epoch_of_its_successor() {
+    let (mut rig, fenced) = Rig::with_producer(Second, 3);
+    let successor = rig.ask(init(None)).unwrap();
+    rig.ask(add(successor, 0, First)).unwrap();
+    rig.ask(end(successor, false, First)).unwrap();
+    rig.finish();
+    assert_eq!(rig.ask(end(fenced, false, Second)), Err(ProducerFenced));
+}
+
+#[test]
 fn a_new_producer_fences_the_one_before() {
     for protocol in [First, Second] {
         let (mut rig, old) = Rig::with_producer(protocol, 0);
