@@ -368,6 +368,7 @@ impl Runner {
         if self.world.snapshot.is_some() {
             let written = finished(&mut self.world.snapshot).await;
             self.driver.snapshot_ended(written, now_ms());
+            self.work()?;
         }
         // Another thread may have the folder.
         while self.driver.is_folder_away() && self.world.peers.is_some() {

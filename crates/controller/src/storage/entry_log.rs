@@ -137,7 +137,9 @@ impl EntryLog {
 
     /// Begins a new segment: what is in those before can be deleted as a whole.
     pub(super) fn roll(&mut self, now_ms: i64) -> Result<(), StorageError> {
-        Ok(self.log.roll(now_ms)?)
+        self.log.roll(now_ms)?;
+        // Another thread syncs the folder for the snapshot. If that fails, the segment's name must be durable already.
+        self.sync()
     }
 
     /// Deletes segments that hold nothing behind an entry.

@@ -232,6 +232,8 @@ impl LogFolder {
 
     pub(super) fn rename_durably(&self, from: &Path, to: &Path) -> Result<(), DiskError> {
         self.disk.rename(from, to)?;
-        self.disk.run(&DiskTask::SyncFolder(self.path.clone()))
+        self.disk
+            .run(&DiskTask::SyncFolder(self.path.clone()))
+            .inspect_err(|error| self.journal.fail(error))
     }
 }

@@ -61,6 +61,7 @@ impl LogFolder {
         let mut log =
             Log::open(Arc::clone(&self.disk), &folder, identity.clone(), config, now_ms, kind)?;
         log.share_tail_budget(&self.tail_budget);
+        log.lie_beside(&self.journal);
         Ok(FutureLog { log, unique })
     }
 

@@ -304,7 +304,7 @@ impl Log {
         error: DiskError,
         file: Option<(&dyn DiskFile, u64)>,
     ) -> AppendError {
-        if !error.is_full() {
+        if !error.lacks_only_room() {
             return AppendError::Offline(self.fail(error));
         }
         // Whatever part was written lies behind the end, and the next write overwrites it. Cutting

@@ -322,7 +322,8 @@ impl Log {
             text.push('\n');
         }
         match text.contains(REMOVED) {
-            true => write_whole_durably(&*self.disk, &path, text.as_bytes()),
+            true => write_whole_durably(&*self.disk, &path, text.as_bytes())
+                .inspect_err(|error| self.report_failed_sync(error)),
             false => write_whole_unsynced(&*self.disk, &path, text.as_bytes()).map(drop),
         }
     }

@@ -139,6 +139,8 @@ pub struct Log {
     tail_budget: Arc<TailBudget>,
     /// The folder's, for a log that is in one.
     journal: Option<Arc<Journal>>,
+    /// That of the folder in which a copy for a move lies. It takes no records, but it learns of a failed sync.
+    journal_beside: Option<Arc<Journal>>,
 }
 
 /// What a check of the files looks at besides.
@@ -244,6 +246,11 @@ impl Log {
         &self.folder
     }
 
+    /// A failed sync of this copy is final for the folder of that journal.
+    pub(crate) fn lie_beside(&mut self, journal: &Arc<Journal>) {
+        self.journal_beside = Some(Arc::clone(journal));
+    }
+
     /// Has the folder's journal take what it can of the log's syncs.
     pub(crate) fn use_journal(&mut self, journal: &Arc<Journal>) {
         journal.remember(&self.identity);
@@ -314,10 +321,13 @@ impl Log {
 
     /// Notes a failure after which the files are not known to hold what they should.
     fn fail(&mut self, error: DiskError) -> DiskError {
-        if let Some(journal) = &self.journal {
-            journal.fail(&error);
-        }
+        self.report_failed_sync(&error);
         self.failure.get_or_insert_with(|| error.clone());
         error
+    }
+
+    /// If a sync has failed, the whole log folder fails, because names of other files may be lost with it.
+    fn report_failed_sync(&self, error: &DiskError) {
+        self.journal.iter().chain(&self.journal_beside).for_each(|journal| journal.fail(error));
     }
 }

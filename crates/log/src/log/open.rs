@@ -83,6 +83,7 @@ impl Log {
             cursors: Cursors::default(),
             tail_budget: Arc::default(),
             journal: None,
+            journal_beside: None,
         };
         match log.disk.list(folder) {
             Ok(entries) => log.open_folder(entries, checkpointed, kind, now_ms)?,

@@ -28,7 +28,7 @@ impl Log {
     /// Closes the active segment and begins a new one, unless it is empty.
     ///
     /// # Errors
-    /// When a file cannot be written. The log is then as before.
+    /// When a file cannot be written. The log is then as before, unless a sync has failed.
     pub fn roll(&mut self, now_ms: i64) -> Result<(), ChangeError> {
         if let Some(failure) = &self.failure {
             return Err(ChangeError::Offline(failure.clone()));
@@ -69,10 +69,11 @@ impl Log {
 
     /// Has the name of the first segment be there before that of the second one: names come to the
     /// disk in any order, and a log that has lost its front looks like one whose front was deleted.
-    fn settle_front(&self) -> Result<(), DiskError> {
+    fn settle_front(&mut self) -> Result<(), DiskError> {
         let first = self.segments().map(|(base, _)| base).next();
         if first.is_some_and(|first| self.sync.durable_end.0 <= first) {
-            self.disk.run(&DiskTask::SyncFolder(self.folder.clone()))?;
+            let synced = self.disk.run(&DiskTask::SyncFolder(self.folder.clone()));
+            synced.map_err(|error| if error.is_of_sync() { self.fail(error) } else { error })?;
         }
         Ok(())
     }

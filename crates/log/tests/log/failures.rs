@@ -44,6 +44,20 @@ fn a_sync_under_way_is_worth_nothing_when_another_one_fails() {
 }
 
 #[test]
+fn a_failed_sync_in_a_roll_is_final() {
+    for kind in [ErrorKind::Other, ErrorKind::StorageFull] {
+        let (disk, mut log) = new_log(small());
+        append(&mut log, &records(1, 1)).unwrap();
+        disk.plan_failures(|plan| {
+            plan.by_kind.insert(OperationKind::SyncFolder, kind);
+        });
+        assert!(log.roll(T0).is_err());
+        disk.plan_failures(|plan| plan.by_kind.clear());
+        assert!(matches!(append(&mut log, &records(1, 1)), Err(AppendError::Offline(_))), "{kind}");
+    }
+}
+
+#[test]
 fn a_full_disk_is_survived() {
     let (disk, mut log) = new_log(small());
     append(&mut log, &from_producer(1, 0, 0, 1)).unwrap();

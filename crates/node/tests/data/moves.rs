@@ -498,6 +498,30 @@ fn a_crash_at_any_moment_leaves_one_replica_that_holds_everything() {
 }
 
 #[test]
+fn a_failed_sync_of_a_move_is_final_for_its_folder() {
+    for number in 0.. {
+        let mut broker = Broker::start_with(Options { folders: 2, ..Options::default() });
+        create(&mut broker, "t", 4, &[]);
+        let all_accept = |broker: &mut Broker| {
+            let batches = (0..4).map(|index| (index, batch(broker, &["v"], None)));
+            let request = produce_request(-1, batches.collect());
+            let connection = broker.connect();
+            outcomes(&broker.ask_on(connection, 9, &request))
+                .iter()
+                .all(|one| one.1 == ErrorCode::None)
+        };
+        assert!(all_accept(&mut broker));
+        let (failing, to) = (broker.disk.syncs() + number, (place(&broker) + 1) % 2);
+        broker.disk.plan_failures(|plan| plan.sync_lost = Some(failing));
+        assert_eq!(wish(&mut broker, to), ErrorCode::None);
+        if broker.disk.syncs() <= failing {
+            return assert!(number > 5, "a move has more syncs than {number}");
+        }
+        assert!(!all_accept(&mut broker), "both folders go on behind sync {number}");
+    }
+}
+
+#[test]
 fn a_move_that_fails_anywhere_loses_nothing() {
     let mut failed = 0;
     for operation in 0.. {
