@@ -7,7 +7,7 @@ use crate::invariants::{Known, Sight};
 use crate::machine::AnsweredFetch;
 use crate::network::MachineId;
 use headwater_metadata::image::Image;
-use headwater_node::{TRANSACTIONS_TOPIC, coordinator_of};
+use headwater_node::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, coordinator_of};
 use headwater_types::{EndOffset, LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 use std::sync::Arc;
 
@@ -84,6 +84,16 @@ impl Oracle {
         if let Some(key) = key.filter(|key| !self.is_rotten(*key)) {
             self.excuse(key);
         }
+    }
+
+    /// The quorum goes on with old metadata. Coordinators may have written since then by their timers, and those records may
+    /// be lost as in an unclean election.
+    pub(crate) fn note_recovery(&mut self) {
+        self.see(&Sight::QuorumRecovered);
+        let all = self.image.iter().flat_map(|image| Known::all(image));
+        let of_coordinators =
+            all.filter(|one| [OFFSETS_TOPIC, TRANSACTIONS_TOPIC].contains(&one.topic));
+        self.unclean.extend(of_coordinators.map(|one| one.id));
     }
 
     /// Names the risk that the topics are set up for.

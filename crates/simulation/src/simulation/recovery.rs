@@ -5,7 +5,6 @@
 
 use super::{Event, Phase, Simulation};
 use crate::agenda::{Micros, SECOND};
-use crate::invariants::Sight;
 use crate::machine::{Alarm, Machine};
 use crate::network::MachineId;
 
@@ -32,7 +31,7 @@ impl Simulation {
             self.machine_ids().for_each(|id| self.stop(id, DOWN_TIME, now));
             return false;
         }
-        self.oracle.see(&Sight::QuorumRecovered);
+        self.oracle.note_recovery();
         for (id, machine) in (0..).map(MachineId).zip(&mut self.machines) {
             let outcome = if id == survivor {
                 machine.recover_quorum(now).map_err(|error| error.to_string())

@@ -46,6 +46,9 @@ const FENCED_PAUSE_MAX_MS: u64 = 5_000;
 /// How often in a row there may be no connection to a coordinator, before it is looked for again.
 const MISSES_MAX: u32 = 3;
 
+/// How long markers may keep the next transaction waiting while nothing is wrong.
+const MARKERS_MAX: Micros = 3 * crate::agenda::SECOND;
+
 /// The last epoch of a producer id in which a transaction can begin.
 const LAST_EPOCH: i16 = i16::MAX - 1;
 
@@ -95,6 +98,8 @@ pub struct Teller {
     transfer: usize,
     /// When the transfer began, unless the teller has given a reason to fence it since.
     sound_since: Option<Micros>,
+    /// Since when the coordinator says that markers are missing.
+    held_since: Option<Micros>,
     winding_down: bool,
 }
 
@@ -115,6 +120,7 @@ impl Teller {
             sequences: BTreeMap::new(),
             transfer: 0,
             sound_since: None,
+            held_since: None,
             winding_down: false,
         }
     }
@@ -481,7 +487,13 @@ impl Teller {
             Some(ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable) => {
                 self.look_again(step)
             }
-            Some(error) if error.is_retriable() || error == ErrorCode::ConcurrentTransactions => {}
+            Some(ErrorCode::ConcurrentTransactions) => {
+                let held = desk.now() - *self.held_since.get_or_insert(desk.now());
+                if held > MARKERS_MAX && desk.oracle.is_calm_for(MARKERS_MAX) {
+                    desk.oracle.violated("a decided transaction is completed soon", told);
+                }
+            }
+            Some(error) if error.is_retriable() => {}
             // The last two are the answers of a deposed coordinator, and those behind a timeout.
             Some(
                 ErrorCode::ProducerFenced
@@ -522,7 +534,9 @@ impl Workload for Teller {
         self.waits = false;
         desk.oracle.count_operation();
         let Some(step) = self.steps.front().copied() else { return };
-        match self.read(step, answer, desk).and_then(ErrorCode::from_code) {
+        let error = self.read(step, answer, desk).and_then(ErrorCode::from_code);
+        self.held_since.take_if(|_| error != Some(ErrorCode::ConcurrentTransactions));
+        match error {
             Some(ErrorCode::None) => drop(self.steps.pop_front()),
             error => self.refused(step, error, desk),
         }
