@@ -135,6 +135,7 @@ fn parse_broker_epoch(text: &str) -> i64 {
     digits.and_then(|digits| digits.parse().ok()).unwrap_or(-1)
 }
 
+/// The folders of partitions. It removes those whose creation was cut short.
 pub(super) fn find_partitions(
     disk: &dyn Disk,
     path: &Path,
@@ -148,8 +149,28 @@ pub(super) fn find_partitions(
             continue;
         }
         let folder = path.join(entry.name);
-        let topic_id = topic_of(disk, &folder).unwrap_or_default();
-        found.push(FoundPartition { topic, topic_id, partition, folder });
+        let topic_id = topic_of(disk, &folder);
+        // The partition may get another log folder now, and these files would block its move to this one.
+        if matches!(topic_id, Ok(None)) && has_only_first_files(disk, &folder) {
+            disk.run(&DiskTask::RemoveFolder(folder))?;
+            continue;
+        }
+        found.push(FoundPartition {
+            topic,
+            topic_id: topic_id.unwrap_or_default(),
+            partition,
+            folder,
+        });
     }
     Ok(found)
+}
+
+/// Whether a partition's folder has files, and only those that are written before its first segment.
+fn has_only_first_files(disk: &dyn Disk, folder: &Path) -> bool {
+    let is_first = |name: &str| {
+        ["partition.metadata", "leader-epoch-checkpoint"].contains(&name.trim_end_matches(".tmp"))
+    };
+    disk.list(folder).is_ok_and(|entries| {
+        !entries.is_empty() && entries.iter().all(|entry| is_first(&entry.name))
+    })
 }

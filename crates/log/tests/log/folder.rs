@@ -28,6 +28,23 @@ fn checkpoint(log: &Log) -> (LogIdentity, PartitionCheckpoint) {
 }
 
 #[test]
+fn a_partition_whose_creation_was_cut_short_is_removed_unless_it_has_a_segment() {
+    let disk = memory_disk();
+    drop(open(&disk, options()).unwrap());
+    for file in
+        ["t-0/partition.metadata.tmp", "t-1/partition.metadata.tmp", "t-1/00000000000000000000.log"]
+    {
+        let path = Path::new("/data").join(file);
+        disk.create_folder(path.parent().unwrap()).unwrap();
+        disk.open(&path, OpenMode::Truncate).unwrap();
+    }
+    let folder = open(&disk, options()).unwrap();
+    let found: Vec<_> = folder.found().iter().map(|found| found.partition.0).collect();
+    assert_eq!(found, [1]);
+    assert!(disk.list(Path::new("/data/t-0")).is_err());
+}
+
+#[test]
 fn a_folder_remembers_whose_it_is() {
     let disk = memory_disk();
     let folder = open(&disk, options()).unwrap();
@@ -369,8 +386,9 @@ fn a_new_partition_whose_folder_was_cut_short_is_no_damage_after_a_clean_stop() 
     folder.close_clean(&[], 7).unwrap();
     drop(folder);
     let folder = open(&disk, options()).unwrap();
-    let log = folder.open_log(identity(), Arc::new(small()), T0).unwrap();
+    let mut log = folder.open_log(identity(), Arc::new(small()), T0).unwrap();
     assert_eq!(log.log_end(), EndOffset(0));
+    append(&mut log, &records(1, 1)).unwrap();
     let text = read_whole(&disk, path, 1000).unwrap().unwrap();
     assert!(text.ends_with(identity().topic_id.to_string().as_bytes()), "{text:?}");
 }
