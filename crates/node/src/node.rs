@@ -131,6 +131,8 @@ pub struct Node {
 /// A broker that was stopped cleanly has synced everything; one that is simply dropped has not.
 impl Drop for Node {
     fn drop(&mut self) {
+        // Moves, waiting cleaners and dirty partitions are held by something that they hold.
+        self.stop_background();
         self.folders().iter().for_each(|folder| folder.forget_partitions());
     }
 }

@@ -198,6 +198,15 @@ fn cleaners_take_no_more_than_they_may() {
 }
 
 #[test]
+fn a_cleaner_that_waits_does_not_outlive_its_node() {
+    let mut broker = filled(vec![("log.cleaner.io.max.bytes.per.second", "100")]);
+    broker.tick();
+    let view = std::sync::Arc::downgrade(&broker.node.view());
+    drop(broker);
+    assert!(view.upgrade().is_none());
+}
+
+#[test]
 fn who_asks_for_it_gets_all_compacted_that_was_written() {
     let mut broker = broker_with(vec![], &[("cleanup.policy", "compact")]);
     create(&mut broker, "plain", 1, &[]);
