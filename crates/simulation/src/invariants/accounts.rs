@@ -2,6 +2,7 @@
 
 use super::{Invariant, Sight};
 use headwater_controller::storage::METADATA_TOPIC;
+use std::path::Path;
 
 /// One thing that a broker holds, counted.
 #[derive(Clone, Copy, Debug)]
@@ -79,7 +80,15 @@ impl Invariant for NoOrphans {
                 || *homes.entry(name).or_insert(folder) != folder
                 || is_index && !segments.iter().any(|segment| files.contains(segment))
         });
-        orphan.map(|file| format!("broker {broker} has {}", file.display()))
+        let orphan = orphan?;
+        let name_of =
+            |file: &'_ Path| file.parent().and_then(Path::file_name).map(ToOwned::to_owned);
+        let first = files.iter().find(|file| name_of(file) == name_of(orphan))?;
+        Some(format!(
+            "broker {broker} has {}; the first file of its partition is {}",
+            orphan.display(),
+            first.display()
+        ))
     }
 }
 

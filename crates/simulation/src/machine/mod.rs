@@ -608,14 +608,9 @@ impl Machine {
                     self.replace_disk(self.disk.kill());
                 }
             }
-            End::Kill => {
-                drop((process, todos));
-                self.replace_disk(self.disk.kill());
-            }
-            End::PowerCut { seed } => {
-                drop((process, todos));
-                self.replace_disk(power::cut(&self.disk, seed));
-            }
+            // The disk is taken first, because destructors would tidy it up.
+            End::Kill => self.replace_disk(self.disk.kill()),
+            End::PowerCut { seed } => self.replace_disk(power::cut(&self.disk, seed)),
         }
         self.life += 1;
         self.paused_until = 0;

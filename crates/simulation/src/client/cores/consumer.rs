@@ -66,6 +66,9 @@ pub struct ConsumerPlan {
     pub work: Micros,
 }
 
+/// The longest wait for records. A poll that outlasts the faults must end while the run may still come to rest.
+const POLL_TIME_MAX: Micros = 60 * SECOND;
+
 /// What the program does with its consumer.
 #[derive(Debug)]
 enum Doing {
@@ -281,7 +284,7 @@ impl ConsumerProgram {
         let operation = if self.group().is_some() { operation.subscribed() } else { operation };
         let operation = scene.oracle.invoke(self.plan.process, operation);
         let patience = if self.winding_down { SECOND } else { scene.random.around(10 * SECOND) };
-        let (since, until) = (scene.now, scene.now + patience.max(MS));
+        let (since, until) = (scene.now, scene.now + patience.clamp(MS, POLL_TIME_MAX));
         self.doing = Doing::Polls { operation, since, until, rebalanced: Vec::new() };
     }
 
