@@ -3,6 +3,7 @@
 //!
 //! ```text
 //! cargo bench -p headwater-benches --bench transactions -- HOST:PORT PID busy [IDS]
+//! cargo bench -p headwater-benches --bench transactions -- HOST:PORT PID delay
 //! cargo bench -p headwater-benches --bench transactions -- HOST:PORT PID idle     # a million ids, and then,
 //! cargo bench -p headwater-benches --bench transactions -- HOST:PORT PID loaded   # in a new process
 //! ```
@@ -16,6 +17,7 @@ use headwater_client::Connection;
 use headwater_protocol::Request;
 use headwater_protocol::messages::describe_transactions::DescribeTransactionsRequest;
 use headwater_protocol::messages::end_txn::EndTxnRequest;
+use headwater_protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use headwater_protocol::messages::find_coordinator::FindCoordinatorRequest;
 use headwater_protocol::messages::init_producer_id::InitProducerIdRequest;
 use headwater_protocol::messages::produce::{
@@ -33,6 +35,7 @@ use tokio::time::{interval_at, sleep};
 
 const IDLE_IDS: usize = 1_000_000;
 const IDLE_CONNECTIONS: usize = 200;
+const DELAY_COMMITS: usize = 2_000;
 const SECOND: Duration = Duration::from_secs(1);
 
 fn main() {
@@ -44,6 +47,7 @@ fn main() {
         match what.as_str() {
             "busy" => busy(&broker, rest.first().map_or(10_000, |ids| ids.parse().unwrap())).await,
             "idle" => idle(&broker).await,
+            "delay" => delay(&broker).await,
             "loaded" => loaded(&broker).await,
             other => println!("nothing is called {other}"),
         }
@@ -77,6 +81,46 @@ async fn busy(broker: &Broker, ids: u32) {
         cores * 100.0,
         cores / rate * 1e6
     );
+}
+
+/// How much later a `read_committed` reader gets a record than a `read_uncommitted` one. Each transaction has one record.
+async fn delay(broker: &Broker) {
+    let (connection, id) = (broker.connect().await, Str::from_static("delay"));
+    let readers = [broker.connect().await, broker.connect().await];
+    let mut producer = init(&connection, &id).await;
+    let mut offset = fetch(&readers[0], 0, 0).await.0;
+    let mut delays = Vec::new();
+    for _ in 0..DELAY_COMMITS {
+        let commits = async {
+            // The fetches wait in the broker by then.
+            sleep(Duration::from_millis(5)).await;
+            commit(&connection, &id, producer).await
+        };
+        let (next, uncommitted, committed) =
+            tokio::join!(commits, fetch(&readers[0], 0, offset), fetch(&readers[1], 1, offset));
+        delays.push(committed.1.saturating_duration_since(uncommitted.1));
+        (producer, offset) = (next, committed.0);
+    }
+    delays.sort();
+    let [p50, p99] = [50, 99].map(|percent| delays[DELAY_COMMITS * percent / 100]);
+    println!("read_committed is behind by {p50:.2?} (p50) and {p99:.2?} (p99)");
+}
+
+/// Waits for the records at an offset. Returns the high watermark, and when they came.
+async fn fetch(connection: &Connection, isolation_level: i8, fetch_offset: i64) -> (i64, Instant) {
+    let partitions =
+        vec![FetchPartition { fetch_offset, partition_max_bytes: 1_000, ..Default::default() }];
+    let topics = vec![FetchTopic { topic: "bench".into(), partitions, ..Default::default() }];
+    let request = FetchRequest {
+        isolation_level,
+        max_wait_ms: 5_000,
+        min_bytes: 1,
+        topics,
+        ..Default::default()
+    };
+    let answer =
+        ask(connection, &request, 12, |answer| answer.responses[0].partitions[0].error_code).await;
+    (answer.responses[0].partitions[0].high_watermark, Instant::now())
 }
 
 async fn idle(broker: &Broker) {

@@ -36,6 +36,8 @@ pub struct Broker {
     port: u16,
     /// Removed with the last broker on it.
     folder: Arc<TempDir>,
+    /// For [`Broker::start_again`].
+    settings: Vec<(String, String)>,
 }
 
 enum Process {
@@ -88,7 +90,8 @@ impl Broker {
             Kind::Headwater(binary) => headwater(binary, port, folder.path(), settings)?,
             Kind::Kafka(tool) => kafka(tool, port, 1, folder.path(), settings)?,
         };
-        Ok(Self { process, port, folder })
+        let settings = settings.iter().map(|&(key, value)| (key.into(), value.into())).collect();
+        Ok(Self { process, port, folder, settings })
     }
 
     /// Waits until the broker answers.
@@ -119,7 +122,7 @@ impl Broker {
         if let Kind::Kafka(tool) = kind {
             let (port, folder) = (free_port(port)?, Arc::new(tempfile::tempdir()?));
             let process = kafka(tool, port, nodes, folder.path(), settings)?;
-            return Ok(vec![Self { process, port, folder }]);
+            return Ok(vec![Self { process, port, folder, settings: Vec::new() }]);
         }
         let folders: Vec<_> = (0..nodes).map(|_| new_folder()).collect::<Result<_>>()?;
         Self::start_cluster_in(kind, port, &folders, settings)
@@ -200,6 +203,19 @@ impl Broker {
     /// Ends it as `kill -9` does.
     pub fn kill(self) {
         drop(self);
+    }
+
+    /// Kills what is left of our broker, and starts it with the same port, folder and settings.
+    ///
+    /// # Errors
+    ///
+    /// As [`Broker::start`].
+    pub fn start_again(mut self, kind: &Kind) -> Result<Self> {
+        let (port, folder, settings) =
+            (self.port, Arc::clone(&self.folder), std::mem::take(&mut self.settings));
+        self.kill();
+        let settings: Vec<_> = settings.iter().map(|(key, value)| (&**key, &**value)).collect();
+        Self::start_in(kind, port, folder, &settings)
     }
 
     /// As [`Broker::stop`]. If our broker stops cleanly, the command line `cli` verifies its log folder.

@@ -36,6 +36,7 @@ const PARTS: &[(&str, &[&str])] = &[
     ("fuzz", &["fuzz", "--seconds", "600"]),
     ("bench", &["bench"]),
     ("bench-power-cut", &["bench", "--nodes", "3", "--power-cut", "10"]),
+    ("bench-coordinator-kills", &["bench", "--nodes", "3", "--coordinator-kills", "100"]),
 ];
 
 /// Runs the parts that are asked for, or all that have not passed on this commit.

@@ -6,6 +6,7 @@
 //! better than the clock does.
 
 mod cluster;
+mod coordinator_kills;
 mod first_produce;
 mod power_cut;
 
@@ -29,7 +30,9 @@ cargo xtask bench [OPTIONS]
   --nodes N       compares clusters of N nodes, with the CPU time of all nodes
   --idle          only ours: what 10,000 idle partitions cost each node
   --power-cut GB  only ours: how soon nodes with so much data each serve after all were killed
-  --cli PATH      our command line, for these two (default: built in release mode)
+  --coordinator-kills N
+                  only ours: how soon a transaction commits after its coordinator was killed
+  --cli PATH      our command line, for these three (default: built in release mode)
   --broker PATH   our broker's binary (default: built in release mode)
   --port N        first port to try (default 19800)
 ";
@@ -65,6 +68,7 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     let nodes: u16 = arguments.value("--nodes")?.map_or(Ok(1), |nodes| nodes.parse())?;
     let (is_idle, cli) = (arguments.flag("--idle"), arguments.value("--cli")?);
     let power_cut_gb = arguments.value("--power-cut")?.map(|gb| gb.parse()).transpose()?;
+    let kills = arguments.value("--coordinator-kills")?.map(|kills| kills.parse()).transpose()?;
     arguments.finish()?;
     let cli = || cli.map_or_else(|| brokers::built("headwater"), |path| Ok(path.into()));
     if is_idle {
@@ -72,6 +76,9 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     }
     if let Some(gb) = power_cut_gb {
         return power_cut::measure(&binary, &cli()?, port, nodes, gb);
+    }
+    if let Some(kills) = kills {
+        return coordinator_kills::measure(&binary, &cli()?, port, nodes, kills);
     }
     if nodes > 1 {
         return cluster::beside_kafka(&binary, port, nodes, &words);

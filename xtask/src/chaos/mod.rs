@@ -7,7 +7,7 @@
 mod blows;
 mod book;
 mod chapters;
-mod clients;
+pub(crate) mod clients;
 mod cluster;
 mod disk;
 mod dump;
