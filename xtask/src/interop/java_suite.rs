@@ -110,8 +110,11 @@ const CLIENTS_REPLICATED: &[&str] = &classes(
     "PlaintextConsumerAssignTest,PlaintextConsumerFetchTest,PlaintextConsumerCallbackTest",
 );
 
-const STREAMS_REPLICATED: &[&str] =
-    &classes("streams", "HighAvailabilityTaskAssignorIntegrationTest");
+const STREAMS_REPLICATED: &[&str] = &classes(
+    "streams",
+    "HighAvailabilityTaskAssignorIntegrationTest,RocksDBMetricsIntegrationTest,StandbyTaskEOSIntegrationTest,\
+     StandbyTaskEOSMultiRebalanceIntegrationTest",
+);
 
 const CONNECT_REPLICATED: &[&str] = &classes("connect", "InternalTopicsIntegrationTest");
 
