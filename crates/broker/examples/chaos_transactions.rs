@@ -51,10 +51,10 @@ async fn main() {
         Some(ExactlyOnceError::Produce(error)) => Some(error),
         _ => error.downcast_ref(),
     };
-    // librdkafka has many names for a producer that is fenced.
     let is_fenced =
         matches!(ours, Some(ProduceError::Fenced { .. } | ProduceError::CommitInDoubt { .. }));
-    if is_fenced || error.is::<KafkaError>() {
+    // librdkafka has several codes for a producer that is fenced, and says so in the text of each.
+    if is_fenced || error.is::<KafkaError>() && error.to_string().contains("fenced") {
         eprintln!("{words:?} ends: {error}");
     } else {
         say(format_args!("failed {words:?}: {error}"));
