@@ -1,6 +1,6 @@
 //! The transfers of the bank: how each has ended for its teller, and which of its records were read.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How a transfer stands for its teller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +27,8 @@ pub struct Books {
     transfers: Vec<Transfer>,
     /// The tellers that have not gone home.
     tellers: BTreeSet<u32>,
+    /// The producer ids of each transactional id, in the order in which tellers have got them.
+    producers: BTreeMap<&'static str, Vec<i64>>,
 }
 
 impl Books {
@@ -36,6 +38,19 @@ impl Books {
             true => self.tellers.insert(number),
             false => self.tellers.remove(&number),
         };
+    }
+
+    /// A teller has got a producer id.
+    pub(super) fn note_producer(&mut self, id: &'static str, producer: i64) {
+        let known = self.producers.entry(id).or_default();
+        if !known.contains(&producer) {
+            known.push(producer);
+        }
+    }
+
+    /// Whether a transactional id has got a newer producer id than this one.
+    pub(super) fn has_replaced(&self, id: &str, producer: i64) -> bool {
+        self.producers.get(id).is_some_and(|known| known.last() != Some(&producer))
     }
 
     /// Whether no transfer has begun.

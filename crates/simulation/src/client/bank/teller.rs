@@ -468,6 +468,7 @@ impl Teller {
         if self.producer.1 == LAST_EPOCH && producer.0 != self.producer.0 {
             desk.oracle.count("overflows of producer epochs");
         }
+        desk.oracle.books().note_producer(self.id(), producer.0);
         self.producer = producer;
         self.sequences.clear();
     }
@@ -483,7 +484,10 @@ impl Teller {
 
     fn refused(&mut self, step: Step, error: Option<ErrorCode>, desk: &mut Desk<'_>) {
         let told = format!("{}: {step:?} of transfer {}: {error:?}", self.name(), self.transfer);
+        let is_replaced = desk.oracle.books().has_replaced(self.id(), self.producer.0);
         match error {
+            // A coordinator remembers only the last two producer ids.
+            Some(ErrorCode::InvalidProducerIdMapping) if is_replaced => self.start_again(),
             Some(ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable) => {
                 self.look_again(step)
             }
