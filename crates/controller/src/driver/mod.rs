@@ -172,8 +172,8 @@ pub struct Driver<T> {
     snapshot_due: Option<(SnapshotMark, Arc<Image>)>,
     /// A snapshot that is durable, and the entry up to which the log can be deleted for it.
     prune_due: Option<(WrittenSnapshot, u64)>,
-    /// A sync for a snapshot has failed. That ends the controller, because its log lies in the same folder.
-    failed_sync: Option<StorageError>,
+    /// A snapshot has found the folder unusable. That ends the controller, because its log lies in the same folder.
+    failure: Option<StorageError>,
     /// A snapshot of a peer, which the folder does not list yet.
     received: Option<WrittenSnapshot>,
     source: SnapshotSource,
@@ -299,7 +299,7 @@ impl<T> Driver<T> {
             told_stalled: false,
             snapshot_due: None,
             prune_due: None,
-            failed_sync: None,
+            failure: None,
             received: None,
             source,
             copying: Copying::default(),
@@ -505,7 +505,7 @@ impl<T> Driver<T> {
         }
         loop {
             self.use_folder(world)?;
-            if let Some(error) = self.failed_sync.take() {
+            if let Some(error) = self.failure.take() {
                 return Err(error.into());
             }
             let mut effects = std::mem::take(&mut self.effects);
@@ -655,7 +655,7 @@ impl<T> Driver<T> {
             Err(error @ StorageError::SnapshotDamaged { .. }) => {
                 world.snapshot_refused(&error.to_string())
             }
-            Err(error) if error.is_of_sync() => self.failed_sync = Some(error),
+            Err(error) if error.is_final() => self.failure = Some(error),
             Err(error) => {
                 tracing::warn!(%error, from, "a metadata snapshot of a peer cannot be used");
             }
@@ -724,7 +724,7 @@ impl<T> Driver<T> {
         // The log grows until the next one.
         tracing::warn!(%error, "a metadata snapshot was not written");
         self.core.handle_snapshot_failed();
-        self.failed_sync = self.failed_sync.take().or(error.is_of_sync().then_some(error));
+        self.failure = self.failure.take().or(error.is_final().then_some(error));
     }
 
     /// What is committed now.

@@ -127,12 +127,13 @@ impl StorageError {
         }
     }
 
-    /// Whether a sync has failed. The folder may have lost names of other files with it, and no later sync tells of that.
-    pub(crate) fn is_of_sync(&self) -> bool {
+    /// Whether the folder cannot be trusted any more. It is gone, or a failed sync may have dropped names of other files.
+    pub(crate) fn is_final(&self) -> bool {
         match self {
-            Self::Disk(error)
-            | Self::AppendLog(AppendError::Offline(error))
-            | Self::ChangeLog(ChangeError::Offline(error)) => error.is_of_sync(),
+            Self::Disk(error) | Self::AppendLog(AppendError::Offline(error)) => error.is_of_sync(),
+            Self::ChangeLog(ChangeError::Offline(error)) => {
+                error.is_of_sync() || error.is_not_found()
+            }
             _ => false,
         }
     }
