@@ -231,9 +231,7 @@ impl MarkerQueue {
                 }
             }
         }
-        for (producer, job) in
-            jobs.iter_mut().filter(|(_, job)| job.rests_until_ms <= now.monotonic_ms)
-        {
+        for (producer, job) in jobs {
             let sent = job
                 .left
                 .iter()
