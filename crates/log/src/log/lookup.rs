@@ -224,14 +224,17 @@ impl Log {
         let mut aborted = Vec::new();
         for (base, _) in self.segments() {
             // A transaction stands in the index of the segment that holds its marker.
+            if self.segment_end(base).0 <= range.start.0 {
+                continue;
+            }
             let has_aborted = self.sealed.get(&base).map(|segment| &segment.has_aborted);
-            if has_aborted.is_some_and(|known| known.get() == Some(&false))
-                || self.segment_end(base).0 <= range.start.0
-            {
+            if has_aborted.is_some_and(|known| known.get() == Some(&false)) {
                 continue;
             }
             let entries = self.aborted_in(base)?;
-            has_aborted.inspect(|known| _ = known.set(!entries.is_empty()));
+            if let Some(known) = has_aborted {
+                known.get_or_init(|| !entries.is_empty());
+            }
             let overlaps =
                 |entry: &&AbortedTransaction| entry.last >= range.start && entry.first < range.end;
             aborted.extend(entries.iter().filter(overlaps));
