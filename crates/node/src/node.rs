@@ -131,7 +131,7 @@ pub struct Node {
 /// A broker that was stopped cleanly has synced everything; one that is simply dropped has not.
 impl Drop for Node {
     fn drop(&mut self) {
-        // Moves, waiting cleaners and dirty partitions are held by something that they hold.
+        // Moves, waiting cleaners and dirty partitions form cycles of `Arc`s, which would never be freed.
         self.stop_background();
         self.folders().iter().for_each(|folder| folder.forget_partitions());
     }

@@ -699,7 +699,7 @@ impl<T> Driver<T> {
     }
 
     /// The outcome of a snapshot that was written elsewhere. The log goes on without one that failed, unless
-    /// a sync failed. Call [`Driver::work`] afterwards.
+    /// a sync failed or the folder is gone. Call [`Driver::work`] afterwards.
     pub fn snapshot_ended(&mut self, outcome: Result<WrittenSnapshot, StorageError>, now_ms: i64) {
         let written = match outcome {
             Ok(written) => written,
@@ -724,7 +724,9 @@ impl<T> Driver<T> {
         // The log grows until the next one.
         tracing::warn!(%error, "a metadata snapshot was not written");
         self.core.handle_snapshot_failed();
-        self.failure = self.failure.take().or(error.is_final().then_some(error));
+        if error.is_final() {
+            self.failure.get_or_insert(error);
+        }
     }
 
     /// What is committed now.

@@ -486,7 +486,7 @@ impl Teller {
         let told = format!("{}: {step:?} of transfer {}: {error:?}", self.name(), self.transfer);
         let is_replaced = desk.oracle.books().has_replaced(self.id(), self.producer.0);
         match error {
-            // A coordinator remembers only the last two producer ids.
+            // A coordinator remembers only the last two producer ids. The tellers may have seen only one of them.
             Some(ErrorCode::InvalidProducerIdMapping) if is_replaced => self.start_again(),
             Some(ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable) => {
                 self.look_again(step)
