@@ -19,6 +19,12 @@ cargo xtask gate [OPTIONS]
                        of the system, as bash's `time` tells them with TIMEFORMAT='%R %U %S'
 ";
 
+/// A step that takes longer hangs. It fails, so that the run ends and shows the step's output.
+const STEP_LIMIT: Duration = Duration::from_secs(45 * 60);
+
+/// Apache Kafka and its tools live only seconds here. Without Java's optimising compiler they need half the processor time.
+const SHORT_LIVED_JAVA: (&str, &str) = ("JDK_JAVA_OPTIONS", "-XX:TieredStopAtLevel=1");
+
 /// The seed of all property tests.
 const PROPERTY_SEED: &str = "20241223";
 
@@ -97,7 +103,7 @@ fn start_row(text: &str) -> Result<Row> {
 }
 
 fn step(name: &'static str, lane: Lane, after: &'static [&'static str], command: Command) -> Step {
-    Step { name, lane, after, command }
+    Step { name, lane, after, command, limit: Some(STEP_LIMIT) }
 }
 
 /// This program with another chore.
@@ -107,8 +113,8 @@ fn chore(words: &[&str]) -> Result<Command> {
     Ok(command)
 }
 
-/// Builds stand in an order that lets the other lanes begin soon. Nothing is built once the tests have
-/// begun, because `cargo test` would wait for the build folder.
+/// The builds that the other lanes wait for come first. `cargo test` locks the folder of debug builds when it begins, so the
+/// step behind the tests' build uses another folder.
 fn own_steps() -> Result<Vec<Step>> {
     let cores = |name, after, command| step(name, Lane::Cores, after, command);
     let cargo = commands::cargo;
@@ -119,18 +125,18 @@ fn own_steps() -> Result<Vec<Step>> {
     // Whether each library's package is complete; the other steps build what it holds.
     let packages = ["package", "--workspace", "--no-verify", "--allow-dirty", "--quiet"];
     let mut tests = cargo(&["test", "--workspace", "--locked", "--no-fail-fast"])?;
-    tests.env("PROPTEST_RNG_SEED", PROPERTY_SEED);
+    tests.envs([("PROPTEST_RNG_SEED", PROPERTY_SEED), SHORT_LIVED_JAVA]);
     let sound: &[&str] = &["format", "style", "generated code"];
     let mut steps = vec![
         cores("format", &[], cargo(&["fmt", "--all", "--check"])?),
         cores("style", &[], chore(&["tidy"])?),
         cores("generated code", &[], chore(&["codegen", "--check"])?),
+        cores("test build", sound, cargo(&["test", "--workspace", "--locked", "--no-run"])?),
+        step("tests", Lane::Tests, &["test build"], tests),
         cores("optimised build", sound, optimised_build()?),
         cores("clippy", sound, cargo(&clippy)?),
         cores("docs", sound, docs),
         cores("packages", sound, cargo(&packages)?),
-        cores("test build", sound, cargo(&["test", "--workspace", "--locked", "--no-run"])?),
-        step("tests", Lane::Tests, &["test build"], tests),
         cores(
             "crash",
             &["optimised build"],
@@ -164,7 +170,8 @@ fn foreign_steps() -> Result<Vec<Step>> {
         Ok(path.to_str().context("the build folder's name is no text")?.to_owned())
     };
     let (broker, cli) = (path("headwater-broker")?, path("headwater")?);
-    let interop = chore(&["interop", "--bounded", "--broker", &broker, "--cli", &cli])?;
+    let mut interop = chore(&["interop", "--bounded", "--broker", &broker, "--cli", &cli])?;
+    interop.envs([SHORT_LIVED_JAVA]);
     Ok(vec![
         step("foreign tools", Lane::Clients, &[], install),
         step("foreign clients", Lane::Clients, &["foreign tools", "optimised build"], interop),

@@ -81,8 +81,8 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
             _ => {
                 let mut command = Command::new(std::env::current_exe()?);
                 command.args(words).current_dir(commands::root()?);
-                let row =
-                    steps::run_one(Step { name, lane: Lane::Tests, after: &[], command }, &folder)?;
+                let step = Step { name, lane: Lane::Tests, after: &[], command, limit: None };
+                let row = steps::run_one(step, &folder)?;
                 if committed_state()? != commit {
                     bail!(
                         "the sources have changed while `{name}` ran: its result counts for nothing"
@@ -168,7 +168,7 @@ mod tests {
         assert_eq!((read.wall, read.cpu), (row.wall, None));
         let mut command = Command::new("false");
         command.current_dir(folder.path());
-        let step = Step { name: "crash", lane: Lane::Tests, after: &[], command };
+        let step = Step { name: "crash", lane: Lane::Tests, after: &[], command, limit: None };
         passed.write(&steps::run_one(step, folder.path()).unwrap()).unwrap();
         assert!(passed.read("crash").unwrap().is_none());
     }

@@ -22,6 +22,8 @@ pub struct Step {
     /// Steps that must have passed before this one begins.
     pub after: &'static [&'static str],
     pub command: Command,
+    /// If the program runs longer, it is killed and the step fails.
+    pub limit: Option<Duration>,
 }
 
 /// Steps that run one after the other.
@@ -183,7 +185,7 @@ impl Row {
 ///
 /// The program does not start, or its log cannot be written.
 pub fn run_one(step: Step, logs: &Path) -> Result<Row> {
-    let Step { name, lane, mut command, .. } = step;
+    let Step { name, lane, mut command, limit, .. } = step;
     let path = log_path(logs, name);
     let log = File::create(&path).with_context(|| format!("creating {}", path.display()))?;
     println!("=== {name} begins; it writes to {}", path.display());
@@ -193,14 +195,15 @@ pub fn run_one(step: Step, logs: &Path) -> Result<Row> {
     if lane == Lane::Cores {
         usage::lower_priority(&child);
     }
-    let (status, cpu) = usage::wait(child)?;
+    let (status, cpu) = usage::wait(child, limit)?;
     let wall = began.elapsed();
+    let late = if limit.is_some_and(|limit| wall >= limit) { ", past its limit" } else { "" };
     let verdict = if status.success() { Verdict::Passed } else { Verdict::Failed };
     let output = std::fs::read(&path).with_context(|| format!("reading {}", path.display()))?;
     let output = String::from_utf8_lossy(&output);
     let end = if output.is_empty() || output.ends_with('\n') { "" } else { "\n" };
     // One call, so that two steps that end together do not mix their lines.
-    println!("{output}{end}=== {name}: {} after {} ({status})", verdict.text(), clock(wall));
+    println!("{output}{end}=== {name}: {} after {}{late} ({status})", verdict.text(), clock(wall));
     Ok(Row { name, verdict, wall, cpu })
 }
 
@@ -240,7 +243,7 @@ mod tests {
     fn step(name: &'static str, lane: Lane, after: &'static [&'static str], script: &str) -> Step {
         let mut command = Command::new("sh");
         command.args(["-c", script]);
-        Step { name, lane, after, command }
+        Step { name, lane, after, command, limit: None }
     }
 
     #[test]
@@ -282,6 +285,18 @@ mod tests {
         ];
         let error = run(Vec::new(), steps, folder.path()).unwrap_err();
         assert_eq!(error.to_string(), "starting the step `missing`");
+    }
+
+    #[test]
+    fn a_step_that_hangs_fails_at_its_limit_and_the_lane_goes_on() {
+        let folder = tempfile::tempdir().unwrap();
+        let hangs = step("hangs", Lane::Tests, &[], "kill -STOP $$");
+        let steps = vec![
+            Step { limit: Some(Duration::from_millis(50)), ..hangs },
+            step("goes on", Lane::Tests, &[], "true"),
+        ];
+        assert!(!run(Vec::new(), steps, folder.path()).unwrap());
+        assert!(log_path(folder.path(), "goes on").is_file());
     }
 
     #[test]

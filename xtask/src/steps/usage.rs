@@ -1,11 +1,13 @@
-//! The processor time of a step, and its priority. Linux tells the time of a process that has ended
-//! until its parent takes note of the end; elsewhere it is not known.
+//! The processor time of a step, its priority and its time limit. Linux reports the time of a process that has ended
+//! until its parent reaps it; elsewhere the time is not known.
 
 use anyhow::{Context, Result};
 use rustix::process::{
-    Pid, WaitId, WaitIdOptions, getpriority_process, setpriority_process, waitid,
+    Pid, Signal, WaitId, WaitIdOptions, getpriority_process, kill_process, setpriority_process,
+    waitid,
 };
 use std::process::{Child, ExitStatus};
+use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
 /// What `/proc` counts processor time in: a hundredth of a second, on every Linux.
@@ -21,15 +23,28 @@ pub fn lower_priority(child: &Child) {
     let _ = getpriority_process(pid).and_then(|now| setpriority_process(pid, now + LOWER));
 }
 
-/// Waits for the end; how it ended, and the processor time of the process and its children.
+/// Waits for the end, and kills the process at `limit`. Returns how it ended, and the processor time of the process and its
+/// children.
 ///
 /// # Errors
 ///
 /// The system does not let us wait.
-pub fn wait(mut child: Child) -> Result<(ExitStatus, Option<Duration>)> {
+pub fn wait(mut child: Child, limit: Option<Duration>) -> Result<(ExitStatus, Option<Duration>)> {
     let pid = Pid::from_child(&child);
-    waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT)
-        .context("waiting for a step")?;
+    let (running, ended) = channel::<()>();
+    std::thread::scope(|scope| {
+        scope.spawn(move || {
+            if limit
+                .is_some_and(|limit| ended.recv_timeout(limit) == Err(RecvTimeoutError::Timeout))
+            {
+                // The id is still the child's, because the child is reaped only behind this scope.
+                let _ = kill_process(pid, Signal::KILL);
+            }
+        });
+        let waited = waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT);
+        drop(running);
+        waited.context("waiting for a step")
+    })?;
     let cpu = std::fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_nonzero()));
     let cpu = cpu.ok().and_then(|line| cpu_time(&line));
     Ok((child.wait()?, cpu))
