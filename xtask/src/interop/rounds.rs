@@ -145,22 +145,25 @@ const fn rust_tests(client: &'static str, tests: &'static str) -> [&'static str;
     ["run", "--which", client, "--run", tests, "--bootstrap", "{bootstrap}", "--log", "{scratch}"]
 }
 
+/// The first run builds the suite, which takes too long for the gate. There `crates/broker/tests/foreign_clients.rs` and the
+/// rounds of chaos use both clients.
+const RUST_SUITE: Round =
+    Round { bounded: false, program: Program::Suite("rust-clients-suite"), limit_s: 1_200, ..BASE };
+
 const RDKAFKA_ROUND: Round = Round {
     name: "rust-rdkafka",
     settings: &[("num.partitions", "3"), ("node.id", "0"), AT_ONCE],
-    program: Program::Suite("rust-clients-suite"),
     words: &rust_tests("rdkafka", RDKAFKA),
-    ..BASE
+    ..RUST_SUITE
 };
 
 const RSKAFKA_ROUND: Round = Round {
     name: "rskafka",
     settings: &[("num.partitions", "1"), ("auto.create.topics.enable", "false"), AT_ONCE],
-    program: Program::Suite("rust-clients-suite"),
     words: &rust_tests("rskafka", RSKAFKA),
     // Whatever its name says, it wants the Java client.
     skips: &["rskafka::produce_consume::test_produce_rdkafka_consume_rdkafka_nocompression"],
-    ..BASE
+    ..RUST_SUITE
 };
 
 /// The rounds on a broker that is started for them, the quickest first.
@@ -408,10 +411,9 @@ pub const ROUNDS: &[Round] = &[
     RSKAFKA_ROUND,
     Round {
         name: "rust-rdkafka-replicated",
-        bounded: false,
         nodes: 3,
         words: &rust_tests("rdkafka", RDKAFKA_REPLICATED),
         ..RDKAFKA_ROUND
     },
-    Round { name: "rskafka-replicated", bounded: false, nodes: 3, ..RSKAFKA_ROUND },
+    Round { name: "rskafka-replicated", nodes: 3, ..RSKAFKA_ROUND },
 ];
