@@ -242,10 +242,14 @@ impl Log {
             // All segments may be gone that were there when it was stopped.
             return self.recover(inventory, checkpointed, now_ms);
         };
-        // A clean stop syncs everything. Where the log goes on behind that, it was not part of the
-        // stop: nobody had opened it since a crash before.
+        // A clean stop syncs everything, and writes the indexes and then a snapshot. If one of them is missing, the log was
+        // not part of the stop, because nobody had opened it since an earlier crash.
+        let was_closed = |active: &Active, end: EndOffset| {
+            let has_snapshot = inventory.others.contains_key(&(end.0, FileKind::Snapshot));
+            end == checkpointed.recovery_point && (has_snapshot || active.size == 0)
+        };
         match self.load_active(last, inventory, now_ms)? {
-            Some((active, end)) if end == checkpointed.recovery_point => {
+            Some((active, end)) if was_closed(&active, end) => {
                 for &base in inventory.logs.keys().filter(|base| **base != last) {
                     self.adopt_sealed(base, inventory)?;
                 }

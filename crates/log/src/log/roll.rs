@@ -121,7 +121,13 @@ impl Log {
             self.disk.run(&DiskTask::Unlink(self.path(base, FileKind::TxnIndex)))?;
         } else {
             let aborted_at = before.aborted * txn_index::ENTRY_BYTES;
-            self.write_index(base, FileKind::TxnIndex, &aborted, aborted_at)?;
+            let file = self.write_index(base, FileKind::TxnIndex, &aborted, aborted_at)?;
+            if !aborted.is_empty() && self.recovery_point_reaches_end() {
+                // A recovery trusts this index up to a snapshot at the recovery point, and that snapshot is written next.
+                let folders = vec![self.folder.clone()];
+                let synced = self.disk.run(&DiskTask::Sync { files: vec![file], folders });
+                synced.map_err(|error| self.fail(error))?;
+            }
         }
         if let Some(active) = &mut self.active {
             active.written = written;
@@ -136,7 +142,7 @@ impl Log {
         kind: FileKind,
         bytes: &[u8],
         at: usize,
-    ) -> Result<(), DiskError> {
+    ) -> Result<Arc<dyn DiskFile>, DiskError> {
         let path = self.path(base, kind);
         self.disk.forget_shared(&path);
         let mode = if at == 0 { OpenMode::Truncate } else { OpenMode::Create };
@@ -146,8 +152,8 @@ impl Log {
             file.set_length(at)?;
         }
         file.write_at(&[bytes], at)?;
-        self.note_to_sync(file);
-        Ok(())
+        self.note_to_sync(Arc::clone(&file));
+        Ok(file)
     }
 
     /// Writes the producers as they are at the end of the log, under the offset where it goes on.

@@ -167,6 +167,11 @@ impl Log {
         })
     }
 
+    /// Whether the recovery point is the log's end, or may be when the running sync ends.
+    pub(super) fn recovery_point_reaches_end(&self) -> bool {
+        self.sync.recovery_point >= self.log_end || self.sync.in_flight == Some(self.log_end)
+    }
+
     /// What is wrong where the active segment was written since the last sync and its file was closed.
     fn unsynced_without_file(&self) -> Option<DiskError> {
         let active = self.active.as_ref()?;

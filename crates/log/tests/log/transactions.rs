@@ -100,3 +100,42 @@ fn many_transactions_leave_the_last_stable_offset_right() {
     }
     assert_eq!(log.last_stable(log.log_end()), log.log_end());
 }
+
+/// A log whose recovery point is its end, with one abort in its index file and one only in memory.
+fn with_an_abort_in_memory() -> (MemoryDisk, Log, Checkpointed) {
+    let (disk, mut log) = new_log(small());
+    for sequence in 0..2 {
+        log.close_clean().unwrap();
+        append(&mut log, &records(1, 200)).unwrap();
+        append(&mut log, &transactional(1, 0, sequence, 1)).unwrap();
+        append(&mut log, &marker(1, 0, 0, 0)).unwrap();
+    }
+    sync(&mut log, &disk);
+    let known = Checkpointed { recovery_point: log.recovery_point(), ..Default::default() };
+    assert_eq!(known.recovery_point, log.log_end());
+    (disk, log, known)
+}
+
+const BOTH_ABORTS: [(i64, i64, i64, i64); 2] = [(1, 1, 2, 3), (1, 4, 5, 6)];
+
+#[test]
+fn an_abort_survives_a_clean_stop_of_a_broker_that_never_opened_the_log() {
+    let (disk, _log, known) = with_an_abort_in_memory();
+    let log = open_on(&disk.kill(), small(), OpenKind::AfterCleanStop(known)).unwrap();
+    assert_eq!(aborted(&log, 0, 6), BOTH_ABORTS);
+}
+
+#[test]
+fn an_abort_survives_a_power_cut_in_a_clean_stop_or_a_roll() {
+    let changes: [fn(&mut Log); 2] =
+        [|log| drop(log.begin_close().unwrap()), |log| log.roll(T0).unwrap()];
+    for change in changes {
+        let (disk, mut log, known) = with_an_abort_in_memory();
+        change(&mut log);
+        for lost in disk.pending() {
+            let found = disk.crash(|effect| if *effect == lost { Fate::Lost } else { Fate::Kept });
+            let log = open_on(&found, small(), OpenKind::AfterCrash(known)).unwrap();
+            assert_eq!(aborted(&log, 0, 6), BOTH_ABORTS, "without {lost:?}");
+        }
+    }
+}
