@@ -11,7 +11,7 @@ use super::partition::{CheckOptions, DAMAGED, Edit, Examined, PartitionReport, e
 use super::rebuild::{Wanted, rebuild};
 use super::walk::header_bytes;
 use crate::disk::{Disk, DiskError, DiskFile, DiskTask, OpenMode, read_whole, write_whole_durably};
-use crate::log::parts::{EPOCHS, METADATA, file_path};
+use crate::log::parts::{EPOCHS, METADATA, file_path, write_again};
 use crate::log::{ActiveProducer, FileKind, FileName, finish_swaps};
 use headwater_types::{EndOffset, Offset};
 use std::fmt;
@@ -308,6 +308,7 @@ impl RepairPlan {
         progress: &mut dyn FnMut(u64),
     ) -> Result<PartitionReport, DiskError> {
         let folder = self.examined.report.folder.clone();
+        self.write_unsynced_again(disk)?;
         if let Some(new_end) = self.new_end {
             self.around.recovery_point = Some(new_end.at);
             if new_end.begins_anew {
@@ -357,6 +358,20 @@ impl RepairPlan {
         sync_all(disk, &folder)?;
         let after = examine(disk, &folder, &self.around, CheckOptions::default(), progress)?;
         Ok(after.report)
+    }
+
+    /// A failed sync of the broker may have left records only in the page cache, and no later sync writes them.
+    fn write_unsynced_again(&self, disk: &dyn Disk) -> Result<(), DiskError> {
+        let point = self.around.recovery_point.unwrap_or(EndOffset(0));
+        let mut end = self.examined.report.end.0;
+        for (&base, &(length, _)) in self.examined.segments.iter().rev() {
+            if std::mem::replace(&mut end, base) <= point.0 {
+                break;
+            }
+            let path = file_path(&self.examined.report.folder, base, FileKind::Log);
+            write_again(&*disk.open(&path, OpenMode::ReadWrite)?, 0, length)?;
+        }
+        Ok(())
     }
 }
 

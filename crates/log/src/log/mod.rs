@@ -149,6 +149,7 @@ pub(crate) mod parts {
     pub(crate) use super::head::{HEAD_BYTES, Head};
     pub(crate) use super::names::{EPOCHS, METADATA, file_path};
     pub(crate) use super::producer_state::Producers;
+    pub(crate) use super::recovery::write_again;
     pub(crate) use super::scan::WINDOW_LOOKUP;
     pub(crate) use super::segment::{Active, relative};
     pub(crate) use super::txn_index::to_bytes as aborted_to_bytes;

@@ -320,7 +320,7 @@ impl Log {
             file.set_length(position)?;
         }
         if let Some(from) = unknown_from {
-            rewrite(&*file, from, position)?;
+            write_again(&*file, from, position)?;
         }
         active.file = Some(file);
         self.active = Some(active);
@@ -550,7 +550,7 @@ const REWRITTEN_BYTES_MAX: u64 = 64 << 20;
 
 /// Writes a range over itself. After a sync that failed the system may hold it in memory, and call
 /// it written, without having written it; the sync to come is to make it durable all the same.
-fn rewrite(file: &dyn DiskFile, from: u64, to: u64) -> Result<(), DiskError> {
+pub(crate) fn write_again(file: &dyn DiskFile, from: u64, to: u64) -> Result<(), DiskError> {
     let mut at = from.max(to.saturating_sub(REWRITTEN_BYTES_MAX));
     let mut piece = vec![0; WINDOW_WHOLE];
     while at < to {

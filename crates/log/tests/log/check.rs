@@ -697,3 +697,19 @@ proptest! {
         repair_damaged(&damages, clean)?;
     }
 }
+
+#[test]
+fn a_repair_makes_records_durable_whose_sync_has_failed() {
+    let (disk, mut log) = new_log(small());
+    append(&mut log, &records(2, 60)).unwrap();
+    let recovery_point = Some(log.close_clean().unwrap().recovery_point);
+    append(&mut log, &records(2, 60)).unwrap();
+    let next = disk.syncs();
+    disk.plan_failures(|plan| plan.sync_lost = Some(next));
+    assert!(log.begin_sync().unwrap().run(&disk).is_err());
+    let disk = disk.kill();
+    let around = Surroundings { recovery_point, ..Surroundings::default() };
+    let plan = plan_repair(&disk, &folder(), &around, &mut |_| {}).unwrap();
+    assert_eq!(plan.execute(&disk, &mut |_| {}).unwrap().end, EndOffset(4));
+    assert_eq!(check(&disk.crash(|_| Fate::Lost), &around).end, EndOffset(4));
+}
