@@ -101,7 +101,7 @@ pub use disk::{
     Completion, CompletionSink, Disk, DiskError, DiskFile, DiskOptions, DiskTask, Entry,
     FailurePlan, Fate, FileSlice, FolderEntry, LockError, LockGuard, MemoryDisk, Misdirect, Moment,
     NO_TOKEN, Node, OpenMode, OperationKind, PendingEffect, QueueFull, RealDisk, Space, Trace,
-    TraceStep, read_whole, write_whole_durably,
+    TraceStep, create_folder_durably, read_whole, write_whole_durably,
 };
 pub use error::{
     AppendError, ChangeError, EpochEnd, FollowError, LeadError, OpenError, ReadError, RecordProblem,

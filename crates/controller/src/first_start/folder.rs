@@ -3,7 +3,7 @@
 use super::{FolderRecord, RecordError, Stage, Voter, VoterSet};
 use crate::core::{CoreError, raft_id_of};
 use crate::storage::{METADATA_TOPIC, Storage, StorageError, begin_votes, has_votes};
-use headwater_log::{Disk, DiskError, DiskTask};
+use headwater_log::{Disk, DiskError, DiskTask, create_folder_durably};
 use headwater_types::{BrokerId, Uuid};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -81,6 +81,7 @@ impl VoterFolder {
             return Ok((voter_folder, record));
         }
         let (folder, cluster_id) = new;
+        create_folder_durably(&**disk, log_folder)?;
         disk.create_folder(path)?;
         disk.run(&DiskTask::SyncFolder(log_folder.to_owned()))?;
         let record = FolderRecord { folder, cluster_id, stage: Stage::Empty };

@@ -372,6 +372,23 @@ pub fn read_whole(
     Ok(Some(Bytes::from(bytes)))
 }
 
+/// Creates a folder and the missing folders above it, and syncs their names.
+///
+/// # Errors
+/// When a folder cannot be created or synced.
+pub fn create_folder_durably(disk: &dyn Disk, path: &Path) -> Result<(), DiskError> {
+    let is_missing = |folder: &&Path| {
+        **folder != *Path::new("") && disk.list(folder).is_err_and(|error| error.is_not_found())
+    };
+    let missing: Vec<&Path> = path.ancestors().take_while(is_missing).collect();
+    disk.create_folder(path)?;
+    for parent in missing.into_iter().filter_map(Path::parent) {
+        let parent = if parent == Path::new("") { Path::new(".") } else { parent };
+        disk.run(&DiskTask::SyncFolder(parent.to_owned()))?;
+    }
+    Ok(())
+}
+
 /// Writes a file so that after a crash it holds either its old content or the new one: a temporary
 /// file beside it, synced, renamed over it, the folder synced.
 ///

@@ -7,22 +7,8 @@ use super::{
     CLEAN_STOP, CleanStop, FolderError, FolderOptions, FoundPartition, LOCK, LogFolder, META,
     METADATA_TOPIC, SMALL_FILE_BYTES_MAX, topic_of,
 };
-use crate::disk::{Disk, DiskTask, read_whole, write_whole_durably};
+use crate::disk::{Disk, DiskTask, create_folder_durably, read_whole, write_whole_durably};
 use std::path::Path;
-
-/// Creates a folder durably, where there is none, with what is missing above it.
-pub(super) fn create(disk: &dyn Disk, path: &Path) -> Result<(), FolderError> {
-    let is_missing = |folder: &&Path| {
-        **folder != *Path::new("") && disk.list(folder).is_err_and(|error| error.is_not_found())
-    };
-    let missing: Vec<&Path> = path.ancestors().take_while(is_missing).collect();
-    disk.create_folder(path)?;
-    for parent in missing.into_iter().filter_map(Path::parent) {
-        let parent = if parent == Path::new("") { Path::new(".") } else { parent };
-        disk.run(&DiskTask::SyncFolder(parent.to_owned()))?;
-    }
-    Ok(())
-}
 
 /// Reads whose folder it is, and makes it ours when it is nobody's.
 pub(super) fn claim(
@@ -85,7 +71,7 @@ impl LogFolder {
     /// # Errors
     /// When it is in use, holds something, or cannot be written.
     pub fn format(disk: &dyn Disk, path: &Path, options: FolderOptions) -> Result<(), FolderError> {
-        create(disk, path)?;
+        create_folder_durably(disk, path)?;
         let _lock = disk.lock(&path.join(LOCK))?;
         let survey = survey_folder(disk, path)?;
         if survey.partitions > 0 || survey.metadata != MetadataLog::Missing {

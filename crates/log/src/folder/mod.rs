@@ -27,13 +27,14 @@ pub use turn::CheckpointTurn;
 
 use crate::config::LogConfig;
 use crate::disk::{
-    Disk, DiskError, DiskTask, LockError, LockGuard, Space, read_whole, write_whole_durably,
+    Disk, DiskError, DiskTask, LockError, LockGuard, Space, create_folder_durably, read_whole,
+    write_whole_durably,
 };
 use crate::error::OpenError;
 use crate::journal::{Commit, FILE_BYTES_DEFAULT, Journal, ReplaySummary, key_of};
 use crate::log::{Checkpointed, Log, LogIdentity, OpenKind, SyncPlan, TailBudget};
 use checkpoints::Checkpoints;
-use claim::{check_cluster, claim, create, find_partitions, take_clean_stop};
+use claim::{check_cluster, claim, find_partitions, take_clean_stop};
 use headwater_types::{BrokerId, DirectoryId, EndOffset, Offset, PartitionIndex, TopicId};
 use held::HeldNames;
 use parking_lot::Mutex;
@@ -201,7 +202,7 @@ impl LogFolder {
         path: &Path,
         options: FolderOptions,
     ) -> Result<Self, FolderError> {
-        create(&*disk, path)?;
+        create_folder_durably(&*disk, path)?;
         let lock = disk.lock(&path.join(LOCK))?;
         let journal_bytes = options.journal_bytes;
         // Drawn at random at every start.
