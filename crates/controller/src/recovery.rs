@@ -7,7 +7,7 @@
 use crate::core::{CoreError, SnapshotMark, raft_id_of};
 use crate::driver::Membership;
 use crate::first_start::{FolderRecord, RecordError, Stage, Voter, VoterSet};
-use crate::storage::{METADATA_TOPIC, Opened, Storage, StorageError};
+use crate::storage::{METADATA_TOPIC, Opened, Storage, StorageError, has_votes};
 use headwater_log::Disk;
 use headwater_metadata::image::{Image, ImageBuilder};
 use headwater_metadata::record::Kind;
@@ -61,7 +61,7 @@ pub struct Recovery {
 }
 
 impl Recovery {
-    /// Reads the metadata folder within a log folder.
+    /// Reads the metadata folder within a log folder. The folder of a single node has no id yet, and gets `new_folder`.
     ///
     /// # Errors
     /// The folder belongs to no quorum or to another node, is damaged, or is newer than this program.
@@ -69,17 +69,20 @@ impl Recovery {
         disk: Arc<dyn Disk>,
         log_folder: &Path,
         node: BrokerId,
+        new_folder: Uuid,
         now_ms: i64,
     ) -> Result<Self, RecoveryError> {
         let path = log_folder.join(format!("{METADATA_TOPIC}-0"));
-        let Some(FolderRecord { folder, stage: Stage::Committed(set), .. }) =
-            FolderRecord::load(&*disk, &path)?
-        else {
-            return Err(RecoveryError::NoQuorum(path));
+        let (folder, membership, recovered_term) = match FolderRecord::load(&*disk, &path)? {
+            Some(FolderRecord { folder, stage: Stage::Committed(set), .. }) => {
+                (folder, set.membership(node, folder), set.recovered_term)
+            }
+            None if has_votes(&*disk, &path)? => (new_folder, Membership::alone(node), 0),
+            _ => return Err(RecoveryError::NoQuorum(path)),
         };
         let Opened { storage, restored, .. } =
             Storage::open(Arc::clone(&disk), log_folder, now_ms)?;
-        let Membership { raft_id, voters, .. } = set.membership(node, folder);
+        let Membership { raft_id, voters, .. } = membership;
         if !voters.contains(&raft_id) && !restored.members(&voters).contains(&raft_id) {
             return Err(RecoveryError::OtherNode(node));
         }
@@ -90,7 +93,7 @@ impl Recovery {
         if level > supported {
             return Err(CoreError::Newer { level, supported }.into());
         }
-        let term = restored.hard_state.term.max(set.recovered_term);
+        let term = restored.hard_state.term.max(recovered_term);
         let (last_index, committed_index) = (restored.last_index(), restored.committed_index());
         Ok(Self {
             disk,

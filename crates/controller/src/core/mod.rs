@@ -528,8 +528,8 @@ impl<T> Core<T> {
         let entries = ready.take_entries();
         write.entries = entries.iter().map(LogEntry::from_raft).collect();
         let hard_state = ready.hs().map(HardState::from_raft);
-        // A lone voter finds its commit index again. A member needs it to notice that its log was cut.
-        write.hard_state = hard_state.filter(|_| ready.must_sync() || self.has_peers());
+        // Raft can do without a durable commit index. A start needs it to tell a damaged log from a torn one.
+        write.hard_state = hard_state;
         for message in ready.take_persisted_messages() {
             match message.get_msg_type() {
                 // The leader of a snapshot's time may be unknown.

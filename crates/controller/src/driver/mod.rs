@@ -8,6 +8,7 @@
 mod copying;
 mod introductions;
 mod jobs;
+mod open;
 mod surroundings;
 #[cfg(test)]
 mod tests;
@@ -18,6 +19,7 @@ pub use surroundings::Surroundings;
 use self::copying::{Copying, Me};
 use self::introductions::Introductions;
 use self::jobs::{Ended, Job, Pending};
+use self::open::open_storage;
 use crate::core::{
     Committed, Core, CoreError, CoreOptions, Effect, Environment, MessageError, QuorumStatus,
     QuorumTimeouts, RaftMetrics, Restored, SnapshotEvery, SnapshotMark, node_of, not_controller,
@@ -27,7 +29,7 @@ use crate::first_start::{FolderRecord, RecordError, Report, Stage, list};
 use crate::generated::controller::RaftMessage;
 use crate::sessions::{Death, Heartbeat, SessionState, Sessions, Unheard, Verdict};
 use crate::storage::{
-    METADATA_TOPIC, Opened, ReceivedSnapshot, SnapshotJob, SnapshotSource, Storage, StorageError,
+    METADATA_TOPIC, ReceivedSnapshot, SnapshotJob, SnapshotSource, Storage, StorageError,
     WrittenSnapshot, has_votes,
 };
 use headwater_log::Disk;
@@ -121,27 +123,6 @@ pub enum OpenError {
     /// What was found cannot be used.
     #[error(transparent)]
     Core(#[from] CoreError),
-}
-
-/// Opens the metadata folder.
-fn open_storage(
-    options: &ControllerOptions,
-    membership: &Membership,
-    now_ms: i64,
-) -> Result<(Storage, Restored), OpenError> {
-    let Opened { storage, restored, damaged_snapshots } =
-        Storage::open(Arc::clone(&options.disk), &options.log_folder, now_ms)?;
-    for snapshot in damaged_snapshots {
-        tracing::warn!(snapshot, "a metadata snapshot cannot be read, an older one is used");
-    }
-    let set = membership.report.as_ref().and_then(Report::quorum);
-    if membership.voters == [membership.raft_id]
-        && set.is_some_and(|set| set.recovered_term > restored.snapshot.term)
-    {
-        let text = "`headwater quorum recover` was interrupted; run it again";
-        return Err(CoreError::Inconsistent(text.to_owned()).into());
-    }
-    Ok((storage, restored))
 }
 
 /// Why a running controller cannot go on.

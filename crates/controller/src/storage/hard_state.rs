@@ -72,6 +72,12 @@ pub(crate) fn has_votes(disk: &dyn Disk, folder: &Path) -> Result<bool, StorageE
     Ok(content.is_some_and(|bytes| newest(&bytes).is_some() || !first_write_torn(&bytes)))
 }
 
+/// The commit index in a folder's file; 0 if there is none that can be read.
+pub(super) fn committed(disk: &dyn Disk, folder: &Path) -> Result<u64, StorageError> {
+    let content = read_whole(disk, &path(folder), 2 * SLOT_DISTANCE)?;
+    Ok(content.as_deref().and_then(newest).map_or(0, |(_, state)| state.commit))
+}
+
 /// Creates the file durably, unless it is there.
 pub(crate) fn begin_votes(disk: &dyn Disk, folder: &Path) -> Result<(), StorageError> {
     if let (mut file, None) = HardStateFile::open(disk, folder)? {

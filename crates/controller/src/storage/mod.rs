@@ -6,6 +6,7 @@
 mod batch;
 mod entry_log;
 mod hard_state;
+mod lost;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -14,6 +15,7 @@ mod transfer;
 pub use batch::BatchError;
 pub use entry_log::{METADATA_TOPIC, METADATA_TOPIC_ID};
 pub(crate) use hard_state::{begin_votes, has_votes};
+pub use lost::{LostEntries, find_lost_entries};
 #[cfg(feature = "net")]
 pub(crate) use transfer::PIECE_BYTES;
 pub(crate) use transfer::{IncomingSnapshot, Piece, PieceError, ReceivedSnapshot, SnapshotSource};

@@ -7,6 +7,7 @@ use crate::random::Random;
 use headwater_controller::recovery::{Recovery, RecoveryError};
 use headwater_controller::storage::{METADATA_TOPIC, Storage};
 use headwater_log::{Disk, DiskError, DiskTask, Fate};
+use headwater_types::Uuid;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -36,7 +37,7 @@ impl Machine {
     pub(crate) fn recover_quorum(&mut self, now: Micros) -> Result<(), RecoveryError> {
         let (server, now_ms) = (&self.config.server, self.clock.now(now).wall_ms);
         let disk = Arc::new(self.disk.clone());
-        Recovery::open(disk, &server.metadata_log_dir, server.node_id, now_ms)?
+        Recovery::open(disk, &server.metadata_log_dir, server.node_id, Uuid([1; 16]), now_ms)?
             .carry_out(now_ms)?;
         self.replace_disk(self.disk.kill());
         Ok(())

@@ -230,7 +230,9 @@ fn a_survivor_goes_on_with_counters_ahead_and_without_the_old_quorum() {
         (cluster.machines[&1].disk.clone(), Path::new("/data/__cluster_metadata-0"));
     let record = cluster.first.membership(node_of(1), key(1).directory).report.unwrap().record;
     record.save(&disk, folder).unwrap();
-    let open = |id| Recovery::open(Arc::new(disk.clone()), Path::new("/data"), node_of(id), 0);
+    let open = |id| {
+        Recovery::open(Arc::new(disk.clone()), Path::new("/data"), node_of(id), key(9).directory, 0)
+    };
     assert!(open(2).unwrap_err().to_string().contains("does not belong to node 1"));
     open(1).unwrap().carry_out(0).unwrap();
     let Stage::Committed(set) = FolderRecord::load(&disk, folder).unwrap().unwrap().stage else {
