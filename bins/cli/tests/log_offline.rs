@@ -4,6 +4,7 @@
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
+use headwater_broker::testing::TestBroker;
 use headwater_broker::{Broker, BrokerOptions, ServerConfig};
 use headwater_log::{
     AppendOptions, Disk, DiskOptions, Log, LogConfig, LogIdentity, OpenKind, RealDisk,
@@ -349,9 +350,13 @@ async fn start_on(folders: &[&Path]) -> Result<Broker, String> {
 }
 
 fn command(broker: &Broker, arguments: &str) {
+    command_at(&broker.bootstrap(), arguments);
+}
+
+fn command_at(bootstrap: &str, arguments: &str) {
     let output = Command::new(env!("CARGO_BIN_EXE_headwater"))
         .args(arguments.split(' '))
-        .env("HEADWATER_BOOTSTRAP_SERVER", broker.bootstrap())
+        .env("HEADWATER_BOOTSTRAP_SERVER", bootstrap)
         .stdin(fs::File::open(concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml")).unwrap())
         .output()
         .unwrap();
@@ -581,5 +586,87 @@ async fn a_partition_whose_folder_is_lost_begins_anew() {
     let broker = start(data.path()).await;
     command(&broker, "produce orders");
     assert_eq!(latest(&broker), 2 * end, "offsets go on where they were");
+    broker.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_recovery_cuts_at_a_write_that_a_power_cut_took_in_front_of_a_roll() {
+    let data = data().await;
+    let folder = write_partition(data.path(), "orders", 0);
+    fs::remove_file(data.path().join(".kafka_cleanshutdown")).unwrap();
+    let batch_bytes = batch(2).finish().unwrap().size_bytes();
+    change(&segments(&folder)[0], |bytes| bytes.truncate(batch_bytes));
+    let (code, document, errors) = run(&["recover", path(&data)]);
+    assert_eq!(code, 0, "{errors}");
+    assert_eq!(document["folders"][0]["partitions"][0]["end_offset"], 2);
+}
+
+/// The folder of a killed broker, with acknowledged records in `orders-0` that no checkpoint knows.
+fn killed() -> TestBroker {
+    let mut broker = TestBroker::start_with([("durability", "fsync")]);
+    for words in ["topic create orders -p 1", "produce orders", "produce orders"] {
+        command_at(broker.bootstrap(), words);
+    }
+    broker.kill();
+    broker
+}
+
+#[tokio::test]
+async fn a_source_is_adopted_only_when_its_journal_is_replayed() {
+    let (data, source) = (data().await, killed());
+    let source = source.folder().to_str().unwrap();
+    let adopt = ["adopt", source, "--data", path(&data), "--execute"];
+    let (code, _, errors) = run(&adopt);
+    assert!(code == 1 && errors.contains("headwater log recover"), "{errors}");
+    assert_eq!(run(&["recover", source]).0, 0);
+    assert_eq!(run(&adopt).0, 0);
+}
+
+#[tokio::test]
+async fn a_recovery_fails_if_durable_records_are_damaged() {
+    let data = data().await;
+    let folder = write_partition(data.path(), "orders", 0);
+    let proof = data.path().join(".kafka_cleanshutdown");
+    assert_eq!(run(&["recover", path(&data)]).0, 0);
+    fs::remove_file(&proof).unwrap();
+    change(&segments(&folder).pop().unwrap(), |bytes| bytes.truncate(bytes.len() - 1));
+    let (code, _, errors) = run(&["recover", path(&data)]);
+    assert!(code == 1 && errors.contains("headwater log repair"), "{errors}");
+    assert!(!proof.exists());
+}
+
+#[tokio::test]
+async fn a_single_node_gives_up_damaged_metadata_only_by_a_quorum_recovery() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = start(data.path()).await;
+    for name in ["kept", "damaged", "behind"] {
+        command(&broker, &format!("topic create {name}"));
+    }
+    broker.shutdown().await.unwrap();
+    let log = segments(&data.path().join("__cluster_metadata-0")).pop().unwrap();
+    change(&log, |bytes| {
+        let at = bytes.windows(7).position(|window| window == b"damaged").unwrap();
+        bytes[at] ^= 1;
+    });
+    let damaged = fs::read(&log).unwrap();
+    let recover_quorum = |more: &[&str]| -> Value {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_headwater"));
+        command.args(["quorum", "recover", path(&data), "-o", "json"]).args(more);
+        let output = command.stdin(Stdio::null()).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        serde_json::from_slice(&output.stdout).unwrap()
+    };
+
+    let error = start_on(&[data.path()]).await.err().unwrap();
+    assert!(error.contains("headwater quorum recover"), "{error}");
+    let (code, _, errors) = run(&["recover", path(&data)]);
+    assert!(code == 1 && errors.contains("was committed"), "{errors}");
+    let plan = recover_quorum(&[]);
+    assert!(plan["topics"] == 1 && plan["lost_entries"].as_u64() >= Some(2), "{plan}");
+    assert_eq!(fs::read(&log).unwrap(), damaged);
+
+    assert_eq!(recover_quorum(&["--execute"])["recovered"], true);
+    let broker = start(data.path()).await;
+    assert_eq!(describe(&broker, "kept")["topics"][0]["name"], "kept");
     broker.shutdown().await.unwrap();
 }

@@ -26,7 +26,7 @@ mod unsynced;
 pub use commit::{Commit, Reclaim};
 pub(crate) use frame::Fact;
 pub use replay::ReplaySummary;
-pub(crate) use replay::{SYNCS_FEW, sync_file_system};
+pub(crate) use replay::{SYNCS_FEW, read_known, sync_file_system};
 pub(crate) use unsynced::{Journalable, Unsynced};
 
 use crate::disk::{Disk, DiskError, DiskFile, DiskTask, NO_TOKEN, OpenMode};

@@ -128,15 +128,7 @@ impl Journal {
         file_bytes: u64,
         salt: u64,
     ) -> Result<(Arc<Self>, ReplaySummary), DiskError> {
-        let mut files: Halves<Option<Arc<dyn DiskFile>>> = Halves::default();
-        for half in Half::BOTH {
-            let path = folder.join(half.file_name());
-            *files.of_mut(half) = match disk.open(&path, OpenMode::ReadWrite) {
-                Ok(file) => Some(file),
-                Err(error) if error.is_not_found() => None,
-                Err(error) => return Err(error),
-            };
-        }
+        let files = open_files(&*disk, folder, OpenMode::ReadWrite)?;
         let mut story = Story::default();
         let mut writer = read_frames(&files, &mut story)?;
         let mut touched = Touched::default();
@@ -216,6 +208,36 @@ fn sync_touched(disk: &dyn Disk, root: &Path, touched: Touched) -> Result<(), Di
     }
     disk.run(&DiskTask::Sync { files, folders: Vec::new() })?;
     sync_folders(disk, &folders)
+}
+
+fn open_files(
+    disk: &dyn Disk,
+    folder: &Path,
+    mode: OpenMode,
+) -> Result<Halves<Option<Arc<dyn DiskFile>>>, DiskError> {
+    let mut files = Halves::default();
+    for half in Half::BOTH {
+        *files.of_mut(half) = match disk.open(&folder.join(half.file_name()), mode) {
+            Ok(file) => Some(file),
+            Err(error) if error.is_not_found() => None,
+            Err(error) => return Err(error),
+        };
+    }
+    Ok(files)
+}
+
+/// Reads a journal without replaying it. Returns its knowledge of each log, and whether it holds records of that log.
+pub(crate) fn read_known(
+    disk: &dyn Disk,
+    folder: &Path,
+) -> Result<BTreeMap<Key, (Known, bool)>, DiskError> {
+    let mut story = Story::default();
+    read_frames(&open_files(disk, folder, OpenMode::Read)?, &mut story)?;
+    let has_records = |key: &Key| {
+        let segments = story.segments.get(key);
+        segments.is_some_and(|segments| segments.by_base.values().any(|found| !found.is_empty()))
+    };
+    Ok(story.known.into_iter().map(|(key, known)| (key, (known, has_records(&key)))).collect())
 }
 
 /// Reads both files, the older first. Returns where frames go on.

@@ -625,3 +625,25 @@ fn a_start_removes_the_indexes_of_a_segment_that_retention_has_taken() {
     let has = |wanted| files.iter().any(|(path, _)| *path == wanted);
     assert_eq!([has(first), has(index), has(kept)], [false, false, true]);
 }
+
+#[test]
+fn a_check_learns_from_the_journal_how_far_the_segments_must_reach() {
+    use headwater_log::check::{Surroundings, check_journal, check_partition};
+    let known_end = |disk: &MemoryDisk| {
+        let (journal, around) =
+            (check_journal(disk, Path::new("/data")).unwrap(), Surroundings::default());
+        let folder = Path::new("/data").join(of(0).folder_name());
+        let report = check_partition(disk, &folder, &around, Default::default(), &mut |_| {});
+        (journal.has_records(), journal.complete(&report.unwrap(), around).recovery_point)
+    };
+    let mut world = World::new(2, 1 << 20);
+    for _ in 0..2 {
+        world.append_to_all();
+        world.commit();
+    }
+    let (has_records, end) = known_end(&world.disk);
+    assert!(has_records && end < Some(EndOffset(2)), "{end:?}");
+    let replayed = world.disk.crash(|_| Fate::Lost);
+    drop(open_folder(&replayed, 1 << 20));
+    assert_eq!(known_end(&replayed), (false, Some(EndOffset(2))));
+}

@@ -2,7 +2,9 @@
 
 use crate::exit::Failure;
 use headwater_controller::storage::METADATA_TOPIC;
-use headwater_log::check::{PartitionReport, Surroundings, check_folder, folder_identity};
+use headwater_log::check::{
+    PartitionReport, Surroundings, check_folder, copy_partition, folder_identity,
+};
 use headwater_log::{
     AppendOptions, Disk, DiskOptions, FolderError, FolderOptions, Log, LogConfig, LogFolder,
     LogIdentity, OpenKind, Origin, PartitionCheckpoint, RealDisk,
@@ -13,6 +15,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
+use tempfile::TempDir;
 
 /// What a path stands for.
 #[derive(Debug)]
@@ -91,9 +94,20 @@ pub fn size_bytes(disk: &dyn Disk, folder: &Path) -> u64 {
     entries.iter().filter(|entry| entry.name.ends_with(".log")).map(|entry| entry.length).sum()
 }
 
-/// What is opened without a broker keeps every producer: only the broker knows when they expire.
+/// A temporary log folder with a copy of the metadata in `log_folder`. Plans use it, because opening the metadata changes it.
+pub fn copy_metadata(disk: &dyn Disk, log_folder: &Path) -> Result<TempDir, Failure> {
+    let copy = tempfile::tempdir()
+        .map_err(|error| Failure::failed(format!("no temporary folder: {error}")))?;
+    let name = format!("{METADATA_TOPIC}-0");
+    copy_partition(disk, &log_folder.join(&name), &copy.path().join(&name), &mut |_| {})
+        .map_err(Failure::failed)?;
+    Ok(copy)
+}
+
+/// Only the broker knows a topic's settings. So no producer expires here, and a gap among durable records is no damage.
 fn config() -> Arc<LogConfig> {
     Arc::new(LogConfig {
+        cleanup_compact: true,
         producer_id_expiration_ms: u64::MAX,
         segment_ms: i64::MAX,
         retention_ms: None,
@@ -215,9 +229,11 @@ impl Offline {
         let failed = |error: &dyn std::fmt::Display| Failure::failed(format!("{name}: {error}"));
         let known = self.folder.checkpoint(&identity.topic, identity.partition);
         let opened = self.folder.open_log(identity.clone(), config(), now_ms());
-        let log = opened.map_err(|error| {
-            failed(&error).with_remedy("`headwater log repair` says what can be saved")
-        })?;
+        let remedy = "`headwater log repair` says what can be saved";
+        let log = opened.map_err(|error| failed(&error).with_remedy(remedy))?;
+        if let Some(damage) = log.damage() {
+            return Err(failed(&damage).with_remedy(remedy));
+        }
         let recovered = Recovered::of(&log);
         let closed = close(log).map_err(|error| failed(&error))?;
         let high_watermark = known

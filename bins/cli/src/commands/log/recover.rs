@@ -6,9 +6,9 @@ use crate::exit::{Failure, Failures};
 use crate::output::{Table, conclude};
 use crate::progress::shown_bytes;
 use clap::Args;
-use headwater_controller::storage::{METADATA_TOPIC, METADATA_TOPIC_ID};
+use headwater_controller::storage::{METADATA_TOPIC, METADATA_TOPIC_ID, find_lost_entries};
 use headwater_log::check::{Severity, plan_repair};
-use headwater_log::{Disk, FoundPartition, LogIdentity};
+use headwater_log::{Disk, FoundPartition, LogIdentity, survey_folder};
 use headwater_types::PartitionIndex;
 use serde::Serialize;
 use std::path::PathBuf;
@@ -58,11 +58,12 @@ impl Recover {
                 failures.push(Failure::usage(text));
                 continue;
             };
+            let is_foreign = !survey_folder(&*disk, &data).map_err(Failure::failed)?.has_own_files;
             let mut offline = Offline::open(&disk, &data)?;
             let mut partitions = Vec::new();
             for found in offline.folder().found().to_vec() {
                 let name = format!("{}-{}", found.topic, found.partition);
-                match recover(&disk, &mut offline, found) {
+                match recover(&disk, &mut offline, found, is_foreign) {
                     Ok(recovered) => partitions.push(Row::of(name, recovered)),
                     Err(failure) => failures.push(failure),
                 }
@@ -87,16 +88,17 @@ fn recover(
     disk: &Arc<dyn Disk>,
     offline: &mut Offline,
     found: FoundPartition,
+    is_foreign: bool,
 ) -> Result<Recovered, Failure> {
     let FoundPartition { topic, topic_id, partition, folder } = found;
     let topic_id = topic_id.ok_or_else(|| {
         Failure::failed(format!("{}: it does not say which topic it is of", folder.display()))
     })?;
     let identity = LogIdentity { topic, topic_id, partition };
-    let around = offline.surroundings(&identity.topic, identity.partition)?;
-    // A start takes a gap between two segments beyond the recovery point for a loss and cuts there.
-    // Here nobody is in a hurry: offsets that compaction left out are told from lost ones.
-    if !around.clean_stop && has_several_segments(&**disk, &folder) {
+    // Behind the recovery point a gap between segments is a lost write, and a recovery cuts there. Only the compaction of
+    // Apache Kafka leaves such a gap in a sound log.
+    if is_foreign && !offline.was_clean() && has_several_segments(&**disk, &folder) {
+        let around = offline.surroundings(&identity.topic, identity.partition)?;
         let plan = plan_repair(&**disk, &folder, &around, &mut |_| {}).map_err(Failure::failed)?;
         if plan.report().severity() < Some(Severity::Damage) && plan.report().gaps > 0 {
             let whole = plan.execute(&**disk, &mut |_| {}).map_err(Failure::failed)?;
@@ -121,6 +123,9 @@ fn recover_metadata(
     let is_ours = !entries.iter().any(|entry| entry.name == "quorum-state");
     if !is_ours || !entries.iter().any(|entry| entry.name.ends_with(".log")) {
         return Ok(None);
+    }
+    if let Some(lost) = find_lost_entries(&**disk, data).map_err(Failure::failed)? {
+        return Err(Failure::failed(lost));
     }
     let identity = LogIdentity {
         topic: METADATA_TOPIC.to_owned(),

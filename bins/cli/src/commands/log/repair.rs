@@ -8,8 +8,8 @@ use crate::progress::Progress;
 use clap::Args;
 use headwater_log::Disk;
 use headwater_log::check::{
-    PartitionReport, RepairPlan, RepairStep, Severity, Surroundings, check_folder, folder_identity,
-    plan_repair,
+    PartitionReport, RepairPlan, RepairStep, Severity, Surroundings, check_folder, check_journal,
+    folder_identity, plan_repair,
 };
 use headwater_types::PartitionIndex;
 use serde::Serialize;
@@ -181,7 +181,15 @@ fn alone(
     let mut partitions = report.partitions.iter().chain(report.lost_partitions());
     let found = partitions.find(|(_, _, path)| path.file_name() == folder.file_name());
     let around = found.map(|(topic, partition, _)| report.surroundings(topic, *partition));
-    let plan = plan(&**disk, folder, &around.unwrap_or_default(), progress)?;
+    let around = around.unwrap_or_default();
+    let mut plan = plan(&**disk, folder, &around, progress)?;
+    if !plan.is_empty() && !around.clean_stop {
+        let journal = check_journal(&**disk, data).map_err(Failure::failed)?;
+        let known = journal.complete(plan.report(), around);
+        if known != around {
+            plan = plan_repair(&**disk, folder, &known, &mut |_| {}).map_err(Failure::failed)?;
+        }
+    }
     let mut row = Row::of(&plan);
     if execution && !plan.is_empty() {
         let after = execute(&**disk, plan, progress)?;

@@ -8,8 +8,8 @@ use crate::progress::{Progress, shown_bytes};
 use clap::Args;
 use headwater_log::Disk;
 use headwater_log::check::{
-    CheckOptions, Finding, FolderReport, PartitionReport, Severity, check_folder, check_partition,
-    check_segment,
+    CheckOptions, Finding, FolderReport, PartitionReport, Severity, check_folder, check_journal,
+    check_partition, check_segment,
 };
 use serde::Serialize;
 use std::io::{self, Write};
@@ -221,28 +221,18 @@ impl Job {
             Self::Segment(file) => return check_segment(disk, file, options, progress),
             Self::Partition { folder, data } => (folder, data),
         };
-        let (report, clean_stop) = check_once(disk, folder, data, options, progress)?;
+        // The checkpoints are read first, because the records that they promise are there afterwards too.
+        let around = surroundings(&check_folder(disk, data)?, folder);
+        let report = check_partition(disk, folder, &around, options, progress)?;
         let in_doubt = report.severity().is_some_and(|worst| worst > Severity::Note);
-        if clean_stop || !in_doubt {
+        if around.clean_stop || !in_doubt {
             return Ok(report);
         }
-        // A broker may have been writing just there: then a second look finds it whole.
-        let (report, _) = check_once(disk, folder, data, options, &mut |_| {})?;
-        Ok(report)
+        // If a broker was writing just there, a second look finds it whole. The journal tells a torn tail from damage.
+        let around = surroundings(&check_folder(disk, data)?, folder);
+        let around = check_journal(disk, data)?.complete(&report, around);
+        check_partition(disk, folder, &around, options, &mut |_| {})
     }
-}
-
-fn check_once(
-    disk: &dyn Disk,
-    folder: &Path,
-    data: &Path,
-    options: CheckOptions,
-    progress: &mut dyn FnMut(u64),
-) -> Result<(PartitionReport, bool), headwater_log::DiskError> {
-    // The checkpoints first: what they vouch for is there afterwards too.
-    let around = surroundings(&check_folder(disk, data)?, folder);
-    let report = check_partition(disk, folder, &around, options, progress)?;
-    Ok((report, around.clean_stop))
 }
 
 fn surroundings(data: &FolderReport, folder: &Path) -> headwater_log::check::Surroundings {

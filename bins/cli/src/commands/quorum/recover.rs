@@ -6,11 +6,14 @@ use crate::exit::{Failure, Failures};
 use crate::output::{counted, joined, print};
 use clap::Args;
 use headwater_controller::recovery::Recovery;
+use headwater_controller::storage::find_lost_entries;
 use headwater_log::check::{FolderIdentity, folder_identity};
 use headwater_types::BrokerId;
 use serde::Serialize;
 use std::io::{self, IsTerminal, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use tempfile::TempDir;
 
 /// Partitions at risk that the text names. JSON has all.
 const NAMED_MAX: usize = 20;
@@ -37,6 +40,8 @@ struct Report {
     epoch: i32,
     log_end: i64,
     unconfirmed_entries: u64,
+    /// Committed entries that the log no longer holds, because it is damaged.
+    lost_entries: u64,
     topics: usize,
     other_members: Vec<i32>,
     /// Partitions whose acknowledged records this node need not have.
@@ -54,9 +59,17 @@ impl Recover {
         let metadata = self.metadata_dir.as_ref().unwrap_or(&self.folder);
         let is_apart = metadata.canonicalize().ok() != self.folder.canonicalize().ok();
         let _metadata_lock = is_apart.then(|| lock(&*disk, metadata)).transpose()?;
-        let recovery =
-            Recovery::open(disk, metadata, node, offline::now_ms()).map_err(Failure::failed)?;
-        let mut report = plan(&recovery, node);
+        let new_id = offline::random_id()?;
+        let open = |folder: &Path| {
+            Recovery::open(Arc::clone(&disk), folder, node, new_id, offline::now_ms())
+        };
+        let lost = find_lost_entries(&*disk, metadata).map_err(Failure::failed)?;
+        // Opening cuts a damaged log, so the plan comes from a copy.
+        let copy = lost.as_ref().map(|_| offline::copy_metadata(&*disk, metadata)).transpose()?;
+        let planned = open(copy.as_ref().map_or(metadata, TempDir::path));
+        let mut report = plan(&planned.map_err(Failure::failed)?, node);
+        let log_end = report.log_end.unsigned_abs();
+        report.lost_entries = lost.map_or(0, |lost| lost.committed.saturating_sub(log_end));
         if let Some(own) = cluster_id.filter(|own| *own != report.cluster_id) {
             let text = format!(
                 "the log folder belongs to cluster {own}, the metadata to {}",
@@ -66,7 +79,9 @@ impl Recover {
         }
         let asks = !self.execute && io::stdin().is_terminal() && io::stderr().is_terminal();
         if self.execute || (asks && is_confirmed(&report).map_err(Failure::failed)?) {
-            recovery.carry_out(offline::now_ms()).map_err(Failure::failed)?;
+            open(metadata)
+                .and_then(|recovery| recovery.carry_out(offline::now_ms()))
+                .map_err(Failure::failed)?;
             report.recovered = true;
         }
         print(format, &report, |report, out| {
@@ -98,6 +113,7 @@ fn plan(recovery: &Recovery, node: BrokerId) -> Report {
         epoch: image.position().epoch.0,
         log_end: image.position().end.0,
         unconfirmed_entries: recovery.unconfirmed_entries(),
+        lost_entries: 0,
         topics: image.topic_count(),
         other_members: image.members().map(|one| one.node.0).filter(|id| *id != node.0).collect(),
         partitions_elsewhere: elsewhere.collect(),
@@ -113,6 +129,9 @@ fn write_plan(report: &Report, out: &mut dyn Write) -> io::Result<()> {
         out,
         "metadata log   epoch {epoch}, end {log_end}, unconfirmed entries {unconfirmed_entries}"
     )?;
+    if report.lost_entries > 0 {
+        writeln!(out, "damage         committed entries that are lost: {}", report.lost_entries)?;
+    }
     writeln!(out, "other members  {}\n", joined(&report.other_members))?;
     writeln!(out, "A recovery may lose:")?;
     writeln!(

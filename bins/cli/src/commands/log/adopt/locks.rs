@@ -1,16 +1,15 @@
 //! Keeps brokers out of the log folders that partitions are copied from and to. A running broker would go on
 //! writing, and the copy would lack that.
 
+use super::Place;
 use super::plan::{self, TopicPlan};
-use super::{Place, offline};
 use crate::exit::Failure;
 use headwater_log::{Disk, DiskError, LockError, LockGuard};
 use rustix::fs::{FlockOperation, fcntl_lock, flock};
 use rustix::io::Errno;
-use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// The file that a broker locks in its log folder.
 const LOCK: &str = ".lock";
@@ -20,11 +19,8 @@ pub fn lock_sources(
     place: &Place,
     topics: &[TopicPlan],
 ) -> Result<Vec<Box<dyn LockGuard>>, Failure> {
-    let partitions = topics.iter().flat_map(|topic| topic.partitions.values());
-    let folders: BTreeSet<PathBuf> =
-        partitions.map(|partition| offline::parent(&partition.source.folder)).collect();
     let mut locks = Vec::new();
-    for folder in folders {
+    for folder in plan::source_folders(topics) {
         let is_own = [&place.data, &place.metadata].iter().any(|own| plan::same_file(&folder, own));
         // A folder without a lock file is no broker's, and gets none.
         if !is_own && folder.join(LOCK).is_file() {
@@ -102,7 +98,7 @@ mod tests {
     fn a_folder_that_may_only_be_read_is_locked_all_the_same() {
         let place = tempfile::tempdir().unwrap();
         let file = place.path().join(LOCK);
-        let disk = offline::disk().unwrap();
+        let disk = crate::commands::log::offline::disk().unwrap();
         for kind in [ErrorKind::ReadOnlyFilesystem, ErrorKind::PermissionDenied] {
             let lock = || lock_unwritable(&file, DiskError::new("open", &file, kind));
             let _ = std::fs::remove_file(&file);

@@ -22,7 +22,7 @@ use crate::progress::{Progress, shown_bytes};
 use clap::Args;
 use headwater_controller::storage::METADATA_TOPIC;
 use headwater_log::Disk;
-use headwater_log::check::{FolderIdentity, RepairStep, folder_identity};
+use headwater_log::check::{FolderIdentity, RepairStep, check_journal, folder_identity};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -137,6 +137,7 @@ impl Adopt {
             return Err(Failure::failed("there is no partition to adopt").into());
         }
         let mut _locks = lock_sources(&place, &topics)?;
+        refuse_journaled_sources(&place, &topics)?;
         let options = plan::Options {
             fill_missing: self.fill_missing,
             abort_transactions: self.abort_transactions,
@@ -208,14 +209,22 @@ impl Adopt {
     }
 }
 
+/// Only the partitions' folders are adopted, so they must hold all records.
+fn refuse_journaled_sources(place: &Place, topics: &[TopicPlan]) -> Result<(), Failure> {
+    for folder in plan::source_folders(topics) {
+        if check_journal(&*place.disk, &folder).map_err(Failure::failed)?.has_records() {
+            let folder = folder.display();
+            let text = format!("{folder} was not stopped cleanly, and its journal holds records");
+            let remedy = format!("stop its broker, or run `headwater log recover {folder}`");
+            return Err(Failure::failed(text).with_remedy(remedy));
+        }
+    }
+    Ok(())
+}
+
 /// Asks the metadata, on a copy that is thrown away, whether it would take the topics.
 fn check_metadata(place: &Place, topics: &mut [TopicPlan]) -> Result<(), Failure> {
-    let copy = tempfile::tempdir()
-        .map_err(|error| Failure::failed(format!("no temporary folder: {error}")))?;
-    let name = format!("{METADATA_TOPIC}-0");
-    let (from, to) = (place.metadata.join(&name), copy.path().join(&name));
-    headwater_log::check::copy_partition(&*place.disk, &from, &to, &mut |_| {})
-        .map_err(Failure::failed)?;
+    let copy = offline::copy_metadata(&*place.disk, &place.metadata)?;
     let metadata = Metadata::start(&place.disk, copy.path(), &place.identity)?;
     for topic in topics.iter_mut().filter(|topic| topic.refused.is_empty()) {
         if metadata.was_deleted(topic.id) {

@@ -257,6 +257,12 @@ impl TopicPlan {
     }
 }
 
+/// The log folders that the topics come from.
+pub fn source_folders(topics: &[TopicPlan]) -> BTreeSet<PathBuf> {
+    let partitions = topics.iter().flat_map(|topic| topic.partitions.values());
+    partitions.map(|partition| offline::parent(&partition.source.folder)).collect()
+}
+
 impl PartitionPlan {
     /// Returns why it cannot be adopted.
     fn look(&mut self, place: &Place, topic: &str, is_kept: bool) -> Result<Vec<String>, Failure> {
