@@ -77,7 +77,9 @@ impl Recovery {
             Some(FolderRecord { folder, stage: Stage::Committed(set), .. }) => {
                 (folder, set.membership(node, folder), set.recovered_term)
             }
-            None if has_votes(&*disk, &path)? => (new_folder, Membership::alone(node), 0),
+            None | Some(FolderRecord { stage: Stage::Empty, .. }) if has_votes(&*disk, &path)? => {
+                (new_folder, Membership::alone(node), 0)
+            }
             _ => return Err(RecoveryError::NoQuorum(path)),
         };
         let Opened { storage, restored, .. } =

@@ -3,7 +3,7 @@
 use super::{ControllerOptions, Membership, OpenError};
 use crate::core::{CoreError, Restored};
 use crate::first_start::Report;
-use crate::storage::{Opened, Storage, find_lost_entries};
+use crate::storage::{Opened, Storage, salvage};
 use std::sync::Arc;
 
 pub(super) fn open_storage(
@@ -11,7 +11,7 @@ pub(super) fn open_storage(
     membership: &Membership,
     now_ms: i64,
 ) -> Result<(Storage, Restored), OpenError> {
-    if let Some(lost) = find_lost_entries(&*options.disk, &options.log_folder)? {
+    if let Some(lost) = salvage(&*options.disk, &options.log_folder)? {
         return Err(CoreError::Inconsistent(lost.to_string()).into());
     }
     let Opened { storage, restored, damaged_snapshots } =

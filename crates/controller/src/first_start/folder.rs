@@ -2,7 +2,7 @@
 
 use super::{FolderRecord, RecordError, Stage, Voter, VoterSet};
 use crate::core::{CoreError, raft_id_of};
-use crate::storage::{METADATA_TOPIC, Storage, StorageError, begin_votes, has_votes};
+use crate::storage::{METADATA_TOPIC, Storage, StorageError, begin_votes, has_votes, salvage};
 use headwater_log::{Disk, DiskError, DiskTask, create_folder_durably};
 use headwater_types::{BrokerId, Uuid};
 use std::path::{Path, PathBuf};
@@ -96,6 +96,9 @@ impl VoterFolder {
         log_folder: &Path,
         node: BrokerId,
     ) -> Result<Option<String>, FolderError> {
+        if let Some(lost) = salvage(&*self.disk, log_folder)? {
+            return Err(CoreError::Inconsistent(lost.to_string()).into());
+        }
         let restored = Storage::open(Arc::clone(&self.disk), log_folder, 0)?.restored;
         if restored.last_index() == 0 {
             return Ok(None);

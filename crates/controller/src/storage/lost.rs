@@ -1,24 +1,22 @@
 //! Finds damage to committed entries before the log is opened, because opening cuts the log at its first damaged entry.
 
 use super::{METADATA_TOPIC, StorageError, hard_state, snapshot};
-use headwater_log::Disk;
 use headwater_log::check::{CheckOptions, Severity, Surroundings, check_partition};
+use headwater_log::{Disk, DiskTask};
 use headwater_types::EndOffset;
 use std::path::{Path, PathBuf};
 
-/// Committed entries that a metadata log no longer holds.
+/// A metadata log no longer holds all committed entries.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the log in {} cannot be read from entry {first} on, but entry {committed} was committed. If other voters remain, move \
-     the folder away, and this node copies the metadata from them. Else restore the folder from a backup, or give up \
-     these entries with `headwater quorum recover`", folder.display()
+    "the log in {} is damaged or incomplete before its entry {committed}, which was committed. If other voters remain, \
+     move the folder away, and this node copies the metadata from them. Else restore the folder from a backup, or give up \
+     the damaged entry and all later ones with `headwater quorum recover`", folder.display()
 )]
 #[non_exhaustive]
 pub struct LostEntries {
     /// The metadata folder.
     pub folder: PathBuf,
-    /// The first entry that is damaged or missing.
-    pub first: u64,
     /// The last entry that is known to be committed.
     pub committed: u64,
 }
@@ -41,7 +39,34 @@ pub fn find_lost_entries(
     let around = Surroundings { recovery_point: Some(end), ..Surroundings::default() };
     let report = check_partition(disk, &folder, &around, CheckOptions::default(), &mut |_| {})?;
     let damage = report.findings.iter().filter(|finding| finding.severity() == Severity::Damage);
-    let first = damage.filter_map(|finding| Some(finding.offsets?.first.0)).min();
-    let first = first.filter(|offset| *offset < end.0).map(|offset| offset.unsigned_abs() + 1);
-    Ok(first.map(|first| LostEntries { folder, first, committed }))
+    let is_damaged = damage.filter_map(|finding| finding.offsets).any(|lost| lost.first.0 < end.0);
+    // No crash leaves a gap, because a segment is synced before the next one begins.
+    Ok((is_damaged || report.gaps > 0).then_some(LostEntries { folder, committed }))
+}
+
+/// The same for a start. If entries are lost, it removes the segments that the newest snapshot covers, and checks again.
+pub(crate) fn salvage(
+    disk: &dyn Disk,
+    log_folder: &Path,
+) -> Result<Option<LostEntries>, StorageError> {
+    let Some(lost) = find_lost_entries(disk, log_folder)? else { return Ok(None) };
+    let newest = snapshot::list(disk, &lost.folder)?.pop();
+    let Some(newest) = newest.filter(|file| snapshot::read(disk, file).is_ok()) else {
+        return Ok(Some(lost));
+    };
+    let base_of = |name: &str| name.strip_suffix(".log")?.parse::<u64>().ok();
+    let mut names: Vec<String> = disk.list(&lost.folder)?.into_iter().map(|one| one.name).collect();
+    names.retain(|name| base_of(name).is_some_and(|base| base <= newest.index));
+    names.sort();
+    // The last of them holds the first entry behind the snapshot.
+    names.pop();
+    for name in names {
+        tracing::warn!(
+            name,
+            "the metadata log is damaged; removing a segment that a snapshot covers"
+        );
+        disk.run(&DiskTask::Unlink(lost.folder.join(name)))?;
+        disk.run(&DiskTask::SyncFolder(lost.folder.clone()))?;
+    }
+    find_lost_entries(disk, log_folder)
 }

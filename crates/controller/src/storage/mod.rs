@@ -15,6 +15,7 @@ mod transfer;
 pub use batch::BatchError;
 pub use entry_log::{METADATA_TOPIC, METADATA_TOPIC_ID};
 pub(crate) use hard_state::{begin_votes, has_votes};
+pub(crate) use lost::salvage;
 pub use lost::{LostEntries, find_lost_entries};
 #[cfg(feature = "net")]
 pub(crate) use transfer::PIECE_BYTES;

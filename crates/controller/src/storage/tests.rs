@@ -218,6 +218,38 @@ fn a_damaged_snapshot_is_replaced_by_the_one_before_and_a_longer_log() {
 }
 
 #[test]
+fn damage_loses_committed_entries_unless_a_snapshot_covers_it() {
+    let flip: fn(&mut Vec<u8>) = |bytes| bytes[2_000] ^= 1;
+    let shorten: fn(&mut Vec<u8>) = |bytes| bytes.truncate(bytes.len() / 10);
+    for (damage, base) in [(flip, 0), (shorten, 0), (flip, 10), (shorten, 10)] {
+        let (folder, disk) = (tempfile::tempdir().unwrap(), disk());
+        let open = || Storage::open(Arc::clone(&disk), folder.path(), 0).unwrap();
+        let mut storage = open().storage;
+        for commit in [10, 20] {
+            let entries = (commit - 9..=commit).map(|index| entry(index, 1)).collect();
+            for entries in [entries, Vec::new()] {
+                let hard_state = Some(HardState { commit, ..state(1) });
+                storage.persist(&Write { install: None, hard_state, entries }, 0).unwrap();
+            }
+            if commit == 10 {
+                write_snapshot(&mut storage, 10, 3);
+            }
+        }
+        let segment = storage.folder().join(format!("{base:020}.log"));
+        drop(storage);
+        assert_eq!(find_lost_entries(&*disk, folder.path()).unwrap(), None);
+        let mut bytes = std::fs::read(&segment).unwrap();
+        damage(&mut bytes);
+        std::fs::write(&segment, &bytes).unwrap();
+        assert_eq!(find_lost_entries(&*disk, folder.path()).unwrap().unwrap().committed, 20);
+        match salvage(&*disk, folder.path()).unwrap() {
+            None => assert_eq!((base, indexes(&open())), (0, (11..=20).collect())),
+            Some(_) => assert_eq!((base, std::fs::read(&segment).unwrap()), (10, bytes)),
+        }
+    }
+}
+
+#[test]
 fn a_lost_state_file_is_no_fresh_start() {
     let folder = tempfile::tempdir().unwrap();
     let disk = disk();
