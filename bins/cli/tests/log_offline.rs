@@ -632,7 +632,6 @@ async fn a_recovery_fails_if_durable_records_are_damaged() {
     change(&segments(&folder).pop().unwrap(), |bytes| bytes.truncate(bytes.len() - 1));
     let (code, _, errors) = run(&["recover", path(&data)]);
     assert!(code == 1 && errors.contains("headwater log repair"), "{errors}");
-    assert!(!proof.exists());
 }
 
 #[tokio::test]

@@ -4,6 +4,7 @@ use super::folder::Surroundings;
 use super::partition::PartitionReport;
 use crate::disk::{Disk, DiskError};
 use crate::journal::{Key, Known, read_known};
+use headwater_types::{PartitionIndex, TopicId};
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -23,9 +24,9 @@ pub fn check_journal(disk: &dyn Disk, folder: &Path) -> Result<JournalReport, Di
 }
 
 impl JournalReport {
-    /// Whether it holds records. After a power cut the segments may lack them until the journal is replayed.
-    pub fn has_records(&self) -> bool {
-        self.logs.values().any(|(_, has_records)| *has_records)
+    /// Whether it holds records of a partition. After a power cut the segments may lack them until the journal is replayed.
+    pub fn has_records(&self, topic: TopicId, partition: PartitionIndex) -> bool {
+        self.logs.get(&(topic, partition)).is_some_and(|(_, has_records)| *has_records)
     }
 
     /// Moves the recovery point of a checked partition to the end of the records that its own files must have.

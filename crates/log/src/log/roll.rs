@@ -126,7 +126,8 @@ impl Log {
                 // A recovery trusts this index up to a snapshot at the recovery point, and that snapshot is written next.
                 let folders = vec![self.folder.clone()];
                 let synced = self.disk.run(&DiskTask::Sync { files: vec![file], folders });
-                synced.map_err(|error| self.fail(error))?;
+                synced
+                    .map_err(|error| if error.is_of_sync() { self.fail(error) } else { error })?;
             }
         }
         if let Some(active) = &mut self.active {

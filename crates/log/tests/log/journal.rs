@@ -634,7 +634,10 @@ fn a_check_learns_from_the_journal_how_far_the_segments_must_reach() {
             (check_journal(disk, Path::new("/data")).unwrap(), Surroundings::default());
         let folder = Path::new("/data").join(of(0).folder_name());
         let report = check_partition(disk, &folder, &around, Default::default(), &mut |_| {});
-        (journal.has_records(), journal.complete(&report.unwrap(), around).recovery_point)
+        (
+            journal.has_records(of(0).topic_id, of(0).partition),
+            journal.complete(&report.unwrap(), around).recovery_point,
+        )
     };
     let mut world = World::new(2, 1 << 20);
     for _ in 0..2 {

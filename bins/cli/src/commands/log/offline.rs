@@ -6,8 +6,8 @@ use headwater_log::check::{
     PartitionReport, Surroundings, check_folder, copy_partition, folder_identity,
 };
 use headwater_log::{
-    AppendOptions, Disk, DiskOptions, FolderError, FolderOptions, Log, LogConfig, LogFolder,
-    LogIdentity, OpenKind, Origin, PartitionCheckpoint, RealDisk,
+    AppendOptions, Damage, Disk, DiskOptions, FolderError, FolderOptions, Log, LogConfig,
+    LogFolder, LogIdentity, OpenKind, Origin, PartitionCheckpoint, RealDisk,
 };
 use headwater_protocol::records::EndTransactionMarker;
 use headwater_types::{EndOffset, LeaderEpoch, Offset, PartitionIndex, TopicId, Uuid};
@@ -16,6 +16,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 use tempfile::TempDir;
+
+/// The remedy for a damaged log.
+pub const REPAIR: &str = "`headwater log repair` says what can be saved";
 
 /// What a path stands for.
 #[derive(Debug)]
@@ -104,10 +107,9 @@ pub fn copy_metadata(disk: &dyn Disk, log_folder: &Path) -> Result<TempDir, Fail
     Ok(copy)
 }
 
-/// Only the broker knows a topic's settings. So no producer expires here, and a gap among durable records is no damage.
+/// No producer expires here, because only the broker knows when they do.
 fn config() -> Arc<LogConfig> {
     Arc::new(LogConfig {
-        cleanup_compact: true,
         producer_id_expiration_ms: u64::MAX,
         segment_ms: i64::MAX,
         retention_ms: None,
@@ -229,11 +231,7 @@ impl Offline {
         let failed = |error: &dyn std::fmt::Display| Failure::failed(format!("{name}: {error}"));
         let known = self.folder.checkpoint(&identity.topic, identity.partition);
         let opened = self.folder.open_log(identity.clone(), config(), now_ms());
-        let remedy = "`headwater log repair` says what can be saved";
-        let log = opened.map_err(|error| failed(&error).with_remedy(remedy))?;
-        if let Some(damage) = log.damage() {
-            return Err(failed(&damage).with_remedy(remedy));
-        }
+        let log = opened.map_err(|error| failed(&error).with_remedy(REPAIR))?;
         let recovered = Recovered::of(&log);
         let closed = close(log).map_err(|error| failed(&error))?;
         let high_watermark = known
@@ -265,12 +263,13 @@ impl Offline {
 }
 
 /// What opening a log came to.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Recovered {
     pub start: Offset,
     pub end: EndOffset,
     pub walked_bytes: u64,
     pub cut_bytes: u64,
+    pub damage: Option<Arc<Damage>>,
 }
 
 impl Recovered {
@@ -281,6 +280,7 @@ impl Recovered {
             end: log.log_end(),
             walked_bytes: done.walked_bytes,
             cut_bytes: done.cut_bytes,
+            damage: log.damage(),
         }
     }
 }

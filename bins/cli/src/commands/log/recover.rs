@@ -64,13 +64,17 @@ impl Recover {
             for found in offline.folder().found().to_vec() {
                 let name = format!("{}-{}", found.topic, found.partition);
                 match recover(&disk, &mut offline, found, is_foreign) {
-                    Ok(recovered) => partitions.push(Row::of(name, recovered)),
+                    Ok(recovered) => {
+                        let damage = recovered.damage.as_ref().map(Failure::failed);
+                        failures.extend(damage.map(|failure| failure.with_remedy(offline::REPAIR)));
+                        partitions.push(Row::of(name, &recovered));
+                    }
                     Err(failure) => failures.push(failure),
                 }
             }
             match recover_metadata(&disk, &data) {
                 Ok(Some(recovered)) => {
-                    partitions.push(Row::of(format!("{METADATA_TOPIC}-0"), recovered));
+                    partitions.push(Row::of(format!("{METADATA_TOPIC}-0"), &recovered));
                 }
                 Ok(None) => {}
                 Err(failure) => failures.push(failure),
@@ -136,7 +140,7 @@ fn recover_metadata(
 }
 
 impl Row {
-    fn of(partition: String, recovered: Recovered) -> Self {
+    fn of(partition: String, recovered: &Recovered) -> Self {
         Self {
             partition,
             start_offset: recovered.start.0,

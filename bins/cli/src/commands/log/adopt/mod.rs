@@ -212,10 +212,15 @@ impl Adopt {
 /// Only the partitions' folders are adopted, so they must hold all records.
 fn refuse_journaled_sources(place: &Place, topics: &[TopicPlan]) -> Result<(), Failure> {
     for folder in plan::source_folders(topics) {
-        if check_journal(&*place.disk, &folder).map_err(Failure::failed)?.has_records() {
+        let journal = check_journal(&*place.disk, &folder).map_err(Failure::failed)?;
+        let mut sources =
+            topics.iter().flat_map(|topic| topic.partitions.values()).map(|one| &one.source);
+        if sources.any(|source| {
+            source.topic_id.is_some_and(|id| journal.has_records(id, source.partition))
+        }) {
             let folder = folder.display();
             let text = format!("{folder} was not stopped cleanly, and its journal holds records");
-            let remedy = format!("stop its broker, or run `headwater log recover {folder}`");
+            let remedy = "run `headwater log recover` on it, or on a copy if it is read-only";
             return Err(Failure::failed(text).with_remedy(remedy));
         }
     }
