@@ -56,9 +56,9 @@ fn remedy(text: &str, chain: &[&(dyn Error + 'static)]) -> Option<&'static str> 
         Some(io::ErrorKind::AddrNotAvailable) => {
             Some("no interface of this machine has that address: correct listeners")
         }
-        _ if listening && text.contains("lookup") => {
-            Some("this machine does not know that name: write an address into listeners")
-        }
+        _ if listening && text.contains("lookup") => Some(
+            "this machine cannot resolve that name: check its name service, or correct listeners",
+        ),
         Some(io::ErrorKind::PermissionDenied) => {
             Some("give this user the folder, or take another one with --set log.dirs=FOLDER")
         }

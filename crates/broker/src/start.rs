@@ -172,6 +172,9 @@ pub(crate) fn prepare(
     let (seed, incarnation_id) = (random_u64()?, random_uuid()?);
     start::check_folders(&server, &*disk)?;
     let (folders, cluster_id) = open_folders(&server, &disk)?;
+    for folder in &folders {
+        tell_of_replay(folder.log_folder());
+    }
     let workers = worker_count(&server);
     let node = Node::new(NodeStart {
         me: server.node_id,
@@ -313,9 +316,6 @@ pub(crate) fn open_folders(
     let OpenedFolders { folders, cluster_id } = start::open_folders(server, disk, || {
         FolderOptions::new(server.node_id, None, ids.next().unwrap_or(Uuid::ZERO))
     })?;
-    for folder in &folders {
-        tell_of_replay(folder.log_folder());
-    }
     let cluster_id = match (cluster_id, &server.cluster_id) {
         (Some(id), wanted) => {
             if let Some(wanted) = wanted.as_ref().filter(|wanted| **wanted != id) {
