@@ -17,7 +17,7 @@ use crate::partition::{Finish, Partition, PartitionError, Source};
 pub(crate) use copy::{Copy, Piece};
 use headwater_log::{AppendError, ChangeError, DiskError, FolderError, OpenError};
 use headwater_protocol::records::BatchError;
-use headwater_types::{EndOffset, Now, Uuid};
+use headwater_types::{EndOffset, Now, Uuid, buggify};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -189,6 +189,9 @@ impl Move {
             }
             if left <= 0 {
                 return Ok(Step::More);
+            }
+            if buggify::fires("move: records arrive just before its end") {
+                break;
             }
         }
         // As much as possible before the partition's lock is taken.
