@@ -1,7 +1,12 @@
-"""Kafka Streams joins and counts with `exactly_once_v2` while it and a node are killed."""
+"""Kafka Streams joins and counts with `exactly_once_v2` while it and a node are killed, and across an adoption."""
 import time
 from collections import Counter
+from contextlib import ExitStack
+from pathlib import Path
+from types import SimpleNamespace
 
+from brokers import Broker, Folder
+from folders import Kafka, command_line
 from harness import case, equal, main
 from java_tools import SCRATCH
 from systems import Input, System, committed, java, new_topic, producer
@@ -12,27 +17,44 @@ CUSTOMERS = 7
 WINDOW_MS = 1_000
 
 
+class Orders:
+    """The topics of `PaidOrders`, its input and the output that it must give."""
+
+    def __init__(self, topics):
+        self.topics, self.began_ms = topics, int(time.time() * 1000)
+
+    def start(self, cluster, words, protocol):
+        return System(cluster, [*words, "PaidOrders", cluster.at, protocol, *self.topics], lambda: committed(cluster, *self.topics[2:]))
+
+    def time_ms(self, number):
+        return self.began_ms + 10 * number
+
+    def write(self, writer, number):
+        writer.produce(self.topics[0], f"customer-{number % CUSTOMERS}", str(number), timestamp=self.time_ms(number))
+        # A payment follows 50 orders later, so a kill leaves orders that wait in the join's store.
+        if number >= 50 and is_paid(number - 50):
+            writer.produce(self.topics[1], f"payment-{number - 50}", str(number - 50), timestamp=self.time_ms(number))
+
+    def output(self, numbers):
+        wanted, counted = [], Counter()
+        for number in filter(is_paid, numbers[:-50]):
+            customer = f"customer-{number % CUSTOMERS}"
+            window = f"{customer} {self.time_ms(number + 50) // WINDOW_MS * WINDOW_MS}"
+            counted[window] += 1
+            wanted += [f"{customer} payment-{number}", f"{window} {counted[window]}"]
+        return wanted
+
+
+def is_paid(number):
+    return number % 5 != 0
+
+
 def join_and_count_through_kills(protocol):
     with three_nodes() as cluster:
         words = java(cluster, "streams")
-        orders, payments, paid, counts = (new_topic(cluster) for _ in range(4))
-        writer, began_ms = producer(cluster), int(time.time() * 1000)
-
-        def time_ms(number):
-            return began_ms + 10 * number
-
-        def is_paid(number):
-            return number % 5 != 0
-
-        def write(number):
-            writer.produce(orders, f"customer-{number % CUSTOMERS}", str(number), timestamp=time_ms(number))
-            # A payment follows 50 orders later, so a kill leaves orders that wait in the join's store.
-            if number >= 50 and is_paid(number - 50):
-                writer.produce(payments, f"payment-{number - 50}", str(number - 50), timestamp=time_ms(number))
-
-        source = Input(cluster, write)
-        streams = System(cluster, [*words, "PaidOrders", cluster.at, protocol, orders, payments, paid, counts],
-                         lambda: committed(cluster, paid, counts))
+        orders, writer = Orders([new_topic(cluster) for _ in range(4)]), producer(cluster)
+        source = Input(cluster, lambda number: orders.write(writer, number))
+        streams = orders.start(cluster, words, protocol)
         streams.wait_for_progress()
         streams.kill_in_a_transaction()
         streams.start()
@@ -40,14 +62,7 @@ def join_and_count_through_kills(protocol):
         streams.survive_a_killed_coordinator()
         numbers = source.end()
         equal(writer.flush(PATIENCE_S), 0, "unsent records")
-
-        wanted, counted = [], Counter()
-        for number in filter(is_paid, numbers[:-50]):
-            customer = f"customer-{number % CUSTOMERS}"
-            window = f"{customer} {time_ms(number + 50) // WINDOW_MS * WINDOW_MS}"
-            counted[window] += 1
-            wanted += [f"{customer} payment-{number}", f"{window} {counted[window]}"]
-        streams.must_give(wanted)
+        streams.must_give(orders.output(numbers))
 
 
 @case
@@ -58,6 +73,38 @@ def streams_in_a_classic_group_survives_kills():
 @case
 def streams_in_a_streams_group_survives_kills():
     join_and_count_through_kills("streams")
+
+
+@case
+def a_streams_group_of_apache_kafka_goes_on_after_its_adoption():
+    with Folder() as folder, ExitStack() as at_end:
+        node = SimpleNamespace(folder=Path(folder), at_end=at_end, at=None)
+        words = java(node, "streams")
+
+        def process(numbers):
+            writer = producer(node)
+            for number in numbers:
+                orders.write(writer, number)
+            equal(writer.flush(PATIENCE_S), 0, "unsent records")
+            streams = orders.start(node, words, "streams")
+            streams.must_give(orders.output(range(numbers.stop)))
+            streams.kill()
+
+        def group():
+            return command_line("-b", node.at, "streams", "describe", "paid-orders")["groups"]
+
+        with Kafka(node.folder / "kafka") as kafka:
+            node.at = kafka.at
+            orders = Orders([new_topic(node, replicas=1) for _ in range(4)])
+            process(range(500))
+            left = group()
+        with Broker(folder).serving() as broker:
+            equal(broker.stop(), 0)
+        command_line("log", "adopt", kafka.folder / "data-1", "--data", node.folder / "data", "--groups", "--transactions", "--execute")
+        with Broker(folder).serving() as broker:
+            node.at = broker.at
+            equal(group(), left)
+            process(range(500, 1_000))
 
 
 if __name__ == "__main__":

@@ -109,6 +109,15 @@ def kafkas_tools_inspect_and_end_transactions():
         equal(dump_log(logs, "--deep-iteration")[1], [])
 
 
+def adopt(folder):
+    """Takes over Kafka's folder, and gives the first offset of the one transaction that is open in it."""
+    with Broker(folder).serving() as broker:
+        equal(broker.stop(), 0)
+    adopted = command_line("log", "adopt", folder / "kafka" / "data-1", "--data", folder / "data", "--transactions", "--execute")
+    [open_one] = [one for found in adopted["topics"] for one in found["partitions"][0]["open_transactions"]]
+    return open_one["first_offset"]
+
+
 @case
 def a_transaction_that_kafka_left_open_is_ended():
     with Folder() as folder:
@@ -116,17 +125,37 @@ def a_transaction_that_kafka_left_open_is_ended():
         with Kafka(folder / "kafka", "transaction.state.log.num.partitions=3") as kafka:
             begin(kafka.at, name, "committed").commit_transaction(PATIENCE_S)
             left = begin(kafka.at, name, "open", 10_000)
-        with Broker(folder).serving() as broker:
-            equal(broker.stop(), 0)
-        adopted = command_line("log", "adopt", folder / "kafka" / "data-1", "--data", folder / "data", "--transactions", "--execute")
-        [open_one] = [one for found in adopted["topics"] for one in found["partitions"][0]["open_transactions"]]
-        equal(open_one["first_offset"], 2)
+        equal(adopt(folder), 2)
         with Broker(folder).serving() as broker:
             kcat(broker.at, "-P", "-t", name, "-p", "0", text_in="plain\n")
             eventually(lambda: equal(committed(broker.at, name), ["committed", "plain"]))
             begin(broker.at, name, "later").commit_transaction(PATIENCE_S)
             eventually(lambda: equal(committed(broker.at, name), ["committed", "plain", "later"]))
         del left
+
+
+def remove_last_batch(partition):
+    [segment] = partition.glob("*.log")
+    data, start, end = segment.read_bytes(), 0, 0
+    while end < len(data):
+        # A batch begins with its offset and the length of its rest.
+        start, end = end, end + 12 + int.from_bytes(data[end + 8:end + 12], "big")
+    segment.write_bytes(data[:start])
+
+
+@case
+def a_commit_that_kafka_had_only_decided_is_completed():
+    with Folder() as folder:
+        name, folder = topic(), Path(folder)
+        with Kafka(folder / "kafka", "transaction.state.log.num.partitions=1") as kafka:
+            begin(kafka.at, name, "decided", 900_000).commit_transaction(PATIENCE_S)
+            eventually(lambda: equal(len(command_line("-b", kafka.at, "transaction", "list", "--state", "CompleteCommit")["transactions"]), 1))
+        # As if Kafka had been killed right behind its PrepareCommit.
+        for partition in f"{name}-0", "__transaction_state-0":
+            remove_last_batch(folder / "kafka" / "data-1" / partition)
+        equal(adopt(folder), 0)
+        with Broker(folder).serving() as broker:
+            eventually(lambda: equal(committed(broker.at, name), ["decided"]))
 
 
 if __name__ == "__main__":

@@ -31,9 +31,9 @@ def java(cluster, name):
             "-cp", f"{classes}:{jars}"]
 
 
-def new_topic(cluster, partitions=3):
+def new_topic(cluster, partitions=3, replicas=3):
     name = topic()
-    command_line("-b", cluster.at, "topic", "create", name, "-p", partitions, "--replication-factor", 3)
+    command_line("-b", cluster.at, "topic", "create", name, "-p", partitions, "--replication-factor", replicas)
     return name
 
 

@@ -36,7 +36,6 @@ public class PaidOrders {
         settings.put("bootstrap.servers", words[0]);
         settings.put("group.protocol", words[1]);
         settings.put("processing.guarantee", "exactly_once_v2");
-        settings.put("replication.factor", 3);
         settings.put("commit.interval.ms", 500);
         settings.put("default.key.serde", Serdes.StringSerde.class);
         settings.put("default.value.serde", Serdes.StringSerde.class);
