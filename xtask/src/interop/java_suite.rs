@@ -18,7 +18,7 @@ const fn classes(set: &'static str, only: &'static str) -> [&'static str; 13] {
         "--jobs",
         "2",
         "--limit",
-        "900",
+        "1500",
         "--log",
         "{scratch}",
     ]
@@ -41,7 +41,8 @@ const STREAMS: &[&str] = &classes(
     "AdjustStreamThreadCountTest,AtLeastOnceDeliveryMessageLossIntegrationTest,\
      ConsistencyVectorIntegrationTest,DeadLetterQueueIntegrationTest,EmitOnChangeIntegrationTest,\
      FineGrainedAutoResetIntegrationTest,GlobalKTableIntegrationTest,GlobalStateReprocessTest,\
-     GlobalThreadShutDownOrderTest,InMemoryStoreMetricsIntegrationTest,\
+     GlobalThreadShutDownOrderTest,HeadersStoreUpgradeIntegrationTest,TimestampedStoreUpgradeIntegrationTest,\
+     InMemoryStoreMetricsIntegrationTest,\
      JoinGracePeriodDurabilityIntegrationTest,JoinStoreIntegrationTest,\
      KStreamAggregationDedupIntegrationTest,KStreamAggregationIntegrationTest,\
      KStreamKStreamIntegrationTest,KTableEfficientRangeQueryTest,\
@@ -70,6 +71,7 @@ const STREAMS_NEWER: &[&str] = &classes(
     "streams",
     "EOSUncleanShutdownIntegrationTest,EosIntegrationTest,GlobalKTableEOSIntegrationTest,\
      HandlingSourceTopicDeletionIntegrationTest,IQv2EndpointToPartitionsIntegrationTest,IQv2IntegrationTest,\
+     IQv2StoreIntegrationTest,IQv2VersionedStoreIntegrationTest,OuterJoinListValueStoreRestorationTest,\
      InternalTopicIntegrationTest,JoinWithIncompleteMetadataIntegrationTest,\
      KStreamRepartitionIntegrationTest,KTableSourceTopicRestartIntegrationTest,MetricsIntegrationTest,\
      RebalanceProtocolMigrationIntegrationTest,RestoreIntegrationTest,SmokeTestDriverIntegrationTest,\
