@@ -7,7 +7,7 @@
 use crate::metadata::controller_options;
 use crate::start::{StartError, open_folders, random_u64};
 use headwater_controller::driver::OpenError;
-use headwater_controller::storage::METADATA_TOPIC;
+use headwater_controller::storage::{METADATA_TOPIC, RAFT_STATE_FILE};
 use headwater_controller::{Committed, ControllerHandle, StartError as ControllerError};
 use headwater_log::{
     Disk, DiskError, DiskOptions, FolderError, MemoryDisk, OpenMode, RealDisk, read_whole,
@@ -24,8 +24,6 @@ use std::sync::Arc;
 const SMALL_FILE_BYTES_MAX: u64 = 1024 * 1024;
 /// What says which topic a partition belongs to.
 const PARTITION_IDENTITY: &str = "partition.metadata";
-/// The file with the commit index of the metadata log.
-const RAFT_STATE: &str = "raft-state";
 
 /// Checks that a start would accept the log folders of a configuration: whose they are, whether they belong
 /// together, and whether all are there that the metadata knows. Changes nothing on disk. A broker may be
@@ -120,9 +118,9 @@ fn copy_folder(disk: &dyn Disk, copy: &MemoryDisk, folder: &Path) -> Result<(), 
             continue;
         }
         // A running broker may commit meanwhile, and the copy of the log must reach the copied commit index.
-        copy_file(disk, copy, &path.join(RAFT_STATE))?;
+        copy_file(disk, copy, &path.join(RAFT_STATE_FILE))?;
         for file in
-            disk.list(&path)?.iter().filter(|file| !file.is_folder && file.name != RAFT_STATE)
+            disk.list(&path)?.iter().filter(|file| !file.is_folder && file.name != RAFT_STATE_FILE)
         {
             copy_file(disk, copy, &path.join(&file.name))?;
         }

@@ -11,8 +11,8 @@ use headwater_log::{Disk, DiskFile, DiskTask, OpenMode, read_whole};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Name of the file.
-const FILE: &str = "raft-state";
+/// The file of a metadata folder that holds the term, the vote and the commit index.
+pub const RAFT_STATE_FILE: &str = "raft-state";
 /// First bytes of a slot; the last one is the format's version.
 const MAGIC: [u8; 8] = *b"HWRAFT\0\x01";
 /// Magic, number, term, vote, commit, checksum.
@@ -36,7 +36,7 @@ impl HardStateFile {
         disk: &dyn Disk,
         folder: &Path,
     ) -> Result<(Self, Option<HardState>), StorageError> {
-        let path = folder.join(FILE);
+        let path = folder.join(RAFT_STATE_FILE);
         let content = read_whole(disk, &path, 2 * SLOT_DISTANCE)?;
         let newest = content.as_deref().and_then(newest);
         if let Some(bytes) = &content
@@ -89,7 +89,7 @@ pub(crate) fn begin_votes(disk: &dyn Disk, folder: &Path) -> Result<(), StorageE
 
 /// Where the file of a folder is, for messages and tests.
 pub(super) fn path(folder: &Path) -> PathBuf {
-    folder.join(FILE)
+    folder.join(RAFT_STATE_FILE)
 }
 
 fn slot(number: u64, state: HardState) -> BytesMut {

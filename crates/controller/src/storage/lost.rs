@@ -31,7 +31,7 @@ pub fn find_lost_entries(
 ) -> Result<Option<LostEntries>, StorageError> {
     let folder = log_folder.join(format!("{METADATA_TOPIC}-0"));
     let committed = hard_state::committed(disk, &folder)?;
-    if committed == 0 || snapshot::list(disk, &folder)?.iter().any(|file| file.index >= committed) {
+    if committed == 0 {
         return Ok(None);
     }
     // Entry n has the offset n - 1.
@@ -41,7 +41,13 @@ pub fn find_lost_entries(
     let damage = report.findings.iter().filter(|finding| finding.severity() == Severity::Damage);
     let is_damaged = damage.filter_map(|finding| finding.offsets).any(|lost| lost.first.0 < end.0);
     // No crash leaves a gap, because a segment is synced before the next one begins.
-    Ok((is_damaged || report.gaps > 0).then_some(LostEntries { folder, committed }))
+    if !is_damaged && report.gaps == 0 {
+        return Ok(None);
+    }
+    let mut covering =
+        snapshot::list(disk, &folder)?.into_iter().filter(|file| file.index >= committed);
+    let is_covered = covering.any(|file| snapshot::read(disk, &file).is_ok());
+    Ok((!is_covered).then_some(LostEntries { folder, committed }))
 }
 
 /// The same for a start. If entries are lost, it removes the segments that the newest snapshot covers, and checks again.

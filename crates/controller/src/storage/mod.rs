@@ -14,6 +14,7 @@ mod transfer;
 
 pub use batch::BatchError;
 pub use entry_log::{METADATA_TOPIC, METADATA_TOPIC_ID};
+pub use hard_state::RAFT_STATE_FILE;
 pub(crate) use hard_state::{begin_votes, has_votes};
 pub(crate) use lost::salvage;
 pub use lost::{LostEntries, find_lost_entries};
@@ -25,7 +26,10 @@ use self::entry_log::EntryLog;
 use self::hard_state::HardStateFile;
 use self::snapshot::SnapshotFile;
 use crate::core::{HardState, Restored, SnapshotMark, Write};
-use headwater_log::{AppendError, ChangeError, Disk, DiskError, DiskTask, OpenError, ReadError};
+use headwater_log::{
+    AppendError, ChangeError, Disk, DiskError, DiskTask, OpenError, ReadError,
+    create_folder_durably,
+};
 use headwater_metadata::image::Image;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -199,14 +203,15 @@ pub struct Opened {
     pub damaged_snapshots: Vec<String>,
 }
 
-/// Kafka keeps its vote in a file of its own; we must not take its log for ours, and not change it.
-fn refuse_kafka(disk: &dyn Disk, folder: &Path) -> Result<(), StorageError> {
+/// Refuses a folder of Kafka's controller, which keeps its vote in a file of its own. If the folder is new, its log folder
+/// may be new too, and is created.
+fn prepare(disk: &dyn Disk, log_folder: &Path, folder: &Path) -> Result<(), StorageError> {
     match disk.list(folder) {
         Ok(entries) if entries.iter().any(|entry| entry.name == KAFKA_QUORUM_STATE) => {
             Err(StorageError::OfKafka { folder: folder.to_owned() })
         }
         Ok(_) => Ok(()),
-        Err(error) if error.is_not_found() => Ok(()),
+        Err(error) if error.is_not_found() => Ok(create_folder_durably(disk, log_folder)?),
         Err(error) => Err(error.into()),
     }
 }
@@ -223,7 +228,7 @@ impl Storage {
         now_ms: i64,
     ) -> Result<Opened, StorageError> {
         let folder = log_folder.join(format!("{METADATA_TOPIC}-0"));
-        refuse_kafka(&*disk, &folder)?;
+        prepare(&*disk, log_folder, &folder)?;
         // Before there is a folder: then the log has nothing to do until something is written.
         let mut log = EntryLog::open(Arc::clone(&disk), &folder, now_ms)?;
         disk.create_folder(&folder)?;

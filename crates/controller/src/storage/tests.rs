@@ -250,6 +250,39 @@ fn damage_loses_committed_entries_unless_a_snapshot_covers_it() {
 }
 
 #[test]
+fn only_a_snapshot_that_can_be_read_covers_damage() {
+    let (folder, disk) = (tempfile::tempdir().unwrap(), disk());
+    let mut storage = Storage::open(Arc::clone(&disk), folder.path(), 0).unwrap().storage;
+    for entries in [(1..=10).map(|index| entry(index, 1)).collect(), Vec::new()] {
+        let hard_state = Some(HardState { commit: 10, ..state(1) });
+        storage.persist(&Write { install: None, hard_state, entries }, 0).unwrap();
+    }
+    write_snapshot(&mut storage, 10, 3);
+    let segment = storage.folder().join(format!("{:020}.log", 0));
+    let snapshot = storage.snapshots[0].path.clone();
+    drop(storage);
+    let lost = [segment, snapshot].map(|file| {
+        let mut bytes = std::fs::read(&file).unwrap();
+        let middle = bytes.len() / 2;
+        bytes[middle] ^= 1;
+        std::fs::write(&file, bytes).unwrap();
+        find_lost_entries(&*disk, folder.path()).unwrap().map(|lost| lost.committed)
+    });
+    assert_eq!(lost, [None, Some(10)]);
+}
+
+#[test]
+fn a_new_log_folder_survives_a_power_cut() {
+    let disk = MemoryDisk::new();
+    let open = |disk: &MemoryDisk| {
+        Storage::open(Arc::new(disk.clone()), Path::new("/new/metadata"), 0).unwrap()
+    };
+    let write = Write { install: None, hard_state: Some(state(1)), entries: vec![entry(1, 1)] };
+    open(&disk).storage.persist(&write, 0).unwrap();
+    assert_eq!(indexes(&open(&disk.crash(|_| Fate::Lost))), [1]);
+}
+
+#[test]
 fn a_lost_state_file_is_no_fresh_start() {
     let folder = tempfile::tempdir().unwrap();
     let disk = disk();
