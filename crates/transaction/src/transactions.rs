@@ -42,6 +42,8 @@ pub struct Transactions {
     /// Changes that wait for the markers of their id, oldest first.
     held: BTreeMap<Str, Vec<Held>>,
     timers: Timers<Timer>,
+    /// When each open transaction times out, on the monotonic clock. It stays if the log refuses a record.
+    deadlines_ms: BTreeMap<Str, u64>,
     /// The search for expired ids goes on behind this one.
     searched: Option<Str>,
 }
@@ -143,6 +145,9 @@ impl Transactions {
             State::Ongoing => self.watch(id, &next, turn.now, turn.world, 0),
             _ => self.timers.cancel(&Timer::Open(id.clone())),
         }
+        if !state.is_open() {
+            self.deadlines_ms.remove(id);
+        }
         turn.emit(self, Record { id: id.clone(), transaction: Some(next) });
         if state.is_prepared() {
             self.go_on(turn, id);
@@ -161,11 +166,14 @@ impl Transactions {
         let earliest_ms = now.monotonic_ms.saturating_add(pause_ms);
         let at_ms = match transaction.state {
             State::Ongoing => {
-                // The wall clock may have jumped, or be another broker's.
-                let timeout_ms = i64::from(transaction.timeout_ms).max(0);
-                let passed_ms =
-                    now.wall_ms.saturating_sub(transaction.started_ms).clamp(0, timeout_ms);
-                let due_ms = now.deadline_after(timeout_ms - passed_ms + 1).max(earliest_ms);
+                let deadline_ms = self.deadlines_ms.entry(id.clone()).or_insert_with(|| {
+                    // The wall clock may have jumped, or be another broker's.
+                    let timeout_ms = i64::from(transaction.timeout_ms).max(0);
+                    let passed_ms =
+                        now.wall_ms.saturating_sub(transaction.started_ms).clamp(0, timeout_ms);
+                    now.deadline_after(timeout_ms - passed_ms + 1)
+                });
+                let due_ms = earliest_ms.max(*deadline_ms);
                 let interval_ms = world.settings().timeout_check_interval_ms.max(1);
                 due_ms.checked_next_multiple_of(interval_ms).unwrap_or(due_ms)
             }
@@ -339,8 +347,9 @@ impl Machine for Transactions {
     fn reverted(&mut self, now: Now, world: &dyn World, reverted: &[Record]) -> Replies<Response> {
         for Record { id, .. } in reverted {
             self.timers.cancel(&Timer::Open(id.clone()));
-            if let Some(known) = self.by_id.get(id).cloned() {
-                self.watch(id, &known, now, world, RETRY_MS);
+            match self.by_id.get(id).filter(|known| known.state.is_open()).cloned() {
+                Some(known) => self.watch(id, &known, now, world, RETRY_MS),
+                None => drop(self.deadlines_ms.remove(id)),
             }
         }
         Vec::new()

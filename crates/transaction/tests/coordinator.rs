@@ -411,18 +411,23 @@ fn only_partitions_of_the_open_transaction_are_verified() {
 
 #[test]
 fn a_timeout_raises_the_epoch_once_whatever_the_wall_clock_and_the_log_do() {
-    let (mut rig, producer) = Rig::with_producer(Second, 0);
-    rig.ask(add(producer, 0, Second)).unwrap();
-    rig.now.wall_ms += 3_600_000;
-    rig.ask(add(producer, 1, Second)).unwrap();
-    rig.pass(30_000);
-    assert_eq!(rig.state().state, State::Ongoing);
-    rig.is_full = true;
-    rig.pass(10_000);
-    assert_eq!(rig.state().producer, producer);
-    rig.is_full = false;
-    rig.pass(10_000);
-    assert_eq!(rig.finish()[0].decision.producer, at(producer, 1), "KAFKA-19367");
+    for jump_ms in [3_600_000, -3_600_000] {
+        let (mut rig, producer) = Rig::with_producer(Second, 0);
+        rig.ask(add(producer, 0, Second)).unwrap();
+        rig.now.wall_ms += jump_ms;
+        rig.ask(add(producer, 1, Second)).unwrap();
+        rig.is_full = true;
+        rig.ask(add(producer, 2, Second)).unwrap_err();
+        rig.is_full = false;
+        rig.pass(30_000);
+        assert_eq!(rig.state().state, State::Ongoing);
+        rig.is_full = true;
+        rig.pass(10_000);
+        assert_eq!(rig.state().producer, producer);
+        rig.is_full = false;
+        rig.pass(10_000);
+        assert_eq!(rig.finish()[0].decision.producer, at(producer, 1), "KAFKA-19367");
+    }
 }
 
 #[test]
@@ -540,15 +545,15 @@ impl Model {
 proptest! {
     #[test]
     fn each_transaction_has_one_outcome_and_none_stays_open(
-        is_second in any::<bool>(),
+        protocols in prop::array::uniform3(prop::sample::select(vec![First, Second])),
         epoch in prop_oneof![Just(0), Just(i16::MAX - 4)],
         steps in prop::collection::vec((0..20u8, 0..8usize, any::<bool>(), 0..3i32), 0..300),
     ) {
-        let protocol = if is_second { Second } else { First };
-        let (mut rig, _) = Rig::with_producer(protocol, epoch);
+        // Each client has its own protocol, and so has the cluster.
+        let (mut rig, _) = Rig::with_producer(protocols[2], epoch);
         let (mut model, mut clients) = (Model::default(), [Client::default(), Client::default()]);
         for (kind, which, flag, index) in steps {
-            let client = &mut clients[which / 7];
+            let (client, protocol) = (&mut clients[which / 7], protocols[which / 7]);
             match kind {
                 0..=4 if client.asked.is_none() => {
                     let change = match client.producer {
