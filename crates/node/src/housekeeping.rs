@@ -20,7 +20,8 @@ pub struct HousekeepingFailures {
 impl Node {
     /// How long to wait before the first round, in ms.
     pub fn housekeeping_delay_ms(&self) -> u64 {
-        self.view().settings.log_initial_task_delay_ms
+        let settings = &self.view().settings;
+        settings.log_initial_task_delay_ms.min(settings.producer_id_expiration_check_interval_ms)
     }
 
     /// How long to wait between two rounds, in ms.
@@ -29,6 +30,7 @@ impl Node {
         let settings = &view.settings;
         settings
             .log_retention_check_interval_ms
+            .min(settings.producer_id_expiration_check_interval_ms)
             .min(settings.log_flush_offset_checkpoint_interval_ms)
             .min(settings.log_flush_start_offset_checkpoint_interval_ms)
             .min(settings.replica_high_watermark_checkpoint_interval_set_ms.unwrap_or(u64::MAX))

@@ -379,6 +379,9 @@ impl Node {
                 if let Some(partition) =
                     partitions.get(&TopicPartition { topic: topic.id, partition: index })
                 {
+                    partition
+                        .producer_id_expiration_ms
+                        .store(settings.producer_id_expiration_ms, Ordering::Relaxed);
                     partition.update(partition_image, Arc::clone(&config), &mut patience, out);
                 }
             }
@@ -451,7 +454,7 @@ impl Node {
                 place,
                 partition_image.clone(),
                 Arc::clone(&config),
-                self.view.load().settings.producer_id_expiration_ms,
+                taking.settings.producer_id_expiration_ms,
             );
             for other in self.folders.found(key).filter(|other| !Arc::ptr_eq(other, folder)) {
                 out.push(set_aside(other, partition.identity(), self.moves.unique()));

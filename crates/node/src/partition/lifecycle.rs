@@ -82,9 +82,7 @@ impl Partition {
         }
         let State { phase, image, config, waiters, .. } = &mut *state;
         if let Phase::Serving(serving) = phase {
-            if *config != new_config {
-                serving.log.set_config(self.log_config(&new_config));
-            }
+            serving.log.set_config(self.log_config(&new_config));
             serving.log.set_has_other_replicas(new_image.replicas.len() > 1);
             let before = serving.high_watermark();
             if leads_on(&mut serving.role, self.me, new_image, &new_config, durability) {

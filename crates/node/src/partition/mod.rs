@@ -57,7 +57,7 @@ pub use moving::FutureStatus;
 pub(crate) use moving::{Finish, Source};
 use parking_lot::Mutex;
 use phase::{LongTask, Phase, Serving};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
 use thiserror::Error;
 pub(crate) use transactions::{Proof, TransactionalBatch};
@@ -219,7 +219,8 @@ pub struct Partition {
     facts: Arc<Facts>,
     /// They hold the partitions that they fetch.
     fetchers: Weak<Fetchers>,
-    producer_id_expiration_ms: i64,
+    /// The broker's setting, which may change while it runs.
+    pub(crate) producer_id_expiration_ms: AtomicI64,
     replica_fetch_wait_ms: u32,
     /// [`Phase::needs_opening`], for requests to read without the lock. [`Partition::enter`] writes it.
     needs_opening: AtomicBool,
@@ -278,7 +279,7 @@ impl Partition {
             folder: ArcSwap::new(folder),
             facts,
             fetchers,
-            producer_id_expiration_ms,
+            producer_id_expiration_ms: AtomicI64::new(producer_id_expiration_ms),
             replica_fetch_wait_ms,
             needs_opening: AtomicBool::new(phase.needs_opening()),
             idleness: Idleness::busy(),

@@ -166,7 +166,7 @@ impl Partition {
     }
 
     pub(super) fn log_config(&self, config: &TopicConfig) -> Arc<LogConfig> {
-        Arc::new(log_config(config, self.producer_id_expiration_ms))
+        Arc::new(log_config(config, self.producer_id_expiration_ms.load(Ordering::Relaxed)))
     }
 
     pub(crate) fn identity(&self) -> LogIdentity {

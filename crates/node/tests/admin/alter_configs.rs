@@ -1,10 +1,11 @@
 //! AlterConfigs and IncrementalAlterConfigs.
 
-use crate::support::Broker;
+use crate::records::producers;
+use crate::support::{Broker, produce_as};
 use crate::{Outcome, bad, bare, create, good, outcome, text};
 use headwater_metadata::image::{ConfigResource, ConfigResourceKind};
 use headwater_protocol::messages::{alter_configs, incremental_alter_configs};
-use headwater_types::ErrorCode;
+use headwater_types::{ErrorCode, ProducerId};
 use incremental_alter_configs::IncrementalAlterConfigsRequest;
 use std::sync::Arc;
 
@@ -355,4 +356,22 @@ fn the_older_request_fails_with_kafkas_codes_and_words() {
         twice,
     ];
     assert_eq!(outcomes, expected);
+}
+
+#[test]
+fn a_new_expiry_of_producers_holds_for_old_partitions_and_after_a_restart() {
+    let mut broker = Broker::start();
+    create(&mut broker, "t", 1, &[]);
+    let known_after_a_second = |broker: &mut Broker, id| {
+        produce_as(broker, "t", 0, 1, ProducerId(id));
+        broker.pass(1_000);
+        assert!(broker.apply_retention().is_empty());
+        producers(broker, &[("t", &[0])])[0].partitions[0].active_producers.len()
+    };
+    assert_eq!(known_after_a_second(&mut broker, 7), 1);
+    let change = ("producer.id.expiration.ms", SET, Some("500"));
+    assert_eq!(told(&broker.ask(1, &request(vec![resource(BROKER, "", &[change])]))), [good("")]);
+    assert_eq!(known_after_a_second(&mut broker, 8), 0);
+    broker.kill_and_restart();
+    assert_eq!(known_after_a_second(&mut broker, 9), 0);
 }

@@ -155,7 +155,7 @@ fn a_partition_named_twice_is_answered_once() {
     assert!(outcomes.iter().all(|(_, _, error, _)| *error == ErrorCode::PolicyViolation));
 }
 
-fn producers(
+pub(crate) fn producers(
     broker: &mut Broker,
     topics: &[(&str, &[i32])],
 ) -> Vec<headwater_protocol::messages::describe_producers::TopicResponse> {
