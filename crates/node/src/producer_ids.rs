@@ -4,7 +4,7 @@ use headwater_types::{ProducerId, Ticket};
 use parking_lot::Mutex;
 use std::ops::Range;
 
-/// The block in use and who waits for the next one.
+/// The block in use, and the requests that wait for the next one.
 #[derive(Debug, Default)]
 pub(crate) struct ProducerIds {
     state: Mutex<State>,
@@ -14,11 +14,13 @@ pub(crate) struct ProducerIds {
 struct State {
     block: Range<i64>,
     waiting: Vec<Ticket>,
-    /// Who has asked for the next block and not gone.
+    /// The request that has asked for the next block, unless it has gone.
     asker: Option<Ticket>,
+    /// Whether a coordinator has found the block used up.
+    is_missed: bool,
 }
 
-/// What became of a request for an id.
+/// The outcome of a request for an id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Drawn {
     /// An id that nobody else has or will have.
@@ -45,28 +47,32 @@ impl ProducerIds {
         Drawn::AskForBlock
     }
 
-    /// Draws the next id, unless the block is used up.
+    /// Draws the next id for a coordinator, unless the block is used up.
     pub fn draw_from_stock(&self) -> Option<ProducerId> {
-        self.state.lock().block.next().map(ProducerId)
+        let mut state = self.state.lock();
+        let id = state.block.next();
+        state.is_missed = id.is_none();
+        id.map(ProducerId)
     }
 
-    /// Whether the block has an id left.
-    pub fn has_stock(&self) -> bool {
-        !self.state.lock().block.is_empty()
+    /// Whether a coordinator has refused a request for lack of an id, and no block has come since.
+    pub fn is_missed(&self) -> bool {
+        self.state.lock().is_missed
     }
 
-    /// A block has been set aside. Gives those who may try again.
+    /// A block has been set aside. Returns the requests that may try again.
     pub fn refill(&self, block: Range<i64>) -> Vec<Ticket> {
         let mut state = self.state.lock();
         if state.block.is_empty() {
             state.block = block;
         }
+        state.is_missed = false;
         state.asker = None;
         std::mem::take(&mut state.waiting)
     }
 
-    /// A request does not wait any more. Had it asked for a block, whose answer will find nobody,
-    /// the next who draws asks again.
+    /// A request does not wait any more. If it has asked for a block, the answer will find nobody.
+    /// So the next request asks again.
     pub fn stop_waiting(&self, ticket: Ticket) {
         let mut state = self.state.lock();
         state.waiting.retain(|waiting| *waiting != ticket);
@@ -75,7 +81,7 @@ impl ProducerIds {
         }
     }
 
-    /// The controller could not help. Gives those who must be told.
+    /// The controller could not help. Returns the requests that wait.
     pub fn failed(&self) -> Vec<Ticket> {
         let mut state = self.state.lock();
         state.asker = None;

@@ -19,6 +19,9 @@ use headwater_types::{ErrorCode, ProducerEpoch, ProducerId, Ticket};
 /// How long the controller may take to set a block of ids aside, in ms.
 const BLOCK_WAIT_MS: i64 = 15_000;
 
+/// How long a request waits for the block that another one has asked for, in ms. That one may have gone.
+const OTHERS_BLOCK_WAIT_MS: i64 = 1_000;
+
 /// First version that knows PRODUCER_FENCED.
 const FENCED_FROM: i16 = 4;
 
@@ -63,8 +66,8 @@ fn answer(
     })
 }
 
-/// Asks for a change that may need a new producer id. A coordinator cannot wait for one. So if it has refused while the stock
-/// is empty, the request waits for the next block and asks again.
+/// Asks for a change that may need a new producer id. A coordinator cannot wait for one. So if it has refused for lack of
+/// an id, the request waits for the next block and asks again.
 pub(super) fn change_with_stock<T: 'static>(
     call: &mut Call<'_>,
     id: Str,
@@ -73,7 +76,7 @@ pub(super) fn change_with_stock<T: 'static>(
 ) -> Answer<T> {
     change(call, id.clone(), asked.clone(), move |call, outcome| {
         if outcome != Err(ErrorCode::CoordinatorLoadInProgress)
-            || call.node.producer_ids.has_stock()
+            || !call.node.producer_ids.is_missed()
         {
             return finish(call, outcome);
         }
@@ -86,12 +89,14 @@ fn with_id<T: 'static>(
     call: &mut Call<'_>,
     then: impl FnOnce(&mut Call<'_>, Result<ProducerId, ErrorCode>) -> Answer<T> + Send + 'static,
 ) -> Answer<T> {
-    match draw(call) {
-        Some(id) => then(call, Ok(id)),
-        None => Answer::Later {
-            parked: Box::new(AwaitBlock(Some(Box::new(then)))),
-            deadline_ms: Some(call.now.deadline_after(BLOCK_WAIT_MS)),
-        },
+    let wait_ms = match draw(call) {
+        Drawn::Id(id) => return then(call, Ok(id)),
+        Drawn::AskForBlock => BLOCK_WAIT_MS,
+        Drawn::Wait => OTHERS_BLOCK_WAIT_MS,
+    };
+    Answer::Later {
+        parked: Box::new(AwaitBlock(Some(Box::new(then)))),
+        deadline_ms: Some(call.now.deadline_after(wait_ms)),
     }
 }
 
@@ -105,21 +110,15 @@ fn may_be_idempotent(call: &Call<'_>) -> bool {
             .any(|topic| call.allows(Operation::Write, Resource::Topic(&topic.name)))
 }
 
-/// An id, or `None` after seeing to it that this request is woken when there are some.
-fn draw(call: &mut Call<'_>) -> Option<ProducerId> {
+/// Draws an id. If there is none, this request is woken when there are some.
+fn draw(call: &mut Call<'_>) -> Drawn {
     let ticket = call.ticket();
-    match call.node.producer_ids.draw(|| ticket) {
-        Drawn::Id(id) => Some(id),
-        Drawn::Wait => None,
-        Drawn::AskForBlock => {
-            let command = AllocateProducerIds {
-                broker: call.node.me(),
-                broker_epoch: call.node.broker_epoch(),
-            };
-            call.command(Command::AllocateProducerIds(command));
-            None
-        }
+    let drawn = call.node.producer_ids.draw(|| ticket);
+    if drawn == Drawn::AskForBlock {
+        let (broker, broker_epoch) = (call.node.me(), call.node.broker_epoch());
+        call.command(Command::AllocateProducerIds(AllocateProducerIds { broker, broker_epoch }));
     }
+    drawn
 }
 
 type Then<T> = Box<dyn FnOnce(&mut Call<'_>, Result<ProducerId, ErrorCode>) -> Answer<T> + Send>;
@@ -150,12 +149,12 @@ impl<T> Parked for AwaitBlock<T> {
                 }
                 return self.finish(call, Err(ErrorCode::CoordinatorLoadInProgress));
             }
-            Wake::Deadline => return self.finish(call, Err(ErrorCode::RequestTimedOut)),
+            Wake::Deadline => return self.finish(call, Err(ErrorCode::CoordinatorLoadInProgress)),
             Wake::Reached | Wake::Job(_) | Wake::Group(_) | Wake::Transaction(_) => {}
         }
         match draw(call) {
-            Some(id) => self.finish(call, Ok(id)),
-            None => Progress::Waits,
+            Drawn::Id(id) => self.finish(call, Ok(id)),
+            Drawn::AskForBlock | Drawn::Wait => Progress::Waits,
         }
     }
 

@@ -247,8 +247,9 @@ impl MarkerQueue {
 impl Job {
     /// An attempt has failed. Returns the next stage of the partition; `None` if it can take no marker at all.
     ///
-    /// A marker that is refused for its epochs is retried too. The transaction must not count as complete without it, and a
-    /// coordinator that has a successor learns that from the metadata.
+    /// A marker that is refused for its epochs is retried too, because a coordinator that has a successor learns that from the
+    /// metadata. If the producer's epoch stays stale, a repair has taken this coordinator's newer records. Then no attempt can
+    /// succeed, and the transaction would block its id for ever.
     fn failed(
         &mut self,
         node: &Node,
@@ -256,10 +257,13 @@ impl Job {
         error: ErrorCode,
         now: Now,
     ) -> Option<Stage> {
-        let is_skipped =
-            matches!(error, ErrorCode::UnsupportedVersion | ErrorCode::UnsupportedForMessageFormat);
         let since_ms = *self.failing_since_ms.get_or_insert(now.monotonic_ms);
         let is_stuck = now.monotonic_ms.saturating_sub(since_ms) >= STUCK_AFTER_MS;
+        let is_skipped = match error {
+            ErrorCode::UnsupportedVersion | ErrorCode::UnsupportedForMessageFormat => true,
+            ErrorCode::InvalidProducerEpoch => is_stuck,
+            _ => false,
+        };
         if (is_skipped || is_stuck) && !std::mem::replace(&mut self.is_reported, true) {
             let (id, topic, partition) =
                 (self.decision.id.clone(), Str::from(&**topic), PartitionIndex(*partition));

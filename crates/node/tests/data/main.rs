@@ -25,6 +25,7 @@ mod produce;
 mod roles;
 mod sessions;
 mod throttles;
+mod transaction_state;
 mod transactions;
 mod versions;
 

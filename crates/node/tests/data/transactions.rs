@@ -36,18 +36,18 @@ use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord, Produce
 use headwater_protocol::wire::Records;
 use headwater_types::{BrokerId, ErrorCode, ProducerEpoch, ProducerId, Uuid};
 
-const ID: &str = "copier";
-const OK: ErrorCode = ErrorCode::None;
+pub(super) const ID: &str = "copier";
+pub(super) const OK: ErrorCode = ErrorCode::None;
 
 /// A producer id and an epoch.
 type Producer = (i64, i16);
 
-fn code(code: i16) -> ErrorCode {
+pub(super) fn code(code: i16) -> ErrorCode {
     ErrorCode::from_code(code).expect("a known code")
 }
 
 /// A broker with topic `t`, both coordinators, and a producer.
-fn started() -> (Broker, Producer) {
+pub(super) fn started() -> (Broker, Producer) {
     let settings =
         vec![("transaction.state.log.num.partitions", "2"), ("offsets.topic.num.partitions", "2")];
     let mut broker = Broker::start_with(Options { settings, ..Options::default() });
@@ -60,7 +60,7 @@ fn started() -> (Broker, Producer) {
     (broker, producer)
 }
 
-fn init(broker: &mut Broker) -> Producer {
+pub(super) fn init(broker: &mut Broker) -> Producer {
     let request = InitProducerIdRequest {
         transactional_id: Some(ID.into()),
         transaction_timeout_ms: 5_000,
@@ -120,7 +120,7 @@ fn record(
     }
 }
 
-fn write(
+pub(super) fn write(
     broker: &mut Broker,
     version: i16,
     producer: Producer,
@@ -131,7 +131,7 @@ fn write(
     outcomes(&broker.ask(version, &request))[0].1
 }
 
-fn end(
+pub(super) fn end(
     broker: &mut Broker,
     version: i16,
     (producer_id, producer_epoch): Producer,
@@ -149,7 +149,7 @@ fn end(
 }
 
 /// The last stable offset, the high watermark, and where aborted transactions begin.
-fn stable(broker: &mut Broker, partition: i32) -> (i64, i64, Vec<i64>) {
+pub(super) fn stable(broker: &mut Broker, partition: i32) -> (i64, i64, Vec<i64>) {
     let request =
         FetchRequest { isolation_level: 1, max_wait_ms: 0, ..fetch_request(&[(partition, 0)]) };
     let response = broker.ask(12, &request);
@@ -158,7 +158,7 @@ fn stable(broker: &mut Broker, partition: i32) -> (i64, i64, Vec<i64>) {
     (data.last_stable_offset, data.high_watermark, aborted.collect())
 }
 
-fn state(broker: &mut Broker) -> String {
+pub(super) fn state(broker: &mut Broker) -> String {
     let request =
         DescribeTransactionsRequest { transactional_ids: vec![ID.into()], ..Default::default() };
     broker.ask(0, &request).transaction_states[0].transaction_state.to_string()
