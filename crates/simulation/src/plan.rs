@@ -112,6 +112,7 @@ impl Plan {
             .set("log.cleaner.threads", &random.between(1, 3).to_string())
             .set("log.cleaner.dedupe.buffer.size", &random.between(500, 5_000).to_string())
             .set("offsets.topic.num.partitions", "3")
+            .set("offsets.retention.check.interval.ms", "500")
             .set("transaction.state.log.num.partitions", "2")
             .set("transaction.abort.timed.out.transaction.cleanup.interval.ms", "1000")
             .set("group.min.session.timeout.ms", &SESSION_MS.to_string())

@@ -9,8 +9,8 @@ mod strike;
 use crate::agenda::{Agenda, MS, Micros, SECOND};
 use crate::client::cores::{ConsumerProgram, ProducerProgram, Running};
 use crate::client::{
-    Administrator, Auditor, Client, Member, Operator, Producer, Reader, Single, Tables, Teller,
-    Wish, Workload,
+    Administrator, Auditor, Client, Member, Operator, Passerby, Producer, Reader, Single, Tables,
+    Teller, Wish, Workload,
 };
 use crate::faults::{Fault, REPLACE_TIME};
 use crate::invariants::Sight;
@@ -105,6 +105,9 @@ pub struct Outcome {
     pub violations: Vec<Violation>,
 }
 
+/// After so many events at one instant a run counts as one that does not end.
+const EVENTS_AT_ONCE_MAX: u32 = 1_000_000;
+
 /// A run under way.
 pub struct Simulation {
     plan: Plan,
@@ -180,6 +183,7 @@ impl Simulation {
         }
         if plan.tellers > 0 {
             add(Box::<Auditor>::default());
+            add(Box::<Passerby>::default());
         }
         for program in &plan.producer_programs {
             let mut random = stream(&format!("client {}", clients.len()));
@@ -251,12 +255,17 @@ impl Simulation {
         for id in 0..self.clients.len() {
             self.schedule_wake(ClientId(id));
         }
+        let (mut before, mut at_once) = (0, 0);
         while self.phase != Phase::Over
             && self.oracle.violations().is_empty()
             && let Some(event) = self.agenda.take()
         {
-            self.oracle.set_now(self.agenda.now());
-            if let Err(panic) = catch_unwind(AssertUnwindSafe(|| self.happen(event))) {
+            let now = self.agenda.now();
+            at_once = if std::mem::replace(&mut before, now) == now { at_once + 1 } else { 0 };
+            self.oracle.set_now(now);
+            if at_once == EVENTS_AT_ONCE_MAX {
+                self.oracle.violated("time passes", format!("{at_once} events at one instant"));
+            } else if let Err(panic) = catch_unwind(AssertUnwindSafe(|| self.happen(event))) {
                 self.oracle.violated("nothing panics", panic_words(&*panic).to_owned());
             }
         }

@@ -20,6 +20,7 @@ const EDGES: [(&str, &[&str]); 23] = [
             "node",
             "producer",
             "protocol",
+            "transaction",
             "types",
         ],
     ),

@@ -15,7 +15,7 @@ mod single;
 mod tables;
 
 pub use administrator::{AdminPlan, Administrator};
-pub(crate) use bank::{Auditor, Books, Teller};
+pub(crate) use bank::{Auditor, Books, Passerby, Teller};
 pub use desk::{Desk, Role, Workload};
 pub use member::{Member, MemberPlan, Protocol, SESSION_MS};
 pub(crate) use operator::Operator;

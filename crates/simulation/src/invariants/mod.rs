@@ -17,10 +17,12 @@ mod producer_ids;
 mod raft;
 mod replicas;
 mod topic_ids;
+mod transactions;
 mod unsynced;
 
 pub use accounts::Account;
 pub use replicas::Stored;
+pub(crate) use transactions::TransactionsEnd;
 
 use crate::machine::{AnsweredFetch, LedLog};
 use crate::network::MachineId;
@@ -48,6 +50,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use topic_ids::TopicIds;
+use transactions::{OneOutcome, PreparedMarkers, StableOffsets};
 use unsynced::UnsyncedIsListed;
 
 /// Something that a rule may speak of.
@@ -363,6 +366,9 @@ impl Default for Invariants {
                 Box::new(SameRecords),
                 Box::new(SameTables),
                 Box::new(EpochsInOrder),
+                Box::<OneOutcome>::default(),
+                Box::new(StableOffsets),
+                Box::<PreparedMarkers>::default(),
                 Box::<OneVote>::default(),
                 Box::<OneController>::default(),
                 Box::<SameEntries>::default(),

@@ -20,7 +20,7 @@ pub struct Stored<'a> {
 
 impl Stored<'_> {
     /// The records of a replica before this end are committed ones.
-    fn committed_on(&self, broker: BrokerId, replica: &Replica) -> EndOffset {
+    pub(super) fn committed_on(&self, broker: BrokerId, replica: &Replica) -> EndOffset {
         if self.partition.is_candidate(broker) { self.committed } else { replica.high_watermark }
     }
 }

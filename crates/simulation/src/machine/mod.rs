@@ -18,7 +18,7 @@ mod sweep;
 pub use clock::Clock;
 pub use observed::{AnsweredFetch, LedLog, Observed};
 pub use process::{Line, Output, Process};
-pub use replicas::Replica;
+pub use replicas::{Ending, Replica};
 
 use crate::agenda::{MS, Micros, SECOND};
 use crate::faults::{self, Damage, Rotten};

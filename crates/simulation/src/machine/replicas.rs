@@ -1,11 +1,14 @@
-//! What a machine's disk holds of the partitions of a cluster, to be compared with the other replicas.
+//! Reads the replicas on a machine's disk, so that they can be compared with the others.
 
 use super::Machine;
 use crate::agenda::Micros;
+use bytes::Bytes;
 use headwater_log::{
     Disk, Fate, FolderOptions, Log, LogConfig, LogFolder, LogIdentity, ReadLimit, ReadSlice,
 };
+use headwater_node::TRANSACTIONS_TOPIC;
 use headwater_protocol::records::{ControlType, ReceivedBatches};
+use headwater_transaction::{Record, State};
 use headwater_types::{
     EndOffset, LeaderEpoch, Offset, ProducerEpoch, ProducerId, SplitMix64, TopicPartition, Uuid,
 };
@@ -38,7 +41,18 @@ pub struct Replica {
     pub epochs: Vec<LeaderEpoch>,
     /// The sequences of each batch of an idempotent producer, in the order of the log.
     pub sequences: Vec<((ProducerId, ProducerEpoch), Range<i32>)>,
+    /// The last stable offset, as the running broker knows. 0 if none runs.
+    pub last_stable: EndOffset,
+    /// The first offset of each transaction with records, and the offset of its marker.
+    pub transactions: BTreeMap<i64, Option<i64>>,
+    /// Its markers by offset, each with whether its epoch is above that of the records that it ends.
+    pub markers: BTreeMap<i64, (Ending, bool)>,
+    /// The Prepare records of `__transaction_state` by offset.
+    pub decisions: BTreeMap<i64, Ending>,
 }
+
+/// The producer and the epoch of a transaction's markers, and whether they commit.
+pub type Ending = (ProducerId, ProducerEpoch, bool);
 
 impl Machine {
     /// Reads all replicas from the disk, topics apart that `spared` names. If `power_is_lost`, they are as a power
@@ -81,11 +95,36 @@ impl Machine {
                     && let Some(ends) = partition.status().ends
                 {
                     replica.high_watermark = ends.high_watermark;
+                    replica.last_stable = ends.last_stable;
                 }
             }
         }
         Some(replicas)
     }
+}
+
+/// The transactions that have not ended: the epoch of each, and the keys and offsets of its records.
+type Open = BTreeMap<ProducerId, (ProducerEpoch, Vec<(u64, i64)>)>;
+
+impl Replica {
+    fn end_transaction(&mut self, open: &mut Open, ending: Ending, marker: i64) {
+        let (producer, epoch, is_commit) = ending;
+        let (written_in, written) = open.remove(&producer).unwrap_or((epoch, Vec::new()));
+        self.markers.insert(marker, (ending, written_in < epoch));
+        self.transactions.extend(written.first().map(|(_, first)| (*first, Some(marker))));
+        for (key, offset) in written.into_iter().filter(|_| is_commit) {
+            let newest = self.table.entry(key).or_insert(offset);
+            *newest = offset.max(*newest);
+        }
+    }
+}
+
+/// The decision in a record of `__transaction_state`, if it is a Prepare record.
+fn decision(key: Option<&[u8]>, value: Option<&[u8]>) -> Option<Ending> {
+    let (key, value) = (Bytes::copy_from_slice(key?), value.map(Bytes::copy_from_slice));
+    let known = Record::decode(key, value).ok()?.transaction?;
+    let ending = (known.producer.id, known.producer.epoch, known.state == State::PrepareCommit);
+    matches!(known.state, State::PrepareCommit | State::PrepareAbort).then_some(ending)
 }
 
 /// All records of a log.
@@ -94,8 +133,7 @@ fn read(topic: String, log: &Log) -> Result<Replica, String> {
     let mut replica = Replica { topic, start, end, ..Replica::default() };
     let mut from = log.log_start();
     let limit = ReadLimit { max_bytes: READ_BYTES, at_least_one: true, upper: log.log_end() };
-    // Keys and offsets of the transactions that have not ended.
-    let mut open = BTreeMap::<ProducerId, Vec<(u64, i64)>>::new();
+    let mut open = Open::new();
     while from.0 < log.log_end().0 {
         let read = log.read(from, limit).map_err(|error| error.to_string())?;
         for slice in read.slices {
@@ -120,16 +158,21 @@ fn read(topic: String, log: &Log) -> Result<Replica, String> {
                     let record = record.map_err(|error| error.to_string())?;
                     let key = digest(0, record.key);
                     replica.records.insert(record.offset.0, digest(key ^ epoch, record.value));
+                    if replica.topic == TRANSACTIONS_TOPIC {
+                        let decision = decision(record.key, record.value);
+                        replica.decisions.extend(decision.map(|ending| (record.offset.0, ending)));
+                    }
                     if header.attributes.is_control() {
                         let is_commit =
                             record.key.and_then(ControlType::from_key) == Some(ControlType::Commit);
-                        let written = open.remove(&header.producer_id).filter(|_| is_commit);
-                        for (key, offset) in written.unwrap_or_default() {
-                            let newest = replica.table.entry(key).or_insert(offset);
-                            *newest = offset.max(*newest);
-                        }
+                        let ending = (header.producer_id, header.producer_epoch, is_commit);
+                        replica.end_transaction(&mut open, ending, record.offset.0);
                     } else if header.attributes.is_transactional() {
-                        open.entry(header.producer_id).or_default().push((key, record.offset.0));
+                        let (_, written) = open.entry(header.producer_id).or_insert_with(|| {
+                            replica.transactions.insert(record.offset.0, None);
+                            (header.producer_epoch, Vec::new())
+                        });
+                        written.push((key, record.offset.0));
                     } else if record.value.is_some() {
                         replica.table.insert(key, record.offset.0);
                     } else {

@@ -6,6 +6,7 @@ use super::{
 };
 use crate::agenda::{MS, Micros};
 use crate::client::desk::{Desk, Role, Workload};
+use crate::invariants::TransactionsEnd;
 use crate::network::MachineId;
 use headwater_client::core::Answer;
 use headwater_protocol::messages::fetch::{
@@ -26,6 +27,7 @@ const PAUSE_MS: u64 = 300;
 #[derive(Debug, Default)]
 pub struct Auditor {
     places: BTreeMap<i32, Place>,
+    ends: TransactionsEnd,
     /// The partition of the last fetch.
     turn: i32,
     under_way: Option<Task>,
@@ -43,8 +45,6 @@ struct Place {
     position: i64,
     /// Whether the last answer since the tellers have left had no open transaction and nothing more to read.
     is_settled: bool,
-    /// A last stable offset before the high watermark, and when it was first seen.
-    stuck: Option<(i64, Micros)>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -122,14 +122,11 @@ impl Auditor {
         desk: &mut Desk<'_>,
     ) -> Result<(), String> {
         let place = self.places.entry(partition).or_default();
-        let (stable, now) = (data.last_stable_offset, desk.now());
-        let stuck = place.stuck.filter(|(known, _)| *known == stable).unwrap_or((stable, now));
-        place.stuck = (stable < data.high_watermark).then_some(stuck);
-        if place.stuck.is_some() && now - stuck.1 > OPEN_MAX && desk.oracle.is_calm_for(OPEN_MAX) {
-            desk.oracle.violated(
-                "a transaction ends soon after its timeout",
-                format!("partition {partition} at {stable}"),
-            );
+        let stable = data.last_stable_offset;
+        let held = self.ends.see(partition, stable, data.high_watermark, desk.now());
+        if held > OPEN_MAX && desk.oracle.is_calm_for(OPEN_MAX) {
+            desk.oracle
+                .violated(TransactionsEnd::RULE, format!("partition {partition} at {stable}"));
         }
         let mut aborted = data.aborted_transactions.unwrap_or_default();
         let mut aborting = BTreeSet::new();
@@ -142,7 +139,9 @@ impl Auditor {
             place.position = header.end_offset().0;
             if header.attributes.is_control() {
                 aborting.remove(&header.producer_id.0);
-            } else if !aborting.contains(&header.producer_id.0) {
+            } else if header.attributes.is_transactional()
+                && !aborting.contains(&header.producer_id.0)
+            {
                 for record in batch.records(usize::MAX).map_err(|error| error.to_string())? {
                     let value = record.map_err(|error| error.to_string())?.value;
                     let number = value

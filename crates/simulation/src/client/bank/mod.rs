@@ -1,22 +1,31 @@
 //! A bank whose transfers are transactions: each writes to several partitions, and commits an offset with them.
 //!
 //! [`Teller`]s make the transfers, and two of them fence each other. The [`Auditor`] reads with `read_committed`. The
-//! [`Books`] know how each transfer has ended for its teller.
+//! [`Books`] know how each transfer has ended for its teller. The [`Passerby`] checks the expiry of producers.
 
 mod auditor;
 mod books;
+mod passerby;
 mod teller;
 
 pub use auditor::Auditor;
 pub use books::Books;
+pub use passerby::Passerby;
 pub use teller::Teller;
 
+use super::administrator::TIMEOUT_MS;
 use super::desk::Desk;
+use crate::machine::Clock;
 use crate::network::MachineId;
 use headwater_protocol::messages::find_coordinator::{
     FindCoordinatorRequest, FindCoordinatorResponse,
 };
 use headwater_protocol::messages::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestTopic};
+use headwater_protocol::messages::produce::{
+    PartitionProduceData, ProduceRequest, TopicProduceData,
+};
+use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord};
+use headwater_protocol::wire::Records;
 use headwater_types::TopicId;
 
 const TOPIC: &str = "bank";
@@ -27,6 +36,13 @@ const IDS: [&str; 2] = ["teller-alone", "teller-shared"];
 
 /// `transaction.timeout.ms`.
 const TRANSACTION_TIMEOUT_MS: u64 = 4_000;
+
+/// The age of a new record's timestamp, in ms. It is above `producer.id.expiration.ms`, as in a program that processes old
+/// events. So only its open transaction keeps a teller from expiring.
+const EVENT_AGE_MS: i64 = 2 * 24 * 60 * 60 * 1_000;
+
+/// A transfer commits its number as the offset of both partitions. The second may hold an offset that expires meanwhile.
+const OFFSET_PARTITIONS: [i32; 2] = [0, 1];
 
 /// Pause after an error, in ms.
 const RETRY_MS: u64 = 100;
@@ -42,6 +58,24 @@ fn turn_to_leader(partition: i32, desk: &mut Desk<'_>) -> bool {
     desk.oracle.leader(topic, partition).map(|leader| desk.turn_to(leader)).is_some()
 }
 
+/// A request that writes one record with a transfer's number.
+fn one_record(
+    index: i32,
+    options: BatchOptions,
+    transfer: usize,
+    desk: &Desk<'_>,
+) -> Option<ProduceRequest> {
+    let mut batch = BatchBuilder::new(options);
+    let timestamp = Clock::default().now(desk.now()).wall_ms - EVENT_AGE_MS;
+    let value = (transfer as u64).to_be_bytes();
+    batch.push(NewRecord { timestamp, value: Some(&value), ..NewRecord::default() }).ok()?;
+    let records = Some(Records::in_memory(batch.finish().ok()?.into_bytes()));
+    let partition_data = vec![PartitionProduceData { index, records, ..Default::default() }];
+    let topic_data =
+        vec![TopicProduceData { name: TOPIC.into(), partition_data, ..Default::default() }];
+    Some(ProduceRequest { acks: -1, timeout_ms: TIMEOUT_MS, topic_data, ..Default::default() })
+}
+
 fn search(key_type: i8, id: &'static str) -> FindCoordinatorRequest {
     FindCoordinatorRequest { key_type, coordinator_keys: vec![id.into()], ..Default::default() }
 }
@@ -55,7 +89,7 @@ fn found(response: &FindCoordinatorResponse) -> Option<MachineId> {
 fn stable_offset_of(id: &str) -> OffsetFetchRequest {
     let topic = OffsetFetchRequestTopic {
         name: TOPIC.into(),
-        partition_indexes: vec![0],
+        partition_indexes: OFFSET_PARTITIONS.into(),
         ..Default::default()
     };
     OffsetFetchRequest {

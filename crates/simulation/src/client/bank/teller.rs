@@ -2,14 +2,13 @@
 //! starts again.
 
 use super::{
-    GROUP, IDS, PARTITIONS, RETRY_MS, TOPIC, TRANSACTION, TRANSACTION_TIMEOUT_MS, found, search,
-    stable_offset_of, turn_to_leader,
+    GROUP, IDS, OFFSET_PARTITIONS, PARTITIONS, RETRY_MS, TOPIC, TRANSACTION,
+    TRANSACTION_TIMEOUT_MS, found, one_record, search, stable_offset_of, turn_to_leader,
 };
 use crate::agenda::Micros;
-use crate::client::administrator::{TIMEOUT_MS, creation};
+use crate::client::administrator::creation;
 use crate::client::desk::{Desk, Role, Workload};
 use crate::faults::Hazard;
-use crate::machine::Clock;
 use crate::network::MachineId;
 use headwater_client::core::Answer;
 use headwater_protocol::Request;
@@ -24,16 +23,19 @@ use headwater_protocol::messages::end_txn::{EndTxnRequest, EndTxnResponse};
 use headwater_protocol::messages::init_producer_id::{
     InitProducerIdRequest, InitProducerIdResponse,
 };
-use headwater_protocol::messages::offset_fetch::OffsetFetchResponse;
-use headwater_protocol::messages::produce::{
-    PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,
+use headwater_protocol::messages::offset_commit::{
+    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
+use headwater_protocol::messages::offset_fetch::OffsetFetchResponse;
+use headwater_protocol::messages::produce::{ProduceRequest, ProduceResponse};
 use headwater_protocol::messages::txn_offset_commit::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
     TxnOffsetCommitResponse,
 };
-use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord, ProducerStamp};
-use headwater_protocol::wire::Records;
+use headwater_protocol::messages::write_txn_markers::{
+    WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
+};
+use headwater_protocol::records::{BatchOptions, ProducerStamp};
 use headwater_types::{ErrorCode, ProducerEpoch, ProducerId};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -66,6 +68,12 @@ enum Step {
     WriteWithoutId(i32),
     /// Behind an end in the second protocol: a late copy of the transfer's batch.
     WriteLate(i32),
+    /// Behind a write in the second protocol: a late marker of the transaction before. It must not end this one.
+    MarkLate(i32),
+    /// The same for a late EndTxn of that transaction (KAFKA-17754).
+    EndLate,
+    /// An offset outside the transaction that expires at once. Its expiry must not take the transaction's offset along.
+    CommitBriefly,
     AddOffsets,
     CommitOffset,
     End {
@@ -145,6 +153,12 @@ impl Teller {
             );
         }
         self.steps.extend(desk.random.per_mille(20).then_some(Step::WriteWithoutId(first)));
+        self.steps.extend((!adds && desk.random.per_mille(50)).then_some(Step::MarkLate(first)));
+        let has_forerunner = !adds && self.producer.1 > 0;
+        self.steps.extend((has_forerunner && desk.random.per_mille(50)).then_some(Step::EndLate));
+        self.steps.extend(
+            (self.number == 0 && desk.random.per_mille(200)).then_some(Step::CommitBriefly),
+        );
         self.steps.extend(adds.then_some(Step::AddOffsets).into_iter().chain([Step::CommitOffset]));
         self.plan_end(first, desk);
         self.writer = self.producer;
@@ -200,10 +214,15 @@ impl Teller {
     fn look_again(&mut self, step: Step) {
         self.misses = 0;
         match step {
-            Step::CommitOffset | Step::FetchOffset => self.steps.push_front(Step::Find(GROUP)),
-            Step::Init | Step::Resume | Step::Add(_) | Step::AddOffsets | Step::End { .. } => {
-                self.steps.push_front(Step::Find(TRANSACTION))
+            Step::CommitBriefly | Step::CommitOffset | Step::FetchOffset => {
+                self.steps.push_front(Step::Find(GROUP))
             }
+            Step::Init
+            | Step::Resume
+            | Step::Add(_)
+            | Step::AddOffsets
+            | Step::EndLate
+            | Step::End { .. } => self.steps.push_front(Step::Find(TRANSACTION)),
             _ => {}
         }
     }
@@ -217,8 +236,11 @@ impl Teller {
             Step::Create | Step::Find(_) | Step::FallSilent => desk.turn_home(),
             Step::Write(partition)
             | Step::WriteWithoutId(partition)
+            | Step::MarkLate(partition)
             | Step::WriteLate(partition) => turn_to_leader(partition, desk).then_some(())?,
-            Step::CommitOffset | Step::FetchOffset => desk.turn_to(*self.coordinators.get(&GROUP)?),
+            Step::CommitBriefly | Step::CommitOffset | Step::FetchOffset => {
+                desk.turn_to(*self.coordinators.get(&GROUP)?)
+            }
             _ => desk.turn_to(*self.coordinators.get(&TRANSACTION)?),
         }
         match step {
@@ -277,6 +299,9 @@ impl Teller {
                     ProduceRequest { transactional_id: None, ..self.record(partition, desk)? };
                 ask(&request, version(11), desk)
             }
+            Step::MarkLate(partition) => ask(&self.late_marker(partition), 2, desk),
+            // The last version that names a retention.
+            Step::CommitBriefly => ask(&self.brief_offset(), 4, desk),
             Step::AddOffsets => {
                 let group_id = self.id().into();
                 ask(
@@ -293,6 +318,19 @@ impl Teller {
             }
             Step::CommitOffset => ask(&self.offset()?, version(4), desk),
             Step::FetchOffset => ask(&stable_offset_of(self.id()), 7, desk),
+            Step::EndLate => {
+                let producer_epoch = producer_epoch - 1;
+                ask(
+                    &EndTxnRequest {
+                        transactional_id,
+                        producer_id,
+                        producer_epoch,
+                        ..Default::default()
+                    },
+                    5,
+                    desk,
+                )
+            }
             Step::End { commit: committed } => {
                 let request = EndTxnRequest {
                     transactional_id,
@@ -320,29 +358,47 @@ impl Teller {
         let base_sequence = self.sequences.get(&index).copied().unwrap_or(0);
         let (id, epoch) = (ProducerId(self.writer.0), ProducerEpoch(self.writer.1));
         let producer = Some(ProducerStamp { id, epoch, base_sequence });
-        let mut batch =
-            BatchBuilder::new(BatchOptions { producer, transactional: true, ..Default::default() });
-        let (timestamp, value) =
-            (Clock::default().now(desk.now()).wall_ms, (self.transfer as u64).to_be_bytes());
-        batch.push(NewRecord { timestamp, value: Some(&value), ..NewRecord::default() }).ok()?;
-        let records = Some(Records::in_memory(batch.finish().ok()?.into_bytes()));
-        let partition_data = vec![PartitionProduceData { index, records, ..Default::default() }];
-        let topic_data =
-            vec![TopicProduceData { name: TOPIC.into(), partition_data, ..Default::default() }];
-        let transactional_id = Some(self.id().into());
-        Some(ProduceRequest {
-            transactional_id,
-            acks: -1,
-            timeout_ms: TIMEOUT_MS,
-            topic_data,
+        let options = BatchOptions { producer, transactional: true, ..Default::default() };
+        let request = one_record(index, options, self.transfer, desk)?;
+        Some(ProduceRequest { transactional_id: Some(self.id().into()), ..request })
+    }
+
+    /// The marker that has aborted the transaction before this one, or would have.
+    fn late_marker(&self, partition: i32) -> WriteTxnMarkersRequest {
+        let partition_indexes = vec![partition];
+        let topic =
+            WritableTxnMarkerTopic { name: TOPIC.into(), partition_indexes, ..Default::default() };
+        let marker = WritableTxnMarker {
+            producer_id: self.writer.0,
+            producer_epoch: self.writer.1,
+            topics: vec![topic],
+            transaction_version: 2,
             ..Default::default()
-        })
+        };
+        WriteTxnMarkersRequest { markers: vec![marker], ..Default::default() }
+    }
+
+    fn brief_offset(&self) -> OffsetCommitRequest {
+        let [_, partition_index] = OFFSET_PARTITIONS;
+        let partitions =
+            vec![OffsetCommitRequestPartition { partition_index, ..Default::default() }];
+        let topic =
+            OffsetCommitRequestTopic { name: TOPIC.into(), partitions, ..Default::default() };
+        OffsetCommitRequest {
+            group_id: self.id().into(),
+            retention_time_ms: 1,
+            topics: vec![topic],
+            ..Default::default()
+        }
     }
 
     fn offset(&self) -> Option<TxnOffsetCommitRequest> {
         let committed_offset = i64::try_from(self.transfer).ok()?;
-        let partitions =
-            vec![TxnOffsetCommitRequestPartition { committed_offset, ..Default::default() }];
+        let partitions = OFFSET_PARTITIONS.map(|partition_index| TxnOffsetCommitRequestPartition {
+            partition_index,
+            committed_offset,
+            ..Default::default()
+        });
         Some(TxnOffsetCommitRequest {
             transactional_id: self.id().into(),
             group_id: self.id().into(),
@@ -350,7 +406,7 @@ impl Teller {
             producer_epoch: self.producer.1,
             topics: vec![TxnOffsetCommitRequestTopic {
                 name: TOPIC.into(),
-                partitions,
+                partitions: partitions.into(),
                 ..Default::default()
             }],
             ..Default::default()
@@ -407,6 +463,8 @@ impl Teller {
                 code if code == ErrorCode::InvalidProducerEpoch.code() => 0,
                 code => code,
             },
+            // If they do harm, a later step or the auditor sees it.
+            Step::MarkLate(_) | Step::EndLate | Step::CommitBriefly => 0,
             Step::AddOffsets => desk.read::<AddOffsetsToTxnResponse>(answer)?.error_code,
             Step::CommitOffset => {
                 desk.read::<TxnOffsetCommitResponse>(answer)?
@@ -444,10 +502,12 @@ impl Teller {
         if response.error_code != 0 {
             return Some(response.error_code);
         }
-        let found = response.topics.first()?.partitions.first()?;
-        let is_old = usize::try_from(found.committed_offset) != Ok(self.transfer);
+        let partitions = &response.topics.first()?.partitions;
+        let is_old = |offset: i64| usize::try_from(offset) != Ok(self.transfer);
+        let found =
+            partitions.iter().find(|one| is_old(one.committed_offset)).or(partitions.first())?;
         // A deposed coordinator may name an old one.
-        if found.error_code == 0 && is_old && self.is_undisturbed(desk) {
+        if found.error_code == 0 && is_old(found.committed_offset) && self.is_undisturbed(desk) {
             let told = format!(
                 "offset {} after the commit of transfer {}",
                 found.committed_offset, self.transfer

@@ -1,0 +1,206 @@
+//! Transactions, as the disks hold them and as a reader sees them end.
+
+use super::{Invariant, Sight, Stored};
+use crate::agenda::Micros;
+use crate::machine::Ending;
+use headwater_node::TRANSACTIONS_TOPIC;
+use headwater_types::{PartitionIndex, ProducerEpoch, ProducerId};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The committed markers of all replicas, each with whether it raises its producer's epoch.
+fn markers<'a>(stored: &'a Stored<'_>) -> impl Iterator<Item = (Ending, bool)> + 'a {
+    stored.replicas.iter().flat_map(|(broker, replica)| {
+        replica.markers.range(..stored.committed_on(*broker, replica).0).map(|(_, marker)| *marker)
+    })
+}
+
+/// A transaction has one outcome in all partitions and offsets (I9).
+///
+/// In the first protocol an epoch has many transactions, and only the books of the bank can tell them apart.
+#[derive(Debug, Default)]
+pub struct OneOutcome {
+    commits: BTreeMap<(ProducerId, ProducerEpoch), bool>,
+}
+
+impl Invariant for OneOutcome {
+    fn rule(&self) -> &'static str {
+        "a transaction has one outcome in all partitions"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::Stored(stored) = *sight else { return None };
+        let mut raising = markers(stored).filter_map(|(ending, raises)| raises.then_some(ending));
+        let ending = raising.find(|&(producer, epoch, commits)| {
+            *self.commits.entry((producer, epoch)).or_insert(commits) != commits
+        })?;
+        Some(format!(
+            "{} has the marker {ending:?}, and another partition the opposite",
+            stored.partition
+        ))
+    }
+}
+
+/// The last stable offset is at most the first offset of each transaction whose marker is not committed.
+#[derive(Debug)]
+pub struct StableOffsets;
+
+impl Invariant for StableOffsets {
+    fn rule(&self) -> &'static str {
+        "no open transaction begins before the last stable offset"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::Stored(stored) = *sight else { return None };
+        // Another disk may lack a marker that is not synced yet.
+        let mut whole = stored.replicas.iter().filter(|(_, one)| one.end >= one.high_watermark);
+        whole.find_map(|(broker, replica)| {
+            let (stable, committed) = (replica.last_stable, replica.high_watermark.0);
+            let mut begun = replica.transactions.range(..stable.0);
+            let (first, _) = begun.find(|(_, marker)| marker.is_none_or(|at| at >= committed))?;
+            Some(format!(
+                "{} on broker {broker}: open from {first}, stable to {stable}",
+                stored.partition
+            ))
+        })
+    }
+}
+
+/// Each marker has a committed Prepare record. The rule is checked at rest, unless compaction has removed such records.
+#[derive(Debug, Default)]
+pub struct PreparedMarkers {
+    markers: BTreeSet<Ending>,
+    decisions: BTreeSet<Ending>,
+    /// For each partition of `__transaction_state`, whether a replica had all its records at the last look.
+    is_whole: BTreeMap<PartitionIndex, bool>,
+}
+
+impl Invariant for PreparedMarkers {
+    fn rule(&self) -> &'static str {
+        "no marker is written without its Prepare record"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        match *sight {
+            Sight::Stored(stored) if stored.partition.topic == TRANSACTIONS_TOPIC => {
+                let mut is_whole = false;
+                for (broker, replica) in &stored.replicas {
+                    let committed = stored.committed_on(*broker, replica);
+                    self.decisions
+                        .extend(replica.decisions.range(..committed.0).map(|(_, one)| one));
+                    // A broker that has not opened the log knows no high watermark.
+                    is_whole |= committed == replica.end
+                        && replica.end == stored.committed
+                        && i64::try_from(replica.records.len()) == Ok(replica.end.0);
+                }
+                self.is_whole.insert(stored.partition.id.partition, is_whole);
+            }
+            Sight::Stored(stored) => self.markers.extend(markers(stored).map(|(ending, _)| ending)),
+            Sight::Rests { .. } if self.is_whole.values().all(|is_whole| *is_whole) => {
+                return self
+                    .markers
+                    .difference(&self.decisions)
+                    .next()
+                    .map(|one| format!("{one:?}"));
+            }
+            _ => {}
+        }
+        None
+    }
+}
+
+/// A transaction ends at most 10 s after its timeout (I15). A reader shows this rule its answers.
+#[derive(Debug, Default)]
+pub struct TransactionsEnd {
+    /// For each partition with an open transaction: its last stable offset, and when that was first seen.
+    held: BTreeMap<i32, (i64, Micros)>,
+}
+
+impl TransactionsEnd {
+    /// The rule in a few words.
+    pub const RULE: &str = "a transaction ends soon after its timeout";
+
+    /// Returns for how long an open transaction has held a partition at this last stable offset.
+    pub fn see(&mut self, partition: i32, stable: i64, high_watermark: i64, now: Micros) -> Micros {
+        let known = self.held.remove(&partition).filter(|(known, _)| *known == stable);
+        if stable >= high_watermark {
+            return 0;
+        }
+        now - self.held.entry(partition).or_insert(known.unwrap_or((stable, now))).1
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::Known;
+    use crate::machine::Replica;
+    use headwater_metadata::image::{Image, PartitionImage};
+    use headwater_types::{BrokerId, EndOffset};
+
+    const ONE: BrokerId = BrokerId(1);
+
+    fn ending(commits: bool) -> Ending {
+        (ProducerId(9), ProducerEpoch(1), commits)
+    }
+
+    /// Whether a rule is broken by a replica with two committed records.
+    fn breaks(rule: &mut dyn Invariant, topic: &str, replica: Replica) -> bool {
+        let (state, end) = (PartitionImage::default(), EndOffset(2));
+        let replica = Replica { end, high_watermark: end, ..replica };
+        let partition = Known { topic, ..Known::example(&state) };
+        let replicas = vec![(ONE, &replica)];
+        rule.see(&Sight::Stored(&Stored {
+            partition,
+            replicas,
+            committed: end,
+            is_compacted: false,
+        }))
+        .is_some()
+    }
+
+    fn marked(commits: bool, raises: bool) -> Replica {
+        Replica { markers: [(1, (ending(commits), raises))].into(), ..Replica::default() }
+    }
+
+    #[test]
+    fn two_outcomes_of_an_epoch_are_reported_in_the_second_protocol() {
+        let rule = &mut OneOutcome::default();
+        let seen = [(true, true), (true, true), (false, false), (false, true)];
+        let broken = seen.map(|(commits, raises)| breaks(rule, "t", marked(commits, raises)));
+        assert_eq!(broken, [false, false, false, true]);
+    }
+
+    #[test]
+    fn a_transaction_is_open_until_its_marker_is_committed() {
+        let broken = [(Some(1), 2), (None, 0), (None, 1), (Some(2), 2)].map(|(marker, stable)| {
+            let (transactions, last_stable) = ([(0, marker)].into(), EndOffset(stable));
+            breaks(
+                &mut StableOffsets,
+                "t",
+                Replica { transactions, last_stable, ..Replica::default() },
+            )
+        });
+        assert_eq!(broken, [false, false, true, true]);
+    }
+
+    #[test]
+    fn a_marker_needs_its_decision_unless_that_may_be_compacted() {
+        let broken = [(true, 0), (false, 0), (false, 1)].map(|(commits, first)| {
+            let rule = &mut PreparedMarkers::default();
+            let records = (first..2).map(|offset| (offset, 0)).collect();
+            let decisions = [(1, ending(commits))].into();
+            breaks(rule, TRANSACTIONS_TOPIC, Replica { records, decisions, ..Replica::default() });
+            breaks(rule, "t", marked(true, true));
+            let (image, files) = (&Image::default(), &BTreeSet::new());
+            rule.see(&Sight::Rests { broker: ONE, image, files, parked: 0, in_flight: 0 }).is_some()
+        });
+        assert_eq!(broken, [false, true, false]);
+    }
+
+    #[test]
+    fn the_time_counts_while_the_last_stable_offset_stands_still() {
+        let mut rule = TransactionsEnd::default();
+        let seen = [(3, 5, 10), (3, 6, 30), (4, 6, 40), (6, 6, 50), (6, 6, 90)];
+        assert_eq!(seen.map(|(stable, end, now)| rule.see(0, stable, end, now)), [0, 20, 0, 0, 0]);
+    }
+}
