@@ -2,7 +2,7 @@
 
 use headwater_log::Recovered;
 use headwater_node::{Fact, GroupEvent};
-use headwater_types::PartitionIndex;
+use headwater_types::{ErrorCode, PartitionIndex};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -118,8 +118,12 @@ pub(crate) fn tell(facts: Vec<Fact>) {
                 topic = &*topic,
                 partition = partition.0,
                 error = error.name(),
-                "the marker that ends a transaction cannot be written: until it is, the producer and the partition's \
-                 read_committed consumers wait"
+                "the marker that ends a transaction cannot be written: {}",
+                match error {
+                    ErrorCode::InvalidProducerEpoch =>
+                        "the coordinator has lost records, so look for hanging transactions",
+                    _ => "until it is, the partition's read_committed consumers wait",
+                }
             ),
             Fact::PartitionBlocked { replica, producer, first, id } => tracing::warn!(
                 topic = &*replica.topic,

@@ -20,8 +20,7 @@ pub struct HousekeepingFailures {
 impl Node {
     /// How long to wait before the first round, in ms.
     pub fn housekeeping_delay_ms(&self) -> u64 {
-        let settings = &self.view().settings;
-        settings.log_initial_task_delay_ms.min(settings.producer_id_expiration_check_interval_ms)
+        self.view().settings.log_initial_task_delay_ms
     }
 
     /// How long to wait between two rounds, in ms.

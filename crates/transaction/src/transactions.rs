@@ -2,8 +2,8 @@
 
 use crate::decide::{Verdict, decide, fenced};
 use crate::{
-    Answer, Change, Decision, Event, Markers, News, Record, Request, Response, State, Transaction,
-    World,
+    Answer, Change, Decision, Event, Markers, News, Producer, Record, Request, Response, State,
+    Transaction, World,
 };
 use bytes::Bytes;
 use headwater_coordinator::{LogRecord, Machine, Replies, Timers};
@@ -320,14 +320,24 @@ impl Machine for Transactions {
         }
     }
 
-    fn learn(&mut self, turn: &mut Turn<'_>, News::MarkersWritten(decision): News) {
+    fn learn(&mut self, turn: &mut Turn<'_>, news: News) {
+        let (News::MarkersWritten(decision) | News::MarkersStale(decision)) = &news;
         let id = &decision.id;
-        if let Some(known) = self.by_id.get_mut(id)
-            && decision_of(id, known).as_ref() == Some(&decision)
-        {
+        let known = self.by_id.get_mut(id);
+        let Some(known) = known.filter(|known| decision_of(id, known).as_ref() == Some(decision))
+        else {
+            return;
+        };
+        if matches!(news, News::MarkersWritten(_)) {
             known.has_markers = true;
-            self.go_on(turn, id);
+            return self.go_on(turn, id);
         }
+        // The next producer gets a new producer id. Otherwise it could commit a transaction whose records are lost.
+        let producer = Producer::new(known.producer.id.0, i16::MAX);
+        let retired =
+            Transaction { producer, previous_epoch: None, ..known.completed(turn.now.wall_ms) };
+        self.enter(turn, id, retired);
+        self.release(turn, id);
     }
 
     fn tick(&mut self, turn: &mut Turn<'_>) {

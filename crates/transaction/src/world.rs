@@ -73,6 +73,8 @@ pub struct Markers {
 pub enum News {
     /// All partitions have committed the marker of this decision.
     MarkersWritten(Decision),
+    /// The same, except for partitions that know a newer epoch of the producer. So the log has lost records of the id.
+    MarkersStale(Decision),
 }
 
 /// Something that the coordinator asks for or reports, once the decision is committed.

@@ -99,6 +99,8 @@ struct Job {
     failing_since_ms: Option<u64>,
     /// Whether the broker has warned of it.
     is_reported: bool,
+    /// Whether a marker was given up because of its producer's epoch.
+    is_stale: bool,
     /// Rounds pass over the job before this time, because all its markers wait for a retry.
     rests_until_ms: u64,
     /// Its markers whose partition had no leader at the last visit.
@@ -135,6 +137,7 @@ impl MarkerQueue {
             left,
             failing_since_ms: None,
             is_reported: false,
+            is_stale: false,
             rests_until_ms: 0,
             leaderless: 0,
         });
@@ -248,7 +251,7 @@ impl Job {
     /// An attempt has failed. Returns the next stage of the partition; `None` if it can take no marker at all.
     ///
     /// A marker that is refused for its epochs is retried too, because a coordinator that has a successor learns that from the
-    /// metadata. If the producer's epoch stays stale, a repair has taken this coordinator's newer records. Then no attempt can
+    /// metadata. If the producer's epoch stays stale, a repair has removed this coordinator's newer records. Then no attempt can
     /// succeed, and the transaction would block its id for ever.
     fn failed(
         &mut self,
@@ -264,7 +267,8 @@ impl Job {
             ErrorCode::InvalidProducerEpoch => is_stuck,
             _ => false,
         };
-        if (is_skipped || is_stuck) && !std::mem::replace(&mut self.is_reported, true) {
+        self.is_stale |= is_skipped && error == ErrorCode::InvalidProducerEpoch;
+        if is_skipped || is_stuck && !std::mem::replace(&mut self.is_reported, true) {
             let (id, topic, partition) =
                 (self.decision.id.clone(), Str::from(&**topic), PartitionIndex(*partition));
             node.facts().note(Fact::MarkerNotWritten { id, topic, partition, error });
@@ -335,7 +339,7 @@ impl Round<'_> {
         for (key, error) in failed {
             job.settle(self.node, key, error, self.now);
         }
-        let Job { decision, left, rests_until_ms, .. } = job;
+        let Job { decision, left, rests_until_ms, is_stale, .. } = job;
         let retries = left.values().filter_map(|stage| match stage {
             Stage::Due(at_ms) => Some(*at_ms).filter(|at_ms| *at_ms > self.now.monotonic_ms),
             Stage::Sent(..) | Stage::Written(..) => None,
@@ -350,7 +354,8 @@ impl Round<'_> {
             timer.add(
                 u64::try_from(self.now.wall_ms.saturating_sub(decision.decided_ms)).unwrap_or(0),
             );
-            hosted.tell(&[News::MarkersWritten(decision.clone())], self.out);
+            let news = if *is_stale { News::MarkersStale } else { News::MarkersWritten };
+            hosted.tell(&[news(decision.clone())], self.out);
         }
         !left.is_empty()
     }

@@ -42,7 +42,6 @@ fn an_id_that_has_lost_its_newest_records_undoes_no_commit_and_works_again() {
         producer = end(&mut broker, 5, producer, true).1;
         assert_eq!(write(&mut broker, 12, producer, 0, 0), OK);
     }
-    assert_eq!(end(&mut broker, 5, producer, true).0, OK);
     broker.node.close().expect("a clean stop");
     broker.disk.open(&path, OpenMode::ReadWrite).and_then(|file| file.set_length(kept)).unwrap();
     // Without the journal and the checkpoints nothing tells of the loss, as after a repair.
@@ -62,16 +61,18 @@ fn an_id_that_has_lost_its_newest_records_undoes_no_commit_and_works_again() {
     }
     assert_eq!(
         (state(&mut broker), stable(&mut broker, 0)),
-        ("CompleteAbort".into(), (6, 6, vec![]))
+        ("CompleteAbort".into(), (4, 5, vec![]))
     );
     let is_warning = |fact: &Fact| matches!(fact, Fact::MarkerNotWritten { id, .. } if *id == ID);
     assert!(broker.node.take_facts().iter().any(is_warning));
-    // Each start of the producer raises its epoch, until the partition takes it.
-    let written = [(); 2].map(|()| {
-        let producer = init(&mut broker);
-        write(&mut broker, 12, producer, 0, 0)
-    });
-    assert_eq!(written, [ErrorCode::InvalidProducerEpoch, OK]);
+    let next = init(&mut broker);
+    assert_ne!(next.0, producer.0);
+    assert_eq!((write(&mut broker, 12, next, 0, 0), end(&mut broker, 5, next, true).0), (OK, OK));
+    assert_eq!(
+        stable(&mut broker, 0),
+        (4, 7, vec![]),
+        "the lost transaction hangs, and is not committed"
+    );
 }
 
 #[test]

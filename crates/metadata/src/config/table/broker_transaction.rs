@@ -10,7 +10,7 @@ configs! {
         "A request waits for the markers of the transaction before it, so nothing is retried.";
     Int "producer.id.expiration.check.interval.ms" = "600000", AtLeast(1),
         Low, ReadOnly, Works, internal:
-        "How often idle producer ids are looked for at least. A shorter time also speeds up retention.";
+        "The longest time between two searches for idle producer ids. Each round of retention includes one.";
     Int "producer.id.expiration.ms" = "86400000", AtLeast(1), Low, ClusterWide, Works:
         "How long a partition remembers a producer id that is idle.";
     Int "transaction.abort.timed.out.transaction.cleanup.interval.ms" = "10000", AtLeast(1),
