@@ -41,6 +41,8 @@ impl Invariant for OneOutcome {
 }
 
 /// The last stable offset is at most the first offset of each transaction whose marker is not committed.
+///
+/// As in Apache Kafka, a marker before the snapshot of a restart counts as committed. Its outcome is decided in any case.
 #[derive(Debug)]
 pub struct StableOffsets;
 
@@ -54,7 +56,8 @@ impl Invariant for StableOffsets {
         // Another disk may lack a marker that is not synced yet.
         let mut whole = stored.replicas.iter().filter(|(_, one)| one.end >= one.high_watermark);
         whole.find_map(|(broker, replica)| {
-            let (stable, committed) = (replica.last_stable, replica.high_watermark.0);
+            let stable = replica.last_stable;
+            let committed = replica.high_watermark.0.max(replica.snapshot);
             let mut begun = replica.transactions.range(..stable.0);
             let (first, _) = begun.find(|(_, marker)| marker.is_none_or(|at| at >= committed))?;
             Some(format!(
@@ -72,6 +75,8 @@ pub struct PreparedMarkers {
     decisions: BTreeSet<Ending>,
     /// For each partition of `__transaction_state`, whether a replica had all its records at the last look.
     is_whole: BTreeMap<PartitionIndex, bool>,
+    /// The recovery of a quorum may lose Prepare records.
+    is_recovered: bool,
 }
 
 impl Invariant for PreparedMarkers {
@@ -95,7 +100,10 @@ impl Invariant for PreparedMarkers {
                 self.is_whole.insert(stored.partition.id.partition, is_whole);
             }
             Sight::Stored(stored) => self.markers.extend(markers(stored).map(|(ending, _)| ending)),
-            Sight::Rests { .. } if self.is_whole.values().all(|is_whole| *is_whole) => {
+            Sight::QuorumRecovered => self.is_recovered = true,
+            Sight::Rests { .. }
+                if !self.is_recovered && self.is_whole.values().all(|is_whole| *is_whole) =>
+            {
                 return self
                     .markers
                     .difference(&self.decisions)

@@ -43,6 +43,8 @@ pub struct Replica {
     pub sequences: Vec<((ProducerId, ProducerEpoch), Range<i32>)>,
     /// The last stable offset, as the running broker knows. 0 if none runs.
     pub last_stable: EndOffset,
+    /// The offset of its newest snapshot of producers. A snapshot does not tell which markers before it are committed.
+    pub snapshot: i64,
     /// The first offset of each transaction with records, and the offset of its marker.
     pub transactions: BTreeMap<i64, Option<i64>>,
     /// Its markers by offset, each with whether its epoch is above that of the records that it ends.
@@ -83,9 +85,15 @@ impl Machine {
                 };
                 let (topic, partition) = (found.topic.clone(), found.partition);
                 let identity = LogIdentity { topic: topic.clone(), topic_id, partition };
+                let files = disk.list(&path.join(identity.folder_name())).unwrap_or_default();
+                let snapshots = files
+                    .iter()
+                    .filter_map(|file| file.name.strip_suffix(".snapshot")?.parse().ok());
+                let snapshot = snapshots.max().unwrap_or(0);
                 let opened = folder.open_log(identity, Arc::new(LogConfig::default()), now_ms);
                 let replica =
                     opened.map_err(|error| error.to_string()).and_then(|log| read(topic, &log));
+                let replica = replica.map(|replica| Replica { snapshot, ..replica });
                 replicas.insert(TopicPartition { topic: topic_id, partition }, replica);
             }
         }

@@ -363,7 +363,7 @@ impl Teller {
         Some(ProduceRequest { transactional_id: Some(self.id().into()), ..request })
     }
 
-    /// The marker that has aborted the transaction before this one, or would have.
+    /// An abort marker for the transaction before this one.
     fn late_marker(&self, partition: i32) -> WriteTxnMarkersRequest {
         let partition_indexes = vec![partition];
         let topic =
