@@ -26,6 +26,9 @@ const RUN_TIME: Micros = 240 * SECOND;
 /// The same in a cluster, whose machines have more to do in a second.
 const CLUSTER_RUN_TIME: Micros = 80 * SECOND;
 
+/// How many of a thousand runs look for expired offsets often.
+const EXPIRY_PER_MILLE: u64 = 100;
+
 /// One machine of a run.
 #[derive(Clone, Debug)]
 pub struct MachinePlan {
@@ -86,7 +89,13 @@ impl Plan {
     /// A broker's configuration is refused, which is a bug.
     pub fn draw_with_machines(seed: u64, machines: usize) -> Result<Self, ServerConfigError> {
         let cluster = (machines > 1).then(|| ClusterPlan::draw(seed, machines));
-        Self::draw_with(seed, machines, cluster, &[])
+        if !Random::named(seed, "expiry").per_mille(EXPIRY_PER_MILLE) {
+            return Self::draw_with(seed, machines, cluster, &[]);
+        }
+        let often = [("offsets.retention.check.interval.ms".to_owned(), "500".to_owned())];
+        let plan = Self::draw_with(seed, machines, cluster, &often)?;
+        // An empty group expires, and then counts its generations anew. The rules for members cannot follow that.
+        Ok(Self { members: Vec::new(), consumer_programs: Vec::new(), tellers: 3, ..plan })
     }
 
     /// The same for a given cluster. `overrides` replace settings of every broker.
@@ -112,7 +121,6 @@ impl Plan {
             .set("log.cleaner.threads", &random.between(1, 3).to_string())
             .set("log.cleaner.dedupe.buffer.size", &random.between(500, 5_000).to_string())
             .set("offsets.topic.num.partitions", "3")
-            .set("offsets.retention.check.interval.ms", "500")
             .set("transaction.state.log.num.partitions", "2")
             .set("transaction.abort.timed.out.transaction.cleanup.interval.ms", "1000")
             .set("group.min.session.timeout.ms", &SESSION_MS.to_string())
