@@ -3,7 +3,8 @@
 use super::finding::{Finding, Meaning};
 use crate::disk::{Disk, DiskError, read_whole};
 use crate::log::{
-    AbortedTransaction, Found, INDEX_BYTES_MAX, OffsetEntry, TimeEntry, parse_aborted,
+    AbortedTransaction, Found, INDEX_BYTES_MAX, OffsetEntry, TimeEntry, fits_checksum,
+    parse_aborted,
 };
 use std::path::{Path, PathBuf};
 
@@ -202,9 +203,15 @@ pub(super) fn check_aborted(
     let bytes = read_whole(disk, &path, INDEX_BYTES_MAX)?;
     let there = bytes.is_some();
     let wrong = |problem: &str| Some(Finding::of(path.clone(), Meaning::Rebuildable, problem));
-    let Some(entries) = parse_aborted(&bytes.unwrap_or_default()) else {
+    let bytes = bytes.unwrap_or_default();
+    let Some(entries) = parse_aborted(&bytes) else {
         return Ok(wrong("it is no index of aborted transactions"));
     };
+    let checksum = read_whole(disk, &log.with_extension("txncrc"), INDEX_BYTES_MAX)?;
+    let is_whole = matches!(completeness, Completeness::Whole);
+    if is_whole && checksum.is_some_and(|stored| !fits_checksum(&bytes, &stored)) {
+        return Ok(wrong("it does not fit the checksum in its .txncrc"));
+    }
     let Some(from) = from else { return Ok(None) };
     let known = |entry: &&AbortedTransaction| entry.first.0 >= from;
     let should: Vec<_> = aborted.iter().filter(known).collect();

@@ -67,16 +67,22 @@ pub(super) fn rebuild(
             end = head.last.saturating_add(1);
         }
         let indexes = shadow.indexes();
+        let checksum = match indexes.aborted.is_empty() {
+            true => Vec::new(),
+            false => crate::log::aborted_checksum(&indexes.aborted),
+        };
         // The index whose absence is seen by everybody comes last.
         for (kind, bytes) in [
             (FileKind::TxnIndex, indexes.aborted),
+            (FileKind::TxnChecksum, checksum),
             (FileKind::TimeIndex, indexes.times),
             (FileKind::OffsetIndex, indexes.offsets),
         ] {
             let path = file_path(folder, base, kind);
-            match wanted.indexes.contains(&(base, kind)) {
+            let index = if kind == FileKind::TxnChecksum { FileKind::TxnIndex } else { kind };
+            match wanted.indexes.contains(&(base, index)) {
                 false => {}
-                true if bytes.is_empty() && kind == FileKind::TxnIndex => {
+                true if bytes.is_empty() && index == FileKind::TxnIndex => {
                     disk.run(&DiskTask::Unlink(path))?;
                 }
                 true => write_if_other(disk, &path, &bytes)?,

@@ -82,6 +82,7 @@ pub fn file_kind(path: &Path) -> Option<(FileKind, i64)> {
         SegmentFile::OffsetIndex => FileKind::OffsetIndex,
         SegmentFile::TimeIndex => FileKind::TimeIndex,
         SegmentFile::TxnIndex => FileKind::TxnIndex,
+        SegmentFile::TxnChecksum => return None,
         SegmentFile::Snapshot => FileKind::Snapshot,
     };
     Some((kind, base))

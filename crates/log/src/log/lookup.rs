@@ -1,19 +1,16 @@
-//! Finding records by their timestamp, and aborted transactions by their range.
+//! Finds records by their timestamp.
 
+use super::Log;
 use super::names::FileKind;
 use super::offset_index::last_chunk_before;
 use super::read::Walk;
 use super::records::record_times;
 use super::scan::{Found, Scanner};
 use super::time_index::{self, Entry};
-use super::types::{AbortedTransaction, TimestampedOffset};
-use super::{Damage, Log, txn_index};
-use crate::disk::read_whole;
+use super::types::TimestampedOffset;
 use crate::error::ReadError;
 use bytes::Bytes;
 use headwater_types::{EndOffset, LeaderEpoch, Offset};
-use std::ops::Range;
-use std::sync::Arc;
 
 /// Largest index file that is read as a whole.
 pub(crate) const INDEX_BYTES_MAX: u64 = 1 << 30;
@@ -210,58 +207,5 @@ impl Log {
         let before = |bytes: &[u8; time_index::ENTRY_BYTES]| before(&Entry::parse(bytes));
         let entry = last_chunk_before(&*file, before).ok().flatten();
         entry.as_ref().map(Entry::parse)
-    }
-
-    /// Aborted transactions that have records in a range, as a read-committed fetch of that range
-    /// needs them.
-    ///
-    /// # Errors
-    /// When an index cannot be read.
-    pub fn aborted_transactions(
-        &self,
-        range: Range<Offset>,
-    ) -> Result<Vec<AbortedTransaction>, ReadError> {
-        let mut aborted = Vec::new();
-        for (base, _) in self.segments() {
-            // A transaction stands in the index of the segment that holds its marker.
-            if self.segment_end(base).0 <= range.start.0 {
-                continue;
-            }
-            let has_aborted = self.sealed.get(&base).map(|segment| &segment.has_aborted);
-            if has_aborted.is_some_and(|known| known.get() == Some(&false)) {
-                continue;
-            }
-            let entries = self.aborted_in(base)?;
-            if let Some(known) = has_aborted {
-                known.get_or_init(|| !entries.is_empty());
-            }
-            let overlaps =
-                |entry: &&AbortedTransaction| entry.last >= range.start && entry.first < range.end;
-            aborted.extend(entries.iter().filter(overlaps));
-            // Transactions aborted later are open until then: the last stable offset of such an
-            // entry says whether one of them may begin within the range.
-            if entries.iter().any(|entry| entry.last_stable.0 >= range.end.0) {
-                break;
-            }
-        }
-        Ok(aborted)
-    }
-
-    pub(super) fn aborted_in(&self, base: i64) -> Result<Vec<AbortedTransaction>, ReadError> {
-        if let Some(active) = self.active.as_ref().filter(|active| active.base == base) {
-            return Ok(active.aborted.clone());
-        }
-        let path = self.path(base, FileKind::TxnIndex);
-        let Some(bytes) = read_whole(&*self.disk, &path, INDEX_BYTES_MAX)? else {
-            return Ok(Vec::new());
-        };
-        txn_index::parse(&bytes).ok_or_else(|| {
-            ReadError::Damaged(Arc::new(Damage {
-                file: path,
-                position: 0,
-                offset: Offset(base),
-                problem: String::from("it is no index of aborted transactions"),
-            }))
-        })
     }
 }

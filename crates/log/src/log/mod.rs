@@ -5,6 +5,7 @@
 //! [`resync`] and [`scrub`], [`sync`], [`roll`], [`retention`], [`truncate`], [`clean`]. The formats of its files:
 //! [`offset_index`], [`time_index`], [`txn_index`], [`producer_state`], [`epoch_cache`].
 
+mod aborted;
 mod append;
 mod append_rules;
 mod clean;
@@ -64,7 +65,9 @@ pub use scrub::{ScrubCursor, ScrubStep};
 pub(crate) use tail::TailBudget;
 pub(crate) use time_index::Entry as TimeEntry;
 pub use truncate::TruncationWatch;
-pub(crate) use txn_index::parse as parse_aborted;
+pub(crate) use txn_index::{
+    checksum as aborted_checksum, fits as fits_checksum, parse as parse_aborted,
+};
 pub use types::{
     AbortedTransaction, ActiveProducer, AppendOptions, Appended, Checkpointed, LogIdentity,
     OpenKind, Origin, Read, ReadLimit, ReadSlice, Recovered, RetentionOutcome, SyncPlan,

@@ -9,13 +9,15 @@ pub(crate) enum FileKind {
     OffsetIndex,
     TimeIndex,
     TxnIndex,
+    /// The checksum of the index of aborted transactions. Apache Kafka has no such file.
+    TxnChecksum,
     Snapshot,
 }
 
 impl FileKind {
     /// The files that go away with a segment.
-    pub const OF_SEGMENT: [FileKind; 4] =
-        [Self::Log, Self::OffsetIndex, Self::TimeIndex, Self::TxnIndex];
+    pub const OF_SEGMENT: [FileKind; 5] =
+        [Self::Log, Self::OffsetIndex, Self::TimeIndex, Self::TxnIndex, Self::TxnChecksum];
 
     fn extension(self) -> &'static str {
         match self {
@@ -23,6 +25,7 @@ impl FileKind {
             Self::OffsetIndex => "index",
             Self::TimeIndex => "timeindex",
             Self::TxnIndex => "txnindex",
+            Self::TxnChecksum => "txncrc",
             Self::Snapshot => "snapshot",
         }
     }
@@ -98,6 +101,7 @@ impl Name {
             "index" => FileKind::OffsetIndex,
             "timeindex" => FileKind::TimeIndex,
             "txnindex" => FileKind::TxnIndex,
+            "txncrc" => FileKind::TxnChecksum,
             "snapshot" => FileKind::Snapshot,
             _ => return None,
         };

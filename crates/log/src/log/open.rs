@@ -216,7 +216,7 @@ impl Log {
             largest_timestamp: Mutex::new(None),
             unindexed_found: OnceLock::new(),
             first_timestamp: OnceLock::new(),
-            has_aborted: OnceLock::new(),
+            aborted: OnceLock::new(),
             verified,
         };
         self.sealed.insert(base, segment);
@@ -272,11 +272,10 @@ impl Log {
         let read = |kind| read_whole(&*self.disk, &self.path(base, kind), INDEX_BYTES_MAX);
         let offsets = read(FileKind::OffsetIndex)?;
         let times = read(FileKind::TimeIndex)?;
-        let aborted = read(FileKind::TxnIndex)?.unwrap_or_default();
         let (Some(offsets), Some(times), Some(aborted)) = (
             offsets.and_then(|bytes| OffsetIndex::parse(&bytes, size)),
             times.and_then(|bytes| TimeIndex::parse(&bytes)),
-            txn_index::parse(&aborted),
+            self.read_txn_index(base)?.and_then(|bytes| txn_index::parse(&bytes)),
         ) else {
             return Ok(None);
         };

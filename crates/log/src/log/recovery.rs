@@ -474,7 +474,7 @@ impl Log {
     }
 
     /// What a snapshot holds; `None` when it is damaged.
-    pub(super) fn read_snapshot(&self, at: i64) -> Result<Option<Vec<SnapshotLine>>, OpenError> {
+    pub(super) fn read_snapshot(&self, at: i64) -> Result<Option<Vec<SnapshotLine>>, DiskError> {
         let path = self.path(at, FileKind::Snapshot);
         let bytes = read_whole(&*self.disk, &path, SNAPSHOT_BYTES_MAX)?.unwrap_or_default();
         Ok(parse_snapshot(&bytes).ok())
@@ -565,7 +565,7 @@ pub(crate) fn write_again(file: &dyn DiskFile, from: u64, to: u64) -> Result<(),
 }
 
 /// Takes over what a batch found in the log did to its producer.
-fn replay(
+pub(super) fn replay(
     producers: &mut Producers,
     batch: &Found,
     scanner: &Scanner<'_>,

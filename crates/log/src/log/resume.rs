@@ -59,7 +59,7 @@ impl Log {
         if !fits || !scanner.checksum_is_right(&batch)? {
             return Ok(None);
         }
-        let aborted = read(FileKind::TxnIndex)?.unwrap_or_default();
+        let Some(aborted) = self.read_txn_index(base)? else { return Ok(None) };
         let mut active = Active::new(base, now_ms, &self.tail_budget);
         active.aborted = txn_index::parse_front(&aborted);
         active.first_timestamp = self.first_head(base, size)?.map(|head| head.largest_timestamp());

@@ -111,17 +111,21 @@ impl Log {
         };
         let offsets = active.offsets.to_bytes_from(before.offsets);
         let times = active.times.to_bytes_from(before.times);
-        let aborted = txn_index::to_bytes(active.aborted.get(before.aborted..).unwrap_or_default());
+        let all_aborted = txn_index::to_bytes(&active.aborted);
         let offsets_at = before.offsets * offset_index::ENTRY_BYTES;
         self.write_index(base, FileKind::OffsetIndex, &offsets, offsets_at)?;
         let times_at = before.times * time_index::ENTRY_BYTES;
         self.write_index(base, FileKind::TimeIndex, &times, times_at)?;
         if written.aborted == 0 {
             // There may be one from before a truncation.
-            self.disk.run(&DiskTask::Unlink(self.path(base, FileKind::TxnIndex)))?;
+            for kind in [FileKind::TxnIndex, FileKind::TxnChecksum] {
+                self.disk.run(&DiskTask::Unlink(self.path(base, kind)))?;
+            }
         } else {
             let aborted_at = before.aborted * txn_index::ENTRY_BYTES;
-            let file = self.write_index(base, FileKind::TxnIndex, &aborted, aborted_at)?;
+            let aborted = all_aborted.get(aborted_at..).unwrap_or_default();
+            let file = self.write_index(base, FileKind::TxnIndex, aborted, aborted_at)?;
+            self.write_txn_checksum(base, &all_aborted)?;
             if !aborted.is_empty() && self.recovery_point_reaches_end() {
                 // A recovery trusts this index up to a snapshot at the recovery point, and that snapshot is written next.
                 let folders = vec![self.folder.clone()];
@@ -133,6 +137,16 @@ impl Log {
         if let Some(active) = &mut self.active {
             active.written = written;
         }
+        Ok(())
+    }
+
+    /// Writes over the old checksum, so that a crash leaves one of the two.
+    fn write_txn_checksum(&mut self, base: i64, index: &[u8]) -> Result<(), DiskError> {
+        let checksum = txn_index::checksum(index);
+        let file = self.disk.open(&self.path(base, FileKind::TxnChecksum), OpenMode::Create)?;
+        file.write_at(&[&checksum], 0)?;
+        file.set_length(checksum.len() as u64)?;
+        self.note_to_sync(file);
         Ok(())
     }
 

@@ -24,8 +24,8 @@ pub(crate) struct Segment {
     pub unindexed_found: OnceLock<i64>,
     /// Largest timestamp of its first batch, once it was asked for; -1 when that has none.
     pub first_timestamp: OnceLock<i64>,
-    /// Whether it has an index of aborted transactions, once a reader has looked for one.
-    pub has_aborted: OnceLock<bool>,
+    /// Its aborted transactions, once a reader has found that there are none or that their index is damaged.
+    pub aborted: OnceLock<Vec<AbortedTransaction>>,
     pub verified: Verified,
 }
 

@@ -88,6 +88,8 @@ impl Log {
             Ok(None) => (self.segment_size(segment), EndOffset(segment)),
             Err(error) => return Err(ChangeError::Offline(self.change_failed(error.into()))),
         };
+        // If its index is damaged, the segment must be walked while it is whole.
+        self.aborted_in(segment)?;
         Ok(Some(Cut { segment, size, end }))
     }
 
@@ -164,7 +166,7 @@ impl Log {
         end: EndOffset,
         now_ms: i64,
     ) -> Result<(), OpenError> {
-        let old_aborted = self.aborted_before_cut(base);
+        let old_aborted = self.aborted_in(base)?.into_owned();
         let (verified, old) = match self.sealed.remove(&base) {
             Some(closed) => (closed.verified, None),
             None => match self.active.take() {
@@ -228,11 +230,6 @@ impl Log {
         (front.offsets, front.times) = (offsets, times);
         (front.first_timestamp, front.modified_ms) = (first_timestamp, modified_ms);
         Ok(Some(front))
-    }
-
-    /// The transaction index of a segment; empty when it cannot be read.
-    fn aborted_before_cut(&self, base: i64) -> Vec<super::AbortedTransaction> {
-        self.aborted_in(base).unwrap_or_default()
     }
 
     /// Brings everything else to the new end. The next sync makes that durable.
@@ -350,7 +347,7 @@ impl Log {
                 false => old.unindexed_found,
             },
             first_timestamp: OnceLock::from(old.first_timestamp.unwrap_or(-1)),
-            has_aborted: OnceLock::new(),
+            aborted: OnceLock::new(),
             verified: old.verified.closed(),
         };
         self.sealed.insert(old.base, segment);

@@ -2,8 +2,11 @@
 //!
 //! An entry is 34 bytes: version 0, producer id, first and last offset, and the last stable offset
 //! at the time. The file exists only where a transaction was aborted.
+//!
+//! Kafka's format has no checksum, and one wrong bit would show aborted records or hide committed ones. So `.txncrc` beside
+//! it holds the length of the index (8 bytes) and its CRC-32C (4 bytes). A crash may leave an index that is longer.
 
-use super::head::{i16_at, i64_at};
+use super::head::{crc32c, i16_at, i64_at};
 use super::types::AbortedTransaction;
 use headwater_types::{EndOffset, Offset, ProducerId};
 
@@ -50,4 +53,15 @@ pub(crate) fn to_bytes(entries: &[AbortedTransaction]) -> Vec<u8> {
         }
     }
     bytes
+}
+
+/// The bytes of `.txncrc` for an index.
+pub(crate) fn checksum(index: &[u8]) -> Vec<u8> {
+    [&(index.len() as u64).to_be_bytes()[..], &crc32c(index).to_be_bytes()].concat()
+}
+
+/// Whether an index begins with the bytes that a checksum was made of.
+pub(crate) fn fits(index: &[u8], stored: &[u8]) -> bool {
+    let length = i64_at(stored, 0).and_then(|length| usize::try_from(length).ok());
+    length.and_then(|length| index.get(..length)).is_some_and(|front| checksum(front) == stored)
 }

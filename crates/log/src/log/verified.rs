@@ -23,8 +23,9 @@
 //! (the cache itself is made from the batches there, see [`epochs`](super::epochs)); the CRC of a batch
 //! together with all that it covers, where it lies behind the header of another batch of the same
 //! size (the CRC does not know its offset); and the files that have no checksum in Kafka's format,
-//! which are `.txnindex`, `leader-epoch-checkpoint` and the two indexes. The indexes are hints: where an
+//! which are `leader-epoch-checkpoint` and the two indexes. The indexes are hints: where an
 //! entry of the offset index does not lead to a batch that fits it, the index is made anew.
+//! [`.txnindex`](super::txn_index) has a checksum of ours.
 
 use super::damage::{Behind, Damage};
 use super::names::FileKind;

@@ -260,6 +260,17 @@ fn a_torn_tail_is_harmless_beyond_the_recovery_point_and_damage_below() {
 }
 
 #[test]
+fn a_damaged_checksum_of_aborted_transactions_is_made_anew() {
+    let (disk, around) = filled();
+    let file = files(&disk, ".txncrc").remove(0);
+    let sound = read(&disk, &file);
+    change(&disk, &file, |bytes| bytes[11] ^= 1);
+    assert_eq!(meanings(&check(&disk, &around)), [Meaning::Rebuildable]);
+    assert_eq!(repair(&disk, &around).findings, []);
+    assert_eq!(read(&disk, &file), sound);
+}
+
+#[test]
 fn indexes_snapshots_and_epochs_that_do_not_fit_are_made_anew() {
     let (disk, around) = filled();
     let sound = everything(&disk);

@@ -51,10 +51,12 @@ fn config(topic: &str) -> Arc<LogConfig> {
     })
 }
 
+/// All files of the kinds that Apache Kafka writes.
 fn files(folder: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     let mut files: Vec<_> = std::fs::read_dir(folder)
         .unwrap()
         .map(|entry| entry.unwrap().path())
+        .filter(|path| path.extension().is_none_or(|extension| extension != "txncrc"))
         .map(|path| (path.strip_prefix(folder).unwrap().to_owned(), std::fs::read(path).unwrap()))
         .collect();
     files.sort();

@@ -56,6 +56,43 @@ fn aborted_transactions_survive_rolls_and_restarts() {
 }
 
 #[test]
+fn no_damage_to_an_index_of_aborted_transactions_changes_an_answer() {
+    let config = LogConfig { segment_bytes: 700, index_interval_bytes: 1, ..small() };
+    let (disk, mut log) = new_log(config.clone());
+    for sequence in 0..4 {
+        // The two overlap, also at the ends of segments.
+        for producer in [1, 2] {
+            append(&mut log, &transactional(producer, 0, sequence, 1)).unwrap();
+        }
+        append(&mut log, &marker(1, 0, 0, 0)).unwrap();
+        append(&mut log, &marker(2, 0, (sequence % 2) as i16, 0)).unwrap();
+    }
+    let (expected, known) = (aborted(&log, 0, 16), log.close_clean().unwrap());
+    let mut files = disk.files();
+    files.retain(|(path, _)| path.extension().is_some_and(|is| is == "txnindex" || is == "txncrc"));
+    assert_eq!((expected.len(), files.len()), (6, 4));
+    for (path, length) in files {
+        // The last round shortens the file by an entry.
+        for byte in 0..=length {
+            for kind in [OpenKind::AfterCleanStop(known), OpenKind::AfterCrash(known)] {
+                let disk = disk.crash(|_| Fate::Kept);
+                let file = disk.open(&path, OpenMode::ReadWrite).unwrap();
+                match byte < length {
+                    true => assert!(disk.flip_bit(&path, byte * 8 + byte % 8)),
+                    false => file.set_length(length.saturating_sub(34)).unwrap(),
+                }
+                let mut log = open_on(&disk, config.clone(), kind).unwrap();
+                if byte % 2 == 0 {
+                    assert_eq!(aborted(&log, 0, 16), expected, "{path:?} {byte} {kind:?}");
+                }
+                log.truncate_to(EndOffset(4), T0).unwrap();
+                assert_eq!(aborted(&log, 0, 4), expected[..2], "{path:?} {byte} {kind:?}");
+            }
+        }
+    }
+}
+
+#[test]
 fn a_reader_looks_once_for_the_aborts_of_a_segment_without_any() {
     let config = LogConfig { segment_bytes: 350, ..small() };
     let (disk, mut log) = new_log(config.clone());

@@ -35,7 +35,7 @@ pub struct Rotten {
 }
 
 /// Endings of the names of files that follow from the log's own.
-const REBUILT: [&str; 4] = [".index", ".timeindex", ".txnindex", ".snapshot"];
+const REBUILT: [&str; 5] = [".index", ".timeindex", ".txnindex", ".txncrc", ".snapshot"];
 /// Checkpoints that only save time. A recovery point is a claim: one that is too high tells of records
 /// that are missing.
 const SPARED_TIME: [&str; 1] = ["replication-offset-checkpoint"];

@@ -1,6 +1,6 @@
 //! How much of a log is to be compacted, and how far that may go.
 
-use super::{Cleaning, Original, Place};
+use super::{Cleaning, Original, Place, Transactions};
 use crate::disk::Pace;
 use crate::error::ReadError;
 use crate::log::Log;
@@ -148,7 +148,7 @@ impl Log {
     /// over, as Kafka does.
     ///
     /// # Errors
-    /// When a segment's times cannot be read.
+    /// When a segment's times or aborted transactions cannot be read.
     pub fn begin_cleaning(
         &mut self,
         high_watermark: EndOffset,
@@ -188,9 +188,12 @@ impl Log {
         cleaning.dirty = first_dirty..first_uncleanable;
         cleaning.producers = self.producers.last_batches();
         cleaning.epochs = Arc::new(self.epochs.clone());
-        cleaning.closed = self.sealed.keys().copied().collect();
-        cleaning.aborted_last =
-            self.active.as_ref().map(|active| active.aborted.clone()).unwrap_or_default();
+        // Those of the whole log, because a marker may be behind the part that is compacted.
+        let mut aborted = Vec::new();
+        for (base, _) in self.segments() {
+            aborted.extend_from_slice(&self.aborted_in(base)?);
+        }
+        cleaning.transactions = Transactions::new(aborted);
         cleaning.removals = Arc::clone(&self.removals);
         cleaning.note_current();
         self.cleaning = Arc::downgrade(&cleaning.token);

@@ -32,12 +32,10 @@ pub(super) use rules::LastBatches;
 
 use super::epoch_cache::EpochCache;
 use super::marker::Marker;
-use super::names::{FileKind, file_path};
-use super::types::{AbortedTransaction, LogIdentity};
-use super::{INDEX_BYTES_MAX, txn_index};
+use super::types::LogIdentity;
 use crate::batch::DECOMPRESSED_BYTES_MAX;
 use crate::config::LogConfig;
-use crate::disk::{Disk, DiskError, Pace, Space, read_whole};
+use crate::disk::{Disk, DiskError, Pace, Space};
 use crate::journal::Journal;
 use headwater_types::Offset;
 use output::{Cleaned, Output, Part};
@@ -155,16 +153,12 @@ pub struct Cleaning {
     config: Arc<LogConfig>,
     /// Segments that were not written anew yet, from the front on.
     originals: VecDeque<Original>,
-    /// All closed segments.
-    closed: Vec<i64>,
     /// The offsets whose keys are looked for.
     dirty: Range<i64>,
     /// The map knows the keys before it; `<= dirty.end`.
     mapped_to: i64,
     producers: BTreeMap<i64, LastBatches>,
     epochs: Arc<EpochCache>,
-    /// What the active segment knew of aborted transactions.
-    aborted_last: Vec<AbortedTransaction>,
     transactions: Transactions,
     /// Counts removals of segments, and how many there were when this was known to be up to date.
     removals: Arc<AtomicU64>,
@@ -217,12 +211,10 @@ impl Cleaning {
             place: Arc::new(place),
             config,
             originals,
-            closed: Vec::new(),
             dirty: 0..0,
             mapped_to: 0,
             producers: BTreeMap::new(),
             epochs: Arc::default(),
-            aborted_last: Vec::new(),
             transactions: Transactions::default(),
             removals: Arc::default(),
             removals_seen: 0,
@@ -309,7 +301,6 @@ impl Cleaning {
                 self.place.check_room()?;
                 map.begin(&self.dirty, &self.token);
                 self.mapped_to = self.dirty.start;
-                self.transactions = Transactions::new(self.read_aborted()?);
                 let segment = self.originals.partition_point(|one| one.end <= self.dirty.start);
                 self.phase = Phase::Mapping { segment, reader: None };
             }
@@ -319,25 +310,6 @@ impl Cleaning {
             phase @ (Phase::Cleaned(_) | Phase::Swapping(_) | Phase::Done) => self.phase = phase,
         }
         Ok(())
-    }
-
-    /// Aborted transactions of the whole log: their markers may be behind what is compacted.
-    fn read_aborted(&mut self) -> Result<Vec<AbortedTransaction>, CleanError> {
-        let mut aborted = std::mem::take(&mut self.aborted_last);
-        for base in &self.closed {
-            let file = file_path(&self.place.folder, *base, FileKind::TxnIndex);
-            let Some(bytes) = read_whole(&*self.place.disk, &file, INDEX_BYTES_MAX)? else {
-                continue;
-            };
-            let problem = || CleanError::Unreadable {
-                file,
-                position: 0,
-                offset: Offset(*base),
-                problem: String::from("it is no index of aborted transactions"),
-            };
-            aborted.extend(txn_index::parse(&bytes).ok_or_else(problem)?);
-        }
-        Ok(aborted)
     }
 
     /// Looks for keys in the next chunk.

@@ -250,7 +250,9 @@ impl Output {
         // Where there was an index of aborted transactions, one must take its place.
         let had_aborted = place.disk.open(&live(FileKind::TxnIndex), OpenMode::Read).is_ok();
         if had_aborted || !self.aborted.is_empty() {
-            files.push((FileKind::TxnIndex, txn_index::to_bytes(&self.aborted)));
+            let index = txn_index::to_bytes(&self.aborted);
+            files.push((FileKind::TxnChecksum, txn_index::checksum(&index)));
+            files.push((FileKind::TxnIndex, index));
         }
         for (kind, bytes) in files {
             let file = place.disk.open(&cleaned_path(&live(kind)), OpenMode::Truncate)?;

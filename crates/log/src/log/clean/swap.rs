@@ -48,7 +48,8 @@ pub enum Taken {
 }
 
 /// The files of a segment besides the records.
-const INDEXES: [FileKind; 3] = [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TxnIndex];
+const INDEXES: [FileKind; 4] =
+    [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TxnIndex, FileKind::TxnChecksum];
 
 /// A compacted segment on its way into the log. What takes syncs is done beside the log, by whoever
 /// compacts it ([`Swap::go_on`]); whoever has the log only gives names. All that changes or removes
@@ -313,7 +314,7 @@ impl Log {
                 largest_timestamp: Mutex::new(Some(part.largest_timestamp)),
                 unindexed_found: OnceLock::new(),
                 first_timestamp: OnceLock::from(part.first_timestamp),
-                has_aborted: OnceLock::new(),
+                aborted: OnceLock::new(),
                 // All of it was checked and written by this process.
                 verified: Verified::default(),
             };
