@@ -1,20 +1,40 @@
 //! Apache Kafka's own integration tests in Java. The suite starts our broker itself, for each test class.
 //!
-//! The lists hold the classes of which every test passes. The others need share
-//! groups, a way to stop one broker of several, access lists, or objects inside a Java broker; they join as those features do.
+//! The lists hold the classes of which every test passes. The others need several brokers, share groups, a way to stop one
+//! broker of several, access lists, or objects inside a Java broker. The tests of Streams and Connect also run whole on three
+//! nodes.
 
 use super::rounds::{BASE, Program, Round};
 
-/// The arguments of a round. `{broker}` is the path of our program.
-const fn classes(set: &'static str, only: &'static str) -> [&'static str; 13] {
+/// Tests that need a Java plug-in inside the broker, or SASL.
+macro_rules! skipped {
+    () => {
+        "shouldPush(GlobalThread)?MetricsToBroker|testTasksFailOnInabilityToFence"
+    };
+}
+
+const fn classes(set: &'static str, only: &'static str) -> [&'static str; 15] {
+    arguments(set, only, skipped!())
+}
+
+/// The arguments of a round. `{broker}` is the path of our program. An empty `only` means all classes.
+const fn arguments(
+    set: &'static str,
+    only: &'static str,
+    skipped: &'static str,
+) -> [&'static str; 15] {
+    // The tests of expiry do not wait for the default delay of the first search for idle producers.
+    let broker = "{broker} --set metrics.listener= --set log.initial.task.delay.ms=1000";
     [
         "run",
         "--broker",
-        "{broker} --set metrics.listener=",
+        broker,
         "--set",
         set,
         "--only",
         only,
+        "--skip",
+        skipped,
         "--jobs",
         "2",
         "--limit",
@@ -83,6 +103,8 @@ const CONNECT: &[&str] = &classes(
     "BlockingConnectorTest,ConnectWorkerIntegrationTest,ConnectorClientPolicyIntegrationTest,\
      ConnectorRestartApiIntegrationTest,ConnectorTopicsIntegrationTest,\
      ConnectorValidationIntegrationTest,ErrorHandlingIntegrationTest,ExampleConnectIntegrationTest,\
+     ExactlyOnceSourceIntegrationTest,OffsetsApiIntegrationTest,\
+     InternalTopicsIntegrationTest#testFailToCreateInternalTopicsWithMoreReplicasThanBrokers,\
      MonitorableSinkIntegrationTest,MonitorableSourceIntegrationTest,\
      RebalanceSourceConnectorsIntegrationTest,RestExtensionIntegrationTest,\
      RestForwardingIntegrationTest,SessionedProtocolIntegrationTest,SinkConnectorsIntegrationTest,\
@@ -97,31 +119,32 @@ const CLIENTS: &[&str] = &classes(
     "ConcurrentListOffsetsRequestTest,ConsumerTopicCreationTest,PlaintextConsumerAssignTest,\
      PlaintextConsumerCallbackTest,PlaintextConsumerCloseTest,PlaintextConsumerCommitTest,\
      PlaintextConsumerFetchTest,PlaintextConsumerPollTest,PlaintextConsumerSubscriptionTest,\
-     ProducerCompressionTest,DynamicGroupConfigIntegrationTest",
+     ProducerCompressionTest,DynamicGroupConfigIntegrationTest,AdminFenceProducersTest,ProducerIdExpirationTest,\
+     ProducerIntegrationTest,TransactionsExpirationTest,TransactionsWithMaxInFlightOneTest",
 );
 
 const TOOLS: &[&str] = &classes(
     "tools",
     "DeleteConsumerGroupsTest,DeleteRecordsCommandTest,ListConsumerGroupTest,LogDirsCommandTest,\
-     ResetIntegrationTest,DeleteOffsetsConsumerGroupCommandIntegrationTest",
+     ResetIntegrationTest,DeleteOffsetsConsumerGroupCommandIntegrationTest,TransactionsCommandTest,\
+     DeleteStreamsGroupOffsetTest,DescribeStreamsGroupTest,ListStreamsGroupTest,ResetStreamsGroupOffsetTest,\
+     StreamsGroupCommandTest",
 );
 
-/// The classes of these three lists ask for several brokers, most for three, and get them.
+/// These classes ask for three brokers.
 const CLIENTS_REPLICATED: &[&str] = &classes(
     "clients",
     "PlaintextConsumerAssignTest,PlaintextConsumerFetchTest,PlaintextConsumerCallbackTest",
 );
 
-const STREAMS_REPLICATED: &[&str] = &classes(
-    "streams",
-    "HighAvailabilityTaskAssignorIntegrationTest,RocksDBMetricsIntegrationTest,StandbyTaskEOSIntegrationTest,\
-     StandbyTaskEOSMultiRebalanceIntegrationTest",
-);
+const STREAMS_REPLICATED: &[&str] = &classes("streams", "");
 
-const CONNECT_REPLICATED: &[&str] = &classes("connect", "InternalTopicsIntegrationTest");
+/// One test demands a cluster of one broker.
+const CONNECT_REPLICATED: &[&str] =
+    &arguments("connect", "", concat!(skipped!(), "|WithMoreReplicasThanBrokers"));
 
 const fn round(name: &'static str, words: &'static [&'static str]) -> Round {
-    Round { name, bounded: false, program: Program::JavaSuite, words, limit_s: 7_200, ..BASE }
+    Round { name, bounded: false, program: Program::JavaSuite, words, limit_s: 14_400, ..BASE }
 }
 
 const fn short(name: &'static str, words: &'static [&'static str]) -> Round {
