@@ -1,4 +1,5 @@
 """aiokafka: the asyncio client."""
+import asyncio
 import time
 from contextlib import asynccontextmanager
 
@@ -55,6 +56,27 @@ async def produces_and_consumes():
     name = await created()
     equal(await send(name, 500), list(range(500)))
     equal([one.value for one in await read(name, 500)], [f"value {n}".encode() for n in range(500)])
+
+
+@case
+async def transactions_commit_abort_and_fence():
+    name = await created()
+    async with producer(transactional_id=name) as first:
+        await first.begin_transaction()
+        await first.send_and_wait(name, b"aborted", partition=0)
+        await first.abort_transaction()
+        async with first.transaction():
+            await first.send(name, b"committed", partition=0)
+            await first.send_offsets_to_transaction({TopicPartition(name, 0): 7}, name)
+        await first.begin_transaction()
+        await first.send_and_wait(name, b"fenced", partition=0)
+        async with producer(transactional_id=name) as second, second.transaction():
+            await second.send(name, b"successor", partition=0)
+        refusal, = await asyncio.gather(first.commit_transaction(), return_exceptions=True)
+        equal(type(refusal), errors.ProducerFenced)
+    equal([one.value for one in await read(name, 2, isolation_level="read_committed")], [b"committed", b"successor"])
+    async with admin() as one:
+        equal([found.offset for found in (await one.list_consumer_group_offsets(name)).values()], [7])
 
 
 def member(group, name):

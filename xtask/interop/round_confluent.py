@@ -300,6 +300,33 @@ def admin_offsets_and_records():
 
 
 @case
+def transactions_commit_abort_and_fence():
+    name = created()
+    consumer = Consumer({**BASE, "group.id": name})
+    first, second = (Producer({**BASE, "transactional.id": name, "log_level": 0}) for _ in range(2))
+
+    def begin(producer, value):
+        producer.begin_transaction()
+        producer.produce(name, value, partition=0)
+        equal(producer.flush(30), 0)
+
+    first.init_transactions(30)
+    begin(first, "aborted")
+    first.abort_transaction(30)
+    begin(first, "committed")
+    first.send_offsets_to_transaction([TopicPartition(name, 0, 7)], consumer.consumer_group_metadata(), 30)
+    first.commit_transaction(30)
+    begin(first, "fenced")
+    second.init_transactions(30)
+    equal(code(raises(KafkaException, first.commit_transaction, 30)), KafkaError._FENCED)
+    begin(second, "successor")
+    second.commit_transaction(30)
+    equal([one.value() for one in read(name, 2)], [b"committed", b"successor"])
+    equal(consumer.committed([TopicPartition(name, 0)], 30)[0].offset, 7)
+    consumer.close()
+
+
+@case
 def admin_cluster():
     found = admin().describe_cluster(request_timeout=20).result(30)
     equal(len(found.nodes), 1)

@@ -182,6 +182,29 @@ const cases = {
     await admin.deleteTopicRecords({ topic, partitions: [{ partition: 0, offset: "2" }] });
     assert.equal((await admin.fetchTopicOffsets(topic))[0].low, "2");
   },
+  async transactions_commit_abort_and_fence() {
+    const topic = await created();
+    const [first, second] = [0, 1].map(() => kafka.producer({ transactionalId: topic, maxInFlightRequests: 1, idempotent: true, retry: { retries: 10 } }));
+    const begin = async (producer, value) => {
+      const transaction = await producer.transaction();
+      await transaction.send({ topic, messages: [{ value, partition: 0 }] });
+      return transaction;
+    };
+    await Promise.all([first.connect(), second.connect()]);
+    await (await begin(first, "aborted")).abort();
+    const committed = await begin(first, "committed");
+    await committed.sendOffsets({ consumerGroupId: topic, topics: [{ topic, partitions: [{ partition: 0, offset: "7" }] }] });
+    await committed.commit();
+    const fenced = await begin(first, "fenced");
+    await (await begin(second, "successor")).commit();
+    await assert.rejects(fenced.commit(), { type: "INVALID_PRODUCER_EPOCH" });
+    const [consumer, values] = [kafka.consumer({ groupId: topicName(), maxWaitTimeInMs: 100 }), []];
+    await consumer.subscribe({ topic, fromBeginning: true });
+    await consumer.run({ eachMessage: async ({ message }) => values.push(String(message.value)) });
+    await eventually(() => assert.deepEqual(values, ["committed", "successor"]));
+    assert.equal((await admin.fetchOffsets({ groupId: topic, topics: [topic] }))[0].partitions[0].offset, "7");
+    await Promise.all([first, second, consumer].map((client) => client.disconnect()));
+  },
   async admin_cluster() {
     const found = await admin.describeCluster();
     assert.equal(found.brokers.length, 1);

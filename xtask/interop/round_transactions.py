@@ -59,6 +59,10 @@ def copy_through_kills(version, *words):
                 copier.process.send_signal(signal.SIGCONT)
         equal(copier.process.wait(5 * PATIENCE_S), 0, "the copier's exit status")
         eventually(lambda: same_records(committed(cluster.at, target), values, "the copy"))
+        # The copier has no option for its group protocol, so the reader has the newer one.
+        read = tool("kafka-console-consumer", "--bootstrap-server", cluster.at, "--topic", target, "--from-beginning",
+                    "--isolation-level", "read_committed", "--command-property", "group.protocol=consumer", "--max-messages", str(RECORDS))
+        same_records([line for line in read.splitlines() if line.isdigit()], values, "the copy, read by a consumer group")
 
 
 @case
@@ -107,6 +111,22 @@ def kafkas_tools_inspect_and_end_transactions():
         said = tool("kafka-dump-log", "--transaction-log-decoder", "--files", ",".join(map(str, logs)))
         contains(said, f'"transactionalId":"{name}"', '"transactionStatus":5')
         equal(dump_log(logs, "--deep-iteration")[1], [])
+
+
+@case
+def our_tools_inspect_kafkas_transactions():
+    with Folder() as folder, Kafka(Path(folder) / "kafka", "transaction.state.log.num.partitions=1") as kafka:
+        name = topic()
+        producer = begin(kafka.at, name, "open", 900_000)
+
+        def said(*words):
+            return str(command_line("-b", kafka.at, "transaction", *words))
+
+        contains(said("describe", name), name, "Ongoing")
+        contains(said("producers", name, "--open"), name)
+        equal(name in said("hanging"), False, "a transaction that its coordinator knows hangs")
+        producer.commit_transaction(PATIENCE_S)
+        eventually(lambda: equal(committed(kafka.at, name), ["open"]))
 
 
 def adopt(folder):

@@ -113,7 +113,7 @@ const LIBRDKAFKA_GROUPS_848: &str =
 const LIBRDKAFKA_IDEMPOTENT: &str = "0002P,0003P,0005P,0008P,0011P,0012P,0013P,0017P,0036P,\
 0038P,0039P,0044P,0048P,0070P,0073P,0086P,0112P,0114P";
 
-/// rdkafka's tests without those that begin a transaction; test_base_producer_timeout wants a new
+/// rdkafka's tests without two: test_base_producer_timeout wants a new
 /// topic to take longer than 100 ms, and test_produce_consume_message_queue_nonempty_callback splits
 /// a queue off while the client still assigns it, and fails on Apache Kafka as often.
 macro_rules! rdkafka_tests {
@@ -121,7 +121,7 @@ macro_rules! rdkafka_tests {
         concat!(
             "rdkafka::(test_metadata::",
             $of_metadata,
-            "|test_(admin|high_consumers|high_producers|\
+            "|test_(admin|high_consumers|high_producers|transactions|\
 topic_partition_list)::test_|test_low_consumers::test_(consume_partition_order|\
 invalid_consumer_position|pause_resume|produce_consume_(iter|seek))|\
 test_low_producers::test_(base_producer_(headers|opaque_arc|queue_full)|\
