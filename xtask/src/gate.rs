@@ -113,10 +113,11 @@ fn chore(words: &[&str]) -> Result<Command> {
     Ok(command)
 }
 
-/// The builds that the other lanes wait for come first. `cargo test` locks the folder of debug builds when it begins, so the
-/// step behind the tests' build uses another folder.
+/// The optimised build stands before the other builds of its lane, because two lanes wait for it. It takes longer than the tests'
+/// build, so clippy does not lock the folder of debug builds before the tests have begun.
 fn own_steps() -> Result<Vec<Step>> {
     let cores = |name, after, command| step(name, Lane::Cores, after, command);
+    let search = |name, command| step(name, Lane::Searches, &["optimised build"], command);
     let cargo = commands::cargo;
     let mut docs = cargo(&["doc", "--workspace", "--no-deps", "--locked", "--quiet"])?;
     docs.args(["--features", "headwater-simulation/cluster"]);
@@ -124,6 +125,8 @@ fn own_steps() -> Result<Vec<Step>> {
     let clippy = ["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"];
     // Whether each library's package is complete; the other steps build what it holds.
     let packages = ["package", "--workspace", "--no-verify", "--allow-dirty", "--quiet"];
+    // The fuzz targets have a lock file of their own, which must follow the crates' dependencies.
+    let fuzz_lock = ["update", "--manifest-path", "fuzz/Cargo.toml", "--workspace", "--locked"];
     let mut tests = cargo(&["test", "--workspace", "--locked", "--no-fail-fast"])?;
     tests.envs([("PROPTEST_RNG_SEED", PROPERTY_SEED), SHORT_LIVED_JAVA]);
     let sound: &[&str] = &["format", "style", "generated code"];
@@ -131,25 +134,27 @@ fn own_steps() -> Result<Vec<Step>> {
         cores("format", &[], cargo(&["fmt", "--all", "--check"])?),
         cores("style", &[], chore(&["tidy"])?),
         cores("generated code", &[], chore(&["codegen", "--check"])?),
-        cores("test build", sound, cargo(&["test", "--workspace", "--locked", "--no-run"])?),
+        cores("fuzz lock", &[], cargo(&fuzz_lock)?),
+        step(
+            "test build",
+            Lane::Tests,
+            sound,
+            cargo(&["test", "--workspace", "--locked", "--no-run"])?,
+        ),
         step("tests", Lane::Tests, &["test build"], tests),
         cores("optimised build", sound, optimised_build()?),
         cores("clippy", sound, cargo(&clippy)?),
         cores("docs", sound, docs),
         cores("packages", sound, cargo(&packages)?),
-        cores(
-            "crash",
-            &["optimised build"],
-            chore(&["crash", "--runs", CRASH_RUNS, "--flips", CRASH_FLIPS])?,
-        ),
+        search("crash", chore(&["crash", "--runs", CRASH_RUNS, "--flips", CRASH_FLIPS])?),
     ];
     for (name, machines, from, seeds, options) in SIMULATIONS {
         let mut command =
             chore(&["simulate", "--machines", machines, "--from", from, "--seeds", seeds])?;
         command.args(options);
-        steps.push(cores(name, &["optimised build"], command));
+        steps.push(search(name, command));
     }
-    steps.push(cores("simulate ledger", &["optimised build"], chore(&["simulate", "--ledger"])?));
+    steps.push(search("simulate ledger", chore(&["simulate", "--ledger"])?));
     Ok(steps)
 }
 

@@ -32,6 +32,8 @@ pub enum Lane {
     /// Builds, and whatever else keeps every core busy. It gets the time that the other lanes leave, so
     /// that their clients do not run into their own timeouts.
     Cores,
+    /// Crash states and simulations. They get the time that is left too, and use the core that a build leaves idle.
+    Searches,
     /// The workspace's tests.
     Tests,
     /// Foreign clients.
@@ -39,7 +41,7 @@ pub enum Lane {
 }
 
 impl Lane {
-    const ALL: [Self; 3] = [Self::Cores, Self::Tests, Self::Clients];
+    const ALL: [Self; 4] = [Self::Cores, Self::Searches, Self::Tests, Self::Clients];
 }
 
 /// How a step ended.
@@ -192,7 +194,7 @@ pub fn run_one(step: Step, logs: &Path) -> Result<Row> {
     let began = Instant::now();
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
     let child = command.spawn().with_context(|| format!("starting the step `{name}`"))?;
-    if lane == Lane::Cores {
+    if matches!(lane, Lane::Cores | Lane::Searches) {
         usage::lower_priority(&child);
     }
     let (status, cpu) = usage::wait(child, limit)?;
