@@ -10,7 +10,11 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// Searches among which the time is divided.
-const SEARCHES: u64 = 4;
+const SEARCHES: u64 = 5;
+
+/// The test programs that draw their cases, besides the libraries' own.
+const PROPERTY_TESTS: [&str; 6] =
+    ["agreement", "batches", "coordinator", "copier", "log", "streams"];
 
 /// Simulated runs: more than there is ever time for.
 const SEEDS_MAX: &str = "1000000";
@@ -31,6 +35,9 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     let chore = |words: &[&str]| -> Result<()> {
         commands::run(Command::new(std::env::current_exe()?).args(words))
     };
+    let chaos = |words: &[&str]| {
+        chore(&[&["chaos", "--seed", &seed_text, "--minutes", &share_minutes], words].concat())
+    };
     let searches = [
         ("property tests", property_tests(seed, share)),
         (
@@ -46,7 +53,8 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
             ]),
         ),
         ("crash states", chore(&["crash", "--from", &seed_text, "--seconds", &seconds])),
-        ("chaos", chore(&["chaos", "--single", "--seed", &seed_text, "--minutes", &share_minutes])),
+        ("chaos", chaos(&["--single"])),
+        ("chaos of a cluster", chaos(&["--brokers", "3", "--load", "10", "--transactions"])),
     ];
     let mut found = Vec::new();
     for (name, outcome) in searches {
@@ -62,10 +70,11 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
 fn property_tests(first_seed: u64, time: Duration) -> Result<()> {
     let began = Instant::now();
     for seed in first_seed.. {
-        println!("PROPTEST_RNG_SEED={seed}");
-        let words =
-            ["test", "--quiet", "--workspace", "--lib", "--test", "log", "--test", "batches"];
-        commands::run(commands::cargo(&words)?.env("PROPTEST_RNG_SEED", seed.to_string()))?;
+        println!("PROPTEST_RNG_SEED={seed} COPIER_SEEDS={seed}..{}", seed + 1);
+        let mut command = commands::cargo(&["test", "--quiet", "--workspace", "--lib"])?;
+        command.args(PROPERTY_TESTS.iter().flat_map(|name| ["--test", name]));
+        command.env("COPIER_SEEDS", format!("{seed}..{}", seed + 1));
+        commands::run(command.env("PROPTEST_RNG_SEED", seed.to_string()))?;
         if began.elapsed() >= time {
             break;
         }

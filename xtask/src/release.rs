@@ -17,26 +17,28 @@ cargo xtask release [NAME...] [--again]
   --list   the parts and what they run
 ";
 
-/// A part and the chore that it is.
-const PARTS: &[(&str, &[&str])] = &[
-    ("gate", &["gate"]),
-    ("clients", &["interop"]),
-    ("crash", &["crash", "--seconds", "3600", "--flips", "1000000", "--operations", "50000"]),
-    ("crash-mutants", &["crash", "--mutants"]),
-    ("chaos", &["chaos", "--single", "--rounds", "200", "--dump"]),
-    ("chaos-3", &["chaos", "--brokers", "3", "--rounds", "1000", "--load", "25"]),
-    ("chaos-5", &["chaos", "--brokers", "5", "--rounds", "300", "--load", "25"]),
-    (
-        "chaos-transactions",
-        &["chaos", "--brokers", "3", "--rounds", "200", "--load", "10", "--transactions"],
-    ),
-    ("simulate", &["simulate", "--seeds", "10000"]),
-    ("simulate-builds", &["simulate", "--seeds", "200", "--twice", "--builds"]),
-    ("simulate-mutants", &["simulate", "--mutants"]),
-    ("fuzz", &["fuzz", "--seconds", "600"]),
-    ("bench", &["bench"]),
-    ("bench-power-cut", &["bench", "--nodes", "3", "--power-cut", "10"]),
-    ("bench-coordinator-kills", &["bench", "--nodes", "3", "--coordinator-kills", "100"]),
+/// A part that takes longer hangs.
+const PART_LIMIT: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// Each part and its command line.
+const PARTS: &[(&str, &str)] = &[
+    ("gate", ".ci/run"),
+    ("clients", "xtask/interop/install && cargo xtask interop"),
+    ("crash", "cargo xtask crash --seconds 3600 --flips 1000000 --operations 50000"),
+    ("crash-mutants", "cargo xtask crash --mutants"),
+    ("chaos", "cargo xtask chaos --single --rounds 200 --dump"),
+    ("chaos-3", "cargo xtask chaos --brokers 3 --rounds 1000 --load 25"),
+    ("chaos-5", "cargo xtask chaos --brokers 5 --rounds 300 --load 25"),
+    ("chaos-transactions", "cargo xtask chaos --brokers 3 --rounds 200 --load 10 --transactions"),
+    // About 1,000 simulated hours.
+    ("simulate", "cargo xtask simulate --seeds 35000"),
+    ("simulate-builds", "cargo xtask simulate --seeds 200 --twice --builds"),
+    ("simulate-copier", "COPIER_SEEDS=0..200 cargo test --workspace --test copier"),
+    ("simulate-mutants", "cargo xtask simulate --mutants"),
+    ("fuzz", "cargo install cargo-fuzz --locked && cargo xtask fuzz --seconds 600"),
+    ("bench", "cargo xtask bench"),
+    ("bench-power-cut", "cargo xtask bench --nodes 3 --power-cut 10"),
+    ("bench-coordinator", "cargo xtask bench --nodes 3 --coordinator-kills 100"),
 ];
 
 /// Runs the parts that are asked for, or all that have not passed on this commit.
@@ -50,8 +52,8 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
         return Ok(());
     }
     if arguments.flag("--list") {
-        for (name, words) in PARTS {
-            println!("{name:<18} cargo xtask {}", words.join(" "));
+        for (name, line) in PARTS {
+            println!("{name:<18} {line}");
         }
         return Ok(());
     }
@@ -70,7 +72,7 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     }
     std::fs::create_dir_all(&folder)?;
     let mut rows = Vec::new();
-    for &(name, words) in PARTS {
+    for &(name, line) in PARTS {
         let is_named = names.iter().any(|asked| asked == name);
         if !names.is_empty() && !is_named {
             continue;
@@ -79,9 +81,11 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
         let row = match passed.read(name)? {
             Some(row) if !is_named => row,
             _ => {
-                let mut command = Command::new(std::env::current_exe()?);
-                command.args(words).current_dir(commands::root()?);
-                let step = Step { name, lane: Lane::Tests, after: &[], command, limit: None };
+                let mut command = Command::new("sh");
+                // With CI, a round whose tool is missing fails.
+                command.args(["-c", line]).env("CI", "true").current_dir(commands::root()?);
+                let limit = Some(PART_LIMIT);
+                let step = Step { name, lane: Lane::Tests, after: &[], command, limit };
                 let row = steps::run_one(step, &folder)?;
                 if committed_state()? != commit {
                     bail!(

@@ -14,9 +14,10 @@ cargo xtask crash [OPTIONS]
 
   --seconds 150      how long crash states are tried, on all cores
   --runs N           instead: the crash states of the first N runs of each protocol, as the gate does it
-  --from S           begins with that run of each protocol
+  --from S           begins with that run of each protocol, and seeds the failing syncs and the flips
   --protocol NAME    only that one
   --seed S           only that run of each protocol
+  --replay STATE     shows one crash state in detail, as a finding names it
   --flips 100000     bits that are flipped afterwards
   --operations 10000 file operations of the run of which every sync fails once
   --mutants          takes one sync or one order after the other out of a copy of the log, and
@@ -41,6 +42,10 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
         arguments.finish()?;
         return mutants::run(only.as_deref(), seconds);
     }
+    if let Some(state) = arguments.value("--replay")? {
+        arguments.finish()?;
+        return test(&["--replay".to_owned(), state]);
+    }
     let seconds: u64 = arguments.value("--seconds")?.map_or(Ok(150), |text| text.parse())?;
     let runs = arguments.value("--runs")?;
     let from = arguments.value("--from")?;
@@ -59,8 +64,10 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     }
     test(&crashes)?;
     if protocol.is_none() && seed.is_none() {
-        test(&["--failing-syncs".to_owned(), operations.to_string()])?;
-        test(&["--flips".to_owned(), flips.to_string()])?;
+        let seed = from.unwrap_or_else(|| "0".to_owned());
+        for (name, count) in [("--failing-syncs", operations), ("--flips", flips)] {
+            test(&[name.to_owned(), count.to_string(), "--seed".to_owned(), seed.clone()])?;
+        }
     }
     Ok(())
 }

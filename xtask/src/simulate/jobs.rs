@@ -93,6 +93,11 @@ pub fn start(program: &Path, jobs: Vec<Job>) -> Result<Running> {
 }
 
 impl Running {
+    /// Whether all processes have ended.
+    pub fn has_ended(&self) -> bool {
+        self.left == 0
+    }
+
     /// What is printed next, whichever process prints it; `None` when all have ended or the time is
     /// up.
     ///

@@ -106,6 +106,9 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     simulate(&program, &options)
 }
 
+/// If no run ends for so long, one hangs. Shrinking a seed takes minutes.
+const SILENCE_MAX: Duration = Duration::from_secs(30 * 60);
+
 /// Builds the example, optimised and with its debug assertions; where it lies.
 fn build() -> Result<PathBuf> {
     let mut command = commands::cargo(&["build", "--profile", "simulate"])?;
@@ -123,7 +126,7 @@ fn simulate(program: &std::path::Path, options: &Options) -> Result<()> {
     let mut sums = Sums::default();
     let mut lost = Vec::new();
     let mut running = jobs::start(program, jobs)?;
-    while let Some(line) = running.next(None)? {
+    while let Some(line) = running.next(Some(Instant::now() + SILENCE_MAX))? {
         match line {
             Line::Told(block) => print!("{block}"),
             Line::Sum(text) => sums.add(&text),
@@ -139,6 +142,9 @@ fn simulate(program: &std::path::Path, options: &Options) -> Result<()> {
                 }
             }
         }
+    }
+    if !running.has_ended() {
+        bail!("a run does not come to its end; `--jobs 1 --trace` shows it");
     }
     println!("{}", sums.tell(began.elapsed()));
     if sums.failed || !lost.is_empty() {
