@@ -30,6 +30,7 @@ use super::{Log, offset_index};
 use crate::disk::{DiskError, DiskFile, OpenMode, read_whole, write_whole_unsynced};
 use crate::error::{OpenError, ReadError};
 use headwater_types::{EndOffset, LeaderEpoch, Offset};
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -124,7 +125,7 @@ impl Log {
                     gap = false;
                 } else if is_lost {
                     let rest = std::iter::once(base).chain(bases);
-                    self.stop_at_damage(inventory, rest, epochs, known_end, None);
+                    self.stop_at_damage(inventory, rest, &epochs, known_end, None);
                     return Ok(());
                 }
                 // Kafka's compaction leaves gaps; elsewhere nobody was told of what is behind one.
@@ -155,13 +156,13 @@ impl Log {
                 }
                 Recovery::Damaged(problem) => {
                     let problem = Some(problem);
-                    self.stop_at_damage(inventory, bases, epochs, known_end, problem);
+                    self.stop_at_damage(inventory, bases, &epochs, known_end, problem);
                     return Ok(());
                 }
             }
         }
         if self.log_end < known_end {
-            self.stop_at_damage(inventory, bases, epochs, known_end, None);
+            self.stop_at_damage(inventory, bases, &epochs, known_end, None);
             return Ok(());
         }
         // No batch tells of an epoch that had no records yet.
@@ -185,7 +186,7 @@ impl Log {
         &mut self,
         inventory: &Inventory,
         rest: impl Iterator<Item = i64>,
-        epochs: EpochCache,
+        epochs: &EpochCache,
         known_end: EndOffset,
         problem: Option<&'static str>,
     ) {
@@ -200,8 +201,8 @@ impl Log {
         let behind = |base: i64| inventory.logs.get(&base).map_or(0, |(size, _)| *size);
         let unread = behind(base).saturating_sub(position);
         self.quarantine.unopened_bytes = rest.map(behind).fold(unread, u64::saturating_add);
+        self.assign_stored_epochs(epochs, self.log_end.0..i64::MAX);
         self.log_end = self.log_end.max(known_end);
-        self.epochs = epochs;
     }
 
     /// Looks whether closed segments end where the next ones begin: by their last few headers after a
@@ -413,15 +414,20 @@ impl Log {
             return Ok(None);
         }
         self.quarantine(active.base, &Flaw::new(position, offset, problem), behind);
-        // Only their file tells of epochs that began there.
-        for entry in epochs.entries() {
-            if (offset..behind.offset).contains(&entry.start) {
-                self.epochs_dirty |= self.epochs.assign(entry.epoch, entry.start);
-            }
-        }
+        self.assign_stored_epochs(epochs, offset..behind.offset);
         active.size = behind.position;
         self.log_end = EndOffset(behind.offset);
         Ok(Some(behind.position))
+    }
+
+    /// Takes the epochs that began in a damaged range from their file. The file may lack the newest ones, because it is
+    /// written after the batches.
+    fn assign_stored_epochs(&mut self, stored: &EpochCache, damaged: Range<i64>) {
+        for entry in stored.entries().iter().filter(|entry| damaged.contains(&entry.start)) {
+            if self.epochs.latest().is_none_or(|latest| latest.0 < entry.epoch) {
+                self.epochs_dirty |= self.epochs.assign(entry.epoch, entry.start);
+            }
+        }
     }
 
     fn note_recovered(

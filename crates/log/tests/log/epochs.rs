@@ -127,3 +127,23 @@ fn a_batch_that_stands_out_is_damaged() {
         assert_eq!(log.damage().unwrap().offset, Offset(base));
     }
 }
+
+/// A power cut may leave the file without the newest epochs. A leader that forgot them would make its followers cut
+/// sound records, and fetch them again without end.
+#[test]
+fn a_damaged_tail_keeps_the_epochs_of_the_batches_before_it() {
+    let (disk, known, ..) = filled();
+    let stale = disk.open(&path(), OpenMode::Truncate).unwrap();
+    stale.write_at(&[b"0\n1\n0 0\n"], 0).unwrap();
+    let mut segments = disk.files().into_iter();
+    let (last, bytes) =
+        segments.rfind(|(path, _)| path.extension() == Some("log".as_ref())).unwrap();
+    disk.flip_bit(&last, bytes * 8 - 1);
+    let known_end = known.recovery_point;
+    let known = Checkpointed { recovery_point: EndOffset(0), known_end, ..known };
+    let log = open_on(&disk, config(), OpenKind::AfterCrash(known)).unwrap();
+    assert_eq!(log.damage().unwrap().offset, Offset(43));
+    for (offset, epoch) in [(5, 0), (6, 1), (13, 3), (30, 6)] {
+        assert_eq!(log.epoch_of(Offset(offset)), Some(LeaderEpoch(epoch)), "{offset}");
+    }
+}
