@@ -214,6 +214,11 @@ impl Partition {
             // Only an unclean election takes committed records back, and it leaves no other replica in sync.
             Step::Truncate { end } if is_complete && end < before.high_watermark() => {
                 *follower = before;
+                // A damaged batch may have begun an epoch that the log does not know now. Then the logs only seem to
+                // diverge, and the leader may have the only good copy.
+                if let Some(damage) = log.damage() {
+                    return Err(PartitionError::from(ChangeError::Damaged(damage)).into());
+                }
                 *distrusted = Some(fetch.epoch);
                 return Err(NotFollowed::LeaderLacksRecords(end));
             }

@@ -339,3 +339,29 @@ fn a_follower_in_sync_cuts_no_committed_record() {
         broker.pass(1_000);
     }
 }
+
+/// Otherwise the leader would discard its log, which may be the only good one.
+#[test]
+fn a_damaged_follower_does_not_accuse_its_leader() {
+    let mut broker = follower_with(super::nearest::BY_RACK.to_vec(), &[]);
+    for offset in 0..3 {
+        let data = records(placed(&broker, "a long value", offset, 0), offset + 1);
+        super::discarding::send(&mut broker, data);
+    }
+    broker.node.close().expect("a clean stop");
+    super::damage::damage(&broker, batch(&broker, &["a long value"], None).length());
+    broker.kill_and_restart();
+    super::discarding::set_in_sync(&mut broker, &[LEADER, ME]);
+    super::discarding::send(&mut broker, PartitionData { high_watermark: 3, ..quiet() });
+    broker.ask(12, &super::nearest::request("rack-1", 1));
+    assert!(partition(&broker).status().is_damaged);
+    for _ in 0..2 {
+        let ask = take(&mut broker, PeerConnection::Records);
+        assert!(!headwater_node::replica_fetch::refuses_cut(asked(&ask)));
+        let diverging_epoch =
+            EpochEndOffset { epoch: 0, end_offset: 1, ..EpochEndOffset::default() };
+        answer(&mut broker, &ask, PartitionData { diverging_epoch, ..quiet() });
+        assert_eq!(ends(&broker), (3, 3));
+        broker.pass(1_000);
+    }
+}

@@ -9,12 +9,12 @@ use headwater_metadata::command::Command;
 use headwater_protocol::messages::fetch::{FetchRequest, PartitionData};
 use headwater_types::{BrokerId, ErrorCode};
 
-const BY_RACK: [(&str, &str); 2] = [
+pub(super) const BY_RACK: [(&str, &str); 2] = [
     ("broker.rack", "rack-1"),
     ("replica.selector.class", "org.apache.kafka.common.replica.RackAwareReplicaSelector"),
 ];
 
-fn request(rack: &str, offset: i64) -> FetchRequest {
+pub(super) fn request(rack: &str, offset: i64) -> FetchRequest {
     FetchRequest { rack_id: rack.into(), ..fetch_request(&[(0, offset)]) }
 }
 
