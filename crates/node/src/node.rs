@@ -41,6 +41,7 @@ use headwater_transaction::Transactions;
 use headwater_types::{BrokerId, DirectoryId, Now, PartitionIndex, TopicId, TopicPartition, Uuid};
 use parking_lot::Mutex;
 use rpds::RedBlackTreeMapSync;
+use std::cell::LazyCell;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -421,7 +422,9 @@ impl Node {
         taking: &mut TakingUp<'_>,
         out: &mut Outbox,
     ) {
-        let config = topic_config(&self.server, taking.image, self.me, topic);
+        let image = taking.image;
+        // Most changes of a topic bring no new replica.
+        let config = LazyCell::new(|| topic_config(&self.server, image, self.me, topic));
         for (index, partition_image) in topic.partitions() {
             let key = TopicPartition { topic: topic.id, partition: index };
             // A replica that was assigned away while the broker was down is taken up to be discarded. Recovered metadata
