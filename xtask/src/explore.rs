@@ -10,7 +10,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// Searches among which the time is divided.
-const SEARCHES: u64 = 5;
+const SEARCHES: u64 = 6;
 
 /// The test programs that draw their cases, besides the libraries' own.
 const PROPERTY_TESTS: [&str; 6] =
@@ -38,20 +38,14 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     let chaos = |words: &[&str]| {
         chore(&[&["chaos", "--seed", &seed_text, "--minutes", &share_minutes], words].concat())
     };
+    let simulate = |words: &[&str]| {
+        let seeds = ["simulate", "--seeds", SEEDS_MAX, "--from", &seed_text];
+        chore(&[&seeds, &["--minutes", &share_minutes][..], words].concat())
+    };
     let searches = [
         ("property tests", property_tests(seed, share)),
-        (
-            "simulation",
-            chore(&[
-                "simulate",
-                "--seeds",
-                SEEDS_MAX,
-                "--from",
-                &seed_text,
-                "--minutes",
-                &share_minutes,
-            ]),
-        ),
+        ("simulation", simulate(&[])),
+        ("long simulation", simulate(&["--long"])),
         ("crash states", chore(&["crash", "--from", &seed_text, "--seconds", &seconds])),
         ("chaos", chaos(&["--single"])),
         ("chaos of a cluster", chaos(&["--brokers", "3", "--load", "10", "--transactions"])),

@@ -1,10 +1,12 @@
-//! Runs seeds, and tells what was found: `cargo xtask simulate` says how.
+//! Runs seeds and prints the findings. `cargo xtask simulate` starts it.
 
-#![allow(clippy::print_stdout, clippy::print_stderr, reason = "it talks to a person")]
+#![allow(clippy::print_stderr, reason = "it talks to a person")]
 
 use headwater_simulation::faults::Fault;
 use headwater_simulation::network::MachineId;
 use headwater_simulation::{Outcome, Plan, Simulation, Trace, shrink_plan};
+use std::collections::BTreeMap;
+use std::io::{self, Write, stdout};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -13,6 +15,7 @@ simulate [OPTIONS]
 
   --machines N so many machines in each run (default: as the seed draws)
   --calm       without faults
+  --long       ten times as long, under a light load
   --without K  without faults of these kinds, for example Kill,Rot
   --part D     only the first D-th part of each run's time
   --seeds N    how many runs (default 100)
@@ -37,6 +40,7 @@ struct Options {
     machine: Option<MachineId>,
     without: String,
     calm: bool,
+    long: bool,
     part: u64,
     seeds: u64,
     from: u64,
@@ -50,7 +54,12 @@ struct Options {
 
 fn main() -> ExitCode {
     match options() {
-        Ok(options) => run(&options),
+        Ok(options) => run(&options).unwrap_or_else(|error| {
+            if error.kind() != io::ErrorKind::BrokenPipe {
+                eprintln!("{error}");
+            }
+            ExitCode::FAILURE
+        }),
         Err(problem) => {
             eprint!("{problem}\n\n{HELP}");
             ExitCode::FAILURE
@@ -64,6 +73,7 @@ fn options() -> Result<Options, String> {
         machine: None,
         without: String::new(),
         calm: false,
+        long: false,
         part: 1,
         seeds: 100,
         from: 0,
@@ -82,6 +92,7 @@ fn options() -> Result<Options, String> {
         };
         match word.as_str() {
             "--calm" => options.calm = true,
+            "--long" => options.long = true,
             "--part" => options.part = number()?.max(1),
             "--machines" => match number()? {
                 count @ 1..=MACHINES_MAX => options.machines = usize::try_from(count).ok(),
@@ -111,7 +122,7 @@ fn options() -> Result<Options, String> {
     Ok(options)
 }
 
-fn run(options: &Options) -> ExitCode {
+fn run(options: &Options) -> io::Result<ExitCode> {
     let begun = Instant::now();
     let limit = options.minutes.map(|minutes| Duration::from_secs(minutes * 60));
     let mut sum = Sum::default();
@@ -120,26 +131,15 @@ fn run(options: &Options) -> ExitCode {
             break;
         }
         let machines = options.machines.unwrap_or_else(|| Plan::machines_of(seed));
-        let mut plan = match Plan::draw_with_machines(seed, machines)
-            .map(|plan| plan.shortened(options.part))
-        {
-            Ok(plan) if options.calm => plan.calm(),
-            Ok(plan) => plan,
-            Err(error) => {
-                eprintln!("seed {seed}: {error}");
-                return ExitCode::FAILURE;
-            }
-        };
-        plan.faults.retain(|fault| options.without.split(',').all(|kind| kind != kind_of(fault)));
+        let plan = plan_of(seed, machines, options)?;
         let trace = match (options.trace, options.machine) {
             (true, Some(machine)) => Trace::followed().of_machine(machine),
             (true, None) => Trace::followed(),
             (false, _) => Trace::default(),
         };
         let (outcome, _, counts) = Simulation::new(plan.clone(), trace).run_and_count();
-        counts.into_iter().for_each(|(name, count)| *sum.counts.entry(name).or_default() += count);
         if options.hashes {
-            println!("seed {seed} hash {:016x} events {}", outcome.hash, outcome.events);
+            writeln!(stdout(), "seed {seed} hash {:016x} events {}", outcome.hash, outcome.events)?;
         }
         if options.expect.is_some_and(|hash| hash != outcome.hash) {
             eprintln!("seed {seed} comes from other sources: this is not the recorded run");
@@ -147,78 +147,106 @@ fn run(options: &Options) -> ExitCode {
         if options.twice {
             let (again, _) = Simulation::new(plan.clone(), Trace::default()).run();
             if again.hash != outcome.hash {
-                println!(
+                writeln!(
+                    stdout(),
                     "seed {seed} is not the same twice: {:016x} and {:016x}",
-                    outcome.hash, again.hash
-                );
+                    outcome.hash,
+                    again.hash
+                )?;
                 sum.failed += 1;
             }
         }
         if !outcome.violations.is_empty() {
-            tell(&outcome, machines, options);
+            tell(&outcome, machines, options)?;
             if options.shrink {
-                tell_shrunk(&plan, &outcome);
+                tell_shrunk(&plan, &outcome)?;
             }
         }
-        sum.add(&outcome);
+        sum.add(&outcome, counts);
     }
-    sum.tell(begun.elapsed());
-    if sum.failed > 0 { ExitCode::FAILURE } else { ExitCode::SUCCESS }
+    sum.tell(begun.elapsed())?;
+    Ok(if sum.failed > 0 { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+}
+
+fn plan_of(seed: u64, machines: usize, options: &Options) -> io::Result<Plan> {
+    let plan = Plan::draw_with_machines(seed, machines)
+        .map_err(|error| io::Error::other(format!("seed {seed}: {error}")))?;
+    let plan = if options.long { plan.long() } else { plan }.shortened(options.part);
+    let mut plan = if options.calm { plan.calm() } else { plan };
+    plan.faults.retain(|fault| options.without.split(',').all(|kind| kind != kind_of(fault)));
+    Ok(plan)
 }
 
 fn kind_of(fault: &Fault) -> String {
     format!("{:?}", fault.kind).split_whitespace().next().unwrap_or_default().to_owned()
 }
 
-fn tell(outcome: &Outcome, machines: usize, options: &Options) {
+fn tell(outcome: &Outcome, machines: usize, options: &Options) -> io::Result<()> {
     let words = [
         Some(format!("--machines {machines}")),
         options.calm.then(|| "--calm".to_owned()),
+        options.long.then(|| "--long".to_owned()),
         (options.part > 1).then(|| format!("--part {}", options.part)),
         (!options.without.is_empty()).then(|| format!("--without {}", options.without)),
         Some(format!("--expect {:016x}", outcome.hash)),
     ];
     let words = words.into_iter().flatten().collect::<Vec<_>>().join(" ");
     let seed = outcome.seed;
-    let Some(first) = outcome.violations.first() else { return };
-    println!(
+    let Some(first) = outcome.violations.first() else { return Ok(()) };
+    writeln!(
+        stdout(),
         "seed {seed} fails after {:.3} s: {}: {}\n  cargo xtask simulate --seeds 1 --from {seed} {words} --shrink",
         seconds(first.at),
         first.rule,
         first.what
-    );
+    )?;
     for violation in outcome.violations.iter().skip(1) {
-        println!("  also {}: {}", violation.rule, violation.what);
+        writeln!(stdout(), "  also {}: {}", violation.rule, violation.what)?;
     }
+    Ok(())
 }
 
-fn tell_shrunk(plan: &Plan, outcome: &Outcome) {
-    let Some(first) = outcome.violations.first() else { return };
+fn tell_shrunk(plan: &Plan, outcome: &Outcome) -> io::Result<()> {
+    let Some(first) = outcome.violations.first() else { return Ok(()) };
     let rule = first.rule;
     let small = shrink_plan(plan, SHRINK_TRIES, |plan| {
         let (outcome, _) = Simulation::new(plan.clone(), Trace::default()).run();
         outcome.violations.iter().any(|violation| violation.rule == rule)
     });
-    println!(
+    writeln!(
+        stdout(),
         "  it needs {} machines, {} producers, {} readers, {} members, {} programs, and these faults:",
         small.machines.len(),
         small.producers.len(),
         small.readers.len(),
         small.members.len(),
         small.producer_programs.len() + small.consumer_programs.len()
-    );
+    )?;
     for fault in &small.faults {
-        println!("    {:>10.3} s machine-{} {:?}", seconds(fault.at), fault.machine, fault.kind);
+        writeln!(
+            stdout(),
+            "    {:>10.3} s machine-{} {:?}",
+            seconds(fault.at),
+            fault.machine,
+            fault.kind
+        )?;
     }
     let (outcome, trace) = Simulation::new(small, Trace::in_words()).run();
     for violation in &outcome.violations {
-        println!("  {:.3} s {}: {}", seconds(violation.at), violation.rule, violation.what);
+        writeln!(
+            stdout(),
+            "  {:.3} s {}: {}",
+            seconds(violation.at),
+            violation.rule,
+            violation.what
+        )?;
     }
-    println!("  the last events before it:");
+    writeln!(stdout(), "  the last events before it:")?;
     let lines: Vec<&str> = trace.lines().collect();
     for line in lines.iter().rev().take(40).rev() {
-        println!("    {line}");
+        writeln!(stdout(), "    {line}")?;
     }
+    Ok(())
 }
 
 #[expect(clippy::cast_precision_loss, reason = "for people")]
@@ -226,59 +254,50 @@ fn seconds(micros: u64) -> f64 {
     micros as f64 / 1e6
 }
 
-/// What all runs came to.
+/// The totals of all runs.
 #[derive(Default)]
 struct Sum {
     runs: u64,
     failed: u64,
     time: u64,
     events: u64,
-    operations: u64,
-    acknowledged: u64,
-    read: u64,
-    committed: u64,
-    counts: std::collections::BTreeMap<&'static str, u64>,
-    kinds: std::collections::BTreeMap<String, u64>,
+    counts: BTreeMap<&'static str, u64>,
+    faults: BTreeMap<String, u64>,
 }
 
 impl Sum {
-    fn add(&mut self, outcome: &Outcome) {
+    fn add(&mut self, outcome: &Outcome, counts: BTreeMap<&'static str, u64>) {
         self.runs += 1;
         self.failed += u64::from(!outcome.violations.is_empty());
         self.time += outcome.time;
         self.events += outcome.events;
-        self.operations += outcome.tally.operations;
-        self.acknowledged += outcome.tally.acknowledged;
-        self.read += outcome.tally.read;
-        self.committed += outcome.tally.committed;
+        let work = [
+            ("operations", outcome.tally.operations),
+            ("records acknowledged", outcome.tally.acknowledged),
+            ("records read", outcome.tally.read),
+            ("offsets committed", outcome.tally.committed),
+        ];
+        for (name, count) in counts.into_iter().chain(work) {
+            *self.counts.entry(name).or_default() += count;
+        }
         for fault in &outcome.faults {
-            *self.kinds.entry(kind_of(fault)).or_default() += 1;
+            *self.faults.entry(kind_of(fault)).or_default() += 1;
         }
     }
 
-    fn tell(&self, took: Duration) {
-        let hours = seconds(self.time) / 3_600.0;
-        let per_hour = |count: u64| seconds(count) * 1e6 / hours.max(1e-9);
-        println!(
-            "{} runs, {} failed; {hours:.1} hours in {:.1} s ({:.0} times as fast); {} events",
-            self.runs,
-            self.failed,
-            took.as_secs_f64(),
-            hours * 3_600.0 / took.as_secs_f64().max(1e-9),
-            self.events
-        );
-        let counts =
-            self.counts.iter().map(|(name, count)| format!(", {:.0} {name}", per_hour(*count)));
-        println!(
-            "an hour: {:.0} operations, {:.0} records acknowledged, {:.0} read, {:.0} offsets committed{}",
-            per_hour(self.operations),
-            per_hour(self.acknowledged),
-            per_hour(self.read),
-            per_hour(self.committed),
-            counts.collect::<String>()
-        );
-        let kinds =
-            self.kinds.iter().map(|(kind, count)| format!("{:.0} {kind}", per_hour(*count)));
-        println!("faults an hour: {}", kinds.collect::<Vec<_>>().join(", "));
+    fn tell(&self, took: Duration) -> io::Result<()> {
+        let Self { runs, failed, events, .. } = self;
+        let (time, took) = (seconds(self.time), took.as_secs_f64());
+        let (hours, speed) = (time / 3_600.0, time / took.max(1e-9));
+        writeln!(
+            stdout(),
+            "{runs} runs, {failed} failed; {hours:.3} hours in {took:.1} s ({speed:.0} times as fast); {events} events"
+        )?;
+        writeln!(stdout(), "counts: {}", list(&self.counts))?;
+        writeln!(stdout(), "faults: {}", list(&self.faults))
     }
+}
+
+fn list(counts: &BTreeMap<impl std::fmt::Display, u64>) -> String {
+    counts.iter().map(|(name, count)| format!("{count} {name}")).collect::<Vec<_>>().join(", ")
 }

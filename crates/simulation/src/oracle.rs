@@ -153,7 +153,7 @@ pub struct Oracle {
     processed: BTreeMap<(String, Key), Progress>,
     claims: Claims,
     books: Books,
-    /// The work of the bank, by its name in a report.
+    /// Events, by their names in a report.
     counts: BTreeMap<&'static str, u64>,
     /// Whether a fault has set the wall clock of a machine.
     clocks_differ: bool,
@@ -369,9 +369,13 @@ impl Oracle {
         &mut self.books
     }
 
-    /// Counts something that has happened to transactions.
+    /// Counts an event for the report.
     pub(crate) fn count(&mut self, name: &'static str) {
-        *self.counts.entry(name).or_default() += 1;
+        self.count_many(name, 1);
+    }
+
+    pub(crate) fn count_many(&mut self, name: &'static str, count: u64) {
+        *self.counts.entry(name).or_default() += count;
     }
 
     pub(crate) fn counts(&self) -> &BTreeMap<&'static str, u64> {

@@ -1,6 +1,7 @@
 //! The parts of a run, drawn from its seed.
 
 mod cluster;
+mod long;
 mod programs;
 #[cfg(feature = "cluster")]
 mod users;
@@ -61,6 +62,8 @@ pub struct Plan {
     pub members: Vec<MemberPlan>,
     /// How many transactional producers make transfers in the bank.
     pub tellers: u32,
+    /// How many times longer than usual the tellers and the writer of tables pause.
+    pub slowdown: u64,
     /// The programs that write with our own library.
     pub producer_programs: Vec<ProgramPlan>,
     /// The programs that read with our own library.
@@ -130,7 +133,6 @@ impl Plan {
             .set("group.consumer.min.heartbeat.interval.ms", "300")
             .set("group.consumer.heartbeat.interval.ms", "300");
         let heals_at = if machines > 1 { CLUSTER_RUN_TIME } else { RUN_TIME };
-        let hazard = cluster.as_ref().map_or(Hazard::PowerCuts, |cluster| cluster.hazard);
         let server = |id: MachineId| -> Result<_, ServerConfigError> {
             let mut settings = settings.clone().set("node.id", &id.broker().to_string());
             for (name, value) in cluster.iter().flat_map(|cluster| cluster.settings(id)) {
@@ -218,16 +220,13 @@ impl Plan {
             }
         }
         let (producer_programs, consumer_programs) = programs::draw(seed, machines, next_process);
-        let mut faults = faults::draw(seed, machines, CALM, heals_at);
-        if let Some(cluster) = &cluster {
-            faults.extend(faults::scenes(seed, machines, cluster.session, CALM..heals_at));
-            faults.sort_by_key(|fault| fault.at);
-        }
+        let faults = draw_faults(seed, machines, cluster.as_ref(), heals_at);
         Ok(Self {
             producer_programs,
             consumer_programs,
             members,
             tellers: *Random::named(seed, "tellers").pick(&[0, 1, 3, 3]).unwrap_or(&0),
+            slowdown: 1,
             seed,
             heals_at,
             machines: all,
@@ -236,7 +235,7 @@ impl Plan {
             admin,
             producers,
             readers,
-            faults: faults.into_iter().filter_map(|fault| fault.within(hazard)).collect(),
+            faults,
         })
     }
 
@@ -271,4 +270,20 @@ impl Plan {
     pub fn with_faults(&self, faults: Vec<Fault>) -> Self {
         Self { faults, ..self.clone() }
     }
+}
+
+/// One mix of faults until a time, in order. It has only faults that the machines are set up to survive.
+fn draw_faults(
+    seed: u64,
+    machines: usize,
+    cluster: Option<&ClusterPlan>,
+    until: Micros,
+) -> Vec<Fault> {
+    let mut faults = faults::draw(seed, machines, CALM, until);
+    if let Some(cluster) = cluster {
+        faults.extend(faults::scenes(seed, machines, cluster.session, CALM..until));
+        faults.sort_by_key(|fault| fault.at);
+    }
+    let hazard = cluster.map_or(Hazard::PowerCuts, |cluster| cluster.hazard);
+    faults.into_iter().filter_map(|fault| fault.within(hazard)).collect()
 }

@@ -167,7 +167,7 @@ impl Simulation {
         add(Box::new(Administrator::new(plan.admin.clone()).with_hazard(hazard)));
         if let Some(hazard) = hazard {
             add(Box::new(Operator::new(hazard, &plan.faults)));
-            add(Box::new(Tables::new(hazard)));
+            add(Box::new(Tables::new(hazard, plan.slowdown)));
         }
         for producer in &plan.producers {
             add(Box::new(Producer::new(*producer)));
@@ -179,7 +179,7 @@ impl Simulation {
             add(Box::new(Member::new(*member)));
         }
         for number in 0..plan.tellers {
-            add(Box::new(Teller::new(number, hazard)));
+            add(Box::new(Teller::new(number, hazard, plan.slowdown)));
         }
         if plan.tellers > 0 {
             add(Box::<Auditor>::default());
@@ -247,7 +247,7 @@ impl Simulation {
         (outcome, trace)
     }
 
-    /// As [`Simulation::run`]. It also returns how often transactions were committed, aborted, fenced and so on.
+    /// As [`Simulation::run`]. It also returns how often transactions were committed, bits were flipped, and so on.
     pub fn run_and_count(
         mut self,
     ) -> (Outcome, Trace, std::collections::BTreeMap<&'static str, u64>) {
@@ -271,6 +271,7 @@ impl Simulation {
         }
         for machine in &self.machines {
             self.trace.event(self.agenda.now(), KIND_DISK, machine.disk().fingerprint());
+            self.oracle.count_many("failed syncs", machine.failed_syncs());
         }
         headwater_types::buggify::disarm();
         if self.oracle.violations().is_empty() {
@@ -672,4 +673,19 @@ pub(crate) fn panic_words(panic: &(dyn Any + Send)) -> &str {
 /// Tells events of one machine from those of another, in the hash of a run.
 fn of_machine(id: MachineId) -> u64 {
     (id.0 as u64).rotate_right(8)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_run_fails_if_time_stands_still() {
+        let mut simulation = Simulation::new(Plan::draw(1).unwrap(), Trace::default());
+        for _ in 0..=EVENTS_AT_ONCE_MAX {
+            simulation.agenda.at(1, Event::Wake(ClientId(0), Micros::MAX));
+        }
+        let rules: Vec<_> = simulation.run().0.violations.iter().map(|one| one.rule).collect();
+        assert_eq!(rules, ["time passes"]);
+    }
 }

@@ -5,6 +5,7 @@ use crate::network::MachineId;
 use headwater_types::SplitMix64;
 use std::collections::VecDeque;
 use std::fmt;
+use std::io::Write;
 
 /// Lines that are kept; older ones are forgotten.
 const LINES_KEPT: usize = 400;
@@ -68,14 +69,14 @@ impl Trace {
     }
 
     /// Says what happens, if anybody listens.
-    #[allow(clippy::print_stderr, reason = "asked for, on a command line")]
     pub fn say(&mut self, at: Micros, words: impl FnOnce() -> String) {
         if !self.in_words {
             return;
         }
         let line = format!("{:>12.6} {}", Seconds(at), words());
         if self.follow {
-            eprintln!("{line}");
+            // If the reader has closed its pipe, the run goes on without printing.
+            self.follow = writeln!(std::io::stderr(), "{line}").is_ok();
         }
         if self.lines.len() == LINES_KEPT {
             self.lines.pop_front();

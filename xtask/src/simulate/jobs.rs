@@ -36,6 +36,13 @@ impl Job {
     }
 }
 
+/// The options for runs that the ledger and the list of planted bugs name as `3` or `3 long`.
+pub fn options_of(machines: &str) -> Vec<String> {
+    let count = machines.trim_end_matches(" long");
+    let long = (count != machines).then_some("--long");
+    ["--machines", count].into_iter().chain(long).map(str::to_owned).collect()
+}
+
 /// What a process printed.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Line {

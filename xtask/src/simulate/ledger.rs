@@ -1,6 +1,6 @@
 //! `cargo xtask simulate --ledger`: runs every seed that once found a bug. The table in `docs/simulation.md` lists them.
 
-use super::jobs::Job;
+use super::jobs::{Job, options_of};
 use crate::commands;
 use anyhow::{Context, Result, ensure};
 use std::path::Path;
@@ -13,15 +13,14 @@ const HEADING: &str = "## Bugs that it has found";
 ///
 /// A seed fails, or the table cannot be read.
 pub fn run(program: &Path) -> Result<()> {
-    for (machines, from) in seeds()? {
-        let words = vec!["--machines".to_owned(), machines.to_string()];
+    for (words, from) in seeds()? {
         commands::run(&mut Job { from, seeds: 1, minutes: None, words }.command(program))?;
     }
     Ok(())
 }
 
-/// Each seed behind its number of machines.
-fn seeds() -> Result<Vec<(u64, u64)>> {
+/// Each seed behind its options.
+fn seeds() -> Result<Vec<(Vec<String>, u64)>> {
     let page = std::fs::read_to_string(commands::root()?.join("docs/simulation.md"))?;
     let (_, section) = page.split_once(HEADING).context("docs/simulation.md has no ledger")?;
     let lines = section.lines().take_while(|line| !line.starts_with('#'));
@@ -31,7 +30,7 @@ fn seeds() -> Result<Vec<(u64, u64)>> {
         let wrong = || format!("the ledger's row is not `| machines | seeds | ...`: {row}");
         let (machines, seeds) = cells.next().zip(cells.next()).with_context(wrong)?;
         for seed in seeds.split(", ") {
-            all.push((machines.parse().with_context(wrong)?, seed.parse().with_context(wrong)?));
+            all.push((options_of(machines), seed.parse().with_context(wrong)?));
         }
     }
     ensure!(!all.is_empty(), "the ledger of docs/simulation.md is empty");
@@ -43,9 +42,11 @@ mod tests {
     #[test]
     fn the_ledger_can_be_read() {
         let seeds = super::seeds().unwrap();
-        assert!(
-            [(1, 66), (1, 5289), (3, 10235)].iter().all(|one| seeds.contains(one)),
-            "{seeds:?}"
-        );
+        let told: Vec<_> = seeds.iter().map(|(words, seed)| (words.join(" "), *seed)).collect();
+        for (words, seed) in
+            [("--machines 1", 66), ("--machines 3", 10235), ("--machines 3 --long", 131)]
+        {
+            assert!(told.contains(&(words.to_owned(), seed)), "{told:?}");
+        }
     }
 }

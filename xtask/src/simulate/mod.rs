@@ -25,6 +25,7 @@ cargo xtask simulate [OPTIONS]
   --from 0        the first seed
   --machines N    so many machines in each run (default: the seed draws 1, 3 or 5)
   --calm          without faults
+  --long          ten times as long, under a light load
   --without K     without faults of these kinds, for example Kill,Rot
   --part D        only the first D-th part of each run's faults
   --minutes M     begin no run after so many minutes
@@ -85,7 +86,7 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     }
     let seeds = number(arguments, "--seeds")?.unwrap_or(100);
     let (from, minutes) = (number(arguments, "--from")?, number(arguments, "--minutes")?);
-    let handed_on = ["--twice", "--shrink", "--trace", "--calm"];
+    let handed_on = ["--twice", "--shrink", "--trace", "--calm", "--long"];
     let words = handed_on.into_iter().filter(|word| arguments.flag(word));
     let mut words: Vec<String> = words.map(str::to_owned).collect();
     for name in ["--machines", "--machine", "--part", "--without", "--expect"] {

@@ -2,7 +2,8 @@
 //! where the real rule stands, and seeds are run until one fails.
 //!
 //! The list is `xtask/simulate/mutants.toml`. Nothing of it is known to the simulation, which draws
-//! faults and loads as always. An entry only says how many machines its bug needs: `machines`, else one.
+//! faults and loads as always. An entry only says how many machines its bug needs, and whether it needs long
+//! runs: `machines`, else one.
 
 use super::EXAMPLE;
 use super::jobs::{self, Ended, Job, Line};
@@ -48,7 +49,7 @@ pub fn run(names: &[String], jobs: u64, time: Duration) -> Result<()> {
         match found {
             Some(found) => bail!("seeds fail without any change: {found}"),
             None if runs < SOUND_SEEDS => bail!("only {runs} seeds were run without any change"),
-            None => println!("sound    {runs} seeds with --machines {machines} without any change"),
+            None => println!("sound    {runs} seeds without any change, machines: {machines}"),
         }
     }
     mutants::try_all(&copy, &mutants, |mutant| {
@@ -85,12 +86,7 @@ fn hunt(
     let until = Instant::now() + time;
     let each = (0..jobs).map(|number| {
         let from = number * SEEDS_MAX;
-        Job {
-            from,
-            seeds,
-            minutes: None,
-            words: vec!["--machines".to_owned(), machines.to_owned()],
-        }
+        Job { from, seeds, minutes: None, words: jobs::options_of(machines) }
     });
     let mut running = jobs::start(program, each.collect())?;
     let mut runs = 0;

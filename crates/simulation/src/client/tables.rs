@@ -29,6 +29,7 @@ const LIVE_KEYS: u64 = 20;
 #[derive(Debug)]
 pub struct Tables {
     hazard: Hazard,
+    every_ms: u64,
     first_key: u64,
     under_way: Option<Task>,
     winding_down: bool,
@@ -41,9 +42,15 @@ enum Task {
 }
 
 impl Tables {
-    /// A writer whose topics do not exist yet.
-    pub fn new(hazard: Hazard) -> Self {
-        Self { hazard, first_key: 0, under_way: None, winding_down: false }
+    /// A writer whose topics do not exist yet. It pauses `slowdown` times longer than usual.
+    pub fn new(hazard: Hazard, slowdown: u64) -> Self {
+        Self {
+            hazard,
+            every_ms: EVERY_MS * slowdown,
+            first_key: 0,
+            under_way: None,
+            winding_down: false,
+        }
     }
 
     fn begin(&mut self, desk: &mut Desk<'_>) -> Option<Task> {
@@ -135,7 +142,7 @@ impl Workload for Tables {
         if self.under_way.is_none() {
             self.under_way = self.begin(desk);
         }
-        desk.wake_after_ms(EVERY_MS);
+        desk.wake_after_ms(self.every_ms);
     }
 
     fn wind_down(&mut self) {

@@ -21,12 +21,13 @@ mod transactions;
 mod unsynced;
 
 pub use accounts::Account;
+pub(crate) use accounts::{NoOrphans, NoTicketHeld};
 pub use replicas::Stored;
 pub(crate) use transactions::TransactionsEnd;
 
 use crate::machine::{AnsweredFetch, LedLog};
 use crate::network::MachineId;
-use accounts::{BoundedAccounts, NoOrphans, NoTicketHeld};
+use accounts::BoundedAccounts;
 use batches::{GaplessSequences, ServedChecksums};
 use bytes::Bytes;
 use candidates::{CompleteCandidates, CountedCandidates, KnownEnds};
@@ -387,7 +388,9 @@ impl Invariants {
             return;
         }
         for rule in &mut self.rules {
-            broken.extend(rule.see(sight).map(|what| (rule.rule(), what)));
+            if let Some(what) = rule.see(sight) {
+                broken.push((rule.rule(), what));
+            }
         }
     }
 

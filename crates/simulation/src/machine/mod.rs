@@ -217,9 +217,11 @@ pub struct Machine {
     random: Random,
     /// What the last start failed with.
     refused: Option<String>,
-    /// A sync has failed, or will: what the system shows may not be on the disk, so that whatever ends
-    /// the broker's life has to bring the machine back with its disk alone.
-    lies: bool,
+    /// The number of a sync that has failed, or will. Then the system may show more than the disk holds. So each end of the
+    /// broker brings the machine back with its disk alone.
+    failing_sync: Option<u64>,
+    /// How many syncs have failed on earlier disks.
+    failed_syncs: u64,
     /// Bytes that the disk may hold, while it is nearly full.
     capacity: Option<u64>,
     /// Whether it was told that a folder has failed.
@@ -249,7 +251,8 @@ impl Machine {
             paused_until: 0,
             random,
             refused: None,
-            lies: false,
+            failing_sync: None,
+            failed_syncs: 0,
             capacity: None,
             told_of_failure: false,
             stops_for: None,
@@ -341,7 +344,12 @@ impl Machine {
 
     /// Whether a sync has failed, or will, and the disk was not replaced since.
     pub fn lies(&self) -> bool {
-        self.lies
+        self.failing_sync.is_some()
+    }
+
+    /// How many syncs have failed. A planned failure does not count if the broker has ended before it.
+    pub(crate) fn failed_syncs(&self) -> u64 {
+        self.failed_syncs + u64::from(self.failing_sync.is_some_and(|one| one < self.disk.syncs()))
     }
 
     /// A sync fails, so many from now, if a broker runs.
@@ -354,7 +362,8 @@ impl Machine {
         self.doomed_start = None;
         let number = self.disk.syncs() + syncs;
         self.disk.plan_failures(|plan| plan.sync_lost = Some(number));
-        self.lies = true;
+        self.failed_syncs = self.failed_syncs();
+        self.failing_sync = Some(number);
     }
 
     /// The disk has so much room left, or as much as it likes.
@@ -369,7 +378,7 @@ impl Machine {
 
     /// Whether nothing is wrong with the disk.
     fn is_sound(&self) -> bool {
-        !self.lies && self.capacity.is_none()
+        !self.lies() && self.capacity.is_none()
     }
 
     /// Syncs take long until then.
@@ -408,7 +417,7 @@ impl Machine {
 
     /// The broker's next start ends like this, at a disk operation of it.
     pub fn doom_start(&mut self, end: End, operations: Option<u64>) {
-        let may = !self.lies;
+        let may = !self.lies();
         self.doomed_start = operations.filter(|_| may).map(|operations| (end, operations));
     }
 
@@ -562,11 +571,11 @@ impl Machine {
     pub fn end(&mut self, end: End, down: Micros, now: Micros) -> Reaction {
         let mut reaction = Reaction::default();
         let end = match end {
-            End::Kill if self.lies => End::PowerCut { seed: self.random.draw() },
+            End::Kill if self.lies() => End::PowerCut { seed: self.random.draw() },
             other => other,
         };
         let was_running = self.process.is_some();
-        let lied = self.lies;
+        let lied = self.lies();
         self.take_down(end, now, &mut reaction);
         if was_running || matches!(end, End::PowerCut { .. }) {
             reaction.ended = Some(Ended { end, why: None, lied });
@@ -601,7 +610,7 @@ impl Machine {
                         }
                         _ => self.replace_disk(self.disk.kill()),
                     }
-                } else if self.lies {
+                } else if self.lies() {
                     // A proof of a clean stop may stand there, and must not be believed.
                     self.replace_disk(power::cut(&self.disk, self.random.clone().draw()));
                 } else {
@@ -623,8 +632,9 @@ impl Machine {
         while self.disk.take_submitted().is_some() {}
         let capacity = self.capacity;
         disk.plan_failures(|plan| plan.capacity_bytes = capacity);
+        self.failed_syncs = self.failed_syncs();
+        self.failing_sync = None;
         self.disk = disk;
-        self.lies = false;
         self.told_of_failure = false;
     }
 

@@ -92,7 +92,7 @@ impl Machine {
                 is_end_unknown: view.is_end_unknown,
             })
         });
-        seen.ok().flatten().filter(|_| !self.lies)
+        seen.ok().flatten().filter(|_| !self.lies())
     }
 
     /// Whether the next broker would name a topic as unsynced to the controller, if power were lost now.

@@ -65,7 +65,7 @@ impl Machine {
         power_is_lost: bool,
         now: Micros,
     ) -> Option<BTreeMap<TopicPartition, Result<Replica, String>>> {
-        if self.lies {
+        if self.lies() {
             return None;
         }
         let fate = if power_is_lost { Fate::Lost } else { Fate::Kept };

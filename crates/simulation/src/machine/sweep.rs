@@ -29,7 +29,7 @@ impl Machine {
         now: Micros,
     ) -> Vec<(&'static str, String)> {
         let mut broken = Vec::new();
-        if self.lies {
+        if self.lies() {
             return broken;
         }
         let now_ms = self.clock.now(now).wall_ms;

@@ -6,7 +6,7 @@ use crate::faults::Hazard;
 use crate::invariants::{Known, Sight};
 use crate::machine::AnsweredFetch;
 use crate::network::MachineId;
-use headwater_metadata::image::Image;
+use headwater_metadata::image::{Image, Vote};
 use headwater_node::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, coordinator_of};
 use headwater_types::{EndOffset, LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 use std::sync::Arc;
@@ -39,7 +39,11 @@ impl Oracle {
                 self.elected_uncleanly(partition);
             }
         }
-        Some(self.image.replace(Arc::clone(image)).unwrap_or_default())
+        let before = self.image.replace(Arc::clone(image)).unwrap_or_default();
+        if before.broker_count() == self.machines() && !voters(&before).eq(voters(image)) {
+            self.count("changes of the voters");
+        }
+        Some(before)
     }
 
     fn note_coordinator(&mut self, Known { id, state, .. }: Known<'_>) {
@@ -135,4 +139,9 @@ impl Oracle {
         let topic = self.image()?.topic(topic)?;
         MachineId::of_broker(topic.partition(PartitionIndex(partition))?.leader?)
     }
+}
+
+/// A node that has lost its disk is another voter, so the Raft ids count.
+fn voters(image: &Image) -> impl Iterator<Item = u64> + '_ {
+    image.members().filter(|member| member.vote == Vote::Wanted).map(|member| member.raft_id)
 }

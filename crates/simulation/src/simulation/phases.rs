@@ -5,7 +5,7 @@ use super::{Event, Simulation};
 use crate::agenda::{MS, Micros, SECOND};
 use crate::client::{Reader, ReaderPlan, Role, Single};
 use crate::faults::{Fault, FaultKind, Hazard, REPLACE_TIME};
-use crate::invariants::Sight;
+use crate::invariants::{Invariant, NoOrphans, NoTicketHeld, Sight};
 use crate::machine::{Alarm, End, Machine};
 use crate::network::{ClientId, MachineId};
 use crate::random::Random;
@@ -60,8 +60,10 @@ impl Simulation {
             }
             Phase::Majority(until) => {
                 self.oracle.trouble(now + self.aftermath);
-                match self.unsettled().or_else(|| self.uncommitted()) {
-                    None if now >= until => self.wind_down(now),
+                let is_due = now >= until;
+                let unsettled = self.unsettled().or_else(|| self.uncommitted());
+                match unsettled.or_else(|| is_due.then(|| self.leftover()).flatten()) {
+                    None if is_due => self.wind_down(now),
                     Some(what) if now > self.rest_until => {
                         let what = format!("without {:?}: {what}", self.away);
                         self.oracle.violated("a majority of the machines is enough", what);
@@ -236,11 +238,23 @@ impl Simulation {
     /// The rules for a cluster at rest.
     fn check_rest(&mut self) {
         for machine in &mut self.machines {
-            let files = &machine.disk().files().into_iter().map(|(path, _)| path).collect();
-            let Some(process) = machine.process() else { continue };
-            let (parked, in_flight) = (process.parked(), process.in_flight());
-            let (broker, image) = (process.node().me(), &process.node().view().image);
-            self.oracle.see(&Sight::Rests { broker, image, files, parked, in_flight });
+            show_rest(machine, |sight| self.oracle.see(sight));
         }
     }
+
+    /// A ticket or a file that belongs to nothing, in words. While clients work, such a thing may exist for a moment.
+    fn leftover(&mut self) -> Option<String> {
+        self.machines.iter_mut().find_map(|machine| {
+            show_rest(machine, |sight| NoTicketHeld.see(sight).or_else(|| NoOrphans.see(sight)))?
+        })
+    }
+}
+
+/// Shows all that a machine holds to `see`, if its broker runs.
+fn show_rest<T>(machine: &mut Machine, see: impl FnOnce(&Sight<'_>) -> T) -> Option<T> {
+    let files = &machine.disk().files().into_iter().map(|(path, _)| path).collect();
+    let process = machine.process()?;
+    let (parked, in_flight) = (process.parked(), process.in_flight());
+    let (broker, image) = (process.node().me(), &process.node().view().image);
+    Some(see(&Sight::Rests { broker, image, files, parked, in_flight }))
 }

@@ -2,7 +2,7 @@
 
 use super::{Event, Phase, Simulation};
 use crate::agenda::Micros;
-use crate::faults::{DOOM_TIME, Fault, FaultKind, REPLACE_TIME, spared};
+use crate::faults::{DOOM_TIME, Fault, FaultKind, REPLACE_TIME, Rotten, spared};
 use crate::invariants::Sight;
 use crate::machine::{End, Machine};
 use crate::network::{ClientId, MachineId, Party, Side};
@@ -131,7 +131,7 @@ impl Simulation {
                 self.end(id, End::PowerCut { seed }, REPLACE_TIME, now);
                 let Some(machine) = self.machines.get_mut(id.0) else { return };
                 let rotten = machine.decay(bits, &mut Random::named(seed, "rot"));
-                self.trace.say(now, || format!("bits changed in {:?}", rotten.files));
+                self.note_flips(&rotten, now);
             }
             // The operator sends these.
             FaultKind::Elect { .. }
@@ -185,7 +185,7 @@ impl Simulation {
         let Some(machine) = self.machines.get(id.0) else { return };
         let mut random = Random::named(seed, "rot");
         let rotten = spared(machine.disk(), bits, &mut random);
-        self.trace.say(now, || format!("bits changed in {:?}", rotten.files));
+        self.note_flips(&rotten, now);
         for damage in rotten.lost {
             let topic = self.oracle.topic(&damage.topic).map(|topic| topic.id);
             let place = topic.and_then(|topic| self.oracle.partition(topic, damage.partition));
@@ -193,6 +193,11 @@ impl Simulation {
                 self.oracle.damaged(key);
             }
         }
+    }
+
+    fn note_flips(&mut self, rotten: &Rotten, now: Micros) {
+        self.oracle.count_many("flipped bits", rotten.files.len() as u64);
+        self.trace.say(now, || format!("bits changed in {:?}", rotten.files));
     }
 
     /// Ends a broker now, or at an operation to come.

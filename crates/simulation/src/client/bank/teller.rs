@@ -90,6 +90,7 @@ enum Step {
 pub struct Teller {
     number: u32,
     hazard: Option<Hazard>,
+    pause_max_ms: u64,
     /// The first one is under way, or is retried.
     steps: VecDeque<Step>,
     waits: bool,
@@ -112,11 +113,12 @@ pub struct Teller {
 }
 
 impl Teller {
-    /// Teller 0 has its id alone, and all others share one.
-    pub fn new(number: u32, hazard: Option<Hazard>) -> Self {
+    /// Teller 0 has its id alone, and all others share one. It pauses `slowdown` times longer than usual.
+    pub fn new(number: u32, hazard: Option<Hazard>, slowdown: u64) -> Self {
         Self {
             number,
             hazard,
+            pause_max_ms: PAUSE_MAX_MS * slowdown,
             steps: [Step::Create, Step::Find(GROUP), Step::Find(TRANSACTION), Step::Init].into(),
             waits: false,
             not_before: 0,
@@ -605,7 +607,7 @@ impl Workload for Teller {
             error => self.refused(step, error, desk),
         }
         if self.steps.is_empty() && desk.random.per_mille(500) {
-            self.pause(PAUSE_MAX_MS, desk);
+            self.pause(self.pause_max_ms, desk);
         }
         desk.wake_after_ms(0);
     }

@@ -1,0 +1,64 @@
+//! Long runs: one cluster lives through many mixes of faults, under a light load.
+//!
+//! An ordinary run ends after about twenty faults. A long run shows the bugs that need a history: leftovers of one fault
+//! that a later one meets, and resources that grow. It also has more faults for each second of processor time.
+
+use super::{CALM, Plan, draw_faults};
+use crate::faults::Fault;
+use crate::random::Random;
+
+/// How many times longer the faults of a long run go on, each time with another mix.
+const CHAPTERS: u64 = 10;
+/// How many times longer its clients pause.
+const SLOWDOWN: u64 = 10;
+
+impl Plan {
+    /// The same machines for ten times as long, with as many faults an hour and a light load.
+    #[must_use]
+    pub fn long(mut self) -> Self {
+        let mut random = Random::named(self.seed, "long");
+        let length = self.heals_at;
+        for chapter in 1..CHAPTERS {
+            let faults =
+                draw_faults(random.draw(), self.machines.len(), self.cluster.as_ref(), length);
+            // Only the first chapter has the scene of a first start.
+            let faults = faults.into_iter().filter(|fault| fault.at >= CALM);
+            self.faults.extend(faults.map(|one| Fault { at: one.at + chapter * length, ..one }));
+        }
+        self.heals_at = CHAPTERS * length;
+        self.lighten(&mut random);
+        self
+    }
+
+    fn lighten(&mut self, random: &mut Random) {
+        self.slowdown = SLOWDOWN;
+        self.admin.every_ms *= SLOWDOWN;
+        self.producers.truncate(3);
+        self.producers.iter_mut().for_each(|producer| producer.every *= SLOWDOWN);
+        self.producer_programs.truncate(1);
+        self.producer_programs.iter_mut().for_each(|program| program.every *= SLOWDOWN);
+        self.readers.truncate(1);
+        self.readers.iter_mut().for_each(|reader| reader.pause_ms *= SLOWDOWN);
+        // Members cannot pause, because their sessions are short. So a run has one kind of them at most.
+        let kind = random.below(3);
+        self.members.retain(|member| kind == 0 && member.group == 0);
+        self.consumer_programs.truncate(if kind == 1 { 3 } else { 0 });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_run_has_faults_in_order_until_its_end() {
+        for seed in 0..20 {
+            let short = Plan::draw_with_machines(seed, 3).unwrap();
+            let long = short.clone().long();
+            assert!(long.faults.starts_with(&short.faults));
+            assert!(long.faults.is_sorted_by_key(|fault| fault.at));
+            let last = long.faults.last().unwrap().at;
+            assert!((long.heals_at - short.heals_at..long.heals_at).contains(&last), "{seed}");
+        }
+    }
+}
