@@ -30,10 +30,11 @@ const PROPERTY_SEED: &str = "20241223";
 
 /// Simulated runs: the step's name, the machines, the first seed, the number of seeds, and further options. With
 /// `--twice` each seed is run again and compared.
-const SIMULATIONS: [(&str, &str, &str, &str, &[&str]); 5] = [
+const SIMULATIONS: [(&str, &str, &str, &str, &[&str]); 6] = [
     ("simulate 1", "1", "10", "50", &[]),
     ("simulate 3", "3", "10", "40", &[]),
     ("simulate 5", "5", "50", "10", &[]),
+    ("simulate 3 long", "3", "0", "4", &["--long"]),
     ("simulate 1 twice", "1", "0", "10", &["--twice"]),
     ("simulate 3 twice", "3", "0", "10", &["--twice"]),
 ];
@@ -114,7 +115,8 @@ fn chore(words: &[&str]) -> Result<Command> {
 }
 
 /// The optimised build stands before the other builds of its lane, because two lanes wait for it. It takes longer than the tests'
-/// build, so clippy does not lock the folder of debug builds before the tests have begun.
+/// build, so clippy does not lock the folder of debug builds before the tests have begun. The simulator is built apart, so that
+/// the foreign clients need not wait for it.
 fn own_steps() -> Result<Vec<Step>> {
     let cores = |name, after, command| step(name, Lane::Cores, after, command);
     let search = |name, command| step(name, Lane::Searches, &["optimised build"], command);
@@ -129,6 +131,7 @@ fn own_steps() -> Result<Vec<Step>> {
     let fuzz_lock = ["update", "--manifest-path", "fuzz/Cargo.toml", "--workspace", "--locked"];
     let mut tests = cargo(&["test", "--workspace", "--locked", "--no-fail-fast"])?;
     tests.envs([("PROPTEST_RNG_SEED", PROPERTY_SEED), SHORT_LIVED_JAVA]);
+    let programs = ["--bin", "headwater-broker", "--bin", "headwater", "--test", "crash"];
     let sound: &[&str] = &["format", "style", "generated code"];
     let mut steps = vec![
         cores("format", &[], cargo(&["fmt", "--all", "--check"])?),
@@ -142,10 +145,11 @@ fn own_steps() -> Result<Vec<Step>> {
             cargo(&["test", "--workspace", "--locked", "--no-run"])?,
         ),
         step("tests", Lane::Tests, &["test build"], tests),
-        cores("optimised build", sound, optimised_build()?),
+        cores("optimised build", sound, optimised_build(&programs)?),
         cores("clippy", sound, cargo(&clippy)?),
         cores("docs", sound, docs),
         cores("packages", sound, cargo(&packages)?),
+        search("simulator build", optimised_build(&["--example", "simulate"])?),
         search("crash", chore(&["crash", "--runs", CRASH_RUNS, "--flips", CRASH_FLIPS])?),
     ];
     for (name, machines, from, seeds, options) in SIMULATIONS {
@@ -159,12 +163,11 @@ fn own_steps() -> Result<Vec<Step>> {
 }
 
 /// The profile of the simulator is optimised and has debug assertions, which see what real clients do.
-fn optimised_build() -> Result<Command> {
-    let mut command =
-        commands::cargo(&["build", "--profile", "simulate", "--locked", "--workspace"])?;
-    command.args(["--bin", "headwater-broker", "--bin", "headwater"]);
-    command.args(["--example", "simulate", "--test", "crash"]);
-    Ok(command)
+/// `targets` must name a test or an example. Otherwise cargo chooses other features, and builds the crates again.
+fn optimised_build(targets: &[&str]) -> Result<Command> {
+    commands::cargo(
+        &[&["build", "--profile", "simulate", "--locked", "--workspace"], targets].concat(),
+    )
 }
 
 fn foreign_steps() -> Result<Vec<Step>> {

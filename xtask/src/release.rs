@@ -23,6 +23,8 @@ const PART_LIMIT: Duration = Duration::from_secs(24 * 60 * 60);
 /// Each part and its command line.
 const PARTS: &[(&str, &str)] = &[
     ("gate", ".ci/run"),
+    // Each test and each round of the gate under its load, to find the unsteady ones.
+    ("gate-repeated", "for run in $(seq 20); do .ci/run || exit; done"),
     ("clients", "xtask/interop/install && cargo xtask interop"),
     ("crash", "cargo xtask crash --seconds 3600 --flips 1000000 --operations 50000"),
     ("crash-mutants", "cargo xtask crash --mutants"),
@@ -30,8 +32,9 @@ const PARTS: &[(&str, &str)] = &[
     ("chaos-3", "cargo xtask chaos --brokers 3 --rounds 1000 --load 25"),
     ("chaos-5", "cargo xtask chaos --brokers 5 --rounds 300 --load 25"),
     ("chaos-transactions", "cargo xtask chaos --brokers 3 --rounds 200 --load 10 --transactions"),
-    // About 1,000 simulated hours.
+    // Each of these two simulates about 1,000 hours.
     ("simulate", "cargo xtask simulate --seeds 35000"),
+    ("simulate-long", "cargo xtask simulate --seeds 3500 --long"),
     ("simulate-builds", "cargo xtask simulate --seeds 200 --twice --builds"),
     ("simulate-copier", "COPIER_SEEDS=0..200 cargo test --workspace --test copier"),
     ("simulate-mutants", "cargo xtask simulate --mutants"),
