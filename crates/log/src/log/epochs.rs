@@ -19,20 +19,16 @@ use crate::error::OpenError;
 use headwater_types::Offset;
 
 impl Log {
-    /// Reads the epochs; false when the log's batches must be asked for them.
-    pub(super) fn load_epochs(&mut self) -> Result<bool, OpenError> {
+    /// Reads the epochs, and returns a copy. `None` if the file is missing or makes no sense.
+    pub(super) fn load_epochs(&mut self) -> Result<Option<EpochCache>, OpenError> {
         let path = self.folder.join(EPOCHS);
         let Some(bytes) = read_whole(&*self.disk, &path, checkpoint::FILE_BYTES_MAX)? else {
-            return Ok(false);
+            return Ok(None);
         };
-        let text = String::from_utf8_lossy(&bytes);
-        match checkpoint::parse_epochs(&text) {
-            Ok(entries) => {
-                self.epochs = EpochCache::new(entries);
-                Ok(true)
-            }
-            Err(_) => Ok(false),
-        }
+        let stored =
+            checkpoint::parse_epochs(&String::from_utf8_lossy(&bytes)).ok().map(EpochCache::new);
+        self.epochs = stored.clone().unwrap_or_default();
+        Ok(stored)
     }
 
     /// Asks the batches before an offset for their epochs; those from there on are known.
@@ -56,12 +52,12 @@ impl Log {
         self.epochs = epochs;
     }
 
-    /// Brings the epochs to what the log holds. `known`: the file could be read.
-    pub(super) fn settle_epochs(&mut self, known: bool) -> Result<(), OpenError> {
+    /// Brings the epochs in line with the log's batches. `stored` are those of the file.
+    pub(super) fn settle_epochs(&mut self, stored: Option<EpochCache>) -> Result<(), OpenError> {
         // The file may have been written after records were deleted, and that be forgotten.
         let first = self.epochs.entries().first().map(|first| first.start);
         let front_missing = first.is_some_and(|first| first > self.log_start.0);
-        let mut is_anew = !known || front_missing;
+        let mut is_anew = stored.is_none() || front_missing;
         if is_anew {
             self.rebuild_epochs(first.unwrap_or(i64::MAX));
         }
@@ -81,8 +77,23 @@ impl Log {
         }
         if is_anew {
             self.write_epochs()?;
+        } else if let Some(stored) = stored {
+            self.complete_epochs_file(stored)?;
         }
         Ok(())
+    }
+
+    /// Writes the epochs that only the batches have told. Otherwise later damage to a batch would take its epoch along, and
+    /// an idle log would stay so for ever.
+    fn complete_epochs_file(&mut self, mut stored: EpochCache) -> Result<(), DiskError> {
+        stored.truncate_behind_end(self.log_end);
+        stored.truncate_from_start(self.log_start);
+        if stored == self.epochs || self.quarantine.met_at_open {
+            return Ok(());
+        }
+        // On a full disk the log opens all the same. Its next sync tries again.
+        self.write_epochs()
+            .or_else(|error| if error.lacks_only_room() { Ok(()) } else { Err(error) })
     }
 
     /// Whether each epoch begins with the first batch of it, and the last two batches are of the last

@@ -122,7 +122,7 @@ impl Log {
             false => entries,
         };
         let inventory = self.take_inventory(entries, now_ms)?;
-        let epochs_known = self.load_epochs()?;
+        let stored_epochs = self.load_epochs()?;
         // Before anything else is found, which is noted over it.
         let noted = self.read_note()?;
         match kind {
@@ -136,7 +136,7 @@ impl Log {
             // What was compacted last is not there: nothing is known of the rest.
             self.cleaned_to = Offset(0);
         }
-        self.settle_epochs(epochs_known)?;
+        self.settle_epochs(stored_epochs)?;
         self.producers.expire(now_ms, self.config.producer_id_expiration_ms);
         self.check_ends(kind)?;
         if let Some(noted) = noted {

@@ -121,7 +121,7 @@ impl Log {
                 let overlap = base < self.log_end.0;
                 let is_lost = gap && self.log_end < known_end && !self.may_lack(self.log_end.0);
                 if is_lost && base <= known_end.0 {
-                    self.pass_missing(base);
+                    self.pass_missing(base, &epochs);
                     gap = false;
                 } else if is_lost {
                     let rest = std::iter::once(base).chain(bases);
@@ -251,7 +251,7 @@ impl Log {
     }
 
     /// Passes over records that are missing in front of the next segment.
-    fn pass_missing(&mut self, next: i64) {
+    fn pass_missing(&mut self, next: i64, epochs: &EpochCache) {
         let Some((base, position)) = self.active.as_ref().map(|active| (active.base, active.size))
         else {
             return;
@@ -259,6 +259,7 @@ impl Log {
         let problem = format!("records up to offset {next} are missing");
         let flaw = Flaw::new(position, self.log_end.0, problem);
         self.quarantine(base, &flaw, Behind { position, offset: next });
+        self.assign_stored_epochs(epochs, self.log_end.0..next);
         self.log_end = EndOffset(next);
     }
 
@@ -420,8 +421,7 @@ impl Log {
         Ok(Some(behind.position))
     }
 
-    /// Takes the epochs that began in a damaged range from their file. The file may lack the newest ones, because it is
-    /// written after the batches.
+    /// Takes the epochs that began in a damaged range from their file. After a power cut the file may lack the newest ones.
     fn assign_stored_epochs(&mut self, stored: &EpochCache, damaged: Range<i64>) {
         for entry in stored.entries().iter().filter(|entry| damaged.contains(&entry.start)) {
             if self.epochs.latest().is_none_or(|latest| latest.0 < entry.epoch) {

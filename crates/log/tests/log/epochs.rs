@@ -128,22 +128,54 @@ fn a_batch_that_stands_out_is_damaged() {
     }
 }
 
-/// A power cut may leave the file without the newest epochs. A leader that forgot them would make its followers cut
-/// sound records, and fetch them again without end.
+/// A power cut may leave the file without the newest epochs, because the journal stands in for it.
+fn make_stale(disk: &MemoryDisk) {
+    let file = disk.open(&path(), OpenMode::Truncate).unwrap();
+    file.write_at(&[b"0\n1\n0 0\n"], 0).unwrap();
+    file.sync().unwrap();
+}
+
+/// Opens a log whose records are durable, and walks all of them.
+fn recover(disk: &MemoryDisk, known: Checkpointed) -> Log {
+    let known =
+        Checkpointed { recovery_point: EndOffset(0), known_end: known.recovery_point, ..known };
+    open_on(disk, config(), OpenKind::AfterCrash(known)).unwrap()
+}
+
+fn segments(disk: &MemoryDisk) -> Vec<(std::path::PathBuf, u64)> {
+    let is_segment = |path: &std::path::Path| path.extension() == Some("log".as_ref());
+    disk.files().into_iter().filter(|(path, _)| is_segment(path)).collect()
+}
+
+fn epochs_of(log: &Log) -> [i32; 5] {
+    [5, 6, 13, 18, 30].map(|offset| log.epoch_of(Offset(offset)).unwrap().0)
+}
+
+#[test]
+fn a_recovery_makes_the_epochs_durable_that_the_file_lacks() {
+    let (disk, known, _, written) = filled();
+    make_stale(&disk);
+    recover(&disk, known);
+    assert_eq!(file(&disk.crash(|_| Fate::Lost)), written);
+}
+
+/// A leader that forgot them would make its followers cut sound records, and fetch them again without end.
 #[test]
 fn a_damaged_tail_keeps_the_epochs_of_the_batches_before_it() {
     let (disk, known, ..) = filled();
-    let stale = disk.open(&path(), OpenMode::Truncate).unwrap();
-    stale.write_at(&[b"0\n1\n0 0\n"], 0).unwrap();
-    let mut segments = disk.files().into_iter();
-    let (last, bytes) =
-        segments.rfind(|(path, _)| path.extension() == Some("log".as_ref())).unwrap();
+    make_stale(&disk);
+    let (last, bytes) = segments(&disk).pop().unwrap();
     disk.flip_bit(&last, bytes * 8 - 1);
-    let known_end = known.recovery_point;
-    let known = Checkpointed { recovery_point: EndOffset(0), known_end, ..known };
-    let log = open_on(&disk, config(), OpenKind::AfterCrash(known)).unwrap();
+    let log = recover(&disk, known);
     assert_eq!(log.damage().unwrap().offset, Offset(43));
-    for (offset, epoch) in [(5, 0), (6, 1), (13, 3), (30, 6)] {
-        assert_eq!(log.epoch_of(Offset(offset)), Some(LeaderEpoch(epoch)), "{offset}");
-    }
+    assert_eq!(epochs_of(&log), [0, 1, 3, 4, 6]);
+}
+
+#[test]
+fn the_epochs_of_a_missing_segment_come_from_the_file() {
+    let (disk, known, _, written) = filled();
+    disk.run(&DiskTask::Unlink(segments(&disk).remove(1).0)).unwrap();
+    let log = recover(&disk, known);
+    assert!(log.damage().is_some());
+    assert_eq!((epochs_of(&log), file(&disk)), ([0, 1, 3, 4, 6], written));
 }
