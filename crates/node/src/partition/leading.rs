@@ -82,7 +82,8 @@ impl Partition {
             Ok(Fetched::InStep { moved: None }) => {}
             Ok(Fetched::Diverged(end)) => {
                 // Only a replica that has all committed records can take over.
-                let is_complete = image.isr.iter().chain(&image.elr).any(|id| *id == run.replica);
+                let is_complete = !fetch.log.is_damaged
+                    && image.isr.iter().chain(&image.elr).any(|id| *id == run.replica);
                 if read.refuses_cut && is_complete {
                     *distrusted = Some(current);
                 }

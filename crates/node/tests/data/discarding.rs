@@ -15,7 +15,9 @@ use headwater_metadata::command::{
 use headwater_metadata::image::{Image, ImageBuilder, PartitionImage, delta};
 use headwater_metadata::limits::RECOVERY_EPOCH_JUMP;
 use headwater_metadata::record::{Kind, MetadataRecord};
-use headwater_node::replica_fetch::{removed_markers, set_refuses_cut, set_removed_markers};
+use headwater_node::replica_fetch::{
+    removed_markers, set_damaged, set_refuses_cut, set_removed_markers,
+};
 use headwater_node::{DiscardReason, Fact, Outbox, PeerConnection};
 use headwater_protocol::messages::fetch::{EpochEndOffset, PartitionData};
 use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord, ValidBatch};
@@ -273,7 +275,9 @@ fn a_damaged_leader_hands_over_and_copies_its_log_anew() {
 /// A leader from a snapshot of its machine would take the complete replicas out of the in-sync set after a while.
 #[test]
 fn a_leader_that_lacks_committed_records_hands_over_to_a_replica_in_sync() {
-    for (is_in_sync, expected) in [(true, LEADER), (false, ME)] {
+    for (is_in_sync, is_damaged, expected) in
+        [(true, false, LEADER), (false, false, ME), (true, true, ME)]
+    {
         let mut broker = leader(&[("min.insync.replicas", "1")]);
         send_record(&mut broker, "a");
         if !is_in_sync {
@@ -281,10 +285,13 @@ fn a_leader_that_lacks_committed_records_hands_over_to_a_replica_in_sync() {
         }
         let mut request = super::leader::fetch(&broker, LEADER.0, all(5));
         set_refuses_cut(&mut request.topics[0].partitions[0]);
+        if is_damaged {
+            set_damaged(&mut request.topics[0].partitions[0]);
+        }
         assert_eq!(partitions(&broker.ask(18, &request))[0].diverging_epoch.end_offset, 1);
         ticks(&mut broker);
         assert_eq!(image(&broker).leader, Some(expected));
-        assert_eq!(image(&broker).isr.contains(&ME), !is_in_sync);
+        assert_eq!(image(&broker).isr.contains(&ME), expected == ME);
     }
 }
 
