@@ -166,6 +166,8 @@ pub struct Oracle {
     now: Micros,
     /// Until when something that went wrong, or what follows from it, may keep an answer away.
     trouble_until: Micros,
+    /// While a minority is away: the other machines, and since when they have been settled.
+    settled: BTreeMap<MachineId, Micros>,
 }
 
 impl Oracle {

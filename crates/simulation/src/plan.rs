@@ -284,6 +284,10 @@ fn draw_faults(
         faults.extend(faults::scenes(seed, machines, cluster.session, CALM..until));
         faults.sort_by_key(|fault| fault.at);
     }
-    let hazard = cluster.map_or(Hazard::PowerCuts, |cluster| cluster.hazard);
-    faults.into_iter().filter_map(|fault| fault.within(hazard)).collect()
+    faults.into_iter().filter_map(|fault| fault.within(hazard_of(cluster))).collect()
+}
+
+/// The risk that the topics are set up for. A single machine must survive power cuts.
+pub(crate) fn hazard_of(cluster: Option<&ClusterPlan>) -> Hazard {
+    cluster.map_or(Hazard::PowerCuts, |cluster| cluster.hazard)
 }

@@ -7,7 +7,8 @@ use crate::plan::Plan;
 /// `tries` runs at most.
 pub fn shrink_plan(plan: &Plan, tries: usize, fails: impl Fn(&Plan) -> bool) -> Plan {
     let fewer = [1, 3].into_iter().filter(|machines| *machines < plan.machines.len());
-    let mut fewer = fewer.filter_map(|machines| Plan::draw_with_machines(plan.seed, machines).ok());
+    let fewer = fewer.filter_map(|machines| Plan::draw_with_machines(plan.seed, machines).ok());
+    let mut fewer = fewer.map(|drawn| if plan.slowdown > 1 { drawn.long() } else { drawn });
     let mut plan = fewer.find(&fails).unwrap_or_else(|| plan.clone());
     shrink_list(&mut plan, |plan| &mut plan.faults, tries, &fails);
     shrink_list(&mut plan, |plan| &mut plan.consumer_programs, tries, &fails);

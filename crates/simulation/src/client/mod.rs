@@ -93,12 +93,21 @@ fn bytes_of(output: Vec<Bytes>) -> Option<Bytes> {
     (!output.is_empty()).then(|| output.concat().into())
 }
 
-/// A connection may end because a broker or the network did, and not for what came over it.
-fn judge_end(error: &ConnectionError, name: impl Fn() -> String, oracle: &mut Oracle) {
+/// A connection may end because a broker or the network did, and not for what came over it. `machine` is its other end, if
+/// the client knows that.
+fn judge_end(
+    error: &ConnectionError,
+    machine: Option<MachineId>,
+    name: impl Fn() -> String,
+    oracle: &mut Oracle,
+) {
     match error {
         ConnectionError::ClosedByPeer | ConnectionError::Closed => {}
         ConnectionError::TimedOut { waited_ms, .. } => {
-            if oracle.is_calm_for(waited_ms.saturating_mul(MS)) {
+            let waited = waited_ms.saturating_mul(MS);
+            if oracle.is_calm_for(waited)
+                || machine.is_some_and(|id| oracle.is_settled_for(id, waited))
+            {
                 let what = format!("{}: {error}", name());
                 oracle.violated("every request is answered while nothing is wrong", what);
             }

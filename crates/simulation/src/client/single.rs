@@ -121,7 +121,7 @@ impl Single {
             let wake_at = desk.wake_at();
             self.wake_at = [self.wake_at, wake_at].into_iter().flatten().min();
             if let Some(error) = closed {
-                judge_end(&error, || self.workload.name(), oracle);
+                judge_end(&error, Some(machine), || self.workload.name(), oracle);
                 wishes.push(Wish::Close(pipe));
                 self.sessions.end(machine, now);
             }

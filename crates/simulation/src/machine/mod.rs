@@ -220,7 +220,7 @@ pub struct Machine {
     /// The number of a sync that has failed, or will. Then the system may show more than the disk holds. So each end of the
     /// broker brings the machine back with its disk alone.
     failing_sync: Option<u64>,
-    /// How many syncs have failed on earlier disks.
+    /// How many syncs have failed before that one.
     failed_syncs: u64,
     /// Bytes that the disk may hold, while it is nearly full.
     capacity: Option<u64>,

@@ -1,6 +1,7 @@
 //! The oracle's knowledge of a cluster: the newest metadata of all machines.
 
 use super::{Oracle, TopicKind};
+use crate::agenda::Micros;
 use crate::client::UNCLEAN_TABLE;
 use crate::faults::Hazard;
 use crate::invariants::{Known, Sight};
@@ -41,7 +42,7 @@ impl Oracle {
         }
         let before = self.image.replace(Arc::clone(image)).unwrap_or_default();
         if before.broker_count() == self.machines() && !voters(&before).eq(voters(image)) {
-            self.count("changes of the voters");
+            self.count("changes of the wanted voters");
         }
         Some(before)
     }
@@ -100,6 +101,17 @@ impl Oracle {
         self.unclean.extend(of_coordinators.map(|one| one.id));
     }
 
+    /// These machines form a settled majority now, and no others.
+    pub(crate) fn note_settled(&mut self, machines: Vec<MachineId>) {
+        let since = |machine| (machine, self.settled.get(&machine).copied().unwrap_or(self.now));
+        self.settled = machines.into_iter().map(since).collect();
+    }
+
+    /// Whether a machine has belonged to a settled majority for so long.
+    pub(crate) fn is_settled_for(&self, machine: MachineId, time: Micros) -> bool {
+        self.settled.get(&machine).is_some_and(|since| since.saturating_add(time) <= self.now)
+    }
+
     /// Names the risk that the topics are set up for.
     pub fn set_hazard(&mut self, hazard: Hazard) {
         self.hazard = Some(hazard);
@@ -141,7 +153,7 @@ impl Oracle {
     }
 }
 
-/// A node that has lost its disk is another voter, so the Raft ids count.
+/// The members that vote, or will once they have the log. A node that has lost its disk is another voter, so the Raft ids count.
 fn voters(image: &Image) -> impl Iterator<Item = u64> + '_ {
     image.members().filter(|member| member.vote == Vote::Wanted).map(|member| member.raft_id)
 }

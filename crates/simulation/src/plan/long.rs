@@ -3,8 +3,9 @@
 //! An ordinary run ends after about twenty faults. A long run shows the bugs that need a history: leftovers of one fault
 //! that a later one meets, and resources that grow. It also has more faults for each second of processor time.
 
-use super::{CALM, Plan, draw_faults};
-use crate::faults::Fault;
+use super::{CALM, Plan, draw_faults, hazard_of};
+use crate::agenda::SECOND;
+use crate::faults::{Fault, FaultKind};
 use crate::random::Random;
 
 /// How many times longer the faults of a long run go on, each time with another mix.
@@ -13,7 +14,7 @@ const CHAPTERS: u64 = 10;
 const SLOWDOWN: u64 = 10;
 
 impl Plan {
-    /// The same machines for ten times as long, with as many faults an hour and a light load.
+    /// Runs the same machines for ten times as long, with as many faults an hour and a light load.
     #[must_use]
     pub fn long(mut self) -> Self {
         let mut random = Random::named(self.seed, "long");
@@ -27,7 +28,25 @@ impl Plan {
         }
         self.heals_at = CHAPTERS * length;
         self.lighten(&mut random);
+        self.fail_more_syncs(&mut random);
         self
+    }
+
+    /// Under a light load a planned failure would rarely meet its sync. So it comes sooner, and a run gets another one.
+    fn fail_more_syncs(&mut self, random: &mut Random) {
+        for fault in &mut self.faults {
+            if let FaultKind::FailedSync { syncs, .. } = &mut fault.kind {
+                *syncs /= SLOWDOWN;
+            }
+        }
+        let (syncs, replaced_after) = (random.below(10), random.between(2 * SECOND, 8 * SECOND));
+        let fault = Fault {
+            at: random.between(CALM, self.heals_at),
+            machine: usize::try_from(random.below(self.machines.len() as u64)).unwrap_or(0),
+            kind: FaultKind::FailedSync { syncs, replaced_after, seed: random.draw() },
+        };
+        self.faults.extend(fault.within(hazard_of(self.cluster.as_ref())));
+        self.faults.sort_by_key(|fault| fault.at);
     }
 
     fn lighten(&mut self, random: &mut Random) {
@@ -55,7 +74,7 @@ mod tests {
         for seed in 0..20 {
             let short = Plan::draw_with_machines(seed, 3).unwrap();
             let long = short.clone().long();
-            assert!(long.faults.starts_with(&short.faults));
+            assert!(long.faults.len() > 3 * short.faults.len(), "{seed}");
             assert!(long.faults.is_sorted_by_key(|fault| fault.at));
             let last = long.faults.last().unwrap().at;
             assert!((long.heals_at - short.heals_at..long.heals_at).contains(&last), "{seed}");

@@ -23,11 +23,15 @@ const LOOK_EVERY: Micros = 200 * MS;
 /// Numbers of the final readers in the history.
 const FINAL_READERS: [Process; 2] = [Process(1_000), Process(1_001)];
 
+const COMES_TO_REST: &str = "everything comes to rest once faults are over";
+
 /// The parts of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
     /// Clients work and things go wrong.
     Faults,
+    /// The faults are over, but a machine may have yet to get its vote back.
+    AwaitingVoters,
     /// Clients work with a majority of the machines. The others stay away, until then at least.
     Majority(Micros),
     /// Clients bring to an end what they have begun.
@@ -51,17 +55,18 @@ impl Simulation {
         match self.phase {
             Phase::Faults => {
                 self.heal(now);
-                match self.plan.cluster.as_ref().and_then(|cluster| cluster.minority_away) {
-                    Some(time) if !self.may_lack_voters(now) => {
-                        self.take_minority_away(now + time, now)
-                    }
-                    _ => self.wind_down(now),
-                }
+                self.phase = Phase::AwaitingVoters;
+                self.rest_until = now + REST_TIME_MAX;
+                self.begin_majority(now);
             }
+            Phase::AwaitingVoters => self.begin_majority(now),
             Phase::Majority(until) => {
                 self.oracle.trouble(now + self.aftermath);
                 let is_due = now >= until;
-                let unsettled = self.unsettled().or_else(|| self.uncommitted());
+                let unsettled = self.unsettled();
+                let present = self.machine_ids().filter(|id| !self.away.contains(id));
+                self.oracle.note_settled(present.filter(|_| unsettled.is_none()).collect());
+                let unsettled = unsettled.or_else(|| self.uncommitted());
                 match unsettled.or_else(|| is_due.then(|| self.leftover()).flatten()) {
                     None if is_due => self.wind_down(now),
                     Some(what) if now > self.rest_until => {
@@ -115,6 +120,19 @@ impl Simulation {
         }
     }
 
+    /// Takes a minority away as soon as all machines vote. A plan without that phase winds down.
+    fn begin_majority(&mut self, now: Micros) {
+        match self.plan.cluster.as_ref().and_then(|cluster| cluster.minority_away) {
+            None => self.wind_down(now),
+            Some(time) if !self.may_lack_voters(now) => self.take_minority_away(now + time, now),
+            Some(_) if now > self.rest_until => {
+                self.oracle
+                    .violated(COMES_TO_REST, "a machine does not get its vote back".to_owned());
+            }
+            Some(_) => {}
+        }
+    }
+
     /// Whether the operator has taken a vote away, or its request may still arrive. Then a majority of the machines
     /// need not be one of the voters.
     fn may_lack_voters(&self, now: Micros) -> bool {
@@ -152,6 +170,7 @@ impl Simulation {
     /// All machines are back, and the clients begin nothing new.
     fn wind_down(&mut self, now: Micros) {
         self.phase = Phase::WindingDown;
+        self.oracle.note_settled(Vec::new());
         self.rest_until = now.max(self.work_until) + REST_TIME_MAX;
         for id in std::mem::take(&mut self.away) {
             let life = self.machines.get(id.0).map_or(0, Machine::life);
@@ -193,7 +212,7 @@ impl Simulation {
             let busy = busy.join("; ");
             let names = self.names_in(&busy);
             let what = format!("{busy}{names}{}", why.unwrap_or_default());
-            self.oracle.violated("everything comes to rest once faults are over", what);
+            self.oracle.violated(COMES_TO_REST, what);
         }
         is_at_rest
     }

@@ -7,6 +7,7 @@ use crate::invariants::{Known, Sight, Stored};
 use crate::machine::{LedLog, Machine, Replica};
 use crate::network::MachineId;
 use crate::oracle::TopicKind;
+use crate::plan::hazard_of;
 use headwater_metadata::config::Durability;
 use headwater_metadata::image::{Image, TopicImage};
 use headwater_node::{OFFSETS_TOPIC, Partition};
@@ -114,7 +115,7 @@ impl Simulation {
 
     /// The risk that the topics are set up for.
     pub(super) fn hazard(&self) -> Hazard {
-        self.plan.cluster.as_ref().map_or(Hazard::PowerCuts, |cluster| cluster.hazard)
+        hazard_of(self.plan.cluster.as_ref())
     }
 
     fn has_decayed(&self, broker: BrokerId, partition: &Known<'_>) -> bool {

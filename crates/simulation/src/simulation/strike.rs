@@ -9,6 +9,9 @@ use crate::network::{ClientId, MachineId, Party, Side};
 use crate::random::Random;
 use headwater_metadata::command::PartitionAlteration;
 
+/// The name of a count in the report.
+const FLIPPED_BITS: &str = "flipped bits";
+
 /// A [`FaultKind::SlowJoin`] that has not met a join yet.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SlowJoin {
@@ -121,6 +124,7 @@ impl Simulation {
                 self.impaired = Some(id);
                 let Some(machine) = self.machines.get_mut(id.0) else { return };
                 let index = machine.damage_metadata(&mut Random::named(seed, "metadata"));
+                self.oracle.count_many(FLIPPED_BITS, u64::from(index.is_some()));
                 self.trace.say(now, || format!("the damaged entry is {index:?}"));
             }
             FaultKind::LostTail { down, seed } => {
@@ -196,7 +200,7 @@ impl Simulation {
     }
 
     fn note_flips(&mut self, rotten: &Rotten, now: Micros) {
-        self.oracle.count_many("flipped bits", rotten.files.len() as u64);
+        self.oracle.count_many(FLIPPED_BITS, rotten.files.len() as u64);
         self.trace.say(now, || format!("bits changed in {:?}", rotten.files));
     }
 

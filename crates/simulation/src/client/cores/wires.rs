@@ -248,7 +248,7 @@ impl Shared {
                     Event::Answered { token, answer } => *token.lock() = Some(Ok(answer)),
                     Event::Failed { token, error, .. } => *token.lock() = Some(Err(error)),
                     Event::Closed(error) => {
-                        judge_end(&error, name, oracle);
+                        judge_end(&error, None, name, oracle);
                         over.push(pipe);
                         if let Some(slot) = &mut slot {
                             slot.ended(now_ms, pipe, error);
