@@ -23,8 +23,6 @@ const PART_LIMIT: Duration = Duration::from_secs(24 * 60 * 60);
 /// Each part and its command line.
 const PARTS: &[(&str, &str)] = &[
     ("gate", ".ci/run"),
-    // Each test and each round of the gate under its load, to find the unsteady ones.
-    ("gate-repeated", "for run in $(seq 20); do .ci/run || exit; done"),
     ("clients", "xtask/interop/install && cargo xtask interop"),
     ("crash", "cargo xtask crash --seconds 3600 --flips 1000000 --operations 50000"),
     ("crash-mutants", "cargo xtask crash --mutants"),
@@ -42,7 +40,12 @@ const PARTS: &[(&str, &str)] = &[
     ("bench", "cargo xtask bench"),
     ("bench-power-cut", "cargo xtask bench --nodes 3 --power-cut 10"),
     ("bench-coordinator", "cargo xtask bench --nodes 3 --coordinator-kills 100"),
+    (REPEATED, ".ci/run"),
 ];
+
+/// This part must pass so often in a row, to show that no test and no round is unsteady.
+const REPEATED: &str = "gate-repeated";
+const REPEATS: usize = 20;
 
 /// Runs the parts that are asked for, or all that have not passed on this commit.
 ///
@@ -81,28 +84,35 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
             continue;
         }
         let passed = Passed::at(&folder, name);
-        let row = match passed.read(name)? {
-            Some(row) if !is_named => row,
-            _ => {
-                let mut command = Command::new("sh");
-                // With CI, a round whose tool is missing fails.
-                command.args(["-c", line]).env("CI", "true").current_dir(commands::root()?);
-                let limit = Some(PART_LIMIT);
-                let step = Step { name, lane: Lane::Tests, after: &[], command, limit };
-                let row = steps::run_one(step, &folder)?;
-                if committed_state()? != commit {
-                    bail!(
-                        "the sources have changed while `{name}` ran: its result counts for nothing"
-                    );
-                }
-                passed.write(&row)?;
-                row
+        if is_named && passed.read()?.is_some() {
+            passed.forget()?;
+        }
+        rows.push(loop {
+            if let Some(row) = passed.read()? {
+                break row;
             }
-        };
-        rows.push(row);
+            let row = run_part(name, line, &folder, &commit)?;
+            if !row.has_passed() {
+                passed.forget()?;
+                break row;
+            }
+            passed.add(&row)?;
+        });
     }
     steps::print_table(&rows);
     if rows.iter().all(Row::has_passed) { Ok(()) } else { bail!("not every part passed") }
+}
+
+fn run_part(name: &'static str, line: &str, folder: &Path, commit: &str) -> Result<Row> {
+    let mut command = Command::new("sh");
+    // With CI, a round whose tool is missing fails.
+    command.args(["-c", line]).env("CI", "true").current_dir(commands::root()?);
+    let step = Step { name, lane: Lane::Tests, after: &[], command, limit: Some(PART_LIMIT) };
+    let row = steps::run_one(step, folder)?;
+    if committed_state()? != commit {
+        bail!("the sources have changed while `{name}` ran: its result counts for nothing");
+    }
+    Ok(row)
 }
 
 /// The commit that the sources are at. A part that has passed on another one counts for nothing.
@@ -122,41 +132,41 @@ fn committed_state() -> Result<String> {
     git(&["rev-parse", "HEAD"])
 }
 
-/// The file that tells that a part has passed, and the times it took.
-struct Passed(PathBuf);
+/// A file with a line for each run of a part that has passed: its seconds on the clock, and of processor time.
+struct Passed {
+    name: &'static str,
+    path: PathBuf,
+}
 
 impl Passed {
-    fn at(folder: &Path, name: &str) -> Self {
-        Self(folder.join(format!("{name}.passed")))
+    fn at(folder: &Path, name: &'static str) -> Self {
+        Self { name, path: folder.join(format!("{name}.passed")) }
     }
 
-    fn read(&self, name: &'static str) -> Result<Option<Row>> {
-        if !self.0.is_file() {
-            return Ok(None);
-        }
-        let text = std::fs::read_to_string(&self.0)?;
-        let seconds: Vec<u64> =
-            text.split_whitespace().filter_map(|word| word.parse().ok()).collect();
-        // A file that was cut off counts as none.
-        Ok(seconds.first().map(|wall| {
-            Row::passed(
-                name,
-                Duration::from_secs(*wall),
-                seconds.get(1).map(|cpu| Duration::from_secs(*cpu)),
-            )
-        }))
+    /// The sum of all runs, once they are enough.
+    fn read(&self) -> Result<Option<Row>> {
+        let text = self.text()?;
+        let column = |nth| -> Vec<u64> {
+            text.lines().filter_map(|line| line.split(' ').nth(nth)?.parse().ok()).collect()
+        };
+        let (walls, cpus) = (column(0), column(1));
+        let sum = |seconds: &[u64]| Duration::from_secs(seconds.iter().sum());
+        let wanted = if self.name == REPEATED { REPEATS } else { 1 };
+        let cpu = (!cpus.is_empty()).then(|| sum(&cpus));
+        Ok((walls.len() >= wanted).then(|| Row::passed(self.name, sum(&walls), cpu)))
     }
 
-    fn write(&self, row: &Row) -> Result<()> {
-        if !row.has_passed() {
-            if self.0.is_file() {
-                std::fs::remove_file(&self.0)?;
-            }
-            return Ok(());
-        }
+    fn text(&self) -> Result<String> {
+        Ok(if self.path.is_file() { std::fs::read_to_string(&self.path)? } else { String::new() })
+    }
+
+    fn add(&self, row: &Row) -> Result<()> {
         let cpu = row.cpu.map_or(String::new(), |cpu| cpu.as_secs().to_string());
-        std::fs::write(&self.0, format!("{} {cpu}\n", row.wall.as_secs()))?;
-        Ok(())
+        Ok(std::fs::write(&self.path, format!("{}{} {cpu}\n", self.text()?, row.wall.as_secs()))?)
+    }
+
+    fn forget(&self) -> Result<()> {
+        Ok(std::fs::write(&self.path, "")?)
     }
 }
 
@@ -165,18 +175,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_part_that_has_passed_is_known_and_one_that_fails_later_is_not() {
+    fn a_part_has_passed_after_enough_runs_until_it_is_forgotten() {
         let folder = tempfile::tempdir().unwrap();
-        let passed = Passed::at(folder.path(), "crash");
-        assert!(passed.read("crash").unwrap().is_none());
-        let row = Row::passed("crash", Duration::from_secs(61), None);
-        passed.write(&row).unwrap();
-        let read = passed.read("crash").unwrap().unwrap();
-        assert_eq!((read.wall, read.cpu), (row.wall, None));
-        let mut command = Command::new("false");
-        command.current_dir(folder.path());
-        let step = Step { name: "crash", lane: Lane::Tests, after: &[], command, limit: None };
-        passed.write(&steps::run_one(step, folder.path()).unwrap()).unwrap();
-        assert!(passed.read("crash").unwrap().is_none());
+        for (name, runs) in [("crash", 1), (REPEATED, 20)] {
+            let passed = Passed::at(folder.path(), name);
+            for _ in 0..runs {
+                assert!(passed.read().unwrap().is_none(), "{name}");
+                passed.add(&Row::passed(name, Duration::from_secs(61), None)).unwrap();
+            }
+            let read = passed.read().unwrap().unwrap();
+            assert_eq!((read.wall, read.cpu), (Duration::from_secs(61 * runs), None));
+            passed.forget().unwrap();
+            assert!(passed.read().unwrap().is_none(), "{name}");
+        }
     }
 }

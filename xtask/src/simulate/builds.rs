@@ -15,11 +15,11 @@ const SEEDS: u64 = 4;
 /// # Errors
 ///
 /// They differ, or one of them cannot be run.
-pub fn compare(optimised: &Path, from: u64) -> Result<()> {
+pub fn compare(optimised: &Path, from: u64, words: &[String]) -> Result<()> {
     let mut build = commands::cargo(&["build"])?;
     commands::run(build.args(EXAMPLE))?;
     let debug = commands::target_folder()?.join("debug/examples/simulate");
-    let (debug, optimised) = (hashes(&debug, from)?, hashes(optimised, from)?);
+    let (debug, optimised) = (hashes(&debug, from, words)?, hashes(optimised, from, words)?);
     for (debug, optimised) in debug.iter().zip(&optimised) {
         if debug != optimised {
             bail!("two builds differ: in debug `{debug}`, in optimised `{optimised}`");
@@ -32,10 +32,11 @@ pub fn compare(optimised: &Path, from: u64) -> Result<()> {
     Ok(())
 }
 
-fn hashes(program: &Path, from: u64) -> Result<Vec<String>> {
+fn hashes(program: &Path, from: u64, words: &[String]) -> Result<Vec<String>> {
     let mut command = Command::new(program);
     command.args(["--hashes", "--seeds", &SEEDS.to_string(), "--from", &from.to_string()]);
-    let output = command.output().with_context(|| format!("starting {}", program.display()))?;
+    let output =
+        command.args(words).output().with_context(|| format!("starting {}", program.display()))?;
     // That a seed fails is told by whoever runs it in earnest.
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     Ok(text.lines().filter(|line| line.contains(" hash ")).map(str::to_owned).collect())

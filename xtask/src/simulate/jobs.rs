@@ -25,7 +25,7 @@ pub struct Job {
 
 impl Job {
     /// What runs them.
-    pub fn command(&self, program: &Path) -> Command {
+    fn command(&self, program: &Path) -> Command {
         let mut command = Command::new(program);
         command.args(["--seeds", &self.seeds.to_string(), "--from", &self.from.to_string()]);
         if let Some(minutes) = self.minutes {

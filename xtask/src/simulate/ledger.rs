@@ -1,6 +1,7 @@
 //! `cargo xtask simulate --ledger`: runs every seed that once found a bug. The table in `docs/simulation.md` lists them.
 
-use super::jobs::{Job, options_of};
+use super::jobs::options_of;
+use super::{Options, simulate};
 use crate::commands;
 use anyhow::{Context, Result, ensure};
 use std::path::Path;
@@ -14,7 +15,10 @@ const HEADING: &str = "## Bugs that it has found";
 /// A seed fails, or the table cannot be read.
 pub fn run(program: &Path) -> Result<()> {
     for (words, from) in seeds()? {
-        commands::run(&mut Job { from, seeds: 1, minutes: None, words }.command(program))?;
+        simulate(
+            program,
+            &Options { seeds: 1, from, minutes: None, jobs: 1, words, builds: false },
+        )?;
     }
     Ok(())
 }

@@ -102,7 +102,7 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     let options = Options { seeds, from: from.unwrap_or(0), minutes, jobs, words, builds };
     let program = build()?;
     if options.builds {
-        builds::compare(&program, options.from)?;
+        builds::compare(&program, options.from, &options.words)?;
     }
     simulate(&program, &options)
 }
@@ -119,9 +119,6 @@ fn build() -> Result<PathBuf> {
 
 fn simulate(program: &std::path::Path, options: &Options) -> Result<()> {
     let jobs = divide(options);
-    if let [only] = jobs.as_slice() {
-        return commands::run(&mut only.command(program));
-    }
     println!("{} seeds from {} on, {} at once", options.seeds, options.from, jobs.len());
     let began = Instant::now();
     let mut sums = Sums::default();
@@ -137,7 +134,8 @@ fn simulate(program: &std::path::Path, options: &Options) -> Result<()> {
                 sums.failed |= failed;
                 if !summed {
                     println!(
-                        "seed {seed} ends the program\n  cargo xtask simulate --seeds 1 --from {seed}"
+                        "seed {seed} ends the program\n  cargo xtask simulate --seeds 1 --from {seed} {}",
+                        options.words.join(" ")
                     );
                     lost.push(seed);
                 }
@@ -145,7 +143,7 @@ fn simulate(program: &std::path::Path, options: &Options) -> Result<()> {
         }
     }
     if !running.has_ended() {
-        bail!("a run does not come to its end; `--jobs 1 --trace` shows it");
+        bail!("a run does not come to its end; `--trace` shows it");
     }
     println!("{}", sums.tell(began.elapsed()));
     if sums.failed || !lost.is_empty() {
