@@ -3,6 +3,9 @@
 //! Slots are written in turn, each with a number and a checksum, so a torn write damages one slot
 //! and leaves the other, older one. That one is then the right one to go on from: a write that was
 //! not synced has promised nothing to anybody.
+//!
+//! A slot that is damaged later looks like a torn one. So a term or a vote is written to both slots before it counts. The commit
+//! index may lag, and needs only one.
 
 use super::StorageError;
 use crate::core::HardState;
@@ -17,6 +20,8 @@ pub const RAFT_STATE_FILE: &str = "raft-state";
 const MAGIC: [u8; 8] = *b"HWRAFT\0\x01";
 /// Magic, number, term, vote, commit, checksum.
 const SLOT_BYTES: usize = 8 + 4 * 8 + 4;
+/// Slots of the file.
+const SLOTS: usize = 2;
 /// Distance of the slots: no device writes both in one piece.
 const SLOT_DISTANCE: u64 = 4096;
 
@@ -27,6 +32,8 @@ pub(super) struct HardStateFile {
     /// Of the newest slot; odd numbers live in the second slot.
     number: u64,
     state: HardState,
+    /// How many slots hold its term and its vote.
+    copies: usize,
 }
 
 impl HardStateFile {
@@ -47,18 +54,32 @@ impl HardStateFile {
         }
         let file = disk.open(&path, OpenMode::Create)?;
         let (number, state) = newest.unwrap_or_default();
-        Ok((Self { file, number, state }, newest.map(|(_, state)| state)))
+        let mut opened = Self { file, number, state, copies: 0 };
+        let slots = content.as_deref().into_iter().flat_map(slots);
+        opened.copies = slots.filter(|(_, other)| is_same_promise(*other, state)).count();
+        if opened.copies > 0 {
+            // The last process may have been killed before it synced its newest slot.
+            opened.file.sync()?;
+            opened.write(state)?;
+        }
+        Ok((opened, newest.map(|(_, state)| state)))
     }
 
     /// Writes a state durably.
     pub(super) fn write(&mut self, state: HardState) -> Result<(), StorageError> {
-        if state == self.state && self.number != 0 {
-            return Ok(());
+        while state != self.state || self.copies < SLOTS {
+            self.write_slot(state)?;
         }
+        Ok(())
+    }
+
+    fn write_slot(&mut self, state: HardState) -> Result<(), StorageError> {
         let number = self.number.saturating_add(1);
         let position = (number % 2) * SLOT_DISTANCE;
         self.file.write_at(&[&slot(number, state)], position)?;
         self.file.sync()?;
+        let kept = self.copies > 0 && is_same_promise(state, self.state);
+        self.copies = 1 + usize::from(kept);
         self.number = number;
         self.state = state;
         Ok(())
@@ -104,11 +125,18 @@ fn slot(number: u64, state: HardState) -> BytesMut {
     bytes
 }
 
-/// The slot with the highest number among those that are whole.
+fn is_same_promise(one: HardState, other: HardState) -> bool {
+    (one.term, one.vote) == (other.term, other.vote)
+}
+
+/// The slots that are whole, each with its number.
+fn slots(content: &[u8]) -> impl Iterator<Item = (u64, HardState)> {
+    content.chunks(SLOT_DISTANCE as usize).take(SLOTS).filter_map(read_slot)
+}
+
+/// The one with the highest number.
 fn newest(content: &[u8]) -> Option<(u64, HardState)> {
-    let second = content.split_at_checked(SLOT_DISTANCE as usize).map(|(_, second)| second);
-    let slots = [Some(content), second];
-    slots.into_iter().flatten().filter_map(read_slot).max_by_key(|(number, _)| *number)
+    slots(content).max_by_key(|(number, _)| *number)
 }
 
 /// Whether there is nothing yet in the slot that the second write goes to: then the first one was

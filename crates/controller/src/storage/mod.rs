@@ -110,7 +110,8 @@ pub enum StorageError {
     /// The log begins behind the newest snapshot that can be read.
     #[error(
         "the metadata log begins with entry {log_start}, but the newest snapshot that can be read \
-         ends with entry {snapshot}{}",
+         ends with entry {snapshot}{}. If other voters remain, move the folder {METADATA_TOPIC}-0 away, and this \
+         node copies the metadata from them",
         damaged_list(damaged)
     )]
     Gap {

@@ -17,15 +17,33 @@ fn state(term: u64) -> HardState {
 }
 
 #[test]
+fn no_damaged_slot_takes_a_vote_along() {
+    let (disk, folder) = (MemoryDisk::new(), Path::new("/"));
+    let (mut file, _) = HardStateFile::open(&disk, folder).unwrap();
+    for term in 1..=2 {
+        file.write(state(term)).unwrap();
+    }
+    for slots in [[0, 4096], [4096, 0]] {
+        let disk = disk.kill();
+        // Each start mends the damaged slot.
+        for slot in slots {
+            assert!(disk.flip_bit(&hard_state::path(folder), (slot + 20) * 8));
+            assert_eq!(HardStateFile::open(&disk, folder).unwrap().1, Some(state(2)));
+        }
+    }
+}
+
+#[test]
 fn a_torn_slot_leaves_the_one_before() {
+    let state = |commit| HardState { commit, ..state(1) };
     let folder = tempfile::tempdir().unwrap();
     let disk = disk();
     let open = || HardStateFile::open(&*disk, folder.path());
     let (mut file, found) = open().unwrap();
     assert_eq!(found, None);
-    for term in 1..=3 {
-        file.write(state(term)).unwrap();
-        assert_eq!(open().unwrap().1, Some(state(term)));
+    for commit in 0..=3 {
+        file.write(state(commit)).unwrap();
+        assert_eq!(open().unwrap().1, Some(state(commit)));
     }
     let path = hard_state::path(folder.path());
     let whole = std::fs::read(&path).unwrap();
