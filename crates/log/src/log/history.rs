@@ -81,9 +81,18 @@ impl Log {
                 if found.len() == BATCHES_MAX - 1 {
                     found.pop_front();
                 }
-                found.push_back(KnownBatch::of(head));
+                found.push_back(batch);
             }
         }
-        Ok(found)
+        let mut sound = VecDeque::new();
+        for batch in found {
+            // With a damaged sequence a new batch could pass for a repeat.
+            if Scanner::new(&*file, batch.position, batch.end(), WINDOW_WHOLE)
+                .checksum_is_right(&batch)?
+            {
+                sound.push_back(KnownBatch::of(&batch.head));
+            }
+        }
+        Ok(sound)
     }
 }

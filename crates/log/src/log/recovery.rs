@@ -1,7 +1,7 @@
 //! Making sense of a log that was not stopped cleanly.
 //!
-//! Below the recovery point everything was synced in its own files: it is taken as it is (see
-//! [`resume`](super::resume)). From there on each batch must have its checksum and its place in the
+//! Below the recovery point everything was synced in its own files: it is taken as it is up to the last
+//! checkpoint (see [`resume`](super::resume)). From there on each batch must have its checksum and its place in the
 //! order. Up to what is known to be durable, one that has not is damage ([`damage`](super::damage)),
 //! and is never cut. Behind that it is a torn tail, and is cut with all that follows.
 //!
@@ -377,7 +377,8 @@ impl Log {
         if self.log_end < limits.known_end && batch.head.base >= limits.known_end.0 {
             return Ok(Some("records are missing before it"));
         }
-        if may_be_torn && !scanner.checksum_is_right(batch)? {
+        // Also below the recovery point, because producers, transactions and indexes are rebuilt from its header.
+        if !scanner.checksum_is_right(batch)? {
             return Ok(Some("its checksum is wrong"));
         }
         walked.epoch = walked.epoch.max(batch.head.epoch);

@@ -268,3 +268,19 @@ fn a_gap_between_segments_is_a_loss_but_where_compaction_leaves_gaps() {
         assert_eq!(log.segments_count(), 1);
     }
 }
+
+#[test]
+fn a_damaged_batch_below_the_recovery_point_opens_no_transaction() {
+    /// The last byte of a batch's producer id.
+    const PRODUCER_ID: u64 = 50;
+    let (disk, mut log) = new_log(LogConfig::default());
+    let batches = [transactional(4, 0, 0, 1).placed(0, 0), marker(4, 0, 1, 0).placed(1, 0)];
+    append(&mut log, &records(1, 1)).unwrap();
+    sync(&mut log, &disk);
+    let disk = disk.crash(|_| Fate::Kept);
+    overwrite(&disk, &file(0, "log"), &batches.concat());
+    assert!(disk.flip_bit(&file(0, "log"), PRODUCER_ID * 8));
+    let log = open_on(&disk, LogConfig::default(), synced_to(2)).unwrap();
+    assert_eq!(log.last_stable(EndOffset(2)), EndOffset(2));
+    assert_eq!(log.damage().map(|damage| damage.offset), Some(Offset(0)));
+}
