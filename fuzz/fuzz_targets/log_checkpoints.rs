@@ -14,7 +14,7 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
             "log-start-offset-checkpoint",
             "replication-offset-checkpoint",
         ],
-        sign::nothing,
+        sign::checkpoint,
         Forged::LikeAnyOther,
     );
 });

@@ -5,6 +5,11 @@ use headwater_protocol::records::{HEADER_BYTES, crc32c};
 /// Signs nothing: for files without checksums.
 pub fn nothing(_: &mut Vec<u8>) {}
 
+/// Turns the checksum of a checkpoint into an ordinary entry, so that the file is believed as one of Apache Kafka is.
+pub fn checkpoint(file: &mut Vec<u8>) {
+    file.retain(|byte| *byte != b'#');
+}
+
 /// Signs batches, one after the other, as far as their lengths lead.
 pub fn batches(file: &mut Vec<u8>) {
     let mut rest = file.as_mut_slice();
@@ -38,17 +43,17 @@ pub fn snapshot(file: &mut Vec<u8>) {
 /// Signs a journal file's header and its frames, one after the other, as far as their lengths lead.
 pub fn journal(file: &mut Vec<u8>) {
     const PREFIX_BYTES: usize = 8;
-    let Some((header, mut rest)) = file.split_at_mut_checked(20) else { return };
+    let Some((header, mut rest)) = file.split_at_mut_checked(28) else { return };
     header[..8].copy_from_slice(b"HWJRNL01");
-    let crc = crc32fast::hash(&header[..16]);
-    header[16..].copy_from_slice(&crc.to_be_bytes());
+    let crc = crc32fast::hash(&header[..24]);
+    header[24..].copy_from_slice(&crc.to_be_bytes());
     while rest.len() > PREFIX_BYTES {
         let claimed = u32::from_be_bytes([rest[0], rest[1], rest[2], rest[3]]) as usize;
         let length = claimed.min(rest.len() - PREFIX_BYTES);
         let (frame, behind) = rest.split_at_mut(PREFIX_BYTES + length);
         frame[..4].copy_from_slice(&(length as u32).to_be_bytes());
         let mut hasher = crc32fast::Hasher::new();
-        hasher.update(&header[8..16]);
+        hasher.update(&header[16..24]);
         hasher.update(&frame[PREFIX_BYTES..]);
         frame[4..8].copy_from_slice(&hasher.finalize().to_be_bytes());
         rest = behind;

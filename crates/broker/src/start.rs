@@ -289,8 +289,15 @@ fn worker_count(server: &ServerConfig) -> usize {
     server.worker_threads.unwrap_or_else(cores).clamp(1, WORKERS_MAX)
 }
 
-/// After a crash somebody may ask what the journal was good for.
+/// Logs the damaged files of a folder, and the work of its journal after a crash.
 fn tell_of_replay(folder: &LogFolder) {
+    for name in folder.damaged_files() {
+        tracing::error!(
+            file = %folder.path().join(name).display(),
+            "a file is damaged; check the disk. Replicas in its folder catch up with the others before they lead. A partition \
+             without other replicas may lack its newest records, or have deleted ones again"
+        );
+    }
     let headwater_log::ReplaySummary { frames, partitions, restored_bytes } = folder.replayed();
     if frames > 0 && folder.clean_stop().is_none() {
         tracing::info!(

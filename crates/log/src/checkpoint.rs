@@ -1,12 +1,19 @@
 //! Kafka's checkpoint files: lines of numbers under a version and a count.
+//!
+//! Kafka's format has no checksum, and one wrong digit in a log's start would delete records on all replicas. So a file about
+//! partitions ends with the entry `#crc32=CHECKSUM 0 0`. No topic can have that name. Apache Kafka and earlier releases take it
+//! for a partition that they do not have, and drop it when they write the file. A file without that entry is believed.
 
 use crate::log::EpochEntry;
 use headwater_types::TopicId;
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
+use std::fmt::{Display, Write as _};
 
 /// Largest file that is read: some millions of partitions.
 pub(crate) const FILE_BYTES_MAX: u64 = 1 << 30;
+
+/// Begins the entry that holds the CRC-32 of all entries before it.
+const CHECKSUM: &str = "#crc32=";
 
 /// An offset for each (topic, partition).
 pub(crate) type Offsets = BTreeMap<(String, i32), i64>;
@@ -26,28 +33,55 @@ fn lines(text: &str) -> Result<Vec<&str>, String> {
     }
 }
 
-/// Reads a file of offsets.
-pub(crate) fn parse_offsets(text: &str) -> Result<Offsets, String> {
-    let parse = |line: &&str| {
+fn checksum(lines: &[impl AsRef<str>]) -> String {
+    let mut hasher = crc32fast::Hasher::new();
+    for line in lines {
+        hasher.update(line.as_ref().as_bytes());
+        hasher.update(b"\n");
+    }
+    format!("{CHECKSUM}{:08x} ", hasher.finalize())
+}
+
+/// Reads a file with a value for each partition.
+fn parse_partitions<V>(
+    text: &str,
+    parse_value: impl Fn(&str) -> Option<V>,
+) -> Result<BTreeMap<(String, i32), V>, String> {
+    let mut lines = lines(text)?;
+    if let Some(last) = lines.pop_if(|line| line.starts_with(CHECKSUM))
+        && !last.starts_with(&checksum(&lines))
+    {
+        return Err(String::from("its checksum is wrong"));
+    }
+    let parse = |line: &str| {
         let mut words = line.split(' ');
-        let (topic, partition, offset) = (words.next()?, words.next()?, words.next()?);
-        let offset = offset.parse().ok().filter(|offset| *offset >= 0)?;
-        let key = (topic.to_owned(), partition.parse().ok()?);
-        words.next().is_none().then_some((key, offset))
+        let (topic, partition, value) = (words.next()?, words.next()?, words.next()?);
+        let entry = ((topic.to_owned(), partition.parse().ok()?), parse_value(value)?);
+        words.next().is_none().then_some(entry)
     };
-    lines(text)?
+    lines
         .iter()
         .map(|line| parse(line).ok_or_else(|| format!("the line {line:?} makes no sense")))
         .collect()
 }
 
-/// Writes a file of offsets.
-pub(crate) fn offsets_to_text(offsets: &Offsets) -> String {
-    let mut text = format!("0\n{}\n", offsets.len());
-    for ((topic, partition), offset) in offsets {
-        let _ = writeln!(text, "{topic} {partition} {offset}");
+/// Writes a file with a value for each partition.
+pub(crate) fn partitions_to_text<V: Display + Default>(
+    values: &BTreeMap<(String, i32), V>,
+) -> String {
+    let mut lines: Vec<String> = values
+        .iter()
+        .map(|((topic, partition), value)| format!("{topic} {partition} {value}"))
+        .collect();
+    if !lines.is_empty() {
+        lines.push(format!("{}0 {}", checksum(&lines), V::default()));
     }
-    text
+    lines.iter().fold(format!("0\n{}\n", lines.len()), |text, line| text + line + "\n")
+}
+
+/// Reads a file of offsets.
+pub(crate) fn parse_offsets(text: &str) -> Result<Offsets, String> {
+    parse_partitions(text, |offset| offset.parse().ok().filter(|offset| *offset >= 0))
 }
 
 /// The topic of each (topic, partition).
@@ -55,25 +89,7 @@ pub(crate) type Topics = BTreeMap<(String, i32), TopicId>;
 
 /// Reads a file of topics' ids.
 pub(crate) fn parse_topics(text: &str) -> Result<Topics, String> {
-    let parse = |line: &&str| {
-        let mut words = line.split(' ');
-        let (topic, partition, id) = (words.next()?, words.next()?, words.next()?);
-        let entry = ((topic.to_owned(), partition.parse().ok()?), id.parse().ok()?);
-        words.next().is_none().then_some(entry)
-    };
-    lines(text)?
-        .iter()
-        .map(|line| parse(line).ok_or_else(|| format!("the line {line:?} makes no sense")))
-        .collect()
-}
-
-/// Writes a file of topics' ids.
-pub(crate) fn topics_to_text(topics: &Topics) -> String {
-    let mut text = format!("0\n{}\n", topics.len());
-    for ((topic, partition), id) in topics {
-        let _ = writeln!(text, "{topic} {partition} {id}");
-    }
-    text
+    parse_partitions(text, |id| id.parse().ok())
 }
 
 /// Reads `leader-epoch-checkpoint`.
@@ -109,14 +125,19 @@ mod tests {
         let text = "0\n2\na 0 70\nb 12 0\n";
         let offsets = parse_offsets(text).unwrap();
         assert_eq!(offsets.get(&("a".to_owned(), 0)), Some(&70));
-        assert_eq!(offsets_to_text(&offsets), text);
+        let checked = "0\n3\na 0 70\nb 12 0\n#crc32=0e44c00e 0 0\n";
+        assert_eq!(partitions_to_text(&offsets), checked);
+        assert_eq!(parse_offsets(checked).unwrap(), offsets);
         assert_eq!(parse_offsets("0\n0\n").unwrap(), Offsets::new());
     }
 
     #[test]
     fn topics_survive_their_text() {
         let text = "0\n1\na 3 L_hNNmmaS8ypLe2LBXZNOQ\n";
-        assert_eq!(topics_to_text(&parse_topics(text).unwrap()), text);
+        let topics = parse_topics(text).unwrap();
+        let checked = partitions_to_text(&topics);
+        assert_eq!(checked.lines().nth(2), text.lines().nth(2));
+        assert_eq!(parse_topics(&checked).unwrap(), topics);
         for text in ["0\n1\na 3\n", "0\n1\na 3 x\n", "0\n1\na 3 L_hNNmmaS8ypLe2LBXZNOQ 1\n"] {
             assert!(parse_topics(text).is_err(), "{text:?}");
         }
@@ -129,6 +150,19 @@ mod tests {
         }
         for text in ["0\n2\n3 1\n2 5\n", "0\n1\n3\n", "0\n1\n-3 4\n"] {
             assert!(parse_epochs(text).is_err(), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn no_flipped_bit_changes_an_offset() {
+        let offsets = parse_offsets("0\n2\na 0 70\nb 12 0\n").unwrap();
+        let whole = partitions_to_text(&offsets).into_bytes();
+        for bit in 0..whole.len() * 8 {
+            let mut bytes = whole.clone();
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            if let Ok(read) = parse_offsets(&String::from_utf8_lossy(&bytes)) {
+                assert!(offsets.iter().all(|(key, one)| read.get(key) == Some(one)), "bit {bit}");
+            }
         }
     }
 }

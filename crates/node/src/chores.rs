@@ -5,7 +5,7 @@ use crate::facts::{DiscardReason, Fact, Replica};
 use crate::folder::Folder;
 use crate::node::{HousekeepingError, Node, View};
 use crate::outbox::{Effect, JobOutcome, Outbox, Pool};
-use crate::partition::{Chore, Partition, TICKS_PER_IDLE_VISIT, Ticked};
+use crate::partition::{Chore, Partition, TICKS_PER_IDLE_VISIT, Tick, Ticked};
 use headwater_log::{FolderError, LogIdentity};
 use headwater_metadata::command::{AssignReplicasToDirs, Command, ReplicaDirectory};
 use headwater_metadata::image::Image;
@@ -69,7 +69,8 @@ impl Node {
                     wanted.extend(is_listed.then_some(id.topic));
                     continue;
                 }
-                let Ticked { chore, is_unsynced } = partition.tick(is_listed, now, out);
+                let Ticked { chore, is_unsynced } =
+                    partition.tick(Tick { is_listed, is_registered }, now, out);
                 if let Some(review) = &mut review {
                     review.visit(partition, now, out);
                 }

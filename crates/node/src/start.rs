@@ -270,17 +270,21 @@ pub fn begin_run(node: &Node, incarnation_id: Uuid) -> Result<Vec<&Path>, Folder
     Ok(old)
 }
 
-/// Names the log folders that may lack records: empty ones, and those without the proof of a clean stop. The broker
-/// must tell the controller after it has registered and before its first heartbeat.
+/// Names the log folders that may lack records: empty ones, damaged ones, and those without the proof of a clean stop. The
+/// broker must tell the controller after it has registered and before its first heartbeat.
 pub fn lost_directories(node: &Node) -> Option<LoseDirectories> {
     let image = Arc::clone(&node.view().image);
     let broker_epoch = image.broker(node.me())?.epoch;
-    let ids_of = |select: fn(&LogFolder) -> bool| -> Vec<_> {
+    let ids_of = |select: &dyn Fn(&LogFolder) -> bool| -> Vec<_> {
         node.folders().iter().filter(|one| select(one.log_folder())).map(|one| one.id()).collect()
     };
-    let directories = ids_of(LogFolder::begins_anew);
+    let directories = ids_of(&LogFolder::begins_anew);
+    // Damage counts for all folders, because the metadata may not know of a replica's last move.
+    let is_damaged = node.folders().iter().any(|one| one.log_folder().unsynced_at_open().is_none());
     // `headwater log recover` leaves a proof without an epoch. It cannot bring back what the crash has lost.
-    let crashed = ids_of(|folder| folder.clean_stop().is_none_or(|proof| proof.broker_epoch < 0));
+    let crashed = ids_of(&|folder| {
+        is_damaged || folder.clean_stop().is_none_or(|proof| proof.broker_epoch < 0)
+    });
     let may_be_unsynced = |topic: &TopicId| {
         let mut folders = node.folders().iter().filter(|one| crashed.contains(&one.id()));
         folders

@@ -1,9 +1,11 @@
 //! Reads the journal of a log folder without replaying it. After a crash it knows more than the checkpoints.
 
+use super::finding::{Finding, Meaning};
 use super::folder::Surroundings;
 use super::partition::PartitionReport;
-use crate::disk::{Disk, DiskError};
-use crate::journal::{Key, Known, read_known};
+use crate::disk::{Disk, DiskError, OpenMode};
+use crate::folder::parts::Checkpoints;
+use crate::journal::{Key, Known, Replay};
 use headwater_types::{PartitionIndex, TopicId};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -20,7 +22,19 @@ pub struct JournalReport {
 /// # Errors
 /// When a file cannot be read.
 pub fn check_journal(disk: &dyn Disk, folder: &Path) -> Result<JournalReport, DiskError> {
-    Ok(JournalReport { logs: read_known(disk, folder)? })
+    Ok(JournalReport { logs: Replay::read(disk, folder, OpenMode::Read)?.into_known() })
+}
+
+/// Finds the files that a start would name in [`LogFolder::damaged_files`](crate::LogFolder::damaged_files), and changes nothing.
+///
+/// # Errors
+/// When a file cannot be read.
+pub fn find_damaged_files(disk: &dyn Disk, folder: &Path) -> Result<Vec<Finding>, DiskError> {
+    let (_, mut names) = Checkpoints::load(disk, folder)?;
+    names.extend(Replay::read(disk, folder, OpenMode::Read)?.damaged_files());
+    let problem =
+        "it is damaged, so logs may lack their newest records, or have deleted ones again";
+    Ok(names.iter().map(|name| Finding::of(folder.join(name), Meaning::Damaged, problem)).collect())
 }
 
 impl JournalReport {

@@ -23,7 +23,7 @@ mod walk;
 pub use adopt::{Source, SourcePartition, copy_partition, find_sources, remove_topic_id};
 pub use finding::{Finding, Meaning, OffsetRange, Severity};
 pub use folder::{FolderIdentity, FolderReport, Surroundings, check_folder, folder_identity};
-pub use journal::{JournalReport, check_journal};
+pub use journal::{JournalReport, check_journal, find_damaged_files};
 pub use partition::{CheckOptions, PartitionReport, check_partition, check_segment};
 pub use repair::{NewEnd, RepairPlan, RepairStep, plan_repair};
 

@@ -7,7 +7,7 @@
 use super::names::was_given_up;
 use super::{FoundPartition, METADATA_TOPIC, PartitionCheckpoint};
 use crate::checkpoint::{
-    FILE_BYTES_MAX, Offsets, Topics, offsets_to_text, parse_offsets, parse_topics, topics_to_text,
+    FILE_BYTES_MAX, Offsets, Topics, parse_offsets, parse_topics, partitions_to_text,
 };
 use crate::disk::{Disk, DiskError, read_whole, write_whole_durably};
 use crate::log::LogIdentity;
@@ -36,12 +36,23 @@ pub(crate) struct Checkpoints {
 }
 
 impl Checkpoints {
-    /// Reads the files. One that makes no sense counts as missing: everything is then checked anew
-    /// from the start.
-    pub fn load(disk: &dyn Disk, folder: &Path) -> Result<Self, DiskError> {
-        let read = |name| -> Result<Offsets, DiskError> {
+    /// Reads the files. A damaged one counts as missing. It also returns the names of those damaged ones without which a log may
+    /// begin too early or end too early.
+    pub fn load(disk: &dyn Disk, folder: &Path) -> Result<(Self, Vec<&'static str>), DiskError> {
+        let text_of = |name| -> Result<String, DiskError> {
             let bytes = read_whole(disk, &folder.join(name), FILE_BYTES_MAX)?.unwrap_or_default();
-            Ok(parse_offsets(&String::from_utf8_lossy(&bytes)).unwrap_or_default())
+            Ok(String::from_utf8_lossy(&bytes).into_owned())
+        };
+        let mut damaged = Vec::new();
+        let mut read = |name| -> Result<Offsets, DiskError> {
+            let text = text_of(name)?;
+            let offsets = parse_offsets(&text);
+            // Apache Kafka makes them empty, and fills them later.
+            if offsets.is_err() && !text.is_empty() && [RECOVERY_POINTS, LOG_STARTS].contains(&name)
+            {
+                damaged.push(name);
+            }
+            Ok(offsets.unwrap_or_default())
         };
         let mut loaded = Self::default();
         for (key, offset) in read(RECOVERY_POINTS)? {
@@ -56,10 +67,9 @@ impl Checkpoints {
         for (key, offset) in read(CLEANED)? {
             loaded.by_partition.entry(key).or_default().cleaned_to = Offset(offset);
         }
-        let topics = read_whole(disk, &folder.join(TOPICS), FILE_BYTES_MAX)?.unwrap_or_default();
-        loaded.topics_written = String::from_utf8_lossy(&topics).into_owned();
+        loaded.topics_written = text_of(TOPICS)?;
         loaded.topics = parse_topics(&loaded.topics_written).unwrap_or_default();
-        Ok(loaded)
+        Ok((loaded, damaged))
     }
 
     /// Forgets partitions that are not there, except for those that should be: whose records were
@@ -69,7 +79,10 @@ impl Checkpoints {
         let mut there = BTreeSet::new();
         for found in found {
             let key = (found.topic.clone(), found.partition.0);
-            if let Some(id) = found.topic_id {
+            // If the entry promises records of another topic, the folder's id is damaged, or the folder was replaced.
+            let is_promised = self.topics.contains_key(&key)
+                && self.by_partition.get(&key).is_some_and(PartitionCheckpoint::promises_records);
+            if let Some(id) = found.topic_id.filter(|_| !is_promised) {
                 self.topics.insert(key.clone(), id);
             }
             there.insert(key);
@@ -134,7 +147,8 @@ impl Checkpoints {
                 self.text(HIGH_WATERMARKS, |known| Some(known.high_watermark.0)),
                 self.text(CLEANED, |known| Some(known.cleaned_to.0).filter(|end| *end > 0)),
             ],
-            topics: Some(topics_to_text(&self.topics)).filter(|text| *text != self.topics_written),
+            topics: Some(partitions_to_text(&self.topics))
+                .filter(|text| *text != self.topics_written),
             without: self.forgotten.clone(),
         }
     }
@@ -149,7 +163,7 @@ impl Checkpoints {
             .iter()
             .filter_map(|(key, known)| Some((key.clone(), value(known)?)))
             .collect();
-        (name, offsets_to_text(&offsets))
+        (name, partitions_to_text(&offsets))
     }
 
     /// The files were written.

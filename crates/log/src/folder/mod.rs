@@ -27,11 +27,11 @@ pub use turn::CheckpointTurn;
 
 use crate::config::LogConfig;
 use crate::disk::{
-    Disk, DiskError, DiskTask, LockError, LockGuard, Space, create_folder_durably, read_whole,
-    write_whole_durably,
+    Disk, DiskError, DiskTask, LockError, LockGuard, OpenMode, Space, create_folder_durably,
+    read_whole, write_whole_durably,
 };
 use crate::error::OpenError;
-use crate::journal::{Commit, FILE_BYTES_DEFAULT, Journal, ReplaySummary, key_of};
+use crate::journal::{Commit, FILE_BYTES_DEFAULT, Journal, Replay, ReplaySummary, key_of};
 use crate::log::{Checkpointed, Log, LogIdentity, OpenKind, SyncPlan, TailBudget};
 use checkpoints::Checkpoints;
 use claim::{check_cluster, claim, find_partitions, take_clean_stop};
@@ -177,6 +177,7 @@ pub struct LogFolder {
     tail_budget: Arc<TailBudget>,
     journal: Arc<Journal>,
     replayed: ReplaySummary,
+    damaged_files: Vec<&'static str>,
 }
 
 #[derive(Debug)]
@@ -209,10 +210,16 @@ impl LogFolder {
         let (salt, _) = options.new_directory_id.0.split_first_chunk().unwrap_or((&[0; 8], &[]));
         let salt = u64::from_be_bytes(*salt);
         let meta = claim(&*disk, path, options)?;
-        let (journal, replayed) = Journal::open(Arc::clone(&disk), path, journal_bytes, salt)?;
+        let replay = Replay::read(&*disk, path, OpenMode::ReadWrite)?;
+        let (mut checkpoints, mut damaged_files) = Checkpoints::load(&*disk, path)?;
+        damaged_files.extend(replay.damaged_files());
+        if !damaged_files.is_empty() {
+            // First, because the next steps write those files anew.
+            unsynced::list_all(&*disk, path)?;
+        }
+        let (journal, replayed) = replay.run(Arc::clone(&disk), path, journal_bytes, salt)?;
         future::put_futures_away(&*disk, path)?;
         let found = find_partitions(&*disk, path)?;
-        let mut checkpoints = Checkpoints::load(&*disk, path)?;
         let names = disk.list(path)?.into_iter().map(|entry| entry.name).collect();
         if checkpoints.retain(&found, &names) {
             let files = checkpoints.to_files();
@@ -244,7 +251,14 @@ impl LogFolder {
             tail_budget: Arc::default(),
             journal,
             replayed,
+            damaged_files,
         })
+    }
+
+    /// The names of the checkpoints and journal files that were damaged when it was opened. Its logs may then lack their
+    /// newest records, or have deleted ones again.
+    pub fn damaged_files(&self) -> &[&'static str] {
+        &self.damaged_files
     }
 
     /// What its journal was found to hold when it was opened.
@@ -478,7 +492,7 @@ impl LogFolder {
 /// What a check of the files looks at besides.
 pub(crate) mod parts {
     pub(crate) use super::checkpoints::{
-        CLEANED, HIGH_WATERMARKS, LOG_STARTS, RECOVERY_POINTS, TOPICS,
+        CLEANED, Checkpoints, HIGH_WATERMARKS, LOG_STARTS, RECOVERY_POINTS, TOPICS,
     };
     pub(crate) use super::names::{FolderName, was_given_up};
     pub(crate) use super::properties::MetaProperties;

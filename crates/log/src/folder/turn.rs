@@ -5,7 +5,7 @@
 
 use super::checkpoints::TOPICS;
 use super::{CLEAN_STOP, FolderError, LogFolder, PartitionCheckpoint};
-use crate::checkpoint::{Topics, topics_to_text};
+use crate::checkpoint::{Topics, partitions_to_text};
 use crate::disk::{DiskError, write_whole_durably};
 use crate::journal::key_of;
 use crate::log::LogIdentity;
@@ -120,7 +120,7 @@ impl LogFolder {
         if self.state.lock().checkpoints.has_file_of_topics() {
             return Ok(());
         }
-        let text = topics_to_text(&Topics::default());
+        let text = partitions_to_text(&Topics::default());
         write_whole_durably(&*self.disk, &self.path.join(TOPICS), text.as_bytes())
     }
 

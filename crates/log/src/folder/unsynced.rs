@@ -1,4 +1,5 @@
 //! `.headwater-unsynced`: the ids of the topics whose committed records a crash may take from this folder, one a line.
+//! Any other line stands for all topics.
 
 use super::LogFolder;
 use crate::disk::{Disk, DiskError, read_whole, write_whole_durably};
@@ -15,9 +16,14 @@ pub(super) fn load(disk: &dyn Disk, folder: &Path) -> Result<Option<BTreeSet<Top
     Ok(String::from_utf8_lossy(&bytes).lines().map(|line| line.parse().ok()).collect())
 }
 
+/// Durably notes that every log of a folder may lack committed records.
+pub(super) fn list_all(disk: &dyn Disk, folder: &Path) -> Result<(), DiskError> {
+    write_whole_durably(disk, &folder.join(FILE), b"all\n")
+}
+
 impl LogFolder {
-    /// The topics of the last [`list_unsynced`](Self::list_unsynced) before the folder was opened. `None` if the list is
-    /// damaged.
+    /// The topics of the last [`list_unsynced`](Self::list_unsynced) before the folder was opened. `None` if any topic may
+    /// lack records, because the list or [another file](Self::damaged_files) is damaged. That lasts until the next list.
     pub fn unsynced_at_open(&self) -> Option<&BTreeSet<TopicId>> {
         self.unsynced_at_open.as_ref()
     }

@@ -9,12 +9,17 @@
 //!
 //! Numbers are big-endian. A frame's checksum starts from its file's seed, another one at every use,
 //! so that what an earlier use of the file left behind is never taken for a frame of this one.
+//!
+//! The first write after a sync begins with a *mark*. So bytes that are no frame are damaged if a mark follows them, and
+//! torn otherwise. A mark is a frame of kind 2 without a topic, and its third number is its own position. It has no kind of its
+//! own, because an earlier release would stop reading there.
 
 use crate::disk::{DiskError, DiskFile};
 use crate::log::LogIdentity;
 use bytes::Bytes;
 use crc32fast::Hasher;
 use headwater_types::{EndOffset, PartitionIndex, Uuid};
+use memchr::memmem::Finder;
 
 const MAGIC: &[u8; 8] = b"HWJRNL01";
 /// Bytes of a file's header.
@@ -27,8 +32,14 @@ const FIXED_BYTES: usize = 1 + 4 + 16 + 2 + 3 * 8;
 const NAME_BYTES_MAX: usize = 249;
 /// Largest frame that is read: the largest set that is journaled, and its description.
 const FRAME_BYTES_MAX: usize = super::JOURNALED_BYTES_MAX + FIXED_BYTES + NAME_BYTES_MAX;
-/// Read at once.
-const WINDOW_BYTES: usize = 1 << 20;
+/// Bytes of a mark.
+pub(super) const MARK_BYTES: usize = PREFIX_BYTES + FIXED_BYTES;
+/// Every mark begins with these bytes, which are its length.
+const MARK_START: [u8; 4] = (FIXED_BYTES as u32).to_be_bytes();
+/// The kind of [`Fact::Known`], and of a mark.
+const KNOWN: u8 = 2;
+/// Read at once, unless a frame is larger.
+const WINDOW_BYTES: usize = 128 * 1024;
 
 /// What a frame says about a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +66,7 @@ impl Fact {
     fn to_parts(self) -> (u8, [i64; 3]) {
         match self {
             Self::Appended { base, position, end } => (1, [base, position as i64, end.0]),
-            Self::Known { end, recovery_point } => (2, [end.0, recovery_point.0, 0]),
+            Self::Known { end, recovery_point } => (KNOWN, [end.0, recovery_point.0, 0]),
             Self::Truncated { base, position, end } => (3, [base, position as i64, end.0]),
             Self::Starts { base } => (4, [base, 0, 0]),
             Self::Forgotten => (5, [0; 3]),
@@ -67,7 +78,7 @@ impl Fact {
         let position = || u64::try_from(b).ok();
         Some(match kind {
             1 => Self::Appended { base: a, position: position()?, end: EndOffset(c) },
-            2 => Self::Known { end: EndOffset(a), recovery_point: EndOffset(b) },
+            KNOWN => Self::Known { end: EndOffset(a), recovery_point: EndOffset(b) },
             3 => Self::Truncated { base: a, position: position()?, end: EndOffset(c) },
             4 => Self::Starts { base: a },
             5 => Self::Forgotten,
@@ -94,6 +105,23 @@ fn parse_header(bytes: &[u8]) -> Option<(u64, u64)> {
     (bytes == header(generation, seed)).then_some((generation, seed))
 }
 
+/// Whether a file without a valid header had one. A header is written over zeros and cleared with zeros, so a torn one begins
+/// or ends with them.
+pub(super) fn has_damaged_header(file: &dyn DiskFile) -> Result<bool, DiskError> {
+    let mut bytes = [0; HEADER_BYTES];
+    file.read_at(&mut bytes, 0)?;
+    Ok(!matches!(bytes, [0, ..] | [.., 0]))
+}
+
+/// The mark that may stand at a position.
+pub(super) fn mark(seed: u64, position: u64) -> Vec<u8> {
+    let nothing =
+        LogIdentity { topic: String::new(), topic_id: Uuid::ZERO, partition: PartitionIndex(-1) };
+    let mut bytes = Vec::with_capacity(MARK_BYTES);
+    put_parts(&mut bytes, seed, &nothing, (KNOWN, [0, 0, position as i64]), &[]);
+    bytes
+}
+
 /// Bytes that a frame takes.
 pub(super) fn frame_bytes(identity: &LogIdentity, data_bytes: usize) -> usize {
     PREFIX_BYTES + FIXED_BYTES + identity.topic.len() + data_bytes
@@ -107,9 +135,18 @@ pub(super) fn put_frame(
     fact: Fact,
     data: &[Bytes],
 ) {
+    put_parts(out, seed, identity, fact.to_parts(), data);
+}
+
+fn put_parts(
+    out: &mut Vec<u8>,
+    seed: u64,
+    identity: &LogIdentity,
+    (kind, numbers): (u8, [i64; 3]),
+    data: &[Bytes],
+) {
     let data_bytes: usize = data.iter().map(Bytes::len).sum();
     let length = frame_bytes(identity, data_bytes) - PREFIX_BYTES;
-    let (kind, numbers) = fact.to_parts();
     let mut head = Vec::with_capacity(FIXED_BYTES + identity.topic.len());
     head.push(kind);
     head.extend(identity.partition.0.to_be_bytes());
@@ -148,6 +185,8 @@ pub(super) struct Frames<'a> {
     pub seed: u64,
     /// Where the next frame would begin.
     pub position: u64,
+    /// Whether it has passed over damage.
+    pub is_damaged: bool,
     window: Vec<u8>,
     window_at: u64,
 }
@@ -163,13 +202,53 @@ impl<'a> Frames<'a> {
             generation,
             seed,
             position: HEADER_BYTES as u64,
+            is_damaged: false,
             window: Vec::new(),
             window_at: 0,
         }))
     }
 
-    /// The next frame; `None` where there is none.
+    /// The next frame about a partition; `None` at the end. Behind damage it goes on at the next mark.
     pub fn next(&mut self) -> Result<Option<Frame>, DiskError> {
+        let mut retried = None;
+        loop {
+            match self.read()? {
+                Some(mark) if mark.identity.topic.is_empty() => {}
+                Some(frame) => return Ok(Some(frame)),
+                None => {
+                    let Some(mark) = self.find_mark()? else { return Ok(None) };
+                    // A tool may read beside a broker, which has written both the frame and the mark meanwhile.
+                    self.window.clear();
+                    if retried.replace(self.position) == Some(self.position) {
+                        (self.position, self.is_damaged) = (mark + MARK_BYTES as u64, true);
+                    }
+                }
+            }
+        }
+    }
+
+    /// The position of the next mark.
+    fn find_mark(&mut self) -> Result<Option<u64>, DiskError> {
+        let (finder, seed) = (Finder::new(&MARK_START), self.seed);
+        let mut at = self.position;
+        loop {
+            let window = self.window_from(at, MARK_BYTES)?;
+            let Some(last) = window.len().checked_sub(MARK_BYTES) else { return Ok(None) };
+            let is_mark = |skip: &usize| {
+                let position = at + *skip as u64;
+                window.get(*skip..skip + MARK_BYTES).is_some_and(|bytes| {
+                    bytes.ends_with(&position.to_be_bytes()) && bytes == mark(seed, position)
+                })
+            };
+            if let Some(skip) = finder.find_iter(window).find(is_mark) {
+                return Ok(Some(at + skip as u64));
+            }
+            at += last as u64 + 1;
+        }
+    }
+
+    /// The frame or the mark at the position, if there is one.
+    fn read(&mut self) -> Result<Option<Frame>, DiskError> {
         let at = self.position;
         let Some(length) = self.bytes(at, PREFIX_BYTES)?.and_then(length_of) else {
             return Ok(None);
@@ -186,6 +265,11 @@ impl<'a> Frames<'a> {
 
     /// Bytes of the file; `None` where it ends before.
     fn bytes(&mut self, at: u64, wanted: usize) -> Result<Option<&[u8]>, DiskError> {
+        Ok(self.window_from(at, wanted)?.get(..wanted))
+    }
+
+    /// At least so many bytes of the file, unless it ends before.
+    fn window_from(&mut self, at: u64, wanted: usize) -> Result<&[u8], DiskError> {
         let skip = |window_at| usize::try_from(at - window_at).unwrap_or(usize::MAX);
         let end = self.window_at.saturating_add(self.window.len() as u64);
         if at < self.window_at || at.saturating_add(wanted as u64) > end {
@@ -195,8 +279,7 @@ impl<'a> Frames<'a> {
             self.window.truncate(read);
             self.window_at = at;
         }
-        let rest = self.window.get(skip(self.window_at)..).unwrap_or_default();
-        Ok(rest.get(..wanted))
+        Ok(self.window.get(skip(self.window_at)..).unwrap_or_default())
     }
 }
 
@@ -310,5 +393,19 @@ mod tests {
         bytes.splice(..HEADER_BYTES, header(3, 7));
         assert_eq!(read_all(&bytes), Some(vec![]));
         assert_eq!(read_all(b""), None);
+    }
+
+    #[test]
+    fn a_mark_is_found_across_two_windows_and_only_at_its_own_position() {
+        let frames = file_bytes(6).split_off(HEADER_BYTES);
+        for position in WINDOW_BYTES - MARK_BYTES..WINDOW_BYTES + MARK_BYTES {
+            for (seed, shift, count) in [(6, 0, facts().len()), (6, 1, 0), (5, 0, 0)] {
+                let mut bytes = header(3, 6);
+                bytes.resize(position, 0);
+                bytes.extend(mark(seed, position as u64 + shift));
+                bytes.extend(&frames);
+                assert_eq!(read_all(&bytes).unwrap().len(), count, "at {position}");
+            }
+        }
     }
 }

@@ -26,13 +26,13 @@ mod unsynced;
 pub use commit::{Commit, Reclaim};
 pub(crate) use frame::Fact;
 pub use replay::ReplaySummary;
-pub(crate) use replay::{SYNCS_FEW, read_known, sync_file_system};
+pub(crate) use replay::{Replay, SYNCS_FEW, sync_file_system};
 pub(crate) use unsynced::{Journalable, Unsynced};
 
 use crate::disk::{Disk, DiskError, DiskFile, DiskTask, NO_TOKEN, OpenMode};
 use crate::log::LogIdentity;
 use bytes::Bytes;
-use frame::{HEADER_BYTES, frame_bytes, header, put_frame};
+use frame::{HEADER_BYTES, MARK_BYTES, frame_bytes, header, mark, put_frame};
 use halves::{Half, Halves};
 use headwater_types::{EndOffset, PartitionIndex, TopicId, buggify};
 use parking_lot::Mutex;
@@ -118,6 +118,8 @@ struct Writer {
     /// Where the next frame goes.
     position: u64,
     reserved: u64,
+    /// Whether the last write was synced. The next one then begins with a mark.
+    is_synced: bool,
 }
 
 /// What the files vouch for.
@@ -473,7 +475,7 @@ impl Journal {
                 frame_bytes(entry.identity, data_bytes)
             })
             .sum();
-        let result = self.make_room(writer, bytes as u64).and_then(|began| {
+        let result = self.make_room(writer, (MARK_BYTES + bytes) as u64).and_then(|began| {
             // The opening lists what was known before these frames. If it listed them too, a torn write
             // could bring the list to the disk without the frames.
             let opening = if began { self.opening(writer) } else { Vec::new() };
@@ -603,7 +605,8 @@ impl Journal {
     ) -> Result<(), DiskError> {
         let file = self.open_one(writer, writer.current)?;
         let began = !opening.is_empty();
-        let mut heads = opening;
+        let is_marked = writer.is_synced && !began;
+        let mut heads = if is_marked { mark(writer.seed, writer.position) } else { opening };
         let mut ends = Vec::with_capacity(entries.len());
         for (entry, _) in entries {
             put_frame(&mut heads, writer.seed, entry.identity, entry.fact, entry.data);
@@ -638,6 +641,7 @@ impl Journal {
             file.sync()?;
         }
         writer.position = end;
+        writer.is_synced = sync == Sync::Now;
         Ok(())
     }
 

@@ -6,7 +6,7 @@
 //! everything is synced and the journal begun anew, so that a frame is never looked at again after
 //! the logs have gone on.
 
-use super::frame::{Frame, Frames};
+use super::frame::{Frame, Frames, has_damaged_header};
 use super::halves::{Half, Halves};
 use super::{Books, Fact, Journal, Key, Known, Sync, Writer, key_of, note_known, sync_folders};
 use crate::disk::{
@@ -77,6 +77,8 @@ struct Story {
     known: BTreeMap<Key, Known>,
     segments: BTreeMap<Key, Segments>,
     summary: ReplaySummary,
+    /// The files that have lost synced frames.
+    damaged: Vec<Half>,
 }
 
 impl Story {
@@ -109,6 +111,13 @@ impl Story {
     }
 }
 
+/// The journal's files, from which a replay copies.
+#[derive(Clone, Copy)]
+struct Source<'a> {
+    files: &'a Halves<Option<Arc<dyn DiskFile>>>,
+    is_damaged: bool,
+}
+
 /// Files and folders to be synced at the end of a replay.
 #[derive(Debug, Default)]
 struct Touched {
@@ -117,24 +126,56 @@ struct Touched {
     restored_bytes: u64,
 }
 
-impl Journal {
-    /// Reads a folder's journal and brings its logs' files up to it, durably.
+/// A journal that was read. Nothing has changed yet.
+pub(crate) struct Replay {
+    files: Halves<Option<Arc<dyn DiskFile>>>,
+    story: Story,
+    writer: Writer,
+}
+
+impl Replay {
+    /// Reads a folder's journal.
+    ///
+    /// # Errors
+    /// When a file cannot be read.
+    pub fn read(disk: &dyn Disk, folder: &Path, mode: OpenMode) -> Result<Self, DiskError> {
+        let files = open_files(disk, folder, mode)?;
+        let mut story = Story::default();
+        let writer = read_frames(&files, &mut story)?;
+        Ok(Self { files, story, writer })
+    }
+
+    /// The names of the files that have lost synced frames.
+    pub fn damaged_files(&self) -> impl Iterator<Item = &'static str> {
+        self.story.damaged.iter().map(|half| half.file_name())
+    }
+
+    /// Its knowledge of each log, and whether it holds records of that log.
+    pub fn into_known(self) -> BTreeMap<Key, (Known, bool)> {
+        let Story { known, segments, .. } = self.story;
+        let has_records = |key: &Key| {
+            segments.get(key).is_some_and(|one| one.by_base.values().any(|found| !found.is_empty()))
+        };
+        known.into_iter().map(|(key, known)| (key, (known, has_records(&key)))).collect()
+    }
+
+    /// Brings the logs' files up to the journal, durably, and opens the journal.
     ///
     /// # Errors
     /// When a file cannot be read or written.
-    pub fn open(
+    pub fn run(
+        self,
         disk: Arc<dyn Disk>,
         folder: &Path,
         file_bytes: u64,
         salt: u64,
-    ) -> Result<(Arc<Self>, ReplaySummary), DiskError> {
-        let files = open_files(&*disk, folder, OpenMode::ReadWrite)?;
-        let mut story = Story::default();
-        let mut writer = read_frames(&files, &mut story)?;
+    ) -> Result<(Arc<Journal>, ReplaySummary), DiskError> {
+        let Self { files, story, mut writer } = self;
         let mut touched = Touched::default();
+        let source = Source { files: &files, is_damaged: !story.damaged.is_empty() };
         for (key, segments) in &story.segments {
             let Some(known) = story.known.get(key) else { continue };
-            restore(&*disk, folder, &known.identity, segments, &files, &mut touched)?;
+            restore(&*disk, folder, &known.identity, segments, source, &mut touched)?;
         }
         let mut summary = story.summary;
         summary.partitions = story.known.len() as u64;
@@ -142,7 +183,7 @@ impl Journal {
         sync_touched(&*disk, folder, touched)?;
         writer.files = files;
         let current = writer.current;
-        let mut journal = Self::new(disk, folder, file_bytes, salt);
+        let mut journal = Journal::new(disk, folder, file_bytes, salt);
         let mut books = Books { known: story.known, current, ..Books::default() };
         for vouched in books.vouched.iter_mut() {
             vouched.mentioned.extend(story.segments.keys());
@@ -150,12 +191,14 @@ impl Journal {
         journal.books = Mutex::new(books);
         journal.writer = Mutex::new(writer);
         // Also where nothing changes: frames may stand behind a torn one.
-        if journal.writer.get_mut().generation > 0 {
+        if journal.writer.get_mut().generation > 0 || !story.damaged.is_empty() {
             journal.begin_anew()?;
         }
         Ok((Arc::new(journal), summary))
     }
+}
 
+impl Journal {
     /// Makes everything that the journal vouches for durable in its own place, and keeps only what
     /// is known: for a clean stop.
     ///
@@ -167,7 +210,10 @@ impl Journal {
         if self.writer.lock().generation == 0 {
             return Ok(());
         }
-        self.begin_anew()
+        self.begin_anew()?;
+        // Otherwise the next start would search the bytes of an earlier use for marks.
+        let writer = self.writer.lock();
+        self.open_one(&writer, writer.current)?.set_length(writer.position)
     }
 
     /// Begins a file with what is known, and empties the other one.
@@ -226,20 +272,6 @@ fn open_files(
     Ok(files)
 }
 
-/// Reads a journal without replaying it. Returns its knowledge of each log, and whether it holds records of that log.
-pub(crate) fn read_known(
-    disk: &dyn Disk,
-    folder: &Path,
-) -> Result<BTreeMap<Key, (Known, bool)>, DiskError> {
-    let mut story = Story::default();
-    read_frames(&open_files(disk, folder, OpenMode::Read)?, &mut story)?;
-    let has_records = |key: &Key| {
-        let segments = story.segments.get(key);
-        segments.is_some_and(|segments| segments.by_base.values().any(|found| !found.is_empty()))
-    };
-    Ok(story.known.into_iter().map(|(key, known)| (key, (known, has_records(&key)))).collect())
-}
-
 /// Reads both files, the older first. Returns where frames go on.
 fn read_frames(
     files: &Halves<Option<Arc<dyn DiskFile>>>,
@@ -247,10 +279,11 @@ fn read_frames(
 ) -> Result<Writer, DiskError> {
     let mut used = Vec::new();
     for half in Half::BOTH {
-        if let Some(file) = files.of(half)
-            && let Some(frames) = Frames::open(&**file)?
-        {
-            used.push((half, frames));
+        let Some(file) = files.of(half) else { continue };
+        match Frames::open(&**file)? {
+            Some(frames) => used.push((half, frames)),
+            None if has_damaged_header(&**file)? => story.damaged.push(half),
+            None => {}
         }
     }
     used.sort_by_key(|(_, frames)| frames.generation);
@@ -259,6 +292,7 @@ fn read_frames(
         while let Some(frame) = frames.next()? {
             story.take(frame, half);
         }
+        story.damaged.extend(frames.is_damaged.then_some(half));
         writer.current = half;
         writer.generation = frames.generation;
         writer.seed = frames.seed;
@@ -273,7 +307,7 @@ fn restore(
     root: &Path,
     identity: &LogIdentity,
     segments: &Segments,
-    journal: &Halves<Option<Arc<dyn DiskFile>>>,
+    journal: Source<'_>,
     touched: &mut Touched,
 ) -> Result<(), DiskError> {
     if identity.topic.contains(['/', '\0']) {
@@ -310,10 +344,14 @@ fn restore(
                 break;
             }
             // Its frame was read from there.
-            let Some(source) = journal.of(extent.file) else {
+            let Some(source) = journal.files.of(extent.file) else {
                 let path = root.join(extent.file.file_name());
                 return Err(DiskError::new("read", &path, io::Error::other("it was not opened")));
             };
+            // A lost frame may have said that the segment was cut or compacted.
+            if journal.is_damaged && contradicts(&**source, extent, &*file)? {
+                continue;
+            }
             touched.restored_bytes += copy(&**source, extent, &*file)?;
             length = length.max(extent.position.saturating_add(extent.bytes));
         }
@@ -378,6 +416,19 @@ fn claim_folder(
     touched.files.push(file);
     touched.folders.push(root.to_owned());
     Ok(true)
+}
+
+/// Whether a segment has other data in the place of an extent. A power cut leaves only zeros there.
+fn contradicts(
+    source: &dyn DiskFile,
+    extent: &Extent,
+    segment: &dyn DiskFile,
+) -> Result<bool, DiskError> {
+    let bytes = usize::try_from(extent.bytes).unwrap_or(usize::MAX).min(COPIED_BYTES);
+    let (mut wanted, mut there) = (vec![0; bytes], vec![0; bytes]);
+    source.read_at(&mut wanted, extent.at)?;
+    segment.read_at(&mut there, extent.position)?;
+    Ok(there.iter().zip(&wanted).any(|(there, wanted)| *there != 0 && there != wanted))
 }
 
 /// Copies an extent. Returns how many bytes the segment did not have.

@@ -6,19 +6,46 @@
 //! batches look damaged. An epoch that only one batch speaks of, at the very end of the log, is left
 //! to [`verified`](super::verified).
 
+use super::damage::Behind;
 use super::epoch_cache::EpochCache;
 use super::head::Head;
 use super::names::{EPOCHS, FileKind};
 use super::read::Walk;
 use super::scan::{Scanner, Step, WINDOW_LOOKUP};
 use super::segment::relative;
+use super::verified::Flaw;
 use super::{Log, offset_index};
 use crate::checkpoint;
 use crate::disk::{DiskError, read_whole};
 use crate::error::OpenError;
-use headwater_types::Offset;
+use headwater_types::{LeaderEpoch, Offset};
 
 impl Log {
+    /// Forgets an epoch without records that the partition has never had, and returns whether there was one. The file of epochs
+    /// is damaged then, or comes from another cluster. `newest` must come from current metadata.
+    pub fn forget_empty_epoch_above(&mut self, newest: LeaderEpoch) -> bool {
+        let forgets =
+            self.epochs.latest() > Some(newest) && self.epochs.truncate_from_end(self.log_end);
+        self.epochs_dirty |= forgets;
+        forgets
+    }
+
+    /// Marks the tail as damaged if it has an epoch that the partition has never had. No checksum covers the epoch of a batch,
+    /// and the last batch has no successor that could contradict it. `newest` must come from current metadata.
+    pub fn check_latest_epoch(&self, newest: LeaderEpoch) {
+        let wrong = self.epochs.entries().last().filter(|latest| latest.epoch > newest.0);
+        let Some(wrong) = wrong.filter(|_| self.check_tail().is_ok()) else { return };
+        let holding = self.segments().take_while(|(base, _)| *base <= wrong.start).last();
+        let Some((base, size)) = holding else { return };
+        let batch = self.find(base, Offset(wrong.start)).ok().flatten();
+        let problem = format!(
+            "its leader epoch is {}, and the newest one of the partition is {newest}",
+            wrong.epoch
+        );
+        let flaw = Flaw::new(batch.map_or(size, |batch| batch.position), wrong.start, problem);
+        self.quarantine(base, &flaw, Behind::NOTHING);
+    }
+
     /// Reads the epochs, and returns a copy. `None` if the file is missing or makes no sense.
     pub(super) fn load_epochs(&mut self) -> Result<Option<EpochCache>, OpenError> {
         let path = self.folder.join(EPOCHS);

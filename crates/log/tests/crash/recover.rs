@@ -43,6 +43,9 @@ pub fn open(
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
     let folder = LogFolder::open(shared, Path::new(FOLDER), options(id))
         .map_err(|error| format!("opening the folder: {error}"))?;
+    if let Some(name) = folder.damaged_files().first() {
+        return Err(format!("{name} is only torn, and counts as damaged"));
+    }
     let partitions = folder
         .found()
         .iter()

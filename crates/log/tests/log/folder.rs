@@ -174,7 +174,7 @@ fn how_far_a_log_was_compacted_is_checkpointed_as_in_kafka() {
     append(&mut log, &records(1, 200)).unwrap();
     crate::compaction::close(&mut log, &disk);
     folder.write_checkpoints(&[checkpoint(&log)]).unwrap();
-    assert_eq!(file(), "0\n1\norders 3 3\n");
+    assert_eq!(file(), "0\n2\norders 3 3\n#crc32=3a7ef428 0 0\n");
     drop((log, folder));
     let folder = open(&disk.crash(|_| Fate::Lost), options()).unwrap();
     let mut log = folder.open_log(identity(), config, T0).unwrap();
@@ -196,7 +196,7 @@ fn checkpoints_of_partitions_that_are_gone_are_dropped() {
         (empty, None, "0\n0\n"),
         (known, Some(deleted.as_str()), "0\n0\n"),
         // Its records were durable, and nobody has given them up.
-        (known, None, "0\n1\nghost 3 7\n"),
+        (known, None, "0\n2\nghost 3 7\n#crc32=18321434 0 0\n"),
     ] {
         let disk = memory_disk();
         let folder = open(&disk, options()).unwrap();
@@ -510,4 +510,47 @@ fn a_new_folder_is_durable_with_all_that_is_new_above_it() {
     let other_id = FolderOptions { new_directory_id: Uuid([8; 16]), ..options() };
     let folder = LogFolder::open(Arc::new(disk), path, other_id).unwrap();
     assert_eq!(folder.directory_id(), Uuid([9; 16]));
+}
+
+/// The disk after a clean stop, with a log that holds the offsets 1 to 4.
+fn stopped_with_records() -> MemoryDisk {
+    let disk = memory_disk();
+    let folder = open(&disk, options()).unwrap();
+    let mut log = folder.open_log(identity(), Arc::new(small()), T0).unwrap();
+    append(&mut log, &records(5, 20)).unwrap();
+    log.close_clean().unwrap();
+    let (identity, known) = checkpoint(&log);
+    folder
+        .close_clean(&[(identity, PartitionCheckpoint { log_start: Offset(1), ..known })], 7)
+        .unwrap();
+    disk.crash(|_| Fate::Lost)
+}
+
+#[test]
+fn a_wrong_digit_in_a_checkpoint_costs_no_record_and_is_remembered() {
+    for name in ["log-start-offset-checkpoint", "recovery-point-offset-checkpoint"] {
+        let disk = stopped_with_records();
+        let digit = "0\n2\norders 3 ".len() as u64;
+        assert!(disk.flip_bit(&Path::new("/data").join(name), digit * 8 + 1));
+        let folder = open(&disk, options()).unwrap();
+        assert_eq!(folder.damaged_files(), [name]);
+        let log = folder.open_log(identity(), Arc::new(small()), T0).unwrap();
+        assert!(log.log_start() <= Offset(1) && log.damage().is_none(), "{name}");
+        assert_eq!(log.log_end(), EndOffset(5));
+        folder.write_checkpoints(&[checkpoint(&log)]).unwrap();
+        let again = open(&disk.crash(|_| Fate::Lost), options()).unwrap();
+        assert_eq!((again.damaged_files().len(), again.unsynced_at_open()), (0, None));
+    }
+}
+
+#[test]
+fn a_wrong_letter_in_a_topic_id_makes_a_damaged_log_and_not_an_empty_one() {
+    let disk = stopped_with_records();
+    let letter = "version: 0\ntopic_id: ".len() as u64;
+    assert!(disk.flip_bit(Path::new("/data/orders-3/partition.metadata"), letter * 8));
+    let folder = open(&disk, options()).unwrap();
+    assert!(folder.expects_log(&identity()));
+    let log = folder.open_log(identity(), Arc::new(small()), T0).unwrap();
+    assert_eq!((log.damage().is_some(), log.log_end()), (true, EndOffset(5)));
+    assert!(disk.list(Path::new("/data")).unwrap().iter().any(|one| one.name.ends_with("-stray")));
 }

@@ -650,3 +650,45 @@ fn a_check_learns_from_the_journal_how_far_the_segments_must_reach() {
     drop(open_folder(&replayed, 1 << 20));
     assert_eq!(known_end(&replayed), (false, Some(EndOffset(2))));
 }
+
+#[test]
+fn damage_before_the_last_commit_is_noticed_and_later_commits_count() {
+    const FILE: &str = ".headwater-journal-0";
+    const HEADER_BYTES: u64 = 28;
+    let mut world = World::new(4, FolderOptions::JOURNAL_BYTES);
+    let [first, all] = [[0, 1], [2, 3]].map(|logs| {
+        logs.into_iter().for_each(|log| world.append(log, 10));
+        world.commit();
+        world.files_length(FILE)
+    });
+    for byte in 0..all {
+        let disk = world.disk.crash(|_| Fate::Lost);
+        assert!(disk.flip_bit(&Path::new("/data").join(FILE), byte * 8 + byte % 8));
+        let found = World::on(disk, 4, world.journal_bytes);
+        assert_eq!(found.folder.damaged_files() == [FILE], byte < first, "byte {byte}");
+        if (HEADER_BYTES..first).contains(&byte) {
+            assert_eq!(found.ends()[2..], [1, 1], "byte {byte}");
+        }
+        let is_doubted = found.after(Fate::Lost).folder.unsynced_at_open().is_none();
+        assert_eq!(is_doubted, byte < first, "byte {byte}");
+    }
+}
+
+#[test]
+fn a_damaged_journal_writes_no_cut_records_over_newer_ones() {
+    let mut world = World::new(3, FolderOptions::JOURNAL_BYTES);
+    for _ in 0..2 {
+        world.append_to_all();
+        world.commit();
+    }
+    let before_cut = world.files_length(".headwater-journal");
+    world.logs[0].truncate_to(EndOffset(1), T0).unwrap();
+    // A log that is alone in its commit is synced in its own file.
+    world.append(0, 150);
+    world.commit();
+    let records = read_all(&world.logs[0], Offset(0));
+    assert!(world.disk.flip_bit(Path::new("/data/.headwater-journal-0"), before_cut * 8));
+    let world = world.after(Fate::Kept);
+    assert_eq!(world.folder.damaged_files().len(), 1);
+    assert_eq!(read_all(&world.logs[0], Offset(0)), records);
+}

@@ -36,6 +36,15 @@ pub(crate) struct Ticked {
     pub is_unsynced: bool,
 }
 
+/// The node's knowledge at a tick.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Tick {
+    /// Whether the topic is on the list of [`crate::unsynced`].
+    pub is_listed: bool,
+    /// Whether the metadata knows this run of the broker. Before that it may be older than the log.
+    pub is_registered: bool,
+}
+
 impl Partition {
     /// Whether it lies in a folder. It may have moved since that folder put it on its list.
     pub(super) fn is_held_in(&self, folder: &Folder) -> bool {
@@ -112,9 +121,9 @@ impl Partition {
         self.idleness.count_tick()
     }
 
-    /// Asks for a sync if `flush.messages` or `flush.ms` want one. `is_listed` says whether the topic is on the list of
-    /// [`crate::unsynced`].
-    pub(crate) fn tick(self: &Arc<Self>, is_listed: bool, now: Now, out: &mut Outbox) -> Ticked {
+    /// Asks for a sync if `flush.messages` or `flush.ms` want one. It also looks for an impossible leader epoch.
+    pub(crate) fn tick(self: &Arc<Self>, tick: Tick, now: Now, out: &mut Outbox) -> Ticked {
+        let Tick { is_listed, is_registered } = tick;
         let busy = Ticked { chore: None, is_unsynced: is_listed };
         let Some(mut deferred) = self.deferred.try_lock() else { return busy };
         let Some(mut state) = self.state.try_lock() else { return busy };
@@ -133,12 +142,28 @@ impl Partition {
         {
             self.list(serving);
         }
+        if is_registered {
+            self.check_latest_epoch(&mut state, out);
+        }
         let is_unsynced = self.review_listing(&mut state, is_listed, out);
         let chore = self.chore(&state);
         if chore.is_some() {
             self.idleness.note_use();
         }
         Ticked { chore, is_unsynced }
+    }
+
+    /// A log with an epoch above the partition's can neither lead nor follow. The metadata must be current.
+    fn check_latest_epoch(self: &Arc<Self>, state: &mut State, out: &mut Outbox) {
+        let Phase::Serving(serving) = &mut state.phase else { return };
+        let needs_role = serving.log.forget_empty_epoch_above(state.image.leader_epoch);
+        serving.log.check_latest_epoch(state.image.leader_epoch);
+        self.note_damage(&serving.log);
+        if needs_role {
+            let (image, config) = (state.image.clone(), Arc::clone(&state.config));
+            self.apply(state, &image, config, out);
+            self.notify_fetcher();
+        }
     }
 
     /// Removes what is too old, too much or deleted. May block on the disk, and opens a log that has

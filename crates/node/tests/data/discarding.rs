@@ -444,3 +444,43 @@ fn a_leader_keeps_tombstones_for_a_follower_that_catches_up() {
     let data = round(&mut broker);
     assert_eq!((values(&data)[0].0, removed_markers(&data).end), (3, EndOffset(3)));
 }
+
+#[test]
+fn a_follower_with_an_epoch_that_never_was_copies_its_log_anew() {
+    /// A high byte of a batch's leader epoch.
+    const EPOCH: u64 = 13;
+    let mut broker = follower();
+    copy(&mut broker, 0..1);
+    // After this start the journal no longer holds the batch.
+    broker.kill_and_restart();
+    assert!(broker.disk.flip_bit(Path::new("/logs-0/t-0/00000000000000000000.log"), EPOCH * 8));
+    broker.kill_and_restart();
+    ticks(&mut broker);
+    assert_eq!(discards(&broker), [DiscardReason::Damaged]);
+}
+
+#[test]
+fn a_leader_with_a_damaged_checkpoint_hands_over_also_after_a_clean_stop() {
+    let mut broker = leader(&[]);
+    send_record(&mut broker, "a");
+    broker.node.close().expect("closed");
+    assert!(broker.disk.flip_bit(Path::new("/logs-0/recovery-point-offset-checkpoint"), 4 * 8));
+    broker.kill_and_restart();
+    let lost = headwater_node::start::lost_directories(&broker.node).expect("it may lack records");
+    broker.command(Command::LoseDirectories(lost));
+    assert_eq!((image(&broker).leader, in_sync(&broker)), (Some(LEADER), vec![2, 3]));
+}
+
+#[test]
+fn a_leader_forgets_an_empty_epoch_that_never_was() {
+    let mut broker = super::broker_with_topic(&[]);
+    crate::support::produce(&mut broker, "t", 0, 1);
+    broker.node.close().expect("closed");
+    let epochs = Path::new("/logs-0/t-0/leader-epoch-checkpoint");
+    headwater_log::write_whole_durably(&broker.disk, epochs, b"0\n2\n0 0\n90 1\n")
+        .expect("written");
+    broker.kill_and_restart();
+    assert_eq!(error_of_consumer(&mut broker), ErrorCode::NotLeaderOrFollower.code());
+    ticks(&mut broker);
+    assert_eq!(error_of_consumer(&mut broker), 0);
+}

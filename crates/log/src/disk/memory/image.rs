@@ -310,6 +310,8 @@ fn place(position: usize) -> (usize, usize) {
 
 /// Without the zeros at the end.
 fn trim(bytes: &[u8]) -> &[u8] {
+    let zeros = bytes.as_rchunks::<16>().1.iter().rev().take_while(|word| **word == [0; 16]);
+    let (bytes, _) = bytes.split_at(bytes.len() - 16 * zeros.count());
     let end = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
     bytes.get(..end).unwrap_or(bytes)
 }
