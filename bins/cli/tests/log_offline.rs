@@ -669,3 +669,33 @@ async fn a_single_node_gives_up_damaged_metadata_only_by_a_quorum_recovery() {
     assert_eq!(describe(&broker, "kept")["topics"][0]["name"], "kept");
     broker.shutdown().await.unwrap();
 }
+
+#[tokio::test]
+async fn an_adopted_partition_is_led_in_an_epoch_above_those_without_records() {
+    let (data, source) = (data().await, tempfile::tempdir().unwrap());
+    let folder = write_partition(source.path(), "orders", 0);
+    fs::write(folder.join("leader-epoch-checkpoint"), "0\n2\n3 0\n9 20\n").unwrap();
+    assert_eq!(run(&["adopt", path(&source), "--data", path(&data), "--execute"]).0, 0);
+    let broker = start(data.path()).await;
+    let partition = &describe(&broker, "orders")["topics"][0]["partitions"][0];
+    assert!(partition["leader_epoch"].as_i64().unwrap() > 9, "{partition}");
+    assert_eq!(partition["offsets"]["latest"], 20);
+    broker.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_damaged_journal_or_checkpoint_is_named_until_a_recovery() {
+    for name in [".headwater-journal-0", "recovery-point-offset-checkpoint"] {
+        let (data, broker) = (data().await, killed());
+        fs::write(broker.folder().join(name), [b'x'; 100]).unwrap();
+        let source = broker.folder().to_str().unwrap();
+        let (_, document, _) = run(&["verify", source]);
+        assert_eq!(document["summary"]["damage"], 1, "{document}");
+        let adopt = ["adopt", source, "--data", path(&data)];
+        for (command, expected) in [(&adopt[..], 1), (&["recover", source], 0)] {
+            let (code, _, errors) = run(command);
+            assert!(code == expected && errors.contains(name), "{command:?}: {errors}");
+        }
+        assert_eq!(run(&["verify", source]).0, 0, "{name}");
+    }
+}

@@ -12,6 +12,7 @@ use headwater_log::{
 use headwater_protocol::records::EndTransactionMarker;
 use headwater_types::{EndOffset, LeaderEpoch, Offset, PartitionIndex, TopicId, Uuid};
 use std::fs;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -126,7 +127,7 @@ pub struct Offline {
 }
 
 impl Offline {
-    /// Takes a folder for this process alone.
+    /// Takes a folder for this process alone. It reports a damaged journal or checkpoint, because closing writes them anew.
     pub fn open(disk: &Arc<dyn Disk>, path: &Path) -> Result<Self, Failure> {
         let identity = folder_identity(&**disk, path).map_err(Failure::failed)?;
         let identity = identity.ok_or_else(|| {
@@ -143,6 +144,15 @@ impl Offline {
                 _ => failure,
             }
         })?;
+        for name in folder.damaged_files() {
+            let file = path.join(name);
+            // The work goes on if nobody reads this.
+            let _ = writeln!(
+                std::io::stderr(),
+                "headwater: {} was damaged, so logs may lack their newest records, or have deleted ones again",
+                file.display()
+            );
+        }
         Ok(Self { disk: Arc::clone(disk), folder, closed: Vec::new(), failed: false })
     }
 

@@ -9,7 +9,7 @@ use clap::Args;
 use headwater_log::Disk;
 use headwater_log::check::{
     CheckOptions, Finding, FolderReport, PartitionReport, Severity, check_folder, check_journal,
-    check_partition, check_segment,
+    check_partition, check_segment, find_damaged_files,
 };
 use serde::Serialize;
 use std::io::{self, Write};
@@ -186,7 +186,14 @@ fn find_jobs(
             jobs.push(Job::Partition { folder, data });
         }
         Target::Data(data) => {
-            let report = check_folder(disk, &data).map_err(Failure::failed)?;
+            let mut report = check_folder(disk, &data).map_err(Failure::failed)?;
+            let look = || find_damaged_files(disk, &data).map_err(Failure::failed);
+            // If a broker was beginning a file of its journal anew, a second look finds it whole.
+            if !look()?.is_empty() {
+                let damaged = look()?;
+                report.findings.retain(|one| damaged.iter().all(|other| other.file != one.file));
+                report.findings.extend(damaged);
+            }
             document.folders.push(FolderRow {
                 path: data.display().to_string(),
                 clean_stop: report.clean_stop,

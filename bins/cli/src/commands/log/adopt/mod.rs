@@ -22,7 +22,9 @@ use crate::progress::{Progress, shown_bytes};
 use clap::Args;
 use headwater_controller::storage::METADATA_TOPIC;
 use headwater_log::Disk;
-use headwater_log::check::{FolderIdentity, RepairStep, check_journal, folder_identity};
+use headwater_log::check::{
+    FolderIdentity, RepairStep, check_journal, find_damaged_files, folder_identity,
+};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -212,6 +214,12 @@ impl Adopt {
 /// Only the partitions' folders are adopted, so they must hold all records.
 fn refuse_journaled_sources(place: &Place, topics: &[TopicPlan]) -> Result<(), Failure> {
     for folder in plan::source_folders(topics) {
+        if let Some(damage) =
+            find_damaged_files(&*place.disk, &folder).map_err(Failure::failed)?.pop()
+        {
+            return Err(Failure::failed(damage)
+                .with_remedy("to accept that, run `headwater log recover` on the folder"));
+        }
         let journal = check_journal(&*place.disk, &folder).map_err(Failure::failed)?;
         let mut sources =
             topics.iter().flat_map(|topic| topic.partitions.values()).map(|one| &one.source);

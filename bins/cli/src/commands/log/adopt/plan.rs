@@ -283,7 +283,11 @@ impl PartitionPlan {
             .map_err(Failure::failed)?;
         let report = plan.report();
         (self.bytes, self.start, self.end) = (report.bytes, report.first.0, report.end.0);
-        self.epoch = report.epoch;
+        // A leader of an idle partition notes its epoch without any record. A damaged file is made anew from the batches.
+        let noted =
+            headwater_log::dump::epochs(&*place.disk, &folder.join("leader-epoch-checkpoint"));
+        self.epoch =
+            report.epoch.max(noted.unwrap_or_default().last().map(|last| LeaderEpoch(last.epoch)));
         self.last_producer = report.last_producer;
         self.steps = plan.steps().to_vec();
         let open = |producer: &ActiveProducer| {
