@@ -10,6 +10,10 @@ use std::io::{self, Write, stdout};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+/// A run allocates much, and is a fifth faster than with the system's allocator.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 const HELP: &str = "\
 simulate [OPTIONS]
 
@@ -17,6 +21,7 @@ simulate [OPTIONS]
   --calm       without faults
   --long       ten times as long, under a light load
   --without K  without faults of these kinds, for example Kill,Rot
+  --with K     only the seeds that draw a fault of this kind
   --part D     only the first D-th part of each run's time
   --seeds N    how many runs (default 100)
   --from S     the first seed (default 0)
@@ -38,6 +43,7 @@ const SHRINK_TRIES: usize = 200;
 struct Options {
     machines: Option<usize>,
     machine: Option<MachineId>,
+    with: Option<String>,
     without: String,
     calm: bool,
     long: bool,
@@ -71,6 +77,7 @@ fn options() -> Result<Options, String> {
     let mut options = Options {
         machines: None,
         machine: None,
+        with: None,
         without: String::new(),
         calm: false,
         long: false,
@@ -99,6 +106,7 @@ fn options() -> Result<Options, String> {
                 _ => return Err(format!("--machines needs a number from 1 to {MACHINES_MAX}")),
             },
             "--machine" => options.machine = usize::try_from(number()?).ok().map(MachineId),
+            "--with" => options.with = Some(words.next().ok_or("--with needs a kind of faults")?),
             "--without" => {
                 options.without = words.next().ok_or("--without needs kinds of faults")?
             }
@@ -132,6 +140,14 @@ fn run(options: &Options) -> io::Result<ExitCode> {
         }
         let machines = options.machines.unwrap_or_else(|| Plan::machines_of(seed));
         let plan = plan_of(seed, machines, options)?;
+        if options
+            .with
+            .as_ref()
+            .is_some_and(|kind| plan.faults.iter().all(|one| kind_of(one) != *kind))
+        {
+            writeln!(stdout(), "seed {seed} is skipped")?;
+            continue;
+        }
         let trace = match (options.trace, options.machine) {
             (true, Some(machine)) => Trace::followed().of_machine(machine),
             (true, None) => Trace::followed(),

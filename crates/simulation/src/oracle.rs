@@ -59,6 +59,11 @@ impl TopicKind {
         matches!(self, Self::Stable | Self::Compacted)
     }
 
+    /// Whether a topic of that name may be compacted.
+    pub(crate) fn may_be_compacted(name: &str) -> bool {
+        Self::of(name).is_none_or(|kind| kind == Self::Compacted)
+    }
+
     /// The kind of a topic that is named like `stable-0`. A user's program may have topics of other names.
     pub fn of(name: &str) -> Option<Self> {
         let (prefix, _) =
@@ -132,6 +137,8 @@ pub struct Oracle {
     unclean: BTreeSet<TopicPartition>,
     /// Partitions in whose only good copy bits may have changed.
     flipped: BTreeSet<Key>,
+    /// Their topics.
+    flipped_topics: BTreeSet<TopicId>,
     /// The end of the metadata that each machine has applied.
     applied: BTreeMap<MachineId, EndOffset>,
     /// When each machine applied metadata that was newer than all that it had before, in order.
@@ -291,6 +298,8 @@ impl Oracle {
     /// that offsets may be given anew.
     pub fn damaged(&mut self, key: Key) {
         self.flipped.insert(key);
+        let place = self.partitions.values().find(|place| place.key == key);
+        self.flipped_topics.extend(place.map(|place| place.id));
         self.excuse(key);
     }
 
@@ -313,8 +322,7 @@ impl Oracle {
 
     /// Whether a topic has a partition whose only copy was damaged.
     pub fn has_rotten(&self, id: TopicId) -> bool {
-        let of_topic = self.partitions.range((id, 0)..=(id, i32::MAX));
-        of_topic.into_iter().any(|(_, partition)| self.flipped.contains(&partition.key))
+        self.flipped_topics.contains(&id)
     }
 
     /// A partition, by its place.

@@ -31,7 +31,8 @@ use strike::SlowJoin;
 
 /// How often all that the brokers keep is looked at.
 const SWEEP_EVERY: Micros = 15 * SECOND;
-/// How often the ends of all replicas of a cluster are looked at. This also follows each change of the metadata.
+/// How often the ends of all replicas of a cluster are looked at. They are also looked at after each change of the metadata and
+/// each fetch, and before a broker is ended.
 const SURVEY_EVERY: Micros = 250 * MS;
 /// How many sweeps pass from one comparison of the replicas to the next.
 const SWEEPS_PER_COMPARISON: u32 = 4;
@@ -515,7 +516,7 @@ impl Simulation {
             self.note_metadata(id, now);
         }
         for message in &reaction.raft_messages {
-            self.oracle.see(&Sight::Raft(message));
+            self.show_raft_message(id, message);
         }
         for observed in &reaction.observed {
             match observed {
@@ -523,7 +524,10 @@ impl Simulation {
                     self.oracle.see(&Sight::Wished(wish));
                     self.slow_down_join(id, wish, now);
                 }
-                Observed::Fetch(fetch) => self.oracle.fetched(*fetch),
+                Observed::Fetch(fetch) => {
+                    self.oracle.fetched(*fetch);
+                    self.survey_fetch(id, fetch, now);
+                }
                 Observed::MetadataLost => {
                     self.oracle.see(&Sight::DiskLost(id.broker()));
                     self.oracle.trouble(now + LONGEST_DOWN + self.aftermath);
@@ -620,6 +624,7 @@ impl Simulation {
         let topic = self.oracle.topic(&replica.topic).map(|topic| topic.id);
         let place = topic.and_then(|topic| self.oracle.partition(topic, replica.partition.0));
         if machine.has_decayed(&replica.topic, replica.partition)
+            || machine.has_decayed_folder(&replica.folder)
             || place.is_some_and(|place| self.oracle.is_flipped(place.key))
         {
             if self.oracle.is_cluster() {
@@ -645,6 +650,8 @@ impl Simulation {
     }
 
     fn end(&mut self, id: MachineId, end: End, down: Micros, now: Micros) {
+        // Only this broker may know the newest high watermarks.
+        self.survey(now);
         if let Some(machine) = self.machines.get_mut(id.0) {
             let reaction = machine.end(end, down, now);
             self.react(id, reaction, now);

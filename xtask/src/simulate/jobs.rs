@@ -182,6 +182,8 @@ impl Blocks {
         if line.starts_with("seed ") && line.contains(" hash ") {
             self.seed += 1;
             lines.push(Line::Ran);
+        } else if line == format!("seed {} is skipped", self.seed) {
+            self.seed += 1;
         } else if line.starts_with("seed ") {
             self.failed = true;
             self.told = format!("{line}\n");
@@ -235,7 +237,10 @@ mod tests {
 
     #[test]
     fn a_process_that_ends_in_the_middle_names_the_seed() {
-        let ended = Ended { seed: 8, failed: true, summed: false };
-        assert_eq!(read("seed 7 hash 00ab events 9\n"), [Line::Ran, Line::Ended(ended)]);
+        let ended = Ended { seed: 9, failed: true, summed: false };
+        assert_eq!(
+            read("seed 7 hash 00ab events 9\nseed 8 is skipped\n"),
+            [Line::Ran, Line::Ended(ended)]
+        );
     }
 }

@@ -27,6 +27,7 @@ cargo xtask simulate [OPTIONS]
   --calm          without faults
   --long          ten times as long, under a light load
   --without K     without faults of these kinds, for example Kill,Rot
+  --with K        only the seeds that draw a fault of this kind
   --part D        only the first D-th part of each run's faults
   --minutes M     begin no run after so many minutes
   --jobs J        processes among which the seeds are divided (default: as many as cores)
@@ -89,7 +90,7 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     let handed_on = ["--twice", "--shrink", "--trace", "--calm", "--long"];
     let words = handed_on.into_iter().filter(|word| arguments.flag(word));
     let mut words: Vec<String> = words.map(str::to_owned).collect();
-    for name in ["--machines", "--machine", "--part", "--without", "--expect"] {
+    for name in ["--machines", "--machine", "--part", "--with", "--without", "--expect"] {
         if let Some(value) = arguments.value(name)? {
             words.extend([name.to_owned(), value]);
         }

@@ -6,7 +6,9 @@
 
 use crate::oracle::{Oracle, TopicKind};
 use crate::random::Random;
-use headwater_log::{Disk, MemoryDisk, OpenMode};
+use headwater_controller::storage::METADATA_TOPIC;
+use headwater_log::check::find_damaged_files;
+use headwater_log::{Disk, Fate, MemoryDisk, OpenMode};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
@@ -45,18 +47,94 @@ pub fn spared(disk: &MemoryDisk, bits: u64, random: &mut Random) -> Rotten {
     change_bits(disk, bits, may_rot, random)
 }
 
-/// Changes bits in the segments of all topics without unclean elections.
+/// A part of a disk that decays. Each is drawn by itself, because a bit drawn from all files would hardly hit the small ones.
+#[derive(Clone, Copy)]
+enum Target {
+    /// The records of a segment.
+    Records,
+    /// The bytes of a batch that its checksum does not cover.
+    Header,
+    /// The file of a partition with this name.
+    OfPartition(&'static str),
+    /// The checkpoints of a log folder.
+    Checkpoints,
+    /// The journal of a log folder.
+    Journal,
+}
+
+const TARGETS: [Target; 8] = [
+    Target::Records,
+    Target::Records,
+    Target::Records,
+    Target::Header,
+    Target::OfPartition("leader-epoch-checkpoint"),
+    Target::OfPartition("partition.metadata"),
+    Target::Checkpoints,
+    Target::Journal,
+];
+
+/// Changes bits in the files of a log folder, or in those of topics without unclean elections.
 pub fn decay(disk: &MemoryDisk, bits: u64, random: &mut Random) -> Rotten {
-    let has_copy = |of: Damage| {
-        of.topic != "__cluster_metadata" && !Oracle::allows_unclean_elections(&of.topic)
+    let has_copy = |path: &Path| {
+        partition_of(path).is_some_and(|of| {
+            of.topic != METADATA_TOPIC && !Oracle::allows_unclean_elections(&of.topic)
+        })
     };
-    let is_segment = |path: &Path| path.extension().is_some_and(|ending| ending == "log");
-    change_bits(
-        disk,
-        bits,
-        |path| is_segment(path) && partition_of(path).is_some_and(has_copy),
-        random,
-    )
+    let target = random.pick(&TARGETS).copied().unwrap_or(Target::Records);
+    let is_target = |path: &Path| {
+        let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+        match target {
+            Target::Records | Target::Header => name.ends_with(".log") && has_copy(path),
+            Target::OfPartition(wanted) => name == wanted && has_copy(path),
+            Target::Checkpoints => {
+                name.ends_with("-offset-checkpoint") || name == ".headwater-topics"
+            }
+            Target::Journal => name.starts_with(".headwater-journal"),
+        }
+    };
+    if matches!(target, Target::Records) {
+        return change_bits(disk, bits, is_target, random);
+    }
+    let all = disk.files();
+    let mut files: Vec<_> =
+        all.iter().filter(|(path, length)| *length > 0 && is_target(path)).collect();
+    files.sort_by_cached_key(|_| random.draw());
+    let mut rotten = Rotten::default();
+    for ((path, length), _) in files.into_iter().zip(0..bits) {
+        let bit = match target {
+            Target::Header => header_bit(disk, path, random),
+            Target::Journal => journal_bit(disk, path, random.below(length * 8)),
+            _ => Some(random.below(length * 8)),
+        };
+        let Some(bit) = bit.filter(|bit| disk.flip_bit(path, *bit)) else { continue };
+        rotten.files.push((path.clone(), bit));
+        if !matches!(target, Target::Checkpoints) {
+            let folder = path.parent().unwrap_or(path);
+            let hit = all.iter().filter(|(other, _)| other.starts_with(folder));
+            rotten.lost.extend(hit.filter_map(|(other, _)| partition_of(other)));
+        }
+    }
+    rotten.lost.dedup();
+    rotten
+}
+
+/// A bit of a segment that the checksum of its batch does not cover. The lowest byte of the leader epoch is spared, because a
+/// broker does not notice a batch that moves into a neighbouring epoch.
+fn header_bit(disk: &MemoryDisk, path: &Path, random: &mut Random) -> Option<u64> {
+    let starts: Vec<u64> = batches(disk, path).map(|(_, bytes)| bytes.start).collect();
+    Some(random.pick(&starts)? * 8 + random.below((UNCOVERED_BYTES - 1) * 8))
+}
+
+/// This bit of a journal's file, or an earlier one, whose change the journal notices. No reader can tell damage in the last
+/// commit from a torn write. The log's own tests demand that it notices all other bits.
+fn journal_bit(disk: &MemoryDisk, path: &Path, bit: u64) -> Option<u64> {
+    let folder = path.parent()?;
+    [bit, bit / 4, bit / 16].into_iter().find(|bit| {
+        let copy = disk.crash(|_| Fate::Kept);
+        copy.flip_bit(path, *bit);
+        find_damaged_files(&copy, folder)
+            .is_ok_and(|found| found.iter().any(|one| one.file == path))
+    })
 }
 
 /// Changes the last bit of the batch that begins at an offset of the log in a folder. `None` if there is no such batch.
@@ -131,7 +209,9 @@ fn may_rot(path: &Path) -> bool {
 
 /// The partition in whose folder a file lies.
 fn partition_of(path: &Path) -> Option<Damage> {
-    let folder = path.parent()?.file_name()?.to_str()?;
+    // The name of a log folder looks like that of a partition.
+    let folder = path.parent().filter(|folder| folder.parent() != Some(Path::new("/")))?;
+    let folder = folder.file_name()?.to_str()?;
     let (topic, partition) = folder.rsplit_once('-')?;
     Some(Damage { topic: topic.to_owned(), partition: partition.parse().ok()? })
 }

@@ -164,12 +164,12 @@ pub enum FaultKind {
         /// How long until it is started again.
         down: Micros,
     },
-    /// The broker is killed, and a committed entry of its metadata log is damaged. If it refuses to start, an operator
-    /// removes the metadata folder. This is left out until the cluster has recovered from the last lost disk.
+    /// The broker is killed, and a committed entry of its metadata log, a snapshot or its vote is damaged. If it refuses to start,
+    /// an operator removes the metadata folder. This is left out until the cluster has recovered from the last lost disk.
     DamagedMetadata {
         /// How long until it is started again.
         down: Micros,
-        /// Which entry.
+        /// Which bit.
         seed: u64,
     },
     /// An operator asks for the preferred leaders, or for unclean elections where topics expect them.
@@ -207,7 +207,7 @@ pub enum FaultKind {
         /// The fate of the data that was not synced.
         seed: u64,
     },
-    /// The machine loses power, and bits have changed in records of any topic when it comes back. Other machines have
+    /// The machine loses power, and bits have changed in its log folders when it comes back. Other machines have
     /// good copies, so no client may lose anything.
     Decay {
         /// How many bits.
@@ -284,6 +284,14 @@ impl Fault {
 }
 
 impl FaultKind {
+    /// Whether it may cost an election or the session of a broker.
+    pub(crate) fn disturbs_cluster(&self) -> bool {
+        !matches!(
+            self,
+            Self::Cut { .. } | Self::Clog { .. } | Self::Reset { .. } | Self::Clock { .. }
+        )
+    }
+
     /// How long it lasts, until the broker runs again and can be reached, in microseconds.
     pub fn lasts(&self) -> Micros {
         match *self {

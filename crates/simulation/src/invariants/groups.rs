@@ -1,4 +1,4 @@
-//! Who reads what in a group.
+//! The owners and the offsets of a group's partitions.
 
 use super::{Invariant, Sight};
 use headwater_history::Key;
@@ -21,5 +21,35 @@ impl Invariant for OneOwner {
         let owner = self.owners.entry(place).or_insert_with(|| member.to_owned());
         (owner != member)
             .then(|| format!("{group} generation {generation}, {key}: {owner} and {member}"))
+    }
+}
+
+/// A coordinator refuses the commit of a member whose partition another one has by now.
+#[derive(Debug)]
+pub struct FencedCommits;
+
+impl Invariant for FencedCommits {
+    fn rule(&self) -> &'static str {
+        "a former owner commits nothing"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::OffsetCommitted { rival } = *sight else { return None };
+        rival.map(str::to_owned)
+    }
+}
+
+/// An acknowledged commit survives restarts and moves of its coordinator.
+#[derive(Debug)]
+pub struct KeptOffsets;
+
+impl Invariant for KeptOffsets {
+    fn rule(&self) -> &'static str {
+        "a committed offset that was answered stays"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::OffsetFetched { group, key, found, floor } = *sight else { return None };
+        (found.unwrap_or(0) < floor).then(|| format!("{group} {key}: {found:?} after {floor}"))
     }
 }

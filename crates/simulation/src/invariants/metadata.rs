@@ -56,6 +56,30 @@ impl Invariant for RisingEpochs {
     }
 }
 
+/// The counters of producer ids and of broker epochs never fall, not even when a quorum is recovered from old metadata. So no id
+/// and no epoch is given twice.
+#[derive(Debug, Default)]
+pub struct RisingCounters {
+    newest: Arc<Image>,
+}
+
+impl Invariant for RisingCounters {
+    fn rule(&self) -> &'static str {
+        "the counters of producer ids and broker epochs never fall"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::Applied { image, .. } = *sight else { return None };
+        if image.position().end <= self.newest.position().end {
+            return None;
+        }
+        let counters = |image: &Image| (image.next_producer_id(), image.last_broker_epoch());
+        let (old, new) = (counters(&self.newest), counters(image));
+        self.newest = Arc::clone(image);
+        (new.0 < old.0 || new.1 < old.1).then(|| format!("{new:?} follows {old:?}"))
+    }
+}
+
 /// The leader is in sync. In-sync and eligible replicas are assigned ones, and no replica is both. No fenced broker is
 /// in sync.
 #[derive(Debug)]

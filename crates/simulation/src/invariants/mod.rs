@@ -22,6 +22,7 @@ mod unsynced;
 
 pub use accounts::Account;
 pub(crate) use accounts::{NoOrphans, NoTicketHeld};
+pub(crate) use raft::DurablePromises;
 pub use replicas::Stored;
 pub(crate) use transactions::TransactionsEnd;
 
@@ -34,7 +35,8 @@ use candidates::{CompleteCandidates, CountedCandidates, KnownEnds};
 use chain::LogChains;
 use deleted::DeletedRecords;
 use ends::HighWatermarks;
-use groups::OneOwner;
+use groups::{FencedCommits, KeptOffsets, OneOwner};
+use headwater_controller::core::HardState;
 use headwater_controller::messages::RaftMessage;
 use headwater_history::{Key, Process};
 use headwater_metadata::command::PartitionAlteration;
@@ -43,10 +45,12 @@ use headwater_types::{BrokerId, EndOffset, LeaderEpoch, TopicId, TopicPartition}
 use internal::OffsetsReplicated;
 use joins::CurrentJoins;
 use leaders::{FencedFetches, OneLeader, OwnEpoch};
-use metadata::{RisingEpochs, SameMetadata, SoundSets};
+use metadata::{RisingCounters, RisingEpochs, SameMetadata, SoundSets};
 use producer_ids::ProducerIds;
-use raft::{NewIdentity, OneChange, OneController, OneVote, SameEntries};
-use replicas::{CommittedIsHeld, EpochsInOrder, SameRecords, SameTables};
+use raft::{CompleteController, NewIdentity, OneChange, OneController, OneVote, SameEntries};
+use replicas::{
+    CommittedIsHeld, EnoughCopies, EpochsInOrder, EpochsMatchBatches, SameRecords, SameTables,
+};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -225,6 +229,38 @@ pub enum Sight<'a> {
     Stored(&'a Stored<'a>),
     /// A controller has sent a message.
     Raft(&'a RaftMessage),
+    /// A controller has sent a vote, or acknowledged entries.
+    Promised {
+        /// The message.
+        message: &'a RaftMessage,
+        /// The term and the vote that a power cut would leave it.
+        durable: HardState,
+        /// The last entry that a power cut would leave it.
+        last_index: u64,
+    },
+    /// All replicas of a partition were read, and no fault has destroyed one.
+    Copies {
+        /// The replicas.
+        stored: &'a Stored<'a>,
+        /// The least `min.insync.replicas` of the run.
+        promised: u64,
+    },
+    /// A coordinator has accepted a member's commit for a partition.
+    OffsetCommitted {
+        /// Another member that surely had the partition meanwhile, in words.
+        rival: Option<&'a str>,
+    },
+    /// A coordinator has told a group's offset.
+    OffsetFetched {
+        /// The group.
+        group: &'a str,
+        /// The partition.
+        key: Key,
+        /// The offset, if there is one.
+        found: Option<i64>,
+        /// The highest commit that was acknowledged before the request.
+        floor: i64,
+    },
     /// A topic was created.
     TopicCreated {
         /// Its name.
@@ -260,6 +296,10 @@ impl Sight<'_> {
             | Self::QuorumRecovered
             | Self::Stored(_)
             | Self::Raft(_)
+            | Self::Promised { .. }
+            | Self::Copies { .. }
+            | Self::OffsetCommitted { .. }
+            | Self::OffsetFetched { .. }
             | Self::TopicCreated { .. } => None,
         }
     }
@@ -286,6 +326,12 @@ impl<'a> Known<'a> {
                 state,
             })
         })
+    }
+
+    /// One partition of an image.
+    pub(crate) fn of(image: &'a Image, id: TopicPartition) -> Option<Self> {
+        let topic = image.topic(id.topic)?;
+        Some(Self { topic: &topic.name, id, state: topic.partition(id.partition)? })
     }
 
     /// Whether a clean election may choose the broker.
@@ -346,6 +392,8 @@ impl Default for Invariants {
                 Box::<TopicIds>::default(),
                 Box::<ProducerIds>::default(),
                 Box::<OneOwner>::default(),
+                Box::new(FencedCommits),
+                Box::new(KeptOffsets),
                 Box::<OneLeader>::default(),
                 Box::new(OwnEpoch),
                 Box::new(FencedFetches),
@@ -354,6 +402,7 @@ impl Default for Invariants {
                 Box::<OffsetsReplicated>::default(),
                 Box::<SameMetadata>::default(),
                 Box::<RisingEpochs>::default(),
+                Box::<RisingCounters>::default(),
                 Box::new(SoundSets),
                 Box::<CompleteCandidates>::default(),
                 Box::new(CountedCandidates),
@@ -364,15 +413,19 @@ impl Default for Invariants {
                 Box::new(NoTicketHeld),
                 Box::new(NoOrphans),
                 Box::new(CommittedIsHeld),
+                Box::new(EnoughCopies),
                 Box::new(SameRecords),
                 Box::new(SameTables),
                 Box::new(EpochsInOrder),
+                Box::new(EpochsMatchBatches),
                 Box::<OneOutcome>::default(),
                 Box::new(StableOffsets),
                 Box::<PreparedMarkers>::default(),
                 Box::<OneVote>::default(),
                 Box::<OneController>::default(),
                 Box::<SameEntries>::default(),
+                Box::<CompleteController>::default(),
+                Box::new(DurablePromises),
                 Box::<OneChange>::default(),
                 Box::<NewIdentity>::default(),
             ],

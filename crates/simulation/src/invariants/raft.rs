@@ -3,17 +3,28 @@
 use super::{Invariant, Sight};
 use bytes::Bytes;
 use headwater_controller::VoterStatus;
+use headwater_controller::messages::RaftMessage;
 use headwater_types::EndOffset;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Kinds of messages, as the crate `raft` numbers them.
 const APPEND: u32 = 3;
+const APPENDED: u32 = 4;
 const REQUEST_VOTE: u32 = 5;
 const VOTE: u32 = 6;
 /// The kind of an entry that changes the members.
 const MEMBERS: u32 = 1;
 
-/// A voter gives one vote in a term. A candidate has voted for itself.
+/// The vote that a message gives. A candidate has voted for itself.
+fn vote_in(message: &RaftMessage) -> Option<u64> {
+    match message.kind {
+        REQUEST_VOTE => Some(message.from),
+        VOTE if !message.reject => Some(message.to),
+        _ => None,
+    }
+}
+
+/// A voter gives one vote in a term.
 #[derive(Debug, Default)]
 pub struct OneVote {
     /// By voter and term.
@@ -28,11 +39,7 @@ impl Invariant for OneVote {
     fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
         let Sight::Raft(message) = *sight else { return None };
         let (voter, term) = (message.from, message.term);
-        let vote = match message.kind {
-            REQUEST_VOTE => voter,
-            VOTE if !message.reject => message.to,
-            _ => return None,
-        };
+        let vote = vote_in(message)?;
         let known = *self.votes.entry((voter, term)).or_insert(vote);
         (known != vote).then(|| format!("{voter} votes for {known} and {vote} in term {term}"))
     }
@@ -76,6 +83,61 @@ impl Invariant for SameEntries {
             let known = self.entries.entry((index, term)).or_insert_with(|| entry.data.clone());
             (*known != entry.data).then(|| format!("entry {index} of term {term} has changed"))
         })
+    }
+}
+
+/// A leader has all entries that earlier leaders have committed. So its own entries lie behind those.
+#[derive(Debug, Default)]
+pub struct CompleteController {
+    /// The highest commit index that the leader of each term has sent.
+    committed: BTreeMap<u64, u64>,
+}
+
+impl Invariant for CompleteController {
+    fn rule(&self) -> &'static str {
+        "a new controller has all committed entries"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::Raft(message @ RaftMessage { kind: APPEND, term, .. }) = *sight else {
+            return None;
+        };
+        let own = self.committed.entry(*term).or_default();
+        *own = message.commit.max(*own);
+        let index = message.entries.iter().find(|entry| entry.term == *term)?.index;
+        let (earlier, _) = self.committed.range(..term).find(|(_, commit)| **commit >= index)?;
+        Some(format!("term {term} replaces entry {index}, which term {earlier} has committed"))
+    }
+}
+
+/// A vote or an acknowledged entry is on stable storage before the message leaves.
+#[derive(Debug)]
+pub struct DurablePromises;
+
+impl DurablePromises {
+    /// Reading the disk is slow, so only one of so many entries is looked for.
+    const ENTRIES_PER_SAMPLE: u64 = 32;
+
+    /// Whether the rule wants to see the sender's disk.
+    pub fn is_sampled(message: &RaftMessage) -> bool {
+        let acknowledges = message.kind == APPENDED && !message.reject;
+        vote_in(message).is_some()
+            || acknowledges && message.index.is_multiple_of(Self::ENTRIES_PER_SAMPLE)
+    }
+}
+
+impl Invariant for DurablePromises {
+    fn rule(&self) -> &'static str {
+        "a voter's disk holds its promises"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::Promised { message, durable, last_index } = *sight else { return None };
+        let is_held =
+            vote_in(message).map_or(last_index >= message.index, |vote| vote == durable.vote);
+        // A later term may replace votes and entries.
+        (durable.term < message.term || durable.term == message.term && !is_held)
+            .then(|| format!("it has {durable:?} and {last_index} entries, and sends {message:?}"))
     }
 }
 
@@ -142,7 +204,8 @@ impl Invariant for NewIdentity {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headwater_controller::messages::{RaftEntry, RaftMessage};
+    use headwater_controller::core::HardState;
+    use headwater_controller::messages::RaftEntry;
 
     fn broken<const N: usize>(mut rule: impl Invariant, messages: [RaftMessage; N]) -> [bool; N] {
         messages.map(|message| rule.see(&Sight::Raft(&message)).is_some())
@@ -195,5 +258,27 @@ mod tests {
         rule.see(&Sight::DiskLost(node));
         let sent = [old, old + 1, (7 << 32) | old].map(|from| message(VOTE, from, 5));
         assert_eq!(broken(rule, sent), [true, false, false]);
+    }
+
+    #[test]
+    fn a_leader_replaces_only_entries_that_are_not_committed() {
+        let sent = [(4, 8, 7), (5, 8, 0), (6, 7, 0)].map(|(term, index, commit)| {
+            let entry = RaftEntry { index, term, ..RaftEntry::default() };
+            RaftMessage { entries: vec![entry], commit, ..message(APPEND, 1, term) }
+        });
+        assert_eq!(broken(CompleteController::default(), sent), [false, false, true]);
+    }
+
+    #[test]
+    fn a_promise_is_on_the_disk_unless_a_later_term_is() {
+        for kind in [VOTE, APPENDED] {
+            let message = &RaftMessage { index: 7, ..message(kind, 1, 4) };
+            let broken =
+                [(4, 9, 7), (5, 0, 6), (4, 0, 6), (3, 9, 7)].map(|(term, vote, last_index)| {
+                    let durable = HardState { term, vote, commit: 0 };
+                    DurablePromises.see(&Sight::Promised { message, durable, last_index }).is_some()
+                });
+            assert_eq!(broken, [false, false, true, true], "{kind}");
+        }
     }
 }

@@ -44,6 +44,25 @@ impl Invariant for CommittedIsHeld {
     }
 }
 
+/// At least `min.insync.replicas` disks hold each committed record.
+#[derive(Debug)]
+pub struct EnoughCopies;
+
+impl Invariant for EnoughCopies {
+    fn rule(&self) -> &'static str {
+        "committed records are on as many disks as promised"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::Copies { stored, promised } = *sight else { return None };
+        let Stored { partition, replicas, committed, .. } = stored;
+        // A disk that could not be read may hold them.
+        let short = replicas.iter().filter(|(_, replica)| replica.end < *committed).count();
+        let copies = partition.state.replicas.len().saturating_sub(short) as u64;
+        (short > 0 && copies < promised).then(|| format!("{partition}: {copies} reach {committed}"))
+    }
+}
+
 /// Below the high watermark all replicas hold the same records, except for those that compaction has removed.
 #[derive(Debug)]
 pub struct SameRecords;
@@ -129,6 +148,23 @@ impl Invariant for EpochsInOrder {
     }
 }
 
+/// A log's list of epochs names the epoch of each of its batches. Otherwise followers would cut their logs at wrong offsets.
+#[derive(Debug)]
+pub struct EpochsMatchBatches;
+
+impl Invariant for EpochsMatchBatches {
+    fn rule(&self) -> &'static str {
+        "a log knows the epoch of each batch"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::Stored(Stored { partition, replicas, .. }) = *sight else { return None };
+        replicas.iter().find_map(|(broker, replica)| {
+            Some(format!("{partition}: broker {broker} errs at {}", replica.wrong_epoch?))
+        })
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -179,5 +215,18 @@ mod tests {
             breaks(EpochsInOrder, &replica, false)
         });
         assert_eq!(broken, [false, true, true]);
+    }
+
+    #[test]
+    fn a_short_replica_is_no_copy() {
+        let state =
+            PartitionImage { replicas: [1, 2, 3].map(BrokerId).into(), ..Default::default() };
+        let (sound, empty) = (sound(), Replica::default());
+        let replicas = vec![(BrokerId(1), &sound), (BrokerId(2), &empty)];
+        let partition = Known::example(&state);
+        let stored = &Stored { partition, replicas, committed: EndOffset(2), is_compacted: false };
+        let broken =
+            [2, 3].map(|promised| EnoughCopies.see(&Sight::Copies { stored, promised }).is_some());
+        assert_eq!(broken, [false, true]);
     }
 }

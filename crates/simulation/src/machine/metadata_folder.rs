@@ -4,25 +4,65 @@ use super::Machine;
 use crate::agenda::Micros;
 use crate::faults;
 use crate::random::Random;
+use headwater_controller::core::Restored;
 use headwater_controller::recovery::{Recovery, RecoveryError};
-use headwater_controller::storage::{METADATA_TOPIC, Storage};
+use headwater_controller::storage::{METADATA_TOPIC, RAFT_STATE_FILE, Storage};
 use headwater_log::{Disk, DiskError, DiskTask, Fate};
 use headwater_types::Uuid;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+/// The two slots of `raft-state`, as `docs/metadata-log.md` describes them.
+const SLOT_BYTES: u64 = 44;
+const SLOT_DISTANCE: u64 = 4_096;
+
+/// Damage to a metadata folder, by the duty of the next start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum MetadataDamage {
+    /// The node must refuse to start.
+    Entry,
+    /// The node may refuse, if it has no older snapshot with a longer log.
+    Snapshot,
+}
+
 impl Machine {
-    /// Damages an entry of the metadata log that this node knows to be committed, while no broker runs. Returns the
-    /// entry's index, or `None` if a snapshot covers all such entries.
-    pub(crate) fn damage_metadata(&mut self, random: &mut Random) -> Option<u64> {
+    /// Changes a bit of the metadata folder, while no broker runs. Returns its place in words.
+    pub(crate) fn damage_metadata(&mut self, random: &mut Random) -> Option<String> {
         self.replace_disk(self.disk.crash(|_| Fate::Kept));
-        let copy = Arc::new(self.disk.crash(|_| Fate::Kept));
-        let restored = Storage::open(copy, &self.config.server.metadata_log_dir, 0).ok()?.restored;
+        let (path, bit) = match random.below(4) {
+            0 => {
+                let mut files = self.disk.files().into_iter();
+                let (newest, length) = files
+                    .rfind(|(path, _)| path.extension().is_some_and(|is| is == "checkpoint"))?;
+                self.metadata_damage = Some(MetadataDamage::Snapshot);
+                (newest, random.below(length * 8))
+            }
+            1 => {
+                let slot = random.below(2) * SLOT_DISTANCE;
+                (
+                    self.metadata_folder().join(RAFT_STATE_FILE),
+                    slot * 8 + random.below(SLOT_BYTES * 8),
+                )
+            }
+            _ => return self.damage_entry(random).map(|index| format!("entry {index}")),
+        };
+        self.disk.flip_bit(&path, bit).then(|| format!("bit {bit} of {}", path.display()))
+    }
+
+    /// The state from which the next controller would start, if power were lost now. `None` if the disk cannot be trusted.
+    pub(crate) fn durable_metadata(&self) -> Option<Restored> {
+        let copy = (!self.lies()).then(|| Arc::new(self.disk.crash(|_| Fate::Lost)))?;
+        Some(Storage::open(copy, &self.config.server.metadata_log_dir, 0).ok()?.restored)
+    }
+
+    /// Damages an entry that this node knows to be committed. Returns its index, or `None` if a snapshot covers all such entries.
+    fn damage_entry(&mut self, random: &mut Random) -> Option<u64> {
+        let restored = self.durable_metadata()?;
         let count = restored.hard_state.commit.checked_sub(restored.snapshot.index)?;
         let index = (count > 0).then(|| restored.hard_state.commit - random.below(count))?;
         let offset = i64::try_from(index - 1).ok()?;
         faults::damage_batch(&self.disk, &self.metadata_folder(), offset)?;
-        self.has_damaged_metadata = true;
+        self.metadata_damage = Some(MetadataDamage::Entry);
         Some(index)
     }
 

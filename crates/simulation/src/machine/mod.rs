@@ -32,9 +32,11 @@ use headwater_log::{Completion, Disk, DiskError, DiskTask, Fate, MemoryDisk};
 use headwater_metadata::config::ServerConfig;
 use headwater_node::{ConnectionId, Fact, Node, Outbox, Ticket, Wake};
 use headwater_types::{BrokerId, PartitionIndex};
+use metadata_folder::MetadataDamage;
 use peers::Lane;
 use process::Step;
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// How long a sync usually takes.
@@ -230,8 +232,10 @@ pub struct Machine {
     stops_for: Option<Micros>,
     /// Partitions in whose replicas here bits were changed, while other machines kept good copies.
     decayed: Vec<Damage>,
-    /// Whether the metadata log was damaged since the last start.
-    has_damaged_metadata: bool,
+    /// The files of its log folders in which bits were changed.
+    decayed_files: Vec<PathBuf>,
+    /// The damage to the metadata folder since the last start.
+    metadata_damage: Option<MetadataDamage>,
 }
 
 impl Machine {
@@ -257,7 +261,8 @@ impl Machine {
             told_of_failure: false,
             stops_for: None,
             decayed: Vec::new(),
-            has_damaged_metadata: false,
+            decayed_files: Vec::new(),
+            metadata_damage: None,
         }
     }
 
@@ -313,7 +318,12 @@ impl Machine {
     /// Changes bits in any replicas, while no broker runs.
     pub fn decay(&mut self, bits: u64, random: &mut Random) -> Rotten {
         let rotten = faults::decay(&self.disk, bits, random);
-        self.decayed.extend_from_slice(&rotten.lost);
+        self.decayed_files.extend(rotten.files.iter().map(|(path, _)| path.clone()));
+        for damage in &rotten.lost {
+            if !self.decayed.contains(damage) {
+                self.decayed.push(damage.clone());
+            }
+        }
         rotten
     }
 
@@ -322,9 +332,19 @@ impl Machine {
         self.decayed.iter().any(|one| one.topic == topic && one.partition == partition.0)
     }
 
-    /// Whether it has damaged any.
+    /// Whether it has damaged any file.
     pub fn decays(&self) -> bool {
-        !self.decayed.is_empty()
+        !self.decayed_files.is_empty()
+    }
+
+    /// Whether it has damaged the journal or a checkpoint of a log folder. Those also speak of logs without files.
+    pub(crate) fn has_decayed_folder(&self, folder: &Path) -> bool {
+        self.decayed_files.iter().any(|file| file.parent() == Some(folder))
+    }
+
+    /// Whether a file lies in a folder whose topic id it has damaged. A broker never removes the folder of an unknown topic.
+    pub(crate) fn may_be_stray(&self, file: &Path) -> bool {
+        self.decays() && self.decayed_files.contains(&file.with_file_name("partition.metadata"))
     }
 
     /// How the machine is set up.
@@ -369,7 +389,7 @@ impl Machine {
     /// The disk has so much room left, or as much as it likes.
     pub fn limit_room(&mut self, room: Option<u64>) {
         self.disk.plan_failures(|plan| plan.capacity_bytes = None);
-        let space = self.disk.space(std::path::Path::new("/")).unwrap_or_default();
+        let space = self.disk.space(Path::new("/")).unwrap_or_default();
         let used = space.total_bytes.saturating_sub(space.usable_bytes);
         self.capacity = room.map(|room| used + room);
         let capacity = self.capacity;
@@ -510,8 +530,15 @@ impl Machine {
         match Process::start(&self.config, disk, &self.clock, now, random, &mut step) {
             Ok(process) => {
                 self.refused = None;
+                let folders = process.node().folders().iter();
+                let damaged = folders.flat_map(|folder| folder.log_folder().damaged_files());
+                step.failures.extend(
+                    damaged
+                        .filter(|_| !self.decays())
+                        .map(|name| format!("{name} counts as damaged")),
+                );
                 self.process = Some(process);
-                if self.has_damaged_metadata {
+                if self.metadata_damage.take() == Some(MetadataDamage::Entry) {
                     let broken = vec![("a damaged log is not electable", self.config.id.host())];
                     return Reaction { broken, ..Reaction::default() };
                 }
@@ -528,7 +555,7 @@ impl Machine {
     /// A broker does not start.
     fn refuse(&mut self, reason: String, now: Micros) -> Reaction {
         let mut reaction = Reaction::default();
-        if reason.contains("move the folder") && std::mem::take(&mut self.has_damaged_metadata) {
+        if reason.contains("move the folder") && self.metadata_damage.take().is_some() {
             // The operator moves the folder away, as the error says.
             self.replace_disk(self.disk.kill());
             let error = self.remove_metadata().err();

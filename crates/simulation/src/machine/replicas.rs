@@ -2,6 +2,7 @@
 
 use super::Machine;
 use crate::agenda::Micros;
+use crate::oracle::TopicKind;
 use bytes::Bytes;
 use headwater_log::{
     Disk, Fate, FolderOptions, Log, LogConfig, LogFolder, LogIdentity, ReadLimit, ReadSlice,
@@ -39,6 +40,8 @@ pub struct Replica {
     pub table: BTreeMap<u64, i64>,
     /// The leader epochs of its batches, in their order and without repeats.
     pub epochs: Vec<LeaderEpoch>,
+    /// The offset of a batch for which the log's list of epochs names another epoch.
+    pub wrong_epoch: Option<Offset>,
     /// The sequences of each batch of an idempotent producer, in the order of the log.
     pub sequences: Vec<((ProducerId, ProducerEpoch), Range<i32>)>,
     /// The last stable offset, as the running broker knows. 0 if none runs.
@@ -141,7 +144,8 @@ fn read(topic: String, log: &Log) -> Result<Replica, String> {
     let mut replica = Replica { topic, start, end, ..Replica::default() };
     let mut from = log.log_start();
     let limit = ReadLimit { max_bytes: READ_BYTES, at_least_one: true, upper: log.log_end() };
-    let mut open = Open::new();
+    let (mut open, mut records) = (Open::new(), Vec::new());
+    let is_compacted = TopicKind::may_be_compacted(&replica.topic);
     while from.0 < log.log_end().0 {
         let read = log.read(from, limit).map_err(|error| error.to_string())?;
         for slice in read.slices {
@@ -155,17 +159,26 @@ fn read(topic: String, log: &Log) -> Result<Replica, String> {
                 let batch = batch.validate().map_err(|error| error.to_string())?;
                 let header = batch.header();
                 replica.epochs.push(header.leader_epoch);
+                let first = header.base_offset.max(start);
+                if log.epoch_of(first) != Some(header.leader_epoch) {
+                    replica.wrong_epoch.get_or_insert(first);
+                }
                 if header.base_sequence >= 0 {
                     let end = header.base_sequence.saturating_add(header.records_count);
                     let producer = (header.producer_id, header.producer_epoch);
                     replica.sequences.push((producer, header.base_sequence..end));
                 }
                 let epoch = u64::from(batch.header().leader_epoch.0.unsigned_abs());
+                // The checksum stands for all bytes of the batch, but a compaction changes it.
+                let of_batch = epoch << 32 | if is_compacted { 0 } else { u64::from(header.crc) };
                 let held = batch.records(RECORDS_BYTES_MAX).map_err(|error| error.to_string())?;
                 for record in held.views() {
                     let record = record.map_err(|error| error.to_string())?;
                     let key = digest(0, record.key);
-                    replica.records.insert(record.offset.0, digest(key ^ epoch, record.value));
+                    records.push((
+                        record.offset.0,
+                        digest(key ^ of_batch, record.value.filter(|_| is_compacted)),
+                    ));
                     if replica.topic == TRANSACTIONS_TOPIC {
                         let decision = decision(record.key, record.value);
                         replica.decisions.extend(decision.map(|ending| (record.offset.0, ending)));
@@ -198,6 +211,7 @@ fn read(topic: String, log: &Log) -> Result<Replica, String> {
         return Err(format!("{damage:?}"));
     }
     replica.epochs.dedup();
+    replica.records = records.into_iter().collect();
     Ok(replica)
 }
 

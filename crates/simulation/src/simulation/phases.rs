@@ -1,9 +1,10 @@
 //! The phases of a run: faults, a healed majority, full healing, and two readings of everything. Each phase after the
 //! faults must reach its goal in bounded time.
 
+use super::recovery::RecoveryStep;
 use super::{Event, Simulation};
 use crate::agenda::{MS, Micros, SECOND};
-use crate::client::{Reader, ReaderPlan, Role, Single};
+use crate::client::{Reader, ReaderPlan, Role, Single, Workload};
 use crate::faults::{Fault, FaultKind, Hazard, REPLACE_TIME};
 use crate::invariants::{Invariant, NoOrphans, NoTicketHeld, Sight};
 use crate::machine::{Alarm, End, Machine};
@@ -13,7 +14,7 @@ use headwater_history::{Key, Process};
 use headwater_metadata::image::Vote;
 
 /// How long everything may take to come to rest once faults are over.
-const REST_TIME_MAX: Micros = 120 * SECOND;
+pub(super) const REST_TIME_MAX: Micros = 120 * SECOND;
 /// How long a majority of the machines may take to settle without the others.
 const MAJORITY_TIME_MAX: Micros = 60 * SECOND;
 /// How long faults may hold up a request of the operator.
@@ -23,7 +24,7 @@ const LOOK_EVERY: Micros = 200 * MS;
 /// Numbers of the final readers in the history.
 const FINAL_READERS: [Process; 2] = [Process(1_000), Process(1_001)];
 
-const COMES_TO_REST: &str = "everything comes to rest once faults are over";
+pub(super) const COMES_TO_REST: &str = "everything comes to rest once faults are over";
 
 /// The parts of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,8 +43,8 @@ pub(super) enum Phase {
     Recovering {
         /// The machine that keeps its metadata.
         survivor: MachineId,
-        /// Whether the other machines were asked to stop.
-        others_stop: bool,
+        /// The step that is under way.
+        step: RecoveryStep,
     },
     /// All is done.
     Over,
@@ -96,8 +97,8 @@ impl Simulation {
                     }
                 }
             }
-            Phase::Recovering { survivor, others_stop } => {
-                if self.recover(survivor, others_stop, now) {
+            Phase::Recovering { survivor, step } => {
+                if self.recover(survivor, step, now) {
                     self.begin_reading(1);
                 }
             }
@@ -240,18 +241,28 @@ impl Simulation {
         self.oracle.history().final_phase();
         self.phase = Phase::Reading(nth);
         self.rest_until = now + REST_TIME_MAX;
-        let id = ClientId(self.clients.len());
         let plan = ReaderPlan {
             process: FINAL_READERS.get(nth).copied().unwrap_or_default(),
             share_per_mille: 1_000,
             is_final: true,
             pause_ms: 0,
         };
-        let random = Random::named(self.plan.seed, &format!("final reader {nth}"));
-        let reader = Box::new(Reader::new(plan));
-        self.clients.push(Box::new(Single::new(reader, random, MachineId(0), self.machines.len())));
+        self.start_client(Box::new(Reader::new(plan)));
+    }
+
+    /// Adds a client to a run that is under way.
+    pub(super) fn start_client(&mut self, workload: Box<dyn Workload>) -> ClientId {
+        let id = ClientId(self.clients.len());
+        let random = Random::named(self.plan.seed, &format!("client {}", id.0));
+        self.clients.push(Box::new(Single::new(
+            workload,
+            random,
+            MachineId(0),
+            self.machines.len(),
+        )));
         self.wakes.push(None);
         self.schedule_wake(id);
+        id
     }
 
     /// The rules for a cluster at rest.
@@ -271,7 +282,8 @@ impl Simulation {
 
 /// Shows all that a machine holds to `see`, if its broker runs.
 fn show_rest<T>(machine: &mut Machine, see: impl FnOnce(&Sight<'_>) -> T) -> Option<T> {
-    let files = &machine.disk().files().into_iter().map(|(path, _)| path).collect();
+    let files = machine.disk().files().into_iter().map(|(path, _)| path);
+    let files = &files.filter(|path| !machine.may_be_stray(path)).collect();
     let process = machine.process()?;
     let (parked, in_flight) = (process.parked(), process.in_flight());
     let (broker, image) = (process.node().me(), &process.node().view().image);

@@ -1,36 +1,66 @@
 //! A quorum loses its majority, and an operator recovers it from one survivor.
 //!
-//! The survivor stops first, so it misses the decisions of the others' stop. No client writes meanwhile, because a recovery
-//! may lose such records by design.
+//! The survivor stops first, so it misses new leaders, broker epochs and producer ids. No client writes meanwhile, because a
+//! recovery may lose such records by design.
 
+use super::phases::{COMES_TO_REST, REST_TIME_MAX};
 use super::{Event, Phase, Simulation};
 use crate::agenda::{Micros, SECOND};
-use crate::machine::{Alarm, Machine};
-use crate::network::MachineId;
+use crate::client::Newcomer;
+use crate::machine::{Alarm, End, Machine};
+use crate::network::{ClientId, MachineId};
 
 /// How long a stopped broker stays down by itself: longer than the recovery takes.
 const DOWN_TIME: Micros = 600 * SECOND;
+
+/// The steps before the recovery, in their order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum RecoveryStep {
+    SurvivorStops,
+    /// The other brokers restart, and give this client a producer id.
+    OthersGoOn(ClientId),
+    OthersStop,
+}
 
 impl Simulation {
     /// Stops the survivor.
     pub(super) fn begin_recovery(&mut self, survivor: MachineId, now: Micros) {
         self.trace.say(now, || format!("FAULT only {} keeps its metadata", survivor.host()));
-        self.phase = Phase::Recovering { survivor, others_stop: false };
+        self.phase = Phase::Recovering { survivor, step: RecoveryStep::SurvivorStops };
+        self.rest_until = now + REST_TIME_MAX;
         self.stop(survivor, DOWN_TIME, now);
     }
 
     /// Takes the next step, if it is due. Returns whether the quorum is recovered, and all machines start.
-    pub(super) fn recover(&mut self, survivor: MachineId, others_stop: bool, now: Micros) -> bool {
+    pub(super) fn recover(&mut self, survivor: MachineId, step: RecoveryStep, now: Micros) -> bool {
         self.oracle.trouble(now + self.aftermath);
+        if now > self.rest_until {
+            self.oracle.violated(COMES_TO_REST, format!("a recovery is stuck at {step:?}"));
+        }
         let runs = |id: MachineId| self.machines.get(id.0).and_then(Machine::node).is_some();
-        if runs(survivor) || others_stop && self.machine_ids().any(runs) {
-            return false;
-        }
-        if !others_stop {
-            self.phase = Phase::Recovering { survivor, others_stop: true };
-            self.machine_ids().for_each(|id| self.stop(id, DOWN_TIME, now));
-            return false;
-        }
+        let has_id =
+            |id: ClientId| self.clients.get(id.0).is_some_and(|one| one.missing().is_none());
+        let others = self.machine_ids().filter(|id| *id != survivor);
+        let step = match step {
+            RecoveryStep::SurvivorStops if !runs(survivor) => {
+                others.for_each(|id| self.end(id, End::Stop, 0, now));
+                RecoveryStep::OthersGoOn(self.start_client(Box::<Newcomer>::default()))
+            }
+            RecoveryStep::OthersGoOn(newcomer) if has_id(newcomer) => {
+                others.for_each(|id| self.stop(id, DOWN_TIME, now));
+                RecoveryStep::OthersStop
+            }
+            RecoveryStep::OthersStop if !self.machine_ids().any(runs) => {
+                self.recover_from(survivor, now);
+                return true;
+            }
+            waiting => waiting,
+        };
+        self.phase = Phase::Recovering { survivor, step };
+        false
+    }
+
+    fn recover_from(&mut self, survivor: MachineId, now: Micros) {
         self.oracle.note_recovery();
         for (id, machine) in (0..).map(MachineId).zip(&mut self.machines) {
             let outcome = if id == survivor {
@@ -43,6 +73,5 @@ impl Simulation {
             }
             self.agenda.at(now, Event::Alarm(id, Alarm::Start { life: machine.life() }));
         }
-        true
     }
 }

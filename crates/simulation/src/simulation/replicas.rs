@@ -3,11 +3,12 @@
 use super::Simulation;
 use crate::agenda::Micros;
 use crate::faults::Hazard;
-use crate::invariants::{Known, Sight, Stored};
-use crate::machine::{LedLog, Machine, Replica};
+use crate::invariants::{DurablePromises, Known, Sight, Stored};
+use crate::machine::{AnsweredFetch, LedLog, Machine, Replica};
 use crate::network::MachineId;
 use crate::oracle::TopicKind;
 use crate::plan::hazard_of;
+use headwater_controller::messages::RaftMessage;
 use headwater_metadata::config::Durability;
 use headwater_metadata::image::{Image, TopicImage};
 use headwater_node::{OFFSETS_TOPIC, Partition};
@@ -51,32 +52,67 @@ impl Simulation {
             self.impaired = None;
         }
         for id in self.accountable(&image) {
-            let Some(node) = self.machines.get(id.0).and_then(Machine::node) else { continue };
-            let (view, broker) = (node.view(), id.broker());
-            for partition in Known::all(&image) {
-                let Some(replica) = view.partitions.get(&partition.id) else { continue };
-                let status = replica.status();
-                let Some(ends) = status.ends else { continue };
-                let is_leader = status.is_leader && !status.is_damaged;
-                let led =
-                    is_leader.then(|| self.show_leader(id, partition, replica, now)).flatten();
-                let (log_end, high_watermark) = (ends.log_end, ends.high_watermark);
-                self.trace.say_of(id, now, || {
-                    let (topic, index, start) = (partition.topic, partition.id.partition, ends.log_start);
-                    format!("REPLICA {topic}-{index} holds {start}..{log_end}, committed to {high_watermark}")
-                });
-                if !self.oracle.has_rotten(partition.id.topic)
-                    && !self.oracle.was_unclean(partition.id)
-                    && !self.has_decayed(broker, &partition)
-                {
-                    let tells_end = led.is_some_and(|log| {
-                        log.epoch == partition.state.leader_epoch && !log.is_end_unknown
-                    });
-                    let sight =
-                        Sight::Running { partition, broker, log_end, high_watermark, tells_end };
-                    self.oracle.see(&sight);
-                }
+            self.show_replicas(id, Known::all(&image), now);
+        }
+    }
+
+    /// A follower has taken an answer. That may have moved the ends of its log, and those of its leader.
+    pub(super) fn survey_fetch(&mut self, follower: MachineId, fetch: &AnsweredFetch, now: Micros) {
+        let Some(image) = self.oracle.image().cloned() else { return };
+        let partition = Known::of(&image, fetch.partition);
+        for id in MachineId::of_broker(fetch.leader).into_iter().chain([follower]) {
+            if self.is_accountable(id, &image) {
+                self.show_replicas(id, partition.into_iter(), now);
             }
+        }
+    }
+
+    /// Shows the ends of a machine's open logs.
+    fn show_replicas<'a>(
+        &mut self,
+        id: MachineId,
+        partitions: impl Iterator<Item = Known<'a>>,
+        now: Micros,
+    ) {
+        let Some(node) = self.machines.get(id.0).and_then(Machine::node) else { return };
+        let (view, broker) = (node.view(), id.broker());
+        for partition in partitions {
+            let Some(replica) = view.partitions.get(&partition.id) else { continue };
+            let status = replica.status();
+            let Some(ends) = status.ends else { continue };
+            let is_leader = status.is_leader && !status.is_damaged;
+            let led = is_leader.then(|| self.show_leader(id, partition, replica, now)).flatten();
+            let (log_end, high_watermark) = (ends.log_end, ends.high_watermark);
+            self.trace.say_of(id, now, || {
+                let (topic, index, start) = (partition.topic, partition.id.partition, ends.log_start);
+                format!("REPLICA {topic}-{index} holds {start}..{log_end}, committed to {high_watermark}")
+            });
+            if !self.oracle.has_rotten(partition.id.topic)
+                && !self.oracle.was_unclean(partition.id)
+                && !self.has_decayed(broker, &partition)
+            {
+                let tells_end = led.is_some_and(|log| {
+                    log.epoch == partition.state.leader_epoch && !log.is_end_unknown
+                });
+                self.oracle.see(&Sight::Running {
+                    partition,
+                    broker,
+                    log_end,
+                    high_watermark,
+                    tells_end,
+                });
+            }
+        }
+    }
+
+    /// Shows a controller's message, and for some promises its disk too.
+    pub(super) fn show_raft_message(&mut self, id: MachineId, message: &RaftMessage) {
+        self.oracle.see(&Sight::Raft(message));
+        let machine = self.machines.get(id.0).filter(|_| DurablePromises::is_sampled(message));
+        if let Some(durable) = machine.and_then(Machine::durable_metadata) {
+            let last_index =
+                durable.entries.last().map_or(durable.snapshot.index, |last| last.index);
+            self.oracle.see(&Sight::Promised { message, durable: durable.hard_state, last_index });
         }
     }
 
@@ -108,9 +144,11 @@ impl Simulation {
     /// The machines whose replicas must be as the metadata says. The controller learns of lost records only when the
     /// broker returns.
     fn accountable(&self, image: &Image) -> Vec<MachineId> {
-        self.machine_ids()
-            .filter(|id| self.impaired != Some(*id) || self.is_active(*id, image))
-            .collect()
+        self.machine_ids().filter(|id| self.is_accountable(*id, image)).collect()
+    }
+
+    fn is_accountable(&self, id: MachineId, image: &Image) -> bool {
+        self.impaired != Some(id) || self.is_active(id, image)
     }
 
     /// The risk that the topics are set up for.
@@ -193,14 +231,17 @@ impl Simulation {
             let told = EndOffset(place.map_or(0, |place| self.oracle.told_before(place.key)));
             let committed =
                 replicas.iter().map(|(_, replica)| replica.high_watermark).fold(told, Ord::max);
-            let is_compacted =
-                TopicKind::of(partition.topic).is_none_or(|kind| kind == TopicKind::Compacted);
-            self.oracle.see(&Sight::Stored(&Stored {
-                partition,
-                replicas,
-                committed,
-                is_compacted,
-            }));
+            let is_compacted = TopicKind::may_be_compacted(partition.topic);
+            let stored = &Stored { partition, replicas, committed, is_compacted };
+            self.oracle.see(&Sight::Stored(stored));
+            // A fault may have destroyed one copy. The brokers' own topics may begin with one replica.
+            if self.impaired.is_none()
+                && !self.machines.iter().any(Machine::decays)
+                && TopicKind::of(partition.topic).is_some()
+                && !was_unclean
+            {
+                self.oracle.see(&Sight::Copies { stored, promised: self.hazard().copies_min() });
+            }
         }
     }
 }

@@ -1,11 +1,12 @@
 //! Faults as they happen.
 
-use super::{Event, Phase, Simulation};
+use super::{AFTERMATH, Event, Phase, Simulation};
 use crate::agenda::Micros;
 use crate::faults::{DOOM_TIME, Fault, FaultKind, REPLACE_TIME, Rotten, spared};
 use crate::invariants::Sight;
 use crate::machine::{End, Machine};
 use crate::network::{ClientId, MachineId, Party, Side};
+use crate::oracle::Oracle;
 use crate::random::Random;
 use headwater_metadata::command::PartitionAlteration;
 
@@ -35,7 +36,8 @@ impl Simulation {
 
     /// Has a fault happen.
     pub(super) fn strike(&mut self, fault: &Fault, now: Micros) {
-        self.oracle.trouble(now + fault.kind.lasts() + self.aftermath);
+        let aftermath = if fault.kind.disturbs_cluster() { self.aftermath } else { AFTERMATH };
+        self.oracle.trouble(now + fault.kind.lasts() + aftermath);
         let clients = self.clients.len().max(1);
         let client = |client: usize| Party::Client(ClientId(client % clients));
         let count = self.machines.len().max(1);
@@ -123,9 +125,9 @@ impl Simulation {
                 self.end(id, End::Kill, down, now);
                 self.impaired = Some(id);
                 let Some(machine) = self.machines.get_mut(id.0) else { return };
-                let index = machine.damage_metadata(&mut Random::named(seed, "metadata"));
-                self.oracle.count_many(FLIPPED_BITS, u64::from(index.is_some()));
-                self.trace.say(now, || format!("the damaged entry is {index:?}"));
+                let damaged = machine.damage_metadata(&mut Random::named(seed, "metadata"));
+                self.oracle.count_many(FLIPPED_BITS, u64::from(damaged.is_some()));
+                self.trace.say(now, || format!("damaged: {damaged:?}"));
             }
             FaultKind::LostTail { down, seed } => {
                 self.end(id, End::PowerCut { seed }, down, now);
@@ -190,18 +192,20 @@ impl Simulation {
         let mut random = Random::named(seed, "rot");
         let rotten = spared(machine.disk(), bits, &mut random);
         self.note_flips(&rotten, now);
-        for damage in rotten.lost {
+    }
+
+    fn note_flips(&mut self, rotten: &Rotten, now: Micros) {
+        self.oracle.count_many(FLIPPED_BITS, rotten.files.len() as u64);
+        self.trace.say(now, || format!("bits changed in {:?}", rotten.files));
+        // An unclean election may make the damaged copy the only one.
+        for damage in rotten.lost.iter().filter(|one| Oracle::allows_unclean_elections(&one.topic))
+        {
             let topic = self.oracle.topic(&damage.topic).map(|topic| topic.id);
             let place = topic.and_then(|topic| self.oracle.partition(topic, damage.partition));
             if let Some(key) = place.map(|place| place.key) {
                 self.oracle.damaged(key);
             }
         }
-    }
-
-    fn note_flips(&mut self, rotten: &Rotten, now: Micros) {
-        self.oracle.count_many(FLIPPED_BITS, rotten.files.len() as u64);
-        self.trace.say(now, || format!("bits changed in {:?}", rotten.files));
     }
 
     /// Ends a broker now, or at an operation to come.

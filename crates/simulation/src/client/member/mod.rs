@@ -331,10 +331,7 @@ impl Member {
             let found = committed.get(&(place.topic.clone(), place.partition)).copied();
             place.position = found.unwrap_or(0);
             let floor = self.floors.get(key).copied().unwrap_or(0);
-            if place.position < floor {
-                let what = format!("{} {key}: {found:?} after {floor}", &*self.group);
-                desk.oracle.violated("a committed offset that was answered stays", what);
-            }
+            desk.oracle.see(&Sight::OffsetFetched { group: &self.group, key: *key, found, floor });
         }
         self.phase = Phase::Works;
     }
@@ -423,9 +420,8 @@ impl Member {
         }
         for (key, place) in &self.places {
             let told = self.agreed(*key, desk);
-            if let Some(wrong) = desk.oracle.claims().contradicts(&told) {
-                desk.oracle.violated("a former owner commits nothing", wrong);
-            }
+            let rival = desk.oracle.claims().contradicts(&told);
+            desk.oracle.see(&Sight::OffsetCommitted { rival: rival.as_deref() });
             desk.oracle.group_committed_to(&self.group, *key, place.position);
         }
     }

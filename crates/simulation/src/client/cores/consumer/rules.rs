@@ -2,6 +2,7 @@
 
 use super::{Committing, ConsumerProgram, Doing, PATIENCE, place_of};
 use crate::client::cores::{Program, Scene};
+use crate::invariants::Sight;
 use crate::oracle::TopicKind;
 use headwater_consumer::TopicPartition;
 use headwater_consumer::core::{CommitOffsets, Outcome};
@@ -56,11 +57,12 @@ impl ConsumerProgram {
                 for (partition, floor) in floors {
                     let Some(Ok(found)) = outcomes.get(&partition) else { continue };
                     let found = found.as_ref().map(|found| found.offset);
-                    if found.unwrap_or(0) < floor {
-                        let what =
-                            format!("{}: {partition:?}: {found:?} after {floor}", self.name());
-                        scene.oracle.violated("a committed offset that was answered stays", what);
-                    }
+                    let Some(key) =
+                        place_of(&TopicPartition::from(&partition), scene).map(|place| place.key)
+                    else {
+                        continue;
+                    };
+                    scene.oracle.see(&Sight::OffsetFetched { group: &group, key, found, floor });
                 }
             }
             _ => {}
