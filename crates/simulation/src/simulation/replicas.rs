@@ -87,9 +87,16 @@ impl Simulation {
                 let (topic, index, start) = (partition.topic, partition.id.partition, ends.log_start);
                 format!("REPLICA {topic}-{index} holds {start}..{log_end}, committed to {high_watermark}")
             });
+            // A log must not lose records in silence, unless the files that know its end have decayed too.
+            let may_be_short = self.has_decayed(broker, &partition)
+                && (status.is_damaged
+                    || self
+                        .machines
+                        .get(id.0)
+                        .is_some_and(|one| one.has_decayed_folder(replica.folder().path())));
             if !self.oracle.has_rotten(partition.id.topic)
                 && !self.oracle.was_unclean(partition.id)
-                && !self.has_decayed(broker, &partition)
+                && !may_be_short
             {
                 let tells_end = led.is_some_and(|log| {
                     log.epoch == partition.state.leader_epoch && !log.is_end_unknown
