@@ -9,7 +9,6 @@ import resource
 import signal
 import socket
 import subprocess
-import time
 from pathlib import Path
 
 from brokers import FIRST_PORT, Broker, Folder, kcat, read, write
@@ -68,13 +67,15 @@ def a_kill_in_the_middle_of_writing_loses_nothing_acknowledged():
             for number in range(3000):
                 producer.stdin.write(f"line {number}\n")
             producer.stdin.flush()
-            time.sleep(0.05)
+            producer.stdin.close()
+            said = next(line for line in producer.stdout if "delivered to" in line)
             broker.stop(signal.SIGKILL)
-            said, _ = producer.communicate(timeout=60)
+            said += producer.stdout.read()
+            producer.wait(timeout=60)
         acknowledged = [int(found) for found in re.findall(r"delivered to partition 0 \(offset (\d+)\)", said)]
         with Broker(folder).serving() as broker:
             kept = len(read(broker.at, name))
-            assert kept > max(acknowledged, default=0), (kept, max(acknowledged, default=0))
+            assert kept > max(acknowledged), (kept, max(acknowledged))
             equal(broker.stop(), 0)
 
 

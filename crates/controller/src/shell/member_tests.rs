@@ -21,6 +21,7 @@ use std::time::Duration;
 const RETRIED: [ErrorCode; 2] = [ErrorCode::NotController, ErrorCode::RequestTimedOut];
 
 struct Node {
+    listener: TcpListener,
     disk: MemoryDisk,
     handle: ControllerHandle,
     thread: JoinHandle<()>,
@@ -84,7 +85,7 @@ impl Quorum {
                 }),
                 ..Profile::default()
             },
-            listener: Some(listener),
+            listener: Some(listener.try_clone().unwrap()),
             // These brokers send no heartbeats.
             session_timeout: Duration::from_secs(3_600),
             timeouts: Default::default(),
@@ -95,7 +96,7 @@ impl Quorum {
         });
         let (handle, thread) =
             ControllerHandle::start_member(options, quorum, on_committed).unwrap();
-        self.nodes.insert(node, Node { disk, handle, thread });
+        self.nodes.insert(node, Node { disk, handle, thread, listener });
     }
 
     /// Asks one node after the other until the leader answers. Gives the leader.
@@ -238,9 +239,9 @@ fn a_node_with_a_new_disk_votes_again() {
     while quorum.nodes[&leader].handle.image().member(lost).is_none() {
         quorum.committed.recv().unwrap();
     }
+    // The system could give a port that is closed to another test.
+    let listener = quorum.nodes[&lost].listener.try_clone().unwrap();
     quorum.nodes.remove(&lost).unwrap().stop();
-    let port = quorum.voters[&lost].rsplit(':').next().unwrap();
-    let listener = TcpListener::bind(("127.0.0.1", port.parse().unwrap())).unwrap();
     quorum.start_node(lost, listener);
     quorum.wait_for("before");
     // Without its vote there would be no majority.
