@@ -30,6 +30,10 @@ const PARTS: &[(&str, &str)] = &[
     ("chaos-3", "cargo xtask chaos --brokers 3 --rounds 1000 --load 25"),
     ("chaos-5", "cargo xtask chaos --brokers 5 --rounds 300 --load 25"),
     ("chaos-transactions", "cargo xtask chaos --brokers 3 --rounds 200 --load 10 --transactions"),
+    (
+        "history",
+        "cargo test --release -p headwater-history --test generated -- --histories 100000 --plants 10000",
+    ),
     // Each of these two simulates about 1,000 hours.
     ("simulate", "cargo xtask simulate --seeds 35000"),
     ("simulate-long", "cargo xtask simulate --seeds 3500 --long"),
