@@ -474,10 +474,10 @@ fn a_leader_with_a_damaged_checkpoint_hands_over_also_after_a_clean_stop() {
 #[test]
 fn a_leader_forgets_an_empty_epoch_that_never_was() {
     let mut broker = super::broker_with_topic(&[]);
-    crate::support::produce(&mut broker, "t", 0, 1);
+    crate::support::produce(&mut broker, "t", 0, 2);
     broker.node.close().expect("closed");
     let epochs = Path::new("/logs-0/t-0/leader-epoch-checkpoint");
-    headwater_log::write_whole_durably(&broker.disk, epochs, b"0\n2\n0 0\n90 1\n")
+    headwater_log::write_whole_durably(&broker.disk, epochs, b"0\n2\n0 0\n90 2\n")
         .expect("written");
     broker.kill_and_restart();
     assert_eq!(error_of_consumer(&mut broker), ErrorCode::NotLeaderOrFollower.code());
