@@ -15,6 +15,7 @@ use crate::disk::{
 use crate::folder::{parse_partition_metadata, topic_of};
 use crate::log::{
     FileKind, FileName, LogIdentity, METADATA, deleted_path, file_path, metadata_text,
+    note_lost_frames,
 };
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -327,6 +328,9 @@ fn restore(
         return Ok(());
     }
     touched.folders.extend([folder.clone(), root.to_owned()]);
+    if journal.is_damaged {
+        touched.files.push(note_lost_frames(disk, &folder)?);
+    }
     for (base, extents) in &segments.by_base {
         let path = file_path(&folder, *base, FileKind::Log);
         let starts = extents.first().is_some_and(|extent| extent.position == 0);

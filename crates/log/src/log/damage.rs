@@ -21,13 +21,15 @@
 use super::Log;
 use super::names::{FileKind, Name};
 use super::verified::Flaw;
-use crate::disk::{DiskError, DiskTask, read_whole, write_whole_durably, write_whole_unsynced};
+use crate::disk::{
+    Disk, DiskError, DiskFile, DiskTask, read_whole, write_whole_durably, write_whole_unsynced,
+};
 use crate::error::{OpenError, ReadError};
 use headwater_types::{EndOffset, Offset};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
@@ -37,6 +39,20 @@ pub(super) const NOTE: &str = "headwater-damage";
 const NOTE_BYTES_MAX: u64 = 64 * 1024;
 /// Begins a line about damage in a segment that was removed.
 const REMOVED: &str = "removed: ";
+/// A line of the note. Compaction and retention leave gaps too, so without it lost segments could pass for removed ones.
+const LOST_FRAMES: &str = "the journal has lost frames, so a gap counts as damage\n";
+
+/// Notes in a log's folder that the journal could not restore all of it. The caller syncs the file and the folder.
+pub(crate) fn note_lost_frames(
+    disk: &dyn Disk,
+    folder: &Path,
+) -> Result<Arc<dyn DiskFile>, DiskError> {
+    let path = folder.join(NOTE);
+    let before = read_whole(disk, &path, NOTE_BYTES_MAX)?.unwrap_or_default();
+    let mut text = [LOST_FRAMES.as_bytes(), &before].concat();
+    text.truncate(NOTE_BYTES_MAX as usize);
+    write_whole_unsynced(disk, &path, &text)
+}
 
 /// Where a log does not hold what was once written.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,6 +95,8 @@ pub(crate) struct Quarantine {
     pub unopened_bytes: u64,
     /// It kept the log from being opened as a whole.
     pub met_at_open: bool,
+    /// Whether the note has the line [`LOST_FRAMES`].
+    pub has_lost_frames: bool,
 }
 
 /// A part of a segment that is out of service.
@@ -128,6 +146,7 @@ impl Default for Quarantine {
             news: Mutex::default(),
             unopened_bytes: 0,
             met_at_open: false,
+            has_lost_frames: false,
         }
     }
 }
@@ -302,7 +321,8 @@ impl Log {
         let path = self.folder.join(NOTE);
         let before = read_whole(&*self.disk, &path, NOTE_BYTES_MAX).ok().flatten();
         let before = String::from_utf8_lossy(before.as_deref().unwrap_or_default()).into_owned();
-        let mut text = String::new();
+        let has_lost_frames = self.quarantine.has_lost_frames;
+        let mut text = String::from(if has_lost_frames { LOST_FRAMES } else { "" });
         let mut segments = BTreeSet::new();
         // What finds no room is met as it was before.
         for part in parts {
@@ -321,7 +341,7 @@ impl Log {
             text.push_str(line);
             text.push('\n');
         }
-        match text.contains(REMOVED) {
+        match text.contains(REMOVED) || has_lost_frames {
             true => write_whole_durably(&*self.disk, &path, text.as_bytes())
                 .inspect_err(|error| self.report_failed_sync(error)),
             false => write_whole_unsynced(&*self.disk, &path, text.as_bytes()).map(drop),
@@ -334,7 +354,7 @@ impl Log {
     }
 
     /// What the note says that an earlier start has left, if there is one.
-    pub(super) fn read_note(&self) -> Result<Option<Noted>, DiskError> {
+    pub(super) fn read_note(&mut self) -> Result<Option<Noted>, DiskError> {
         let path = self.folder.join(NOTE);
         let Some(note) = read_whole(&*self.disk, &path, NOTE_BYTES_MAX)? else { return Ok(None) };
         let note = String::from_utf8_lossy(&note);
@@ -344,7 +364,8 @@ impl Log {
         });
         let segments: BTreeSet<i64> = segments.collect();
         let has_history = note.lines().any(|line| line.starts_with(REMOVED));
-        Ok(Some(match segments.is_empty() && !has_history {
+        self.quarantine.has_lost_frames = note.starts_with(LOST_FRAMES);
+        Ok(Some(match segments.is_empty() && !has_history && !self.quarantine.has_lost_frames {
             true => Noted::Somewhere,
             false => Noted::Segments { segments, has_history },
         }))
@@ -359,8 +380,13 @@ impl Log {
             }
         }
         let has_history = matches!(noted, Noted::Segments { has_history: true, .. });
-        if self.quarantine.is_empty() && !has_history {
-            self.disk.run(&DiskTask::Unlink(self.folder.join(NOTE)))?;
+        if self.quarantine.is_empty() {
+            let had_lost_frames = std::mem::take(&mut self.quarantine.has_lost_frames);
+            if !has_history {
+                self.disk.run(&DiskTask::Unlink(self.folder.join(NOTE)))?;
+            } else if had_lost_frames {
+                self.write_note(&[], "")?;
+            }
         }
         Ok(())
     }

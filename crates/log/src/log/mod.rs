@@ -50,6 +50,7 @@ pub(crate) use clean::finish_swaps;
 pub use clean::{CleanError, Cleanable, Cleaning, CleaningStats, CleaningStep, KeyMap, Taken};
 pub use cold::ColdChunk;
 pub use damage::Damage;
+pub(crate) use damage::note_lost_frames;
 pub(crate) use epoch_cache::Entry as EpochEntry;
 pub(crate) use lookup::INDEX_BYTES_MAX;
 pub(crate) use marker::Marker;

@@ -22,7 +22,7 @@ use super::types::{Checkpointed, LogIdentity, OpenKind};
 use super::verified::Verified;
 use super::{Log, offset_index, time_index, txn_index};
 use crate::config::LogConfig;
-use crate::disk::{Disk, DiskError, DiskTask, FolderEntry, read_whole};
+use crate::disk::{Disk, DiskError, DiskTask, FolderEntry, read_whole, write_whole_durably};
 use crate::error::{OpenError, ReadError};
 use crate::folder::parse_partition_metadata;
 use headwater_types::{EndOffset, Offset};
@@ -121,10 +121,11 @@ impl Log {
             true => self.disk.list(&self.folder)?,
             false => entries,
         };
-        let inventory = self.take_inventory(entries, now_ms)?;
+        let mut inventory = self.take_inventory(entries, now_ms)?;
         let stored_epochs = self.load_epochs()?;
         // Before anything else is found, which is noted over it.
         let noted = self.read_note()?;
+        self.replace_lost_front(&mut inventory, checkpointed, now_ms)?;
         match kind {
             OpenKind::AfterCleanStop(_) => self.open_clean(&inventory, checkpointed, now_ms)?,
             OpenKind::AfterCrash(_) => {
@@ -155,6 +156,24 @@ impl Log {
         }
         // A log that is only read, or not even that, needs no handle of its own.
         self.release_caches();
+        Ok(())
+    }
+
+    /// If only lost frames of the journal held the first segment, an empty one takes its place. The log then misses those
+    /// records, and does not just start later.
+    fn replace_lost_front(
+        &self,
+        inventory: &mut Inventory,
+        checkpointed: Checkpointed,
+        now_ms: i64,
+    ) -> Result<(), DiskError> {
+        let start = checkpointed.log_start.0;
+        let starts_later = inventory.logs.keys().next().is_some_and(|first| *first > start);
+        if self.quarantine.has_lost_frames && starts_later && checkpointed.recovery_point.0 <= start
+        {
+            write_whole_durably(&*self.disk, &self.path(start, FileKind::Log), &[])?;
+            inventory.logs.insert(start, (0, now_ms));
+        }
         Ok(())
     }
 

@@ -83,7 +83,7 @@ impl Log {
     /// # Errors
     /// As [`Log::read`].
     pub fn read_records(&self, from: Offset, limit: ReadLimit) -> Result<Read, ReadError> {
-        if !self.may_lack(from.0) {
+        if !self.config.cleanup_compact && !self.may_lack(from.0) {
             return self.read(from, limit);
         }
         let mut read = self.read_wanted(from, &limit, Wanted::Records)?;

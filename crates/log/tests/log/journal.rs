@@ -692,3 +692,29 @@ fn a_damaged_journal_writes_no_cut_records_over_newer_ones() {
     assert_eq!(world.folder.damaged_files().len(), 1);
     assert_eq!(read_all(&world.logs[0], Offset(0)), records);
 }
+
+#[test]
+fn a_segment_that_a_damaged_journal_has_lost_passes_for_no_removed_one() {
+    let compacted = Arc::new(LogConfig { cleanup_compact: true, ..small() });
+    let mut world = World::new(2, FolderOptions::JOURNAL_BYTES);
+    let ends = [(); 3].map(|()| {
+        world.logs[1].roll(T0).unwrap();
+        world.append_to_all();
+        world.commit();
+        world.files_length(".headwater-journal")
+    });
+    for (offset, end) in (0..2).zip(ends) {
+        let mut disk = world.disk.crash(|_| Fate::Lost);
+        assert!(disk.flip_bit(Path::new("/data/.headwater-journal-0"), (end - 1) * 8));
+        drop(open_folder(&disk, world.journal_bytes));
+        for _ in 0..2 {
+            disk = disk.crash(|_| Fate::Lost);
+            let folder = open_folder(&disk, world.journal_bytes);
+            let damaged = [0, 1].map(|index| {
+                let log = folder.open_log(of(index), Arc::clone(&compacted), T0).unwrap();
+                log.damage().map(|damage| damage.offset.0)
+            });
+            assert_eq!(damaged, [None, Some(offset)]);
+        }
+    }
+}

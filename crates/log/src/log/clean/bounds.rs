@@ -85,7 +85,8 @@ impl Log {
     /// Whether a log may lack records at an offset: Kafka's compaction leaves gaps, and they stay when a
     /// topic is not compacted any more.
     pub(in crate::log) fn may_lack(&self, offset: i64) -> bool {
-        self.config.cleanup_compact || offset < self.cleaned_to.0
+        self.config.cleanup_compact && !self.quarantine.has_lost_frames
+            || offset < self.cleaned_to.0
     }
 
     /// The offsets that a compaction looks through for keys: from what was compacted before to the
