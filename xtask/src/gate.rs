@@ -158,7 +158,8 @@ fn own_steps() -> Result<Vec<Step>> {
         command.args(options);
         steps.push(search(name, command));
     }
-    steps.push(search("simulate ledger", chore(&["simulate", "--ledger"])?));
+    // It uses one core, so it runs beside the other seeds.
+    steps.push(cores("simulate ledger", &["simulator build"], chore(&["simulate", "--ledger"])?));
     Ok(steps)
 }
 
