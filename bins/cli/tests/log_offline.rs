@@ -699,3 +699,14 @@ async fn a_damaged_journal_or_checkpoint_is_named_until_a_recovery() {
         assert_eq!(run(&["verify", source]).0, 0, "{name}");
     }
 }
+
+#[tokio::test]
+async fn a_changed_topic_id_is_damage() {
+    let data = data().await;
+    let file = write_partition(data.path(), "orders", 0).join("partition.metadata");
+    assert_eq!(run(&["recover", path(&data)]).0, 0);
+    fs::write(file, format!("version: 0\ntopic_id: {}", TopicId::from_random([6; 16]))).unwrap();
+    let (code, document, _) = run(&["verify", path(&data)]);
+    let right = TopicId::from_random([5; 16]).to_string();
+    assert!(code == 2 && document.to_string().contains(&right), "{document}");
+}

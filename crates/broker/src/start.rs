@@ -295,7 +295,7 @@ fn tell_of_replay(folder: &LogFolder) {
         tracing::error!(
             file = %folder.path().join(name).display(),
             "a file is damaged; check the disk. Replicas in its folder catch up with the others before they lead. A partition \
-             without other replicas may lack its newest records, or have deleted ones again"
+             without other replicas may lack its newest records, or serve deleted records again"
         );
     }
     let headwater_log::ReplaySummary { frames, partitions, restored_bytes } = folder.replayed();

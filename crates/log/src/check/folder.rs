@@ -1,12 +1,14 @@
 //! A log folder's own files, and what is in it.
 
 use super::finding::{Finding, Meaning};
+use super::partition::PartitionReport;
 use crate::checkpoint::{FILE_BYTES_MAX, Offsets, Topics, parse_offsets, parse_topics};
 use crate::disk::{Disk, DiskError, read_whole};
 use crate::folder::parts::{
     CLEAN_STOP, CLEANED, FolderName, HIGH_WATERMARKS, LOG_STARTS, META, METADATA_TOPIC,
     MetaProperties, RECOVERY_POINTS, TOPICS, was_given_up,
 };
+use crate::log::METADATA;
 use headwater_types::{BrokerId, DirectoryId, EndOffset, Offset, PartitionIndex, TopicId};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -75,6 +77,19 @@ impl FolderReport {
     /// The topic that the checkpoints of a partition are about, where the folder says so.
     pub fn topic_id(&self, topic: &str, partition: PartitionIndex) -> Option<TopicId> {
         self.topics.get(&(topic.to_owned(), partition.0)).copied()
+    }
+
+    /// Finds a partition that names another topic than the one whose records the checkpoints promise.
+    pub fn check_topic_id(&self, checked: &PartitionReport) -> Option<Finding> {
+        let (topic, partition) = checked.partition.as_ref()?;
+        let (found, expected) = (checked.topic_id?, self.topic_id(topic, *partition)?);
+        let around = self.surroundings(topic, *partition);
+        let is_promised = around.recovery_point > Some(around.log_start.as_end());
+        let is_replica = checked.folder.ends_with(format!("{topic}-{partition}"));
+        (is_promised && is_replica && found != expected).then(|| {
+            let problem = format!("it names the topic id {found}, and {TOPICS} names {expected}");
+            Finding::of(checked.folder.join(METADATA), Meaning::Damaged, problem)
+        })
     }
 
     /// What the checkpoints say about a partition.

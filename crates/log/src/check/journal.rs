@@ -33,7 +33,7 @@ pub fn find_damaged_files(disk: &dyn Disk, folder: &Path) -> Result<Vec<Finding>
     let (_, mut names) = Checkpoints::load(disk, folder)?;
     names.extend(Replay::read(disk, folder, OpenMode::Read)?.damaged_files());
     let problem =
-        "it is damaged, so logs may lack their newest records, or have deleted ones again";
+        "it is damaged, so logs may lack their newest records, or serve deleted records again";
     Ok(names.iter().map(|name| Finding::of(folder.join(name), Meaning::Damaged, problem)).collect())
 }
 

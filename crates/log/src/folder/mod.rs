@@ -256,7 +256,7 @@ impl LogFolder {
     }
 
     /// The names of the checkpoints and journal files that were damaged when it was opened. Its logs may then lack their
-    /// newest records, or have deleted ones again.
+    /// newest records, or serve deleted records again.
     pub fn damaged_files(&self) -> &[&'static str] {
         &self.damaged_files
     }

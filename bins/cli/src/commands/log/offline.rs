@@ -149,7 +149,7 @@ impl Offline {
             // The work goes on if nobody reads this.
             let _ = writeln!(
                 std::io::stderr(),
-                "headwater: {} was damaged, so logs may lack their newest records, or have deleted ones again",
+                "headwater: {} was damaged, so logs may lack their newest records, or serve deleted records again",
                 file.display()
             );
         }

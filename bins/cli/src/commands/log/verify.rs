@@ -229,16 +229,20 @@ impl Job {
             Self::Partition { folder, data } => (folder, data),
         };
         // The checkpoints are read first, because the records that they promise are there afterwards too.
-        let around = surroundings(&check_folder(disk, data)?, folder);
-        let report = check_partition(disk, folder, &around, options, progress)?;
+        let known = check_folder(disk, data)?;
+        let around = surroundings(&known, folder);
+        let mut report = check_partition(disk, folder, &around, options, progress)?;
+        report.findings.extend(known.check_topic_id(&report));
         let in_doubt = report.severity().is_some_and(|worst| worst > Severity::Note);
         if around.clean_stop || !in_doubt {
             return Ok(report);
         }
         // If a broker was writing just there, a second look finds it whole. The journal tells a torn tail from damage.
-        let around = surroundings(&check_folder(disk, data)?, folder);
-        let around = check_journal(disk, data)?.complete(&report, around);
-        check_partition(disk, folder, &around, options, &mut |_| {})
+        let known = check_folder(disk, data)?;
+        let around = check_journal(disk, data)?.complete(&report, surroundings(&known, folder));
+        let mut report = check_partition(disk, folder, &around, options, &mut |_| {})?;
+        report.findings.extend(known.check_topic_id(&report));
+        Ok(report)
     }
 }
 
