@@ -133,6 +133,9 @@ pub struct Speed {
     pub split_per_mille: u64,
 }
 
+/// How long after a send a party learns at the latest that its connection has vanished.
+pub(crate) const SILENCE_MAX: Micros = 3 * SECOND;
+
 /// How long a client waits before it asks a silent machine again.
 const ASK_AGAIN: Micros = SECOND;
 
@@ -225,7 +228,7 @@ impl Network {
         let lost = self.pipes.get_mut(&pipe).filter(|pipe| pipe.vanished == Some(from.other()));
         if let Some(lost) = lost {
             lost.vanished = None;
-            let at = now + self.random.between(200 * MS, 3 * SECOND);
+            let at = now + self.random.between(200 * MS, SILENCE_MAX);
             let lane = lost.lane(from);
             lane.ended = false;
             lane.last_at = lane.last_at.max(at);
@@ -333,6 +336,11 @@ impl Network {
             self.pipes.remove(&arrival.pipe);
         }
         Ok(piece)
+    }
+
+    /// Whether the other side of a connection has gone without a word, and this side has sent nothing since.
+    pub(crate) fn has_vanished(&self, pipe: PipeId, from: Side) -> bool {
+        self.pipes.get(&pipe).is_some_and(|pipe| pipe.vanished == Some(from.other()))
     }
 
     /// Whose connection it is.

@@ -16,7 +16,7 @@ use crate::faults::{Fault, REPLACE_TIME};
 use crate::invariants::Sight;
 use crate::machine::{Alarm, End, Ended, Machine, Observed, Output, Reaction};
 use crate::network::{
-    Arrival, ClientId, Ends, MachineId, Network, Party, Piece, PipeId, Port, Side,
+    Arrival, ClientId, Ends, MachineId, Network, Party, Piece, PipeId, Port, SILENCE_MAX, Side,
 };
 use crate::oracle::{Oracle, Tally, TopicKind, Violation};
 use crate::plan::{MachinePlan, Plan};
@@ -472,6 +472,10 @@ impl Simulation {
                     self.arrivals.push(arrival);
                 }
                 Wish::Send(pipe, bytes) => {
+                    // An idle connection meets a power cut only now, however long ago that was.
+                    if self.network.has_vanished(pipe, Side::Client) {
+                        self.oracle.trouble(now + SILENCE_MAX);
+                    }
                     self.network.send(now, pipe, Side::Client, bytes, &mut self.arrivals);
                 }
                 Wish::Close(pipe) => {
