@@ -46,7 +46,7 @@ struct Limits {
     known_end: EndOffset,
     /// The producers are known up to here.
     replay_from: i64,
-    /// The epoch of what is before comes from the file, which has no checksum.
+    /// The epoch of the earlier batches comes from the file, which has no checksum.
     epoch_by_file: bool,
     /// The segment behind.
     next_segment: Option<i64>,
@@ -60,7 +60,7 @@ struct Walked {
     epoch: i32,
     /// Every batch from here on has its checksum.
     checked_from: Option<u64>,
-    /// What begins here was not known to be durable.
+    /// The batches from here on were not known to be durable.
     unknown_from: Option<u64>,
 }
 
@@ -86,7 +86,7 @@ impl Log {
                 self.adopt_sealed(base, inventory)?;
                 continue;
             }
-            // What was deleted and is not gone yet may hold anything: nobody is to look there.
+            // A deleted segment that is not gone yet may hold anything, so it is not read.
             if bases.peek().is_some_and(|next| *next <= log_start.0) {
                 for before in self.sealed.keys().copied().collect::<Vec<_>>() {
                     self.drop_segment(before);
@@ -106,7 +106,7 @@ impl Log {
                     };
                     begun = begun_there;
                     self.log_end = EndOffset(start);
-                    // What begins here or later comes from the batches.
+                    // Epochs that begin here or later come from the batches.
                     self.epochs_dirty |= self.epochs.truncate_from_end(self.log_end);
                     // Without a checkpoint the whole segment is to say what became of them.
                     let usable = if begun.is_some() { recovery_point.0 } else { base };
@@ -139,7 +139,7 @@ impl Log {
                 self.seal_recovered()?;
             }
             let mut active = begun.unwrap_or_else(|| Active::new(base, now_ms, &self.tail_budget));
-            // What is behind comes from the batches.
+            // Later entries come from the batches.
             active.aborted.retain(|entry| entry.last.0 < replay_from);
             active.written.aborted = active.aborted.len();
             let next_segment = bases.peek().copied();
@@ -329,7 +329,7 @@ impl Log {
         Ok(if cut { Recovery::Cut } else { Recovery::Whole })
     }
 
-    /// What is wrong with a batch that was come to, if anything is.
+    /// The flaw of the next batch of a walk, if it has one.
     fn flaw_of(
         &self,
         batch: &Found,
@@ -338,7 +338,7 @@ impl Log {
         walked: &mut Walked,
         limits: Limits,
     ) -> Result<Option<&'static str>, OpenError> {
-        // What Kafka before 2.0 has compacted may go further: the next compaction splits it.
+        // A segment that Kafka before 2.0 has compacted may go further. The next compaction splits it.
         let is_too_far =
             active.relative(batch.head.last).is_none() && batch.head.last >= self.cleaned_to.0;
         if batch.head.base < self.log_end.0 || is_too_far {
@@ -355,7 +355,7 @@ impl Log {
         if batch.head.magic == 2 && batch.head.epoch < walked.epoch {
             return Ok(Some("its leader epoch is older than that of the batch before"));
         }
-        // What goes up alone is wrong, too.
+        // A batch is wrong too if only its own offset or epoch rises.
         let gap = batch.head.base > self.log_end.0;
         let rises = batch.head.epoch > walked.epoch;
         let next = if gap || rises { scanner.peek()? } else { None };
@@ -363,20 +363,15 @@ impl Log {
         if rises && next.is_some_and(is_older) {
             return Ok(Some("its leader epoch is newer than that of the batch behind it"));
         }
-        if gap && next.is_some_and(|next| next.base <= batch.head.last) {
+        let next_base = next.map(|next| next.base).or(limits.next_segment);
+        if gap && next_base.is_some_and(|next| next <= batch.head.last) {
             return Ok(Some("its offsets are those of the batch behind it"));
         }
-        // A log is never known to be durable up to somewhere in a gap.
-        let known_within =
-            self.log_end < limits.known_end && limits.known_end <= Offset(batch.head.base).as_end();
-        if gap && known_within && !self.may_lack(self.log_end.0) {
-            return Ok(Some("there are records missing in front of it"));
-        }
-        let may_be_torn = batch.head.last >= limits.recovery_point.0;
-        // The offset is not covered by the checksum. What is known to be there comes before.
-        if self.log_end < limits.known_end && batch.head.base >= limits.known_end.0 {
+        // No checksum covers the base offset. The durable end was the end of a batch, so a raised batch reaches beyond it.
+        if gap && self.log_end < limits.known_end && limits.known_end.0 <= batch.head.last {
             return Ok(Some("records are missing before it"));
         }
+        let may_be_torn = batch.head.last >= limits.recovery_point.0;
         // Also below the recovery point, because producers, transactions and indexes are rebuilt from its header.
         if !scanner.checksum_is_right(batch)? {
             return Ok(Some("its checksum is wrong"));
@@ -480,7 +475,7 @@ impl Log {
         Ok(from.max(end))
     }
 
-    /// What a snapshot holds; `None` when it is damaged.
+    /// The lines of a snapshot. `None` if it is damaged.
     pub(super) fn read_snapshot(&self, at: i64) -> Result<Option<Vec<SnapshotLine>>, DiskError> {
         let path = self.path(at, FileKind::Snapshot);
         let bytes = read_whole(&*self.disk, &path, SNAPSHOT_BYTES_MAX)?.unwrap_or_default();
@@ -544,7 +539,7 @@ impl Log {
     }
 }
 
-/// What became of a segment.
+/// The outcome for one segment.
 enum Recovery {
     Whole,
     Cut,

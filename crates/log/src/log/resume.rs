@@ -1,7 +1,7 @@
 //! Where in a segment a recovery may begin: at the last index entry before the last checkpoint.
 //!
 //! A checkpoint writes the indexes and a producer snapshot at one offset, and the recovery point
-//! passes it only when all of that was synced. What lies before need not be read again. An index is
+//! passes it only when all of that was synced. Earlier batches are not read again. An index is
 //! a hint all the same: where the entry does not lead to a batch that fits it, the segment is walked
 //! from its front.
 
@@ -55,7 +55,8 @@ impl Log {
         let mut scanner = Scanner::new(&*file, position, size, WINDOW_LOOKUP);
         let Step::Batch(batch) = scanner.step()? else { return Ok(None) };
         let before = offsets.before_last().map_or(base - 1, |entry| offset_of(entry.relative));
-        let fits = before < batch.head.base && batch.head.base <= offset_of(last.relative);
+        // Only the entry vouches for the offsets of this batch, because the walk does not see the one before.
+        let fits = before < batch.head.base && batch.head.last == offset_of(last.relative);
         if !fits || !scanner.checksum_is_right(&batch)? {
             return Ok(None);
         }

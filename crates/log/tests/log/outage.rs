@@ -121,6 +121,42 @@ fn a_log_whose_last_batch_is_damaged_takes_nothing() {
 }
 
 #[test]
+fn a_durable_batch_with_a_wrong_base_offset_is_damaged() {
+    /// More than a flip of a low bit moves a batch, so that the batch still overlaps its true offsets.
+    const RECORDS: i64 = 5;
+    let batch = records(RECORDS as usize, 40);
+    let batch_bytes = batch.bytes().len() as u64;
+    for config in [small(), LogConfig { cleanup_compact: true, ..small() }] {
+        let (disk, mut log) = new_log(small());
+        while log.segments_count() < 3 {
+            append(&mut log, &batch).unwrap();
+        }
+        append(&mut log, &batch).unwrap();
+        let (end, known) = (log.log_end(), log.close_clean().unwrap());
+        let journaled = Checkpointed { recovery_point: EndOffset(0), ..known };
+        let kinds = [
+            OpenKind::AfterCleanStop(known),
+            OpenKind::AfterCrash(known),
+            OpenKind::AfterCrash(journaled),
+        ];
+        for offset in (0..end.0).step_by(RECORDS as usize) {
+            let segment = bases(&disk).into_iter().rfind(|base| *base <= offset).unwrap();
+            let lowest_byte = ((offset - segment) / RECORDS) as u64 * batch_bytes + 7;
+            for (bit, kind) in (0..8).flat_map(|bit| kinds.map(|kind| (bit, kind))) {
+                let disk = disk.crash(|_| Fate::Kept);
+                assert!(disk.flip_bit(&log_file(segment), lowest_byte * 8 + bit));
+                let log = open_on(&disk, config.clone(), kind).unwrap();
+                let limit = ReadLimit { max_bytes: 1, at_least_one: true, upper: end };
+                let is_damaged = |first: &i64| log.read(Offset(*first), limit).is_err();
+                let damaged = (0..end.0).step_by(RECORDS as usize).filter(is_damaged).collect();
+                let place = (offset, bit, kind, config.cleanup_compact);
+                assert_eq!((log.log_end(), damaged), (end, vec![offset]), "{place:?}");
+            }
+        }
+    }
+}
+
+#[test]
 fn a_segment_that_is_missing_or_too_short_loses_only_its_records() {
     let (disk, known, batch_bytes) = filled();
     let bases = bases(&disk);
