@@ -416,10 +416,10 @@ impl Machine {
         Some(self.paused_until).filter(|until| *until > now)
     }
 
-    /// Ends all that was wrong with the machine, but not what came of it.
+    /// Ends the faults of the machine, but not their effects. A pause runs to its end, because the machine's timers are put off
+    /// until then: the broker would answer requests while its clock stands still.
     pub fn heal(&mut self) {
         self.slow_until = 0;
-        self.paused_until = 0;
         self.capacity = None;
         self.doom = None;
         self.doomed_start = None;

@@ -21,6 +21,8 @@ impl Simulation {
                 }
             } else if !self.is_active(id, image) || !machine.is_full_member() {
                 return Some(format!("{} is not both an active broker and a voter", id.host()));
+            } else if machine.paused_until(self.agenda.now()).is_some() {
+                return Some(format!("{} is paused", id.host()));
             }
         }
         self.undamaged(image).find_map(|partition| match self.is_settled(&partition) {
