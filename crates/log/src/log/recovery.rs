@@ -358,7 +358,9 @@ impl Log {
         // A batch is wrong too if only its own offset or epoch rises.
         let gap = batch.head.base > self.log_end.0;
         let rises = batch.head.epoch > walked.epoch;
-        let next = if gap || rises { scanner.peek()? } else { None };
+        // Behind the durable end, the next segment may be torn or stale.
+        let next_segment = limits.next_segment.filter(|next| *next < limits.known_end.0);
+        let next = if gap || rises { self.successor(scanner, next_segment)? } else { None };
         let is_older = |next: Head| next.magic == 2 && next.epoch < batch.head.epoch;
         if rises && next.is_some_and(is_older) {
             return Ok(Some("its leader epoch is newer than that of the batch behind it"));

@@ -28,6 +28,7 @@
 //! [`.txnindex`](super::txn_index) has a checksum of ours.
 
 use super::damage::{Behind, Damage};
+use super::head::Head;
 use super::names::FileKind;
 use super::offset_index::{self, Entry, OffsetIndex};
 use super::resync::Search;
@@ -314,7 +315,7 @@ impl Log {
                 scanner = Scanner::new(&*file, position, size, WINDOW_WHOLE);
                 continue;
             }
-            // What makes a gap where none belongs is what is wrong: what follows may fit it.
+            // The first batch behind a forbidden gap is blamed, because the later ones may fit it.
             let blamed = first_gap.unwrap_or(at).with_counts_of(&at);
             let flaw = |problem: &str| {
                 Ok(Err(Flaw { at: blamed, problem: problem.to_owned(), by_cache: false }))
@@ -344,7 +345,7 @@ impl Log {
             if !is_summed && !scanner.checksum_is_right(&batch)? {
                 return flaw("its checksum is wrong");
             }
-            // What goes up alone is as wrong as what goes down.
+            // A batch is wrong too if only its own offset or epoch rises.
             let gap = head.base > at.end;
             if gap && !self.may_lack(at.end) {
                 if matches!(extent, Extent::Part { .. }) {
@@ -354,7 +355,10 @@ impl Log {
             }
             let confirmed = known.is_some_and(|known| known.0 == head.epoch);
             let rises = has_epoch && head.epoch > at.epoch && (at.epoch >= 0 || !confirmed);
-            let next = if gap || rises { scanner.peek()? } else { None };
+            let next = match gap || rises {
+                true => self.successor(&mut scanner, self.next_segment(segment))?,
+                false => None,
+            };
             if gap && next.is_some_and(|next| next.base <= head.last) {
                 return flaw("its offsets are those of the batch behind it");
             }
@@ -386,6 +390,17 @@ impl Log {
             }
         }
         Ok(Ok(at))
+    }
+
+    /// The batch behind the one that a scanner has just given. At the end of a segment it is the first one of the next.
+    pub(super) fn successor(
+        &self,
+        scanner: &mut Scanner<'_>,
+        next_segment: Option<i64>,
+    ) -> Result<Option<Head>, DiskError> {
+        let (None, Some(base)) = (scanner.peek()?, next_segment) else { return scanner.peek() };
+        let file = self.log_file(base)?;
+        Scanner::new(&*file, 0, file.length()?, WINDOW_LOOKUP).peek()
     }
 
     /// Where the offsets of a segment end; `i64::MAX` where recovery has not come to what is behind.

@@ -157,6 +157,21 @@ fn a_durable_batch_with_a_wrong_base_offset_is_damaged() {
 }
 
 #[test]
+fn a_raised_epoch_is_damage_also_without_the_file_of_epochs() {
+    const EPOCH: u64 = 12;
+    let (disk, known, batch_bytes) = filled();
+    disk.run(&DiskTask::Unlink(folder().join("leader-epoch-checkpoint"))).unwrap();
+    let journaled = Checkpointed { recovery_point: EndOffset(0), ..known };
+    for offset in 0..BATCHES - 1 {
+        for kind in [OpenKind::AfterCleanStop(known), OpenKind::AfterCrash(journaled)] {
+            let disk = disk.crash(|_| Fate::Kept);
+            damage(&disk, offset, EPOCH, batch_bytes);
+            assert_eq!(unreadable(&open_on(&disk, small(), kind).unwrap()), [offset], "{kind:?}");
+        }
+    }
+}
+
+#[test]
 fn a_segment_that_is_missing_or_too_short_loses_only_its_records() {
     let (disk, known, batch_bytes) = filled();
     let bases = bases(&disk);
