@@ -26,7 +26,7 @@ use std::sync::Arc;
 /// Copied at once.
 const COPIED_BYTES: usize = 256 * 1024;
 
-/// What a replay did.
+/// The work of a replay.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReplaySummary {
     /// Frames that were read.
@@ -47,7 +47,7 @@ struct Extent {
     bytes: u64,
 }
 
-/// What the frames say about a log's segments.
+/// A log's segments, as the frames describe them.
 #[derive(Debug, Default)]
 struct Segments {
     by_base: BTreeMap<i64, Vec<Extent>>,
@@ -318,7 +318,8 @@ fn restore(
     if let Some(starts) = segments.starts {
         finish_removal(disk, &folder, identity, starts, touched)?;
     }
-    if segments.by_base.values().all(Vec::is_empty) {
+    // A damaged journal may have lost all its records of this log.
+    if segments.by_base.values().all(Vec::is_empty) && !journal.is_damaged {
         return Ok(());
     }
     // A log that began in the journal may have its names from there only.
@@ -343,7 +344,7 @@ fn restore(
         };
         let mut length = file.length()?;
         for extent in extents {
-            // What is before it was synced, so that it is there unless the segment was removed.
+            // The bytes before it were synced, so they are there unless the segment was removed.
             if extent.position > length {
                 break;
             }
@@ -394,7 +395,7 @@ fn finish_removal(
     Ok(())
 }
 
-/// Makes sure that a log has its folder; false when the folder is another topic's.
+/// Makes sure that a log has its folder, with a readable topic id. Returns false if the folder is gone or another topic's.
 fn claim_folder(
     disk: &dyn Disk,
     root: &Path,
@@ -410,7 +411,7 @@ fn claim_folder(
     {
         return Ok(topic == identity.topic_id);
     }
-    if !is_young {
+    if !is_young && found.is_none() {
         // Its names were durable: it was removed.
         return Ok(false);
     }

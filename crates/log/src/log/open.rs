@@ -125,7 +125,11 @@ impl Log {
         let stored_epochs = self.load_epochs()?;
         // Before anything else is found, which is noted over it.
         let noted = self.read_note()?;
-        self.replace_lost_front(&mut inventory, checkpointed, now_ms)?;
+        if self.quarantine.has_lost_frames {
+            self.replace_lost_front(&mut inventory, checkpointed, now_ms)?;
+            // A compaction does not sync a segment that it leaves as it is. So a gap there may be a loss too.
+            self.cleaned_to = self.cleaned_to.min(checkpointed.recovery_point.next());
+        }
         match kind {
             OpenKind::AfterCleanStop(_) => self.open_clean(&inventory, checkpointed, now_ms)?,
             OpenKind::AfterCrash(_) => {
@@ -134,7 +138,7 @@ impl Log {
         }
         self.apply_log_start(checkpointed.log_start, now_ms)?;
         if self.cleaned_to.0 > self.log_end.0 {
-            // What was compacted last is not there: nothing is known of the rest.
+            // The records that were compacted last are missing, so nothing is known of the rest.
             self.cleaned_to = Offset(0);
         }
         self.settle_epochs(stored_epochs)?;
@@ -146,12 +150,12 @@ impl Log {
         if self.damage().is_none() {
             self.remove_orphans(&inventory)?;
         }
-        // What may not be durable was noted on the way.
+        // The files that may not be durable were noted on the way.
         self.sync.durable_end = self.log_end;
         self.sync.recovery_point = checkpointed.recovery_point.min(self.log_end);
         self.sync_now()?;
         if matches!(kind, OpenKind::AfterCrash(_)) {
-            // Whoever was killed may have cut a file and not synced it.
+            // The killed process may have cut a file and not synced it.
             self.sync.unsynced.give_up();
         }
         // A log that is only read, or not even that, needs no handle of its own.
@@ -169,8 +173,7 @@ impl Log {
     ) -> Result<(), DiskError> {
         let start = checkpointed.log_start.0;
         let starts_later = inventory.logs.keys().next().is_some_and(|first| *first > start);
-        if self.quarantine.has_lost_frames && starts_later && checkpointed.recovery_point.0 <= start
-        {
+        if starts_later && checkpointed.recovery_point.0 <= start {
             write_whole_durably(&*self.disk, &self.path(start, FileKind::Log), &[])?;
             inventory.logs.insert(start, (0, now_ms));
         }

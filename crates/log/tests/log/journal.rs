@@ -718,3 +718,39 @@ fn a_segment_that_a_damaged_journal_has_lost_passes_for_no_removed_one() {
         }
     }
 }
+
+#[test]
+fn a_lost_segment_counts_as_damage_although_a_compaction_has_passed_it() {
+    let compacted = Arc::new(LogConfig { cleanup_compact: true, ..small() });
+    let mut world = World::new(2, FolderOptions::JOURNAL_BYTES);
+    let ends = [(); 3].map(|()| {
+        world.logs[1].roll(T0).unwrap();
+        world.append_to_all();
+        world.commit();
+        world.files_length(".headwater-journal")
+    });
+    let disk = world.disk.crash(|_| Fate::Lost);
+    assert!(disk.flip_bit(Path::new("/data/.headwater-journal-0"), (ends[1] - 1) * 8));
+    let lost = format!("/data/{}/{:020}.log", of(1).folder_name(), 1);
+    disk.open(Path::new(&lost), OpenMode::Create).unwrap().set_length(0).unwrap();
+    let checkpoint = disk.open(Path::new("/data/cleaner-offset-checkpoint"), OpenMode::Create);
+    let text = format!("0\n1\n{} 1 2\n", of(1).topic);
+    checkpoint.unwrap().write_at(&[text.as_bytes()], 0).unwrap();
+    let folder = open_folder(&disk, world.journal_bytes);
+    let log = folder.open_log(of(1), Arc::clone(&compacted), T0).unwrap();
+    assert_eq!(log.damage().map(|damage| damage.offset), Some(Offset(1)));
+}
+
+#[test]
+fn a_log_whose_topic_id_cannot_be_read_gets_its_records_back() {
+    let mut world = World::new(2, FolderOptions::JOURNAL_BYTES);
+    for _ in 0..2 {
+        world = world.after(Fate::Lost);
+        world.append_to_all();
+        world.commit();
+    }
+    let records = read_all(&world.logs[0], Offset(0));
+    let metadata = format!("/data/{}/partition.metadata", of(0).folder_name());
+    assert!(world.disk.flip_bit(Path::new(&metadata), 0));
+    assert_eq!(read_all(&world.after(Fate::Lost).logs[0], Offset(0)), records);
+}
