@@ -10,6 +10,7 @@ use super::Log;
 use super::damage::Damage;
 use super::verified::Footing;
 use crate::error::ReadError;
+use headwater_types::Offset;
 use std::sync::Arc;
 
 /// Where scrubbing a log goes on.
@@ -43,6 +44,17 @@ pub struct ScrubStep {
 }
 
 impl Log {
+    /// Checks the closed segment that holds an offset, and takes its damaged parts out of service.
+    ///
+    /// # Errors
+    /// When its file cannot be read.
+    pub fn check_segment_of(&self, offset: Offset) -> Result<(), ReadError> {
+        if let Some((&segment, _)) = self.sealed.range(..=offset.0).next_back() {
+            self.examine(segment)?;
+        }
+        Ok(())
+    }
+
     /// Checks at most about `budget_bytes` more of the closed segments: a batch is checked whole, and
     /// one step stays within a segment.
     ///
@@ -50,7 +62,7 @@ impl Log {
     /// When a file cannot be read: what is there is not known then. Go on at the front another time.
     pub fn scrub(&self, cursor: ScrubCursor, budget_bytes: u64) -> Result<ScrubStep, ReadError> {
         let done = ScrubStep { bytes: 0, next: None, damage: None };
-        // What was deleted and is not gone yet is of no interest.
+        // Deleted segments that are not gone yet are skipped.
         let mut left = self
             .sealed
             .range(cursor.segment..)
@@ -62,7 +74,7 @@ impl Log {
         let until = from.position.saturating_add(budget_bytes.max(1));
         match self.check_on(segment, from, until)? {
             Ok(at) => {
-                // Whoever finds the range checked believes the index that leads into it.
+                // A reader of a checked range believes the index that leads into it.
                 let range = from.position..at.position;
                 if !self.index_leads_to_batches(segment, Some(from), range)? {
                     self.make_index_anew(segment)?;

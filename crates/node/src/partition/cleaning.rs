@@ -19,7 +19,7 @@ const NO_ROOM_MS: RangeInclusive<u64> = 60_000..=3_600_000;
 /// A leader keeps expired tombstones for a follower that is behind and has fetched within this time, in ms.
 const MARKERS_KEPT_MS: u64 = 600_000;
 
-/// What is remembered of a log's compactions from one to the next.
+/// The state of a log between its compactions.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Compacting {
     /// How many have begun.
@@ -108,7 +108,7 @@ impl State {
 }
 
 impl Partition {
-    /// What the choice of the next log to compact depends on. `None` if it cannot be this one.
+    /// The facts for the choice of the next log to compact. `None` if it cannot be this one.
     pub(crate) fn cleaning_candidate(&self, now: Now) -> Option<Candidate> {
         let mut state = self.state.lock();
         let Compacting { is_uncleanable, rests_until_ms, .. } = state.compacting;
@@ -265,6 +265,13 @@ impl Partition {
             return;
         }
         state.task = None;
+        if let CleanError::Unreadable { offset, .. } = error
+            && let Phase::Serving(serving) = &state.phase
+            && serving.log.check_segment_of(*offset).is_ok()
+        {
+            // The repair begins now, because the scrubber may need days to get there.
+            self.note_damage(&serving.log);
+        }
         match error {
             CleanError::Disk(error) => self.give_up_on(&mut state, error, now),
             CleanError::Unreadable { .. } | CleanError::OtherMap => {

@@ -491,6 +491,17 @@ fn a_damaged_log_does_not_stop_the_others() {
     assert!(!told("other").is_uncleanable);
 }
 
+#[test]
+fn damage_that_a_cleaner_meets_is_reported_as_damage() {
+    let mut broker = filled(vec![("log.scrub.bytes.per.second", "0")]);
+    let partition = super::follower::partition(&broker);
+    let segment = partition.folder().path().join("t-0/00000000000000000000.log");
+    assert!(broker.disk.flip_bit(&segment, 65 * 8));
+    clean(&mut broker);
+    assert!(partition.status().is_damaged);
+    assert!(broker.node.take_facts().iter().any(|fact| matches!(fact, Fact::LogDamaged { .. })));
+}
+
 /// How many logs were given up since it was asked last.
 fn uncleanable(broker: &Broker) -> usize {
     let facts = broker.node.take_facts();
