@@ -544,8 +544,7 @@ impl Partition {
         self.state.lock().waiters.remove(ticket);
     }
 
-    /// Reads for a consumer. What is answered is to be counted with
-    /// [`Partition::count_answered`].
+    /// Reads for a consumer. The caller counts its answer with [`Partition::count_answered`].
     ///
     /// # Errors
     /// Nothing can be read from there, here.
@@ -569,6 +568,9 @@ impl Partition {
             Err(PartitionError::Read(ReadError::OutOfRange { offset, start, .. }))
                 if offset >= start && self.may_be_replaced_in(&mut state, now) =>
             {
+                Err(PartitionError::NotLeader)
+            }
+            Ok(PartitionRead { divergence: Some(_), .. }) if state.asks_for_repair(self.me) => {
                 Err(PartitionError::NotLeader)
             }
             read => read,

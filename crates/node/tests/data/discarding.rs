@@ -20,6 +20,9 @@ use headwater_node::replica_fetch::{
 };
 use headwater_node::{DiscardReason, Fact, Outbox, PeerConnection};
 use headwater_protocol::messages::fetch::{EpochEndOffset, PartitionData};
+use headwater_protocol::messages::offset_for_leader_epoch::{
+    OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
 use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord, ValidBatch};
 use headwater_protocol::wire::Records;
 use headwater_replication::RemovedMarkers;
@@ -270,6 +273,24 @@ fn a_damaged_leader_hands_over_and_copies_its_log_anew() {
     broker.node.keep_house(broker.now, &mut Outbox::new());
     assert_eq!(folders(&broker), ["0"]);
     assert_eq!((ends(&broker).0, partition(&broker).status().is_damaged), (3, false));
+}
+
+/// Damage may take epochs along, and then a sound log seems to diverge.
+#[test]
+fn a_damaged_leader_makes_nobody_go_back() {
+    let mut broker = damaged_leader();
+    let not_leader = error_of_consumer(&mut broker);
+    let of_follower = super::leader::fetch(&broker, LEADER.0, all(5));
+    let mut of_consumer = fetch_request(&[(0, 5)]);
+    of_consumer.topics[0].partitions[0].last_fetched_epoch = 0;
+    for response in [broker.ask(18, &of_follower), broker.ask(12, &of_consumer)] {
+        let data = partitions(&response)[0];
+        assert_eq!((data.error_code, data.diverging_epoch.end_offset), (not_leader, -1));
+    }
+    let partitions = vec![OffsetForLeaderPartition::default()];
+    let topics = vec![OffsetForLeaderTopic { topic: "t".into(), partitions, ..Default::default() }];
+    let response = broker.ask(4, &OffsetForLeaderEpochRequest { topics, ..Default::default() });
+    assert_eq!(response.topics[0].partitions[0].error_code, not_leader);
 }
 
 /// A leader from a snapshot of its machine would take the complete replicas out of the in-sync set after a while.
