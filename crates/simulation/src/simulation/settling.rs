@@ -25,18 +25,22 @@ impl Simulation {
                 return Some(format!("{} is paused", id.host()));
             }
         }
-        self.undamaged(image).find_map(|partition| match self.is_settled(&partition) {
-            true => self.stale_replica(&partition),
-            false => Some(format!("{partition} has not settled")),
+        Known::all(image).find_map(|partition| {
+            let has_rotten = self.oracle.has_rotten(partition.id.topic);
+            match has_rotten || self.is_settled(&partition) {
+                true => self.stale_replica(&partition, has_rotten),
+                false => Some(format!("{partition} has not settled")),
+            }
         })
     }
 
-    /// A replica that its broker has yet to remove or to repair, in words.
-    fn stale_replica(&self, partition: &Known<'_>) -> Option<String> {
+    /// A replica that its broker has yet to remove or to repair, in words. A topic that has rotten may be beyond repair.
+    fn stale_replica(&self, partition: &Known<'_>, has_rotten: bool) -> Option<String> {
         partition.state.leader?;
         self.machines.iter().filter_map(Machine::node).find_map(|node| {
             let (broker, status) = (node.me(), node.view().partitions.get(&partition.id)?.status());
             let problem = match partition.state.replicas.contains(&broker) {
+                true if has_rotten => return None,
                 true => (status.is_damaged || status.is_offline).then_some("is out of order")?,
                 false => "is not removed",
             };
