@@ -167,6 +167,11 @@ impl Commits {
         self.lost = !self.under_way.is_empty();
     }
 
+    /// Whether a request of a lost membership is still under way.
+    pub(super) fn has_lost_under_way(&self) -> bool {
+        self.lost
+    }
+
     /// These partitions were given up. What was to be committed of them after that must not be, by a later
     /// generation of the same member: others read on from before it.
     pub(super) fn give_up(&mut self, gone: &[TopicPartition]) {

@@ -331,7 +331,10 @@ impl Consumer {
         if self.ownership.may_settle() && self.commits.is_settled(self.letting_go) {
             self.take_up(now_ms);
         }
-        while !self.refreshing.is_for_member() {
+        // A fenced member joins again only after its last commit has ended.
+        // It keeps its id, and a group that is made anew gives out the same epochs again.
+        // So a retry of that commit could pass for one of the new membership.
+        while !self.refreshing.is_for_member() && !self.commits.has_lost_under_way() {
             let Source::Group { topics, member: Some(member) } = &mut self.source else { break };
             match member.poll(now_ms, topics, cluster) {
                 Step::Send(call) => {

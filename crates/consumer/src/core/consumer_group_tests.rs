@@ -115,13 +115,38 @@ fn offsets_of_a_lost_membership_are_not_committed_by_the_next_one() {
     world.now_ms = 5_000;
     let error_code = ErrorCode::UnknownMemberId.code();
     world.beat(ConsumerGroupHeartbeatResponse { error_code, ..Default::default() });
-    assert_eq!(world.beat(accepted(2, None)).member_epoch, 0, "it joins again");
     assert_eq!(world.committed(ErrorCode::StaleMemberEpoch).identity.epoch, 1);
+    assert_eq!(world.beat(accepted(2, None)).member_epoch, 0, "it joins again");
     world.now_ms = 9_000;
     world.pump();
     assert!(!world.under_way.iter().any(|call| matches!(call, Call::Commit(_))));
     let rebalanced = || Err(ConsumerError::Rebalanced);
     assert_eq!(world.core.take_committed(), [(second, rebalanced()), (first, rebalanced())]);
+}
+
+#[test]
+fn a_fenced_member_joins_again_only_after_its_last_commit_has_ended() {
+    use ErrorCode::{FencedMemberEpoch, GroupIdNotFound, UnknownMemberId};
+    for code in [FencedMemberEpoch, UnknownMemberId, GroupIdNotFound] {
+        for has_given_up in [false, true] {
+            let mut world = member_with(&[0]);
+            world.now_ms = 5_000;
+            if has_given_up {
+                world.beat(accepted(1, Some(&[])));
+                world.commit(4);
+                world.hear();
+                world.commit(5);
+                world.committed(ErrorCode::None);
+            }
+            world.commit(6);
+            let error_code = code.code();
+            world.beat(ConsumerGroupHeartbeatResponse { error_code, ..Default::default() });
+            assert_eq!(world.core.reading(&at(0)), None, "the reading ends at once");
+            assert!(world.heartbeat().is_none(), "a new group would give it epoch 1 again");
+            world.committed(UnknownMemberId);
+            assert_eq!(world.beat(accepted(1, Some(&[0]))).member_epoch, 0);
+        }
+    }
 }
 
 #[test]

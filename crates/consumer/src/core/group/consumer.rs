@@ -191,10 +191,8 @@ impl ConsumerMember {
                 self.target = None;
                 self.settling = false;
                 self.next_ms = now_ms;
-                // Whoever had nothing has nothing to lose.
-                if !self.owned.is_empty() {
-                    self.phase = Phase::Fenced;
-                }
+                // A member without partitions may still have commits to lose.
+                self.phase = Phase::Fenced;
             }
             Some(ErrorCode::UnsupportedVersion) => self.phase = Phase::Unsupported,
             Some(
