@@ -44,12 +44,13 @@ pub struct ScrubStep {
 }
 
 impl Log {
-    /// Checks the closed segment that holds an offset, and takes its damaged parts out of service.
+    /// Checks the closed segment that holds an offset, and takes its damaged parts out of service. It checks the segment before
+    /// too, because a batch may only seem wrong beside a damaged predecessor.
     ///
     /// # Errors
-    /// When its file cannot be read.
-    pub fn check_segment_of(&self, offset: Offset) -> Result<(), ReadError> {
-        if let Some((&segment, _)) = self.sealed.range(..=offset.0).next_back() {
+    /// When a file cannot be read.
+    pub fn check_around(&self, offset: Offset) -> Result<(), ReadError> {
+        for (&segment, _) in self.sealed.range(..=offset.0).rev().take(2) {
             self.examine(segment)?;
         }
         Ok(())

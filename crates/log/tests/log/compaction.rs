@@ -405,6 +405,21 @@ fn damage_stops_the_compaction_and_nothing_else() {
 }
 
 #[test]
+fn a_compaction_does_not_spread_a_damaged_epoch() {
+    const EPOCH: u64 = 12;
+    let (disk, mut log) = new_log(compacted());
+    for key in ["a", "b", "b"] {
+        put(&mut log, &[(key, Some("1"))], BatchOptions::default());
+        close(&mut log, &disk);
+    }
+    assert!(disk.flip_bit(&folder().join("00000000000000000000.log"), EPOCH * 8));
+    let error = clean(&mut log, &mut map(), NOW).unwrap_err();
+    let CleanError::Unreadable { offset, .. } = error else { panic!("{error}") };
+    log.check_around(offset).unwrap();
+    assert_eq!(log.damage().map(|damage| damage.offset), Some(Offset(0)));
+}
+
+#[test]
 fn a_log_that_was_changed_keeps_what_it_has() {
     type Change = fn(&mut Log);
     let changes: [(&str, Change); 4] = [

@@ -267,7 +267,7 @@ impl Partition {
         state.task = None;
         if let CleanError::Unreadable { offset, .. } = error
             && let Phase::Serving(serving) = &state.phase
-            && serving.log.check_segment_of(*offset).is_ok()
+            && serving.log.check_around(*offset).is_ok()
         {
             // The repair begins now, because the scrubber may need days to get there.
             self.note_damage(&serving.log);

@@ -412,7 +412,7 @@ impl Cleaning {
         map: &KeyMap,
         now_ms: i64,
     ) -> Result<(), CleanError> {
-        let Some(mut reader) = copying.reader.take().filter(|reader| !reader.is_at_end()) else {
+        let Some(mut reader) = copying.reader.take_if(|reader| !reader.is_at_end()) else {
             let Some(next) = self.next_of_group(&copying) else {
                 let Copying { group, parts, output, .. } = *copying;
                 let cleaned = output.finish_all(parts, &group)?;
@@ -421,7 +421,8 @@ impl Cleaning {
                 return Ok(());
             };
             copying.group.push(next);
-            copying.reader = Some(Reader::open(&self.place, &next, self.chunk_bytes)?);
+            let reader = Reader::open(&self.place, &next, self.chunk_bytes)?;
+            copying.reader = Some(reader.behind(copying.reader.as_ref()));
             self.phase = Phase::Copying(copying);
             return Ok(());
         };

@@ -51,6 +51,11 @@ impl Reader {
         Ok(Self { file, size, next: base, end, epoch: -1 })
     }
 
+    /// Continues the epochs of the segment before.
+    pub fn behind(self, before: Option<&Self>) -> Self {
+        Self { epoch: before.map_or(self.epoch, |before| before.epoch), ..self }
+    }
+
     pub fn is_at_end(&self) -> bool {
         self.file.is_at_end()
     }
@@ -112,7 +117,7 @@ impl Reader {
         }
     }
 
-    /// What the checksum does not cover has to fit the neighbours.
+    /// The fields that the checksum does not cover have to fit the neighbours.
     fn check_place(&mut self, head: &Head) -> Result<(), CleanError> {
         if head.base < self.next || head.last >= self.end {
             return Err(self.broken(self.file.position(), "its offsets are those of other batches"));
