@@ -17,7 +17,7 @@ use super::verified::Flaw;
 use super::{Log, offset_index};
 use crate::checkpoint;
 use crate::disk::{DiskError, read_whole};
-use crate::error::OpenError;
+use crate::error::{OpenError, ReadError};
 use headwater_types::{LeaderEpoch, Offset};
 
 impl Log {
@@ -44,6 +44,18 @@ impl Log {
         );
         let flaw = Flaw::new(batch.map_or(size, |batch| batch.position), wrong.start, problem);
         self.quarantine(base, &flaw, Behind::NOTHING);
+    }
+
+    /// Checks that [`Log::epoch_end`] may be believed for an epoch. If damage has taken all batches of the epoch, the log may not
+    /// know it. A sound copy then seems to diverge.
+    ///
+    /// # Errors
+    /// The log lacks the epoch, and is damaged where the epoch would end.
+    pub fn check_epoch_end(&self, epoch: LeaderEpoch) -> Result<(), ReadError> {
+        let Some(known) = self.epoch_end(epoch).filter(|known| known.epoch != epoch) else {
+            return Ok(());
+        };
+        self.sound_until(Offset(known.end.0.saturating_sub(1))).map(drop)
     }
 
     /// Reads the epochs, and returns a copy. `None` if the file is missing or makes no sense.
@@ -90,7 +102,7 @@ impl Log {
         }
         self.epochs_dirty |= self.epochs.truncate_behind_end(self.log_end);
         self.epochs_dirty |= self.epochs.truncate_from_start(self.log_start);
-        // What cannot be read is met elsewhere.
+        // A later read reports a file that cannot be read.
         if self.damage().is_none() && !self.epochs_fit().unwrap_or(true) {
             let by_file = std::mem::take(&mut self.epochs);
             self.rebuild_epochs(i64::MAX);

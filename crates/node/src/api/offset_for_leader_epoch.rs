@@ -83,7 +83,7 @@ fn find(
         .with_log(current, call.now, |view| (view.epoch, end_of(&view, asked)))
         .map_err(|error| code_of(&error))?;
     // A consumer resets its position if its epoch is unknown.
-    if asked > own && partition.may_be_replaced(call.now) || partition.asks_for_repair() {
+    if asked > own && partition.may_be_replaced(call.now) {
         return Err(ErrorCode::NotLeaderOrFollower);
     }
     Ok(end)

@@ -16,11 +16,6 @@ impl Partition {
         Some(step)
     }
 
-    /// Whether its log is about to be replaced by a copy. It may lack epochs, so it must call no client's position wrong.
-    pub(crate) fn asks_for_repair(&self) -> bool {
-        self.state.lock().asks_for_repair(self.me)
-    }
-
     /// Notes what was found damaged in its log, each part once.
     pub(super) fn note_damage(&self, log: &Log) {
         for damage in log.take_new_damage() {

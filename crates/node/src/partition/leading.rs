@@ -63,7 +63,6 @@ impl Partition {
         let mut state = self.state.lock();
         self.begin_opening(&mut state, now, out);
         self.open_if_new(&mut state, now)?;
-        let hands_over = state.asks_for_repair(self.me);
         let State { phase, waiters, image, distrusted, .. } = &mut *state;
         let serving = phase.serving()?;
         let leader = serving.role.leader_mut().ok_or(PartitionError::NotLeader)?;
@@ -81,9 +80,8 @@ impl Partition {
                 waiters.moved(high_watermark, out);
             }
             Ok(Fetched::InStep { moved: None }) => {}
-            // This log may have lost records with their epochs. The follower would then cut a good copy.
-            Ok(Fetched::Diverged(_)) if hands_over => return Err(PartitionError::NotLeader),
             Ok(Fetched::Diverged(end)) => {
+                serving.log.check_epoch_end(fetch.log.latest_epoch)?;
                 // Only a replica that has all committed records can take over.
                 let is_complete = !fetch.log.is_damaged
                     && image.isr.iter().chain(&image.elr).any(|id| *id == run.replica);

@@ -570,9 +570,6 @@ impl Partition {
             {
                 Err(PartitionError::NotLeader)
             }
-            Ok(PartitionRead { divergence: Some(_), .. }) if state.asks_for_repair(self.me) => {
-                Err(PartitionError::NotLeader)
-            }
             read => read,
         }
     }
@@ -634,6 +631,7 @@ impl Serving {
         let divergence = divergence(&self.log, request);
         let mut read = PartitionRead { divergence, ..ends.without_records(request.offset) };
         if read.divergence.is_some() {
+            self.log.check_epoch_end(request.last_fetched_epoch)?;
             return Ok(read);
         }
         let upper = match request.isolation {

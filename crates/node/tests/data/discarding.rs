@@ -20,9 +20,6 @@ use headwater_node::replica_fetch::{
 };
 use headwater_node::{DiscardReason, Fact, Outbox, PeerConnection};
 use headwater_protocol::messages::fetch::{EpochEndOffset, PartitionData};
-use headwater_protocol::messages::offset_for_leader_epoch::{
-    OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
-};
 use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord, ValidBatch};
 use headwater_protocol::wire::Records;
 use headwater_replication::RemovedMarkers;
@@ -241,12 +238,16 @@ fn a_deletion_that_a_crash_has_interrupted_is_finished() {
 
 /// A leader of three committed batches, of which the second is damaged.
 fn damaged_leader() -> Broker {
+    damaged_leader_of(3)
+}
+
+fn damaged_leader_of(batches: i64) -> Broker {
     let mut broker = leader(&[("unclean.leader.election.enable", "true")]);
-    for _ in 0..3 {
+    for _ in 0..batches {
         send_record(&mut broker, "a long value");
     }
     for replica in [2, 3] {
-        fetched(&mut broker, replica, all(3));
+        fetched(&mut broker, replica, all(batches));
     }
     broker.node.close().expect("a clean stop");
     damage(&broker, batch(&broker, &["a long value"], None).length());
@@ -277,20 +278,29 @@ fn a_damaged_leader_hands_over_and_copies_its_log_anew() {
 
 /// Damage may take epochs along, and then a sound log seems to diverge.
 #[test]
-fn a_damaged_leader_makes_nobody_go_back() {
-    let mut broker = damaged_leader();
-    let not_leader = error_of_consumer(&mut broker);
-    let of_follower = super::leader::fetch(&broker, LEADER.0, all(5));
-    let mut of_consumer = fetch_request(&[(0, 5)]);
-    of_consumer.topics[0].partitions[0].last_fetched_epoch = 0;
-    for response in [broker.ask(18, &of_follower), broker.ask(12, &of_consumer)] {
-        let data = partitions(&response)[0];
-        assert_eq!((data.error_code, data.diverging_epoch.end_offset), (not_leader, -1));
+fn a_leader_that_may_have_lost_an_epoch_makes_nobody_go_back() {
+    // The second batch is damaged. Epoch 1 may hide there only if no sound batch of epoch 0 follows.
+    for (batches, cut) in [(2, -1), (3, 3)] {
+        let mut broker = damaged_leader_of(batches);
+        for replicas in [&[ME, LEADER][..], &[ME, LEADER, BrokerId(3)], &[ME, LEADER]] {
+            broker.command(reassignment(replicas));
+        }
+        assert_eq!(image(&broker).leader_epoch, LeaderEpoch(2));
+        let not_leader = error_of_consumer(&mut broker);
+        let of_follower = super::leader::fetch(&broker, LEADER.0, all(batches));
+        let of_consumer = fetch_request(&[(0, batches)]);
+        let storage_error = ErrorCode::KafkaStorageError.code();
+        for (version, mut request, error) in
+            [(18, of_follower, storage_error), (12, of_consumer, not_leader)]
+        {
+            let asked = &mut request.topics[0].partitions[0];
+            (asked.current_leader_epoch, asked.last_fetched_epoch) = (2, 1);
+            let response = broker.ask(version, &request);
+            let data = partitions(&response)[0];
+            let expected = (if cut < 0 { error } else { 0 }, cut);
+            assert_eq!((data.error_code, data.diverging_epoch.end_offset), expected);
+        }
     }
-    let partitions = vec![OffsetForLeaderPartition::default()];
-    let topics = vec![OffsetForLeaderTopic { topic: "t".into(), partitions, ..Default::default() }];
-    let response = broker.ask(4, &OffsetForLeaderEpochRequest { topics, ..Default::default() });
-    assert_eq!(response.topics[0].partitions[0].error_code, not_leader);
 }
 
 /// A leader from a snapshot of its machine would take the complete replicas out of the in-sync set after a while.
