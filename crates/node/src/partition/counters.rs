@@ -1,9 +1,10 @@
-//! What a partition counts, and what is told of it to whoever watches.
+//! The counters of a partition, and its status for metrics and tools.
 
 use super::phase::Phase;
 use super::{Ends, Partition, PartitionError};
 use headwater_log::{AppendError, Appended};
 use headwater_replication::Role;
+use headwater_types::EndOffset;
 
 /// Counts since the broker started. Kept under the partition's lock, so counting costs nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -75,6 +76,11 @@ pub struct ReplicationCounters {
 }
 
 impl Partition {
+    /// How far its log is on stable storage. `None` if the log is not open.
+    pub fn durable_end(&self) -> Option<EndOffset> {
+        Some(self.state.lock().phase.serving().ok()?.log.durable_end())
+    }
+
     /// Counts records in an answer to a follower.
     pub(crate) fn count_replicated(&self, bytes: usize) {
         if bytes > 0 {

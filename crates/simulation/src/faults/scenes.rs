@@ -11,6 +11,11 @@ const LATECOMER_PER_MILLE: u64 = 200;
 const SLOW_JOIN_PER_MILLE: u64 = 400;
 const SUCCESSION_PER_MILLE: u64 = 300;
 const COMEBACK_PER_MILLE: u64 = 500;
+const STALE_LEADER_PER_MILLE: u64 = 200;
+const STRANDED_MOVE_PER_MILLE: u64 = 500;
+
+/// How many machines keep a quorum without two of them.
+const MACHINES_FOR_TWO_AWAY: usize = 5;
 
 /// How long a new cluster needs until its brokers are registered.
 const FIRST_START_TIME: Micros = 600 * MS;
@@ -44,6 +49,14 @@ pub fn scenes(
     if let Some((at, machine)) = stage.draw(COMEBACK_PER_MILLE, from, until) {
         stage.comeback(at, machine, session);
     }
+    if machines >= MACHINES_FOR_TWO_AWAY
+        && let Some((at, machine)) = stage.draw(STRANDED_MOVE_PER_MILLE, from, until)
+    {
+        stage.stranded_move(at, machine);
+    }
+    if let Some((at, machine)) = stage.draw(STALE_LEADER_PER_MILLE, from, until) {
+        stage.stale_leader(at, machine);
+    }
     stage.faults
 }
 
@@ -72,6 +85,31 @@ impl Stage {
             self.add(at, machine + other, FaultKind::SlowDisk { time: 3 * SECOND });
         }
         self.add(at, machine, FaultKind::Demote { time: 0 });
+    }
+
+    /// A follower returns with a slow disk. Its leader has restarted with an old high watermark, and cannot raise it alone.
+    fn stale_leader(&mut self, at: Micros, machine: usize) {
+        let back = at + 3 * SECOND;
+        self.add(at, machine, FaultKind::Stop { down: back - at });
+        for (other, down) in [(1, 100 * MS), (2, 4 * SECOND)] {
+            self.add(
+                back,
+                machine + other,
+                FaultKind::Kill { operations: None, down, again: None },
+            );
+        }
+        self.add(back, machine, FaultKind::SlowDisk { time: 4 * SECOND });
+    }
+
+    /// Moves wait for a broker that is away. Then an old replica goes too, and the operator cancels them.
+    fn stranded_move(&mut self, at: Micros, machine: usize) {
+        self.add(at, machine, FaultKind::Stop { down: 8 * SECOND });
+        // Each order moves only a part of the partitions.
+        for cancel_after in [None, None, None, None, None, Some(5 * SECOND)] {
+            let seed = self.random.draw();
+            self.add(at + SECOND, machine, FaultKind::Reassign { seed, cancel_after });
+        }
+        self.add(at + 4 * SECOND, machine + 1, FaultKind::Stop { down: 4 * SECOND });
     }
 
     /// A broker loses its partitions and wins them back, while its workers still hold requests from before.

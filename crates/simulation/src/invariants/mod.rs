@@ -55,7 +55,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use topic_ids::TopicIds;
-use transactions::{OneOutcome, PreparedMarkers, StableOffsets};
+use transactions::{OneOutcome, PreparedMarkers, SameEndings, StableOffsets};
 use unsynced::UnsyncedIsListed;
 
 /// Something that a rule may speak of.
@@ -138,7 +138,7 @@ pub enum Sight<'a> {
         partition: Known<'a>,
         /// On which broker.
         broker: BrokerId,
-        /// Where the log ends.
+        /// Where the log ends. If the run must survive power cuts, only its synced part counts.
         log_end: EndOffset,
         /// How far the broker knows it to be committed.
         high_watermark: EndOffset,
@@ -420,6 +420,7 @@ impl Default for Invariants {
                 Box::new(EpochsMatchBatches),
                 Box::<OneOutcome>::default(),
                 Box::new(StableOffsets),
+                Box::new(SameEndings),
                 Box::<PreparedMarkers>::default(),
                 Box::<OneVote>::default(),
                 Box::<OneController>::default(),

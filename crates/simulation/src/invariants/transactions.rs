@@ -68,6 +68,36 @@ impl Invariant for StableOffsets {
     }
 }
 
+/// A transaction ends with the same marker on all replicas. If a compaction took the marker before the records, the next marker of
+/// that producer would decide them.
+#[derive(Debug)]
+pub struct SameEndings;
+
+impl Invariant for SameEndings {
+    fn rule(&self) -> &'static str {
+        "a transaction ends with the same marker on all replicas"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::Stored(stored) = *sight else { return None };
+        let mut endings = BTreeMap::new();
+        for (broker, replica) in &stored.replicas {
+            let committed = stored.committed_on(*broker, replica).0;
+            for (first, marker) in &replica.transactions {
+                let Some(marker) = marker.filter(|marker| *marker < committed) else { continue };
+                let (other, known) = *endings.entry(first).or_insert((broker, marker));
+                if known != marker {
+                    return Some(format!(
+                        "{}: offset {first} is decided at {marker} on broker {broker}, and at {known} on {other}",
+                        stored.partition
+                    ));
+                }
+            }
+        }
+        None
+    }
+}
+
 /// Each marker has a committed Prepare record. The rule is checked at rest, unless compaction has removed such records.
 #[derive(Debug, Default)]
 pub struct PreparedMarkers {

@@ -69,7 +69,11 @@ impl Simulation {
                 self.oracle.note_settled(present.filter(|_| unsettled.is_none()).collect());
                 let unsettled = unsettled.or_else(|| self.uncommitted());
                 match unsettled.or_else(|| is_due.then(|| self.leftover()).flatten()) {
-                    None if is_due => self.wind_down(now),
+                    None if is_due => {
+                        // Records have the fewest copies now.
+                        self.compare_replicas(now);
+                        self.wind_down(now);
+                    }
                     Some(what) if now > self.rest_until => {
                         let what = format!("without {:?}: {what}", self.away);
                         self.oracle.violated("a majority of the machines is enough", what);

@@ -13,6 +13,7 @@ use headwater_metadata::config::Durability;
 use headwater_metadata::image::{Image, TopicImage};
 use headwater_node::{OFFSETS_TOPIC, Partition};
 use headwater_types::{BrokerId, EndOffset};
+use std::sync::Arc;
 
 impl Simulation {
     /// A machine may have applied metadata.
@@ -101,6 +102,9 @@ impl Simulation {
                 let tells_end = led.is_some_and(|log| {
                     log.epoch == partition.state.leader_epoch && !log.is_end_unknown
                 });
+                // If the run must survive power cuts, only synced records count.
+                let synced = replica.durable_end().filter(|_| !self.hazard().allows_unsynced());
+                let log_end = synced.unwrap_or(log_end);
                 self.oracle.see(&Sight::Running {
                     partition,
                     broker,
@@ -194,7 +198,10 @@ impl Simulation {
     }
 
     fn compare(&mut self, wanted: impl Fn(&TopicImage) -> bool, moment: Moment, now: Micros) {
-        let Some(image) = self.oracle.image().cloned() else { return };
+        // The oracle follows only the metadata of a cluster. The sweep checks a single machine until it rests.
+        let alone = self.machines.first().and_then(Machine::node).filter(|_| moment.is_at_rest);
+        let of_alone = || Some(Arc::clone(&alone?.view().image));
+        let Some(image) = self.oracle.image().cloned().or_else(of_alone) else { return };
         let spared = |name: &str| {
             image
                 .topic_named(name)
