@@ -95,21 +95,28 @@ fn cancel(
         let text = "No partition reassignment is in progress.";
         return Err(CommandError::new(ErrorCode::NoReassignmentInProgress, text));
     }
-    transition.set_replicas(old.original_replicas());
-    let allows_loss = transition.rules.unclean;
+    let original = old.original_replicas();
+    let is_complete = |id: &BrokerId| old.isr.contains(id) || old.elr.contains(id);
+    let copies = original.iter().filter(|id| is_complete(id)).count();
+    let ElectionRules { unclean: allows_loss, min_in_sync, .. } = transition.rules;
+    transition.set_replicas(original);
+    let is_short = copies < transition.new.min_in_sync(min_in_sync);
     let new = transition.finish();
-    let leader = new.as_ref().and_then(|new| new.leader);
-    let is_safe =
-        leader.is_some_and(|id| allows_loss || old.isr.contains(&id) || old.elr.contains(&id));
-    if !is_safe && old.adding_replicas.iter().any(|id| is_electable(old, id)) {
-        let text = format!(
-            "Unable to revert partition assignment for {}:{} because it would require an unclean \
-             leader election.",
-            wish.topic, wish.partition
-        );
-        return Err(CommandError::new(ErrorCode::InvalidReplicaAssignment, text));
+    if !old.adding_replicas.iter().any(|id| is_electable(old, id)) {
+        return Ok(new);
     }
-    Ok(new)
+    let leader = new.as_ref().and_then(|new| new.leader);
+    let reason = if !leader.is_some_and(|id| allows_loss || is_complete(&id)) {
+        "it would require an unclean leader election."
+    } else if is_short && !allows_loss {
+        "fewer than min.insync.replicas copies would be left. Reassign it to its old replicas instead."
+    } else {
+        return Ok(new);
+    };
+    let Reassignment { topic, partition, .. } = wish;
+    let text =
+        format!("Unable to revert partition assignment for {topic}:{partition} because {reason}");
+    Err(CommandError::new(ErrorCode::InvalidReplicaAssignment, text))
 }
 
 /// Whether the partition may depend on the records of a replica.

@@ -362,6 +362,15 @@ fn a_cancel_does_not_fall_back_to_a_last_leader_that_has_crashed() {
 }
 
 #[test]
+fn a_cancel_leaves_as_many_copies_as_the_minimum_promises() {
+    let mut cluster = Cluster::with(&[1, 2]);
+    cluster.set("min.insync.replicas", "2").reassign(&[3, 4]).in_sync(&[1, 2, 3]).fence(&[2]);
+    assert_eq!(cluster.cancel().err(), Some(ErrorCode::InvalidReplicaAssignment));
+    cluster.reassign(&[1, 2]).is("1,2,3 -3 leader 1 isr 1,3");
+    cluster.unfence(2).in_sync(&[1, 2, 3]).is("1,2 leader 1 isr 1,2");
+}
+
+#[test]
 fn a_spare_copy_for_an_earlier_target_does_not_become_an_original() {
     let mut cluster = Cluster::with(&[1, 2]);
     cluster.reassign(&[3, 4]).in_sync(&[1, 2, 3]).reassign(&[1, 5]);

@@ -208,7 +208,7 @@ impl Workload for Operator {
             // The controller keeps a voter without which no majority lives.
             Order::Demote { .. } => &[ErrorCode::VoterNotFound, ErrorCode::InvalidRequest],
             Order::Promote(_) => &[ErrorCode::DuplicateVoter],
-            // A cancellation is refused if only new replicas have all records.
+            // A cancellation is refused if too few old replicas have all records.
             Order::Cancel => {
                 &[ErrorCode::NoReassignmentInProgress, ErrorCode::InvalidReplicaAssignment]
             }
