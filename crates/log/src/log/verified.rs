@@ -398,7 +398,8 @@ impl Log {
         scanner: &mut Scanner<'_>,
         next_segment: Option<i64>,
     ) -> Result<Option<Head>, DiskError> {
-        let (None, Some(base)) = (scanner.peek()?, next_segment) else { return scanner.peek() };
+        let next = scanner.peek()?;
+        let (None, Some(base)) = (next, next_segment) else { return Ok(next) };
         let file = self.log_file(base)?;
         Scanner::new(&*file, 0, file.length()?, WINDOW_LOOKUP).peek()
     }
