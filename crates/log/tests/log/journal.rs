@@ -693,9 +693,8 @@ fn a_damaged_journal_writes_no_cut_records_over_newer_ones() {
     assert_eq!(read_all(&world.logs[0], Offset(0)), records);
 }
 
-#[test]
-fn a_segment_that_a_damaged_journal_has_lost_passes_for_no_removed_one() {
-    let compacted = Arc::new(LogConfig { cleanup_compact: true, ..small() });
+/// Three commits, each with a new segment of log 1, and the journal's length after each.
+fn three_journaled_segments() -> (World, [u64; 3]) {
     let mut world = World::new(2, FolderOptions::JOURNAL_BYTES);
     let ends = [(); 3].map(|()| {
         world.logs[1].roll(T0).unwrap();
@@ -703,6 +702,13 @@ fn a_segment_that_a_damaged_journal_has_lost_passes_for_no_removed_one() {
         world.commit();
         world.files_length(".headwater-journal")
     });
+    (world, ends)
+}
+
+#[test]
+fn a_segment_that_a_damaged_journal_has_lost_passes_for_no_removed_one() {
+    let compacted = Arc::new(LogConfig { cleanup_compact: true, ..small() });
+    let (world, ends) = three_journaled_segments();
     for (offset, end) in (0..2).zip(ends) {
         let mut disk = world.disk.crash(|_| Fate::Lost);
         assert!(disk.flip_bit(Path::new("/data/.headwater-journal-0"), (end - 1) * 8));
@@ -722,13 +728,7 @@ fn a_segment_that_a_damaged_journal_has_lost_passes_for_no_removed_one() {
 #[test]
 fn a_lost_segment_counts_as_damage_although_a_compaction_has_passed_it() {
     let compacted = Arc::new(LogConfig { cleanup_compact: true, ..small() });
-    let mut world = World::new(2, FolderOptions::JOURNAL_BYTES);
-    let ends = [(); 3].map(|()| {
-        world.logs[1].roll(T0).unwrap();
-        world.append_to_all();
-        world.commit();
-        world.files_length(".headwater-journal")
-    });
+    let (world, ends) = three_journaled_segments();
     let disk = world.disk.crash(|_| Fate::Lost);
     assert!(disk.flip_bit(Path::new("/data/.headwater-journal-0"), (ends[1] - 1) * 8));
     let lost = format!("/data/{}/{:020}.log", of(1).folder_name(), 1);
