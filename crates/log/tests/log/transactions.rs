@@ -176,3 +176,38 @@ fn an_abort_survives_a_power_cut_in_a_clean_stop_or_a_roll() {
         }
     }
 }
+
+/// Three aborted transactions, of which two overlap, and an open one.
+fn interleaved() -> [Spec; 7] {
+    let (write, abort) =
+        (|id, sequence| transactional(id, 0, sequence, 1), |id| marker(id, 0, 0, 0));
+    [write(1, 0), write(2, 0), abort(2), abort(1), write(1, 1), abort(1), write(2, 1)]
+}
+
+#[test]
+fn a_follower_gets_the_index_of_its_leader_however_the_batches_are_fetched() {
+    let batches: Vec<_> =
+        interleaved().iter().zip(0..).map(|(one, at)| one.placed(at, 0)).collect();
+    for at_once in 1..=batches.len() {
+        let (_disk, mut log) = new_log(small());
+        for fetch in batches.chunks(at_once) {
+            let fetch = fetch.iter().cloned().map(valid).collect();
+            log.append_fetched(fetch, LeaderEpoch(0), T0).unwrap();
+        }
+        assert_eq!(aborted(&log, 0, 6), [(2, 1, 2, 0), (1, 0, 3, 4), (1, 4, 5, 6)], "{at_once}");
+        assert_eq!(log.last_stable(EndOffset(7)), EndOffset(6));
+    }
+}
+
+#[test]
+fn too_high_a_last_stable_offset_in_an_old_index_hides_no_abort() {
+    let (disk, mut log) = new_log(small());
+    for batch in interleaved() {
+        append(&mut log, &batch).unwrap();
+    }
+    log.roll(T0).unwrap();
+    let path = folder().join("00000000000000000000.txnindex");
+    disk.open(&path, OpenMode::ReadWrite).unwrap().write_at(&[&6i64.to_be_bytes()], 26).unwrap();
+    disk.run(&DiskTask::Unlink(path.with_extension("txncrc"))).unwrap();
+    assert_eq!(aborted(&log, 0, 6), [(2, 1, 2, 6), (1, 0, 3, 4), (1, 4, 5, 6)]);
+}

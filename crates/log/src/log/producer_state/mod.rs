@@ -1,4 +1,4 @@
-//! What a log knows of its idempotent and transactional producers.
+//! The state of a log's idempotent and transactional producers.
 //!
 //! A set of batches is checked against a [`Staged`] copy of the producers it touches, and what
 //! changed is taken over only when the batches are in the file.
@@ -40,7 +40,7 @@ pub(crate) struct Ended {
     pub aborted: bool,
 }
 
-/// What a set of batches changes.
+/// The changes of a set of batches.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Staged {
     /// By producer, ascending; mostly there is one.
@@ -49,7 +49,7 @@ pub(crate) struct Staged {
     ended: Vec<Ended>,
 }
 
-/// What a batch is to its producer.
+/// Whether a batch is new for its producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     /// New: append it.
@@ -189,6 +189,8 @@ impl Producers {
             }
             self.by_id.insert(producer, entry);
         }
+        // A follower's set may hold whole transactions. They are open at the markers before their own.
+        self.ongoing.extend(staged.ended.iter().map(|ended| (ended.first, ended.producer)));
         staged.ended.into_iter().filter_map(|ended| self.end(ended)).collect()
     }
 
@@ -201,7 +203,8 @@ impl Producers {
             oldest.remove();
         }
         self.ended.insert(ended.first, ended.last);
-        let stable = self.ongoing.keys().next().map_or(ended.last + 1, |first| *first);
+        let oldest_open = self.ongoing.range(..ended.last).next();
+        let stable = oldest_open.map_or(ended.last + 1, |(first, _)| *first);
         ended.aborted.then_some(AbortedTransaction {
             producer: ProducerId(ended.producer),
             first: Offset(ended.first),
