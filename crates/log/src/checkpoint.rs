@@ -94,6 +94,10 @@ pub(crate) fn parse_topics(text: &str) -> Result<Topics, String> {
 
 /// Reads `leader-epoch-checkpoint`.
 pub(crate) fn parse_epochs(text: &str) -> Result<Vec<EpochEntry>, String> {
+    // The file gets its name before its sync. So a power cut may leave only the first digits of its last offset.
+    if !text.ends_with('\n') {
+        return Err(String::from("its last line is cut short"));
+    }
     let parse = |line: &&str| {
         let (epoch, start) = line.split_once(' ')?;
         let entry = EpochEntry { epoch: epoch.parse().ok()?, start: start.parse().ok()? };
@@ -148,7 +152,7 @@ mod tests {
         for text in ["", "1\n0\n", "0\n1\n", "0\n1\na 0\n", "0\n1\na 0 -1\n", "0\nx\na 0 1\n"] {
             assert!(parse_offsets(text).is_err(), "{text:?}");
         }
-        for text in ["0\n2\n3 1\n2 5\n", "0\n1\n3\n", "0\n1\n-3 4\n"] {
+        for text in ["0\n2\n3 1\n2 5\n", "0\n1\n3\n", "0\n1\n-3 4\n", "0\n1\n3 14"] {
             assert!(parse_epochs(text).is_err(), "{text:?}");
         }
     }

@@ -344,10 +344,12 @@ impl Log {
         if batch.head.base < self.log_end.0 || is_too_far {
             return Ok(Some("its offsets do not continue the log"));
         }
+        // Behind the durable end, the next segment may be torn or stale.
+        let next_segment = limits.next_segment.filter(|next| *next < limits.known_end.0);
         let is_first = batch.position == walked.from && limits.epoch_by_file;
         if batch.head.magic == 2 && batch.head.epoch < walked.epoch && is_first {
             // Two batches against the file: it is wrong.
-            let next = scanner.peek()?;
+            let next = self.successor(scanner, next_segment)?;
             if next.is_some_and(|next| next.magic == 2 && next.epoch < walked.epoch) {
                 walked.epoch = batch.head.epoch;
             }
@@ -358,8 +360,6 @@ impl Log {
         // A batch is wrong too if only its own offset or epoch rises.
         let gap = batch.head.base > self.log_end.0;
         let rises = batch.head.epoch > walked.epoch;
-        // Behind the durable end, the next segment may be torn or stale.
-        let next_segment = limits.next_segment.filter(|next| *next < limits.known_end.0);
         let next = if gap || rises { self.successor(scanner, next_segment)? } else { None };
         let is_older = |next: Head| next.magic == 2 && next.epoch < batch.head.epoch;
         if rises && next.is_some_and(is_older) {

@@ -179,3 +179,22 @@ fn the_epochs_of_a_missing_segment_come_from_the_file() {
     assert!(log.damage().is_some());
     assert_eq!((epochs_of(&log), file(&disk)), ([0, 1, 3, 4, 6], written));
 }
+
+#[test]
+fn a_file_that_a_power_cut_has_shortened_damages_no_batch() {
+    let (disk, mut log) = new_log(LogConfig { index_interval_bytes: 1, ..small() });
+    for _ in 0..4 {
+        append(&mut log, &records(3, 10)).unwrap();
+    }
+    let known = log.close_clean().unwrap();
+    let (batches, options) = (vec![records(1, 10).valid()], AppendOptions::default());
+    log.append_as_leader(batches, LeaderEpoch(1), T0, options).unwrap();
+    sync(&mut log, &disk);
+    let whole = "0\n2\n0 0\n1 12\n";
+    for length in 0..=whole.len() {
+        let disk = disk.crash(|_| Fate::Kept);
+        write_whole_durably(&disk, &path(), &whole.as_bytes()[..length]).unwrap();
+        let log = open_on(&disk, small(), OpenKind::AfterCrash(known)).unwrap();
+        assert_eq!((log.damage(), file(&disk).as_str()), (None, whole), "{length}");
+    }
+}
