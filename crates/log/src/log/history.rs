@@ -6,7 +6,7 @@
 
 use super::Log;
 use super::producer_state::{BATCHES_MAX, KnownBatch};
-use super::scan::{Scanner, Step, WINDOW_WHOLE};
+use super::read::Walk;
 use crate::error::ReadError;
 use std::collections::VecDeque;
 
@@ -22,7 +22,7 @@ impl Log {
         let (epoch, Some(oldest)) = (entry.epoch, entry.batches.oldest().copied()) else {
             return false;
         };
-        // What cannot be read is not known; the batch is then refused as it would have been.
+        // If the log cannot be read, the batch is refused.
         let older = self.find_batches(producer, epoch, &oldest).unwrap_or_default();
         let found = !older.is_empty();
         self.producers.set_history(producer, older.into());
@@ -64,35 +64,26 @@ impl Log {
         epoch: i16,
         before: &KnownBatch,
     ) -> Result<VecDeque<KnownBatch>, ReadError> {
-        let file = self.log_file(base)?;
         let from = match size.checked_sub(bytes_max) {
             Some(skipped) if skipped > 0 => self.boundary_before(base, skipped)?,
             _ => 0,
         };
-        let mut scanner = Scanner::new(&*file, from, size, WINDOW_WHOLE);
         let mut found = VecDeque::new();
-        while let Step::Batch(batch) = scanner.step()? {
+        // A walk checks each batch. With a damaged sequence a new batch could pass for a repeat.
+        self.walk(base, from, |batch, _| {
             let head = &batch.head;
             if head.base >= before.first.0 {
-                break;
+                return Ok(Walk::Stop);
             }
             let its_own = head.producer == producer && head.producer_epoch == epoch;
             if its_own && !head.is_control() && head.base_sequence >= 0 {
                 if found.len() == BATCHES_MAX - 1 {
                     found.pop_front();
                 }
-                found.push_back(batch);
+                found.push_back(KnownBatch::of(head));
             }
-        }
-        let mut sound = VecDeque::new();
-        for batch in found {
-            // With a damaged sequence a new batch could pass for a repeat.
-            if Scanner::new(&*file, batch.position, batch.end(), WINDOW_WHOLE)
-                .checksum_is_right(&batch)?
-            {
-                sound.push_back(KnownBatch::of(&batch.head));
-            }
-        }
-        Ok(sound)
+            Ok(Walk::On)
+        })?;
+        Ok(found)
     }
 }

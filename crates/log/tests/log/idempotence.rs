@@ -123,3 +123,20 @@ fn a_batch_does_not_overtake_one_that_found_no_room() {
     assert_eq!(outcome(&mut log, &from_producer(9, 0, 0, 20)), Ok((2, false)));
     assert_eq!(outcome(&mut log, &from_producer(9, 0, 20, 1)), Ok((22, false)));
 }
+
+#[test]
+fn damage_to_an_earlier_header_hides_no_repeat_after_a_restart() {
+    // In the base offset, and in the length.
+    for byte in [5, 8] {
+        let (disk, mut log) = new_log(small());
+        for sequence in 0..8 {
+            append(&mut log, &from_producer(1, 0, sequence, 1)).unwrap();
+        }
+        let known = log.close_clean().unwrap();
+        let second = from_producer(1, 0, 0, 1).bytes().len() as u64;
+        assert!(disk.flip_bit(&folder().join("00000000000000000000.log"), (second + byte) * 8));
+        let mut log = open_on(&disk, small(), OpenKind::AfterCleanStop(known)).unwrap();
+        let repeat = append(&mut log, &from_producer(1, 0, 5, 1)).unwrap();
+        assert_eq!((repeat.duplicate, repeat.first), (true, Offset(5)));
+    }
+}
