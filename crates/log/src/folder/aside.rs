@@ -225,9 +225,21 @@ impl LogFolder {
         } else {
             // It is kept, under a name that the journal does not know.
             self.journal.settle(folder)?;
-            stray_name(topic, *partition, found)
+            self.free_stray_name(identity, found)?
         };
         self.take_away(&LogIdentity { topic_id: found, ..identity.clone() }, &aside)
+    }
+
+    /// A name for a stray with this topic id. If the same bit of an id is damaged twice, the first name is taken.
+    fn free_stray_name(&self, identity: &LogIdentity, mut id: Uuid) -> Result<String, DiskError> {
+        loop {
+            let name = stray_name(&identity.topic, identity.partition, id);
+            if !self.has_folder(&name)? {
+                return Ok(name);
+            }
+            // A long step, because a name with the topic's true id would say that its log was given up.
+            id = Uuid(u128::from_be_bytes(id.0).wrapping_add(u128::MAX / 3).to_be_bytes());
+        }
     }
 
     pub(super) fn rename_durably(&self, from: &Path, to: &Path) -> Result<(), DiskError> {

@@ -554,3 +554,16 @@ fn a_wrong_letter_in_a_topic_id_makes_a_damaged_log_and_not_an_empty_one() {
     assert_eq!((log.damage().is_some(), log.log_end()), (true, EndOffset(5)));
     assert!(disk.list(Path::new("/data")).unwrap().iter().any(|one| one.name.ends_with("-stray")));
 }
+
+#[test]
+fn strays_with_the_same_topic_id_are_all_kept() {
+    let disk = memory_disk();
+    for round in 0..5 {
+        let folder = open(&disk, options()).unwrap();
+        let identity = LogIdentity { topic_id: Uuid([1 + round % 2; 16]), ..identity() };
+        let mut log = folder.open_log(identity, Arc::new(small()), T0).unwrap();
+        append(&mut log, &records(1, 1)).unwrap();
+    }
+    let entries = disk.list(Path::new("/data")).unwrap();
+    assert_eq!(entries.iter().filter(|entry| entry.name.ends_with("-stray")).count(), 4);
+}
