@@ -1,7 +1,7 @@
 //! Finds damage to committed entries before the log is opened, because opening cuts the log at its first damaged entry.
 
 use super::{METADATA_TOPIC, StorageError, hard_state, snapshot};
-use headwater_log::check::{CheckOptions, Severity, Surroundings, check_partition};
+use headwater_log::check::{CheckOptions, Severity, Surroundings, check_partition, find_first_gap};
 use headwater_log::{Disk, DiskTask};
 use headwater_types::EndOffset;
 use std::path::{Path, PathBuf};
@@ -40,8 +40,10 @@ pub fn find_lost_entries(
     let report = check_partition(disk, &folder, &around, CheckOptions::default(), &mut |_| {})?;
     let damage = report.findings.iter().filter(|finding| finding.severity() == Severity::Damage);
     let is_damaged = damage.filter_map(|finding| finding.offsets).any(|lost| lost.first.0 < end.0);
-    // No crash leaves a gap, because a segment is synced before the next one begins.
-    if !is_damaged && report.gaps == 0 {
+    // Behind the committed entries a power cut may leave a gap, because the sectors of one write reach the disk in any order.
+    let has_gap =
+        report.gaps > 0 && find_first_gap(disk, &folder)?.is_some_and(|first| end.covers(first));
+    if !is_damaged && !has_gap {
         return Ok(None);
     }
     let mut covering =

@@ -268,6 +268,23 @@ fn damage_loses_committed_entries_unless_a_snapshot_covers_it() {
 }
 
 #[test]
+fn a_torn_entry_behind_the_committed_ones_is_no_loss() {
+    let (disk, root) = (MemoryDisk::new(), Path::new("/metadata"));
+    let open = || Storage::open(Arc::new(disk.clone()), root, 0).unwrap();
+    let mut storage = open().storage;
+    let mut torn_at = 0;
+    for written in [1..=10, 11..=12] {
+        torn_at = storage.log_bytes() + 500;
+        let entries = written.map(|index| entry(index, 1)).collect();
+        storage.persist(&Write { install: None, hard_state: Some(state(1)), entries }, 0).unwrap();
+    }
+    assert!(disk.flip_bit(&storage.folder().join(format!("{:020}.log", 0)), torn_at * 8));
+    drop(storage);
+    assert_eq!(find_lost_entries(&disk, root).unwrap(), None);
+    assert_eq!(indexes(&open()), Vec::from_iter(1..=10));
+}
+
+#[test]
 fn only_a_snapshot_that_can_be_read_covers_damage() {
     let (folder, disk) = (tempfile::tempdir().unwrap(), disk());
     let mut storage = Storage::open(Arc::clone(&disk), folder.path(), 0).unwrap().storage;

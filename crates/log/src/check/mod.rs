@@ -24,7 +24,9 @@ pub use adopt::{Source, SourcePartition, copy_partition, find_sources, remove_to
 pub use finding::{Finding, Meaning, OffsetRange, Severity};
 pub use folder::{FolderIdentity, FolderReport, Surroundings, check_folder, folder_identity};
 pub use journal::{JournalReport, check_journal, find_damaged_files};
-pub use partition::{CheckOptions, PartitionReport, check_partition, check_segment};
+pub use partition::{
+    CheckOptions, PartitionReport, check_partition, check_segment, find_first_gap,
+};
 pub use repair::{NewEnd, RepairPlan, RepairStep, plan_repair};
 
 use crate::disk::{Disk, DiskError};

@@ -26,7 +26,7 @@ pub struct CheckOptions {
     pub deep: bool,
 }
 
-/// What was found in a partition's folder.
+/// The findings in a partition's folder.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionReport {
     /// The folder.
@@ -73,7 +73,7 @@ pub(super) struct Edit {
     pub head: Option<Head>,
 }
 
-/// What a check learned that a repair needs.
+/// The results of a check that a repair needs.
 #[derive(Debug)]
 pub(super) struct Examined {
     pub report: PartitionReport,
@@ -83,6 +83,8 @@ pub(super) struct Examined {
     pub snapshots: BTreeSet<i64>,
     /// Producers as they are at the log's end.
     pub producers: Vec<ActiveProducer>,
+    /// The first offset that was left out.
+    first_gap: Option<Offset>,
 }
 
 /// Checks a partition's folder. `progress` is given the bytes that were gone through since the last
@@ -98,6 +100,15 @@ pub fn check_partition(
     progress: &mut dyn FnMut(u64),
 ) -> Result<PartitionReport, DiskError> {
     examine(disk, folder, around, options, progress).map(|examined| examined.report)
+}
+
+/// The first offset that a partition's folder lacks between two whole batches or segments.
+///
+/// # Errors
+/// When the folder or a file in it cannot be read.
+pub fn find_first_gap(disk: &dyn Disk, folder: &Path) -> Result<Option<Offset>, DiskError> {
+    Ok(examine(disk, folder, &Surroundings::default(), CheckOptions::default(), &mut |_| {})?
+        .first_gap)
 }
 
 /// Checks one `.log` file, with the indexes beside it where there are any.
@@ -163,6 +174,7 @@ struct Check<'a> {
     known_from: i64,
     /// No offset was left out since `known_from`.
     unbroken: bool,
+    first_gap: Option<Offset>,
     snapshots_left: BTreeMap<i64, Vec<SnapshotLine>>,
     snapshots_right: BTreeSet<i64>,
     epochs: Option<EpochCache>,
@@ -207,6 +219,7 @@ impl<'a> Check<'a> {
             unbroken: true,
             snapshots_left: BTreeMap::new(),
             snapshots_right: BTreeSet::new(),
+            first_gap: None,
             epochs: None,
             epochs_problem: None,
         }
@@ -214,6 +227,12 @@ impl<'a> Check<'a> {
 
     fn find(&mut self, finding: Finding) {
         self.report.findings.push(finding);
+    }
+
+    fn note_gap(&mut self, first: i64) {
+        self.report.gaps += 1;
+        self.unbroken = false;
+        self.first_gap.get_or_insert(Offset(first));
     }
 
     fn run(&mut self) -> Result<(), DiskError> {
@@ -289,8 +308,7 @@ impl<'a> Check<'a> {
         self.report.bytes += length;
         // Of the first segment nobody knows what was before.
         if (0..base).contains(&expected) {
-            self.report.gaps += 1;
-            self.unbroken = false;
+            self.note_gap(expected);
         }
         let mut indexes = IndexChecks::load(self.disk, &path, base)?;
         let known_end = self.around.recovery_point.filter(|_| self.around.clean_stop);
@@ -336,8 +354,7 @@ impl<'a> Check<'a> {
             };
             if let Some(found) = found {
                 if gone_by < found.head.base {
-                    self.report.gaps += 1;
-                    self.unbroken = false;
+                    self.note_gap(gone_by);
                 }
                 let is_good = matches!(piece, Piece::Good(_));
                 self.batch(&path, &walker, &found, is_good)?;
@@ -433,6 +450,7 @@ impl<'a> Check<'a> {
         });
         Examined {
             report: self.report,
+            first_gap: self.first_gap,
             segments: self.edits,
             snapshots: self.snapshots_right,
             producers: self.shadow.producers.list(),
