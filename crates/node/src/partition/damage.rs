@@ -1,9 +1,9 @@
-//! Looks for damage in a partition's log, and reports it.
+//! Looks for damage in a partition's log, reports it, and keeps it from misleading producers.
 
-use super::Partition;
 use super::phase::Phase;
+use super::{Partition, PartitionError, State};
 use crate::facts::Fact;
-use headwater_log::{Log, ScrubCursor, ScrubStep};
+use headwater_log::{AppendError, Appended, Log, ScrubCursor, ScrubStep};
 
 impl Partition {
     /// Checks a little more of its closed segments; `None` where its log is not open or cannot be
@@ -14,6 +14,28 @@ impl Partition {
         let step = serving.log.scrub(cursor, budget_bytes).ok()?;
         self.note_damage(&serving.log);
         Some(step)
+    }
+
+    /// Runs an append, unless its sequences had better be judged by the next leader. A damaged log may have lost a producer's
+    /// last batch. It would then refuse the next batch, or store a repeat.
+    pub(super) fn guard_sequences(
+        &self,
+        state: &mut State,
+        has_sequences: bool,
+        append: impl FnOnce(&mut State) -> Result<Appended, PartitionError>,
+    ) -> Result<Appended, PartitionError> {
+        if has_sequences && state.hands_over_for_repair(self.me) {
+            return Err(PartitionError::NotLeader);
+        }
+        match append(state) {
+            // The search for a repeated batch has met the damage.
+            Err(PartitionError::Append(AppendError::OutOfOrderSequence { .. }))
+                if state.hands_over_for_repair(self.me) =>
+            {
+                Err(PartitionError::NotLeader)
+            }
+            appended => appended,
+        }
     }
 
     /// Notes what was found damaged in its log, each part once.

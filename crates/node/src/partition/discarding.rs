@@ -148,6 +148,11 @@ impl State {
         is_damaged && isr.iter().chain(elr).any(|other| *other != me) && !is_needed()
     }
 
+    /// Whether the log is damaged, and another replica that is in sync takes over soon. Clients had better wait for that one.
+    pub(super) fn hands_over_for_repair(&self, me: BrokerId) -> bool {
+        self.asks_for_repair(me) && self.image.isr.len() > 1
+    }
+
     /// Whether there is nothing to discard.
     fn is_blank(&self) -> bool {
         match &self.phase {

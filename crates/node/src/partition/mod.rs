@@ -369,10 +369,13 @@ impl Partition {
     ) -> Result<Appended, PartitionError> {
         let mut state = self.state.lock();
         let bytes = batches.iter().map(ValidBatch::size_bytes).sum();
+        let is_idempotent = batches.iter().any(|batch| batch.header().producer_id.0 >= 0);
         let write = |log: &mut Log, epoch| {
             log.append_as_leader(batches, epoch, now.wall_ms, AppendOptions::default())
         };
-        let appended = self.append_to(&mut state, epoch, write, min_in_sync, now, out);
+        let appended = self.guard_sequences(&mut state, is_idempotent, |state| {
+            self.append_to(state, epoch, write, min_in_sync, now, out)
+        });
         state.counters.produced(bytes, &appended);
         appended
     }
@@ -561,7 +564,14 @@ impl Partition {
         match read {
             // The consumer retries, and another replica leads soon.
             Err(PartitionError::Read(ReadError::Damaged(_)))
-                if state.asks_for_repair(self.me) && state.image.isr.len() > 1 =>
+                if state.hands_over_for_repair(self.me) =>
+            {
+                Err(PartitionError::NotLeader)
+            }
+            // The damage may hide the marker that has aborted earlier records.
+            Ok(_)
+                if request.isolation == Isolation::ReadCommitted
+                    && state.hands_over_for_repair(self.me) =>
             {
                 Err(PartitionError::NotLeader)
             }

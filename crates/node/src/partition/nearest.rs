@@ -47,7 +47,10 @@ impl Partition {
                         [LeaderEpoch::NONE, follower.epoch()].contains(&request.current_epoch);
                     let read = serving.read(request).ok();
                     self.note_damage(&serving.log);
-                    let read = read.filter(|read| is_current && read.divergence.is_none());
+                    // Damage may hide the marker that has aborted earlier records.
+                    let is_sound = serving.log.damage().is_none();
+                    let read =
+                        read.filter(|read| is_current && is_sound && read.divergence.is_none());
                     return Ok((read.ok_or(PartitionError::NotLeader)?, None));
                 }
                 Role::Leader(_) | Role::Follower(_) | Role::Unassigned { .. } => {}

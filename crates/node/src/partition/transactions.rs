@@ -101,8 +101,11 @@ impl Partition {
             return Err(PartitionError::NotLeader);
         }
         let bytes = batch.batch.size_bytes();
+        let has_sequence = batch.origin == Origin::Client;
         let write = |log: &mut Log, epoch| batch.append_to(log, epoch, now);
-        let appended = self.append_to(state, epoch, write, min_in_sync, now, out);
+        let appended = self.guard_sequences(state, has_sequence, |state| {
+            self.append_to(state, epoch, write, min_in_sync, now, out)
+        });
         state.counters.produced(bytes, &appended);
         appended
     }

@@ -5,7 +5,7 @@ use super::follower::{
     LEADER, answer, asked, ends, follower, follower_with, partition, placed, quiet, records, take,
 };
 use super::leader::{all, fetched, in_sync, leader, send_record};
-use super::{batch, fetch_request, partitions, produce_request, values};
+use super::{batch, fetch_request, outcomes, partitions, produce_request, values};
 use crate::support::{Broker, ME};
 use headwater_log::{Disk, Fate};
 use headwater_metadata::command::{
@@ -274,6 +274,22 @@ fn a_damaged_leader_hands_over_and_copies_its_log_anew() {
     broker.node.keep_house(broker.now, &mut Outbox::new());
     assert_eq!(folders(&broker), ["0"]);
     assert_eq!((ends(&broker).0, partition(&broker).status().is_damaged), (3, false));
+}
+
+/// Damage may take a producer's last batch along, or a marker.
+#[test]
+fn a_damaged_leader_leaves_sequences_and_transactions_to_its_successor() {
+    let mut broker = damaged_leader();
+    let (served, not_leader) = (ErrorCode::None, ErrorCode::NotLeaderOrFollower);
+    assert_eq!(error_of_consumer(&mut broker), not_leader.code());
+    for (producer, isolation_level, error) in [(None, 0, served), (Some((7, 0, 0)), 1, not_leader)]
+    {
+        let write = produce_request(1, vec![(0, batch(&broker, &["a"], producer))]);
+        assert_eq!(outcomes(&broker.ask(9, &write))[0].1, error);
+        let mut read = fetch_request(&[(0, 0)]);
+        read.isolation_level = isolation_level;
+        assert_eq!(partitions(&broker.ask(12, &read))[0].error_code, error.code());
+    }
 }
 
 /// Damage may take epochs along, and then a sound log seems to diverge.
