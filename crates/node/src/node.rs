@@ -438,17 +438,19 @@ impl Node {
                 continue;
             }
             let assigned = partition_image.directory_of(self.me).unwrap_or(DirectoryId::ZERO);
-            let chosen = self.folders.choose(key, assigned, &taking.held, taking.settings);
+            let home = self.folders.home(key, &topic.name, assigned);
+            let chosen =
+                home.or_else(|| self.folders.choose(assigned, &taking.held, taking.settings));
             let Some(folder) = chosen else { continue };
             taking.held.add(&self.folders, folder);
-            let was_found = self.folders.found(key).next().is_some();
             let place = Place {
                 id: key,
                 name: Arc::clone(&topic.name),
                 me: self.me,
                 folder: Arc::clone(folder),
                 // Also where they are gone: then that is to be found out.
-                has_files: was_found || folder.log_folder().expects_log(&identity_of(topic, index)),
+                has_files: home.is_some()
+                    || folder.log_folder().expects_log(&identity_of(topic, index)),
                 facts: Arc::clone(&self.facts),
                 fetchers: Arc::downgrade(&self.fetchers),
                 replica_fetch_wait_ms: taking.settings.replica_fetch_wait_max_ms.unsigned_abs(),

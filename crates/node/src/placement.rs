@@ -3,7 +3,7 @@
 use crate::folder::Folder;
 use crate::partition::Partition;
 use headwater_metadata::config::BrokerConfig;
-use headwater_types::{DirectoryId, TopicPartition};
+use headwater_types::{DirectoryId, PartitionIndex, TopicPartition};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,6 +18,8 @@ pub(crate) struct Folders {
     configured: Vec<PathBuf>,
     /// Which of them held which partition: more than one only after a crash at the end of a move.
     found: BTreeMap<TopicPartition, Vec<usize>>,
+    /// The partitions whose topic id cannot be read, by their topic's name. A power cut may have torn that file.
+    found_by_name: BTreeMap<String, BTreeMap<PartitionIndex, usize>>,
 }
 
 /// How many partitions each folder holds, while new ones are placed.
@@ -26,14 +28,21 @@ pub(crate) struct Held(Vec<usize>);
 impl Folders {
     pub fn new(all: Vec<Arc<Folder>>, configured: Vec<PathBuf>) -> Self {
         let mut found: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let mut found_by_name: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
         for (place, folder) in all.iter().enumerate() {
             for partition in folder.log_folder().found() {
-                let Some(topic) = partition.topic_id else { continue };
+                let Some(topic) = partition.topic_id else {
+                    found_by_name
+                        .entry(partition.topic.clone())
+                        .or_default()
+                        .insert(partition.partition, place);
+                    continue;
+                };
                 let key = TopicPartition { topic, partition: partition.partition };
                 found.entry(key).or_default().push(place);
             }
         }
-        Self { all, configured, found }
+        Self { all, configured, found, found_by_name }
     }
 
     /// All of them.
@@ -45,6 +54,17 @@ impl Folders {
     pub fn found(&self, key: TopicPartition) -> impl Iterator<Item = &Arc<Folder>> {
         let places = self.found.get(&key).map_or(&[][..], Vec::as_slice);
         places.iter().filter_map(|place| self.all.get(*place))
+    }
+
+    /// The folder with a partition's files. Of several it is the one to which the partition is assigned.
+    pub fn home(
+        &self,
+        key: TopicPartition,
+        topic: &str,
+        assigned: DirectoryId,
+    ) -> Option<&Arc<Folder>> {
+        let by_id = self.found(key).min_by_key(|folder| folder.id() != assigned);
+        by_id.or_else(|| self.all.get(*self.found_by_name.get(topic)?.get(&key.partition)?))
     }
 
     /// Counts what they hold now.
@@ -59,20 +79,15 @@ impl Folders {
         held
     }
 
-    /// The folder for a partition: where it was found (of several the one it was assigned to), else
-    /// the one it was assigned to, else the one that holds the fewest and has neither failed nor is cordoned.
+    /// The folder for a partition without files: the one it was assigned to, else the one that holds the fewest and
+    /// has neither failed nor is cordoned.
     pub fn choose(
         &self,
-        key: TopicPartition,
         assigned: DirectoryId,
         held: &Held,
         settings: &BrokerConfig,
     ) -> Option<&Arc<Folder>> {
-        let is_assigned = |folder: &&Arc<Folder>| folder.id() == assigned;
-        if let Some(folder) = self.found(key).find(is_assigned).or_else(|| self.found(key).next()) {
-            return Some(folder);
-        }
-        if let Some(folder) = self.all.iter().find(is_assigned) {
+        if let Some(folder) = self.all.iter().find(|folder| folder.id() == assigned) {
             return Some(folder);
         }
         // If no folder is fit, the replica must lie somewhere all the same.
@@ -101,7 +116,7 @@ impl Folders {
         folder.path() == named || configured.is_some_and(|configured| configured == named)
     }
 
-    /// What of a list of folders to cordon names none of these.
+    /// The entries of a list of folders to cordon that name none of these.
     pub fn unknown<'n>(&self, list: &'n str) -> Vec<&'n str> {
         let named = list.split(',').map(str::trim).filter(|named| !named.is_empty());
         let is_known = |named: &str| {

@@ -2,7 +2,7 @@
 
 use super::{batch, create, fetch_request, outcomes, partitions, produce_request, values};
 use crate::support::{Broker, Options, produce};
-use headwater_log::{Disk, Fate, OperationKind};
+use headwater_log::{Disk, Fate, OpenMode, OperationKind};
 use headwater_node::{Fact, Partition};
 use headwater_protocol::messages::alter_configs::{
     AlterConfigsRequest, AlterConfigsResource, AlterableConfig,
@@ -602,4 +602,17 @@ fn the_copy_of_a_follower_is_cut_with_it() {
     assert_eq!(place(&broker), to);
     broker.command(Command::FenceBroker(BrokerId(3)));
     assert_eq!(all(&mut broker), [vec!["kept".to_owned()], numbers(1..20)].concat());
+}
+
+#[test]
+fn a_replica_without_a_readable_topic_id_stays_in_its_folder() {
+    let mut broker = broker();
+    let to = (place(&broker) + 1) % 3;
+    append_numbers(&mut broker, 0..3);
+    // The metadata does not learn of the move.
+    assert_eq!(wish(&mut broker, to), ErrorCode::None);
+    let id = format!("/logs-{to}/t-0/partition.metadata");
+    broker.disk.open(Path::new(&id), OpenMode::Truncate).expect("emptied");
+    broker.kill_and_restart();
+    assert_eq!((place(&broker), all(&mut broker)), (to, numbers(0..3)));
 }
