@@ -268,7 +268,8 @@ impl Network {
     pub fn reset(&mut self, now: Micros, id: PipeId, arrivals: &mut Vec<Arrival>) {
         for to in [Side::Client, Side::Server] {
             if let Some(pipe) = self.pipes.get_mut(&id) {
-                pipe.lane(to).pieces.clear();
+                // An end that is under way stays, because no second one would follow it.
+                pipe.lane(to).pieces.retain(|piece| *piece == Piece::End);
             }
             self.push(now, id, to, Piece::End, arrivals);
         }
@@ -546,5 +547,14 @@ mod tests {
         network.reset(6_000, pipe, &mut arrivals);
         assert_eq!(bytes(&mut network, arrivals), (Vec::new(), true));
         assert_eq!(network.ends(pipe), None, "forgotten when both have learned of it");
+    }
+
+    #[test]
+    fn a_reset_does_not_swallow_a_close() {
+        let mut network = network();
+        let (pipe, mut arrivals) = (open(&mut network, ENDS), Vec::new());
+        network.close(10, pipe, Side::Server, &mut arrivals);
+        network.reset(11, pipe, &mut arrivals);
+        assert_eq!(bytes(&mut network, arrivals), (Vec::new(), true));
     }
 }
