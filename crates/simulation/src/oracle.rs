@@ -135,6 +135,8 @@ pub struct Oracle {
     hazard: Option<Hazard>,
     /// Partitions that have had an unclean election.
     unclean: BTreeSet<TopicPartition>,
+    /// Partitions that have had more than one replica in sync.
+    replicated: BTreeSet<TopicPartition>,
     /// Partitions in whose only good copy bits may have changed.
     flipped: BTreeSet<Key>,
     /// Their topics.
@@ -173,6 +175,8 @@ pub struct Oracle {
     now: Micros,
     /// Until when something that went wrong, or what follows from it, may keep an answer away.
     trouble_until: Micros,
+    /// Until then a fault slows down even a cluster that has settled.
+    delay_until: Micros,
     /// While a minority is away: the other machines, and since when they have been settled.
     settled: BTreeMap<MachineId, Micros>,
 }

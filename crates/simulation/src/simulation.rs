@@ -474,7 +474,7 @@ impl Simulation {
                 Wish::Send(pipe, bytes) => {
                     // An idle connection meets a power cut only now, however long ago that was.
                     if self.network.has_vanished(pipe, Side::Client) {
-                        self.oracle.trouble(now + SILENCE_MAX);
+                        self.oracle.note_delay(now + SILENCE_MAX);
                     }
                     self.network.send(now, pipe, Side::Client, bytes, &mut self.arrivals);
                 }
@@ -545,6 +545,14 @@ impl Simulation {
             match output {
                 Output::Send(pipe, bytes) => {
                     let from = self.side(pipe, id);
+                    // As for a client. A broker may have needed nothing of that machine since its power cut.
+                    if self.network.has_vanished(pipe, from)
+                        && let Some(process) =
+                            self.machines.get_mut(id.0).and_then(Machine::process)
+                        && process.waits_on(pipe)
+                    {
+                        self.oracle.note_delay(now + SILENCE_MAX);
+                    }
                     self.network.send(now, pipe, from, bytes, &mut self.arrivals);
                 }
                 Output::Close(pipe) => {

@@ -324,7 +324,8 @@ impl Producer {
                     let what = format!("{}: {base_offset}", target.place.key);
                     desk.oracle.violated("who is answered is told the offset", what);
                 }
-                if desk.oracle.is_late(batch.sent_at) {
+                let is_slow = |leader| desk.oracle.is_late_in_majority(leader, batch.sent_at);
+                if desk.oracle.is_late(batch.sent_at) || target.leader.is_some_and(is_slow) {
                     let what = format!("{}: sent at {} us", target.place.key, batch.sent_at);
                     desk.oracle.violated("a producer is answered soon", what);
                 }

@@ -89,7 +89,7 @@ pub fn decay(disk: &MemoryDisk, bits: u64, random: &mut Random) -> Rotten {
             Target::Checkpoints => {
                 name.ends_with("-offset-checkpoint") || name == ".headwater-topics"
             }
-            Target::Journal => name.starts_with(".headwater-journal"),
+            Target::Journal => is_journal(path),
         }
     };
     if matches!(target, Target::Records) {
@@ -116,6 +116,11 @@ pub fn decay(disk: &MemoryDisk, bits: u64, random: &mut Random) -> Rotten {
     }
     rotten.lost.dedup();
     rotten
+}
+
+/// Whether a file belongs to the journal of its log folder.
+pub(crate) fn is_journal(file: &Path) -> bool {
+    file.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b".headwater-journal"))
 }
 
 /// A bit of a segment that the checksum of its batch does not cover. The lowest byte of the leader epoch is spared, because a

@@ -5,8 +5,8 @@ mod atlas;
 mod scenes;
 mod swarm;
 
-pub(crate) use atlas::damage_batch;
 pub use atlas::{Damage, Rotten, decay, spared};
+pub(crate) use atlas::{damage_batch, is_journal};
 pub use scenes::scenes;
 pub use swarm::draw;
 

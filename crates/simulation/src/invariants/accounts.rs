@@ -2,6 +2,8 @@
 
 use super::{Invariant, Sight};
 use headwater_controller::storage::METADATA_TOPIC;
+use headwater_metadata::image::PartitionImage;
+use headwater_metadata::limits::RECOVERY_EPOCH_JUMP;
 use std::path::Path;
 
 /// One thing that a broker holds, counted.
@@ -76,8 +78,9 @@ impl Invariant for NoOrphans {
             let is_index = file.extension().is_some_and(|ending| ending == "index");
             // A compaction names the indexes before their segment.
             let segments = ["log", "log.swap"].map(|ending| file.with_extension(ending));
-            state.is_some_and(|state| !state.replicas.contains(&broker))
-                || *homes.entry(name).or_insert(folder) != folder
+            state.is_some_and(|state| {
+                !state.replicas.contains(&broker) && !keeps_old_replicas(state)
+            }) || *homes.entry(name).or_insert(folder) != folder
                 || is_index && !segments.iter().any(|segment| files.contains(segment))
         });
         let orphan = orphan?;
@@ -90,6 +93,11 @@ impl Invariant for NoOrphans {
             first.display()
         ))
     }
+}
+
+/// Whether a replica that is assigned elsewhere may be the best one: no other leads, or the metadata is recovered and may be old.
+fn keeps_old_replicas(state: &PartitionImage) -> bool {
+    state.leader.is_none() || state.leader_epoch.0 >= RECOVERY_EPOCH_JUMP
 }
 
 #[cfg(test)]

@@ -55,7 +55,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use topic_ids::TopicIds;
-use transactions::{OneOutcome, PreparedMarkers, SameEndings, StableOffsets};
+use transactions::{IndexedAborts, OneOutcome, PreparedMarkers, SameEndings, StableOffsets};
 use unsynced::UnsyncedIsListed;
 
 /// Something that a rule may speak of.
@@ -421,6 +421,7 @@ impl Default for Invariants {
                 Box::<OneOutcome>::default(),
                 Box::new(StableOffsets),
                 Box::new(SameEndings),
+                Box::new(IndexedAborts),
                 Box::<PreparedMarkers>::default(),
                 Box::<OneVote>::default(),
                 Box::<OneController>::default(),

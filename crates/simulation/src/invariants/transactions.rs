@@ -98,6 +98,43 @@ impl Invariant for SameEndings {
     }
 }
 
+/// The index of each replica names the transactions that its markers abort, and no others. No entry has a last stable offset behind
+/// the start of a later one. A reader meets a follower's index only after an election, so it would hardly notice a wrong one.
+#[derive(Debug)]
+pub struct IndexedAborts;
+
+impl Invariant for IndexedAborts {
+    fn rule(&self) -> &'static str {
+        "the index of aborted transactions fits the log"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::Stored(Stored { partition, replicas, is_compacted: false, .. }) = *sight else {
+            return None;
+        };
+        replicas.iter().find_map(|(broker, replica)| {
+            let aborts = |at: &i64| matches!(replica.markers.get(at), Some(((_, _, false), _)));
+            let ended = replica.transactions.values().flatten().copied();
+            let in_log: BTreeSet<i64> = ended.filter(aborts).collect();
+            // The records of a transaction may be deleted before its marker.
+            let held = replica
+                .aborted
+                .iter()
+                .filter(|one| one.first >= replica.start || in_log.contains(&one.last.0));
+            let in_index: BTreeSet<i64> = held.map(|one| one.last.0).collect();
+            let mut pairs = replica.aborted.iter().zip(replica.aborted.iter().skip(1));
+            let too_high = pairs.find(|(one, next)| {
+                one.last_stable.covers(next.first) || one.last_stable > next.last_stable
+            });
+            let marker = in_log
+                .symmetric_difference(&in_index)
+                .next()
+                .or(too_high.map(|(one, _)| &one.last.0))?;
+            Some(format!("{partition}: broker {broker} errs at the marker at {marker}"))
+        })
+    }
+}
+
 /// Each marker has a committed Prepare record. The rule is checked at rest, unless compaction has removed such records.
 #[derive(Debug, Default)]
 pub struct PreparedMarkers {
@@ -172,8 +209,9 @@ mod tests {
     use super::*;
     use crate::invariants::Known;
     use crate::machine::Replica;
+    use headwater_log::AbortedTransaction;
     use headwater_metadata::image::{Image, PartitionImage};
-    use headwater_types::{BrokerId, EndOffset};
+    use headwater_types::{BrokerId, EndOffset, Offset};
 
     const ONE: BrokerId = BrokerId(1);
 
@@ -240,5 +278,20 @@ mod tests {
         let mut rule = TransactionsEnd::default();
         let seen = [(3, 5, 10), (3, 6, 30), (4, 6, 40), (6, 6, 50), (6, 6, 90)];
         assert_eq!(seen.map(|(stable, end, now)| rule.see(0, stable, end, now)), [0, 20, 0, 0, 0]);
+    }
+
+    #[test]
+    fn an_index_has_the_aborts_and_no_commit() {
+        let (producer, last_stable) = (ProducerId(9), EndOffset(2));
+        let entry = AbortedTransaction { producer, first: Offset(0), last: Offset(1), last_stable };
+        let broken = [(false, 1), (true, 0), (false, 0), (true, 1)].map(|(commits, entries)| {
+            let (transactions, aborted) = ([(0, Some(1))].into(), vec![entry; entries]);
+            breaks(
+                &mut IndexedAborts,
+                "t",
+                Replica { transactions, aborted, ..marked(commits, true) },
+            )
+        });
+        assert_eq!(broken, [false, false, true, true]);
     }
 }

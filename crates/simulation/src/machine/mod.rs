@@ -317,7 +317,17 @@ impl Machine {
 
     /// Changes bits in any replicas, while no broker runs.
     pub fn decay(&mut self, bits: u64, random: &mut Random) -> Rotten {
-        let rotten = faults::decay(&self.disk, bits, random);
+        let before: Arc<dyn Disk> = Arc::new(self.disk.crash(|_| Fate::Kept));
+        let mut rotten = faults::decay(&self.disk, bits, random);
+        // After a power cut a journal may hold the only copy of a new log.
+        let journals = rotten.files.iter().filter(|(file, _)| faults::is_journal(file));
+        for folder in journals.filter_map(|(file, _)| self.open_copy(&before, file.parent()?).ok())
+        {
+            let logs = folder.found().iter();
+            rotten.lost.extend(
+                logs.map(|log| Damage { topic: log.topic.clone(), partition: log.partition.0 }),
+            );
+        }
         self.decayed_files.extend(rotten.files.iter().map(|(path, _)| path.clone()));
         for damage in &rotten.lost {
             if !self.decayed.contains(damage) {
@@ -623,7 +633,13 @@ impl Machine {
                     && let Err(error) =
                         process.stop(todos.into_values().collect(), &self.clock, now, &mut step)
                 {
-                    if self.is_sound() && !self.disk.lost_power() {
+                    // A log that cannot be opened leaves its folder without the proof of a clean stop.
+                    let is_named =
+                        |file: &PathBuf| error.contains(&format!("{} is damaged", file.display()));
+                    if self.is_sound()
+                        && !self.disk.lost_power()
+                        && !self.decayed_files.iter().any(is_named)
+                    {
                         reaction.broken.push(("a sound broker stops cleanly", error.clone()));
                     }
                     self.refused = Some(error);

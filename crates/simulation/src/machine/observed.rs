@@ -2,13 +2,11 @@
 
 use super::Machine;
 use crate::agenda::Micros;
-use headwater_log::{Disk, Fate, FolderOptions, LogFolder};
+use headwater_log::{Disk, Fate};
 use headwater_metadata::command::PartitionAlteration;
 use headwater_node::Partition;
 use headwater_protocol::messages::fetch::{FetchRequest, FetchResponse};
-use headwater_types::{
-    BrokerId, EndOffset, LeaderEpoch, PartitionIndex, TopicId, TopicPartition, Uuid,
-};
+use headwater_types::{BrokerId, EndOffset, LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 use std::sync::Arc;
 
 /// Something that a broker has sent or received in a step.
@@ -99,12 +97,8 @@ impl Machine {
     pub fn lists_unsynced(&self, topic: TopicId) -> bool {
         let disk: Arc<dyn Disk> = Arc::new(self.disk.crash(|_| Fate::Lost));
         self.config.server.log_dirs.iter().any(|path| {
-            let options = FolderOptions {
-                journal_bytes: self.config.journal_bytes,
-                ..FolderOptions::new(self.config.server.node_id, None, Uuid::ZERO)
-            };
             // No replica of a folder that cannot be opened is elected.
-            let Ok(folder) = LogFolder::open(Arc::clone(&disk), path, options) else { return true };
+            let Ok(folder) = self.open_copy(&disk, path) else { return true };
             folder.unsynced_at_open().is_none_or(|list| list.contains(&topic))
         })
     }

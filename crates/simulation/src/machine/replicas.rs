@@ -5,7 +5,8 @@ use crate::agenda::Micros;
 use crate::oracle::TopicKind;
 use bytes::Bytes;
 use headwater_log::{
-    Disk, Fate, FolderOptions, Log, LogConfig, LogFolder, LogIdentity, ReadLimit, ReadSlice,
+    AbortedTransaction, Disk, Fate, FolderError, FolderOptions, Log, LogConfig, LogFolder,
+    LogIdentity, ReadLimit, ReadSlice,
 };
 use headwater_node::TRANSACTIONS_TOPIC;
 use headwater_protocol::records::{ControlType, ReceivedBatches};
@@ -15,6 +16,7 @@ use headwater_types::{
 };
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::path::Path;
 use std::sync::Arc;
 
 /// Bytes of a log that are read at once.
@@ -52,6 +54,8 @@ pub struct Replica {
     pub transactions: BTreeMap<i64, Option<i64>>,
     /// Its markers by offset, each with whether its epoch is above that of the records that it ends.
     pub markers: BTreeMap<i64, (Ending, bool)>,
+    /// Its index of aborted transactions.
+    pub aborted: Vec<AbortedTransaction>,
     /// The Prepare records of `__transaction_state` by offset.
     pub decisions: BTreeMap<i64, Ending>,
 }
@@ -60,6 +64,19 @@ pub struct Replica {
 pub type Ending = (ProducerId, ProducerEpoch, bool);
 
 impl Machine {
+    /// Opens a log folder on a copy of the disk, as the next broker would.
+    pub(super) fn open_copy(
+        &self,
+        copy: &Arc<dyn Disk>,
+        path: &Path,
+    ) -> Result<LogFolder, FolderError> {
+        let options = FolderOptions {
+            journal_bytes: self.config.journal_bytes,
+            ..FolderOptions::new(self.config.server.node_id, None, Uuid::ZERO)
+        };
+        LogFolder::open(Arc::clone(copy), path, options)
+    }
+
     /// Reads all replicas from the disk, topics apart that `spared` names. If `power_is_lost`, they are as a power
     /// cut would leave them now, without all that is not synced. `None` if the disk cannot be trusted.
     pub fn replicas(
@@ -76,12 +93,8 @@ impl Machine {
         let now_ms = self.clock.now(now).wall_ms;
         let mut replicas = BTreeMap::new();
         for path in &self.config.server.log_dirs {
-            let options = FolderOptions {
-                journal_bytes: self.config.journal_bytes,
-                ..FolderOptions::new(self.config.server.node_id, None, Uuid::ZERO)
-            };
             // A folder that cannot be opened is told by the sweep.
-            let Ok(folder) = LogFolder::open(Arc::clone(&disk), path, options) else { continue };
+            let Ok(folder) = self.open_copy(&disk, path) else { continue };
             for found in folder.found() {
                 let Some(topic_id) = found.topic_id.filter(|_| !spared(&found.topic)) else {
                     continue;
@@ -209,6 +222,10 @@ fn read(topic: String, log: &Log) -> Result<Replica, String> {
     }
     if let Some(damage) = log.damage() {
         return Err(format!("{damage:?}"));
+    }
+    if !replica.markers.is_empty() {
+        replica.aborted =
+            log.aborted_transactions(start..end.next()).map_err(|error| error.to_string())?;
     }
     replica.epochs.dedup();
     replica.records = records.into_iter().collect();

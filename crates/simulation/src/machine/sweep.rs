@@ -2,8 +2,8 @@
 
 use super::Machine;
 use crate::agenda::Micros;
-use headwater_log::{Disk, Fate, FolderOptions, LogConfig, LogFolder, LogIdentity};
-use headwater_types::{EndOffset, PartitionIndex, TopicId, Uuid};
+use headwater_log::{Disk, Fate, LogConfig, LogIdentity};
+use headwater_types::{EndOffset, PartitionIndex, TopicId};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -77,11 +77,7 @@ impl Machine {
         const RULE: &str = "what is committed is on the disk";
         let disk: Arc<dyn Disk> = Arc::new(self.disk.crash(|_| Fate::Lost));
         for path in &self.config.server.log_dirs {
-            let options = FolderOptions {
-                journal_bytes: self.config.journal_bytes,
-                ..FolderOptions::new(self.config.server.node_id, None, Uuid::ZERO)
-            };
-            let folder = match LogFolder::open(Arc::clone(&disk), path, options) {
+            let folder = match self.open_copy(&disk, path) {
                 Ok(folder) => folder,
                 Err(error) => {
                     broken.push((RULE, error.to_string()));

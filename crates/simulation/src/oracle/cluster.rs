@@ -1,6 +1,6 @@
 //! The oracle's knowledge of a cluster: the newest metadata of all machines.
 
-use super::{Oracle, TopicKind};
+use super::{Oracle, PROMPT, TopicKind};
 use crate::agenda::Micros;
 use crate::client::UNCLEAN_TABLE;
 use crate::faults::Hazard;
@@ -35,6 +35,9 @@ impl Oracle {
             }
             if partition.topic == TRANSACTIONS_TOPIC {
                 self.note_coordinator(partition);
+            }
+            if state.isr.len() > 1 {
+                self.replicated.insert(id);
             }
             if state.leader_recovering {
                 self.elected_uncleanly(partition);
@@ -75,8 +78,9 @@ impl Oracle {
         let Known { topic, id, .. } = partition;
         if !Self::allows_unclean_elections(topic) {
             // With `durability=replicated` a killed replica is not eligible, so a partition may be left with its last
-            // leader (KIP-966). That election counts as unclean, and must lose nothing all the same.
-            if self.hazard != Some(Hazard::Kills) {
+            // leader (KIP-966). That election counts as unclean, and must lose nothing all the same. So it is if the first
+            // leader of a new partition crashes before any follower has joined.
+            if self.hazard != Some(Hazard::Kills) && self.replicated.contains(&id) {
                 self.violated(
                     "an election is clean unless somebody allows another",
                     partition.to_string(),
@@ -99,6 +103,18 @@ impl Oracle {
         let of_coordinators =
             all.filter(|one| [OFFSETS_TOPIC, TRANSACTIONS_TOPIC].contains(&one.topic));
         self.unclean.extend(of_coordinators.map(|one| one.id));
+    }
+
+    /// A fault or a dead connection holds requests up until then, whatever the cluster does.
+    pub(crate) fn note_delay(&mut self, until: Micros) {
+        self.delay_until = self.delay_until.max(until);
+        self.trouble(until);
+    }
+
+    /// Whether a machine of a settled majority answers late. The missing minority is no excuse.
+    pub(crate) fn is_late_in_majority(&self, machine: MachineId, asked_at: Micros) -> bool {
+        let took = self.now.saturating_sub(asked_at);
+        took > PROMPT && self.delay_until <= asked_at && self.is_settled_for(machine, took)
     }
 
     /// These machines form a settled majority now, and no others.

@@ -6,7 +6,7 @@ use crate::faults::Hazard;
 use crate::invariants::{DurablePromises, Known, Sight, Stored};
 use crate::machine::{AnsweredFetch, LedLog, Machine, Replica};
 use crate::network::MachineId;
-use crate::oracle::TopicKind;
+use crate::oracle::{Oracle, TopicKind};
 use crate::plan::hazard_of;
 use headwater_controller::messages::RaftMessage;
 use headwater_metadata::config::Durability;
@@ -248,11 +248,12 @@ impl Simulation {
             let is_compacted = TopicKind::may_be_compacted(partition.topic);
             let stored = &Stored { partition, replicas, committed, is_compacted };
             self.oracle.see(&Sight::Stored(stored));
-            // A fault may have destroyed one copy. The brokers' own topics may begin with one replica.
+            // A fault may have destroyed one copy. The brokers' own topics may begin with one replica. If a topic allows
+            // losses, a cancelled move may drop copies.
             if self.impaired.is_none()
                 && !self.machines.iter().any(Machine::decays)
                 && TopicKind::of(partition.topic).is_some()
-                && !was_unclean
+                && !Oracle::allows_unclean_elections(partition.topic)
             {
                 self.oracle.see(&Sight::Copies { stored, promised: self.hazard().copies_min() });
             }

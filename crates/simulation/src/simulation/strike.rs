@@ -38,6 +38,7 @@ impl Simulation {
     pub(super) fn strike(&mut self, fault: &Fault, now: Micros) {
         let aftermath = if fault.kind.disturbs_cluster() { self.aftermath } else { AFTERMATH };
         self.oracle.trouble(now + fault.kind.lasts() + aftermath);
+        self.oracle.note_delay(now + fault.kind.lasts() + AFTERMATH);
         let clients = self.clients.len().max(1);
         let client = |client: usize| Party::Client(ClientId(client % clients));
         let count = self.machines.len().max(1);

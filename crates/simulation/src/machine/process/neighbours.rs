@@ -13,7 +13,7 @@ use headwater_controller::core::raft_id_of;
 use headwater_metadata::config::{BrokerConfig, Layers, VoterAddress};
 use headwater_metadata::image::Endpoint;
 use headwater_metadata::version;
-use headwater_node::{PeerRequest, PeerResponse};
+use headwater_node::{PeerConnection, PeerRequest, PeerResponse};
 use headwater_node::{Wake, start};
 use headwater_types::Uuid;
 
@@ -112,6 +112,11 @@ impl Process {
             }
             (Line::Controller(_), Controller::Alone(_)) => {}
         }
+    }
+
+    /// Whether the broker has no other way for its requests than this connection. A fetch repeats a lost report.
+    pub(crate) fn waits_on(&self, pipe: PipeId) -> bool {
+        self.peers.lane_of(pipe).is_some_and(|(_, purpose)| purpose != PeerConnection::Reports)
     }
 
     /// A connection to another machine is there.
