@@ -135,8 +135,6 @@ pub struct Oracle {
     hazard: Option<Hazard>,
     /// Partitions that have had an unclean election.
     unclean: BTreeSet<TopicPartition>,
-    /// Partitions that have had more than one replica in sync.
-    replicated: BTreeSet<TopicPartition>,
     /// Partitions in whose only good copy bits may have changed.
     flipped: BTreeSet<Key>,
     /// Their topics.

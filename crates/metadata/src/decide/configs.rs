@@ -371,9 +371,18 @@ pub(super) struct ElectionRules {
 impl ElectionRules {
     /// Each is the topic's own config, else the cluster's, else the controller's setting.
     pub(super) fn of(image: &Image, topic: &TopicImage, context: &DecideContext<'_>) -> Self {
+        Self::of_configs(image, &topic.configs, context)
+    }
+
+    /// The same for a topic that does not exist yet.
+    pub(super) fn of_configs(
+        image: &Image,
+        configs: &Configs,
+        context: &DecideContext<'_>,
+    ) -> Self {
         let find = |name: &str| {
             let common = || set_for(image, &ConfigResource::all_brokers(), name);
-            let set = topic.configs.get(name).or_else(common).map(ToString::to_string);
+            let set = configs.get(name).or_else(common).map(ToString::to_string);
             set.or_else(|| context.policy.configs.set_at_start(name))
         };
         let min_in_sync = find(MIN_IN_SYNC).and_then(|value| value.trim().parse().ok());

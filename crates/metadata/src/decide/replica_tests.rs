@@ -19,10 +19,15 @@ struct Cluster(World);
 
 impl Cluster {
     fn with(replicas: &[i32]) -> Self {
+        Self::created_without(&[], replicas)
+    }
+
+    fn created_without(absent: &[i32], replicas: &[i32]) -> Self {
         let mut cluster = Self(World::default());
         for id in 1..=5 {
             cluster.run(Command::RegisterBroker(broker(id)));
         }
+        cluster.fence(absent);
         let topics = vec![NewTopic { assignments: vec![(FIRST, ids(replicas))], ..create("t") }];
         cluster.run(Command::CreateTopics(CreateTopics { topics, validate_only: false }));
         cluster
@@ -150,6 +155,22 @@ impl Cluster {
         let CommandReply::LeadersElected(mut results) = reply else { panic!("{reply:?}") };
         results.remove(0).1.map(|()| self).map_err(|error| error.code)
     }
+}
+
+#[test]
+fn a_partition_that_begins_below_the_minimum_outlives_its_first_leader() {
+    Cluster::created_without(&[2], &[1, 2, 3]).is("1,2,3 leader 1 isr 1,3");
+    let mut cluster = Cluster::created_without(&[2, 3], &[1, 3, 2]);
+    cluster.is("1,3,2 leader 1 isr 1 elr 2,3");
+    let more =
+        MorePartitions { name: "t".into(), count: 2, assignments: Some(vec![ids(&[1, 3, 2])]) };
+    cluster.run(Command::CreatePartitions(CreatePartitions {
+        topics: vec![more],
+        validate_only: false,
+    }));
+    let second = TopicPartition { partition: PartitionIndex(1), ..cluster.place() };
+    assert_eq!(partitions::find(&cluster.0.image, second).unwrap().elr, ids(&[2, 3]));
+    cluster.fence(&[1]).unfence(2).is("1,3,2 leader 2 isr 2 elr 1,3");
 }
 
 #[test]

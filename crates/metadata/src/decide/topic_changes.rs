@@ -1,8 +1,10 @@
 //! Widening and deleting topics.
 
+use super::configs::ElectionRules;
 use super::placement::Placer;
 use super::topics::{
-    all_fenced, check_assignment, check_cluster_size, duplicates, fenced, new_partition,
+    all_fenced, check_assignment, check_cluster_size, duplicates, fenced, make_absent_eligible,
+    new_partition,
 };
 use super::{DecideContext, Emitter, check_item_count, too_large};
 use crate::command::{
@@ -15,8 +17,7 @@ use crate::record::{Kind, RemoveTopicRecord};
 use headwater_types::{ErrorCode, PartitionIndex, TopicId};
 use std::sync::Arc;
 
-/// Topics that brokers keep for themselves. What stands in them lies in the partition that its name falls
-/// upon, by their number.
+/// Topics that brokers keep for themselves. The partition of each key depends on their number of partitions.
 pub const INTERNAL_TOPICS: [&str; 3] = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, "__share_group_state"];
 
 /// The topic in which groups keep their members and committed offsets.
@@ -43,7 +44,11 @@ pub(super) fn create_partitions(
         let outcome = match plan_more(out.image(), more, &mut placer) {
             Err(error) => Err(error),
             Ok((_, partitions)) if out.room() < partitions.len() => Err(too_large()),
-            Ok((topic, partitions)) => {
+            Ok((topic, mut partitions)) => {
+                make_absent_eligible(
+                    &mut partitions,
+                    ElectionRules::of(out.image(), &topic, context),
+                );
                 let indexes = (topic.partition_count()..)
                     .map(|index| PartitionIndex(i32::try_from(index).unwrap_or(i32::MAX)));
                 for (index, partition) in indexes.zip(partitions) {

@@ -1,5 +1,6 @@
 //! Creating topics.
 
+use super::configs::ElectionRules;
 use super::placement::Placer;
 use super::{DecideContext, Emitter, check_item_count};
 use crate::command::{
@@ -14,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The topic in which Kafka keeps its own metadata; no client may create it.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
-/// What a topic without any wish of its own gets at most, where the cluster can hold it.
+/// The most replicas that a topic gets by default.
 pub const DEFAULT_REPLICATION_FACTOR_MAX: usize = 3;
 
 pub(super) fn create(
@@ -362,13 +363,28 @@ pub(super) fn new_partition(image: &Image, replicas: Vec<BrokerId>) -> Option<Pa
     })
 }
 
+/// If too few replicas of a new partition are in sync, it commits nothing. So the absent ones are eligible. Otherwise the
+/// partition would have no leader for ever if its first one lost its disk.
+pub(super) fn make_absent_eligible(partitions: &mut [PartitionImage], rules: ElectionRules) {
+    for new in
+        partitions.iter_mut().filter(|new| new.isr.len() < new.min_in_sync(rules.min_in_sync))
+    {
+        new.elr = new.replicas.iter().copied().filter(|id| !new.isr.contains(id)).collect();
+        new.elr.sort_unstable();
+    }
+}
+
 fn emit_topic(
     out: &mut Emitter,
     topic: &NewTopic,
-    plan: Plan,
+    mut plan: Plan,
     context: &mut DecideContext<'_>,
 ) -> Result<CreatedTopic, CommandError> {
     let id = context.topic_id(out.image());
+    make_absent_eligible(
+        &mut plan.partitions,
+        ElectionRules::of_configs(out.image(), &plan.configs, context),
+    );
     emit_records(out, id, &topic.name, &plan.configs, &plan.partitions)?;
     Ok(CreatedTopic {
         id,

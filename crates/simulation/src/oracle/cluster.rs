@@ -36,9 +36,6 @@ impl Oracle {
             if partition.topic == TRANSACTIONS_TOPIC {
                 self.note_coordinator(partition);
             }
-            if state.isr.len() > 1 {
-                self.replicated.insert(id);
-            }
             if state.leader_recovering {
                 self.elected_uncleanly(partition);
             }
@@ -78,9 +75,8 @@ impl Oracle {
         let Known { topic, id, .. } = partition;
         if !Self::allows_unclean_elections(topic) {
             // With `durability=replicated` a killed replica is not eligible, so a partition may be left with its last
-            // leader (KIP-966). That election counts as unclean, and must lose nothing all the same. So it is if the first
-            // leader of a new partition crashes before any follower has joined.
-            if self.hazard != Some(Hazard::Kills) && self.replicated.contains(&id) {
+            // leader (KIP-966). That election counts as unclean, and must lose nothing all the same.
+            if self.hazard != Some(Hazard::Kills) {
                 self.violated(
                     "an election is clean unless somebody allows another",
                     partition.to_string(),
