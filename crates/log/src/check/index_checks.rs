@@ -6,6 +6,7 @@ use crate::log::{
     AbortedTransaction, Found, INDEX_BYTES_MAX, OffsetEntry, TimeEntry, fits_checksum,
     parse_aborted,
 };
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// What may be said of a file that is not there, or that ends early.
@@ -213,7 +214,10 @@ pub(super) fn check_aborted(
         return Ok(wrong("it does not fit the checksum in its .txncrc"));
     }
     let Some(from) = from else { return Ok(None) };
-    let known = |entry: &&AbortedTransaction| entry.first.0 >= from;
+    let reaches_back = |entry: &&AbortedTransaction| entry.first.0.min(entry.last_stable.0) < from;
+    let unknown: BTreeSet<_> =
+        entries.iter().filter(reaches_back).map(|entry| entry.last).collect();
+    let known = |entry: &&AbortedTransaction| !unknown.contains(&entry.last);
     let should: Vec<_> = aborted.iter().filter(known).collect();
     let is: Vec<_> = entries.iter().filter(known).collect();
     let fits = match completeness {

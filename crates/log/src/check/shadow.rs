@@ -1,4 +1,4 @@
-//! What the files beside a log should hold, told from its batches.
+//! Derives the files beside a log from its batches.
 
 use crate::config::LogConfig;
 use crate::log::parts::{Active, EpochCache, Producers, aborted_to_bytes};
@@ -14,8 +14,8 @@ pub(super) struct Shadow {
     pub epochs: EpochCache,
     /// Transactions whose abortion stands in the segment.
     pub aborted: Vec<AbortedTransaction>,
-    /// Compaction took records out: batches that a snapshot speaks of may be gone.
-    was_compacted: bool,
+    /// The end of the last batch that has lost records in a compaction, or 0. Snapshots and indexes may name such records.
+    pub compacted_to: i64,
 }
 
 /// The bytes of a segment's indexes.
@@ -37,7 +37,7 @@ impl Shadow {
             producers: Producers::from_lines(lines),
             epochs: EpochCache::default(),
             aborted: Vec::new(),
-            was_compacted: false,
+            compacted_to: 0,
         }
     }
 
@@ -49,23 +49,26 @@ impl Shadow {
     /// A batch goes by; `marker` is that of a control batch.
     pub fn note(&mut self, found: &Found, marker: Option<&Marker>) {
         let head = &found.head;
-        self.was_compacted |= i64::from(head.count) < head.last - head.base + 1;
+        if i64::from(head.count) <= head.last - head.base {
+            self.compacted_to = head.last.saturating_add(1);
+        }
         self.aborted.extend(self.producers.replay(head, marker));
         self.epochs.assign(head.epoch, head.base);
         self.active.note(head, &self.config);
     }
 
-    /// Whether a line of a snapshot says what the batches between two offsets did. What happened
-    /// before `from` is not known; a producer that is not named has expired.
+    /// Whether a line of a snapshot says what the batches between two offsets did. The batches
+    /// before `from` are not known; a producer that is not named has expired.
     pub fn agrees_with(&self, line: &SnapshotLine, from: i64, at: i64) -> bool {
+        let was_compacted = self.compacted_to > 0;
         let entry = self.producers.get(line.producer);
         let newest = entry.and_then(|entry| entry.batches.newest());
         let (Some(entry), Some(newest)) = (entry, newest) else {
-            return self.was_compacted || !(from..at).contains(&line.last_offset);
+            return was_compacted || !(from..at).contains(&line.last_offset);
         };
         let first = entry.transaction_first.unwrap_or(-1);
         newest.last.0 < from
-            || self.was_compacted && newest.last.0 < line.last_offset
+            || was_compacted && newest.last.0 < line.last_offset
             || entry.epoch == line.epoch
                 && newest.last_sequence == line.last_sequence
                 && newest.last.0 == line.last_offset

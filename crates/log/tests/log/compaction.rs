@@ -659,3 +659,22 @@ fn messages_from_before_kafka_0_11_are_compacted_too() {
     let kind = OpenKind::AfterCleanStop(log.close_clean().unwrap());
     assert_eq!(batches(&open_on(&disk, compacted(), kind).unwrap()), batches(&log));
 }
+
+#[test]
+fn a_check_accepts_an_index_that_names_compacted_records() {
+    let (disk, mut log) = new_log(compacted());
+    put(
+        &mut log,
+        &[("a", Some("aborted"))],
+        BatchOptions { transactional: true, ..stamped(7, 0, 0) },
+    );
+    close(&mut log, &disk);
+    append(&mut log, &marker(7, 1, 0, 3)).unwrap();
+    sync(&mut log, &disk);
+    clean(&mut log, &mut map(), NOW).unwrap();
+    close(&mut log, &disk);
+    assert_eq!(found(&log), []);
+    let (around, options) = Default::default();
+    let report = check::check_partition(&disk, &folder(), &around, options, &mut |_| {}).unwrap();
+    assert_eq!(report.findings, []);
+}

@@ -319,6 +319,8 @@ impl<'a> Check<'a> {
         let mut walker = Walker::new(&*file, length, bounds, expected, epoch);
         let mut edits = Vec::new();
         self.shadow.begin_segment(base);
+        // A compaction of earlier segments leaves this one's index of aborted transactions as it is.
+        let whole_from = self.known_from.max(self.shadow.compacted_to);
         let mut reported = 0;
         loop {
             let gone_by = walker.expected();
@@ -373,7 +375,7 @@ impl<'a> Check<'a> {
             let completeness = if is_closed { Completeness::Whole } else { Completeness::SoFar };
             let largest = self.shadow.largest_timestamp();
             indexes.finish(completeness, largest, &mut self.report.findings);
-            let known = self.unbroken.then_some(self.known_from);
+            let known = self.unbroken.then_some(whole_from);
             let known = known.filter(|_| !self.is_alone);
             let aborted = std::mem::take(&mut self.shadow.aborted);
             let finding = check_aborted(self.disk, &path, &aborted, known, completeness)?;
