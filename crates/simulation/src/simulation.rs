@@ -5,6 +5,7 @@ mod recovery;
 mod replicas;
 mod settling;
 mod strike;
+mod verification;
 
 use crate::agenda::{Agenda, MS, Micros, SECOND};
 use crate::client::cores::{ConsumerProgram, ProducerProgram, Running};
@@ -28,6 +29,7 @@ use phases::Phase;
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use strike::SlowJoin;
+use verification::Verification;
 
 /// How often all that the brokers keep is looked at.
 const SWEEP_EVERY: Micros = 15 * SECOND;
@@ -129,6 +131,7 @@ pub struct Simulation {
     /// How long after something was wrong answers may still be kept away by it.
     aftermath: Micros,
     happened: Vec<Fault>,
+    verification: Verification,
     arrivals: Vec<Arrival>,
     /// How often all that the brokers keep was looked at.
     sweeps: u32,
@@ -223,6 +226,7 @@ impl Simulation {
             work_until: 0,
             aftermath,
             happened: Vec::new(),
+            verification: Verification::default(),
             arrivals: Vec::new(),
             sweeps: 0,
             impaired: None,
@@ -592,6 +596,7 @@ impl Simulation {
                 // Two runs that tell the same and keep something else are not the same.
                 self.trace.event(now, KIND_DISK, machine.disk().fingerprint());
             }
+            self.verify_files(id);
             self.cut_off(id, end, now);
         }
         self.post();

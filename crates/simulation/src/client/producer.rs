@@ -324,7 +324,9 @@ impl Producer {
                     let what = format!("{}: {base_offset}", target.place.key);
                     desk.oracle.violated("who is answered is told the offset", what);
                 }
-                let is_slow = |leader| desk.oracle.is_late_in_majority(leader, batch.sent_at);
+                let timeout = u64::from(ACK_TIMEOUT_MS.unsigned_abs()) * MS;
+                let is_slow =
+                    |leader| desk.oracle.is_late_in_majority(leader, batch.sent_at, timeout);
                 if desk.oracle.is_late(batch.sent_at) || target.leader.is_some_and(is_slow) {
                     let what = format!("{}: sent at {} us", target.place.key, batch.sent_at);
                     desk.oracle.violated("a producer is answered soon", what);

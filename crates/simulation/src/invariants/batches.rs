@@ -1,6 +1,7 @@
 //! Batches, as disks hold them and as clients get them.
 
 use super::{Invariant, Sight};
+use headwater_log::check::Meaning;
 use headwater_protocol::records::ReceivedBatches;
 use std::collections::BTreeMap;
 
@@ -24,6 +25,27 @@ impl Invariant for GaplessSequences {
                 })?;
             Some(format!("{} on broker {broker}: {sequences:?} of {producer:?}", stored.partition))
         })
+    }
+}
+
+/// After a clean stop, indexes, snapshots of producers, epochs and checkpoints fit the batches. Clients would meet a follower's
+/// wrong file only after an election.
+#[derive(Debug)]
+pub struct VerifiedFiles;
+
+impl Invariant for VerifiedFiles {
+    fn rule(&self) -> &'static str {
+        "a clean stop leaves files that pass `log verify`"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::Found { broker, finding } = *sight else { return None };
+        // A power cut may tear a snapshot. Then its checksum fails, and a broker does without it.
+        let is_torn = finding.file.extension().is_some_and(|is| is == "snapshot")
+            && !finding.problem.contains("offset");
+        // `NoOrphans` judges files that are too many.
+        (!is_torn && !matches!(finding.meaning, Meaning::Stray | Meaning::Leftover))
+            .then(|| format!("broker {broker}: {finding}"))
     }
 }
 

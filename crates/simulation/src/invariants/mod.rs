@@ -29,7 +29,7 @@ pub(crate) use transactions::TransactionsEnd;
 use crate::machine::{AnsweredFetch, LedLog};
 use crate::network::MachineId;
 use accounts::BoundedAccounts;
-use batches::{GaplessSequences, ServedChecksums};
+use batches::{GaplessSequences, ServedChecksums, VerifiedFiles};
 use bytes::Bytes;
 use candidates::{CompleteCandidates, CountedCandidates, KnownEnds};
 use chain::LogChains;
@@ -39,6 +39,7 @@ use groups::{FencedCommits, KeptOffsets, OneOwner};
 use headwater_controller::core::HardState;
 use headwater_controller::messages::RaftMessage;
 use headwater_history::{Key, Process};
+use headwater_log::check::Finding;
 use headwater_metadata::command::PartitionAlteration;
 use headwater_metadata::image::{Image, PartitionImage};
 use headwater_types::{BrokerId, EndOffset, LeaderEpoch, TopicId, TopicPartition};
@@ -261,6 +262,13 @@ pub enum Sight<'a> {
         /// The highest commit that was acknowledged before the request.
         floor: i64,
     },
+    /// The checks of `headwater log verify` have found something in files that no fault has damaged, after a clean stop.
+    Found {
+        /// The broker that has written the files.
+        broker: BrokerId,
+        /// The finding.
+        finding: &'a Finding,
+    },
     /// A topic was created.
     TopicCreated {
         /// Its name.
@@ -289,6 +297,7 @@ impl Sight<'_> {
             | Self::Served { .. }
             | Self::Holds { .. }
             | Self::Rests { .. }
+            | Self::Found { .. }
             | Self::Fetched { .. }
             | Self::Wished(_)
             | Self::Offsets { .. }
@@ -409,6 +418,7 @@ impl Default for Invariants {
                 Box::<KnownEnds>::default(),
                 Box::new(GaplessSequences),
                 Box::new(ServedChecksums),
+                Box::new(VerifiedFiles),
                 Box::new(BoundedAccounts),
                 Box::new(NoTicketHeld),
                 Box::new(NoOrphans),

@@ -107,10 +107,18 @@ impl Oracle {
         self.trouble(until);
     }
 
-    /// Whether a machine of a settled majority answers late. The missing minority is no excuse.
-    pub(crate) fn is_late_in_majority(&self, machine: MachineId, asked_at: Micros) -> bool {
+    /// Whether a machine of a settled majority answers late. The missing minority is no excuse, except that an earlier
+    /// request of the connection may wait for it until its `timeout`.
+    pub(crate) fn is_late_in_majority(
+        &self,
+        machine: MachineId,
+        asked_at: Micros,
+        timeout: Micros,
+    ) -> bool {
         let took = self.now.saturating_sub(asked_at);
-        took > PROMPT && self.delay_until <= asked_at && self.is_settled_for(machine, took)
+        took > PROMPT
+            && self.delay_until <= asked_at
+            && self.is_settled_for(machine, took.max(timeout + PROMPT))
     }
 
     /// These machines form a settled majority now, and no others.

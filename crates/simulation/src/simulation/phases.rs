@@ -91,6 +91,7 @@ impl Simulation {
                     // In this order, because a rule at rest may need all replicas.
                     self.compare_replicas_at_rest(now);
                     self.check_rest();
+                    self.plan_verification();
                     match self.plan.cluster.as_ref().and_then(|cluster| cluster.survivor) {
                         _ if nth + 1 == FINAL_READERS.len() => self.phase = Phase::Over,
                         Some(survivor) => self.begin_recovery(survivor, now),

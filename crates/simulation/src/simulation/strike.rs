@@ -198,6 +198,7 @@ impl Simulation {
     fn note_flips(&mut self, rotten: &Rotten, now: Micros) {
         self.oracle.count_many(FLIPPED_BITS, rotten.files.len() as u64);
         self.trace.say(now, || format!("bits changed in {:?}", rotten.files));
+        self.verification.flipped.extend(rotten.files.iter().map(|(file, _)| file.clone()));
         // An unclean election may make the damaged copy the only one.
         for damage in rotten.lost.iter().filter(|one| Oracle::allows_unclean_elections(&one.topic))
         {

@@ -1,0 +1,56 @@
+//! Checks the files of the clean stop at the end of a run, as `headwater log verify --deep` does.
+
+use super::Simulation;
+use crate::invariants::{Known, Sight};
+use crate::network::MachineId;
+use headwater_log::Fate;
+use headwater_log::check::check_whole_folder;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+/// Which logs must pass the check.
+#[derive(Debug, Default)]
+pub(super) struct Verification {
+    /// The files in which faults have changed bits, on any machine.
+    pub flipped: Vec<PathBuf>,
+    /// The folders that are checked after each machine's next stop.
+    due: BTreeMap<MachineId, Vec<PathBuf>>,
+}
+
+impl Simulation {
+    /// Chooses the logs that are open now and were never damaged. A stop leaves a closed log as an earlier crash has left it.
+    pub(super) fn plan_verification(&mut self) {
+        for (id, machine) in self.machine_ids().zip(&self.machines) {
+            let Some(node) = machine.node().filter(|_| !machine.decays()) else { continue };
+            let view = node.view();
+            let sound = Known::all(&view.image).filter_map(|partition| {
+                let replica = view.partitions.get(&partition.id)?;
+                let name = format!("{}-{}", partition.topic, partition.id.partition);
+                // In any log folder, because a move copies damage.
+                let mut damaged = self.verification.flipped.iter().filter_map(|file| file.parent());
+                (replica.status().ends.is_some() && !damaged.any(|one| one.ends_with(&name)))
+                    .then(|| replica.folder().path().join(name))
+            });
+            let sound = sound.collect();
+            self.verification.due.insert(id, sound);
+        }
+    }
+
+    /// A broker has ended.
+    pub(super) fn verify_files(&mut self, id: MachineId) {
+        let due = self.verification.due.remove(&id);
+        let Some((logs, machine)) = due.zip(self.machines.get(id.0)) else { return };
+        let disk = machine.disk().crash(|_| Fate::Lost);
+        for path in &machine.config().server.log_dirs {
+            let findings = check_whole_folder(&disk, path).unwrap_or_else(|error| {
+                self.oracle.violated("every replica can be read", error.to_string());
+                Vec::new()
+            });
+            for finding in &findings {
+                if logs.iter().any(|log| finding.file.starts_with(log)) {
+                    self.oracle.see(&Sight::Found { broker: id.broker(), finding });
+                }
+            }
+        }
+    }
+}
