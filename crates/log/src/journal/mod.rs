@@ -373,7 +373,9 @@ impl Journal {
         let mut books = self.books.lock();
         for vouched in books.vouched.iter_mut() {
             for file in &pending.files {
-                if vouched.files.get(file.path()).is_some_and(|(at, _)| *at <= pending.latest) {
+                // The other half may hold a newer file of the same name.
+                let known = vouched.files.get(file.path());
+                if known.is_some_and(|(at, one)| *at <= pending.latest && Arc::ptr_eq(one, file)) {
                     vouched.files.remove(file.path());
                 }
             }

@@ -754,3 +754,20 @@ fn a_log_whose_topic_id_cannot_be_read_gets_its_records_back() {
     assert!(world.disk.flip_bit(Path::new(&metadata), 0));
     assert_eq!(read_all(&world.after(Fate::Lost).logs[0], Offset(0)), records);
 }
+
+#[test]
+fn a_file_that_is_replaced_while_the_journal_changes_its_half_is_synced() {
+    for last in 0..30 {
+        let mut world = World::new(1, 16 << 10);
+        for epoch in (0..=last).map(LeaderEpoch) {
+            let batches = vec![records(1, 1_000).valid()];
+            world.logs[0].append_as_leader(batches, epoch, T0, AppendOptions::default()).unwrap();
+            world.commit();
+        }
+        world.folder.close_clean(&[], 7).unwrap();
+        let path = Path::new("/data/orders-0/leader-epoch-checkpoint");
+        let [kept, lost] = [Fate::Kept, Fate::Lost]
+            .map(|fate| read_whole(&world.disk.crash(|_| fate), path, 1_000).unwrap());
+        assert_eq!(kept, lost, "{last}");
+    }
+}
