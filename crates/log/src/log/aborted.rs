@@ -32,11 +32,15 @@ impl Log {
             let entries = self.aborted_in(base)?;
             let behind =
                 entries.iter().skip(entries.partition_point(|entry| entry.last < range.start));
-            aborted.extend(behind.filter(|entry| entry.first < range.end));
-            // A transaction that was aborted later did not begin before this last stable offset. Only a segment's last
-            // entry is believed, because followers of earlier releases wrote too high ones in the middle of a fetch.
-            if entries.last().is_some_and(|entry| entry.last_stable.0 >= range.end.0) {
-                break;
+            for entry in behind {
+                aborted.extend(Some(entry).filter(|entry| entry.first < range.end));
+                // Followers of earlier releases wrote too high a last stable offset in the middle of a fetch.
+                let is_right =
+                    !self.end_at_open.covers(entry.last) || entries.last() == Some(entry);
+                // A transaction that was aborted later did not begin before this last stable offset.
+                if is_right && entry.last_stable.0 >= range.end.0 {
+                    return Ok(aborted);
+                }
             }
         }
         Ok(aborted)

@@ -205,9 +205,10 @@ fn too_high_a_last_stable_offset_in_an_old_index_hides_no_abort() {
     for batch in interleaved() {
         append(&mut log, &batch).unwrap();
     }
-    log.roll(T0).unwrap();
+    let known = log.close_clean().unwrap();
     let path = folder().join("00000000000000000000.txnindex");
     disk.open(&path, OpenMode::ReadWrite).unwrap().write_at(&[&6i64.to_be_bytes()], 26).unwrap();
     disk.run(&DiskTask::Unlink(path.with_extension("txncrc"))).unwrap();
+    let log = open_on(&disk, small(), OpenKind::AfterCleanStop(known)).unwrap();
     assert_eq!(aborted(&log, 0, 6), [(2, 1, 2, 6), (1, 0, 3, 4), (1, 4, 5, 6)]);
 }
