@@ -2,7 +2,7 @@
 //! under which nobody takes them for a replica.
 
 use super::names::{FolderName, damaged_name, deleted_name, parse_damaged_name, stray_name};
-use super::{FolderError, LogFolder, topic_of};
+use super::{FolderError, LogFolder, topic_or};
 use crate::disk::{DiskError, DiskTask};
 use crate::log::LogIdentity;
 use headwater_types::{PartitionIndex, TopicId, TopicPartition, Uuid};
@@ -95,14 +95,13 @@ impl LogFolder {
 
     fn give_up_as(&self, identity: &LogIdentity, new_name: &str) -> Result<(), FolderError> {
         let name = identity.folder_name();
-        let folder = self.path.join(&name);
         // Nobody who needs another name waits for the syncs below.
         let _held = self.names.hold(&name);
         self.doomed.lock().remove(&(identity.topic_id, identity.partition));
         if self.state.lock().belongs_to_other(identity) {
             return Ok(());
         }
-        if topic_of(&*self.disk, &folder)?.is_some_and(|found| found != identity.topic_id) {
+        if self.owner_of(identity)?.is_some_and(|found| found != identity.topic_id) {
             return Ok(());
         }
         self.state.lock().give_up(identity);
@@ -214,7 +213,7 @@ impl LogFolder {
         identity: &LogIdentity,
         folder: &Path,
     ) -> Result<(), DiskError> {
-        let Some(found) = topic_of(&*self.disk, folder)? else { return Ok(()) };
+        let Some(found) = self.owner_of(identity)? else { return Ok(()) };
         if found == identity.topic_id {
             return Ok(());
         }
@@ -228,6 +227,13 @@ impl LogFolder {
             self.free_stray_name(identity, found)?
         };
         self.take_away(&LogIdentity { topic_id: found, ..identity.clone() }, &aside)
+    }
+
+    /// The topic whose files have a partition's name.
+    fn owner_of(&self, identity: &LogIdentity) -> Result<Option<TopicId>, DiskError> {
+        let promised =
+            self.state.lock().checkpoints.promised_topic(&identity.topic, identity.partition);
+        topic_or(&*self.disk, &self.path.join(identity.folder_name()), promised)
     }
 
     /// A name for a stray with this topic id. If the same bit of an id is damaged twice, the first name is taken.

@@ -11,7 +11,7 @@ use crate::checkpoint::{
 };
 use crate::disk::{Disk, DiskError, read_whole, write_whole_durably};
 use crate::log::LogIdentity;
-use headwater_types::{EndOffset, Offset, PartitionIndex};
+use headwater_types::{EndOffset, Offset, PartitionIndex, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
@@ -100,6 +100,12 @@ impl Checkpoints {
         let left = &self.by_partition;
         self.topics.retain(|key, _| left.contains_key(key));
         left.len() != before
+    }
+
+    /// The topic of which the checkpoints promise records under a name.
+    pub fn promised_topic(&self, topic: &str, partition: PartitionIndex) -> Option<TopicId> {
+        let id = self.topics.get(&(topic.to_owned(), partition.0))?;
+        self.get(topic, partition).promises_records().then_some(*id)
     }
 
     /// Whether there was a file of topics when the others were read, or one was written since.

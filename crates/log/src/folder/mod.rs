@@ -219,7 +219,11 @@ impl LogFolder {
         }
         let (journal, replayed) = replay.run(Arc::clone(&disk), path, journal_bytes, salt)?;
         future::put_futures_away(&*disk, path)?;
-        let found = find_partitions(&*disk, path)?;
+        let mut found = find_partitions(&*disk, path)?;
+        for nameless in found.iter_mut().filter(|one| one.topic_id.is_none()) {
+            let promised = checkpoints.promised_topic(&nameless.topic, nameless.partition);
+            nameless.topic_id = topic_or(&*disk, &nameless.folder, promised).unwrap_or_default();
+        }
         let names = disk.list(path)?.into_iter().map(|entry| entry.name).collect();
         if checkpoints.retain(&found, &names) {
             let files = checkpoints.to_files();
@@ -520,6 +524,15 @@ impl State {
 
 /// The topic that a partition's folder says it belongs to, where there is one and it says so.
 pub(crate) fn topic_of(disk: &dyn Disk, folder: &Path) -> Result<Option<TopicId>, DiskError> {
+    topic_or(disk, folder, None)
+}
+
+/// The same, with a stand-in for a damaged id. A missing one has none, because operators remove it to give the files to a new topic.
+fn topic_or(
+    disk: &dyn Disk,
+    folder: &Path,
+    stand_in: Option<TopicId>,
+) -> Result<Option<TopicId>, DiskError> {
     let bytes = read_whole(disk, &folder.join("partition.metadata"), SMALL_FILE_BYTES_MAX)?;
-    Ok(bytes.and_then(|bytes| parse_partition_metadata(&bytes).ok()))
+    Ok(bytes.and_then(|bytes| parse_partition_metadata(&bytes).ok().or(stand_in)))
 }

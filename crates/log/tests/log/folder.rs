@@ -567,3 +567,20 @@ fn strays_with_the_same_topic_id_are_all_kept() {
     let entries = disk.list(Path::new("/data")).unwrap();
     assert_eq!(entries.iter().filter(|entry| entry.name.ends_with("-stray")).count(), 4);
 }
+
+#[test]
+fn a_new_topic_does_not_inherit_records_whose_topic_id_is_torn() {
+    let disk = memory_disk();
+    let before = open(&disk, options()).unwrap();
+    let mut log = before.open_log(identity(), Arc::new(small()), T0).unwrap();
+    append(&mut log, &records(3, 1)).unwrap();
+    log.close_clean().unwrap();
+    before.write_checkpoints(&[checkpoint(&log)]).unwrap();
+    let disk = disk.kill();
+    disk.open(&folder().join("partition.metadata"), OpenMode::Truncate).unwrap();
+    let after = open(&disk, options()).unwrap();
+    assert_eq!(after.found()[0].topic_id, Some(identity().topic_id));
+    let successor = LogIdentity { topic_id: Uuid([77; 16]), ..identity() };
+    let log = after.open_log(successor, Arc::new(small()), T0).unwrap();
+    assert_eq!((log.log_end(), log.damage()), (EndOffset(0), None));
+}
