@@ -15,7 +15,7 @@ use crate::disk::{
 use crate::folder::{parse_partition_metadata, topic_of};
 use crate::log::{
     FileKind, FileName, LogIdentity, METADATA, deleted_path, file_path, metadata_text,
-    note_lost_frames,
+    note_lost_frames, rewrite_in_place,
 };
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -406,9 +406,10 @@ fn claim_folder(
 ) -> Result<bool, DiskError> {
     let metadata = folder.join(METADATA);
     let found = read_whole(disk, &metadata, 4096)?;
-    if let Some(Ok(topic)) = found.as_deref().map(parse_partition_metadata)
-        && (!is_young || topic != identity.topic_id)
-    {
+    if let Some(Ok(topic)) = found.as_deref().map(parse_partition_metadata) {
+        if is_young && topic == identity.topic_id {
+            touched.files.push(rewrite_in_place(disk, &metadata)?);
+        }
         return Ok(topic == identity.topic_id);
     }
     if !is_young && found.is_none() {

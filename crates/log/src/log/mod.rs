@@ -59,6 +59,7 @@ pub(crate) use offset_index::Entry as OffsetEntry;
 pub(crate) use producer_state::{
     Line as SnapshotLine, first_sequence as snapshot_first_sequence, parse_snapshot,
 };
+pub(crate) use recovery::rewrite_in_place;
 pub use retention::Removal;
 pub(crate) use roll::metadata_text;
 pub(crate) use scan::{Found, Scanner, Step, WINDOW_WHOLE};

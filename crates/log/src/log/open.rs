@@ -302,15 +302,14 @@ impl Log {
             return Ok(None);
         };
         let from = offsets.last().map_or(0, |entry| u64::from(entry.position));
-        let Some((end, last)) = self.find_clean_end(base, from, size)? else { return Ok(None) };
         let mut active = Active::new(base, now_ms, &self.tail_budget);
         active.first_timestamp = self.first_head(base, size)?.map(|head| head.largest_timestamp());
         active.largest = times
             .last()
             .map(|entry| (entry.timestamp, base.saturating_add(i64::from(entry.relative))));
-        // No other such batch is much younger than the last one.
-        let unindexed = last.and_then(|head| head.unindexed_timestamp());
-        active.unindexed_timestamp = unindexed.unwrap_or(-1);
+        // If the log was not opened between a crash and the stop, the time index lacks the batches behind its last entry.
+        let end = self.find_clean_end(base, from, size, |head| active.note_timestamps(head))?;
+        let Some(end) = end else { return Ok(None) };
         active.bytes_since_index = usize::try_from(size - from).unwrap_or(usize::MAX);
         active.size = size;
         active.verified = Verified::from(size);
@@ -323,25 +322,25 @@ impl Log {
         Ok(Some((active, end)))
     }
 
-    /// Where a segment's offsets end, and its last batch, walking from a position on; `None` when there
+    /// Where a segment's offsets end, walking from a position on; `None` when there
     /// is anything but batches in order.
     pub(super) fn find_clean_end(
         &self,
         base: i64,
         from: u64,
         size: u64,
-    ) -> Result<Option<(EndOffset, Option<Head>)>, DiskError> {
+        mut visit: impl FnMut(&Head),
+    ) -> Result<Option<EndOffset>, DiskError> {
         let file = self.disk.open_shared(&self.path(base, FileKind::Log))?;
         let mut scanner = Scanner::new(&*file, from, size, WINDOW_LOOKUP);
-        let mut last = None;
         let mut end = EndOffset(base);
         loop {
             match scanner.step()? {
                 Step::Batch(batch) if batch.head.base >= end.0 => {
                     end = EndOffset::after(Offset(batch.head.last));
-                    last = Some(batch.head);
+                    visit(&batch.head);
                 }
-                Step::End => return Ok(Some((end, last))),
+                Step::End => return Ok(Some(end)),
                 Step::Batch(_) | Step::Broken { .. } => return Ok(None),
             }
         }

@@ -16,7 +16,7 @@ use super::damage::Behind;
 use super::epoch_cache::EpochCache;
 use super::head::Head;
 use super::marker::Marker;
-use super::names::FileKind;
+use super::names::{FileKind, METADATA};
 use super::open::Inventory;
 use super::producer_state::{Line as SnapshotLine, Producers, parse_snapshot};
 use super::read::Walk;
@@ -27,7 +27,7 @@ use super::segment::{Active, relative};
 use super::types::{AbortedTransaction, Checkpointed, OpenKind};
 use super::verified::{Flaw, Verified};
 use super::{Log, offset_index};
-use crate::disk::{DiskError, DiskFile, OpenMode, read_whole, write_whole_unsynced};
+use crate::disk::{Disk, DiskError, DiskFile, OpenMode, read_whole, write_whole_durably};
 use crate::error::{OpenError, ReadError};
 use headwater_types::{EndOffset, LeaderEpoch, Offset};
 use std::ops::Range;
@@ -226,10 +226,9 @@ impl Log {
 
     fn ends_at(&self, base: i64, size: u64, end: EndOffset) -> Result<bool, DiskError> {
         let from = self.last_index_entry(base).map_or(0, |entry| u64::from(entry.position));
-        let found = self.find_clean_end(base, from, size)?;
-        Ok(found.is_some_and(|(found, _)| {
-            found == end || found < end && relative(found.0, end.0).is_none()
-        }))
+        let found = self.find_clean_end(base, from, size, |_| {})?;
+        Ok(found
+            .is_some_and(|found| found == end || found < end && relative(found.0, end.0).is_none()))
     }
 
     /// Counts a segment that is removed whole.
@@ -241,7 +240,7 @@ impl Log {
     /// Has everything synced once more: what a killed process wrote is in the page cache, names too,
     /// or is not even known to be there.
     fn sync_recovered(&mut self) -> Result<(), OpenError> {
-        self.write_metadata()?;
+        self.note_to_sync(rewrite_in_place(&*self.disk, &self.folder.join(METADATA))?);
         self.epochs_dirty = true;
         self.write_epochs()?;
         self.sync.files.extend(self.active.as_ref().and_then(|active| active.file.clone()));
@@ -534,8 +533,8 @@ impl Log {
         for (kind, bytes) in kinds {
             let path = self.path(base, kind);
             self.disk.forget_shared(&path);
-            let file = write_whole_unsynced(&*self.disk, &path, &bytes)?;
-            self.note_to_sync(file);
+            // The front of a time index would pass for a whole one, and retention would come too early.
+            write_whole_durably(&*self.disk, &path, &bytes)?;
         }
         Ok(())
     }
@@ -556,7 +555,8 @@ const REWRITTEN_BYTES_MAX: u64 = 64 << 20;
 /// it written, without having written it; the sync to come is to make it durable all the same.
 pub(crate) fn write_again(file: &dyn DiskFile, from: u64, to: u64) -> Result<(), DiskError> {
     let mut at = from.max(to.saturating_sub(REWRITTEN_BYTES_MAX));
-    let mut piece = vec![0; WINDOW_WHOLE];
+    let mut piece =
+        vec![0; usize::try_from(to.saturating_sub(at)).unwrap_or(usize::MAX).min(WINDOW_WHOLE)];
     while at < to {
         let wanted = usize::try_from(to - at).unwrap_or(usize::MAX).min(piece.len());
         let Some(piece) = piece.get_mut(..wanted) else { break };
@@ -566,6 +566,16 @@ pub(crate) fn write_again(file: &dyn DiskFile, from: u64, to: u64) -> Result<(),
         at = at.saturating_add(read as u64);
     }
     Ok(())
+}
+
+/// Writes a small file over itself, so that its next sync makes it durable. A power cut could tear a new file in its place.
+pub(crate) fn rewrite_in_place(
+    disk: &dyn Disk,
+    path: &Path,
+) -> Result<Arc<dyn DiskFile>, DiskError> {
+    let file = disk.open(path, OpenMode::ReadWrite)?;
+    write_again(&*file, 0, file.length()?)?;
+    Ok(file)
 }
 
 /// Takes over what a batch found in the log did to its producer.

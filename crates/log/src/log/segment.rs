@@ -140,14 +140,19 @@ impl Active {
         spread as i64 % limit
     }
 
-    /// Notes a batch that was appended, in the indexes too.
-    pub fn note(&mut self, head: &Head, config: &LogConfig) {
+    /// Notes the timestamps of a batch, and leaves the indexes as they are.
+    pub fn note_timestamps(&mut self, head: &Head) {
         // The first batch with the largest timestamp counts. One that was emptied has none to find.
         if head.count > 0 && head.max_timestamp > self.largest_timestamp() {
             self.largest = Some((head.max_timestamp, head.last));
         }
         let unindexed = head.unindexed_timestamp().unwrap_or(-1);
         self.unindexed_timestamp = self.unindexed_timestamp.max(unindexed);
+    }
+
+    /// Notes a batch that was appended, in the indexes too.
+    pub fn note(&mut self, head: &Head, config: &LogConfig) {
+        self.note_timestamps(head);
         if self.size == 0 {
             self.first_timestamp = Some(head.largest_timestamp());
         }

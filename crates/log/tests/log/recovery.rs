@@ -284,3 +284,44 @@ fn a_damaged_batch_below_the_recovery_point_opens_no_transaction() {
     assert_eq!(log.last_stable(EndOffset(2)), EndOffset(2));
     assert_eq!(log.damage().map(|damage| damage.offset), Some(Offset(0)));
 }
+
+#[test]
+fn a_power_cut_after_a_recovery_tears_neither_the_topic_id_nor_a_rebuilt_index() {
+    let (disk, mut log) = new_log(small());
+    while log.segments_count() < 2 {
+        append(&mut log, &records(3, 100)).unwrap();
+    }
+    let known = log.close_clean().unwrap();
+    append(&mut log, &records(1, 1)).unwrap();
+    let paths =
+        ["00000000000000000000.timeindex", "partition.metadata"].map(|name| folder().join(name));
+    let read =
+        |disk: &MemoryDisk| paths.each_ref().map(|path| read_whole(disk, path, 1000).unwrap());
+    let whole = read(&disk);
+    disk.run(&DiskTask::Unlink(paths[0].clone())).unwrap();
+    for operation in 0.. {
+        let disk = disk.crash(|_| Fate::Kept);
+        disk.plan_failures(|plan| plan.all_from = Some(operation));
+        let is_open = open_on(&disk, small(), OpenKind::AfterCrash(known)).is_ok();
+        let only_names = |one: &_| {
+            if matches!(one, &PendingEffect::Write { .. }) { Fate::Lost } else { Fate::Kept }
+        };
+        let [index, id] = read(&disk.crash(only_names));
+        assert_eq!([index.or(whole[0].clone()), id], whole, "{operation}");
+        if is_open {
+            break;
+        }
+    }
+}
+
+/// A checkpoint leaves such an index, and a clean stop does not complete it if the log was not opened after a crash.
+#[test]
+fn a_time_index_without_its_closing_entry_hides_no_record() {
+    let (disk, mut log) = new_log(small());
+    append(&mut log, &records(1, 1)).unwrap();
+    let known = log.close_clean().unwrap();
+    disk.open(&folder().join("00000000000000000000.timeindex"), OpenMode::Truncate).unwrap();
+    let log = open_on(&disk, small(), OpenKind::AfterCleanStop(known)).unwrap();
+    let found = log.offset_for_timestamp(T0, log.log_end()).unwrap();
+    assert_eq!(found.map(|found| found.offset), Some(Offset(0)));
+}
