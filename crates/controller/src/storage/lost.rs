@@ -46,8 +46,9 @@ pub fn find_lost_entries(
     if !is_damaged && !has_gap {
         return Ok(None);
     }
-    let mut covering =
-        snapshot::list(disk, &folder)?.into_iter().filter(|file| file.index >= committed);
+    // The opening would cut the later entries too. This node may have acknowledged them, and a leader may count on that.
+    let last = committed.max(report.end.0.unsigned_abs());
+    let mut covering = snapshot::list(disk, &folder)?.into_iter().filter(|file| file.index >= last);
     let is_covered = covering.any(|file| snapshot::read(disk, &file).is_ok());
     Ok((!is_covered).then_some(LostEntries { folder, committed }))
 }

@@ -285,6 +285,21 @@ fn a_torn_entry_behind_the_committed_ones_is_no_loss() {
 }
 
 #[test]
+fn damage_that_a_snapshot_covers_takes_no_acknowledged_entry_along() {
+    let (disk, root) = (MemoryDisk::new(), Path::new("/metadata"));
+    let open = || Storage::open(Arc::new(disk.clone()), root, 0).unwrap();
+    let write = |entries| Write { install: None, hard_state: Some(state(1)), entries };
+    let mut storage = open().storage;
+    storage.persist(&write((1..=10).map(|index| entry(index, 1)).collect()), 0).unwrap();
+    write_snapshot(&mut storage, 10, 3);
+    storage.persist(&write(vec![entry(11, 1)]), 0).unwrap();
+    assert!(disk.flip_bit(&storage.folder().join(format!("{:020}.log", 0)), 2_800 * 8));
+    drop(storage);
+    assert_eq!(salvage(&disk, root).unwrap(), None);
+    assert_eq!(indexes(&open()), [11]);
+}
+
+#[test]
 fn only_a_snapshot_that_can_be_read_covers_damage() {
     let (folder, disk) = (tempfile::tempdir().unwrap(), disk());
     let mut storage = Storage::open(Arc::clone(&disk), folder.path(), 0).unwrap().storage;
