@@ -80,13 +80,16 @@ fn find(
     let current = LeaderEpoch(asked.current_leader_epoch);
     let asked = LeaderEpoch(asked.leader_epoch);
     let (own, end) = partition
-        .with_log(current, call.now, |view| (view.epoch, end_of(&view, asked)))
+        .with_log(current, call.now, |view| {
+            (view.epoch, view.log.check_epoch_end(asked).map(|()| end_of(&view, asked)))
+        })
         .map_err(|error| code_of(&error))?;
     // A consumer resets its position if its epoch is unknown.
     if asked > own && partition.may_be_replaced(call.now) {
         return Err(ErrorCode::NotLeaderOrFollower);
     }
-    Ok(end)
+    // Damage may hide the epoch, and the consumer would go back. It retries after this error.
+    end.map_err(|_| ErrorCode::KafkaStorageError)
 }
 
 /// The largest epoch up to the asked one, and where it ends.

@@ -20,6 +20,9 @@ use headwater_node::replica_fetch::{
 };
 use headwater_node::{DiscardReason, Fact, Outbox, PeerConnection};
 use headwater_protocol::messages::fetch::{EpochEndOffset, PartitionData};
+use headwater_protocol::messages::offset_for_leader_epoch::{
+    OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
 use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord, ValidBatch};
 use headwater_protocol::wire::Records;
 use headwater_replication::RemovedMarkers;
@@ -316,6 +319,19 @@ fn a_leader_that_may_have_lost_an_epoch_makes_nobody_go_back() {
             let expected = (if cut < 0 { error } else { 0 }, cut);
             assert_eq!((data.error_code, data.diverging_epoch.end_offset), expected);
         }
+        let asked = OffsetForLeaderPartition {
+            current_leader_epoch: 2,
+            leader_epoch: 1,
+            ..Default::default()
+        };
+        let topics = vec![OffsetForLeaderTopic {
+            topic: "t".into(),
+            partitions: vec![asked],
+            ..Default::default()
+        }];
+        let response = broker.ask(4, &OffsetForLeaderEpochRequest { topics, ..Default::default() });
+        let told = &response.topics[0].partitions[0];
+        assert_eq!((told.error_code == storage_error, told.end_offset), (cut < 0, cut));
     }
 }
 
