@@ -14,6 +14,7 @@ use super::offset_index::OffsetIndex;
 use super::producer_state::Producers;
 use super::read::Cursors;
 use super::refused::Refused;
+use super::roll::metadata_text;
 use super::scan::{Scanner, Step, WINDOW_LOOKUP};
 use super::segment::{Active, Segment, Written};
 use super::sync::SyncState;
@@ -195,7 +196,11 @@ impl Log {
                 Err(OpenError::Damaged { file: path, problem })
             }
             // A folder whose creation was cut short, perhaps before the last start, which had no use for it.
-            (Some(Err(_)) | None, _) => Ok(self.write_metadata()?),
+            // Durably, because a torn id counts as that of the topic in the checkpoints.
+            (Some(Err(_)) | None, _) => {
+                let text = metadata_text(self.identity.topic_id);
+                Ok(write_whole_durably(&*self.disk, &path, text.as_bytes())?)
+            }
         }
     }
 

@@ -27,7 +27,9 @@ use super::segment::{Active, relative};
 use super::types::{AbortedTransaction, Checkpointed, OpenKind};
 use super::verified::{Flaw, Verified};
 use super::{Log, offset_index};
-use crate::disk::{Disk, DiskError, DiskFile, OpenMode, read_whole, write_whole_durably};
+use crate::disk::{
+    Disk, DiskError, DiskFile, OpenMode, read_whole, write_whole_durably, write_whole_unsynced,
+};
 use crate::error::{OpenError, ReadError};
 use headwater_types::{EndOffset, LeaderEpoch, Offset};
 use std::ops::Range;
@@ -526,16 +528,13 @@ impl Log {
             active.note(&batch.head, &config);
         }
         active.note_largest_timestamp();
-        let kinds = [
-            (FileKind::OffsetIndex, active.offsets.to_bytes()),
-            (FileKind::TimeIndex, active.times.to_bytes()),
-        ];
-        for (kind, bytes) in kinds {
-            let path = self.path(base, kind);
-            self.disk.forget_shared(&path);
-            // The front of a time index would pass for a whole one, and retention would come too early.
-            write_whole_durably(&*self.disk, &path, &bytes)?;
-        }
+        let [offsets, times] =
+            [FileKind::OffsetIndex, FileKind::TimeIndex].map(|kind| self.path(base, kind));
+        self.disk.forget_shared(&offsets);
+        self.disk.forget_shared(&times);
+        self.note_to_sync(write_whole_unsynced(&*self.disk, &offsets, &active.offsets.to_bytes())?);
+        // The front of a time index would pass for a whole one, and retention would come too early.
+        write_whole_durably(&*self.disk, &times, &active.times.to_bytes())?;
         Ok(())
     }
 }

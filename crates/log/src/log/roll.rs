@@ -88,7 +88,7 @@ impl Log {
         self.write_epochs()
     }
 
-    pub(super) fn write_metadata(&mut self) -> Result<(), DiskError> {
+    fn write_metadata(&mut self) -> Result<(), DiskError> {
         let text = metadata_text(self.identity.topic_id);
         let path = self.folder.join(METADATA);
         let file = write_whole_unsynced(&*self.disk, &path, text.as_bytes())?;
