@@ -7,7 +7,7 @@
 use crate::core::{CoreError, SnapshotMark, raft_id_of};
 use crate::driver::Membership;
 use crate::first_start::{FolderRecord, RecordError, Stage, Voter, VoterSet};
-use crate::storage::{METADATA_TOPIC, Opened, Storage, StorageError, has_votes};
+use crate::storage::{METADATA_TOPIC, Opened, Storage, StorageError, has_votes, salvage};
 use headwater_log::Disk;
 use headwater_metadata::image::{Image, ImageBuilder};
 use headwater_metadata::record::Kind;
@@ -82,6 +82,8 @@ impl Recovery {
             }
             _ => return Err(RecoveryError::NoQuorum(path)),
         };
+        // The opening gives up the entries that stay lost.
+        salvage(&*disk, log_folder)?;
         let Opened { storage, restored, .. } =
             Storage::open(Arc::clone(&disk), log_folder, now_ms)?;
         let Membership { raft_id, voters, .. } = membership;

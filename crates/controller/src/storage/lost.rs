@@ -34,6 +34,9 @@ pub fn find_lost_entries(
     if committed == 0 {
         return Ok(None);
     }
+    // The stored commit index may lag behind a snapshot.
+    let snapshots = snapshot::list(disk, &folder)?;
+    let committed = snapshots.iter().map(|file| file.index).fold(committed, u64::max);
     // Entry n has the offset n - 1.
     let end = EndOffset(i64::try_from(committed).unwrap_or(i64::MAX));
     let around = Surroundings { recovery_point: Some(end), ..Surroundings::default() };
@@ -48,16 +51,16 @@ pub fn find_lost_entries(
     }
     // The opening would cut the later entries too. This node may have acknowledged them, and a leader may count on that.
     let last = committed.max(report.end.0.unsigned_abs());
-    let mut covering = snapshot::list(disk, &folder)?.into_iter().filter(|file| file.index >= last);
+    let mut covering = snapshots.into_iter().filter(|file| file.index >= last);
     let is_covered = covering.any(|file| snapshot::read(disk, &file).is_ok());
     Ok((!is_covered).then_some(LostEntries { folder, committed }))
 }
 
-/// The same for a start. If entries are lost, it removes the segments that the newest snapshot covers, and checks again.
-pub(crate) fn salvage(
-    disk: &dyn Disk,
-    log_folder: &Path,
-) -> Result<Option<LostEntries>, StorageError> {
+/// The same before the log is opened. If entries are lost, it removes the segments that the newest snapshot covers, and checks again.
+///
+/// # Errors
+/// A file cannot be read or removed.
+pub fn salvage(disk: &dyn Disk, log_folder: &Path) -> Result<Option<LostEntries>, StorageError> {
     let Some(lost) = find_lost_entries(disk, log_folder)? else { return Ok(None) };
     let newest = snapshot::list(disk, &lost.folder)?.pop();
     let Some(newest) = newest.filter(|file| snapshot::read(disk, file).is_ok()) else {

@@ -288,7 +288,9 @@ fn a_torn_entry_behind_the_committed_ones_is_no_loss() {
 fn damage_that_a_snapshot_covers_takes_no_acknowledged_entry_along() {
     let (disk, root) = (MemoryDisk::new(), Path::new("/metadata"));
     let open = || Storage::open(Arc::new(disk.clone()), root, 0).unwrap();
-    let write = |entries| Write { install: None, hard_state: Some(state(1)), entries };
+    // The stored commit index lags, and the damage is in entry 3.
+    let hard_state = Some(HardState { commit: 2, ..state(1) });
+    let write = |entries| Write { install: None, hard_state, entries };
     let mut storage = open().storage;
     storage.persist(&write((1..=10).map(|index| entry(index, 1)).collect()), 0).unwrap();
     write_snapshot(&mut storage, 10, 3);

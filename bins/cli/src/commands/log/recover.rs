@@ -6,7 +6,7 @@ use crate::exit::{Failure, Failures};
 use crate::output::{Table, conclude};
 use crate::progress::shown_bytes;
 use clap::Args;
-use headwater_controller::storage::{METADATA_TOPIC, METADATA_TOPIC_ID, find_lost_entries};
+use headwater_controller::storage::{METADATA_TOPIC, METADATA_TOPIC_ID, salvage};
 use headwater_log::check::{Severity, plan_repair};
 use headwater_log::{Disk, FoundPartition, LogIdentity, survey_folder};
 use headwater_types::PartitionIndex;
@@ -128,7 +128,7 @@ fn recover_metadata(
     if !is_ours || !entries.iter().any(|entry| entry.name.ends_with(".log")) {
         return Ok(None);
     }
-    if let Some(lost) = find_lost_entries(&**disk, data).map_err(Failure::failed)? {
+    if let Some(lost) = salvage(&**disk, data).map_err(Failure::failed)? {
         return Err(Failure::failed(lost));
     }
     let identity = LogIdentity {
