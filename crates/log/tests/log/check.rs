@@ -724,3 +724,24 @@ fn a_repair_makes_records_durable_whose_sync_has_failed() {
     assert_eq!(plan.execute(&disk, &mut |_| {}).unwrap().end, EndOffset(4));
     assert_eq!(check(&disk.crash(|_| Fate::Lost), &around).end, EndOffset(4));
 }
+
+/// A replica that has moved to another folder has such snapshots.
+#[test]
+fn a_snapshot_may_know_more_of_deleted_records_than_the_first_one() {
+    let [(copy, _), (disk, mut log)] = [records(1, 1), from_producer(7, 0, 0, 1)].map(|first| {
+        let (disk, mut log) = new_log(small());
+        for batch in [first, records(1, 1)] {
+            append(&mut log, &batch).unwrap();
+            log.roll(T0).unwrap();
+        }
+        sync(&mut log, &disk);
+        (disk, log)
+    });
+    log.delete_records(Offset(1), EndOffset(2)).unwrap();
+    log.apply_retention(T0, EndOffset(2)).unwrap();
+    let first = folder().join("00000000000000000001.snapshot");
+    write_whole_durably(&disk, &first, &read_whole(&copy, &first, 100).unwrap().unwrap()).unwrap();
+    let (around, options) = Default::default();
+    let report = check_partition(&disk, &folder(), &around, options, &mut |_| {}).unwrap();
+    assert_eq!((report.first, report.findings), (Offset(1), vec![]));
+}

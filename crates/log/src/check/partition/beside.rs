@@ -92,7 +92,8 @@ impl Check<'_> {
         while let Some(entry) = self.snapshots_left.first_entry().filter(|one| *one.key() <= up_to)
         {
             let (at, lines) = entry.remove_entry();
-            let from = self.known_from;
+            // After a move to another folder, the first snapshot lacks the producers whose records were deleted before.
+            let from = self.inventory.logs.keys().next().copied().unwrap_or(0);
             let wrong =
                 lines.iter().find(|line| self.unbroken && !self.shadow.agrees_with(line, from, at));
             match wrong {
