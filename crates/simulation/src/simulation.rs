@@ -24,7 +24,7 @@ use crate::plan::{MachinePlan, Plan};
 use crate::random::Random;
 use crate::trace::Trace;
 use headwater_history::{Options, check};
-use headwater_node::Fact;
+use headwater_node::{DiscardReason, Fact};
 use phases::Phase;
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -629,6 +629,9 @@ impl Simulation {
         match fact {
             Fact::TransactionFenced { .. } => self.oracle.count("transactions fenced"),
             Fact::TransactionTimedOut { .. } => self.oracle.count("transactions timed out"),
+            Fact::LogDiscarded { replica, reason: DiscardReason::Damaged } => {
+                self.judge_repair(id, replica)
+            }
             _ => {}
         }
         let (Fact::LogDamaged { replica, .. }

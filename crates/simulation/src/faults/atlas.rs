@@ -54,6 +54,8 @@ enum Target {
     Records,
     /// The bytes of a batch that its checksum does not cover.
     Header,
+    /// The epoch or the records of a log's last batch, which no later batch can contradict.
+    Tail,
     /// The file of a partition with this name.
     OfPartition(&'static str),
     /// The checkpoints of a log folder.
@@ -65,7 +67,7 @@ enum Target {
 const TARGETS: [Target; 8] = [
     Target::Records,
     Target::Records,
-    Target::Records,
+    Target::Tail,
     Target::Header,
     Target::OfPartition("leader-epoch-checkpoint"),
     Target::OfPartition("partition.metadata"),
@@ -84,7 +86,9 @@ pub fn decay(disk: &MemoryDisk, bits: u64, random: &mut Random) -> Rotten {
     let is_target = |path: &Path| {
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         match target {
-            Target::Records | Target::Header => name.ends_with(".log") && has_copy(path),
+            Target::Records | Target::Header | Target::Tail => {
+                name.ends_with(".log") && has_copy(path)
+            }
             Target::OfPartition(wanted) => name == wanted && has_copy(path),
             Target::Checkpoints => {
                 name.ends_with("-offset-checkpoint") || name == ".headwater-topics"
@@ -98,11 +102,16 @@ pub fn decay(disk: &MemoryDisk, bits: u64, random: &mut Random) -> Rotten {
     let all = disk.files();
     let mut files: Vec<_> =
         all.iter().filter(|(path, length)| *length > 0 && is_target(path)).collect();
+    if matches!(target, Target::Tail) {
+        files.sort_by(|one, other| other.cmp(one));
+        files.dedup_by(|(earlier, _), (last, _)| earlier.parent() == last.parent());
+    }
     files.sort_by_cached_key(|_| random.draw());
     let mut rotten = Rotten::default();
     for ((path, length), _) in files.into_iter().zip(0..bits) {
         let bit = match target {
             Target::Header => header_bit(disk, path, random),
+            Target::Tail => tail_bit(disk, path, random),
             Target::Journal => journal_bit(disk, path, random.below(length * 8)),
             _ => Some(random.below(length * 8)),
         };
@@ -128,6 +137,14 @@ pub(crate) fn is_journal(file: &Path) -> bool {
 fn header_bit(disk: &MemoryDisk, path: &Path, random: &mut Random) -> Option<u64> {
     let starts: Vec<u64> = batches(disk, path).map(|(_, bytes)| bytes.start).collect();
     Some(random.pick(&starts)? * 8 + random.below((UNCOVERED_BYTES - 1) * 8))
+}
+
+/// A bit of a segment's last batch: in its epoch without the lowest byte, or under its checksum.
+fn tail_bit(disk: &MemoryDisk, path: &Path, random: &mut Random) -> Option<u64> {
+    let (_, last) = batches(disk, path).last()?;
+    let covered = last.start + UNCOVERED_BYTES;
+    let bytes = if random.per_mille(300) { covered - 4..covered - 1 } else { covered..last.end };
+    Some(random.between(bytes.start * 8, bytes.end * 8))
 }
 
 /// This bit of a journal's file, or an earlier one, whose change the journal notices. No reader can tell damage in the last

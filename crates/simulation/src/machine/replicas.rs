@@ -16,7 +16,7 @@ use headwater_types::{
 };
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// Bytes of a log that are read at once.
@@ -75,6 +75,19 @@ impl Machine {
             ..FolderOptions::new(self.config.server.node_id, None, Uuid::ZERO)
         };
         LogFolder::open(Arc::clone(copy), path, options)
+    }
+
+    /// The folders whose topic id a power cut has torn, unless the broker holds a partition of their name. It reports and keeps them.
+    pub(crate) fn nameless_strays(&self) -> Vec<PathBuf> {
+        let Some(node) = self.node() else { return Vec::new() };
+        let view = node.view();
+        let found = node.folders().iter().flat_map(|folder| folder.log_folder().found());
+        let strays = found.filter(|one| {
+            let held =
+                view.image.topic_id(&one.topic).and_then(|id| view.partition(id, one.partition.0));
+            one.topic_id.is_none() && held.is_none()
+        });
+        strays.map(|one| one.folder.clone()).collect()
     }
 
     /// Reads all replicas from the disk, topics apart that `spared` names. If `power_is_lost`, they are as a power

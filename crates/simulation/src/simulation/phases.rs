@@ -288,6 +288,8 @@ impl Simulation {
 /// Shows all that a machine holds to `see`, if its broker runs.
 fn show_rest<T>(machine: &mut Machine, see: impl FnOnce(&Sight<'_>) -> T) -> Option<T> {
     let files = machine.disk().files().into_iter().map(|(path, _)| path);
+    let nameless = machine.nameless_strays();
+    let files = files.filter(|path| !nameless.iter().any(|stray| path.starts_with(stray)));
     let files = &files.filter(|path| !machine.may_be_stray(path)).collect();
     let process = machine.process()?;
     let (parked, in_flight) = (process.parked(), process.in_flight());

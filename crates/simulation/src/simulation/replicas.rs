@@ -1,6 +1,6 @@
 //! Shows the metadata and the replicas of a cluster to the invariants.
 
-use super::Simulation;
+use super::{Phase, Simulation};
 use crate::agenda::Micros;
 use crate::faults::Hazard;
 use crate::invariants::{DurablePromises, Known, Sight, Stored};
@@ -170,6 +170,19 @@ impl Simulation {
     fn has_decayed(&self, broker: BrokerId, partition: &Known<'_>) -> bool {
         let machine = MachineId::of_broker(broker).and_then(|id| self.machines.get(id.0));
         machine.is_some_and(|machine| machine.has_decayed(partition.topic, partition.id.partition))
+    }
+
+    /// A broker has given up a log to copy it again. Beside a machine that decays, a sound log may be the only good copy. Under other
+    /// hazards, and after the recovery of a quorum, a leader may truly lack records.
+    pub(super) fn judge_repair(&mut self, id: MachineId, replica: &headwater_node::Replica) {
+        if self.hazard() == Hazard::Decay
+            && self.phase == Phase::Faults
+            && !self.machines.get(id.0).is_some_and(Machine::decays)
+            && !Oracle::allows_unclean_elections(&replica.topic)
+        {
+            let log = format!("{replica:?} on {}", id.host());
+            self.oracle.violated("no sound log is discarded as damaged", log);
+        }
     }
 
     /// Compares the replicas on all disks while faults go on.
