@@ -378,6 +378,7 @@ impl LogFolder {
                 _ => OpenKind::AfterCrash(checkpointed),
             }
         };
+        let is_journaled = config.journaled;
         let mut log = Log::open(Arc::clone(&self.disk), &folder, identity, config, now_ms, kind)
             .inspect_err(|error| match error {
                 OpenError::Disk(error) => self.journal.fail(error),
@@ -385,6 +386,11 @@ impl LogFolder {
             })?;
         log.share_tail_budget(&self.tail_budget);
         log.use_journal(&self.journal);
+        let (OpenKind::AfterCleanStop(known) | OpenKind::AfterCrash(known)) = kind;
+        // These records count from now on. Without the note, the next recovery would take damage in them for a torn end.
+        if is_journaled && log.recovered().is_some() && known.known_end < log.durable_end() {
+            self.journal.note_recovered(log.identity(), log.durable_end())?;
+        }
         Ok(log)
     }
 

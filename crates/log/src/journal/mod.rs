@@ -333,6 +333,22 @@ impl Journal {
         Ok(())
     }
 
+    /// Durably notes how far a recovery has synced a log. On a full disk the log's next commit does it.
+    ///
+    /// # Errors
+    /// When the journal fails.
+    pub fn note_recovered(
+        self: &Arc<Self>,
+        identity: &LogIdentity,
+        end: EndOffset,
+    ) -> Result<(), DiskError> {
+        let fact = Fact::Known { end, recovery_point: EndOffset(0) };
+        match self.note(&Arc::new(identity.clone()), fact) {
+            Err(error) if error.lacks_only_room() => Ok(()),
+            noted => noted,
+        }
+    }
+
     /// A partition is here (again): a replica may have been moved away and back, or has stayed.
     pub fn remember(&self, identity: &LogIdentity) {
         self.books.lock().forgotten.remove(&key_of(identity));

@@ -771,3 +771,15 @@ fn a_file_that_is_replaced_while_the_journal_changes_its_half_is_synced() {
         assert_eq!(kept, lost, "{last}");
     }
 }
+
+#[test]
+fn damage_in_records_that_a_recovery_has_synced_is_no_torn_end() {
+    let mut world = World::new(1, FolderOptions::JOURNAL_BYTES);
+    world.append_to_all();
+    let world = World::on(world.disk.kill(), 1, world.journal_bytes);
+    assert_eq!(world.logs[0].durable_end(), EndOffset(1));
+    let disk = world.disk.crash(|_| Fate::Lost);
+    assert!(disk.flip_bit(Path::new("/data/orders-0/00000000000000000000.log"), 100 * 8));
+    let world = World::on(disk, 1, world.journal_bytes);
+    assert_eq!((world.ends(), world.logs[0].damage().is_some()), (vec![1], true));
+}
