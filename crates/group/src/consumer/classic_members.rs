@@ -31,7 +31,7 @@ use headwater_protocol::wire::{DecodeError, EncodeError, Reader, Str, Writer};
 use headwater_types::{ErrorCode, PartitionIndex, Ticket, TopicPartition};
 use std::collections::BTreeSet;
 
-/// From this version of JoinGroup on, whoever has no member id must come again with one (KIP-394).
+/// From this version of JoinGroup on, a member without an id must come again with one (KIP-394).
 const MEMBER_ID_REQUIRED_FROM: i16 = 4;
 
 impl Groups {
@@ -97,10 +97,8 @@ impl Groups {
         };
         let subscription: ConsumerProtocolSubscription = subscription;
         match &request.group_instance_id {
-            None if is_nameless && caller.api_version >= MEMBER_ID_REQUIRED_FROM => {
-                return Err(ErrorCode::MemberIdRequired);
-            }
-            None => {}
+            None if is_known => {}
+            None => self.admit_dynamic(caller, request, member_id, &subscription)?,
             Some(instance) => match group.static_member(instance) {
                 Some((former_id, _)) if is_nameless => {
                     let former_id = former_id.clone();
@@ -135,6 +133,32 @@ impl Groups {
             it.join_ms = None;
         });
         Ok(())
+    }
+
+    /// Checks the id of a new member without a `group.instance.id`.
+    ///
+    /// A removed member must learn that it has lost its partitions. Otherwise it would revoke them in order, and commit old
+    /// offsets over those of their new owners. Some clients still claim partitions with their next id, so that id is accepted.
+    fn admit_dynamic(
+        &mut self,
+        caller: &Caller,
+        request: &JoinGroupRequest,
+        member_id: &Str,
+        subscription: &ConsumerProtocolSubscription,
+    ) -> Result<(), ErrorCode> {
+        let group = self.consumer_mut(&request.group_id).ok_or(ErrorCode::UnknownMemberId)?;
+        let claims = subscription.owned_partitions.iter().any(|topic| !topic.partitions.is_empty());
+        if !request.member_id.is_empty() {
+            let is_new = group.soft.take_pending(member_id) || !claims;
+            return is_new.then_some(()).ok_or(ErrorCode::UnknownMemberId);
+        }
+        if caller.api_version < MEMBER_ID_REQUIRED_FROM {
+            return Ok(());
+        }
+        if claims {
+            group.soft.add_pending(member_id.clone());
+        }
+        Err(ErrorCode::MemberIdRequired)
     }
 
     /// SyncGroup by a classic member of a consumer group.

@@ -16,8 +16,11 @@ use headwater_protocol::messages::consumer_group_records::{
 };
 use headwater_protocol::wire::Str;
 use headwater_types::{PartitionIndex, TopicId, TopicPartition};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
+
+/// Pending member ids of a group, at most. If its id is forgotten, a member asks for another.
+const PENDING_IDS_MAX: usize = 1_000;
 
 /// One group of KIP-848, with members of both protocols.
 #[derive(Clone, Debug, Default)]
@@ -50,15 +53,34 @@ pub(crate) struct Soft {
     pub(crate) expressions_stale: bool,
     /// When these were last held against all topics, on the monotonic clock.
     pub(crate) resolved_ms: Option<u64>,
+    /// The newest ids that were given to classic members which claim partitions, and have not joined yet.
+    pending_ids: VecDeque<Str>,
 }
 
 impl Default for Soft {
     fn default() -> Self {
-        Self { topics_changed: true, expressions_stale: true, resolved_ms: None }
+        Self {
+            topics_changed: true,
+            expressions_stale: true,
+            resolved_ms: None,
+            pending_ids: VecDeque::new(),
+        }
     }
 }
 
 impl Soft {
+    /// Remembers a member id that the group has given out.
+    pub(crate) fn add_pending(&mut self, member_id: Str) {
+        self.pending_ids.push_front(member_id);
+        self.pending_ids.truncate(PENDING_IDS_MAX);
+    }
+
+    /// Forgets such an id, and returns whether it was remembered.
+    pub(crate) fn take_pending(&mut self, member_id: &Str) -> bool {
+        let place = self.pending_ids.iter().position(|pending| pending == member_id);
+        place.and_then(|place| self.pending_ids.remove(place)).is_some()
+    }
+
     /// Has the group look at its topics when it next hears from a member.
     pub(crate) fn look_again(&mut self) {
         self.topics_changed = true;

@@ -207,3 +207,23 @@ fn members_leave_by_either_road() {
     assert_eq!(errors, [0, ErrorCode::UnknownMemberId.code(), 0]);
     assert_eq!(coordinator.describe().members.len(), 1);
 }
+
+#[test]
+fn a_removed_member_learns_that_it_has_lost_its_partitions() {
+    let mut coordinator = mixed();
+    let has = coordinator.sync(sync("old", 2)).unwrap();
+    let mut id = "old".to_owned();
+    // The second round shows that a new id is accepted only once.
+    for _ in 0..2 {
+        let members = vec![MemberIdentity { member_id: id.as_str().into(), ..Default::default() }];
+        let removal = LeaveGroupRequest { group_id: "group".into(), members, ..Default::default() };
+        coordinator.ask(Api::LeaveGroup(removal));
+        let refused = coordinator.join(join(&id, &["a"], &has));
+        assert_eq!(refused.error_code, ErrorCode::UnknownMemberId.code());
+        assert_eq!(coordinator.describe().members.len(), 1);
+
+        // This client repeats its claim.
+        id = coordinator.join(join("", &["a"], &has)).member_id.to_string();
+        assert_eq!(coordinator.join(join(&id, &["a"], &has)).error_code, 0);
+    }
+}
