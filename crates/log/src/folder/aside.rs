@@ -8,6 +8,10 @@ use crate::log::LogIdentity;
 use headwater_types::{PartitionIndex, TopicId, TopicPartition, Uuid};
 use std::path::Path;
 
+/// The distance between the ids in the names of a partition's strays: the range divided by the golden ratio. No small multiple
+/// of it is near 0. That matters, because a name with the topic's true id would say that its log was given up.
+const STRAY_ID_STEP: u128 = 0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835;
+
 impl LogFolder {
     /// A partition's topic was deleted: [`delete_log`](Self::delete_log) follows. Does not touch the
     /// disk.
@@ -243,8 +247,7 @@ impl LogFolder {
             if !self.has_folder(&name)? {
                 return Ok(name);
             }
-            // A long step, because a name with the topic's true id would say that its log was given up.
-            id = Uuid(u128::from_be_bytes(id.0).wrapping_add(u128::MAX / 3).to_be_bytes());
+            id = Uuid(u128::from_be_bytes(id.0).wrapping_add(STRAY_ID_STEP).to_be_bytes());
         }
     }
 

@@ -558,14 +558,17 @@ fn a_wrong_letter_in_a_topic_id_makes_a_damaged_log_and_not_an_empty_one() {
 #[test]
 fn strays_with_the_same_topic_id_are_all_kept() {
     let disk = memory_disk();
-    for round in 0..5 {
+    for round in 0..9 {
         let folder = open(&disk, options()).unwrap();
         let identity = LogIdentity { topic_id: Uuid([1 + round % 2; 16]), ..identity() };
         let mut log = folder.open_log(identity, Arc::new(small()), T0).unwrap();
         append(&mut log, &records(1, 1)).unwrap();
     }
     let entries = disk.list(Path::new("/data")).unwrap();
-    assert_eq!(entries.iter().filter(|entry| entry.name.ends_with("-stray")).count(), 4);
+    assert_eq!(entries.iter().filter(|entry| entry.name.ends_with("-stray")).count(), 8);
+    // The true id differs from a damaged one in a few bits, so no later name may be near it.
+    let near = entries.iter().filter(|entry| entry.name.contains(&"01".repeat(12)));
+    assert_eq!(near.count(), 1);
 }
 
 #[test]
