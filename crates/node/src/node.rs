@@ -342,7 +342,11 @@ impl Node {
     pub fn apply_image(&self, image: Arc<Image>, delta: &Delta, out: &mut Outbox) {
         let _guard = self.applying.lock();
         let old = self.view.load_full();
-        let settings = Arc::new(BrokerConfig::resolve(layers(&self.server, &image, self.me)));
+        let [was, is] = [&old.image, &image].map(|image| layers(&self.server, image, self.me));
+        let settings = match (was.cluster_default, was.broker) == (is.cluster_default, is.broker) {
+            true => Arc::clone(&old.settings),
+            false => Arc::new(BrokerConfig::resolve(is)),
+        };
         let mut partitions = old.partitions.clone();
         for topic in &delta.topics_deleted {
             for (index, _) in topic.partitions() {
