@@ -59,11 +59,6 @@ impl TopicKind {
         matches!(self, Self::Stable | Self::Compacted)
     }
 
-    /// Whether a topic of that name may be compacted.
-    pub(crate) fn may_be_compacted(name: &str) -> bool {
-        Self::of(name).is_none_or(|kind| kind == Self::Compacted)
-    }
-
     /// The kind of a topic that is named like `stable-0`. A user's program may have topics of other names.
     pub fn of(name: &str) -> Option<Self> {
         let (prefix, _) =
@@ -133,6 +128,8 @@ pub struct Oracle {
     image: Option<Arc<Image>>,
     /// The risk that the topics of a cluster are set up for.
     hazard: Option<Hazard>,
+    /// The highest high watermark that any replica of a partition has known.
+    high_watermarks: BTreeMap<TopicPartition, EndOffset>,
     /// Partitions that have had an unclean election.
     unclean: BTreeSet<TopicPartition>,
     /// Partitions in whose only good copy bits may have changed.

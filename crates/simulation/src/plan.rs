@@ -78,6 +78,16 @@ impl Plan {
         Random::named(seed, "machines").pick(&[1, 3, 3, 3, 5]).copied().unwrap_or(1)
     }
 
+    /// A setting that all brokers are started with.
+    pub(crate) fn setting(&self, name: &str) -> Option<&str> {
+        Layers::at_start(&self.machines.first()?.config.server).set_text(name)
+    }
+
+    /// Whether a topic without a `durability` of its own commits only synced records.
+    pub(crate) fn syncs_by_default(&self) -> bool {
+        !self.setting("durability").is_some_and(is_replicated)
+    }
+
     /// The run of a seed with one machine.
     ///
     /// # Errors
@@ -290,4 +300,9 @@ fn draw_faults(
 /// The risk that the topics are set up for. A single machine must survive power cuts.
 pub(crate) fn hazard_of(cluster: Option<&ClusterPlan>) -> Hazard {
     cluster.map_or(Hazard::PowerCuts, |cluster| cluster.hazard)
+}
+
+/// Whether a value of `durability` commits records before they are synced.
+fn is_replicated(durability: &str) -> bool {
+    durability.trim().eq_ignore_ascii_case("replicated")
 }

@@ -174,16 +174,18 @@ fn the_time_limit_counts_from_the_end_of_the_faults() {
 /// The simulator has topics like `victim-0`, and looks at the disks once a minute as if power were lost.
 #[test]
 fn similar_names_and_a_lower_durability_break_no_rule_of_the_cluster() {
-    let cluster = Cluster::new(3).calm().without_comparison().fault_time(SECOND);
-    let report = run(&cluster.set("durability", "replicated"), async |bootstrap| {
-        let producer = Producer::new(ProducerConfig::new(&bootstrap))?;
-        for topic in ["victims", "stable-coins"].repeat(31) {
-            producer.send(Record::to(topic).value("v")).await?.await?;
-            sleep(SECOND).await;
-        }
-        Ok(())
-    });
-    report.assert_ok();
+    for brokers in [1, 3] {
+        let cluster = Cluster::new(brokers).calm().without_comparison().fault_time(SECOND);
+        let report = run(&cluster.set("durability", "replicated"), async |bootstrap| {
+            let producer = Producer::new(ProducerConfig::new(&bootstrap))?;
+            for topic in ["victims", "stable-coins"].repeat(31) {
+                producer.send(Record::to(topic).value("v")).await?.await?;
+                sleep(SECOND).await;
+            }
+            Ok(())
+        });
+        report.assert_ok();
+    }
 }
 
 #[test]

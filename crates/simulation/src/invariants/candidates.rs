@@ -1,15 +1,11 @@
 //! The replicas that a clean election may choose.
 
 use super::{Invariant, Sight};
-use headwater_types::{EndOffset, TopicPartition};
-use std::collections::BTreeMap;
 
 /// Every replica that is in sync or eligible reaches the true high watermark, which is the highest one that any
 /// replica has ever known. So no such replica is truncated below it, and no leader commits without one of them.
-#[derive(Debug, Default)]
-pub struct CompleteCandidates {
-    committed: BTreeMap<TopicPartition, EndOffset>,
-}
+#[derive(Debug)]
+pub struct CompleteCandidates;
 
 impl Invariant for CompleteCandidates {
     fn rule(&self) -> &'static str {
@@ -17,22 +13,18 @@ impl Invariant for CompleteCandidates {
     }
 
     fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Running { partition, broker, log_end, high_watermark, .. } = *sight else {
+        let Sight::Running { partition, broker, log_end, committed, .. } = *sight else {
             return None;
         };
-        let committed = self.committed.entry(partition.id).or_default();
-        *committed = high_watermark.max(*committed);
-        (partition.is_candidate(broker) && log_end < *committed)
+        (partition.is_candidate(broker) && log_end < committed)
             .then(|| format!("{partition}: broker {broker} ends at {log_end} of {committed}"))
     }
 }
 
 /// The leader of the newest epoch tells no end before the true high watermark. So "latest" does not move backwards
 /// after an election (KIP-207).
-#[derive(Debug, Default)]
-pub struct KnownEnds {
-    committed: BTreeMap<TopicPartition, EndOffset>,
-}
+#[derive(Debug)]
+pub struct KnownEnds;
 
 impl Invariant for KnownEnds {
     fn rule(&self) -> &'static str {
@@ -40,12 +32,10 @@ impl Invariant for KnownEnds {
     }
 
     fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Running { partition, high_watermark, tells_end, .. } = *sight else {
+        let Sight::Running { partition, high_watermark, committed, tells_end, .. } = *sight else {
             return None;
         };
-        let committed = self.committed.entry(partition.id).or_default();
-        *committed = high_watermark.max(*committed);
-        (tells_end && high_watermark < *committed)
+        (tells_end && high_watermark < committed)
             .then(|| format!("{partition}: it tells {high_watermark} of {committed}"))
     }
 }
@@ -74,16 +64,23 @@ mod tests {
     use super::*;
     use crate::invariants::Known;
     use headwater_metadata::image::PartitionImage;
-    use headwater_types::{BrokerId, LeaderEpoch};
+    use headwater_types::{BrokerId, EndOffset, LeaderEpoch};
 
     fn running(state: &PartitionImage, broker: i32, end: i64, tells_end: bool) -> Sight<'_> {
         let (partition, broker, end) = (Known::example(state), BrokerId(broker), EndOffset(end));
-        Sight::Running { partition, broker, log_end: end, high_watermark: end, tells_end }
+        Sight::Running {
+            partition,
+            broker,
+            log_end: end,
+            high_watermark: end,
+            committed: EndOffset(9),
+            tells_end,
+        }
     }
 
     #[test]
     fn a_new_leader_that_knows_less_must_not_tell_it() {
-        let (state, mut rule) = (PartitionImage::default(), KnownEnds::default());
+        let (state, mut rule) = (PartitionImage::default(), KnownEnds);
         let broken = [(1, 9, true), (2, 8, false), (2, 8, true), (2, 9, true)]
             .map(|(broker, end, tells)| rule.see(&running(&state, broker, end, tells)).is_some());
         assert_eq!(broken, [false, false, true, false]);
@@ -93,7 +90,7 @@ mod tests {
     fn only_replicas_that_cannot_be_elected_may_lack_records() {
         let (isr, elr) = (vec![BrokerId(1)], vec![BrokerId(2)]);
         let state = PartitionImage { isr, elr, ..PartitionImage::default() };
-        let mut rule = CompleteCandidates::default();
+        let mut rule = CompleteCandidates;
         let mut is_broken = |broker, end| rule.see(&running(&state, broker, end, false)).is_some();
         assert_eq!([is_broken(1, 9), is_broken(2, 9), is_broken(3, 8)], [false; 3]);
         assert_eq!([is_broken(1, 8), is_broken(2, 8)], [true; 2]);

@@ -1,4 +1,4 @@
-//! Who leads a partition.
+//! The leaders of partitions.
 
 use super::{Invariant, Sight};
 use crate::machine::{AnsweredFetch, LedLog};
@@ -18,7 +18,11 @@ impl Invariant for OneLeader {
     }
 
     fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Leads { partition, epoch, leader } = *sight else { return None };
+        let (partition, epoch, leader) = match *sight {
+            Sight::Leads { partition, epoch, leader } => (partition, epoch, leader),
+            Sight::Leading { partition, broker, log } => (partition.id, log.epoch, broker),
+            _ => return None,
+        };
         let known = *self.leaders.entry((partition, epoch)).or_insert(leader);
         let TopicPartition { topic, partition } = partition;
         (known != leader)

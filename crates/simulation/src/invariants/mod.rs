@@ -50,7 +50,8 @@ use metadata::{RisingCounters, RisingEpochs, SameMetadata, SoundSets};
 use producer_ids::ProducerIds;
 use raft::{CompleteController, NewIdentity, OneChange, OneController, OneVote, SameEntries};
 use replicas::{
-    CommittedIsHeld, EnoughCopies, EpochsInOrder, EpochsMatchBatches, SameRecords, SameTables,
+    CommittedIsHeld, EnoughCopies, EpochsInOrder, EpochsMatchBatches, KeptFronts, SameRecords,
+    SameTables,
 };
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -143,6 +144,8 @@ pub enum Sight<'a> {
         log_end: EndOffset,
         /// How far the broker knows it to be committed.
         high_watermark: EndOffset,
+        /// The true high watermark: the highest one that any replica has ever known.
+        committed: EndOffset,
         /// Whether the broker leads in the newest epoch, and tells clients that this is the end.
         tells_end: bool,
     },
@@ -240,12 +243,7 @@ pub enum Sight<'a> {
         last_index: u64,
     },
     /// All replicas of a partition were read, and no fault has destroyed one.
-    Copies {
-        /// The replicas.
-        stored: &'a Stored<'a>,
-        /// The least `min.insync.replicas` of the run.
-        promised: u64,
-    },
+    Copies(&'a Stored<'a>),
     /// A coordinator has accepted a member's commit for a partition.
     OffsetCommitted {
         /// Another member that surely had the partition meanwhile, in words.
@@ -306,7 +304,7 @@ impl Sight<'_> {
             | Self::Stored(_)
             | Self::Raft(_)
             | Self::Promised { .. }
-            | Self::Copies { .. }
+            | Self::Copies(_)
             | Self::OffsetCommitted { .. }
             | Self::OffsetFetched { .. }
             | Self::TopicCreated { .. } => None,
@@ -413,9 +411,9 @@ impl Default for Invariants {
                 Box::<RisingEpochs>::default(),
                 Box::<RisingCounters>::default(),
                 Box::new(SoundSets),
-                Box::<CompleteCandidates>::default(),
+                Box::new(CompleteCandidates),
                 Box::new(CountedCandidates),
-                Box::<KnownEnds>::default(),
+                Box::new(KnownEnds),
                 Box::new(GaplessSequences),
                 Box::new(ServedChecksums),
                 Box::new(VerifiedFiles),
@@ -423,7 +421,8 @@ impl Default for Invariants {
                 Box::new(NoTicketHeld),
                 Box::new(NoOrphans),
                 Box::new(CommittedIsHeld),
-                Box::new(EnoughCopies),
+                Box::new(KeptFronts),
+                Box::<EnoughCopies>::default(),
                 Box::new(SameRecords),
                 Box::new(SameTables),
                 Box::new(EpochsInOrder),

@@ -2,7 +2,8 @@
 
 use super::{Invariant, Known, Sight};
 use crate::machine::Replica;
-use headwater_types::{BrokerId, EndOffset};
+use crate::oracle::TopicKind;
+use headwater_types::{BrokerId, EndOffset, TopicPartition};
 use std::collections::BTreeMap;
 
 /// The replicas of one partition.
@@ -44,9 +45,37 @@ impl Invariant for CommittedIsHeld {
     }
 }
 
-/// At least `min.insync.replicas` disks hold each committed record.
+/// A replica has its first records, unless its topic is trimmed or ages. A reader would miss them only after an election.
 #[derive(Debug)]
-pub struct EnoughCopies;
+pub struct KeptFronts;
+
+impl Invariant for KeptFronts {
+    fn rule(&self) -> &'static str {
+        "no replica deletes records that its topic keeps"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        let Sight::Stored(Stored { partition, replicas, .. }) = *sight else { return None };
+        let (broker, replica) = replicas.iter().find(|(_, replica)| replica.start.0 > 0)?;
+        (TopicKind::of(partition.topic)?.keeps_its_front())
+            .then(|| format!("{partition}: broker {broker} begins at {}", replica.start))
+    }
+}
+
+/// At least `min.insync.replicas` disks hold each committed record.
+#[derive(Debug, Default)]
+pub struct EnoughCopies {
+    /// The lowest minimum that each partition has had. It is never above the number of replicas.
+    promised: BTreeMap<TopicPartition, usize>,
+}
+
+impl EnoughCopies {
+    fn note_minimum(&mut self, Known { id, state, .. }: Known<'_>, minimum: usize) {
+        let moving = state.adding_replicas.len().max(state.removing_replicas.len());
+        let promised = self.promised.entry(id).or_insert(usize::MAX);
+        *promised = minimum.min(state.replicas.len().saturating_sub(moving)).min(*promised);
+    }
+}
 
 impl Invariant for EnoughCopies {
     fn rule(&self) -> &'static str {
@@ -54,12 +83,19 @@ impl Invariant for EnoughCopies {
     }
 
     fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Copies { stored, promised } = *sight else { return None };
-        let Stored { partition, replicas, committed, .. } = stored;
+        if let Sight::Decided { partition, image } = *sight {
+            let set = image.topic(partition.id.topic)?.configs.get("min.insync.replicas");
+            self.note_minimum(partition, set.and_then(|text| text.parse().ok()).unwrap_or(1));
+        }
+        let Sight::Copies(Stored { partition, replicas, committed, .. }) = *sight else {
+            return None;
+        };
+        let promised = *self.promised.get(&partition.id)?;
         // A disk that could not be read may hold them.
         let short = replicas.iter().filter(|(_, replica)| replica.end < *committed).count();
-        let copies = partition.state.replicas.len().saturating_sub(short) as u64;
-        (short > 0 && copies < promised).then(|| format!("{partition}: {copies} reach {committed}"))
+        let copies = partition.state.replicas.len().saturating_sub(short);
+        (copies < promised)
+            .then(|| format!("{partition}: {copies} of {promised} reach {committed}"))
     }
 }
 
@@ -75,6 +111,11 @@ impl Invariant for SameRecords {
     fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
         let Sight::Stored(stored) = *sight else { return None };
         let partition = stored.partition;
+        // Most replicas are equal, and that is far cheaper to see.
+        let (_, first) = stored.replicas.first()?;
+        if stored.replicas.iter().skip(1).all(|(_, other)| other.records == first.records) {
+            return None;
+        }
         let mut all: BTreeMap<i64, (BrokerId, u64)> = BTreeMap::new();
         for &(broker, replica) in &stored.replicas {
             let until = stored.committed_on(broker, replica);
@@ -169,7 +210,7 @@ impl Invariant for EpochsMatchBatches {
 mod tests {
     use super::*;
     use headwater_metadata::image::PartitionImage;
-    use headwater_types::LeaderEpoch;
+    use headwater_types::{LeaderEpoch, Offset};
 
     fn sound() -> Replica {
         let (records, table) = ([(0, 10), (1, 11)].into(), [(7, 1)].into());
@@ -181,7 +222,7 @@ mod tests {
         let (isr, leader_epoch) = (vec![BrokerId(1), BrokerId(2)], LeaderEpoch(5));
         let (state, sound) = (PartitionImage { isr, leader_epoch, ..Default::default() }, sound());
         let replicas = vec![(BrokerId(1), &sound), (BrokerId(2), replica)];
-        let partition = Known::example(&state);
+        let partition = Known { topic: "stable-0", ..Known::example(&state) };
         let stored = Stored { partition, replicas, committed: EndOffset(2), is_compacted };
         rule.see(&Sight::Stored(&stored)).is_some()
     }
@@ -225,8 +266,18 @@ mod tests {
         let replicas = vec![(BrokerId(1), &sound), (BrokerId(2), &empty)];
         let partition = Known::example(&state);
         let stored = &Stored { partition, replicas, committed: EndOffset(2), is_compacted: false };
-        let broken =
-            [2, 3].map(|promised| EnoughCopies.see(&Sight::Copies { stored, promised }).is_some());
-        assert_eq!(broken, [false, true]);
+        let mut rule = EnoughCopies::default();
+        // A raise does not copy the records that are committed already.
+        let broken = [3, 2, 3].map(|minimum| {
+            rule.note_minimum(partition, minimum);
+            rule.see(&Sight::Copies(stored)).is_some()
+        });
+        assert_eq!(broken, [true, false, false]);
+    }
+
+    #[test]
+    fn a_lost_front_is_reported() {
+        assert!(!breaks(KeptFronts, &sound(), false));
+        assert!(breaks(KeptFronts, &Replica { start: Offset(1), ..sound() }, false));
     }
 }

@@ -6,7 +6,7 @@ use crate::faults;
 use crate::random::Random;
 use headwater_controller::core::Restored;
 use headwater_controller::recovery::{Recovery, RecoveryError};
-use headwater_controller::storage::{METADATA_TOPIC, RAFT_STATE_FILE, Storage};
+use headwater_controller::storage::{METADATA_TOPIC, RAFT_STATE_FILE, Storage, StorageError};
 use headwater_log::{Disk, DiskError, DiskTask, Fate};
 use headwater_types::Uuid;
 use std::path::PathBuf;
@@ -50,14 +50,17 @@ impl Machine {
     }
 
     /// The state from which the next controller would start, if power were lost now. `None` if the disk cannot be trusted.
-    pub(crate) fn durable_metadata(&self) -> Option<Restored> {
+    pub(crate) fn durable_metadata(&self) -> Option<Result<Restored, StorageError>> {
         let copy = (!self.lies()).then(|| Arc::new(self.disk.crash(|_| Fate::Lost)))?;
-        Some(Storage::open(copy, &self.config.server.metadata_log_dir, 0).ok()?.restored)
+        Some(
+            Storage::open(copy, &self.config.server.metadata_log_dir, 0)
+                .map(|opened| opened.restored),
+        )
     }
 
     /// Damages an entry that this node knows to be committed. Returns its index, or `None` if a snapshot covers all such entries.
     fn damage_entry(&mut self, random: &mut Random) -> Option<u64> {
-        let restored = self.durable_metadata()?;
+        let restored = self.durable_metadata()?.ok()?;
         let count = restored.hard_state.commit.checked_sub(restored.snapshot.index)?;
         let index = (count > 0).then(|| restored.hard_state.commit - random.below(count))?;
         let offset = i64::try_from(index - 1).ok()?;

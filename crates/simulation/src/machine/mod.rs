@@ -208,7 +208,8 @@ pub struct Machine {
     /// Counts the broker's lives.
     life: u32,
     process: Option<Process>,
-    todos: BTreeMap<u64, Todo>,
+    /// Boxed, because a map moves its values at each change.
+    todos: BTreeMap<u64, Box<Todo>>,
     todo_number: u64,
     /// How it ends at the disk operation that was planned, and how long it is down then.
     doom: Option<(End, Micros)>,
@@ -509,7 +510,7 @@ impl Machine {
                     && let Some(todo) = self.todos.remove(&number)
                     && let Some(process) = &mut self.process
                 {
-                    process.run(todo, &self.clock, now, &mut step);
+                    process.run(*todo, &self.clock, now, &mut step);
                 }
             }
         }
@@ -624,14 +625,13 @@ impl Machine {
 
     fn take_down(&mut self, end: End, now: Micros, reaction: &mut Reaction) {
         let doom = self.doom.take();
-        let todos = std::mem::take(&mut self.todos);
+        let todos = std::mem::take(&mut self.todos).into_values().map(|todo| *todo);
         let process = self.process.take();
         match end {
             End::Stop => {
                 let mut step = Step::default();
                 if let Some(process) = process
-                    && let Err(error) =
-                        process.stop(todos.into_values().collect(), &self.clock, now, &mut step)
+                    && let Err(error) = process.stop(todos.collect(), &self.clock, now, &mut step)
                 {
                     // A log that cannot be opened leaves its folder without the proof of a clean stop.
                     let is_named =
@@ -723,7 +723,7 @@ impl Machine {
                 _ => delay,
             };
             self.todo_number += 1;
-            self.todos.insert(self.todo_number, todo);
+            self.todos.insert(self.todo_number, Box::new(todo));
             let alarm = Alarm::Todo { life: self.life, number: self.todo_number };
             reaction.alarms.push((now.saturating_add(delay), alarm));
         }

@@ -2,7 +2,6 @@
 
 use super::Machine;
 use crate::agenda::Micros;
-use crate::oracle::TopicKind;
 use bytes::Bytes;
 use headwater_log::{
     AbortedTransaction, Disk, Fate, FolderError, FolderOptions, Log, LogConfig, LogFolder,
@@ -95,6 +94,7 @@ impl Machine {
     pub fn replicas(
         &self,
         spared: impl Fn(&str) -> bool,
+        may_be_compacted: impl Fn(&str) -> bool,
         power_is_lost: bool,
         now: Micros,
     ) -> Option<BTreeMap<TopicPartition, Result<Replica, String>>> {
@@ -106,7 +106,7 @@ impl Machine {
         let now_ms = self.clock.now(now).wall_ms;
         let mut replicas = BTreeMap::new();
         for path in &self.config.server.log_dirs {
-            // A folder that cannot be opened is told by the sweep.
+            // If a folder cannot be opened, its replicas count as empty. `CommittedIsHeld` reports them.
             let Ok(folder) = self.open_copy(&disk, path) else { continue };
             for found in folder.found() {
                 let Some(topic_id) = found.topic_id.filter(|_| !spared(&found.topic)) else {
@@ -120,8 +120,9 @@ impl Machine {
                     .filter_map(|file| file.name.strip_suffix(".snapshot")?.parse().ok());
                 let snapshot = snapshots.max().unwrap_or(0);
                 let opened = folder.open_log(identity, Arc::new(LogConfig::default()), now_ms);
-                let replica =
-                    opened.map_err(|error| error.to_string()).and_then(|log| read(topic, &log));
+                let replica = opened
+                    .map_err(|error| error.to_string())
+                    .and_then(|log| read(topic, may_be_compacted(&found.topic), &log));
                 let replica = replica.map(|replica| Replica { snapshot, ..replica });
                 replicas.insert(TopicPartition { topic: topic_id, partition }, replica);
             }
@@ -165,13 +166,12 @@ fn decision(key: Option<&[u8]>, value: Option<&[u8]>) -> Option<Ending> {
 }
 
 /// All records of a log.
-fn read(topic: String, log: &Log) -> Result<Replica, String> {
+fn read(topic: String, is_compacted: bool, log: &Log) -> Result<Replica, String> {
     let (start, end) = (log.log_start(), log.log_end());
     let mut replica = Replica { topic, start, end, ..Replica::default() };
     let mut from = log.log_start();
     let limit = ReadLimit { max_bytes: READ_BYTES, at_least_one: true, upper: log.log_end() };
     let (mut open, mut records) = (Open::new(), Vec::new());
-    let is_compacted = TopicKind::may_be_compacted(&replica.topic);
     while from.0 < log.log_end().0 {
         let read = log.read(from, limit).map_err(|error| error.to_string())?;
         for slice in read.slices {

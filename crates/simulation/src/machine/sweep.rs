@@ -3,6 +3,7 @@
 use super::Machine;
 use crate::agenda::Micros;
 use headwater_log::{Disk, Fate, LogConfig, LogIdentity};
+use headwater_metadata::config::Durability;
 use headwater_types::{EndOffset, PartitionIndex, TopicId};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -17,12 +18,11 @@ struct Kept {
 }
 
 impl Machine {
-    /// Says what is wrong with what the broker keeps, topics apart that `spared` names:
+    /// Returns the broken rules, except for the topics that `spared` names:
     ///
     /// * The ends of a log stand in their order.
-    /// * What is committed is on the disk: were power lost now, with all that was not synced, every
-    ///   log would still reach its high watermark. Nothing is called durable before its sync has ended.
-    ///   (Where there are several machines, [`Machine::replicas`] stands for this.)
+    /// * If a single machine lost power now, each log with `durability=fsync` would still reach its high watermark.
+    ///   In a cluster, [`Machine::replicas`] serves that rule.
     pub fn sweep(
         &mut self,
         spared: impl Fn(&str) -> bool,
@@ -50,7 +50,8 @@ impl Machine {
             // Others learn of the high watermark, and may be behind it.
             let leader = topic.partition(key.partition).and_then(|partition| partition.leader);
             let is_led = leader == Some(self.config.server.node_id);
-            if is_led && !spared(&topic.name) {
+            let is_synced = partition.config().durability == Durability::Fsync;
+            if is_led && is_synced && !spared(&topic.name) {
                 kept.push(Kept {
                     topic: topic.name.to_string(),
                     id: key.topic,

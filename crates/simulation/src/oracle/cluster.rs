@@ -148,6 +148,36 @@ impl Oracle {
         TopicKind::of(topic) == Some(TopicKind::Victim) || topic == UNCLEAN_TABLE
     }
 
+    /// A replica knows a high watermark. Returns the highest one that any replica has known.
+    pub(crate) fn note_high_watermark(
+        &mut self,
+        id: TopicPartition,
+        known: EndOffset,
+    ) -> EndOffset {
+        let highest = self.high_watermarks.entry(id).or_default();
+        *highest = known.max(*highest);
+        *highest
+    }
+
+    /// That high watermark, unless an unclean election may have lost its records.
+    pub(crate) fn true_high_watermark(&self, id: TopicPartition) -> Option<EndOffset> {
+        self.high_watermarks.get(&id).copied().filter(|_| !self.was_unclean(id))
+    }
+
+    /// Whether a machine took itself for a transaction coordinator at that time, in an epoch that is over by now.
+    pub(crate) fn had_deposed_coordinator(&self, at: Micros) -> bool {
+        let Some(newest) = self.image() else { return false };
+        self.learned.iter().any(|(machine, learned)| {
+            let own = learned.iter().rfind(|(since, _)| *since <= at);
+            own.into_iter().flat_map(|(_, image)| Known::all(image)).any(|old| {
+                old.topic == TRANSACTIONS_TOPIC
+                    && old.state.leader == Some(machine.broker())
+                    && Known::of(newest, old.id)
+                        .is_some_and(|new| new.state.leader_epoch > old.state.leader_epoch)
+            })
+        })
+    }
+
     /// Whether a partition has had an unclean election.
     pub fn was_unclean(&self, partition: TopicPartition) -> bool {
         self.unclean.contains(&partition)

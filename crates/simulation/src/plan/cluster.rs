@@ -19,8 +19,6 @@ pub struct ClusterPlan {
     pub minority_away: Option<Micros>,
     /// The machine from which the quorum is recovered at the end. `None` if the quorum keeps its majority.
     pub survivor: Option<MachineId>,
-    /// Whether a topic that sets no durability has `fsync`.
-    pub(crate) syncs_by_default: bool,
     machines: usize,
     /// 0 if the brokers name no racks.
     racks: usize,
@@ -63,7 +61,6 @@ impl ClusterPlan {
             hazard,
             minority_away: (machines >= 3).then(|| random.below(15 * SECOND)),
             survivor,
-            syncs_by_default: true,
             machines,
             racks: random.pick(&[0, 2, 3]).copied().unwrap_or_default(),
             common,

@@ -1,6 +1,6 @@
 //! The plan for a user's programs: the cluster of a seed, with few of the simulator's own clients.
 
-use super::{CALM, ClusterPlan, Plan};
+use super::{CALM, ClusterPlan, Plan, is_replicated};
 use crate::agenda::{Micros, SECOND};
 use crate::faults::{self, Hazard};
 use crate::oracle::TopicKind;
@@ -21,13 +21,12 @@ impl Plan {
         let durability = settings.iter().rfind(|(name, _)| name == "durability");
         let hazard = match durability {
             // A power cut would lose acknowledged records by design.
-            Some((_, value)) if value.trim().eq_ignore_ascii_case("replicated") => Hazard::Kills,
+            Some((_, value)) if is_replicated(value) => Hazard::Kills,
             _ => Hazard::PowerCuts,
         };
         let mut cluster = (machines > 1).then(|| ClusterPlan::draw(seed, machines));
         if let Some(cluster) = &mut cluster {
             (cluster.hazard, cluster.minority_away, cluster.survivor) = (hazard, None, None);
-            cluster.syncs_by_default = !hazard.allows_unsynced();
         }
         let usual = [("auto.create.topics.enable".to_owned(), "true".to_owned())];
         let mut plan = Self::draw_with(seed, machines, cluster, &[&usual, settings].concat())?;

@@ -6,7 +6,7 @@ use crate::faults::Hazard;
 use crate::invariants::{DurablePromises, Known, Sight, Stored};
 use crate::machine::{AnsweredFetch, LedLog, Machine, Replica};
 use crate::network::MachineId;
-use crate::oracle::{Oracle, TopicKind};
+use crate::oracle::Oracle;
 use crate::plan::hazard_of;
 use headwater_controller::messages::RaftMessage;
 use headwater_metadata::config::Durability;
@@ -105,11 +105,13 @@ impl Simulation {
                 // If the run must survive power cuts, only synced records count.
                 let synced = replica.durable_end().filter(|_| !self.hazard().allows_unsynced());
                 let log_end = synced.unwrap_or(log_end);
+                let committed = self.oracle.note_high_watermark(partition.id, high_watermark);
                 self.oracle.see(&Sight::Running {
                     partition,
                     broker,
                     log_end,
                     high_watermark,
+                    committed,
                     tells_end,
                 });
             }
@@ -120,10 +122,22 @@ impl Simulation {
     pub(super) fn show_raft_message(&mut self, id: MachineId, message: &RaftMessage) {
         self.oracle.see(&Sight::Raft(message));
         let machine = self.machines.get(id.0).filter(|_| DurablePromises::is_sampled(message));
-        if let Some(durable) = machine.and_then(Machine::durable_metadata) {
-            let last_index =
-                durable.entries.last().map_or(durable.snapshot.index, |last| last.index);
-            self.oracle.see(&Sight::Promised { message, durable: durable.hard_state, last_index });
+        match machine.and_then(Machine::durable_metadata) {
+            Some(Ok(durable)) => {
+                let last_index =
+                    durable.entries.last().map_or(durable.snapshot.index, |last| last.index);
+                self.oracle.see(&Sight::Promised {
+                    message,
+                    durable: durable.hard_state,
+                    last_index,
+                });
+            }
+            Some(Err(error)) => {
+                let problem = format!("{}: {error}", id.host());
+                self.oracle
+                    .violated("a power cut would leave metadata that can be opened", problem);
+            }
+            None => {}
         }
     }
 
@@ -164,7 +178,10 @@ impl Simulation {
 
     /// The risk that the topics are set up for.
     pub(super) fn hazard(&self) -> Hazard {
-        hazard_of(self.plan.cluster.as_ref())
+        match &self.plan.cluster {
+            None if !self.plan.syncs_by_default() => Hazard::Kills,
+            cluster => hazard_of(cluster.as_ref()),
+        }
     }
 
     fn has_decayed(&self, broker: BrokerId, partition: &Known<'_>) -> bool {
@@ -196,7 +213,7 @@ impl Simulation {
 
     /// Compares them when the cluster has settled. If a topic's durability was raised, all of it is synced by now.
     pub(super) fn compare_replicas_at_rest(&mut self, now: Micros) {
-        let by_default = self.plan.cluster.as_ref().is_none_or(|cluster| cluster.syncs_by_default);
+        let by_default = self.plan.syncs_by_default();
         let is_synced = |topic: &TopicImage| {
             topic.configs.get("durability").map_or(by_default, |value| **value == *"fsync")
         };
@@ -220,10 +237,23 @@ impl Simulation {
                 .topic_named(name)
                 .is_none_or(|topic| !wanted(topic) || self.oracle.has_rotten(topic.id))
         };
+        // A topic whose policy is set may have had another before.
+        let has_policy = self.plan.setting("log.cleanup.policy").is_some();
+        let may_be_compacted = |name: &str| {
+            has_policy
+                || image
+                    .topic_named(name)
+                    .is_none_or(|one| one.configs.contains_key("cleanup.policy"))
+        };
         let read = |id: MachineId| {
             Some((
                 id.broker(),
-                self.machines.get(id.0)?.replicas(spared, moment.power_is_lost, now)?,
+                self.machines.get(id.0)?.replicas(
+                    spared,
+                    may_be_compacted,
+                    moment.power_is_lost,
+                    now,
+                )?,
             ))
         };
         let disks: Vec<_> = self.accountable(&image).into_iter().filter_map(read).collect();
@@ -256,19 +286,17 @@ impl Simulation {
             }
             let place = self.oracle.partition(id.topic, id.partition.0).filter(|_| !was_unclean);
             let told = EndOffset(place.map_or(0, |place| self.oracle.told_before(place.key)));
-            let committed =
-                replicas.iter().map(|(_, replica)| replica.high_watermark).fold(told, Ord::max);
-            let is_compacted = TopicKind::may_be_compacted(partition.topic);
+            let known = replicas.iter().map(|(_, replica)| replica.high_watermark);
+            let committed = known.chain(self.oracle.true_high_watermark(id)).fold(told, Ord::max);
+            let is_compacted = may_be_compacted(partition.topic);
             let stored = &Stored { partition, replicas, committed, is_compacted };
             self.oracle.see(&Sight::Stored(stored));
-            // A fault may have destroyed one copy. The brokers' own topics may begin with one replica. If a topic allows
-            // losses, a cancelled move may drop copies.
+            // A fault may have destroyed one copy. If a topic allows losses, a cancelled move may drop copies.
             if self.impaired.is_none()
                 && !self.machines.iter().any(Machine::decays)
-                && TopicKind::of(partition.topic).is_some()
                 && !Oracle::allows_unclean_elections(partition.topic)
             {
-                self.oracle.see(&Sight::Copies { stored, promised: self.hazard().copies_min() });
+                self.oracle.see(&Sight::Copies(stored));
             }
         }
     }

@@ -134,6 +134,12 @@ impl Auditor {
         for batch in ReceivedBatches::parse_fetched(bytes).batches {
             let batch = batch.validate().map_err(|error| error.to_string())?;
             let header = *batch.header();
+            if header.end_offset().0 > stable {
+                return Err(format!(
+                    "offset {} is served, and {stable} is not stable",
+                    header.base_offset
+                ));
+            }
             let begun = aborted.extract_if(.., |one| one.first_offset <= header.base_offset.0);
             aborting.extend(begun.map(|one| one.producer_id));
             place.position = header.end_offset().0;

@@ -104,6 +104,8 @@ pub struct Teller {
     writer: (i64, i16),
     /// The next one of each partition.
     sequences: BTreeMap<i32, i32>,
+    /// When it has sent its last request.
+    asked_at: Micros,
     transfer: usize,
     /// When the transfer began, unless the teller has given a reason to fence it since.
     sound_since: Option<Micros>,
@@ -128,6 +130,7 @@ impl Teller {
             writer: (-1, -1),
             is_second_protocol: false,
             sequences: BTreeMap::new(),
+            asked_at: 0,
             transfer: 0,
             sound_since: None,
             held_since: None,
@@ -201,6 +204,7 @@ impl Teller {
         if self.waits || desk.now() < self.not_before {
             return;
         }
+        self.asked_at = desk.now();
         if self.steps.is_empty() {
             self.begin_transfer(desk);
         }
@@ -550,6 +554,12 @@ impl Teller {
         match error {
             // A coordinator remembers only the last two producer ids. The tellers may have seen only one of them.
             Some(ErrorCode::InvalidProducerIdMapping) if is_replaced => self.start_again(),
+            // A deposed coordinator does not know the ids that its successor has given out.
+            Some(ErrorCode::InvalidProducerIdMapping)
+                if desk.oracle.had_deposed_coordinator(self.asked_at) =>
+            {
+                self.start_again()
+            }
             Some(ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable) => {
                 self.look_again(step)
             }
