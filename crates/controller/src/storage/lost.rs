@@ -72,6 +72,8 @@ pub fn salvage(disk: &dyn Disk, log_folder: &Path) -> Result<Option<LostEntries>
     names.sort();
     // The last of them holds the first entry behind the snapshot.
     names.pop();
+    // After a kill, the snapshot's name may not be durable yet.
+    disk.run(&DiskTask::SyncFolder(lost.folder.clone()))?;
     for name in names {
         tracing::warn!(
             name,

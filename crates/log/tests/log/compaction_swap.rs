@@ -17,28 +17,54 @@ fn take(log: &mut Log, cleaning: &mut Cleaning, map: &mut KeyMap) -> Result<Take
     Ok(Taken::More)
 }
 
+/// Merges three segments, and stops after so many operations of the swap. Also returns whether the swap has ended.
+fn swap_until(moment: u64) -> (MemoryDisk, Checkpointed, bool) {
+    let (disk, mut log) = new_log(compacted());
+    for _ in 0..3 {
+        put(&mut log, &[("a", Some("1"))], BatchOptions::default());
+        put(&mut log, &[("b", Some("1"))], BatchOptions::default());
+        log.roll(NOW).unwrap();
+    }
+    put(&mut log, &[("c", Some("1"))], BatchOptions::default());
+    sync(&mut log, &disk);
+    // Nothing of it is read again when the log is opened.
+    let (end, cleaned_to) = (log.log_end(), log.cleaned_to());
+    let known =
+        Checkpointed { recovery_point: end, known_end: end, log_start: Offset(0), cleaned_to };
+    let mut map = map();
+    let mut cleaning = log.begin_cleaning(end, NOW).unwrap().unwrap();
+    while let CleaningStep::More { .. } = cleaning.step(&mut map, 1, NOW).unwrap() {}
+
+    let at = disk.operations() + moment;
+    disk.plan_failures(|plan| plan.all_from = Some(at));
+    let taken = take(&mut log, &mut cleaning, &mut map);
+    (disk, known, taken.is_ok())
+}
+
+#[test]
+fn a_power_cut_in_the_start_after_a_killed_swap_keeps_the_newest_records() {
+    for moment in (0..).take_while(|moment| !swap_until(*moment).2) {
+        for operations in 0.. {
+            let (disk, known, _) = swap_until(moment);
+            let disk = disk.kill();
+            let (old, at) = (disk.pending(), disk.operations() + operations);
+            disk.plan_failures(|plan| plan.all_from = Some(at));
+            let is_open = open_on(&disk, small(), OpenKind::AfterCrash(known)).is_ok();
+            let left = disk.crash(|one| if old.contains(one) { Fate::Lost } else { Fate::Kept });
+            let log = open_on(&left, small(), OpenKind::AfterCrash(known)).unwrap();
+            let newest = expect(&[(4, "a"), (5, "b"), (6, "c")]);
+            assert!(found(&log).ends_with(&newest), "{moment} {operations}");
+            if is_open {
+                break;
+            }
+        }
+    }
+}
+
 #[test]
 fn a_power_cut_leaves_the_old_segments_or_the_new_one() {
     for moment in 0.. {
-        let (disk, mut log) = new_log(compacted());
-        for _ in 0..3 {
-            put(&mut log, &[("a", Some("1"))], BatchOptions::default());
-            put(&mut log, &[("b", Some("1"))], BatchOptions::default());
-            log.roll(NOW).unwrap();
-        }
-        put(&mut log, &[("c", Some("1"))], BatchOptions::default());
-        sync(&mut log, &disk);
-        // Nothing of it is read again when the log is opened.
-        let (end, cleaned_to) = (log.log_end(), log.cleaned_to());
-        let known =
-            Checkpointed { recovery_point: end, known_end: end, log_start: Offset(0), cleaned_to };
-        let mut map = map();
-        let mut cleaning = log.begin_cleaning(end, NOW).unwrap().unwrap();
-        while let CleaningStep::More { .. } = cleaning.step(&mut map, 1, NOW).unwrap() {}
-
-        let at = disk.operations() + moment;
-        disk.plan_failures(|plan| plan.all_from = Some(at));
-        let taken = take(&mut log, &mut cleaning, &mut map);
+        let (disk, known, is_taken) = swap_until(moment);
         let pending = disk.pending().len();
         // All that may be left of a few operations, and some of what may be of many.
         for fates in 0..1u64 << pending.min(6) {
@@ -55,11 +81,11 @@ fn a_power_cut_leaves_the_old_segments_or_the_new_one() {
             let old =
                 expect(&[(0, "a"), (1, "b"), (2, "a"), (3, "b"), (4, "a"), (5, "b"), (6, "c")]);
             let found = found(&log);
-            if taken.is_ok() || found != old {
+            if is_taken || found != old {
                 assert_eq!(found, expect(&[(4, "a"), (5, "b"), (6, "c")]), "{moment} {fates:b}");
             }
         }
-        if taken.is_ok() {
+        if is_taken {
             assert!(moment > 10, "it takes some steps");
             break;
         }

@@ -362,8 +362,9 @@ pub(crate) fn finish_swaps(
 ) -> Result<bool, DiskError> {
     let Swapped { counting, void } = swapped_segments(disk, folder, entries)?;
     let any = !counting.is_empty() || !void.is_empty();
-    if !void.is_empty() {
+    if any {
         void.into_iter().try_for_each(|base| remove_swapped(disk, folder, base))?;
+        // After a kill, the name of a segment that counts may not be durable yet.
         disk.run(&DiskTask::SyncFolder(folder.to_owned()))?;
     }
     for (base, size) in counting {
