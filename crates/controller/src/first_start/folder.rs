@@ -3,7 +3,7 @@
 use super::{FolderRecord, RecordError, Stage, Voter, VoterSet};
 use crate::core::{CoreError, raft_id_of};
 use crate::storage::{METADATA_TOPIC, Storage, StorageError, begin_votes, has_votes, salvage};
-use headwater_log::{Disk, DiskError, DiskTask, create_folder_durably};
+use headwater_log::{Disk, DiskError, create_folder_durably};
 use headwater_types::{BrokerId, Uuid};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -77,13 +77,12 @@ impl VoterFolder {
             }
             _ => {}
         }
+        // Also with a record, because the last process may have been killed before it synced the record's name.
+        create_folder_durably(&**disk, path)?;
         if let Some(record) = record {
             return Ok((voter_folder, record));
         }
         let (folder, cluster_id) = new;
-        create_folder_durably(&**disk, log_folder)?;
-        disk.create_folder(path)?;
-        disk.run(&DiskTask::SyncFolder(log_folder.to_owned()))?;
         let record = FolderRecord { folder, cluster_id, stage: Stage::Empty };
         record.save(&**disk, path)?;
         Ok((voter_folder, record))
@@ -127,7 +126,7 @@ impl VoterFolder {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headwater_log::{Fate, MemoryDisk, OpenMode};
+    use headwater_log::{DiskTask, Fate, MemoryDisk, OpenMode};
 
     fn open(disk: &MemoryDisk, id: u8) -> Result<(VoterFolder, FolderRecord), FolderError> {
         let new = (Uuid([id; 16]), format!("c{id}"));
@@ -170,5 +169,20 @@ mod tests {
         // Power failed between the two writes with which a folder joins.
         let (_, record) = open(&disk, 2).unwrap();
         assert_eq!((record.folder, record.stage), (Uuid([1; 16]), Stage::Empty));
+    }
+
+    #[test]
+    fn the_record_of_a_killed_start_is_durable_after_the_next() {
+        for operations in 0.. {
+            let disk = MemoryDisk::new();
+            disk.plan_failures(|plan| plan.all_from = Some(operations));
+            let is_whole = open(&disk, 1).is_ok();
+            let disk = disk.kill();
+            let (_, told) = open(&disk, 2).unwrap();
+            assert_eq!(open(&disk.crash(|_| Fate::Lost), 3).unwrap().1, told, "{operations}");
+            if is_whole {
+                break;
+            }
+        }
     }
 }

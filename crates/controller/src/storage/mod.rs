@@ -231,7 +231,7 @@ impl Storage {
         prepare(&*disk, log_folder, &folder)?;
         // Before there is a folder: then the log has nothing to do until something is written.
         let mut log = EntryLog::open(Arc::clone(&disk), &folder, now_ms)?;
-        disk.create_folder(&folder)?;
+        create_folder_durably(&*disk, &folder)?;
         let snapshots = snapshot::list(&*disk, &folder)?;
         let (log_start, log_next) = log.range();
 

@@ -336,6 +336,12 @@ impl DiskError {
         self.operation == "sync" && !self.is_not_found() && !self.lacks_handles()
     }
 
+    /// Whether it is EIO. A disk in memory reports that as `Other`, which the system never uses.
+    fn is_of_device(&self) -> bool {
+        self.kind == io::ErrorKind::Other
+            || self.cause.raw_os_error() == Some(Errno::IO.raw_os_error())
+    }
+
     fn lacks_handles(&self) -> bool {
         let no_handle = [Errno::MFILE, Errno::NFILE].map(|errno| Some(errno.raw_os_error()));
         no_handle.contains(&self.cause.raw_os_error())
@@ -372,19 +378,24 @@ pub fn read_whole(
     Ok(Some(Bytes::from(bytes)))
 }
 
-/// Creates a folder and the missing folders above it, and syncs their names.
+/// Creates a folder and the missing folders above it. Syncs their names, and the names in the folder.
+///
+/// It also tries to sync all folders further up, because a killed process or an operator may just have created one. Only a failing
+/// device is an error there, because those folders may belong to other users and other file systems.
 ///
 /// # Errors
 /// When a folder cannot be created or synced.
 pub fn create_folder_durably(disk: &dyn Disk, path: &Path) -> Result<(), DiskError> {
-    let is_missing = |folder: &&Path| {
-        **folder != *Path::new("") && disk.list(folder).is_err_and(|error| error.is_not_found())
-    };
-    let missing: Vec<&Path> = path.ancestors().take_while(is_missing).collect();
+    let folders =
+        path.ancestors().map(|one| if one == Path::new("") { Path::new(".") } else { one });
+    let is_missing = |folder: &&Path| disk.list(folder).is_err_and(|error| error.is_not_found());
+    let missing = folders.clone().take_while(is_missing).count();
     disk.create_folder(path)?;
-    for parent in missing.into_iter().filter_map(Path::parent) {
-        let parent = if parent == Path::new("") { Path::new(".") } else { parent };
-        disk.run(&DiskTask::SyncFolder(parent.to_owned()))?;
+    for (height, folder) in folders.enumerate() {
+        let synced = disk.run(&DiskTask::SyncFolder(folder.to_owned()));
+        if height <= missing || synced.as_ref().is_err_and(DiskError::is_of_device) {
+            synced?;
+        }
     }
     Ok(())
 }

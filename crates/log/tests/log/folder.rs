@@ -587,3 +587,35 @@ fn a_new_topic_does_not_inherit_records_whose_topic_id_is_torn() {
     let log = after.open_log(successor, Arc::new(small()), T0).unwrap();
     assert_eq!((log.log_end(), log.damage()), (EndOffset(0), None));
 }
+
+#[test]
+fn the_folder_of_a_killed_start_is_durable_after_the_next() {
+    let open = |disk: &MemoryDisk, id| {
+        let options = FolderOptions::new(BrokerId(1), None, Uuid([id; 16]));
+        let folder = LogFolder::open(Arc::new(disk.clone()), Path::new("/var/lib/data"), options);
+        folder.map(|folder| folder.directory_id())
+    };
+    for operations in 0.. {
+        let disk = MemoryDisk::new();
+        disk.plan_failures(|plan| plan.all_from = Some(operations));
+        let is_whole = open(&disk, 1).is_ok();
+        let disk = disk.kill();
+        let told = open(&disk, 2).unwrap();
+        assert_eq!(open(&disk.crash(|_| Fate::Lost), 3).unwrap(), told, "{operations}");
+        if is_whole {
+            break;
+        }
+    }
+}
+
+#[test]
+fn a_parent_may_refuse_its_sync_unless_it_has_got_a_new_name() {
+    let created = ["/data", "/new"].map(Path::new).map(|path| {
+        let (trial, disk) = (memory_disk(), memory_disk());
+        create_folder_durably(&trial, path).unwrap();
+        let refusal = (trial.operations() - 1, std::io::ErrorKind::PermissionDenied);
+        disk.plan_failures(|plan| plan.by_ordinal.extend([refusal]));
+        create_folder_durably(&disk, path).is_ok()
+    });
+    assert_eq!(created, [true, false]);
+}
