@@ -130,6 +130,8 @@ pub struct Oracle {
     hazard: Option<Hazard>,
     /// The highest high watermark that any replica of a partition has known.
     high_watermarks: BTreeMap<TopicPartition, EndOffset>,
+    /// Topics for which the metadata has ever set a cleanup policy.
+    with_policy: BTreeSet<TopicId>,
     /// Partitions that have had an unclean election.
     unclean: BTreeSet<TopicPartition>,
     /// Partitions in whose only good copy bits may have changed.

@@ -181,6 +181,10 @@ impl Administrator {
             ("index.interval.bytes", desk.random.between(64, 4_096).to_string()),
             ("file.delete.delay.ms", desk.random.between(0, 5_000).to_string()),
         ];
+        if TopicKind::of(name).is_some_and(TopicKind::keeps_its_front) {
+            // A user may have set a short retention for all topics.
+            configs.extend(["retention.ms", "retention.bytes"].map(|name| (name, "-1".to_owned())));
+        }
         if TopicKind::of(name) == Some(TopicKind::Aging) {
             configs.push(("retention.bytes", (self.plan.segment_bytes * 3).to_string()));
         }

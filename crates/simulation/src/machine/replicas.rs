@@ -11,7 +11,8 @@ use headwater_node::TRANSACTIONS_TOPIC;
 use headwater_protocol::records::{ControlType, ReceivedBatches};
 use headwater_transaction::{Record, State};
 use headwater_types::{
-    EndOffset, LeaderEpoch, Offset, ProducerEpoch, ProducerId, SplitMix64, TopicPartition, Uuid,
+    EndOffset, LeaderEpoch, Offset, ProducerEpoch, ProducerId, SplitMix64, TopicId, TopicPartition,
+    Uuid,
 };
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -94,7 +95,7 @@ impl Machine {
     pub fn replicas(
         &self,
         spared: impl Fn(&str) -> bool,
-        may_be_compacted: impl Fn(&str) -> bool,
+        may_be_compacted: impl Fn(TopicId) -> bool,
         power_is_lost: bool,
         now: Micros,
     ) -> Option<BTreeMap<TopicPartition, Result<Replica, String>>> {
@@ -122,7 +123,7 @@ impl Machine {
                 let opened = folder.open_log(identity, Arc::new(LogConfig::default()), now_ms);
                 let replica = opened
                     .map_err(|error| error.to_string())
-                    .and_then(|log| read(topic, may_be_compacted(&found.topic), &log));
+                    .and_then(|log| read(topic, may_be_compacted(topic_id), &log));
                 let replica = replica.map(|replica| Replica { snapshot, ..replica });
                 replicas.insert(TopicPartition { topic: topic_id, partition }, replica);
             }

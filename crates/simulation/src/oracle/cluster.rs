@@ -7,7 +7,7 @@ use crate::faults::Hazard;
 use crate::invariants::{Known, Sight};
 use crate::machine::AnsweredFetch;
 use crate::network::MachineId;
-use headwater_metadata::image::{Image, Vote};
+use headwater_metadata::image::{ConfigResource, Image, Vote};
 use headwater_node::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, coordinator_of};
 use headwater_types::{EndOffset, LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 use std::sync::Arc;
@@ -40,11 +40,28 @@ impl Oracle {
                 self.elected_uncleanly(partition);
             }
         }
+        self.note_policies(image);
         let before = self.image.replace(Arc::clone(image)).unwrap_or_default();
         if before.broker_count() == self.machines() && !voters(&before).eq(voters(image)) {
             self.count("changes of the wanted voters");
         }
         Some(before)
+    }
+
+    /// Remembers the topics that have a cleanup policy, their own or a broker's.
+    pub(crate) fn note_policies(&mut self, image: &Image) {
+        let of_brokers = image.brokers().map(|broker| ConfigResource::broker(broker.id));
+        let is_for_all = of_brokers.chain([ConfigResource::all_brokers()]).any(|resource| {
+            image.configs(&resource).is_some_and(|set| set.contains_key("log.cleanup.policy"))
+        });
+        let topics =
+            image.topics().filter(|one| is_for_all || one.configs.contains_key("cleanup.policy"));
+        self.with_policy.extend(topics.map(|topic| topic.id));
+    }
+
+    /// Whether a topic has ever had one.
+    pub(crate) fn has_had_policy(&self, topic: TopicId) -> bool {
+        self.with_policy.contains(&topic)
     }
 
     fn note_coordinator(&mut self, Known { id, state, .. }: Known<'_>) {

@@ -12,7 +12,7 @@ use headwater_controller::messages::RaftMessage;
 use headwater_metadata::config::Durability;
 use headwater_metadata::image::{Image, TopicImage};
 use headwater_node::{OFFSETS_TOPIC, Partition};
-use headwater_types::{BrokerId, EndOffset};
+use headwater_types::{BrokerId, EndOffset, TopicId};
 use std::sync::Arc;
 
 impl Simulation {
@@ -227,24 +227,30 @@ impl Simulation {
         }
     }
 
+    fn may_be_compacted(&self, topic: TopicId) -> bool {
+        self.oracle.has_had_policy(topic) || self.plan.setting("log.cleanup.policy").is_some()
+    }
+
+    fn enables_unclean_elections(&self, image: &Image, topic: TopicId) -> bool {
+        const SETTING: &str = "unclean.leader.election.enable";
+        self.plan.setting(SETTING).is_some()
+            || image.topic(topic).is_some_and(|topic| {
+                Oracle::allows_unclean_elections(&topic.name) || topic.configs.contains_key(SETTING)
+            })
+    }
+
     fn compare(&mut self, wanted: impl Fn(&TopicImage) -> bool, moment: Moment, now: Micros) {
         // The oracle follows only the metadata of a cluster. The sweep checks a single machine until it rests.
         let alone = self.machines.first().and_then(Machine::node).filter(|_| moment.is_at_rest);
         let of_alone = || Some(Arc::clone(&alone?.view().image));
         let Some(image) = self.oracle.image().cloned().or_else(of_alone) else { return };
+        self.oracle.note_policies(&image);
         let spared = |name: &str| {
             image
                 .topic_named(name)
                 .is_none_or(|topic| !wanted(topic) || self.oracle.has_rotten(topic.id))
         };
-        // A topic whose policy is set may have had another before.
-        let has_policy = self.plan.setting("log.cleanup.policy").is_some();
-        let may_be_compacted = |name: &str| {
-            has_policy
-                || image
-                    .topic_named(name)
-                    .is_none_or(|one| one.configs.contains_key("cleanup.policy"))
-        };
+        let may_be_compacted = |topic| self.may_be_compacted(topic);
         let read = |id: MachineId| {
             Some((
                 id.broker(),
@@ -288,13 +294,13 @@ impl Simulation {
             let told = EndOffset(place.map_or(0, |place| self.oracle.told_before(place.key)));
             let known = replicas.iter().map(|(_, replica)| replica.high_watermark);
             let committed = known.chain(self.oracle.true_high_watermark(id)).fold(told, Ord::max);
-            let is_compacted = may_be_compacted(partition.topic);
+            let is_compacted = self.may_be_compacted(id.topic);
             let stored = &Stored { partition, replicas, committed, is_compacted };
             self.oracle.see(&Sight::Stored(stored));
             // A fault may have destroyed one copy. If a topic allows losses, a cancelled move may drop copies.
             if self.impaired.is_none()
                 && !self.machines.iter().any(Machine::decays)
-                && !Oracle::allows_unclean_elections(partition.topic)
+                && !self.enables_unclean_elections(&image, id.topic)
             {
                 self.oracle.see(&Sight::Copies(stored));
             }

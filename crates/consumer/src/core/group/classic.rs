@@ -324,8 +324,8 @@ impl ClassicMember {
             }
             _ => {
                 self.resume_ms = now_ms.saturating_add(wait_ms);
-                // No rebalance takes so long, so others have the partitions by now. A group of the newer protocol does
-                // not say so: it takes a removed member back under its old id.
+                // No rebalance takes so long, so others have the partitions by now. In Apache Kafka a group of the newer
+                // protocol does not say so: it takes a removed member back under its old id.
                 let is_late = |since_ms| now_ms.saturating_sub(since_ms) >= self.wait_ms();
                 let has_lost = self.joining_since_ms.is_some_and(is_late) && !self.owned.is_empty();
                 self.phase = if has_lost { Phase::Fenced } else { Phase::Outside };
