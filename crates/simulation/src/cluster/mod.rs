@@ -96,7 +96,7 @@ struct Run {
 }
 
 impl Cluster {
-    /// A cluster of 1 to 9 brokers that runs seed 0, with all kinds of faults for 30 s.
+    /// A cluster of 1 to 9 brokers that runs seed 0, with 30 s of the faults that lose no disk.
     pub fn new(brokers: usize) -> Self {
         Self {
             brokers,

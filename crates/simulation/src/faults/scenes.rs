@@ -42,7 +42,7 @@ pub fn scenes(
         let down = stage.random.between(10 * MS, 500 * MS);
         stage.add(at, machine, FaultKind::SlowJoin { time, down });
     }
-    // Early, because a run skips its second phase after a late change of the voters.
+    // Early, because the second phase of a run waits until the voters are back.
     if let Some((at, machine)) = stage.draw(SUCCESSION_PER_MILLE, from, until / 2) {
         stage.succession(at, machine);
     }
