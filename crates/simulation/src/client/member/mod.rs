@@ -327,6 +327,10 @@ impl Member {
                 committed.insert(place, partition.committed_offset);
             }
         }
+        // A deposed coordinator does not know the commits that its successor has taken, as in Apache Kafka.
+        if !desk.oracle.coordinates(self.coordinator, &self.group) {
+            self.floors.clear();
+        }
         for (key, place) in &mut self.places {
             let found = committed.get(&(place.topic.clone(), place.partition)).copied();
             place.position = found.unwrap_or(0);
