@@ -212,3 +212,23 @@ fn too_high_a_last_stable_offset_in_an_old_index_hides_no_abort() {
     let log = open_on(&disk, small(), OpenKind::AfterCleanStop(known)).unwrap();
     assert_eq!(aborted(&log, 0, 6), [(2, 1, 2, 6), (1, 0, 3, 4), (1, 4, 5, 6)]);
 }
+
+#[test]
+fn the_snapshot_of_a_torn_checkpoint_hides_no_abort_from_the_second_recovery() {
+    let config = LogConfig { index_interval_bytes: 1, ..small() };
+    let (disk, mut log) = new_log(config.clone());
+    for batch in interleaved() {
+        append(&mut log, &batch).unwrap();
+    }
+    let known = log.close_clean().unwrap();
+    // The power fails before the index of aborts and the recovery point are durable.
+    for ending in ["txnindex", "txncrc"] {
+        disk.run(&DiskTask::Unlink(folder().join(format!("{:020}.{ending}", 0)))).unwrap();
+    }
+    let mut disk = disk.crash(|_| Fate::Kept);
+    for kind in [OpenKind::UNKNOWN, OpenKind::AfterCrash(known)] {
+        let recovered = open_on(&disk, config.clone(), kind).unwrap();
+        assert_eq!(aborted(&recovered, 0, 6), aborted(&log, 0, 6), "{kind:?}");
+        disk = disk.crash(|_| Fate::Lost);
+    }
+}
