@@ -224,6 +224,8 @@ impl Log {
         }
         self.write_indexes(IndexEnd::Closed)?;
         self.write_snapshot(self.log_end.0)?;
+        // A killed process may have written the epochs and not synced them.
+        self.epochs_dirty |= self.recovered.is_some();
         self.write_epochs()?;
         let plan = self.begin_last_sync();
         self.sync.closing = true;

@@ -325,3 +325,35 @@ fn a_time_index_without_its_closing_entry_hides_no_record() {
     let found = log.offset_for_timestamp(T0, log.log_end()).unwrap();
     assert_eq!(found.map(|found| found.offset), Some(Offset(0)));
 }
+
+#[test]
+fn a_recovery_does_not_continue_a_time_index_of_zeros() {
+    let config = LogConfig { index_interval_bytes: 1, ..small() };
+    let (disk, mut log) = new_log(config.clone());
+    for _ in 0..4 {
+        append(&mut log, &records(1, 1)).unwrap();
+    }
+    let known = log.close_clean().unwrap();
+    let path = folder().join("00000000000000000000.timeindex");
+    let whole = read_whole(&disk, &path, 1000).unwrap();
+    disk.open(&path, OpenMode::Truncate).unwrap().set_length(12).unwrap();
+    open_on(&disk, config, OpenKind::AfterCrash(known)).unwrap().close_clean().unwrap();
+    assert_eq!(read_whole(&disk, &path, 1000).unwrap(), whole);
+}
+
+#[test]
+fn a_clean_stop_syncs_the_epochs_that_a_killed_process_has_written() {
+    let config = LogConfig { index_interval_bytes: 1, ..small() };
+    let (disk, mut log) = new_log(config.clone());
+    for _ in 0..4 {
+        append(&mut log, &records(1, 1)).unwrap();
+    }
+    let known = log.close_clean().unwrap();
+    let path = folder().join("leader-epoch-checkpoint");
+    let whole = read_whole(&disk, &path, 1000).unwrap().unwrap();
+    disk.run(&DiskTask::Unlink(path.clone())).unwrap();
+    disk.open(&path, OpenMode::Create).unwrap().write_at(&[&whole], 0).unwrap();
+    let disk = disk.kill();
+    open_on(&disk, config, OpenKind::AfterCrash(known)).unwrap().close_clean().unwrap();
+    assert_eq!(read_whole(&disk.crash(|_| Fate::Lost), &path, 1000).unwrap(), Some(whole));
+}
