@@ -148,8 +148,11 @@ impl Log {
         if let Some(noted) = noted {
             self.look_again(&noted)?;
         }
+        if !self.quarantine.met_at_open {
+            self.remove_late_snapshots(&mut inventory, checkpointed.recovery_point)?;
+        }
         if self.damage().is_none() {
-            self.remove_orphans(&inventory, checkpointed.recovery_point)?;
+            self.remove_orphans(&inventory)?;
         }
         // The files that may not be durable were noted on the way.
         self.sync.durable_end = self.log_end;
@@ -370,26 +373,33 @@ impl Log {
         Ok(())
     }
 
+    /// Durably removes the snapshots of checkpoints behind the recovery point. A power cut may have torn their indexes, and the
+    /// next recovery would trust those up to the snapshot.
+    fn remove_late_snapshots(
+        &self,
+        inventory: &mut Inventory,
+        recovery_point: EndOffset,
+    ) -> Result<(), DiskError> {
+        let synced = recovery_point.max(self.log_start.as_end()).min(self.log_end).0;
+        for at in inventory.snapshots() {
+            if at > synced && !self.segments().any(|(base, _)| base == at) {
+                self.disk.run(&DiskTask::Unlink(self.path(at, FileKind::Snapshot)))?;
+                self.disk.run(&DiskTask::SyncFolder(self.folder.clone()))?;
+                inventory.others.remove(&(at, FileKind::Snapshot));
+            }
+        }
+        Ok(())
+    }
+
     /// Removes the indexes and snapshots that belong to no segment, except for the newest snapshot. A crash leaves
     /// them if it comes while a segment is removed.
-    ///
-    /// A snapshot behind the recovery point goes too, and durably, because a power cut may have torn the indexes of its
-    /// checkpoint. The next recovery would trust them up to that snapshot.
-    fn remove_orphans(
-        &mut self,
-        inventory: &Inventory,
-        recovery_point: EndOffset,
-    ) -> Result<(), OpenError> {
-        let synced = recovery_point.max(self.log_start.as_end()).min(self.log_end).0;
-        let newest = inventory.snapshots().into_iter().filter(|at| *at <= synced).max();
+    fn remove_orphans(&mut self, inventory: &Inventory) -> Result<(), OpenError> {
+        let newest = inventory.snapshots().into_iter().filter(|at| *at <= self.log_end.0).max();
         let segments: BTreeSet<i64> = self.segments().map(|(base, _)| base).collect();
         for &(at, kind) in inventory.others.keys() {
             let is_newest = kind == FileKind::Snapshot && Some(at) == newest;
             if !is_newest && !segments.contains(&at) {
                 self.disk.run(&DiskTask::Unlink(self.path(at, kind)))?;
-                if kind == FileKind::Snapshot && at > synced {
-                    self.disk.run(&DiskTask::SyncFolder(self.folder.clone()))?;
-                }
             }
         }
         Ok(())

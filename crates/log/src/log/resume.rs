@@ -57,9 +57,9 @@ impl Log {
         let before = offsets.before_last().map_or(base - 1, |entry| offset_of(entry.relative));
         // Only the entry vouches for the offsets of this batch, because the walk does not see the one before.
         let fits = before < batch.head.base && batch.head.last == offset_of(last.relative);
-        // Both indexes get their entries together, so a time index that ends earlier is torn.
-        let has_times =
-            times.last().map_or(-1, |entry| entry.timestamp) >= batch.head.max_timestamp;
+        // Both indexes get their entries together, so a time index that ends earlier is torn. It omits emptied batches.
+        let has_times = batch.head.count == 0
+            || times.last().map_or(-1, |entry| entry.timestamp) >= batch.head.max_timestamp;
         if !fits || !has_times || !scanner.checksum_is_right(&batch)? {
             return Ok(None);
         }
