@@ -192,12 +192,13 @@ impl IndexChecks {
 }
 
 /// A `.txnindex` against what the segment's markers say. `from` is the first offset whose
-/// transactions are known.
+/// transactions are known. The index need not know the batches before `indexed_from`.
 pub(super) fn check_aborted(
     disk: &dyn Disk,
     log: &Path,
     aborted: &[AbortedTransaction],
     from: Option<i64>,
+    indexed_from: i64,
     completeness: Completeness,
 ) -> Result<Option<Finding>, DiskError> {
     let path = log.with_extension("txnindex");
@@ -214,9 +215,15 @@ pub(super) fn check_aborted(
         return Ok(wrong("it does not fit the checksum in its .txncrc"));
     }
     let Some(from) = from else { return Ok(None) };
-    let reaches_back = |entry: &&AbortedTransaction| entry.first.0.min(entry.last_stable.0) < from;
-    let unknown: BTreeSet<_> =
-        entries.iter().filter(reaches_back).map(|entry| entry.last).collect();
+    let reaches_before =
+        |offset| move |entry: &&AbortedTransaction| entry.first.0.min(entry.last_stable.0) < offset;
+    let unindexed = aborted.iter().filter(reaches_before(indexed_from));
+    let unknown: BTreeSet<_> = entries
+        .iter()
+        .filter(reaches_before(from))
+        .chain(unindexed)
+        .map(|entry| entry.last)
+        .collect();
     let known = |entry: &&AbortedTransaction| !unknown.contains(&entry.last);
     let should: Vec<_> = aborted.iter().filter(known).collect();
     let is: Vec<_> = entries.iter().filter(known).collect();

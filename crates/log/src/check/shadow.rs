@@ -14,7 +14,7 @@ pub(super) struct Shadow {
     pub epochs: EpochCache,
     /// Transactions whose abortion stands in the segment.
     pub aborted: Vec<AbortedTransaction>,
-    /// The end of the last batch that has lost records in a compaction, or 0. Snapshots and indexes may name such records.
+    /// The end of the last batch that a compaction has changed, or 0. Snapshots and indexes may name removed records.
     pub compacted_to: i64,
 }
 
@@ -49,7 +49,7 @@ impl Shadow {
     /// A batch goes by; `marker` is that of a control batch.
     pub fn note(&mut self, found: &Found, marker: Option<&Marker>) {
         let head = &found.head;
-        if i64::from(head.count) <= head.last - head.base {
+        if i64::from(head.count) <= head.last - head.base || head.delete_horizon_ms().is_some() {
             self.compacted_to = head.last.saturating_add(1);
         }
         self.aborted.extend(self.producers.replay(head, marker));
@@ -72,7 +72,8 @@ impl Shadow {
             || entry.epoch == line.epoch
                 && newest.last_sequence == line.last_sequence
                 && newest.last.0 == line.last_offset
-                && (first == line.transaction_first || (0..from).contains(&line.transaction_first))
+                && (first == line.transaction_first
+                    || (0..from.max(self.compacted_to)).contains(&line.transaction_first))
     }
 
     /// The largest timestamp of the segment so far, or -1.

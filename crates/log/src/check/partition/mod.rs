@@ -375,10 +375,13 @@ impl<'a> Check<'a> {
             let completeness = if is_closed { Completeness::Whole } else { Completeness::SoFar };
             let largest = self.shadow.largest_timestamp();
             indexes.finish(completeness, largest, &mut self.report.findings);
+            // A compaction indexes only the batches that it reads, and none before the log's start.
+            let first = self.inventory.logs.keys().next().copied().unwrap_or(0);
+            let start = first.max(self.around.log_start.0).min(self.shadow.compacted_to);
             let known = self.unbroken.then_some(whole_from);
             let known = known.filter(|_| !self.is_alone);
             let aborted = std::mem::take(&mut self.shadow.aborted);
-            let finding = check_aborted(self.disk, &path, &aborted, known, completeness)?;
+            let finding = check_aborted(self.disk, &path, &aborted, known, start, completeness)?;
             self.report.findings.extend(finding);
         }
         self.edits.insert(base, (length, edits));
