@@ -53,6 +53,8 @@ struct Segments {
     by_base: BTreeMap<i64, Vec<Extent>>,
     /// Segments with a smaller base were being removed.
     starts: Option<i64>,
+    /// The segment in which the last truncation ended.
+    last_cut: Option<i64>,
 }
 
 impl Segments {
@@ -96,6 +98,10 @@ impl Story {
             }
             Fact::Truncated { base, position, .. } => {
                 segments.cut(base, position);
+                // The first frames of a file repeat a truncation without its segment.
+                if base != i64::MAX {
+                    segments.last_cut = Some(base);
+                }
                 // All of it goes: it may go on anywhere.
                 segments.starts = segments.starts.filter(|_| base >= 0);
             }
@@ -317,6 +323,18 @@ fn restore(
     let folder = root.join(identity.folder_name());
     if let Some(starts) = segments.starts {
         finish_removal(disk, &folder, identity, starts, touched)?;
+    }
+    // A killed process may have cut the log and not synced that. The old end would overlap the next segment.
+    let is_restored =
+        |base: &i64| segments.by_base.get(base).is_some_and(|extents| !extents.is_empty());
+    if let Some(base) = segments.last_cut.filter(|base| !is_restored(base)) {
+        touched.folders.push(folder.clone());
+        match disk.open(&file_path(&folder, base, FileKind::Log), OpenMode::ReadWrite) {
+            // At once, because thousands of logs may have been cut and file handles are limited.
+            Ok(file) => file.sync()?,
+            Err(error) if error.is_not_found() => {}
+            Err(error) => return Err(error),
+        }
     }
     // A damaged journal may have lost all its records of this log.
     if segments.by_base.values().all(Vec::is_empty) && !journal.is_damaged {
