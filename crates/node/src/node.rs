@@ -16,7 +16,7 @@ use crate::groups::{self, GroupStatuses, MemberIds};
 use crate::in_sync::InSyncReviews;
 use crate::moves::Moves;
 use crate::outbox::{Effect, JobOutcome, Outbox};
-use crate::partition::{Partition, PartitionError, Place};
+use crate::partition::{CloseStep, Partition, PartitionError, Place};
 use crate::placement::{Folders, Held};
 use crate::preferred_leaders::LeadershipReviews;
 use crate::producer_ids::ProducerIds;
@@ -644,11 +644,13 @@ fn close_folder(
     let mut outcome = Ok(());
     if !folder.has_failed() {
         let partitions: Vec<_> = partitions_in(view, folder).collect();
-        let mut left = partitions.as_slice();
-        while !left.is_empty() {
-            let (closed, count) = close_together(folder, left, &mut logs);
-            outcome = outcome.and(closed);
-            left = left.get(count..).unwrap_or_default();
+        for step in [CloseStep::Indexes, CloseStep::Rest] {
+            let mut left = partitions.as_slice();
+            while !left.is_empty() {
+                let (closed, count) = close_together(folder, left, step, &mut logs);
+                outcome = outcome.and(closed);
+                left = left.get(count..).unwrap_or_default();
+            }
         }
     }
     // Also a sync that ended only now.
@@ -672,6 +674,7 @@ fn close_folder(
 fn close_together(
     folder: &Folder,
     partitions: &[&Arc<Partition>],
+    step: CloseStep,
     logs: &mut Vec<(LogIdentity, PartitionCheckpoint)>,
 ) -> (Result<(), DiskError>, usize) {
     let mut outcome = Ok(());
@@ -681,7 +684,7 @@ fn close_together(
         if begun.len() >= CLOSED_AT_LEAST && folder.disk().handles_are_scarce() {
             break;
         }
-        match partition.begin_close() {
+        match partition.begin_close(step) {
             Ok(closing) => begun.extend(closing.map(|closing| (partition, closing))),
             // It may have found no handle. Those of the others are free after their sync, so it comes again.
             Err(error) if error.is_full() && !begun.is_empty() => break,

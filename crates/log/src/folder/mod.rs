@@ -205,6 +205,8 @@ impl LogFolder {
     ) -> Result<Self, FolderError> {
         create_folder_durably(&*disk, path)?;
         let lock = disk.lock(&path.join(LOCK))?;
+        // The previous owner may have changed names until it lost the lock.
+        disk.run(&DiskTask::SyncFolder(path.to_owned()))?;
         let journal_bytes = options.journal_bytes;
         // Drawn at random at every start.
         let (salt, _) = options.new_directory_id.0.split_first_chunk().unwrap_or((&[0; 8], &[]));

@@ -67,6 +67,7 @@ impl Log {
         let stored =
             checkpoint::parse_epochs(&String::from_utf8_lossy(&bytes)).ok().map(EpochCache::new);
         self.epochs = stored.clone().unwrap_or_default();
+        self.epochs_dirty |= stored.is_none();
         Ok(stored)
     }
 

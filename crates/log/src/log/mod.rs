@@ -17,6 +17,7 @@ mod follow;
 mod handover;
 pub(crate) mod head;
 mod history;
+mod index_files;
 mod lead;
 mod lookup;
 mod marker;

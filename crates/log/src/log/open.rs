@@ -157,8 +157,9 @@ impl Log {
         // The files that may not be durable were noted on the way.
         self.sync.durable_end = self.log_end;
         self.sync.recovery_point = checkpointed.recovery_point.min(self.log_end);
+        self.sync.follows_recovery = self.recovered.is_some();
         self.sync_now()?;
-        if matches!(kind, OpenKind::AfterCrash(_)) {
+        if matches!(kind, OpenKind::AfterCrash(_)) || self.recovered.is_some() {
             // The killed process may have cut a file and not synced it.
             self.sync.unsynced.give_up();
         }
@@ -311,13 +312,24 @@ impl Log {
         };
         let from = offsets.last().map_or(0, |entry| u64::from(entry.position));
         let mut active = Active::new(base, now_ms, &self.tail_budget);
-        active.first_timestamp = self.first_head(base, size)?.map(|head| head.largest_timestamp());
+        let first = self.first_head(base, size)?;
+        active.first_timestamp = first.map(|head| head.largest_timestamp());
         active.largest = times
             .last()
             .map(|entry| (entry.timestamp, base.saturating_add(i64::from(entry.relative))));
         // If the log was not opened between a crash and the stop, the time index lacks the batches behind its last entry.
         let end = self.find_clean_end(base, from, size, |head| active.note_timestamps(head))?;
         let Some(end) = end else { return Ok(None) };
+        // For the same reason an index may be torn, or still have entries from before a truncation.
+        let is_stale = aborted.last().is_some_and(|entry| !end.covers(entry.last))
+            || times.last().is_some_and(|entry| {
+                !end.covers(Offset(base.saturating_add(entry.relative.into())))
+                    || first
+                        .is_some_and(|head| head.count > 0 && entry.timestamp < head.max_timestamp)
+            });
+        if is_stale {
+            return Ok(None);
+        }
         active.bytes_since_index = usize::try_from(size - from).unwrap_or(usize::MAX);
         active.size = size;
         active.verified = Verified::from(size);
@@ -399,6 +411,10 @@ impl Log {
         for &(at, kind) in inventory.others.keys() {
             let is_newest = kind == FileKind::Snapshot && Some(at) == newest;
             if !is_newest && !segments.contains(&at) {
+                if kind == FileKind::TxnIndex {
+                    // The segment must not come back without it.
+                    self.disk.run(&DiskTask::SyncFolder(self.folder.clone()))?;
+                }
                 self.disk.run(&DiskTask::Unlink(self.path(at, kind)))?;
             }
         }

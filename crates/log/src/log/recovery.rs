@@ -15,13 +15,13 @@
 use super::damage::Behind;
 use super::epoch_cache::EpochCache;
 use super::head::Head;
+use super::index_files::IndexEnd;
 use super::marker::Marker;
 use super::names::{FileKind, METADATA};
 use super::open::Inventory;
 use super::producer_state::{Line as SnapshotLine, Producers, parse_snapshot};
 use super::read::Walk;
 use super::resync::Search;
-use super::roll::IndexEnd;
 use super::scan::{Found, Scanner, Step, WINDOW_WHOLE};
 use super::segment::{Active, relative};
 use super::types::{AbortedTransaction, Checkpointed, OpenKind};
@@ -163,7 +163,8 @@ impl Log {
                 }
             }
         }
-        if self.log_end < known_end {
+        // If all durable records were deleted, an earlier start may have begun to remove their segments.
+        if self.log_end < known_end && log_start.0 <= known_end.0 {
             self.stop_at_damage(inventory, bases, &epochs, known_end, None);
             return Ok(());
         }

@@ -327,8 +327,21 @@ impl Log {
         self.removal_unsynced = true;
         self.removals.fetch_add(1, Ordering::SeqCst);
         self.sync.folders.insert(self.folder.clone());
-        let kinds = FileKind::OF_SEGMENT.into_iter().chain([FileKind::Snapshot]);
-        self.put_aside(base, kinds, due_ms).map_err(|error| self.fail(error))
+        self.put_segment_aside(base, due_ms).map_err(|error| self.fail(error))
+    }
+
+    fn put_segment_aside(&mut self, base: i64, due_ms: i64) -> Result<(), DiskError> {
+        self.put_aside(base, [FileKind::Log].into_iter(), due_ms)?;
+        // If the records came back without this index, aborted ones would count as committed. A lack of file handles
+        // only skips the sync, because the removal cannot be undone.
+        if self.has_file(base, FileKind::TxnIndex).unwrap_or(true)
+            && let Err(error) = self.disk.run(&DiskTask::SyncFolder(self.folder.clone()))
+            && error.is_of_sync()
+        {
+            return Err(error);
+        }
+        let indexes = FileKind::OF_SEGMENT.into_iter().filter(|kind| *kind != FileKind::Log);
+        self.put_aside(base, indexes.chain([FileKind::Snapshot]), due_ms)
     }
 
     /// Renames files of a segment that are to be removed.

@@ -1,23 +1,15 @@
 //! Closing a segment, beginning the next one, and closing the log.
 
+use super::Log;
+use super::index_files::IndexEnd;
 use super::names::{EPOCHS, FileKind, METADATA};
-use super::segment::{Active, Written};
+use super::segment::Active;
 use super::types::{Checkpointed, SyncPlan};
-use super::{Log, offset_index, time_index, txn_index};
 use crate::checkpoint;
 use crate::disk::{DiskError, DiskFile, DiskTask, OpenMode, write_whole_unsynced};
 use crate::error::ChangeError;
 use headwater_types::TopicId;
 use std::sync::Arc;
-
-/// How the indexes of a segment end.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum IndexEnd {
-    /// More is to come.
-    Open,
-    /// With the largest timestamp: the segment is closed.
-    Closed,
-}
 
 /// The content of `partition.metadata`.
 pub(crate) fn metadata_text(topic_id: TopicId) -> String {
@@ -42,6 +34,7 @@ impl Log {
 
     /// Lets the log go on in a new segment. On failure the old one stays the active one.
     pub(super) fn begin_segment(&mut self, base: i64, now_ms: i64) -> Result<(), DiskError> {
+        self.adopt_unsynced_changes()?;
         if self.active.is_some() {
             self.write_indexes(IndexEnd::Closed)?;
             self.write_snapshot(base)?;
@@ -73,7 +66,7 @@ impl Log {
         let first = self.segments().map(|(base, _)| base).next();
         if first.is_some_and(|first| self.sync.durable_end.0 <= first) {
             let synced = self.disk.run(&DiskTask::SyncFolder(self.folder.clone()));
-            synced.map_err(|error| if error.is_of_sync() { self.fail(error) } else { error })?;
+            self.fail_if_unsynced(synced)?;
         }
         Ok(())
     }
@@ -96,79 +89,12 @@ impl Log {
         Ok(())
     }
 
-    /// Writes the active segment's indexes, as far as their files do not have them.
-    pub(super) fn write_indexes(&mut self, end: IndexEnd) -> Result<(), DiskError> {
-        let Some(active) = &mut self.active else { return Ok(()) };
-        if end == IndexEnd::Closed {
-            active.note_largest_timestamp();
-        }
-        let base = active.base;
-        let before = active.written;
-        let written = Written {
-            offsets: active.offsets.len(),
-            times: active.times.len(),
-            aborted: active.aborted.len(),
-        };
-        let offsets = active.offsets.to_bytes_from(before.offsets);
-        let times = active.times.to_bytes_from(before.times);
-        let all_aborted = txn_index::to_bytes(&active.aborted);
-        let offsets_at = before.offsets * offset_index::ENTRY_BYTES;
-        self.write_index(base, FileKind::OffsetIndex, &offsets, offsets_at)?;
-        let times_at = before.times * time_index::ENTRY_BYTES;
-        self.write_index(base, FileKind::TimeIndex, &times, times_at)?;
-        if written.aborted == 0 {
-            // There may be one from before a truncation.
-            for kind in [FileKind::TxnIndex, FileKind::TxnChecksum] {
-                self.disk.run(&DiskTask::Unlink(self.path(base, kind)))?;
-            }
-        } else {
-            let aborted_at = before.aborted * txn_index::ENTRY_BYTES;
-            let aborted = all_aborted.get(aborted_at..).unwrap_or_default();
-            let file = self.write_index(base, FileKind::TxnIndex, aborted, aborted_at)?;
-            self.write_txn_checksum(base, &all_aborted)?;
-            if !aborted.is_empty() && self.recovery_point_reaches_end() {
-                // A recovery trusts this index up to a snapshot at the recovery point, and that snapshot is written next.
-                let folders = vec![self.folder.clone()];
-                let synced = self.disk.run(&DiskTask::Sync { files: vec![file], folders });
-                synced
-                    .map_err(|error| if error.is_of_sync() { self.fail(error) } else { error })?;
-            }
-        }
-        if let Some(active) = &mut self.active {
-            active.written = written;
-        }
-        Ok(())
-    }
-
-    /// Writes over the old checksum, so that a crash leaves one of the two.
-    fn write_txn_checksum(&mut self, base: i64, index: &[u8]) -> Result<(), DiskError> {
-        let checksum = txn_index::checksum(index);
-        let file = self.disk.open(&self.path(base, FileKind::TxnChecksum), OpenMode::Create)?;
-        file.write_at(&[&checksum], 0)?;
-        file.set_length(checksum.len() as u64)?;
-        self.note_to_sync(file);
-        Ok(())
-    }
-
-    /// Writes an index from a position on.
-    fn write_index(
+    /// Takes the log offline if a sync has failed.
+    pub(super) fn fail_if_unsynced(
         &mut self,
-        base: i64,
-        kind: FileKind,
-        bytes: &[u8],
-        at: usize,
-    ) -> Result<Arc<dyn DiskFile>, DiskError> {
-        let path = self.path(base, kind);
-        self.disk.forget_shared(&path);
-        let mode = if at == 0 { OpenMode::Truncate } else { OpenMode::Create };
-        let file = self.disk.open(&path, mode)?;
-        let at = at as u64;
-        if file.length()? > at {
-            file.set_length(at)?;
-        }
-        file.write_at(&[bytes], at)?;
-        self.note_to_sync(Arc::clone(&file));
-        Ok(file)
+        result: Result<(), DiskError>,
+    ) -> Result<(), DiskError> {
+        result.map_err(|error| if error.is_of_sync() { self.fail(error) } else { error })
     }
 
     /// Writes the producers as they are at the end of the log, under the offset where it goes on.
@@ -206,6 +132,22 @@ impl Log {
         let plan = self.begin_close()?;
         let result = plan.as_ref().map_or(Ok(()), |plan| plan.run(&*self.disk));
         self.end_close(plan, result)
+    }
+
+    /// Lets many logs share the sync of their indexes, which [`begin_close`](Self::begin_close) would do for each alone. The
+    /// plan must run and go to [`end_close`](Self::end_close) before that call.
+    ///
+    /// # Errors
+    /// When a file cannot be written.
+    pub fn prepare_close(&mut self) -> Result<Option<SyncPlan>, DiskError> {
+        if self.failure.is_some() || self.quarantine.met_at_open || !self.needs_indexes_first()? {
+            return Ok(None);
+        }
+        self.write_index_files(IndexEnd::Closed)?;
+        let plan = self.begin_last_sync();
+        self.sync.indexed_end = Some(self.log_end);
+        self.sync.closing = true;
+        Ok(plan)
     }
 
     /// The first half of [`close_clean`](Self::close_clean): writes the files, and gives what makes them

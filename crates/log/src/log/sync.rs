@@ -9,10 +9,10 @@
 //! indexes and producers as they are then: a recovery begins there.
 
 use super::Log;
+use super::index_files::IndexEnd;
 use super::names::FileKind;
-use super::roll::IndexEnd;
 use super::types::SyncPlan;
-use crate::disk::{DiskError, DiskFile, DiskTask, NO_TOKEN};
+use crate::disk::{DiskError, DiskFile, DiskTask, NO_TOKEN, OpenMode};
 use crate::journal::{Journalable, Unsynced};
 use headwater_types::{EndOffset, buggify};
 use std::collections::{BTreeSet, VecDeque};
@@ -41,6 +41,10 @@ pub(crate) struct SyncState {
     /// Files besides the active segment.
     pub files: Vec<Arc<dyn DiskFile>>,
     pub folders: BTreeSet<PathBuf>,
+    /// See [`Log::adopt_unsynced_changes`].
+    pub follows_recovery: bool,
+    /// Up to here [`Log::prepare_close`] has had the indexes synced.
+    pub indexed_end: Option<EndOffset>,
     /// Counts truncations.
     pub truncations: Arc<AtomicU64>,
     /// For the journal.
@@ -141,6 +145,7 @@ impl Log {
         }
         // A recovery takes the epochs before the recovery point from their file.
         let epochs_written = self.write_epochs().is_ok();
+        let is_adopted = self.adopt_unsynced_changes().is_ok();
         // A removal that is not durable holds up the next one.
         if self.removal_unsynced || !self.config.journaled {
             self.sync.unsynced.give_up();
@@ -155,7 +160,7 @@ impl Log {
         let truncations = self.sync.truncations.load(Ordering::SeqCst);
         let journalable = self.journalable();
         let in_journal = journalable.as_ref().is_some_and(|of| of.extents.is_some());
-        let moves_recovery_point = epochs_written && !in_journal;
+        let moves_recovery_point = is_adopted && epochs_written && !in_journal;
         Some(SyncPlan {
             end: self.log_end,
             truncations,
@@ -165,6 +170,20 @@ impl Log {
             moves_recovery_point,
             broken,
         })
+    }
+
+    /// A killed process may have cut the active segment or removed a snapshot, and not synced that. So the first sync after a
+    /// recovery covers that segment and the folder.
+    pub(super) fn adopt_unsynced_changes(&mut self) -> Result<(), DiskError> {
+        if let Some(active) = self.active.as_ref().filter(|_| self.sync.follows_recovery) {
+            if active.file.is_none() {
+                let path = self.path(active.base, FileKind::Log);
+                self.sync.files.push(self.disk.open(&path, OpenMode::ReadWrite)?);
+            }
+            self.sync.folders.insert(self.folder.clone());
+        }
+        self.sync.follows_recovery = false;
+        Ok(())
     }
 
     /// Whether the recovery point is the log's end, or may be when the running sync ends.

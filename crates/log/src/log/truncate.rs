@@ -356,6 +356,7 @@ impl Log {
     /// Forgets where things are, and disowns a sync that is under way.
     fn forget_positions(&mut self) {
         self.cursors.clear();
+        self.sync.indexed_end = None;
         // Before the journal learns of it: a commit under way looks at the count once it may write.
         self.sync.truncations.fetch_add(1, Ordering::SeqCst);
         // That commit may now leave the log out, and a full disk may still refuse the cut.

@@ -40,7 +40,9 @@ fn parse_entry(bytes: &[u8]) -> Option<AbortedTransaction> {
         last: Offset(i64_at(bytes, 18)?),
         last_stable: EndOffset(i64_at(bytes, 26)?),
     };
-    (version == 0 && entry.first <= entry.last && entry.first.0 >= 0).then_some(entry)
+    // A power cut may leave zeros in place of an entry.
+    let is_written = bytes.iter().any(|byte| *byte != 0);
+    (is_written && version == 0 && entry.first <= entry.last && entry.first.0 >= 0).then_some(entry)
 }
 
 /// A file's bytes.

@@ -463,6 +463,27 @@ fn a_clean_stop_syncs_all_that_the_journal_vouches_for_at_once() {
 }
 
 #[test]
+fn logs_that_were_synced_one_by_one_share_the_syncs_of_a_clean_stop() {
+    let mut world = World::new(100, 1 << 20);
+    world.disk.allow_file_system_syncs();
+    world.append_to_all();
+    for log in &mut world.logs {
+        log.set_config(Arc::new(LogConfig { journaled: false, ..small() }));
+        sync(log, &world.disk);
+        assert_eq!(log.recovery_point(), log.log_end());
+    }
+    let before = world.disk.syncs();
+    for step in [Log::prepare_close, Log::begin_close] {
+        let plans: Vec<_> = world.logs.iter_mut().map(|log| step(log).unwrap().unwrap()).collect();
+        let synced = world.disk.run(&world.folder.closing_task(&plans));
+        for (log, plan) in world.logs.iter_mut().zip(plans) {
+            log.end_close(Some(plan), synced.clone()).unwrap();
+        }
+    }
+    assert_eq!(world.disk.syncs() - before, 2);
+}
+
+#[test]
 fn the_files_of_many_idle_logs_are_synced_once_in_their_own_places() {
     let mut world = World::new(300, 1 << 20);
     world.disk.allow_file_system_syncs();

@@ -33,6 +33,8 @@ mod journal;
 #[cfg(test)]
 mod kafka;
 #[cfg(test)]
+mod leftovers;
+#[cfg(test)]
 mod lookups;
 #[cfg(test)]
 mod model;

@@ -26,6 +26,16 @@ const PATIENCE_MIN: Duration = Duration::from_millis(1);
 pub(crate) struct Closing {
     /// Makes durable what was written for it.
     pub plan: Option<SyncPlan>,
+    step: CloseStep,
+}
+
+/// A clean stop takes two steps. In each one many logs share a sync.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CloseStep {
+    /// The indexes that must be durable before their snapshots of producers.
+    Indexes,
+    /// All other files.
+    Rest,
 }
 
 /// The result of [`Partition::tick`].
@@ -310,21 +320,26 @@ impl Partition {
     /// Writes what the next start needs of the log. [`end_close`](Self::end_close) follows once the
     /// plans of all partitions are durable. `None` where the log was not open. A log that is out of
     /// service is not closed cleanly.
-    pub(crate) fn begin_close(&self) -> Result<Option<Closing>, DiskError> {
+    pub(crate) fn begin_close(&self, step: CloseStep) -> Result<Option<Closing>, DiskError> {
         let mut state = self.state.lock();
         let not_clean = |reason: &str| {
             let path = self.folder.load().path().join(self.identity().folder_name());
             DiskError::new("close", &path, io::Error::other(reason.to_owned()))
         };
         match &mut state.phase {
-            Phase::Serving(serving) => Ok(Some(Closing { plan: serving.log.begin_close()? })),
+            Phase::Serving(serving) => Ok(match step {
+                CloseStep::Indexes => {
+                    serving.log.prepare_close()?.map(|plan| Closing { plan: Some(plan), step })
+                }
+                CloseStep::Rest => Some(Closing { plan: serving.log.begin_close()?, step }),
+            }),
             Phase::Closed { .. } | Phase::Deleted { .. } => Ok(None),
             Phase::Opening => Err(not_clean("it is being opened")),
             Phase::Offline(reason) => Err(not_clean(reason)),
         }
     }
 
-    /// Closes the log after its last sync, and gives what there is to checkpoint.
+    /// Ends a step after its sync. The last step closes the log, and gives what there is to checkpoint.
     pub(crate) fn end_close(
         &self,
         closing: Closing,
@@ -334,6 +349,9 @@ impl Partition {
         let Phase::Serving(serving) = &mut state.phase else { return Ok(None) };
         let high_watermark = serving.high_watermark();
         let closed = serving.log.end_close(closing.plan, synced)?;
+        if closing.step == CloseStep::Indexes {
+            return Ok(None);
+        }
         self.enter(&mut state.phase, Phase::offline("the broker has stopped"));
         Ok(Some((
             self.identity(),

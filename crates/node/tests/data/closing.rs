@@ -61,7 +61,8 @@ impl Disk for CountingDisk {
 #[test]
 fn fewer_partitions_share_a_sync_where_handles_are_scarce() {
     const PARTITIONS: i32 = 20;
-    for (is_scarce, expected) in [(false, 1), (true, 3)] {
+    // Each group has one sync for its indexes, and one for the other files.
+    for (is_scarce, groups) in [(false, 1), (true, 3)] {
         let (told, heard) = std::sync::mpsc::channel();
         let wrap_disk = Box::new(move |disk| {
             let disk = Arc::new(CountingDisk {
@@ -83,6 +84,10 @@ fn fewer_partitions_share_a_sync_where_handles_are_scarce() {
         disk.is_scarce.store(is_scarce, Ordering::Relaxed);
         let before = disk.commits.load(Ordering::Relaxed);
         broker.node.close().expect("closed");
-        assert_eq!(disk.commits.load(Ordering::Relaxed) - before, expected, "scarce: {is_scarce}");
+        assert_eq!(
+            disk.commits.load(Ordering::Relaxed) - before,
+            2 * groups,
+            "scarce: {is_scarce}"
+        );
     }
 }

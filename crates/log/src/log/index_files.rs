@@ -1,0 +1,135 @@
+//! Writes the indexes of the active segment.
+//!
+//! If a snapshot of producers is at or before the recovery point, a recovery trusts the indexes up to it. So two rules hold:
+//!
+//! - The indexes are durable before such a snapshot can be.
+//! - Entries before such a snapshot never change in place.
+
+use super::names::FileKind;
+use super::segment::Written;
+use super::{Log, offset_index, time_index, txn_index};
+use crate::disk::{DiskError, DiskFile, DiskTask, OpenMode, write_whole_durably};
+use std::sync::Arc;
+
+/// How the indexes of a segment end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum IndexEnd {
+    /// More is to come.
+    Open,
+    /// With the largest timestamp: the segment is closed.
+    Closed,
+}
+
+impl Log {
+    /// Brings the indexes up to date, so that the caller may write a snapshot at the log's end.
+    pub(super) fn write_indexes(&mut self, end: IndexEnd) -> Result<(), DiskError> {
+        let files = self.write_index_files(end)?;
+        if !self.needs_indexes_first()? {
+            return Ok(());
+        }
+        let synced = self.disk.run(&DiskTask::Sync { files, folders: vec![self.folder.clone()] });
+        self.fail_if_unsynced(synced)
+    }
+
+    /// Whether the indexes need a sync of their own before a snapshot at the log's end. If the recovery point is earlier, the
+    /// sync that moves it covers them. If such a snapshot exists, they were synced for it.
+    pub(super) fn needs_indexes_first(&self) -> Result<bool, DiskError> {
+        Ok(self.active.as_ref().is_some_and(|active| active.size > 0)
+            && self.recovery_point_reaches_end()
+            && self.sync.indexed_end != Some(self.log_end)
+            && !self.has_file(self.log_end.0, FileKind::Snapshot)?)
+    }
+
+    /// Writes the entries that the files lack, and returns the files.
+    pub(super) fn write_index_files(
+        &mut self,
+        end: IndexEnd,
+    ) -> Result<Vec<Arc<dyn DiskFile>>, DiskError> {
+        let Some(active) = &mut self.active else { return Ok(Vec::new()) };
+        if end == IndexEnd::Closed {
+            active.note_largest_timestamp();
+        }
+        let (base, before) = (active.base, active.written);
+        let written = Written {
+            offsets: active.offsets.len(),
+            times: active.times.len(),
+            aborted: active.aborted.len(),
+        };
+        let offsets = active.offsets.to_bytes_from(before.offsets);
+        let times = active.times.to_bytes_from(before.times);
+        let all_aborted = txn_index::to_bytes(&active.aborted);
+        let times_at = before.times * time_index::ENTRY_BYTES;
+        let offsets_at = before.offsets * offset_index::ENTRY_BYTES;
+        let mut files = vec![
+            self.write_index(base, FileKind::TimeIndex, &times, times_at)?,
+            self.write_index(base, FileKind::OffsetIndex, &offsets, offsets_at)?,
+        ];
+        if all_aborted.is_empty() {
+            // There may be one from before a truncation.
+            for kind in [FileKind::TxnIndex, FileKind::TxnChecksum] {
+                self.disk.run(&DiskTask::Unlink(self.path(base, kind)))?;
+            }
+        } else {
+            let aborted_at = before.aborted * txn_index::ENTRY_BYTES;
+            let aborted = all_aborted.get(aborted_at..).unwrap_or_default();
+            files.push(self.write_index(base, FileKind::TxnIndex, aborted, aborted_at)?);
+            self.write_txn_checksum(base, &all_aborted)?;
+        }
+        if let Some(active) = &mut self.active {
+            active.written = written;
+        }
+        Ok(files)
+    }
+
+    /// Whether the folder has a file.
+    pub(super) fn has_file(&self, base: i64, kind: FileKind) -> Result<bool, DiskError> {
+        match self.disk.open(&self.path(base, kind), OpenMode::Read) {
+            Err(error) if error.is_not_found() => Ok(false),
+            opened => opened.map(|_| true),
+        }
+    }
+
+    /// Writes over the old checksum, so that a crash leaves one of the two.
+    fn write_txn_checksum(&mut self, base: i64, index: &[u8]) -> Result<(), DiskError> {
+        let checksum = txn_index::checksum(index);
+        let file = self.disk.open(&self.path(base, FileKind::TxnChecksum), OpenMode::Create)?;
+        file.write_at(&[&checksum], 0)?;
+        file.set_length(checksum.len() as u64)?;
+        self.note_to_sync(file);
+        Ok(())
+    }
+
+    /// Writes an index from a position on.
+    fn write_index(
+        &mut self,
+        base: i64,
+        kind: FileKind,
+        bytes: &[u8],
+        at: usize,
+    ) -> Result<Arc<dyn DiskFile>, DiskError> {
+        let path = self.path(base, kind);
+        self.disk.forget_shared(&path);
+        let file = self.disk.open(&path, OpenMode::Create)?;
+        // An index that was rebuilt from the batches may differ from its file anywhere.
+        if at == 0 && has_other_entries(&*file, bytes)? {
+            let replaced = write_whole_durably(&*self.disk, &path, bytes);
+            self.fail_if_unsynced(replaced)?;
+            return self.disk.open(&path, OpenMode::ReadWrite);
+        }
+        let length = at.saturating_add(bytes.len()) as u64;
+        if file.length()? > length {
+            file.set_length(length)?;
+        }
+        file.write_at(&[bytes], at as u64)?;
+        self.note_to_sync(Arc::clone(&file));
+        Ok(file)
+    }
+}
+
+/// Whether `index` would overwrite other entries. Apache Kafka pads an open index with zeros, which are no entries.
+fn has_other_entries(file: &dyn DiskFile, index: &[u8]) -> Result<bool, DiskError> {
+    let mut old = vec![0; index.len()];
+    file.read_at(&mut old, 0)?;
+    old.truncate(old.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1));
+    Ok(!index.starts_with(&old))
+}
