@@ -14,11 +14,13 @@ cargo xtask crash [OPTIONS]
 
   --seconds 150      how long crash states are tried, on all cores
   --runs N           instead: the crash states of the first N runs of each protocol, as the gate does it
-  --from S           begins with that run of each protocol, and seeds the failing syncs and the flips
+  --from S           begins with that run of each protocol, and seeds the failing syncs, the flips and the chains
   --protocol NAME    only that one
   --seed S           only that run of each protocol
   --replay STATE     shows one crash state in detail, as a finding names it
   --flips 100000     bits that are flipped afterwards
+  --chains 2000      chains of several crashes that are tried afterwards
+  --chain S          shows one chain in detail, as a finding names it
   --operations 10000 file operations of the run of which every sync fails once
   --mutants          takes one sync or one order after the other out of a copy of the log, and
                      demands that each is noticed
@@ -46,6 +48,11 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
         arguments.finish()?;
         return test(&["--replay".to_owned(), state]);
     }
+    if let Some(seed) = arguments.value("--chain")? {
+        arguments.finish()?;
+        return test(&["--chains", "1", "--seed", &seed].map(String::from));
+    }
+    let chains: u64 = arguments.value("--chains")?.map_or(Ok(2_000), |text| text.parse())?;
     let seconds: u64 = arguments.value("--seconds")?.map_or(Ok(150), |text| text.parse())?;
     let runs = arguments.value("--runs")?;
     let from = arguments.value("--from")?;
@@ -65,7 +72,9 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     test(&crashes)?;
     if protocol.is_none() && seed.is_none() {
         let seed = from.unwrap_or_else(|| "0".to_owned());
-        for (name, count) in [("--failing-syncs", operations), ("--flips", flips)] {
+        for (name, count) in
+            [("--failing-syncs", operations), ("--flips", flips), ("--chains", chains)]
+        {
             test(&[name.to_owned(), count.to_string(), "--seed".to_owned(), seed.clone()])?;
         }
     }

@@ -247,7 +247,7 @@ fn outcome_key(found: &Found) -> u64 {
 }
 
 /// What may become of an effect; the first is that it is lost.
-fn fates_of(effect: &PendingEffect) -> Vec<Fate> {
+pub fn fates_of(effect: &PendingEffect) -> Vec<Fate> {
     let mut fates = vec![Fate::Lost, Fate::Kept];
     if let PendingEffect::Write { position, bytes, .. } = effect {
         // The length and nothing else.

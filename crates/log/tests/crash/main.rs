@@ -4,7 +4,7 @@
 //! and flipped bits; `cargo xtask crash` very many. With `--seconds N` the crashes go on for that
 //! long, with `--runs N` each protocol is run N times; `--from S` is the first of these runs.
 //! `--protocol NAME` and `--seed S` choose a run, `--replay NAME:SEED:STEP:FATES` shows one
-//! crash again. `--failing-syncs OPERATIONS` and `--flips COUNT` do that and nothing else,
+//! crash again. `--failing-syncs OPERATIONS`, `--flips COUNT` and `--chains COUNT` do that and nothing else,
 //! `--failing-sync NUMBER` shows one. Start
 //! reading at [`enumerate`], then [`world`] and [`model`].
 
@@ -21,6 +21,8 @@
 #[allow(dead_code, reason = "shared with other tests")]
 #[path = "../log/common.rs"]
 mod common;
+
+mod chains;
 mod enumerate;
 mod failing;
 mod flips;
@@ -50,6 +52,7 @@ struct Options {
     failing_syncs: Option<u64>,
     failing_sync: Option<u64>,
     flips: Option<u64>,
+    chains: Option<u64>,
     /// Ends at the first failure, and goes from protocol to protocol to find one soon.
     hunt: bool,
 }
@@ -79,6 +82,9 @@ fn main() -> ExitCode {
     if let Some(count) = options.flips {
         return code(flips(options.seed.unwrap_or(0), count));
     }
+    if let Some(count) = options.chains {
+        return code(chains(options.seed.unwrap_or(0), count));
+    }
     if options.hunt {
         let limit = Duration::from_secs(options.seconds.unwrap_or(20));
         return code(hunt(limit, options.protocol.as_deref()));
@@ -89,7 +95,7 @@ fn main() -> ExitCode {
     }
     let syncs = failing_syncs(0, 400, 5);
     let flips = flips(0, 200);
-    code(crashes && syncs && flips)
+    code(crashes && syncs && flips && chains(0, 100))
 }
 
 fn code(passed: bool) -> ExitCode {
@@ -111,6 +117,20 @@ fn failing_syncs(seed: u64, operations: u64, every: u64) -> bool {
         outcome.failures.len()
     );
     outcome.failures.is_empty()
+}
+
+/// Crashes follow each other. A single chain is shown in detail.
+fn chains(first: u64, count: u64) -> bool {
+    let began = Instant::now();
+    let mut failures = 0;
+    for seed in first..first + count {
+        if let Err(problem) = chains::run(seed, count == 1) {
+            println!("FAILED cargo xtask crash --chain {seed}: {problem}");
+            failures += 1;
+        }
+    }
+    println!("chains: {count} in {:.1} s, {failures} failures", began.elapsed().as_secs_f64());
+    failures == 0
 }
 
 /// Single bits flip.
@@ -384,35 +404,17 @@ fn parse(words: impl Iterator<Item = String>) -> Result<Options, String> {
     let mut words = words.peekable();
     while let Some(word) = words.next() {
         let mut value = || words.next().ok_or_else(|| format!("{word} wants a value"));
+        let number =
+            |text: String| text.parse().map_err(|_| format!("{word} wants a number, not {text}"));
         match word.as_str() {
-            "--seconds" => {
-                let text = value()?;
-                options.seconds = Some(text.parse().map_err(|_| format!("{text}?"))?);
-            }
-            "--runs" => {
-                let text = value()?;
-                options.runs = Some(text.parse().map_err(|_| format!("{text}?"))?);
-            }
-            "--from" => {
-                let text = value()?;
-                options.from = text.parse().map_err(|_| format!("{text}?"))?;
-            }
-            "--seed" => {
-                let text = value()?;
-                options.seed = Some(text.parse().map_err(|_| format!("{text}?"))?);
-            }
-            "--failing-syncs" => {
-                let text = value()?;
-                options.failing_syncs = Some(text.parse().map_err(|_| format!("{text}?"))?);
-            }
-            "--failing-sync" => {
-                let text = value()?;
-                options.failing_sync = Some(text.parse().map_err(|_| format!("{text}?"))?);
-            }
-            "--flips" => {
-                let text = value()?;
-                options.flips = Some(text.parse().map_err(|_| format!("{text}?"))?);
-            }
+            "--seconds" => options.seconds = Some(number(value()?)?),
+            "--runs" => options.runs = Some(number(value()?)?),
+            "--seed" => options.seed = Some(number(value()?)?),
+            "--failing-syncs" => options.failing_syncs = Some(number(value()?)?),
+            "--failing-sync" => options.failing_sync = Some(number(value()?)?),
+            "--flips" => options.flips = Some(number(value()?)?),
+            "--chains" => options.chains = Some(number(value()?)?),
+            "--from" => options.from = number(value()?)?,
             "--hunt" => options.hunt = true,
             "--protocol" => options.protocol = Some(value()?),
             "--replay" => options.replay = Some(value()?),

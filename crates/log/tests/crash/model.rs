@@ -34,6 +34,22 @@ pub struct LogModel {
 }
 
 impl LogModel {
+    /// Keeps the one of its alternatives that a start has found.
+    pub fn settle_on(&mut self, found: &FoundLog) {
+        if let Some(others) = self.or_batches.take()
+            && compare_batches(self, &self.batches, found).is_err()
+        {
+            self.batches = others;
+        }
+        self.batches.retain(|batch| batch.last < found.end);
+        self.durable = found.end;
+        if !std::mem::take(&mut self.or_empty_at).is_empty() && found.batches.is_empty() {
+            (self.start_min, self.start_max) = (self.start_min.min(found.start), found.start);
+        }
+        // Its first offset is that of a file whose name is durable, or was checkpointed.
+        self.start_max = self.start_max.min(found.start);
+    }
+
     pub fn end(&self) -> i64 {
         self.batches.last().map_or(self.start_max, |batch| batch.last + 1)
     }

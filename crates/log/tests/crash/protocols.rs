@@ -623,6 +623,46 @@ fn all(random: Random) -> Run {
     world.finish()
 }
 
+/// The steps of a [chain](crate::chains).
+pub const CHAIN_STEPS: [fn(&mut World); 13] = [
+    some_append,
+    some_transaction,
+    some_transaction,
+    some_sync,
+    some_sync,
+    some_truncation,
+    some_retention,
+    |world| {
+        if world.config.cleanup_compact {
+            some_compaction(world);
+        }
+    },
+    |world| world.epoch += 1,
+    |world| {
+        if world.random.once_in(4) {
+            some_full_truncation(world);
+        }
+    },
+    |world| {
+        world.checkpoint();
+    },
+    |world| {
+        let name = world.any_log();
+        world.roll(&name);
+    },
+    |world| {
+        let name = world.any_log();
+        world.delete_records(&name);
+    },
+];
+
+fn some_transaction(world: &mut World) {
+    for _ in 0..4 {
+        let drawn = world.random.within(2, 3);
+        some_of_producers(world, drawn);
+    }
+}
+
 /// A folder with something of every kind in it.
 pub fn filled(random: Random) -> World {
     let mut world = ready(random, 2);

@@ -157,10 +157,10 @@ fn read_from(log: &Log, from: Offset) -> Result<Vec<u8>, String> {
     Ok(bytes)
 }
 
-/// Compares the producers, the open and the aborted transactions with what the batches say. Where
-/// the front of the log is gone, the log may know more.
+/// Compares the producers, the open and the aborted transactions with what the batches say. If
+/// batches may be gone, the log may know more.
 fn check_producers(log: &Log, expected: &Producers) -> Result<(), String> {
-    let whole = log.log_start() == Offset(0);
+    let whole = log.log_start() == Offset(0) && !log.config().cleanup_compact;
     let found = log.active_producers();
     if whole && found.len() != expected.by_id.len() {
         return Err(format!("{} producers, not {}", found.len(), expected.by_id.len()));

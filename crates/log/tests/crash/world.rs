@@ -181,11 +181,11 @@ impl World {
         self.model.directory_id = Some(opened.found.directory_id);
         for (identity, found) in &opened.found.logs {
             let model = self.model.log_mut(identity);
-            model.batches.retain(|batch| batch.last < found.end);
-            model.durable = found.end;
-            model.or_empty_at.clear();
-            // Its first offset is that of a file whose name is durable, or was checkpointed.
-            model.start_max = model.start_max.min(found.start);
+            model.settle_on(found);
+            if found.start > 0 && self.logs[identity].segments_count() == 0 {
+                // A full truncation was cut short, so no file holds the start yet.
+                model.or_empty_at.push((0, 0));
+            }
         }
         self.relearn_producers();
         self.promised();
@@ -209,6 +209,16 @@ impl World {
     pub fn kill(&mut self) {
         self.logs.clear();
         self.folder = None;
+    }
+
+    /// Goes back to an earlier moment of the record, which has left `disk`. A new record begins there.
+    pub fn rewind(&mut self, disk: MemoryDisk, mark: usize) {
+        self.kill();
+        while self.disk.take_submitted().is_some() {}
+        self.marks = vec![self.marks.swap_remove(mark)];
+        self.model = self.marks[0].model.clone();
+        disk.record();
+        self.disk = disk;
     }
 
     /// Makes a topic's log known. Nothing is on disk before the first append.
@@ -380,6 +390,7 @@ impl World {
             let model = self.model.log_mut(identity);
             if log.durable_end().0 > model.durable {
                 model.durable = log.durable_end().0;
+                model.or_empty_at.clear();
                 more = true;
             }
         }
@@ -535,6 +546,10 @@ impl World {
         if end <= start {
             // The batch that holds the log's first record is cut, with all that is there.
             model.or_empty_at.push((model.start_min, model.start_max));
+        }
+        if end < start {
+            // Then the deleted records before it go too, from the back.
+            model.durable = model.durable.min(model.start_min);
         }
         self.loosened();
         let now_ms = self.now_ms;

@@ -95,6 +95,18 @@ impl Moment {
         }
         MemoryDisk::holding(image, self.next_id)
     }
+
+    /// The disk as the next process would find it after a kill now. A later crash may still undo the pending effects.
+    pub fn kill(&self) -> MemoryDisk {
+        let disk = self.crash(&[]);
+        let mut state = disk.state.lock();
+        for effect in &self.pending {
+            state.now.apply(effect, Fate::Kept);
+            state.pending.push(effect.clone());
+        }
+        drop(state);
+        disk
+    }
 }
 
 /// Makes the pending effects that `concerns` names durable, in their order.

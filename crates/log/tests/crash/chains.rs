@@ -1,0 +1,150 @@
+//! Many crashes in a row: each start meets the leftovers of all earlier kills and power cuts.
+//!
+//! [`enumerate`](crate::enumerate) tries every single crash. Some files go wrong only if one recovery works around a torn
+//! file, and a later one trusts it.
+
+use crate::enumerate::{describe, fates_of, panic_text};
+use crate::protocols::{CHAIN_STEPS, config, empty};
+use crate::random::Random;
+use crate::recover::{self, FOLDER};
+use crate::world::{World, identity};
+use headwater_log::check::{CheckOptions, Finding, Meaning, Surroundings, check_partition};
+use headwater_log::{Disk, Fate, Log, LogConfig, PendingEffect, TraceStep};
+use headwater_types::buggify;
+use std::path::Path;
+
+/// The most crashes in one chain.
+const CRASHES_MAX: usize = 10;
+/// The most steps between a start and a crash.
+const STEPS_MAX: usize = 12;
+
+/// Runs the chain of a seed. If `is_shown`, it prints each change of the disk.
+pub fn run(seed: u64, is_shown: bool) -> Result<(), String> {
+    // Without it, a log writes a checkpoint only after many megabytes.
+    buggify::arm(seed);
+    let outcome = std::panic::catch_unwind(|| live(Random::new(seed), is_shown));
+    buggify::disarm();
+    outcome.map_err(|panic| panic_text(&*panic))
+}
+
+fn live(mut random: Random, is_shown: bool) {
+    let config = LogConfig {
+        journaled: !random.once_in(3),
+        cleanup_compact: random.once_in(3),
+        ..config(&mut random)
+    };
+    // Each chain lacks some kinds of steps, so that the others meet more often.
+    let mut steps = CHAIN_STEPS.to_vec();
+    steps.retain(|_| random.once_in(2));
+    steps.push(CHAIN_STEPS[random.below(2)]);
+    let mut world = World::on(empty(), config, random);
+    for partition in 0..world.random.within(1, 2) {
+        world.model.log_mut(&identity("t", 1, partition as i32));
+    }
+    world.marks[0].model = world.model.clone();
+    for _ in 0..world.random.within(2, CRASHES_MAX) {
+        start(&mut world);
+        let most = world.random.within(0, STEPS_MAX);
+        for _ in 0..world.random.within(0, most) {
+            steps[world.random.below(steps.len())](&mut world);
+        }
+        if world.random.once_in(2) {
+            stop_in_two_steps(&mut world);
+        }
+        crash(&mut world, is_shown);
+        if world.random.once_in(8) {
+            start_and_stop_without_logs(&world);
+        }
+    }
+    start(&mut world);
+    stop_and_verify(&mut world);
+}
+
+/// A start must find all that was promised, and no damage.
+fn start(world: &mut World) {
+    world.start();
+    if let Some(damage) = world.logs.values().find_map(Log::damage) {
+        panic!("{damage}");
+    }
+}
+
+/// A broker syncs the indexes first.
+fn stop_in_two_steps(world: &mut World) {
+    for log in world.logs.values_mut() {
+        let plan = log.prepare_close().unwrap();
+        let synced = world.disk.run(&world.folder.as_ref().unwrap().closing_task(&plan));
+        log.end_close(plan, synced).unwrap();
+    }
+    world.stop();
+}
+
+/// A broker opens its logs only when the metadata names them.
+fn start_and_stop_without_logs(world: &World) {
+    let opened = recover::open(&world.disk, &[], &world.config, 0xcc).unwrap();
+    opened.folder.close_clean(&[], 7).unwrap();
+}
+
+/// Kills the process or cuts the power, at any moment since the last crash.
+fn crash(world: &mut World, is_shown: bool) {
+    let trace = world.disk.take_trace();
+    let undone_max = world.random.within(0, trace.steps().len());
+    let done = trace.steps().len() - world.random.within(0, undone_max);
+    let (mut moment, mut mark) = (trace.start(), 0);
+    for step in &trace.steps()[..done] {
+        moment.advance(step);
+        match step {
+            TraceStep::Mark(next) => mark = *next as usize,
+            TraceStep::Effect(effect) if is_shown => println!("{}", describe(effect)),
+            synced if is_shown => println!("{synced:?}"),
+            _ => {}
+        }
+    }
+    let fates: Option<Vec<Fate>> = (!world.random.once_in(3))
+        .then(|| moment.pending().iter().map(|effect| fate(effect, &mut world.random)).collect());
+    if is_shown {
+        println!("{}", if fates.is_some() { "POWER CUT" } else { "KILL" });
+        for (effect, fate) in moment.pending().iter().zip(fates.iter().flatten()) {
+            println!("  {fate:?}: {}", describe(effect));
+        }
+    }
+    world.rewind(fates.map_or_else(|| moment.kill(), |fates| moment.crash(&fates)), mark);
+}
+
+fn fate(effect: &PendingEffect, random: &mut Random) -> Fate {
+    let mut fates = fates_of(effect);
+    if let PendingEffect::Write { bytes, .. } = effect {
+        fates.push(Fate::Cut(random.below(bytes.len())));
+    }
+    if random.once_in(2) { Fate::Kept } else { fates[random.below(fates.len())] }
+}
+
+/// After a clean stop, all files must pass `log verify --deep`.
+fn stop_and_verify(world: &mut World) {
+    let place = |log: &Log| {
+        let around = Surroundings {
+            clean_stop: true,
+            recovery_point: Some(log.log_end()),
+            log_start: log.log_start(),
+            high_watermark: None,
+        };
+        (Path::new(FOLDER).join(log.identity().folder_name()), around)
+    };
+    let logs: Vec<_> =
+        world.logs.values().filter(|log| log.segments_count() > 0).map(place).collect();
+    world.stop();
+    world.run_submitted(usize::MAX);
+    for (folder, around) in logs {
+        let deep = CheckOptions { deep: true };
+        let report = check_partition(&world.disk, &folder, &around, deep, &mut |_| {}).unwrap();
+        if let Some(finding) = report.findings.iter().find(|finding| !is_ignored_by_starts(finding))
+        {
+            panic!("{finding}");
+        }
+    }
+}
+
+/// A start removes leftovers, and does without a snapshot that fails its checksum.
+fn is_ignored_by_starts(finding: &Finding) -> bool {
+    let is_snapshot = finding.file.extension().is_some_and(|is| is == "snapshot");
+    finding.meaning == Meaning::Leftover || is_snapshot && !finding.problem.contains("offset")
+}
