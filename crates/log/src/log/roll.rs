@@ -135,7 +135,7 @@ impl Log {
     }
 
     /// Lets many logs share the sync of their indexes, which [`begin_close`](Self::begin_close) would do for each alone. The
-    /// plan must run and go to [`end_close`](Self::end_close) before that call.
+    /// plan must run and go to [`end_close`](Self::end_close) before the log is used again.
     ///
     /// # Errors
     /// When a file cannot be written.
