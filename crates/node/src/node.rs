@@ -442,7 +442,7 @@ impl Node {
                 continue;
             }
             let assigned = partition_image.directory_of(self.me).unwrap_or(DirectoryId::ZERO);
-            let home = self.folders.home(key, &topic.name, assigned);
+            let home = self.folders.home(&identity_of(topic, index), assigned);
             let chosen =
                 home.or_else(|| self.folders.choose(assigned, &taking.held, taking.settings));
             let Some(folder) = chosen else { continue };
@@ -452,9 +452,7 @@ impl Node {
                 name: Arc::clone(&topic.name),
                 me: self.me,
                 folder: Arc::clone(folder),
-                // Also where they are gone: then that is to be found out.
-                has_files: home.is_some()
-                    || folder.log_folder().expects_log(&identity_of(topic, index)),
+                has_files: home.is_some(),
                 facts: Arc::clone(&self.facts),
                 fetchers: Arc::downgrade(&self.fetchers),
                 replica_fetch_wait_ms: taking.settings.replica_fetch_wait_max_ms.unsigned_abs(),
@@ -688,6 +686,8 @@ fn close_together(
             Ok(closing) => begun.extend(closing.map(|closing| (partition, closing))),
             // It may have found no handle. Those of the others are free after their sync, so it comes again.
             Err(error) if error.is_full() && !begun.is_empty() => break,
+            // The next step tries again, and frees handles as it goes.
+            Err(error) if step == CloseStep::Indexes && error.lacks_only_room() => {}
             Err(error) => outcome = outcome.and(Err(error)),
         }
         count += 1;

@@ -2,6 +2,7 @@
 
 use crate::folder::Folder;
 use crate::partition::Partition;
+use headwater_log::LogIdentity;
 use headwater_metadata::config::BrokerConfig;
 use headwater_types::{DirectoryId, PartitionIndex, TopicPartition};
 use std::collections::BTreeMap;
@@ -57,14 +58,16 @@ impl Folders {
     }
 
     /// The folder with a partition's files. Of several it is the one to which the partition is assigned.
-    pub fn home(
-        &self,
-        key: TopicPartition,
-        topic: &str,
-        assigned: DirectoryId,
-    ) -> Option<&Arc<Folder>> {
-        let by_id = self.found(key).min_by_key(|folder| folder.id() != assigned);
-        by_id.or_else(|| self.all.get(*self.found_by_name.get(topic)?.get(&key.partition)?))
+    ///
+    /// If the files are gone or their topic id is damaged, it is the folder that promises records. Only that folder notices the loss.
+    pub fn home(&self, log: &LogIdentity, assigned: DirectoryId) -> Option<&Arc<Folder>> {
+        let is_unassigned = |folder: &&Arc<Folder>| folder.id() != assigned;
+        let key = TopicPartition { topic: log.topic_id, partition: log.partition };
+        let promising = self.all.iter().filter(|folder| folder.log_folder().expects_log(log));
+        self.found(key)
+            .min_by_key(is_unassigned)
+            .or_else(|| self.all.get(*self.found_by_name.get(&log.topic)?.get(&log.partition)?))
+            .or_else(|| promising.min_by_key(is_unassigned))
     }
 
     /// Counts what they hold now.

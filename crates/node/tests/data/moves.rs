@@ -616,3 +616,19 @@ fn a_replica_without_a_readable_topic_id_stays_in_its_folder() {
     broker.kill_and_restart();
     assert_eq!((place(&broker), all(&mut broker)), (to, numbers(0..3)));
 }
+
+#[test]
+fn a_replica_with_a_changed_topic_id_does_not_begin_empty_in_another_folder() {
+    let mut broker = broker();
+    let to = (place(&broker) + 1) % 3;
+    // The metadata does not learn of the move.
+    assert_eq!(wish(&mut broker, to), ErrorCode::None);
+    append_numbers(&mut broker, 0..3);
+    let id = format!("/logs-{to}/t-0/partition.metadata");
+    let file = broker.disk.open(Path::new(&id), OpenMode::Truncate).expect("emptied");
+    file.write_at(&[b"version: 0\ntopic_id: L_hNNmmaS8ypLe2LBXZNOQ"], 0).expect("written");
+    broker.kill_and_restart();
+    assert_eq!(place(&broker), to);
+    broker.ask(9, &produce_request(-1, vec![(0, batch(&broker, &["a"], None))]));
+    assert!(partition(&broker).status().is_damaged);
+}
