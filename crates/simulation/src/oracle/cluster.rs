@@ -69,8 +69,14 @@ impl Oracle {
             self.image.as_ref().and_then(|image| image.topic(id.topic)?.partition(id.partition));
         if state.leader.is_some() && before.is_some_and(|before| before.leader != state.leader) {
             self.count("moves of transaction coordinators");
+            self.coordinator_moved_at = Some(self.now);
             self.misjudged_at = self.clocks_differ.then_some(self.now);
         }
+    }
+
+    /// Whether a transaction coordinator has moved since then.
+    pub(crate) fn has_coordinator_moved(&self, since: Micros) -> bool {
+        self.coordinator_moved_at >= Some(since)
     }
 
     /// A follower has got an answer without an error.

@@ -580,6 +580,15 @@ impl Teller {
                 self.start_again();
                 return self.pause(FENCED_PAUSE_MAX_MS, desk);
             }
+            // The log does not keep the epoch from before a timeout, as in Apache Kafka.
+            Some(ErrorCode::ProducerFenced)
+                if step == Step::Resume
+                    && self
+                        .sound_since
+                        .is_some_and(|since| desk.oracle.has_coordinator_moved(since)) =>
+            {
+                self.start_again()
+            }
             _ => desk.oracle.violated("a sound transaction is not refused", told),
         }
         self.pause(2 * RETRY_MS, desk);
