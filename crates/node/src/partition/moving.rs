@@ -11,7 +11,7 @@ use crate::folder::Folder;
 use crate::moves::{Copy, Move, MoveError, Moves, Piece};
 use crate::outbox::Outbox;
 use crate::replica_session::Urgency;
-use headwater_log::Log;
+use headwater_log::{Log, LogFolder};
 use headwater_types::Now;
 use std::sync::Arc;
 
@@ -125,12 +125,11 @@ impl Partition {
         let (next, outcome) = match before {
             Phase::Serving(mut serving) => {
                 match self.change_folder(moving, &from, &serving, copy, now) {
-                    Ok(Some(new_log)) => {
+                    Ok(new_log) => {
                         serving.durable_start = new_log.log_start();
                         serving.log = new_log;
                         (Phase::Serving(serving), Ok(Finish::Done))
                     }
-                    Ok(None) => (Phase::Closed { has_files: false }, Ok(Finish::Done)),
                     Err(Stuck::Here(error)) => (Phase::Serving(serving), Err(error)),
                     Err(Stuck::Between(error)) => (Phase::offline(&error.to_string()), Err(error)),
                 }
@@ -202,7 +201,7 @@ impl Partition {
     }
 
     /// Copies the rest, makes the copy the replica, and deletes the log in the old folder. All of it is
-    /// durable on return. `None` if there is no log yet.
+    /// durable on return.
     fn change_folder(
         &self,
         moving: &Move,
@@ -210,14 +209,19 @@ impl Partition {
         serving: &Serving,
         copy: &mut Copy,
         now: Now,
-    ) -> Result<Option<Log>, Stuck> {
+    ) -> Result<Log, Stuck> {
         copy_rest(moving, &serving.log, copy, now).map_err(Stuck::Here)?;
         let identity = self.identity();
         let (from, to) = (from.log_folder(), moving.to().log_folder());
         let future = match copy.take() {
             Some(future) => future,
-            None if serving.log.segments_count() == 0 && serving.log.log_end().0 == 0 => {
-                return Ok(None);
+            // The partition stays open, because a leader must remember the followers that it has asked to add.
+            None if serving.log.segments_count() == 0
+                && serving.log.log_end().0 == 0
+                && !to.expects_log(&identity)
+                && matches!(to.has_log(&identity), Ok(false)) =>
+            {
+                return open_empty(to, &serving.log, now).map_err(Stuck::Here);
             }
             None => {
                 let config = Arc::clone(serving.log.config());
@@ -237,7 +241,7 @@ impl Partition {
             let stuck = if goes_back { Stuck::Here } else { Stuck::Between };
             return Err(stuck(error.into()));
         }
-        Ok(Some(new_log))
+        Ok(new_log)
     }
 
     /// A move has failed: the replica stays where it is.
@@ -302,6 +306,16 @@ impl State {
     fn is_moved_by(&self, moving: &Arc<Move>) -> bool {
         self.moving().is_some_and(|current| Arc::ptr_eq(current, moving))
     }
+}
+
+/// Opens a log without files in another folder.
+fn open_empty(to: &LogFolder, old: &Log, now: Now) -> Result<Log, MoveError> {
+    let mut log = to.open_log(old.identity().clone(), Arc::clone(old.config()), now.wall_ms)?;
+    if let Some(epoch) = old.latest_epoch() {
+        // This cannot fail, because the log has neither an epoch nor a file.
+        let _ = log.begin_leadership(epoch);
+    }
+    Ok(log)
 }
 
 fn copy_rest(moving: &Move, log: &Log, copy: &mut Copy, now: Now) -> Result<(), MoveError> {

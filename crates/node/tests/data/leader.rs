@@ -34,7 +34,11 @@ pub(super) fn leader_with(
     settings: Vec<(&'static str, &'static str)>,
     configs: &[(&str, &str)],
 ) -> Broker {
-    let mut broker = Broker::start_with(Options { settings, ..Options::default() });
+    leader_on(Options { settings, ..Options::default() }, configs)
+}
+
+fn leader_on(options: Options, configs: &[(&str, &str)]) -> Broker {
+    let mut broker = Broker::start_with(options);
     broker.register(BrokerId(2), vec![Uuid([200; 16])]);
     broker.register(BrokerId(3), vec![Uuid([201; 16])]);
     create_on(&mut broker, "t", &[ME.0, 2, 3], configs);
@@ -249,6 +253,23 @@ fn a_lost_answer_of_the_controller_leaves_the_set_open() {
     assert_eq!(answer_to(&mut broker, producer), Some((ErrorCode::None, 0)));
     broker.tick();
     assert_eq!(in_sync(&broker), [1, 2, 3]);
+}
+
+#[test]
+fn an_empty_leader_that_changes_its_folder_still_waits_for_a_joining_follower() {
+    let mut broker = leader_on(Options { folders: 2, ..Options::default() }, &[]);
+    pass(&mut broker, 12, &[2], 0);
+    broker.controller_answers = false;
+    pass(&mut broker, 3, &[2, 3], 0);
+    for folder in ["/logs-0", "/logs-1"] {
+        assert_eq!(super::moves::wish_for(&mut broker, folder, "t", 0), ErrorCode::None);
+    }
+    let producer = send_record(&mut broker, "a");
+    fetched(&mut broker, 2, all(1));
+    assert_eq!(answer_to(&mut broker, producer), None, "broker 3 may be in sync by now");
+    fetched(&mut broker, 3, all(1));
+    assert_eq!(answer_to(&mut broker, producer), Some((ErrorCode::None, 0)));
+    assert!(broker.disk.files().iter().any(|(path, _)| path.starts_with("/logs-1/t-0")));
 }
 
 #[test]
