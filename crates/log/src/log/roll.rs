@@ -144,6 +144,8 @@ impl Log {
             return Ok(None);
         }
         self.write_index_files(IndexEnd::Closed)?;
+        // So there is a plan even if each index was replaced durably. Only its end lets the next sync begin.
+        self.sync.folders.insert(self.folder.clone());
         let plan = self.begin_last_sync();
         self.sync.indexed_end = Some(self.log_end);
         self.sync.closing = true;

@@ -71,9 +71,9 @@ fn start(world: &mut World) {
 /// A broker syncs the indexes first.
 fn stop_in_two_steps(world: &mut World) {
     for log in world.logs.values_mut() {
-        let plan = log.prepare_close().unwrap();
-        let synced = world.disk.run(&world.folder.as_ref().unwrap().closing_task(&plan));
-        log.end_close(plan, synced).unwrap();
+        let Some(plan) = log.prepare_close().unwrap() else { continue };
+        let synced = world.disk.run(&world.folder.as_ref().unwrap().closing_task([&plan]));
+        log.end_close(Some(plan), synced).unwrap();
     }
     world.stop();
 }

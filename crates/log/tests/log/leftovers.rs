@@ -130,3 +130,21 @@ fn a_torn_file_of_epochs_is_replaced_in_an_empty_log_too() {
     open_on(&disk, dense(), OpenKind::AfterCleanStop(known)).unwrap();
     assert_eq!(read_whole(&disk, &path, 100).unwrap().unwrap(), "0\n0\n");
 }
+
+#[test]
+fn a_close_that_replaces_both_indexes_syncs_the_other_files_too() {
+    let (disk, mut log) = new_log(dense());
+    for _ in 0..2 {
+        append(&mut log, &records(1, 10)).unwrap();
+    }
+    sync(&mut log, &disk);
+    for ending in ["index", "timeindex"] {
+        write_whole_durably(&disk, &first_file(ending), &[1; 24]).unwrap();
+    }
+    if let Some(plan) = log.prepare_close().unwrap() {
+        let synced = plan.run(&disk);
+        log.end_close(Some(plan), synced).unwrap();
+    }
+    log.close_clean().unwrap();
+    assert_eq!(disk.pending(), []);
+}
