@@ -219,7 +219,7 @@ impl Partition {
             None if serving.log.segments_count() == 0
                 && serving.log.log_end().0 == 0
                 && !to.expects_log(&identity)
-                && matches!(to.has_log(&identity), Ok(false)) =>
+                && [from, to].iter().all(|one| matches!(one.has_log(&identity), Ok(false))) =>
             {
                 return open_empty(to, &serving.log, now).map_err(Stuck::Here);
             }

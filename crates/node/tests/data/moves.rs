@@ -632,3 +632,16 @@ fn a_replica_with_a_changed_topic_id_does_not_begin_empty_in_another_folder() {
     broker.ask(9, &produce_request(-1, vec![(0, batch(&broker, &["a"], None))]));
     assert!(partition(&broker).status().is_damaged);
 }
+
+#[test]
+fn a_replica_without_segments_leaves_no_folder_behind() {
+    let mut broker = broker();
+    let (from, to) = (place(&broker), (place(&broker) + 1) % 3);
+    // The first append was killed.
+    broker.disk.create_folder(Path::new(&format!("/logs-{from}/t-0"))).expect("created");
+    broker.kill_and_restart();
+    assert_eq!(wish(&mut broker, to), ErrorCode::None);
+    append_numbers(&mut broker, 0..3);
+    broker.kill_and_restart();
+    assert_eq!((place(&broker), all(&mut broker)), (to, numbers(0..3)));
+}
