@@ -268,7 +268,9 @@ impl Machine for Groups {
             self.arm_streams_group(now, world, &group_id);
             let classic = self.groups.get_mut(&group_id).and_then(Group::classic_mut);
             let members_max = world.settings().group_max_size;
-            if let Some(until_ms) = classic.and_then(|classic| classic.shrink(members_max, now)) {
+            if let Some(until_ms) =
+                classic.and_then(|classic| classic.rebalance_after_load(members_max, now))
+            {
                 self.timers.remind(Timer::Join { group: group_id }, until_ms);
             }
         }

@@ -43,10 +43,12 @@ impl ClassicGroup {
         self.begin_generation_if_all_are_there(step);
     }
 
-    /// The group was loaded. If it has more members than it may have by now, they must join again: the
-    /// last ones will find no room. Returns until when they may.
-    pub fn shrink(&mut self, members_max: usize, now: Now) -> Option<u64> {
-        if self.members.len() <= members_max {
+    /// Lets the members of a loaded group join again, if it has too many by now or no leader has assigned yet. Returns their deadline.
+    pub fn rebalance_after_load(&mut self, members_max: usize, now: Now) -> Option<u64> {
+        // A downgrade writes no leader, and the partitions of the members that left have no owner.
+        let is_downgraded = !self.members.is_empty()
+            && self.written.as_ref().is_some_and(|value| value.leader.is_none());
+        if self.members.len() <= members_max && !is_downgraded {
             return None;
         }
         let deadline_ms = now.deadline_after(self.rebalance_timeout_ms());

@@ -138,6 +138,16 @@ fn the_last_new_member_leaves_a_classic_group_behind() {
 }
 
 #[test]
+fn the_rebalance_after_a_downgrade_survives_a_new_coordinator() {
+    let mut coordinator = classic(MigrationPolicy::Bidirectional);
+    coordinator.beat(joining("new", &["a"]));
+    let (old, generation) = (old(&mut coordinator), coordinator.describe().group_epoch);
+    coordinator.beat(alive("new", -1));
+    coordinator.fail_over(0);
+    assert_eq!(coordinator.classic_heartbeat(&old, generation), ErrorCode::RebalanceInProgress);
+}
+
+#[test]
 fn a_static_member_takes_its_group_back() {
     let mut coordinator = coordinator(&[("a", 2)]);
     let instance_id = Some("one".into());
