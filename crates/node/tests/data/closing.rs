@@ -61,7 +61,6 @@ impl Disk for CountingDisk {
 #[test]
 fn fewer_partitions_share_a_sync_where_handles_are_scarce() {
     const PARTITIONS: i32 = 20;
-    // Each group has one sync for its indexes, and one for the other files.
     for (is_scarce, groups) in [(false, 1), (true, 3)] {
         let (told, heard) = std::sync::mpsc::channel();
         let wrap_disk = Box::new(move |disk| {
@@ -84,9 +83,10 @@ fn fewer_partitions_share_a_sync_where_handles_are_scarce() {
         disk.is_scarce.store(is_scarce, Ordering::Relaxed);
         let before = disk.commits.load(Ordering::Relaxed);
         broker.node.close().expect("closed");
+        // The step for indexes has one task without files, because these logs end behind their recovery points.
         assert_eq!(
             disk.commits.load(Ordering::Relaxed) - before,
-            2 * groups,
+            1 + groups,
             "scarce: {is_scarce}"
         );
     }
