@@ -201,6 +201,16 @@ impl Groups {
         }
     }
 
+    /// Begins the rebalance that a classic group may need after [`Self::restore_classic`].
+    fn resume_rebalance(&mut self, group_id: &Str, now: Now, world: &dyn World) {
+        let Some(classic) = self.groups.get_mut(group_id).and_then(Group::classic_mut) else {
+            return;
+        };
+        if let Some(until_ms) = classic.rebalance_after_load(world.settings().group_max_size, now) {
+            self.timers.remind(Timer::Join { group: group_id.clone() }, until_ms);
+        }
+    }
+
     /// `None` if there is no group of that name.
     fn is_classic_group(&self, group_id: &str) -> Option<bool> {
         self.groups.get(group_id).map(|group| matches!(group.members, Members::Classic(_)))
@@ -266,13 +276,7 @@ impl Machine for Groups {
         for group_id in ids {
             self.restore_classic(&group_id, now);
             self.arm_streams_group(now, world, &group_id);
-            let classic = self.groups.get_mut(&group_id).and_then(Group::classic_mut);
-            let members_max = world.settings().group_max_size;
-            if let Some(until_ms) =
-                classic.and_then(|classic| classic.rebalance_after_load(members_max, now))
-            {
-                self.timers.remind(Timer::Join { group: group_id }, until_ms);
-            }
+            self.resume_rebalance(&group_id, now, world);
         }
         self.consumer_groups_loaded(now, world);
         self.schedule_expiry(now, world.settings().offsets_retention_check_interval_ms);
@@ -375,6 +379,7 @@ impl Machine for Groups {
             if let Some(classic) = group.and_then(Group::classic_mut) {
                 told.extend(classic.abandon(ErrorCode::CoordinatorNotAvailable));
                 self.restore_classic(&key.group, now);
+                self.resume_rebalance(&key.group, now, world);
                 self.forget_if_vacant(&key.group);
             }
         }

@@ -8,6 +8,9 @@ use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, Now};
 use std::collections::BTreeMap;
 
+/// A failed write at the end of a resumed rebalance resumes it again. This keeps that from spinning.
+const RESUMED_REBALANCE_MIN_MS: i64 = 100;
+
 impl ClassicGroup {
     /// Something has changed: begins a rebalance, or goes on with the one that there is.
     pub(super) fn rebalance_or_go_on(&mut self, step: &mut Step<'_, '_>, cause: Cause) {
@@ -51,7 +54,8 @@ impl ClassicGroup {
         if self.members.len() <= members_max && !is_downgraded {
             return None;
         }
-        let deadline_ms = now.deadline_after(self.rebalance_timeout_ms());
+        let deadline_ms =
+            now.deadline_after(self.rebalance_timeout_ms().max(RESUMED_REBALANCE_MIN_MS));
         self.enter(Phase::PreparingRebalance { deadline_ms, initial: None }, now);
         Some(deadline_ms)
     }

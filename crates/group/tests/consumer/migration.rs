@@ -138,12 +138,17 @@ fn the_last_new_member_leaves_a_classic_group_behind() {
 }
 
 #[test]
-fn the_rebalance_after_a_downgrade_survives_a_new_coordinator() {
+fn the_rebalance_after_a_downgrade_survives_a_new_coordinator_and_a_failed_write() {
     let mut coordinator = classic(MigrationPolicy::Bidirectional);
     coordinator.beat(joining("new", &["a"]));
     let (old, generation) = (old(&mut coordinator), coordinator.describe().group_epoch);
     coordinator.beat(alive("new", -1));
     coordinator.fail_over(0);
+    assert_eq!(coordinator.classic_heartbeat(&old, generation), ErrorCode::RebalanceInProgress);
+    // The member does not come, and its removal cannot be written.
+    coordinator.append_error = Some(ErrorCode::NotEnoughReplicas);
+    coordinator.pass(600_000);
+    assert!(coordinator.refused > 0);
     assert_eq!(coordinator.classic_heartbeat(&old, generation), ErrorCode::RebalanceInProgress);
 }
 
