@@ -1,5 +1,5 @@
-//! What is known from outside of all brokers: every topic and record that a client was told of, the
-//! history of what clients did, and what was found wrong.
+//! The view from outside of all brokers: every topic and record that a client was told of, the clients' history, and
+//! the broken rules.
 
 mod cluster;
 
@@ -7,7 +7,7 @@ use crate::agenda::{MS, Micros};
 use crate::claims::Claims;
 use crate::client::{Books, RECORD_KEYS};
 use crate::faults::Hazard;
-use crate::invariants::{Invariants, Sight};
+use crate::invariants::{Invariants, KeptRecords, Sight};
 use crate::network::MachineId;
 use crate::progress::Progress;
 use headwater_history::{End, History, Key, Operation, OperationId, Outcome, Process};
@@ -20,7 +20,7 @@ use std::sync::Arc;
 /// simulation are far quicker, even where much has piled up.
 const PROMPT: Micros = 1_500 * MS;
 
-/// What may happen to a topic, and so what its clients may expect.
+/// The changes that a topic may undergo, and that its clients must expect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TopicKind {
     /// Nothing: what was acknowledged stays.
@@ -42,7 +42,7 @@ impl TopicKind {
     pub const ALL: [Self; 6] =
         [Self::Stable, Self::Trimmed, Self::Aging, Self::Compacted, Self::Passing, Self::Victim];
 
-    /// What names of such topics begin with.
+    /// The beginning of the names of such topics.
     pub fn prefix(self) -> &'static str {
         match self {
             Self::Stable => "stable",
@@ -76,7 +76,7 @@ pub struct Topic {
     pub id: TopicId,
     /// How many partitions it has.
     pub partitions: i32,
-    /// What may happen to it.
+    /// The changes that it may undergo.
     pub kind: TopicKind,
 }
 
@@ -91,7 +91,7 @@ pub struct Partition {
     pub id: TopicId,
     /// Which one.
     pub index: i32,
-    /// What may happen to it.
+    /// The changes that it may undergo.
     pub kind: TopicKind,
 }
 
@@ -132,6 +132,8 @@ pub struct Oracle {
     high_watermarks: BTreeMap<TopicPartition, EndOffset>,
     /// Topics for which the metadata has ever set a cleanup policy.
     with_policy: BTreeSet<TopicId>,
+    /// The value of `unclean.leader.election.enable` in the brokers' settings.
+    unclean_by_default: Option<String>,
     /// Partitions that have had an unclean election.
     unclean: BTreeSet<TopicPartition>,
     /// Partitions in whose only good copy bits may have changed.
@@ -155,7 +157,7 @@ pub struct Oracle {
     committed: BTreeMap<Key, i64>,
     /// How far groups were told to have committed.
     of_groups: BTreeMap<(String, Key), i64>,
-    /// What members of groups have done with.
+    /// The records that members of groups have finished.
     processed: BTreeMap<(String, Key), Progress>,
     claims: Claims,
     books: Books,
@@ -169,6 +171,7 @@ pub struct Oracle {
     misjudged_at: Option<Micros>,
     rotten: BTreeSet<Key>,
     invariants: Invariants,
+    program_records: KeptRecords,
     violations: Vec<Violation>,
     tally: Tally,
     now: Micros,
@@ -333,7 +336,7 @@ impl Oracle {
         self.partitions.get(&(id, index))
     }
 
-    /// What a key of the history stands for, in words.
+    /// The partition of a key of the history, in words.
     pub fn describe(&self, key: Key) -> String {
         let place = self.partitions.values().find(|place| place.key == key);
         place.map_or_else(String::new, |place| format!("{}-{}", place.topic, place.index))
@@ -362,7 +365,7 @@ impl Oracle {
         *known = offset.max(*known);
     }
 
-    /// What a group has committed for a partition at least.
+    /// The highest offset that a group has surely committed for a partition.
     pub fn group_committed(&self, group: &str, key: Key) -> i64 {
         self.of_groups.get(&(group.to_owned(), key)).copied().unwrap_or(0)
     }
@@ -380,6 +383,20 @@ impl Oracle {
     /// The transfers of the bank.
     pub(crate) fn books(&mut self) -> &mut Books {
         &mut self.books
+    }
+
+    /// A broker has acknowledged a record of a user's program, or has served it. `content` is a digest of the record.
+    pub fn note_program_record(&mut self, id: TopicPartition, offset: i64, content: u64) {
+        if !self.was_unclean(id) && !self.program_records.note(id, offset, content) {
+            let topic = self.image().and_then(|image| image.topic(id.topic));
+            let topic = topic.map_or(id.topic.to_string(), |topic| topic.name.to_string());
+            let problem = format!("{topic}-{}: two records have the offset {offset}", id.partition);
+            self.violated(KeptRecords::RULE, problem);
+        }
+    }
+
+    pub(crate) fn program_records(&self) -> &KeptRecords {
+        &self.program_records
     }
 
     /// Counts an event for the report.
@@ -475,7 +492,7 @@ impl Oracle {
         self.violations.push(Violation { at: self.now, rule, what });
     }
 
-    /// What was found wrong.
+    /// The broken rules.
     pub fn violations(&self) -> &[Violation] {
         &self.violations
     }

@@ -48,6 +48,9 @@ const LONGEST_DOWN: Micros = 4 * SECOND;
 /// The last number of the address from which machines connect.
 pub(crate) const PEER_OF_MACHINES: u8 = 250;
 
+/// The name under which a run counts the different records that users' programs have written or read.
+pub(crate) const PROGRAM_RECORDS: &str = "records of programs";
+
 /// Kinds of events in the hash of a run.
 const KIND_ALARM: u64 = 1;
 const KIND_ARRIVAL: u64 = 2;
@@ -157,6 +160,7 @@ impl Simulation {
         if let Some(cluster) = &plan.cluster {
             agenda.at(SURVEY_EVERY, Event::Survey);
             oracle.set_hazard(cluster.hazard);
+            oracle.note_settings(&plan);
             // A broker that is silent is missed only after its session.
             aftermath += cluster.session + ELECTIONS;
             oracle.trouble(aftermath);
@@ -277,6 +281,9 @@ impl Simulation {
         for machine in &self.machines {
             self.trace.event(self.agenda.now(), KIND_DISK, machine.disk().fingerprint());
             self.oracle.count_many("failed syncs", machine.failed_syncs());
+        }
+        if let count @ 1.. = self.oracle.program_records().count() {
+            self.oracle.count_many(PROGRAM_RECORDS, count);
         }
         headwater_types::buggify::disarm();
         if self.oracle.violations().is_empty() {

@@ -6,6 +6,7 @@ use super::process::{Exit, Process};
 use super::report::Problem;
 use super::scenario::{Kind, Program, Scenario};
 use super::sockets::System;
+use super::traffic::Traffic;
 use super::watchdog::Watchdog;
 use crate::Plan;
 use crate::agenda::{MS, Micros, SECOND};
@@ -67,6 +68,7 @@ pub(super) struct Host {
     are_faults_over: bool,
     /// Pipes that a process asked for just before it ended.
     orphans: Vec<PipeId>,
+    traffic: Traffic,
     random: Random,
     board: Rc<RefCell<Board>>,
     watchdog: Watchdog,
@@ -102,6 +104,7 @@ impl Host {
             has_cluster_begun: false,
             are_faults_over: false,
             orphans: Vec::new(),
+            traffic: Traffic::default(),
             random: Random::named(plan.seed, &format!("host {number}")),
             board: Rc::clone(board),
             watchdog: watchdog.clone(),
@@ -248,6 +251,7 @@ impl Client for Host {
         let mut wishes: Vec<_> = self.orphans.drain(..).map(Wish::Close).collect();
         wishes.extend(self.turn(now));
         self.next_turn = now + TICK;
+        self.traffic.note_wishes(&wishes);
         self.board.borrow_mut().journal.note_wishes(now, &self.program.name, &wishes);
         wishes
     }
@@ -262,7 +266,14 @@ impl Client for Host {
         self.deliver(now, |system| system.connected(pipe))
     }
 
-    fn receive(&mut self, pipe: PipeId, bytes: &[u8], now: Micros, _: &mut Oracle) -> Vec<Wish> {
+    fn receive(
+        &mut self,
+        pipe: PipeId,
+        bytes: &[u8],
+        now: Micros,
+        oracle: &mut Oracle,
+    ) -> Vec<Wish> {
+        self.traffic.receive(pipe, bytes, oracle);
         self.deliver(now, |system| system.receive(pipe, bytes))
     }
 

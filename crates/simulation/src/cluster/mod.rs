@@ -9,6 +9,7 @@ mod process;
 mod report;
 mod scenario;
 mod sockets;
+mod traffic;
 mod watchdog;
 
 pub use report::{Problem, Report};
@@ -16,6 +17,7 @@ pub use scenario::{ProgramResult, Scenario};
 
 use crate::agenda::Micros;
 use crate::faults::{Fault, FaultKind};
+use crate::simulation::PROGRAM_RECORDS;
 use crate::{Outcome, Plan, Simulation, Trace};
 use host::{Board, Host, Limits};
 use journal::Journal;
@@ -93,6 +95,7 @@ struct Run {
     problems: Vec<Problem>,
     crashes: Vec<(Duration, String)>,
     journal: Journal,
+    records: u64,
 }
 
 impl Cluster {
@@ -207,7 +210,8 @@ impl Cluster {
     }
 
     fn judge(&self, seed: u64, is_first: bool, setup: &Arc<Setup>) -> Result<Report, Problem> {
-        let Run { outcome, mut problems, crashes, journal } = self.run_once(seed, setup)?;
+        let Run { outcome, mut problems, crashes, journal, records } =
+            self.run_once(seed, setup)?;
         problems.extend(outcome.violations.iter().cloned().map(Problem::Cluster));
         if let Faults::Listed(faults) = &self.faults
             && problems.is_empty()
@@ -222,7 +226,7 @@ impl Cluster {
             let is_same = again.outcome.hash == outcome.hash;
             problems.extend(journal.difference(&again.journal, is_same));
         }
-        Ok(Report::new(seed, Some(outcome), problems, crashes))
+        Ok(Report::new(seed, Some(outcome), problems, crashes, records))
     }
 
     fn run_once(&self, seed: u64, setup: &Arc<Setup>) -> Result<Run, Problem> {
@@ -239,9 +243,10 @@ impl Cluster {
             for host in hosts {
                 simulation.add_client(Box::new(host), deadline);
             }
-            let (outcome, _) = simulation.run();
+            let (outcome, _, counts) = simulation.run_and_count();
+            let records = counts.get(PROGRAM_RECORDS).copied().unwrap_or(0);
             let Board { problems, crashes, journal, .. } = board.take();
-            Run { outcome, problems, crashes, journal }
+            Run { outcome, problems, crashes, journal, records }
         })
     }
 

@@ -22,6 +22,8 @@ pub struct Report {
     pub outcome: Option<Outcome>,
     /// The simulated time of each end of a service, and its reason.
     pub crashes: Vec<(Duration, String)>,
+    /// How many different records the programs have written with `acks=all`, or read. The cluster must keep each of them.
+    pub records: u64,
     /// Whether a replay gave another run than the recorded one. Then the programs, Headwater or the build profile have
     /// changed since.
     pub has_other_sources: bool,
@@ -56,7 +58,7 @@ pub enum Problem {
         /// The event in the second run.
         second: String,
     },
-    /// The cluster broke an invariant, or the history of the simulator's own clients has an anomaly.
+    /// The cluster broke an invariant or lost a program's record, or the history of the simulator's own clients has an anomaly.
     Cluster(Violation),
     /// The run could not be made as it was asked for.
     Setup(String),
@@ -68,14 +70,15 @@ impl Report {
         outcome: Option<Outcome>,
         problems: Vec<Problem>,
         crashes: Vec<(Duration, String)>,
+        records: u64,
     ) -> Self {
         // `cargo test` names each test's thread after the test.
         let test = std::thread::current().name().filter(|name| *name != "main").map(str::to_owned);
-        Self { seed, problems, outcome, crashes, has_other_sources: false, test }
+        Self { seed, problems, outcome, crashes, records, has_other_sources: false, test }
     }
 
     pub(super) fn of_problem(seed: u64, problem: Problem) -> Self {
-        Self::new(seed, None, vec![problem], Vec::new())
+        Self::new(seed, None, vec![problem], Vec::new(), 0)
     }
 
     /// Whether nothing went wrong.
@@ -128,10 +131,10 @@ impl fmt::Display for Report {
         self.problems.iter().try_for_each(|problem| writeln!(f, "{problem}"))?;
         if let Some(outcome) = &self.outcome {
             if outcome.violations.is_empty() {
-                let records = outcome.tally.acknowledged;
+                let (yours, others) = (self.records, outcome.tally.acknowledged);
                 writeln!(
                     f,
-                    "the cluster kept its invariants; the history of {records} records beside yours has no anomaly"
+                    "the cluster kept its invariants and your {yours} records; the history of {others} more has no anomaly"
                 )?;
             }
             let seconds = Duration::from_micros(outcome.time).as_secs();

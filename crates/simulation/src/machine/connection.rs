@@ -76,19 +76,12 @@ impl ServerConnection {
     /// The next request, if all of it has come and it may begin.
     ///
     /// # Errors
-    /// What came is no frame.
+    /// The bytes are no frame.
     pub fn next_frame(
         &mut self,
         may_begin: impl FnOnce(&[u8]) -> bool,
     ) -> Result<Option<Bytes>, FrameError> {
-        let Some(prefix) = self.received.first_chunk::<PREFIX_BYTES>() else { return Ok(None) };
-        let length = FrameLen::parse(*prefix, FRAME_BYTES_MAX)?.bytes();
-        let frame = self.received.get(PREFIX_BYTES..PREFIX_BYTES + length);
-        if !frame.is_some_and(may_begin) {
-            return Ok(None);
-        }
-        self.received.advance(PREFIX_BYTES);
-        Ok(Some(self.received.split_to(length).freeze()))
+        take_frame(&mut self.received, FRAME_BYTES_MAX, may_begin)
     }
 
     fn bytes_of(reply: Reply) -> Result<Bytes, DiskError> {
@@ -108,4 +101,19 @@ impl ServerConnection {
         }
         Ok(bytes.freeze())
     }
+}
+
+/// Takes the first frame out of `bytes`, if it is complete and wanted.
+pub(crate) fn take_frame(
+    bytes: &mut BytesMut,
+    bytes_max: usize,
+    is_wanted: impl FnOnce(&[u8]) -> bool,
+) -> Result<Option<Bytes>, FrameError> {
+    let Some(prefix) = bytes.first_chunk::<PREFIX_BYTES>() else { return Ok(None) };
+    let length = FrameLen::parse(*prefix, bytes_max)?.bytes();
+    if !bytes.get(PREFIX_BYTES..PREFIX_BYTES + length).is_some_and(is_wanted) {
+        return Ok(None);
+    }
+    bytes.advance(PREFIX_BYTES);
+    Ok(Some(bytes.split_to(length).freeze()))
 }

@@ -19,7 +19,12 @@ mod sweep;
 pub use clock::Clock;
 pub use observed::{AnsweredFetch, LedLog, Observed};
 pub use process::{Line, Output, Process};
-pub use replicas::{Ending, Replica};
+pub use replicas::{Ending, Reading, Replica};
+#[cfg(feature = "cluster")]
+pub(crate) use {
+    connection::take_frame,
+    replicas::{RECORDS_BYTES_MAX, content_of},
+};
 
 use crate::agenda::{MS, Micros, SECOND};
 use crate::faults::{self, Damage, Rotten};

@@ -8,7 +8,7 @@ use headwater_log::{
     LogIdentity, ReadLimit, ReadSlice,
 };
 use headwater_node::TRANSACTIONS_TOPIC;
-use headwater_protocol::records::{ControlType, ReceivedBatches};
+use headwater_protocol::records::{ControlType, ReceivedBatches, RecordView};
 use headwater_transaction::{Record, State};
 use headwater_types::{
     EndOffset, LeaderEpoch, Offset, ProducerEpoch, ProducerId, SplitMix64, TopicId, TopicPartition,
@@ -22,7 +22,7 @@ use std::sync::Arc;
 /// Bytes of a log that are read at once.
 const READ_BYTES: usize = 1 << 20;
 /// Bytes of a batch's records that are read at most; those of a simulation are far smaller.
-const RECORDS_BYTES_MAX: usize = 1 << 24;
+pub(crate) const RECORDS_BYTES_MAX: usize = 1 << 24;
 
 /// One replica of a partition, as the next broker would find it.
 #[derive(Debug, Default)]
@@ -37,6 +37,8 @@ pub struct Replica {
     pub high_watermark: EndOffset,
     /// By offset, a number that differs where records do.
     pub records: BTreeMap<i64, u64>,
+    /// By offset, a digest of the key and the value. It is empty unless [`Reading::with_contents`] is set.
+    pub contents: BTreeMap<i64, u64>,
     /// By a digest of each key, the offset of its newest record, unless that is a tombstone. Records of a transaction count
     /// from its commit on.
     pub table: BTreeMap<u64, i64>,
@@ -58,6 +60,15 @@ pub struct Replica {
     pub aborted: Vec<AbortedTransaction>,
     /// The Prepare records of `__transaction_state` by offset.
     pub decisions: BTreeMap<i64, Ending>,
+}
+
+/// The way in which the replicas of a topic are read.
+#[derive(Clone, Copy, Debug)]
+pub struct Reading {
+    /// Whether a compaction may have rewritten the batches.
+    pub is_compacted: bool,
+    /// Whether [`Replica::contents`] is needed, which takes time.
+    pub with_contents: bool,
 }
 
 /// The producer and the epoch of a transaction's markers, and whether they commit.
@@ -95,7 +106,7 @@ impl Machine {
     pub fn replicas(
         &self,
         spared: impl Fn(&str) -> bool,
-        may_be_compacted: impl Fn(TopicId) -> bool,
+        reading: impl Fn(TopicId) -> Reading,
         power_is_lost: bool,
         now: Micros,
     ) -> Option<BTreeMap<TopicPartition, Result<Replica, String>>> {
@@ -123,7 +134,7 @@ impl Machine {
                 let opened = folder.open_log(identity, Arc::new(LogConfig::default()), now_ms);
                 let replica = opened
                     .map_err(|error| error.to_string())
-                    .and_then(|log| read(topic, may_be_compacted(topic_id), &log));
+                    .and_then(|log| read(topic, reading(topic_id), &log));
                 let replica = replica.map(|replica| Replica { snapshot, ..replica });
                 replicas.insert(TopicPartition { topic: topic_id, partition }, replica);
             }
@@ -167,7 +178,8 @@ fn decision(key: Option<&[u8]>, value: Option<&[u8]>) -> Option<Ending> {
 }
 
 /// All records of a log.
-fn read(topic: String, is_compacted: bool, log: &Log) -> Result<Replica, String> {
+fn read(topic: String, reading: Reading, log: &Log) -> Result<Replica, String> {
+    let Reading { is_compacted, with_contents } = reading;
     let (start, end) = (log.log_start(), log.log_end());
     let mut replica = Replica { topic, start, end, ..Replica::default() };
     let mut from = log.log_start();
@@ -206,6 +218,9 @@ fn read(topic: String, is_compacted: bool, log: &Log) -> Result<Replica, String>
                         record.offset.0,
                         digest(key ^ of_batch, record.value.filter(|_| is_compacted)),
                     ));
+                    if with_contents {
+                        replica.contents.insert(record.offset.0, content_of(&record));
+                    }
                     if replica.topic == TRANSACTIONS_TOPIC {
                         let decision = decision(record.key, record.value);
                         replica.decisions.extend(decision.map(|ending| (record.offset.0, ending)));
@@ -244,6 +259,11 @@ fn read(topic: String, is_compacted: bool, log: &Log) -> Result<Replica, String>
     replica.epochs.dedup();
     replica.records = records.into_iter().collect();
     Ok(replica)
+}
+
+/// A digest of a record's key and value. A broker may change the time and the compression.
+pub(crate) fn content_of(record: &RecordView<'_>) -> u64 {
+    digest(digest(0, record.key), record.value)
 }
 
 fn digest(before: u64, bytes: Option<&[u8]>) -> u64 {

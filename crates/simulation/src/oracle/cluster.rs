@@ -7,10 +7,13 @@ use crate::faults::Hazard;
 use crate::invariants::{Known, Sight};
 use crate::machine::AnsweredFetch;
 use crate::network::MachineId;
+use crate::plan::Plan;
 use headwater_metadata::image::{ConfigResource, Image, Vote};
 use headwater_node::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, coordinator_of, transaction_partition_of};
 use headwater_types::{EndOffset, LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 use std::sync::Arc;
+
+const UNCLEAN_ELECTIONS: &str = "unclean.leader.election.enable";
 
 impl Oracle {
     /// A machine has applied metadata. Returns the image that was the newest until now, if this one is newer.
@@ -37,7 +40,7 @@ impl Oracle {
                 self.note_coordinator(partition);
             }
             if state.leader_recovering {
-                self.elected_uncleanly(partition);
+                self.elected_uncleanly(partition, image);
             }
         }
         self.note_policies(image);
@@ -95,9 +98,9 @@ impl Oracle {
         self.see(&Sight::Fetched { fetch, earliest, latest });
     }
 
-    fn elected_uncleanly(&mut self, partition: Known<'_>) {
-        let Known { topic, id, .. } = partition;
-        if !Self::allows_unclean_elections(topic) {
+    fn elected_uncleanly(&mut self, partition: Known<'_>, image: &Image) {
+        let id = partition.id;
+        if !self.enables_unclean_elections(image, id.topic) {
             // With `durability=replicated` a killed replica is not eligible, so a partition may be left with its last
             // leader (KIP-966). That election counts as unclean, and must lose nothing all the same.
             if self.hazard != Some(Hazard::Kills) {
@@ -170,6 +173,21 @@ impl Oracle {
     /// Whether the clients of a topic expect to lose records in an unclean election.
     pub fn allows_unclean_elections(topic: &str) -> bool {
         TopicKind::of(topic) == Some(TopicKind::Victim) || topic == UNCLEAN_TABLE
+    }
+
+    /// Remembers the brokers' settings that the metadata does not hold.
+    pub(crate) fn note_settings(&mut self, plan: &Plan) {
+        self.unclean_by_default = plan.setting(UNCLEAN_ELECTIONS).map(str::to_owned);
+    }
+
+    /// Whether the name or the settings of a topic allow unclean elections.
+    pub(crate) fn enables_unclean_elections(&self, image: &Image, topic: TopicId) -> bool {
+        let Some(topic) = image.topic(topic) else { return false };
+        let inherited = || image.configs(&ConfigResource::all_brokers())?.get(UNCLEAN_ELECTIONS);
+        let value = topic.configs.get(UNCLEAN_ELECTIONS).or_else(inherited).map(|value| &**value);
+        let value = value.or(self.unclean_by_default.as_deref());
+        Self::allows_unclean_elections(&topic.name)
+            || value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
     }
 
     /// A replica knows a high watermark. Returns the highest one that any replica has known.

@@ -3,8 +3,8 @@
 use super::{Phase, Simulation};
 use crate::agenda::Micros;
 use crate::faults::Hazard;
-use crate::invariants::{DurablePromises, Known, Sight, Stored};
-use crate::machine::{AnsweredFetch, LedLog, Machine, Replica};
+use crate::invariants::{DurablePromises, KeptRecords, Known, Sight, Stored};
+use crate::machine::{AnsweredFetch, LedLog, Machine, Reading, Replica};
 use crate::network::MachineId;
 use crate::oracle::Oracle;
 use crate::plan::hazard_of;
@@ -231,14 +231,6 @@ impl Simulation {
         self.oracle.has_had_policy(topic) || self.plan.setting("log.cleanup.policy").is_some()
     }
 
-    fn enables_unclean_elections(&self, image: &Image, topic: TopicId) -> bool {
-        const SETTING: &str = "unclean.leader.election.enable";
-        self.plan.setting(SETTING).is_some()
-            || image.topic(topic).is_some_and(|topic| {
-                Oracle::allows_unclean_elections(&topic.name) || topic.configs.contains_key(SETTING)
-            })
-    }
-
     fn compare(&mut self, wanted: impl Fn(&TopicImage) -> bool, moment: Moment, now: Micros) {
         // The oracle follows only the metadata of a cluster. The sweep checks a single machine until it rests.
         let alone = self.machines.first().and_then(Machine::node).filter(|_| moment.is_at_rest);
@@ -250,16 +242,14 @@ impl Simulation {
                 .topic_named(name)
                 .is_none_or(|topic| !wanted(topic) || self.oracle.has_rotten(topic.id))
         };
-        let may_be_compacted = |topic| self.may_be_compacted(topic);
+        let reading = |topic| Reading {
+            is_compacted: self.may_be_compacted(topic),
+            with_contents: self.oracle.program_records().covers(topic),
+        };
         let read = |id: MachineId| {
             Some((
                 id.broker(),
-                self.machines.get(id.0)?.replicas(
-                    spared,
-                    may_be_compacted,
-                    moment.power_is_lost,
-                    now,
-                )?,
+                self.machines.get(id.0)?.replicas(spared, reading, moment.power_is_lost, now)?,
             ))
         };
         let disks: Vec<_> = self.accountable(&image).into_iter().filter_map(read).collect();
@@ -297,10 +287,13 @@ impl Simulation {
             let is_compacted = self.may_be_compacted(id.topic);
             let stored = &Stored { partition, replicas, committed, is_compacted };
             self.oracle.see(&Sight::Stored(stored));
+            if !was_unclean && let Some(problem) = self.oracle.program_records().see(stored) {
+                self.oracle.violated(KeptRecords::RULE, problem);
+            }
             // A fault may have destroyed one copy. If a topic allows losses, a cancelled move may drop copies.
             if self.impaired.is_none()
                 && !self.machines.iter().any(Machine::decays)
-                && !self.enables_unclean_elections(&image, id.topic)
+                && !self.oracle.enables_unclean_elections(&image, id.topic)
             {
                 self.oracle.see(&Sight::Copies(stored));
             }
@@ -315,4 +308,29 @@ struct Moment {
     power_is_lost: bool,
     /// Whether all replicas are in sync.
     is_at_rest: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Plan, Trace};
+    use headwater_types::{PartitionIndex, TopicPartition};
+
+    #[test]
+    fn a_record_of_a_program_is_compared_with_other_answers_and_with_the_disk() {
+        for (contents, expected) in [(7..8, "another record at 0"), (7..9, "two records")] {
+            let plan = Plan::draw_with_machines(2, 1).unwrap().shortened(40).calm();
+            let mut simulation = Simulation::new(plan, Trace::default());
+            simulation.schedule_wake(crate::network::ClientId(0));
+            while simulation.oracle.topic("stable-0").is_none() {
+                let event = simulation.agenda.take().unwrap();
+                simulation.happen(event);
+            }
+            let topic = simulation.oracle.topic("stable-0").unwrap().id;
+            let id = TopicPartition { topic, partition: PartitionIndex(0) };
+            contents.for_each(|content| simulation.oracle.note_program_record(id, 0, content));
+            let found = simulation.run().0.violations;
+            assert!(matches!(&found[..], [one] if one.what.contains(expected)), "{found:?}");
+        }
+    }
 }

@@ -1,0 +1,85 @@
+//! The records of users' programs. The checker of histories cannot judge them, because it needs unique values.
+
+use super::Stored;
+use headwater_types::{TopicId, TopicPartition};
+use std::collections::BTreeMap;
+
+/// If a broker has acknowledged a record with `acks=all`, or has served it, that record keeps its offset. Every later answer
+/// has it there, and so has the disk of every replica that may be elected. Only retention and compaction remove it.
+#[derive(Debug, Default)]
+pub struct KeptRecords {
+    /// The digest of each record by its topic, partition and offset.
+    known: BTreeMap<TopicId, BTreeMap<i32, BTreeMap<i64, u64>>>,
+}
+
+impl KeptRecords {
+    /// The rule in a few words.
+    pub const RULE: &str = "a record that a program has written or read stays";
+
+    /// A broker has acknowledged or served a record. Returns false if another one had that offset.
+    pub fn note(&mut self, id: TopicPartition, offset: i64, content: u64) -> bool {
+        let records = self.known.entry(id.topic).or_default().entry(id.partition.0).or_default();
+        *records.entry(offset).or_insert(content) == content
+    }
+
+    /// Names the first record that a disk has lost or changed.
+    pub fn see(&self, stored: &Stored<'_>) -> Option<String> {
+        let Stored { partition, replicas, is_compacted, .. } = stored;
+        let known = self.known.get(&partition.id.topic)?.get(&partition.id.partition.0)?;
+        let mut candidates = replicas.iter().filter(|(broker, _)| partition.is_candidate(*broker));
+        candidates.find_map(|(broker, replica)| {
+            known.range(replica.start.0..).find_map(|(offset, content)| {
+                let problem = match replica.contents.get(offset) {
+                    Some(held) if held == content => return None,
+                    None if *is_compacted && *offset < replica.end.0 => return None,
+                    Some(_) => "another record",
+                    None => "no record",
+                };
+                Some(format!("{partition}: broker {broker} has {problem} at {offset}"))
+            })
+        })
+    }
+
+    /// Whether the rule needs the contents of a topic's replicas.
+    pub fn covers(&self, topic: TopicId) -> bool {
+        self.known.contains_key(&topic)
+    }
+
+    /// How many different records it knows.
+    pub fn count(&self) -> u64 {
+        self.known.values().flat_map(BTreeMap::values).map(|records| records.len() as u64).sum()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::Known;
+    use crate::machine::Replica;
+    use headwater_metadata::image::PartitionImage;
+    use headwater_types::{BrokerId, EndOffset, Offset};
+
+    #[test]
+    fn only_retention_and_compaction_remove_a_record_and_nothing_changes_it() {
+        let state = PartitionImage { isr: vec![BrokerId(1)], ..PartitionImage::default() };
+        let (partition, mut rule) = (Known::example(&state), KeptRecords::default());
+        let fits = [7, 7, 8].map(|content| rule.note(partition.id, 0, content));
+        assert_eq!((fits, rule.count()), ([true, true, false], 1));
+        for (broker, held, content, is_compacted, is_broken) in [
+            (1, 0..1, Some(7), false, false),
+            (1, 0..1, Some(8), true, true),
+            (1, 0..1, None, false, true),
+            (1, 0..1, None, true, false),
+            (1, 0..0, None, true, true),
+            (1, 1..1, None, false, false),
+            (2, 0..0, None, false, false),
+        ] {
+            let (start, end) = (Offset(held.start), EndOffset(held.end));
+            let contents = content.map(|content| (0, content)).into_iter().collect();
+            let replica = Replica { start, end, contents, ..Replica::default() };
+            let replicas = vec![(BrokerId(broker), &replica)];
+            let stored = Stored { partition, replicas, committed: end, is_compacted };
+            assert_eq!(rule.see(&stored).is_some(), is_broken, "{stored:?}");
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! The cluster must keep the records of users' programs, unless their settings allow a loss.
+
+use headwater_consumer::client::admin::{CreateTopics, NewTopic};
+use headwater_consumer::{AdminClient, Consumer, ConsumerConfig, StartAt};
+use headwater_producer::{Acks, Producer, ProducerConfig, Record};
+use headwater_simulation::faults::{Fault, FaultKind};
+use headwater_simulation::{Cluster, ProgramResult, Report};
+use std::time::Duration;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn fault(second: u64, machine: usize, kind: FaultKind) -> Fault {
+    Fault { at: second * 1_000_000, machine, kind }
+}
+
+fn topic_with(configs: &[(&str, &str)]) -> NewTopic {
+    let configs = configs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+    NewTopic { configs: configs.collect(), ..NewTopic::default() }
+}
+
+/// Creates a topic, and writes a record each second. Each has a new producer, which knows nothing of a loss.
+fn write(cluster: Cluster, topic: NewTopic, count: u32) -> Report {
+    cluster.without_comparison().run(move |scenario| {
+        let topics = [("t".to_owned(), topic.clone())].into();
+        let call = CreateTopics { topics, ..CreateTopics::default() };
+        scenario.program("writer", async move |bootstrap| {
+            let producer = || Producer::new(ProducerConfig::new(&bootstrap).linger(SECOND));
+            let admin = AdminClient::on(producer()?.client().clone());
+            assert!(admin.create_topics(call.clone()).await.values().all(Result::is_ok));
+            for number in 0..count {
+                producer()?.send(Record::to("t").value(&number.to_string())).await?.await?;
+            }
+            Ok(())
+        });
+    })
+}
+
+#[test]
+fn acknowledged_records_count_also_if_no_program_reads_them() {
+    let cut = FaultKind::PowerCut { operations: None, down: 1, again: None, seed: 0 };
+    let cluster = Cluster::new(1).fault_time(5 * SECOND).listed_faults(vec![fault(3, 0, cut)]);
+    // The broker rewrites the batches.
+    let topic =
+        topic_with(&[("compression.type", "gzip"), ("message.timestamp.type", "LogAppendTime")]);
+    let report = write(cluster, topic, 5);
+    report.assert_ok();
+    assert_eq!(report.records, 5);
+}
+
+#[test]
+fn a_record_with_acks_1_counts_once_it_is_read() {
+    async fn program(bootstrap: &str, reads: bool) -> ProgramResult {
+        let producer = Producer::new(ProducerConfig::new(bootstrap).acks(Acks::Leader))?;
+        producer.send(Record::to("t").value("v")).await?.await?;
+        if reads {
+            let mut consumer = Consumer::new(ConsumerConfig::new(bootstrap)?)?;
+            consumer.assign([(("t", 0), StartAt::Earliest)]);
+            consumer.poll_one().await?;
+        }
+        Ok(())
+    }
+    for reads in [false, true] {
+        let report = Cluster::new(1).calm().fault_time(SECOND).run(move |scenario| {
+            scenario.program("p", async move |bootstrap| program(&bootstrap, reads).await);
+        });
+        report.assert_ok();
+        assert_eq!(report.records, u64::from(reads));
+    }
+}
+
+#[test]
+fn an_unclean_election_that_the_user_allows_breaks_no_rule() {
+    const UNCLEAN: &str = "unclean.leader.election.enable";
+    // Broker 2 misses records, and is the only replica when it returns.
+    let faults = vec![
+        fault(6, 1, FaultKind::Stop { down: 4_500_000 }),
+        fault(10, 0, FaultKind::Kill { operations: None, down: 15_000_000, again: None }),
+    ];
+    let cluster = Cluster::new(3).fault_time(26 * SECOND).listed_faults(faults);
+    let minimum = ("min.insync.replicas", "1");
+    for (cluster, topic) in [
+        (cluster.clone(), topic_with(&[minimum, (UNCLEAN, "true")])),
+        (cluster.set(UNCLEAN, "true"), topic_with(&[minimum])),
+    ] {
+        let assignment = [(0, [1, 2].map(headwater_types::BrokerId).into())].into();
+        let report = write(cluster, NewTopic { assignment, ..topic }, 15);
+        report.assert_ok();
+        assert!(report.records < 15, "the election was clean: {report}");
+    }
+}
