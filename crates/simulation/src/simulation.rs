@@ -27,6 +27,7 @@ use headwater_history::{Options, check};
 use headwater_node::{DiscardReason, Fact};
 use phases::Phase;
 use std::any::Any;
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use strike::SlowJoin;
 use verification::Verification;
@@ -110,6 +111,9 @@ pub struct Outcome {
     /// The rules that were broken.
     pub violations: Vec<Violation>,
 }
+
+/// The rule that a run breaks if it does not end.
+pub(crate) const TIME_PASSES: &str = "time passes";
 
 /// After so many events at one instant a run counts as one that does not end.
 const EVENTS_AT_ONCE_MAX: u32 = 1_000_000;
@@ -257,9 +261,15 @@ impl Simulation {
     }
 
     /// As [`Simulation::run`]. It also returns how often transactions were committed, bits were flipped, and so on.
-    pub fn run_and_count(
+    pub fn run_and_count(self) -> (Outcome, Trace, BTreeMap<&'static str, u64>) {
+        self.run_watched(&|_| {})
+    }
+
+    /// As [`Simulation::run_and_count`]. It calls `before_event` with the time of each event.
+    pub(crate) fn run_watched(
         mut self,
-    ) -> (Outcome, Trace, std::collections::BTreeMap<&'static str, u64>) {
+        before_event: &dyn Fn(Micros),
+    ) -> (Outcome, Trace, BTreeMap<&'static str, u64>) {
         headwater_types::buggify::arm(self.plan.seed);
         for id in 0..self.clients.len() {
             self.schedule_wake(ClientId(id));
@@ -272,8 +282,9 @@ impl Simulation {
             let now = self.agenda.now();
             at_once = if std::mem::replace(&mut before, now) == now { at_once + 1 } else { 0 };
             self.oracle.set_now(now);
+            before_event(now);
             if at_once == EVENTS_AT_ONCE_MAX {
-                self.oracle.violated("time passes", format!("{at_once} events at one instant"));
+                self.oracle.violated(TIME_PASSES, format!("{at_once} events at one instant"));
             } else if let Err(panic) = catch_unwind(AssertUnwindSafe(|| self.happen(event))) {
                 self.oracle.violated("nothing panics", panic_words(&*panic).to_owned());
             }

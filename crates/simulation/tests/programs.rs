@@ -65,12 +65,16 @@ fn a_program_may_work_long_after_the_faults() {
 }
 
 #[test]
-fn a_program_that_blocks_is_named() {
-    let report = run(&small().patience(Duration::from_millis(1)), async |_| {
+fn a_program_or_a_setup_that_blocks_is_named() {
+    fn block() -> ! {
         loop {
             std::thread::park();
         }
-    });
+    }
+    let cluster = small().patience(2 * SECOND);
+    let report = cluster.run(|_| block());
+    assert!(report.to_string().contains("fills the scenario blocks"), "{report}");
+    let report = run(&cluster, async |_| block());
     assert!(matches!(&report.problems[..], [Problem::Stuck { program, .. }] if program == "p"));
 }
 

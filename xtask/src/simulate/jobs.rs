@@ -1,12 +1,14 @@
 //! Processes that run seeds, and what they print.
 //!
-//! Each prints a line for every seed that it has run, a few lines for one that failed, and what all
-//! came to at its end. What belongs together is given together.
+//! Each prints a line for every seed that it has run, a few lines for one that failed, and the totals
+//! at its end. The lines of one failure stay together.
 
 use anyhow::{Context, Result};
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Instant;
 
@@ -24,7 +26,7 @@ pub struct Job {
 }
 
 impl Job {
-    /// What runs them.
+    /// The command that runs them.
     fn command(&self, program: &Path) -> Command {
         let mut command = Command::new(program);
         command.args(["--seeds", &self.seeds.to_string(), "--from", &self.from.to_string()]);
@@ -43,7 +45,7 @@ pub fn options_of(machines: &str) -> Vec<String> {
     ["--machines", count].into_iter().chain(long).map(str::to_owned).collect()
 }
 
-/// What a process printed.
+/// The output of a process.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Line {
     /// A seed was run.
@@ -69,7 +71,8 @@ pub struct Ended {
 
 /// Processes under way. They are killed when this is dropped.
 pub struct Running {
-    children: Vec<Child>,
+    /// Each process, and the first seed for which it has printed no line.
+    children: Vec<(Child, Arc<AtomicU64>)>,
     lines: Receiver<Result<Line>>,
     /// How many have not ended.
     left: usize,
@@ -92,9 +95,10 @@ pub fn start(program: &Path, jobs: Vec<Job>) -> Result<Running> {
             .spawn()
             .with_context(|| format!("starting {}", program.display()))?;
         let output = child.stdout.take().context("its output is a pipe")?;
-        running.children.push(child);
+        let seed = Arc::new(AtomicU64::new(job.from));
+        running.children.push((child, Arc::clone(&seed)));
         let sender = sender.clone();
-        std::thread::spawn(move || listen(job.from, output, &sender));
+        std::thread::spawn(move || listen(&seed, output, &sender));
     }
     Ok(running)
 }
@@ -105,12 +109,20 @@ impl Running {
         self.left == 0
     }
 
-    /// What is printed next, whichever process prints it; `None` when all have ended or the time is
+    /// The first seed without a result, of each process that still runs.
+    pub fn open_seeds(&mut self) -> Vec<u64> {
+        let open = |(child, seed): &mut (Child, Arc<AtomicU64>)| {
+            matches!(child.try_wait(), Ok(None)).then(|| seed.load(Ordering::Relaxed))
+        };
+        self.children.iter_mut().filter_map(open).collect()
+    }
+
+    /// The next output of any process; `None` when all have ended or the time is
     /// up.
     ///
     /// # Errors
     ///
-    /// What is printed cannot be read.
+    /// The output cannot be read.
     pub fn next(&mut self, until: Option<Instant>) -> Result<Option<Line>> {
         if self.left == 0 {
             return Ok(None);
@@ -132,7 +144,7 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        for child in &mut self.children {
+        for (child, _) in &mut self.children {
             // One that has ended by itself needs no end.
             let _ = child.kill();
             let _ = child.wait();
@@ -140,12 +152,14 @@ impl Drop for Running {
     }
 }
 
-fn listen(from: u64, output: ChildStdout, sender: &Sender<Result<Line>>) {
-    let mut reader = Blocks { seed: from, ..Blocks::default() };
+fn listen(seed: &AtomicU64, output: ChildStdout, sender: &Sender<Result<Line>>) {
+    let mut reader = Blocks { seed: seed.load(Ordering::Relaxed), ..Blocks::default() };
     for line in BufReader::new(output).lines() {
         match line {
             Ok(line) => {
-                for line in reader.take(&line) {
+                let lines = reader.take(&line);
+                seed.store(reader.seed, Ordering::Relaxed);
+                for line in lines {
                     // Nobody listens any more once enough is known.
                     let _ = sender.send(Ok(line));
                 }

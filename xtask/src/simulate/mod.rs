@@ -46,7 +46,7 @@ cargo xtask simulate [OPTIONS]
 /// The program that runs seeds.
 const EXAMPLE: [&str; 4] = ["--locked", "--workspace", "--example", "simulate"];
 
-/// What is asked for.
+/// The options of the command.
 struct Options {
     seeds: u64,
     from: u64,
@@ -144,7 +144,10 @@ fn simulate(program: &std::path::Path, options: &Options) -> Result<()> {
         }
     }
     if !running.has_ended() {
-        bail!("a run does not come to its end; `--trace` shows it");
+        let seeds = running.open_seeds();
+        bail!(
+            "the seeds {seeds:?} have no result after {SILENCE_MAX:?}; `--trace` shows where a run hangs"
+        );
     }
     println!("{}", sums.tell(began.elapsed()));
     if sums.failed || !lost.is_empty() {

@@ -26,7 +26,7 @@ use std::ops::{Range, RangeInclusive};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
-use watchdog::Watchdog;
+use watchdog::{Actor, Watchdog};
 
 /// The environment variable that names the one seed to run.
 const SEED_VARIABLE: &str = "SIMULATION_SEED";
@@ -172,7 +172,7 @@ impl Cluster {
         self
     }
 
-    /// Sets how long a program may keep its thread without waiting for anything, in real time: 60 s by default.
+    /// Sets how long a program or the setup may keep its thread without waiting for anything, in real time: 60 s by default.
     pub fn patience(self, patience: Duration) -> Self {
         Self { patience, ..self }
     }
@@ -233,7 +233,9 @@ impl Cluster {
         let (plan, setup, limits) = (self.plan(seed)?, Arc::clone(setup), self.limits);
         Watchdog::run(self.patience, move |watchdog| {
             let mut scenario = Scenario::new();
+            watchdog.begin_turn(Actor::Setup, 0);
             setup(&mut scenario);
+            watchdog.begin_turn(Actor::Cluster, 0);
             let board = Rc::new(RefCell::new(Board::new(&scenario)));
             let host = |program| Host::new(program, &plan, limits, &board, &watchdog);
             let hosts: Vec<_> =
@@ -243,7 +245,8 @@ impl Cluster {
             for host in hosts {
                 simulation.add_client(Box::new(host), deadline);
             }
-            let (outcome, _, counts) = simulation.run_and_count();
+            let (outcome, _, counts) =
+                simulation.run_watched(&|at| watchdog.begin_turn(Actor::Cluster, at));
             let records = counts.get(PROGRAM_RECORDS).copied().unwrap_or(0);
             let Board { problems, crashes, journal, .. } = board.take();
             Run { outcome, problems, crashes, journal, records }

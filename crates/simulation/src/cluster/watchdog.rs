@@ -1,11 +1,12 @@
-//! Notices a program that keeps its thread, because simulated time cannot pass meanwhile.
+//! Notices code that keeps its thread, because simulated time cannot pass meanwhile.
 //!
 //! Each run has a thread of its own, and the caller's thread watches it. No thread can be ended from outside, so a stuck one
 //! is left behind until the test's process ends.
 
 use super::report::Problem;
 use crate::agenda::Micros;
-use crate::simulation::panic_words;
+use crate::oracle::Violation;
+use crate::simulation::{TIME_PASSES, panic_words};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, channel};
@@ -17,18 +18,31 @@ const STACK_BYTES: usize = 16 << 20;
 /// How often the caller looks at the run.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
+/// The real time that one event of the simulator may take, in an unoptimised build on a busy machine.
+const EVENT_TIME_MAX: Duration = Duration::from_secs(600);
+
 /// The turn that is under way, if any.
 #[derive(Clone, Default)]
 pub(super) struct Watchdog(Arc<Mutex<Option<Turn>>>);
 
 struct Turn {
-    program: String,
+    actor: Actor,
     at: Micros,
     began: Instant,
 }
 
+/// The owner of the code that runs.
+pub(super) enum Actor {
+    /// The function that fills the scenario.
+    Setup,
+    Program(String),
+    /// The brokers and the simulator.
+    Cluster,
+}
+
 impl Watchdog {
-    /// Calls `work` on a new thread, and waits for its result while no turn takes longer than `patience`.
+    /// Calls `work` on a new thread, and waits for its result while no turn takes too long. `patience` is the limit for a
+    /// user's code.
     pub fn run<T: Send + 'static>(
         patience: Duration,
         work: impl FnOnce(Self) -> T + Send + 'static,
@@ -43,7 +57,7 @@ impl Watchdog {
         loop {
             match result.recv_timeout(LOOK_EVERY) {
                 Ok(result) => return Ok(result),
-                Err(RecvTimeoutError::Timeout) => watchdog.check(patience)?,
+                Err(RecvTimeoutError::Timeout) => watchdog.check(patience, Instant::now())?,
                 Err(RecvTimeoutError::Disconnected) => {
                     let panic = thread.join().err();
                     let words = panic.as_deref().map(panic_words);
@@ -53,20 +67,50 @@ impl Watchdog {
         }
     }
 
+    /// Ends the turn that is under way, and begins the next.
+    pub fn begin_turn(&self, actor: Actor, at: Micros) {
+        *self.0.lock() = Some(Turn { actor, at, began: Instant::now() });
+    }
+
     /// Runs code of a program.
     pub fn watch<T>(&self, program: &str, at: Micros, code: impl FnOnce() -> T) -> T {
-        *self.0.lock() = Some(Turn { program: program.to_owned(), at, began: Instant::now() });
+        self.begin_turn(Actor::Program(program.to_owned()), at);
         let result = code();
-        *self.0.lock() = None;
+        self.begin_turn(Actor::Cluster, at);
         result
     }
 
-    fn check(&self, patience: Duration) -> Result<(), Problem> {
-        match self.0.lock().take_if(|turn| turn.began.elapsed() > patience) {
-            Some(Turn { program, at, .. }) => {
-                Err(Problem::Stuck { program, at: Duration::from_micros(at) })
+    fn check(&self, patience: Duration, now: Instant) -> Result<(), Problem> {
+        let turn = self.0.lock();
+        let Some(Turn { actor, at, began }) = &*turn else { return Ok(()) };
+        let took = now.saturating_duration_since(*began);
+        match actor {
+            _ if took <= patience => Ok(()),
+            Actor::Setup => Err(Problem::Setup(
+                "the function that fills the scenario blocks or spins".to_owned(),
+            )),
+            Actor::Program(name) => {
+                Err(Problem::Stuck { program: name.clone(), at: Duration::from_micros(*at) })
             }
-            None => Ok(()),
+            Actor::Cluster if took <= EVENT_TIME_MAX => Ok(()),
+            Actor::Cluster => {
+                let what = format!("an event has taken {took:.0?} of real time");
+                Err(Problem::Cluster(Violation { at: *at, rule: TIME_PASSES, what }))
+            }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cluster_has_a_limit_of_its_own() {
+        let (watchdog, before) = (Watchdog::default(), Instant::now());
+        watchdog.watch("p", 7, || {});
+        assert_eq!(watchdog.check(Duration::ZERO, before + EVENT_TIME_MAX), Ok(()));
+        let late = watchdog.check(Duration::ZERO, Instant::now() + 2 * EVENT_TIME_MAX);
+        assert!(matches!(late, Err(Problem::Cluster(Violation { at: 7, .. }))), "{late:?}");
     }
 }
