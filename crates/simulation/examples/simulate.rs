@@ -26,7 +26,7 @@ simulate [OPTIONS]
   --seeds N    how many runs (default 100)
   --from S     the first seed (default 0)
   --minutes M  begin no run after so many minutes
-  --twice      run each seed twice: the event hashes must be equal
+  --twice      run each seed twice: if the runs differ, fail and name the first event that does
   --hashes     print each seed's hash
   --expect H   the hash that a single seed had: another one means that the seed comes from other sources
   --shrink     leave out the machines, faults and clients that a failing seed does not need
@@ -153,7 +153,8 @@ fn run(options: &Options) -> io::Result<ExitCode> {
             (true, None) => Trace::followed(),
             (false, _) => Trace::default(),
         };
-        let (outcome, _, counts) = Simulation::new(plan.clone(), trace).run_and_count();
+        let trace = if options.twice { trace.recorded() } else { trace };
+        let (outcome, trace, counts) = Simulation::new(plan.clone(), trace).run_and_count();
         if options.hashes {
             writeln!(stdout(), "seed {seed} hash {:016x} events {}", outcome.hash, outcome.events)?;
         }
@@ -161,13 +162,11 @@ fn run(options: &Options) -> io::Result<ExitCode> {
             eprintln!("seed {seed} comes from other sources: this is not the recorded run");
         }
         if options.twice {
-            let (again, _) = Simulation::new(plan.clone(), Trace::default()).run();
-            if again.hash != outcome.hash {
+            let (_, again) = Simulation::new(plan.clone(), Trace::default().recorded()).run();
+            if let Some([first, second]) = trace.first_difference(&again) {
                 writeln!(
                     stdout(),
-                    "seed {seed} is not the same twice: {:016x} and {:016x}",
-                    outcome.hash,
-                    again.hash
+                    "seed {seed} is not the same twice\n  first run:  {first}\n  second run: {second}"
                 )?;
                 sum.failed += 1;
             }

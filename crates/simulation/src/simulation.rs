@@ -22,7 +22,7 @@ use crate::network::{
 use crate::oracle::{Oracle, Tally, TopicKind, Violation};
 use crate::plan::{MachinePlan, Plan};
 use crate::random::Random;
-use crate::trace::Trace;
+use crate::trace::{KIND_ALARM, KIND_ARRIVAL, KIND_DISK, KIND_FAULT, KIND_WAKE, Trace};
 use headwater_history::{Options, check};
 use headwater_node::{DiscardReason, Fact};
 use phases::Phase;
@@ -51,13 +51,6 @@ pub(crate) const PEER_OF_MACHINES: u8 = 250;
 
 /// The name under which a run counts the different records that users' programs have written or read.
 pub(crate) const PROGRAM_RECORDS: &str = "records of programs";
-
-/// Kinds of events in the hash of a run.
-const KIND_ALARM: u64 = 1;
-const KIND_ARRIVAL: u64 = 2;
-const KIND_WAKE: u64 = 3;
-const KIND_FAULT: u64 = 4;
-const KIND_DISK: u64 = 5;
 
 /// Something that happens.
 #[derive(Debug)]

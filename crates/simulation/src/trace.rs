@@ -1,4 +1,4 @@
-//! What happened, as a number that tells two runs apart, and in words for who asks.
+//! The events of a run: as a hash that tells two runs apart, and in words on request.
 
 use crate::agenda::Micros;
 use crate::network::MachineId;
@@ -9,6 +9,13 @@ use std::io::Write;
 
 /// Lines that are kept; older ones are forgotten.
 const LINES_KEPT: usize = 400;
+
+/// Kinds of events in the hash of a run.
+pub(crate) const KIND_ALARM: u64 = 1;
+pub(crate) const KIND_ARRIVAL: u64 = 2;
+pub(crate) const KIND_WAKE: u64 = 3;
+pub(crate) const KIND_FAULT: u64 = 4;
+pub(crate) const KIND_DISK: u64 = 5;
 
 /// The hash of all events so far, and the last of them in words.
 #[derive(Debug, Default)]
@@ -21,6 +28,32 @@ pub struct Trace {
     follow: bool,
     /// Events that concern only other machines are left out of the words.
     only: Option<MachineId>,
+    /// Every event, if the run is to be compared with another.
+    recorded: Option<Vec<Recorded>>,
+}
+
+/// An event, and the hash of the run just after it.
+#[derive(Debug, PartialEq, Eq)]
+struct Recorded {
+    at: Micros,
+    kind: u64,
+    detail: u64,
+    hash: u64,
+}
+
+impl fmt::Display for Recorded {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { at, kind, detail, hash } = *self;
+        let event = match kind {
+            KIND_ALARM => "a machine takes a step".to_owned(),
+            KIND_ARRIVAL => format!("something arrives on connection {detail}"),
+            KIND_WAKE => format!("client {detail} wakes"),
+            KIND_FAULT => format!("fault {detail} begins"),
+            KIND_DISK => "the disk of a broker that has ended is read".to_owned(),
+            _ => format!("an event of kind {kind} happens"),
+        };
+        write!(f, "at {} s {event}, with the hash {hash:016x}", Seconds(at))
+    }
 }
 
 impl Trace {
@@ -40,6 +73,24 @@ impl Trace {
         Self { only: Some(machine), ..self }
     }
 
+    /// Keeps every event for [`Trace::first_difference`], which costs 32 bytes each.
+    #[must_use]
+    pub fn recorded(self) -> Self {
+        Self { recorded: Some(Vec::new()), ..self }
+    }
+
+    /// The first event in which two [recorded](Trace::recorded) runs differ, in words for each of them. Of other runs it
+    /// can name only the hashes.
+    pub fn first_difference(&self, other: &Self) -> Option<[String; 2]> {
+        let pairs = self.recorded.iter().flatten().zip(other.recorded.iter().flatten());
+        let same = pairs.take_while(|(one, other)| one == other).count();
+        let describe = |trace: &Self| match trace.recorded.iter().flatten().nth(same) {
+            Some(event) => event.to_string(),
+            None => format!("the run ends with the hash {:016x}", trace.hash),
+        };
+        (self.hash != other.hash).then(|| [self, other].map(describe))
+    }
+
     /// Says what happens on a machine, if anybody listens to that one.
     pub fn say_of(&mut self, machine: MachineId, at: Micros, words: impl FnOnce() -> String) {
         if self.only.is_none_or(|only| only == machine) {
@@ -52,6 +103,9 @@ impl Trace {
         self.events += 1;
         self.hash = SplitMix64::mix(self.hash ^ at)
             .wrapping_add(SplitMix64::mix(kind ^ detail.rotate_left(32)));
+        if let Some(events) = &mut self.recorded {
+            events.push(Recorded { at, kind, detail, hash: self.hash });
+        }
     }
 
     /// Adds bytes to the hash.
@@ -66,6 +120,9 @@ impl Trace {
             hash = (hash ^ u64::from(*byte)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         }
         self.hash = SplitMix64::mix(hash);
+        if let Some(last) = self.recorded.as_mut().and_then(|events| events.last_mut()) {
+            last.hash = self.hash;
+        }
     }
 
     /// Says what happens, if anybody listens.
@@ -128,5 +185,23 @@ mod tests {
         assert_ne!(hash(&[a, b]), hash(&[b, a]));
         assert_ne!(hash(&[a]), hash(&[(1, 1, b"two")]));
         assert_ne!(hash(&[a]), hash(&[(3, 1, b"one")]));
+    }
+
+    #[test]
+    fn the_first_event_that_differs_is_named() {
+        let run = |pieces: &[&[u8]]| {
+            let mut trace = Trace::default().recorded();
+            for (at, bytes) in (1..).zip(pieces) {
+                trace.event(at, KIND_ARRIVAL, 9);
+                trace.bytes(bytes);
+            }
+            trace
+        };
+        let first = run(&[b"a", b"b", b"c"]);
+        assert_eq!(first.first_difference(&first), None);
+        let [own, other] = first.first_difference(&run(&[b"a", b"x", b"c"])).unwrap();
+        assert!(own.starts_with("at 0.000002 s something arrives on connection 9") && own != other);
+        let [same, short] = first.first_difference(&run(&[b"a"])).unwrap();
+        assert!(same == own && short.starts_with("the run ends"));
     }
 }

@@ -92,6 +92,7 @@ fn state_from_outside_is_reported_with_the_first_event_that_differs() {
         first.starts_with("at 2.") && first.contains("`p` sends") && first != second,
         "{report}"
     );
+    assert_eq!(report.replay(), "0");
     run(&small().without_comparison(), program).assert_ok();
 }
 

@@ -31,7 +31,7 @@ cargo xtask simulate [OPTIONS]
   --part D        only the first D-th part of each run's faults
   --minutes M     begin no run after so many minutes
   --jobs J        processes among which the seeds are divided (default: as many as cores)
-  --twice         run each seed twice: the hashes of all that happened must be equal
+  --twice         run each seed twice: if the runs differ, fail and name the first event that does
   --expect HASH   the hash that a single seed had: another one means that the seed comes from other sources
   --shrink        leave out the machines, faults and clients that a failing seed does not need
   --trace         print every event (of a single seed)

@@ -99,7 +99,9 @@ impl Report {
 
     /// The value for `SIMULATION_SEED` or [`Cluster::replay`](super::Cluster::replay) that repeats this run.
     pub fn replay(&self) -> String {
-        match &self.outcome {
+        // If two runs differ, another hash is no sign of other sources.
+        let has_diverged = self.problems.iter().any(|one| matches!(one, Problem::Diverged { .. }));
+        match self.outcome.as_ref().filter(|_| !has_diverged) {
             Some(outcome) => format!("{}:{:016x}", self.seed, outcome.hash),
             None => self.seed.to_string(),
         }
