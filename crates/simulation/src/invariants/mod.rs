@@ -26,7 +26,7 @@ pub use accounts::Account;
 pub(crate) use accounts::{NoOrphans, NoTicketHeld};
 pub(crate) use batches::SameLookups;
 pub(crate) use programs::KeptRecords;
-pub(crate) use raft::DurablePromises;
+pub(crate) use raft::{DurablePromises, last_index_of};
 pub use replicas::Stored;
 pub(crate) use settling::Settles;
 pub(crate) use transactions::TransactionsEnd;
@@ -41,7 +41,7 @@ use chain::LogChains;
 use deleted::DeletedRecords;
 use ends::HighWatermarks;
 use groups::{FencedCommits, KeptOffsets, OneOwner};
-use headwater_controller::core::HardState;
+use headwater_controller::core::{HardState, Restored};
 use headwater_controller::messages::RaftMessage;
 use headwater_history::{Key, Process};
 use headwater_log::check::Finding;
@@ -53,7 +53,9 @@ use joins::CurrentJoins;
 use leaders::{FencedFetches, OneLeader, OwnEpoch};
 use metadata::{RisingCounters, RisingEpochs, SameMetadata, SoundSets};
 use producer_ids::ProducerIds;
-use raft::{CompleteController, NewIdentity, OneChange, OneController, OneVote, SameEntries};
+use raft::{
+    CompleteController, KeptPromises, NewIdentity, OneChange, OneController, OneVote, SameEntries,
+};
 use replicas::{
     CommittedIsHeld, EnoughCopies, EpochsInOrder, EpochsMatchBatches, KeptFronts, SameRecords,
     SameTables,
@@ -247,6 +249,13 @@ pub enum Sight<'a> {
         /// The last entry that a power cut would leave it.
         last_index: u64,
     },
+    /// The disk of a running controller, at a quiet point.
+    Voter {
+        /// Which node.
+        node: BrokerId,
+        /// The state that a power cut would leave it.
+        durable: &'a Restored,
+    },
     /// All replicas of a partition were read, and no fault has destroyed one.
     Copies(&'a Stored<'a>),
     /// A coordinator has accepted a member's commit for a partition.
@@ -309,6 +318,7 @@ impl Sight<'_> {
             | Self::Stored(_)
             | Self::Raft(_)
             | Self::Promised { .. }
+            | Self::Voter { .. }
             | Self::Copies(_)
             | Self::OffsetCommitted { .. }
             | Self::OffsetFetched { .. }
@@ -449,6 +459,7 @@ impl Default for Invariants {
                 Box::<SameEntries>::default(),
                 Box::<CompleteController>::default(),
                 Box::new(DurablePromises),
+                Box::<KeptPromises>::default(),
                 Box::<OneChange>::default(),
                 Box::<NewIdentity>::default(),
             ],

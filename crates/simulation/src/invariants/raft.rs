@@ -3,8 +3,9 @@
 use super::{Invariant, Sight};
 use bytes::Bytes;
 use headwater_controller::VoterStatus;
+use headwater_controller::core::{HardState, Restored};
 use headwater_controller::messages::RaftMessage;
-use headwater_types::EndOffset;
+use headwater_types::{BrokerId, EndOffset};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Kinds of messages, as the crate `raft` numbers them.
@@ -22,6 +23,25 @@ fn vote_in(message: &RaftMessage) -> Option<u64> {
         VOTE if !message.reject => Some(message.to),
         _ => None,
     }
+}
+
+fn acknowledges(message: &RaftMessage) -> bool {
+    message.kind == APPENDED && !message.reject
+}
+
+fn node_of(raft_id: u64) -> BrokerId {
+    VoterStatus { raft_id, log_end: EndOffset(0) }.node()
+}
+
+/// The last entry that a controller's disk holds, in its log or in its snapshot.
+pub fn last_index_of(durable: &Restored) -> u64 {
+    durable.entries.last().map_or(durable.snapshot.index, |last| last.index)
+}
+
+/// Whether a disk lacks the vote or the entries that a message promises. A later term may replace both.
+fn breaks_promise(message: &RaftMessage, durable: HardState, last_index: u64) -> bool {
+    let is_held = vote_in(message).map_or(last_index >= message.index, |vote| vote == durable.vote);
+    durable.term < message.term || durable.term == message.term && !is_held
 }
 
 /// A voter gives one vote in a term.
@@ -65,7 +85,7 @@ impl Invariant for OneController {
     }
 }
 
-/// Entries with the same index and term have the same content.
+/// Entries with the same index and term have the same content, in messages and on disks.
 #[derive(Debug, Default)]
 pub struct SameEntries {
     entries: BTreeMap<(u64, u64), Bytes>,
@@ -77,12 +97,19 @@ impl Invariant for SameEntries {
     }
 
     fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Raft(message) = *sight else { return None };
-        message.entries.iter().find_map(|entry| {
-            let (index, term) = (entry.index, entry.term);
-            let known = self.entries.entry((index, term)).or_insert_with(|| entry.data.clone());
-            (*known != entry.data).then(|| format!("entry {index} of term {term} has changed"))
-        })
+        let mut compare = |index, term, data: &Bytes| {
+            let known = self.entries.entry((index, term)).or_insert_with(|| data.clone());
+            (known != data).then(|| format!("entry {index} of term {term} has changed"))
+        };
+        match *sight {
+            Sight::Raft(RaftMessage { entries, .. }) => {
+                entries.iter().find_map(|one| compare(one.index, one.term, &one.data))
+            }
+            Sight::Voter { durable, .. } => {
+                durable.entries.iter().find_map(|one| compare(one.index, one.term, &one.data))
+            }
+            _ => None,
+        }
     }
 }
 
@@ -120,9 +147,8 @@ impl DurablePromises {
 
     /// Whether the rule wants to see the sender's disk.
     pub fn is_sampled(message: &RaftMessage) -> bool {
-        let acknowledges = message.kind == APPENDED && !message.reject;
         vote_in(message).is_some()
-            || acknowledges && message.index.is_multiple_of(Self::ENTRIES_PER_SAMPLE)
+            || acknowledges(message) && message.index.is_multiple_of(Self::ENTRIES_PER_SAMPLE)
     }
 }
 
@@ -133,11 +159,70 @@ impl Invariant for DurablePromises {
 
     fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
         let Sight::Promised { message, durable, last_index } = *sight else { return None };
-        let is_held =
-            vote_in(message).map_or(last_index >= message.index, |vote| vote == durable.vote);
-        // A later term may replace votes and entries.
-        (durable.term < message.term || durable.term == message.term && !is_held)
+        breaks_promise(message, durable, last_index)
             .then(|| format!("it has {durable:?} and {last_index} entries, and sends {message:?}"))
+    }
+}
+
+/// At a quiet point a voter's disk still holds its earlier promises, however often the voter has crashed since.
+#[derive(Debug, Default)]
+pub struct KeptPromises {
+    promises: BTreeMap<BrokerId, Promises>,
+}
+
+#[derive(Debug, Default)]
+struct Promises {
+    /// The last message with a vote.
+    vote: Option<RaftMessage>,
+    /// The highest acknowledgement in the latest term.
+    acknowledgement: Option<RaftMessage>,
+    /// The highest entry that the voter has acknowledged and known to be committed. No later term replaces it.
+    committed: u64,
+}
+
+impl Promises {
+    fn note(&mut self, message: &RaftMessage) {
+        if vote_in(message).is_some() {
+            self.vote = Some(message.clone());
+        } else if acknowledges(message) {
+            self.committed = self.committed.max(message.index.min(message.commit));
+            let place = |one: &RaftMessage| (one.term, one.index);
+            if self.acknowledgement.as_ref().map(place) < Some(place(message)) {
+                self.acknowledgement = Some(message.clone());
+            }
+        }
+    }
+
+    fn are_held_by(&self, durable: HardState, last_index: u64) -> bool {
+        let mut messages = self.vote.iter().chain(&self.acknowledgement);
+        last_index >= self.committed
+            && !messages.any(|one| breaks_promise(one, durable, last_index))
+    }
+}
+
+impl Invariant for KeptPromises {
+    fn rule(&self) -> &'static str {
+        "a voter keeps its earlier promises"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        match *sight {
+            Sight::Raft(message) => {
+                self.promises.entry(node_of(message.from)).or_default().note(message)
+            }
+            Sight::DiskLost(node) => drop(self.promises.remove(&node)),
+            Sight::QuorumRecovered => self.promises.clear(),
+            Sight::Voter { node, durable } => {
+                let (state, last_index) = (durable.hard_state, last_index_of(durable));
+                let broken =
+                    self.promises.get(&node).filter(|one| !one.are_held_by(state, last_index))?;
+                return Some(format!(
+                    "node {node} has {state:?} and {last_index} entries after {broken:?}"
+                ));
+            }
+            _ => {}
+        }
+        None
     }
 }
 
@@ -185,7 +270,7 @@ impl Invariant for NewIdentity {
         match *sight {
             Sight::DiskLost(node) => {
                 for (&raft_id, is_lost) in &mut self.is_lost {
-                    *is_lost |= VoterStatus { raft_id, log_end: EndOffset(0) }.node() == node;
+                    *is_lost |= node_of(raft_id) == node;
                 }
                 None
             }
@@ -204,7 +289,6 @@ impl Invariant for NewIdentity {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headwater_controller::core::HardState;
     use headwater_controller::messages::RaftEntry;
 
     fn broken<const N: usize>(mut rule: impl Invariant, messages: [RaftMessage; N]) -> [bool; N] {
@@ -280,5 +364,24 @@ mod tests {
                 });
             assert_eq!(broken, [false, false, true, true], "{kind}");
         }
+    }
+
+    #[test]
+    fn only_a_lost_disk_ends_the_promise_of_a_committed_entry() {
+        let (node, mut rule) = (BrokerId(1), KeptPromises::default());
+        let from = headwater_controller::core::raft_id_of(node);
+        for (kind, index) in [(VOTE, 0), (APPENDED, 7), (APPENDED, 5)] {
+            rule.see(&Sight::Raft(&RaftMessage { index, commit: 5, ..message(kind, from, 4) }));
+        }
+        let is_broken = |rule: &mut KeptPromises, (term, vote, index)| {
+            let mut durable =
+                Restored { hard_state: HardState { term, vote, commit: 0 }, ..Restored::default() };
+            durable.snapshot.index = index;
+            rule.see(&Sight::Voter { node, durable: &durable }).is_some()
+        };
+        let disks = [(4, 9, 7), (5, 0, 5), (4, 0, 7), (4, 9, 6), (5, 0, 4)];
+        assert_eq!(disks.map(|disk| is_broken(&mut rule, disk)), [false, false, true, true, true]);
+        rule.see(&Sight::DiskLost(node));
+        assert!(!is_broken(&mut rule, (0, 0, 0)));
     }
 }

@@ -3,16 +3,17 @@
 use super::{Phase, Simulation};
 use crate::agenda::Micros;
 use crate::faults::Hazard;
-use crate::invariants::{DurablePromises, KeptRecords, Known, Sight, Stored};
+use crate::invariants::{DurablePromises, KeptRecords, Known, Sight, Stored, last_index_of};
 use crate::machine::{AnsweredFetch, LedLog, Machine, Reading, Replica};
 use crate::network::MachineId;
 use crate::oracle::Oracle;
 use crate::plan::hazard_of;
+use headwater_controller::core::Restored;
 use headwater_controller::messages::RaftMessage;
 use headwater_metadata::config::Durability;
 use headwater_metadata::image::{Image, TopicImage};
 use headwater_node::{OFFSETS_TOPIC, Partition};
-use headwater_types::{BrokerId, EndOffset, TopicId};
+use headwater_types::{BrokerId, EndOffset, TopicId, buggify};
 use std::sync::Arc;
 
 impl Simulation {
@@ -121,24 +122,29 @@ impl Simulation {
     /// Shows a controller's message, and for some promises its disk too.
     pub(super) fn show_raft_message(&mut self, id: MachineId, message: &RaftMessage) {
         self.oracle.see(&Sight::Raft(message));
-        let machine = self.machines.get(id.0).filter(|_| DurablePromises::is_sampled(message));
-        match machine.and_then(Machine::durable_metadata) {
-            Some(Ok(durable)) => {
-                let last_index =
-                    durable.entries.last().map_or(durable.snapshot.index, |last| last.index);
-                self.oracle.see(&Sight::Promised {
-                    message,
-                    durable: durable.hard_state,
-                    last_index,
-                });
-            }
-            Some(Err(error)) => {
-                let problem = format!("{}: {error}", id.host());
-                self.oracle
-                    .violated("a power cut would leave metadata that can be opened", problem);
-            }
-            None => {}
+        if DurablePromises::is_sampled(message)
+            && let Some(restored) = self.durable_metadata(id)
+        {
+            let (durable, last_index) = (restored.hard_state, last_index_of(&restored));
+            self.oracle.see(&Sight::Promised { message, durable, last_index });
         }
+    }
+
+    /// Shows the disk of each controller that runs. A fault may have damaged the disk of another.
+    fn show_voters(&mut self) {
+        for id in self.machine_ids() {
+            if self.machines.get(id.0).and_then(Machine::node).is_some()
+                && let Some(durable) = &buggify::paused(|| self.durable_metadata(id))
+            {
+                self.oracle.see(&Sight::Voter { node: id.broker(), durable });
+            }
+        }
+    }
+
+    fn durable_metadata(&mut self, id: MachineId) -> Option<Restored> {
+        let opened = self.machines.get(id.0)?.durable_metadata()?;
+        let rule = "a power cut would leave metadata that can be opened";
+        opened.map_err(|error| self.oracle.violated(rule, format!("{}: {error}", id.host()))).ok()
     }
 
     /// Shows the open log of a leader, and returns it.
@@ -204,6 +210,7 @@ impl Simulation {
 
     /// Compares the replicas on all disks while faults go on.
     pub(super) fn compare_replicas(&mut self, now: Micros) {
+        self.show_voters();
         self.compare(
             |_| true,
             Moment { power_is_lost: !self.hazard().allows_unsynced(), is_at_rest: false },
@@ -213,6 +220,7 @@ impl Simulation {
 
     /// Compares them when the cluster has settled. If a topic's durability was raised, all of it is synced by now.
     pub(super) fn compare_replicas_at_rest(&mut self, now: Micros) {
+        self.show_voters();
         let by_default = self.plan.syncs_by_default();
         let is_synced = |topic: &TopicImage| {
             topic.configs.get("durability").map_or(by_default, |value| **value == *"fsync")
