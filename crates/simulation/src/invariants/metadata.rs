@@ -160,12 +160,18 @@ mod tests {
         let mut partition = Known::example(&state);
         partition.id.topic = Uuid([7; 16]);
         let topic_id = Some(partition.id.topic.into());
-        for (minimum, is_broken) in [("1", true), ("2", false)] {
+        let (of_topic, of_cluster) = (ConfigResourceKind::Topic, ConfigResourceKind::Broker);
+        for (owner, minimum, is_broken) in [
+            (of_topic, "1", true),
+            (of_topic, "2", false),
+            (of_cluster, "1", true),
+            (of_cluster, "2", false),
+        ] {
             let records = [
                 Kind::Topic(TopicRecord { topic_id, name: partition.topic.into() }),
                 Kind::Config(ConfigRecord {
-                    resource_type: ConfigResourceKind::Topic.code().into(),
-                    topic_id,
+                    resource_type: owner.code().into(),
+                    topic_id: topic_id.filter(|_| owner == of_topic),
                     name: "min.insync.replicas".into(),
                     value: Some(minimum.into()),
                     ..ConfigRecord::default()

@@ -6,6 +6,7 @@ mod accounts;
 mod batches;
 mod candidates;
 mod chain;
+mod copies;
 mod deleted;
 mod ends;
 mod groups;
@@ -38,6 +39,7 @@ use batches::{GaplessSequences, ServedChecksums, VerifiedFiles};
 use bytes::Bytes;
 use candidates::{CompleteCandidates, CountedCandidates, KnownEnds};
 use chain::LogChains;
+use copies::EnoughCopies;
 use deleted::DeletedRecords;
 use ends::HighWatermarks;
 use groups::{FencedCommits, KeptOffsets, OneOwner};
@@ -57,8 +59,7 @@ use raft::{
     CompleteController, KeptPromises, NewIdentity, OneChange, OneController, OneVote, SameEntries,
 };
 use replicas::{
-    CommittedIsHeld, EnoughCopies, EpochsInOrder, EpochsMatchBatches, KeptFronts, SameRecords,
-    SameTables,
+    CommittedIsHeld, EpochsInOrder, EpochsMatchBatches, KeptFronts, SameRecords, SameTables,
 };
 use std::collections::BTreeSet;
 use std::path::PathBuf;

@@ -3,7 +3,7 @@
 use super::{Invariant, Known, Sight};
 use crate::machine::Replica;
 use crate::oracle::TopicKind;
-use headwater_types::{BrokerId, EndOffset, TopicPartition};
+use headwater_types::{BrokerId, EndOffset};
 use std::collections::BTreeMap;
 
 /// The replicas of one partition.
@@ -59,42 +59,6 @@ impl Invariant for KeptFronts {
         let (broker, replica) = replicas.iter().find(|(_, replica)| replica.start.0 > 0)?;
         (TopicKind::of(partition.topic)?.keeps_its_front())
             .then(|| format!("{partition}: broker {broker} begins at {}", replica.start))
-    }
-}
-
-/// At least `min.insync.replicas` disks hold each committed record.
-#[derive(Debug, Default)]
-pub struct EnoughCopies {
-    /// The lowest minimum that each partition has had. It is never above the number of replicas.
-    promised: BTreeMap<TopicPartition, usize>,
-}
-
-impl EnoughCopies {
-    fn note_minimum(&mut self, Known { id, state, .. }: Known<'_>, minimum: usize) {
-        let moving = state.adding_replicas.len().max(state.removing_replicas.len());
-        let promised = self.promised.entry(id).or_insert(usize::MAX);
-        *promised = minimum.min(state.replicas.len().saturating_sub(moving)).min(*promised);
-    }
-}
-
-impl Invariant for EnoughCopies {
-    fn rule(&self) -> &'static str {
-        "committed records are on as many disks as promised"
-    }
-
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        if let Sight::Decided { partition, image } = *sight {
-            self.note_minimum(partition, partition.minimum(image).unwrap_or(1));
-        }
-        let Sight::Copies(Stored { partition, replicas, committed, .. }) = *sight else {
-            return None;
-        };
-        let promised = *self.promised.get(&partition.id)?;
-        // A disk that could not be read may hold them.
-        let short = replicas.iter().filter(|(_, replica)| replica.end < *committed).count();
-        let copies = partition.state.replicas.len().saturating_sub(short);
-        (copies < promised)
-            .then(|| format!("{partition}: {copies} of {promised} reach {committed}"))
     }
 }
 
@@ -255,23 +219,6 @@ mod tests {
             breaks(EpochsInOrder, &replica, false)
         });
         assert_eq!(broken, [false, true, true]);
-    }
-
-    #[test]
-    fn a_short_replica_is_no_copy() {
-        let state =
-            PartitionImage { replicas: [1, 2, 3].map(BrokerId).into(), ..Default::default() };
-        let (sound, empty) = (sound(), Replica::default());
-        let replicas = vec![(BrokerId(1), &sound), (BrokerId(2), &empty)];
-        let partition = Known::example(&state);
-        let stored = &Stored { partition, replicas, committed: EndOffset(2), is_compacted: false };
-        let mut rule = EnoughCopies::default();
-        // A raise does not copy the records that are committed already.
-        let broken = [3, 2, 3].map(|minimum| {
-            rule.note_minimum(partition, minimum);
-            rule.see(&Sight::Copies(stored)).is_some()
-        });
-        assert_eq!(broken, [true, false, false]);
     }
 
     #[test]

@@ -1,0 +1,115 @@
+//! The number of disks that hold a committed record.
+
+use super::{Invariant, Known, Sight, Stored};
+use crate::network::MachineId;
+use headwater_types::{EndOffset, TopicPartition};
+use std::collections::BTreeMap;
+
+/// At least `min.insync.replicas` disks hold each committed record.
+///
+/// A lower minimum counts at once. A higher one copies nothing, so it counts only for the records that are committed after all
+/// machines have learned of it.
+#[derive(Debug, Default)]
+pub struct EnoughCopies {
+    promises: BTreeMap<TopicPartition, Promise>,
+    /// The end of the metadata that each machine has applied.
+    applied: BTreeMap<MachineId, EndOffset>,
+    /// The highest of these ends so far. A machine that restarts applies older metadata first.
+    newest: EndOffset,
+}
+
+/// The minimums of a partition. None is above its number of replicas.
+#[derive(Debug)]
+struct Promise {
+    /// The minimum in the newest metadata.
+    latest: usize,
+    /// The minimum for the last committed record.
+    due: usize,
+    /// A minimum that is due as soon as a record behind this end is committed.
+    pending: Option<(EndOffset, usize)>,
+}
+
+impl EnoughCopies {
+    fn note_minimum(&mut self, Known { id, state, .. }: Known<'_>, minimum: usize) {
+        let moving = state.adding_replicas.len().max(state.removing_replicas.len());
+        let latest = minimum.min(state.replicas.len().saturating_sub(moving));
+        let old = self.promises.entry(id).or_insert(Promise { latest, due: latest, pending: None });
+        let pending = old.pending.map(|(end, minimum)| (end, minimum.min(latest)));
+        *old = Promise { latest, due: old.due.min(latest), pending };
+    }
+
+    fn judge(
+        &mut self,
+        Stored { partition, replicas, committed, .. }: &Stored<'_>,
+    ) -> Option<String> {
+        let promise = self.promises.get_mut(&partition.id)?;
+        if let Some((_, minimum)) = promise.pending.take_if(|(end, _)| *end < *committed) {
+            promise.due = minimum;
+        }
+        let ends = replicas.iter().map(|(_, replica)| replica.end);
+        if self.applied.values().all(|end| *end == self.newest)
+            && replicas.len() == partition.state.replicas.len()
+        {
+            promise.pending = Some((ends.clone().fold(*committed, Ord::max), promise.latest));
+        }
+        // A disk that could not be read may hold the records.
+        let short = ends.filter(|end| end < committed).count();
+        let (copies, due) = (partition.state.replicas.len().saturating_sub(short), promise.due);
+        (copies < due).then(|| format!("{partition}: {copies} of {due} reach {committed}"))
+    }
+}
+
+impl Invariant for EnoughCopies {
+    fn rule(&self) -> &'static str {
+        "committed records are on as many disks as promised"
+    }
+
+    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+        match *sight {
+            Sight::Applied { machine, image } => {
+                self.applied.insert(machine, image.position().end);
+                self.newest = self.newest.max(image.position().end);
+            }
+            Sight::Decided { partition, image } => {
+                self.note_minimum(partition, partition.minimum(image).unwrap_or(1))
+            }
+            Sight::Copies(stored) => return self.judge(stored),
+            _ => {}
+        }
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::machine::Replica;
+    use headwater_metadata::image::PartitionImage;
+    use headwater_types::BrokerId;
+
+    /// Whether it is wrong that only one of two replicas has the committed records.
+    fn is_broken(rule: &mut EnoughCopies, (minimum, committed): (usize, i64)) -> bool {
+        let state = PartitionImage { replicas: [1, 2].map(BrokerId).into(), ..Default::default() };
+        let (partition, committed) = (Known::example(&state), EndOffset(committed));
+        let (sound, empty) = (Replica { end: committed, ..Replica::default() }, Replica::default());
+        let replicas = vec![(BrokerId(1), &sound), (BrokerId(2), &empty)];
+        rule.note_minimum(partition, minimum);
+        rule.see(&Sight::Copies(&Stored { partition, replicas, committed, is_compacted: false }))
+            .is_some()
+    }
+
+    #[test]
+    fn a_raise_counts_for_later_records_and_a_lower_minimum_at_once() {
+        let mut rule = EnoughCopies::default();
+        let broken =
+            [(2, 5), (1, 6), (2, 7), (2, 7), (2, 8)].map(|step| is_broken(&mut rule, step));
+        assert_eq!(broken, [true, false, false, false, true]);
+    }
+
+    #[test]
+    fn a_raise_does_not_count_while_a_machine_has_older_metadata() {
+        let applied = [(MachineId(0), EndOffset(1))].into();
+        let mut rule = EnoughCopies { applied, newest: EndOffset(2), ..EnoughCopies::default() };
+        assert_eq!([(1, 6), (2, 7), (2, 8)].map(|step| is_broken(&mut rule, step)), [false; 3]);
+    }
+}
