@@ -507,14 +507,29 @@ impl Oracle {
         self.trouble_until = self.trouble_until.max(until);
     }
 
-    /// Whether what was due at `since` comes late, with nothing in its way.
+    /// Whether an answer that was due at `since` comes late. A fault excuses only the time until its trouble has ended.
     pub fn is_late(&self, since: Micros) -> bool {
-        let took = self.now.saturating_sub(since);
-        took > PROMPT && self.is_calm_for(took)
+        self.now.saturating_sub(since.max(self.trouble_until)) > PROMPT
     }
 
     /// Whether nothing has been wrong for so long.
     pub fn is_calm_for(&self, time: Micros) -> bool {
         self.trouble_until.saturating_add(time) <= self.now
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fault_excuses_no_wait_beyond_its_trouble() {
+        let mut oracle = Oracle::new(3);
+        oracle.trouble(10 * PROMPT);
+        let is_late = [5 * PROMPT, 11 * PROMPT, 11 * PROMPT + 1].map(|now| {
+            oracle.set_now(now);
+            oracle.is_late(0)
+        });
+        assert_eq!(is_late, [false, false, true]);
     }
 }
