@@ -212,6 +212,13 @@ pub(crate) fn tell(facts: Vec<Fact>) {
                 "the metadata does not assign this partition to this broker: its files stay until you \
                  remove or adopt them"
             ),
+            Fact::RemovalFailed { replica, problem } => tracing::error!(
+                topic = &*replica.topic,
+                partition = replica.partition.0,
+                folder = %replica.folder.display(),
+                problem,
+                "cannot remove an old copy of this partition; the next start tries again"
+            ),
             Fact::Lost { count } => {
                 tracing::warn!(count, "more happened than could be told one by one");
             }

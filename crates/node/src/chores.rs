@@ -159,7 +159,7 @@ impl Node {
                         Ok(()) => {
                             Fact::LogDiscarded { replica, reason: DiscardReason::TopicDeleted }
                         }
-                        Err(_) => Fact::StrayReplica { replica },
+                        Err(error) => Fact::RemovalFailed { replica, problem: error.to_string() },
                     });
                     Box::new(())
                 });

@@ -194,6 +194,13 @@ pub enum Fact {
         /// Which partition.
         replica: Replica,
     },
+    /// The files of a deleted replica, or those that an unfinished move has left, could not be removed. The next start tries again.
+    RemovalFailed {
+        /// Which partition, and where the files are.
+        replica: Replica,
+        /// The disk's error.
+        problem: String,
+    },
     /// There were too many facts; this many were not kept.
     Lost {
         /// How many.

@@ -15,7 +15,7 @@ use crate::folder::Folder;
 use crate::groups::{self, GroupStatuses, MemberIds};
 use crate::in_sync::InSyncReviews;
 use crate::moves::Moves;
-use crate::outbox::{Effect, JobOutcome, Outbox};
+use crate::outbox::Outbox;
 use crate::partition::{CloseStep, Partition, PartitionError, Place};
 use crate::placement::{Folders, Held};
 use crate::preferred_leaders::LeadershipReviews;
@@ -465,7 +465,7 @@ impl Node {
                 taking.settings.producer_id_expiration_ms,
             );
             for other in self.folders.with_leftovers(&identity, folder) {
-                out.push(set_aside(other, partition.identity(), self.moves.unique()));
+                partition.set_aside(Arc::clone(other), self.moves.unique(), out);
             }
             partitions.insert_mut(key, Arc::new(partition));
         }
@@ -723,15 +723,6 @@ fn move_rate(settings: &BrokerConfig) -> Option<u64> {
 
 fn identity_of(topic: &TopicImage, partition: PartitionIndex) -> LogIdentity {
     LogIdentity { topic: topic.name.to_string(), topic_id: topic.id, partition }
-}
-
-/// The job that puts a replica aside that another folder holds as well.
-fn set_aside(folder: &Arc<Folder>, identity: LogIdentity, unique: Uuid) -> Effect {
-    let folder = Arc::clone(folder);
-    let job = Box::new(move || -> JobOutcome {
-        Box::new(folder.log_folder().set_aside(&identity, unique))
-    });
-    Effect::Job { reply_to: None, job }
 }
 
 fn partitions_in<'a>(

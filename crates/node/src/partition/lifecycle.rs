@@ -1,4 +1,4 @@
-//! What happens to a partition beside its requests: changes of leadership and configuration, retention,
+//! The life of a partition beside its requests: changes of leadership and configuration, retention,
 //! deletion, failure, a clean stop.
 
 use super::leading::{leads_on, terms};
@@ -9,12 +9,12 @@ use crate::folder::Folder;
 use crate::outbox::{Effect, JobOutcome, Outbox};
 use crate::replica_session::Urgency;
 use headwater_log::{
-    ChangeError, DiskError, LeadError, Log, LogIdentity, PartitionCheckpoint, SyncPlan,
+    ChangeError, DiskError, FolderError, LeadError, Log, LogIdentity, PartitionCheckpoint, SyncPlan,
 };
 use headwater_metadata::config::TopicConfig;
 use headwater_metadata::image::PartitionImage;
 use headwater_replication::{Durability, LeaderStart, Role};
-use headwater_types::{BrokerId, EndOffset, Now};
+use headwater_types::{BrokerId, EndOffset, Now, Uuid};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -296,10 +296,33 @@ impl Partition {
     }
 
     /// Asks for a job that removes the files of a deleted partition.
-    pub(super) fn remove_files(self: &Arc<Self>, out: &mut Outbox) {
-        let partition = Arc::clone(self);
+    pub(super) fn remove_files(&self, out: &mut Outbox) {
+        self.remove_from(self.folder(), Folder::delete_log, out);
+    }
+
+    /// Asks for a job that puts aside the copy that an unfinished move has left in another folder.
+    pub(crate) fn set_aside(&self, folder: Arc<Folder>, unique: Uuid, out: &mut Outbox) {
+        self.remove_from(
+            folder,
+            move |folder, log| folder.log_folder().set_aside(log, unique),
+            out,
+        );
+    }
+
+    /// No request waits for such a job, so the job itself reports a failure.
+    fn remove_from(
+        &self,
+        folder: Arc<Folder>,
+        remove: impl FnOnce(&Folder, &LogIdentity) -> Result<(), FolderError> + Send + 'static,
+        out: &mut Outbox,
+    ) {
+        let (log, facts) = (self.identity(), Arc::clone(&self.facts));
+        let replica = self.replica_in(&folder);
         let job = Box::new(move || -> JobOutcome {
-            Box::new(partition.folder().delete_log(&partition.identity()))
+            if let Err(error) = remove(&folder, &log) {
+                facts.note(Fact::RemovalFailed { replica, problem: error.to_string() });
+            }
+            Box::new(())
         });
         out.push(Effect::Job { reply_to: None, job });
     }

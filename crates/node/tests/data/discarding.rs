@@ -7,7 +7,7 @@ use super::follower::{
 use super::leader::{all, fetched, in_sync, leader, send_record};
 use super::{batch, fetch_request, outcomes, partitions, produce_request, values};
 use crate::support::{Broker, ME};
-use headwater_log::{Disk, Fate};
+use headwater_log::{Disk, Fate, OperationKind};
 use headwater_metadata::command::{
     AlterPartition, Command, DeleteTopics, PartitionAlteration, ReassignPartitions, Reassignment,
     TopicRef,
@@ -209,6 +209,23 @@ fn a_topic_that_the_metadata_lacks_is_kept_and_listed() {
     broker.kill_and_restart();
     ticks(&mut broker);
     assert_eq!(ends(&broker).0, 3, "the records are back with the metadata");
+}
+
+#[test]
+fn a_removal_that_fails_is_reported_and_the_next_start_repeats_it() {
+    let mut broker = follower();
+    copy(&mut broker, 0..3);
+    broker.disk.plan_failures(|plan| {
+        plan.by_kind.insert(OperationKind::Rename, std::io::ErrorKind::PermissionDenied);
+    });
+    broker.delete_topic("t");
+    let facts = broker.node.take_facts();
+    let is_told = |fact: &Fact| matches!(fact, Fact::RemovalFailed { problem, .. } if problem.contains("denied"));
+    assert!(facts.iter().any(is_told), "{facts:?}");
+    broker.disk.plan_failures(|plan| plan.by_kind.clear());
+    broker.kill_and_restart();
+    keep_house_for_long(&mut broker);
+    assert_eq!(folders(&broker), [""; 0]);
 }
 
 #[test]
