@@ -134,6 +134,8 @@ pub struct Oracle {
     with_policy: BTreeSet<TopicId>,
     /// The value of `unclean.leader.election.enable` in the brokers' settings.
     unclean_by_default: Option<String>,
+    /// Whether a user's program has asked for an unclean election.
+    is_unclean_requested: bool,
     /// Partitions that have had an unclean election.
     unclean: BTreeSet<TopicPartition>,
     /// Partitions in whose only good copy bits may have changed.

@@ -533,6 +533,11 @@ impl Simulation {
     fn react(&mut self, id: MachineId, reaction: Reaction, now: Micros) {
         if self.oracle.is_cluster() {
             self.note_metadata(id, now);
+        } else if !self.oracle.program_records().is_empty()
+            && let Some(node) = self.machines.get(id.0).and_then(Machine::node)
+        {
+            // A program may remove a cleanup policy before the replicas are read.
+            self.oracle.note_policies(&node.view().image);
         }
         for message in &reaction.raft_messages {
             self.show_raft_message(id, message);

@@ -1,6 +1,8 @@
 //! The cluster must keep the records of users' programs, unless their settings allow a loss.
 
-use headwater_consumer::client::admin::{CreateTopics, NewTopic};
+use headwater_consumer::client::admin::{
+    CreateTopics, ElectLeaders, ElectionType, NewTopic, PartitionKey,
+};
 use headwater_consumer::{AdminClient, Consumer, ConsumerConfig, StartAt};
 use headwater_producer::{Acks, Producer, ProducerConfig, Record};
 use headwater_simulation::faults::{Fault, FaultKind};
@@ -18,8 +20,9 @@ fn topic_with(configs: &[(&str, &str)]) -> NewTopic {
     NewTopic { configs: configs.collect(), ..NewTopic::default() }
 }
 
-/// Creates a topic, and writes a record each second. Each has a new producer, which knows nothing of a loss.
-fn write(cluster: Cluster, topic: NewTopic, count: u32) -> Report {
+/// Creates a topic, and writes a record each second. Each has a new producer, which knows nothing of a loss. While a record
+/// is overdue, the program asks for an election.
+fn write(cluster: Cluster, topic: NewTopic, count: u32, election: ElectionType) -> Report {
     cluster.without_comparison().run(move |scenario| {
         let topics = [("t".to_owned(), topic.clone())].into();
         let call = CreateTopics { topics, ..CreateTopics::default() };
@@ -28,7 +31,16 @@ fn write(cluster: Cluster, topic: NewTopic, count: u32) -> Report {
             let admin = AdminClient::on(producer()?.client().clone());
             assert!(admin.create_topics(call.clone()).await.values().all(Result::is_ok));
             for number in 0..count {
-                producer()?.send(Record::to("t").value(&number.to_string())).await?.await?;
+                let producer = producer()?;
+                let mut outcome = producer.send(Record::to("t").value(&number.to_string())).await?;
+                loop {
+                    if let Ok(place) = tokio::time::timeout(2 * SECOND, &mut outcome).await {
+                        place?;
+                        break;
+                    }
+                    let partitions = vec![PartitionKey::new("t", 0)];
+                    admin.elect_leaders(ElectLeaders { election, partitions, timeout_ms: 0 }).await;
+                }
             }
             Ok(())
         });
@@ -42,7 +54,7 @@ fn acknowledged_records_count_also_if_no_program_reads_them() {
     // The broker rewrites the batches.
     let topic =
         topic_with(&[("compression.type", "gzip"), ("message.timestamp.type", "LogAppendTime")]);
-    let report = write(cluster, topic, 5);
+    let report = write(cluster, topic, 5, ElectionType::Preferred);
     report.assert_ok();
     assert_eq!(report.records, 5);
 }
@@ -78,12 +90,13 @@ fn an_unclean_election_that_the_user_allows_breaks_no_rule() {
     ];
     let cluster = Cluster::new(3).fault_time(26 * SECOND).listed_faults(faults);
     let minimum = ("min.insync.replicas", "1");
-    for (cluster, topic) in [
-        (cluster.clone(), topic_with(&[minimum, (UNCLEAN, "true")])),
-        (cluster.set(UNCLEAN, "true"), topic_with(&[minimum])),
+    for (cluster, topic, election) in [
+        (cluster.clone(), topic_with(&[minimum, (UNCLEAN, "true")]), ElectionType::Preferred),
+        (cluster.clone(), topic_with(&[minimum]), ElectionType::Unclean),
+        (cluster.set(UNCLEAN, "true"), topic_with(&[minimum]), ElectionType::Preferred),
     ] {
         let assignment = [(0, [1, 2].map(headwater_types::BrokerId).into())].into();
-        let report = write(cluster, NewTopic { assignment, ..topic }, 15);
+        let report = write(cluster, NewTopic { assignment, ..topic }, 15, election);
         report.assert_ok();
         assert!(report.records < 15, "the election was clean: {report}");
     }

@@ -355,7 +355,10 @@ impl Producer {
             ) if front => {
                 // A deposed leader may not know that the topic is deleted, and lacks its successor's batches.
                 let is_stale = desk.oracle.is_cluster() && desk.oracle.is_gone(target.place.id);
-                if target.place.kind != TopicKind::Victim && !is_stale {
+                // A user's settings may allow an unclean election in any topic.
+                let may_have_lost = target.place.kind == TopicKind::Victim
+                    || desk.oracle.is_rotten(target.place.key);
+                if !may_have_lost && !is_stale {
                     let what = format!(
                         "{} {}-{}: {code:?} though all before it were answered",
                         target.place.key, target.place.topic, target.place.index

@@ -251,7 +251,7 @@ impl Client for Host {
         let mut wishes: Vec<_> = self.orphans.drain(..).map(Wish::Close).collect();
         wishes.extend(self.turn(now));
         self.next_turn = now + TICK;
-        self.traffic.note_wishes(&wishes);
+        self.traffic.note_wishes(&wishes, oracle);
         self.board.borrow_mut().journal.note_wishes(now, &self.program.name, &wishes);
         wishes
     }

@@ -226,7 +226,9 @@ impl Cluster {
             let is_same = again.outcome.hash == outcome.hash;
             problems.extend(journal.difference(&again.journal, is_same));
         }
-        Ok(Report::new(seed, Some(outcome), problems, crashes, records))
+        let mut report = Report::new(seed, Some(outcome), problems, crashes);
+        report.records = records;
+        Ok(report)
     }
 
     fn run_once(&self, seed: u64, setup: &Arc<Setup>) -> Result<Run, Problem> {

@@ -22,7 +22,7 @@ pub struct Report {
     pub outcome: Option<Outcome>,
     /// The simulated time of each end of a service, and its reason.
     pub crashes: Vec<(Duration, String)>,
-    /// How many different records the programs have written with `acks=all`, or read. The cluster must keep each of them.
+    /// How many different records the programs have written with `acks=all`, or read. The run checks each of them.
     pub records: u64,
     /// Whether a replay gave another run than the recorded one. Then the programs, Headwater or the build profile have
     /// changed since.
@@ -70,15 +70,14 @@ impl Report {
         outcome: Option<Outcome>,
         problems: Vec<Problem>,
         crashes: Vec<(Duration, String)>,
-        records: u64,
     ) -> Self {
         // `cargo test` names each test's thread after the test.
         let test = std::thread::current().name().filter(|name| *name != "main").map(str::to_owned);
-        Self { seed, problems, outcome, crashes, records, has_other_sources: false, test }
+        Self { seed, problems, outcome, crashes, records: 0, has_other_sources: false, test }
     }
 
     pub(super) fn of_problem(seed: u64, problem: Problem) -> Self {
-        Self::new(seed, None, vec![problem], Vec::new(), 0)
+        Self::new(seed, None, vec![problem], Vec::new())
     }
 
     /// Whether nothing went wrong.
@@ -136,7 +135,7 @@ impl fmt::Display for Report {
                 let (yours, others) = (self.records, outcome.tally.acknowledged);
                 writeln!(
                     f,
-                    "the cluster kept its invariants and your {yours} records; the history of {others} more has no anomaly"
+                    "the cluster kept its invariants; no anomaly in {yours} records of yours and {others} of the simulator"
                 )?;
             }
             let seconds = Duration::from_micros(outcome.time).as_secs();

@@ -8,7 +8,9 @@ use crate::machine::{RECORDS_BYTES_MAX, content_of, take_frame};
 use crate::network::PipeId;
 use crate::oracle::Oracle;
 use bytes::{Bytes, BytesMut};
+use headwater_client::admin::ElectionType;
 use headwater_protocol::header::{RequestHeader, decode_response};
+use headwater_protocol::messages::elect_leaders::ElectLeadersRequest;
 use headwater_protocol::messages::fetch::{FetchRequest, FetchResponse};
 use headwater_protocol::messages::produce::{ProduceRequest, ProduceResponse};
 use headwater_protocol::records::ReceivedBatches;
@@ -40,7 +42,7 @@ enum Asked {
 }
 
 impl Traffic {
-    pub fn note_wishes(&mut self, wishes: &[Wish]) {
+    pub fn note_wishes(&mut self, wishes: &[Wish], oracle: &mut Oracle) {
         for wish in wishes {
             match wish {
                 Wish::Connect(_) => {}
@@ -49,7 +51,7 @@ impl Traffic {
                     let connection = self.connections.entry(*pipe).or_default();
                     connection.sent.extend_from_slice(bytes);
                     while let Some(frame) = next_frame(&mut connection.sent) {
-                        connection.in_flight.extend(decode_request(frame));
+                        connection.in_flight.extend(note_request(frame, oracle));
                     }
                 }
             }
@@ -84,7 +86,8 @@ fn next_frame(bytes: &mut BytesMut) -> Option<Bytes> {
     take_frame(bytes, usize::MAX, |_| true).ok()?
 }
 
-fn decode_request(frame: Bytes) -> Option<(i32, (Asked, i16))> {
+/// Returns the request with its correlation id, if its answer speaks of records.
+fn note_request(frame: Bytes, oracle: &mut Oracle) -> Option<(i32, (Asked, i16))> {
     let reader = &mut Reader::new(frame);
     let header = RequestHeader::decode(reader).ok()?;
     let asked = match ApiKey::from_code(header.api_key)? {
@@ -93,6 +96,13 @@ fn decode_request(frame: Bytes) -> Option<(i32, (Asked, i16))> {
             Asked::Produce(request.filter(|request| request.acks == ACKS_ALL)?)
         }
         ApiKey::Fetch => Asked::Fetch,
+        ApiKey::ElectLeaders => {
+            let request = ElectLeadersRequest::decode(reader, header.api_version).ok()?;
+            if request.election_type == ElectionType::Unclean as i8 {
+                oracle.note_unclean_request();
+            }
+            return None;
+        }
         _ => return None,
     };
     Some((header.correlation_id, (asked, header.api_version)))

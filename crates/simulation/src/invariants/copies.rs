@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 /// At least `min.insync.replicas` disks hold each committed record.
 ///
-/// A lower minimum counts at once. A higher one copies nothing, so it counts only for the records that are committed after all
-/// machines have learned of it.
+/// A lower minimum counts at once. A higher one copies nothing, so it counts only for the records that are committed after a
+/// comparison at which all machines knew it.
 #[derive(Debug, Default)]
 pub struct EnoughCopies {
     promises: BTreeMap<TopicPartition, Promise>,

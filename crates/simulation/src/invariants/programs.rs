@@ -5,7 +5,8 @@ use headwater_types::{TopicId, TopicPartition};
 use std::collections::BTreeMap;
 
 /// If a broker has acknowledged a record with `acks=all`, or has served it, that record keeps its offset. Every later answer
-/// has it there, and so has the disk of every replica that may be elected. Only retention and compaction remove it.
+/// has it there, and so has the disk of every replica that may be elected. Compaction may remove it.
+/// The rule believes the start of a log, because retention and DeleteRecords move it.
 #[derive(Debug, Default)]
 pub struct KeptRecords {
     /// The digest of each record by its topic, partition and offset.
@@ -43,6 +44,11 @@ impl KeptRecords {
     /// Whether the rule needs the contents of a topic's replicas.
     pub fn covers(&self, topic: TopicId) -> bool {
         self.known.contains_key(&topic)
+    }
+
+    /// Whether it knows no record.
+    pub fn is_empty(&self) -> bool {
+        self.known.is_empty()
     }
 
     /// How many different records it knows.

@@ -100,7 +100,11 @@ impl Oracle {
 
     fn elected_uncleanly(&mut self, partition: Known<'_>, image: &Image) {
         let id = partition.id;
-        if !self.enables_unclean_elections(image, id.topic) {
+        // The setting may be turned off before the leader has recovered.
+        let before = self.image().and_then(|before| Known::of(before, id));
+        let was_allowed =
+            self.was_unclean(id) && before.is_some_and(|one| one.state.leader_recovering);
+        if !was_allowed && !self.enables_unclean_elections(image, id.topic) {
             // With `durability=replicated` a killed replica is not eligible, so a partition may be left with its last
             // leader (KIP-966). That election counts as unclean, and must lose nothing all the same.
             if self.hazard != Some(Hazard::Kills) {
@@ -180,13 +184,19 @@ impl Oracle {
         self.unclean_by_default = plan.setting(UNCLEAN_ELECTIONS).map(str::to_owned);
     }
 
-    /// Whether the name or the settings of a topic allow unclean elections.
+    /// A user's program has asked for an unclean election, which needs no setting.
+    pub fn note_unclean_request(&mut self) {
+        self.is_unclean_requested = true;
+    }
+
+    /// Whether a topic's name, its settings or such a request allow unclean elections.
     pub(crate) fn enables_unclean_elections(&self, image: &Image, topic: TopicId) -> bool {
         let Some(topic) = image.topic(topic) else { return false };
         let inherited = || image.configs(&ConfigResource::all_brokers())?.get(UNCLEAN_ELECTIONS);
         let value = topic.configs.get(UNCLEAN_ELECTIONS).or_else(inherited).map(|value| &**value);
         let value = value.or(self.unclean_by_default.as_deref());
-        Self::allows_unclean_elections(&topic.name)
+        self.is_unclean_requested
+            || Self::allows_unclean_elections(&topic.name)
             || value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
     }
 
