@@ -130,7 +130,7 @@ impl Trace {
         if !self.in_words {
             return;
         }
-        let line = format!("{:>12.6} {}", Seconds(at), words());
+        let line = format!("{:>12} {}", Seconds(at), words());
         if self.follow {
             // If the reader has closed its pipe, the run goes on without printing.
             self.follow = writeln!(std::io::stderr(), "{line}").is_ok();
@@ -203,5 +203,12 @@ mod tests {
         assert!(own.starts_with("at 0.000002 s something arrives on connection 9") && own != other);
         let [same, short] = first.first_difference(&run(&[b"a"])).unwrap();
         assert!(same == own && short.starts_with("the run ends"));
+    }
+
+    #[test]
+    fn a_line_has_its_time_to_the_microsecond() {
+        let mut trace = Trace::in_words();
+        trace.say(595_907_001, || "words".to_owned());
+        assert!(trace.lines().eq(["  595.907001 words"]));
     }
 }
