@@ -11,7 +11,7 @@ pub use cluster::ClusterPlan;
 use crate::agenda::{MS, Micros, SECOND};
 use crate::client::cores::{ConsumerPlan, ProgramPlan};
 use crate::client::{AdminPlan, MemberPlan, ProducerPlan, Protocol, ReaderPlan, SESSION_MS};
-use crate::faults::{self, Fault, Hazard};
+use crate::faults::{self, Fault, FaultKind, Hazard};
 use crate::machine::{Clock, MachineConfig};
 use crate::network::{MachineId, Speed};
 use crate::oracle::TopicKind;
@@ -294,7 +294,15 @@ fn draw_faults(
         faults.extend(faults::scenes(seed, machines, cluster.session, CALM..until));
         faults.sort_by_key(|fault| fault.at);
     }
-    faults.into_iter().filter_map(|fault| fault.within(hazard_of(cluster))).collect()
+    let hazard = hazard_of(cluster);
+    let survivable = |fault: Fault| match fault.kind {
+        // Three machines always keep their votes, because two voters cannot go on when one of them is lost.
+        FaultKind::Demote { .. } if hazard == Hazard::LostDisks && machines > 3 => {
+            Some(Fault { machine: fault.machine % (machines - 3), ..fault })
+        }
+        _ => fault.within(hazard),
+    };
+    faults.into_iter().filter_map(survivable).collect()
 }
 
 /// The risk that the topics are set up for. A single machine must survive power cuts.

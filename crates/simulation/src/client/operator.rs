@@ -22,7 +22,7 @@ use headwater_protocol::messages::elect_leaders::{
 use headwater_protocol::messages::remove_raft_voter::{
     RemoveRaftVoterRequest, RemoveRaftVoterResponse,
 };
-use headwater_types::{BrokerId, ErrorCode};
+use headwater_types::{BrokerId, DirectoryId, ErrorCode};
 use std::collections::{BTreeMap, VecDeque};
 
 /// How often the operator looks whether an order is due, in ms.
@@ -48,7 +48,7 @@ enum Order {
     Drain(BrokerId),
     Cancel,
     Demote { node: BrokerId, until: Micros },
-    Promote(BrokerId),
+    Promote(BrokerId, DirectoryId),
 }
 
 impl Operator {
@@ -80,24 +80,22 @@ impl Operator {
         let Some(image) = desk.oracle.image().cloned() else { return false };
         let brokers: Vec<BrokerId> = image.brokers().map(|broker| broker.id).collect();
         let all = Known::all(&image);
-        let directory =
-            |node| image.member(node).map(|member| member.directory).unwrap_or_default();
         let request = match order {
             Order::Demote { node, .. } => {
                 let request = RemoveRaftVoterRequest {
                     cluster_id: None,
                     voter_id: node.0,
-                    voter_directory_id: directory(node),
+                    voter_directory_id: directory_of(node, desk),
                     ..Default::default()
                 };
                 return ask(&request, desk);
             }
-            Order::Promote(node) => {
+            Order::Promote(node, voter_directory_id) => {
                 let request = AddRaftVoterRequest {
                     cluster_id: None,
                     timeout_ms: TIMEOUT_MS,
                     voter_id: node.0,
-                    voter_directory_id: directory(node),
+                    voter_directory_id,
                     ..Default::default()
                 };
                 return ask(&request, desk);
@@ -181,8 +179,14 @@ fn codes(order: Order, answer: Answer, desk: &mut Desk<'_>) -> Option<Vec<i16>> 
             all.map(|one| one.error_code).chain([response.error_code]).collect()
         }
         Order::Demote { .. } => vec![desk.read::<RemoveRaftVoterResponse>(answer)?.error_code],
-        Order::Promote(_) => vec![desk.read::<AddRaftVoterResponse>(answer)?.error_code],
+        Order::Promote(..) => vec![desk.read::<AddRaftVoterResponse>(answer)?.error_code],
     })
+}
+
+/// The id of a node's metadata folder, by the newest metadata.
+fn directory_of(node: BrokerId, desk: &Desk<'_>) -> DirectoryId {
+    let member = desk.oracle.image().and_then(|image| image.member(node));
+    member.map(|member| member.directory).unwrap_or_default()
 }
 
 impl Workload for Operator {
@@ -207,7 +211,11 @@ impl Workload for Operator {
             Order::Reassign { .. } | Order::Drain(_) => &[],
             // The controller keeps a voter without which no majority lives.
             Order::Demote { .. } => &[ErrorCode::VoterNotFound, ErrorCode::InvalidRequest],
-            Order::Promote(_) => &[ErrorCode::DuplicateVoter],
+            // The node has returned with an empty disk meanwhile.
+            Order::Promote(node, asked) if directory_of(node, desk) != asked => {
+                &[ErrorCode::DuplicateVoter, ErrorCode::InvalidRequest]
+            }
+            Order::Promote(..) => &[ErrorCode::DuplicateVoter],
             // A cancellation is refused if too few old replicas have all records.
             Order::Cancel => {
                 &[ErrorCode::NoReassignmentInProgress, ErrorCode::InvalidReplicaAssignment]
@@ -229,7 +237,7 @@ impl Workload for Operator {
         let demoted = || {
             let image = desk.oracle.image().filter(|_| self.demoted_until <= desk.now())?;
             let member = image.members().find(|member| member.vote == Vote::Removed)?;
-            Some(Order::Promote(member.node))
+            Some(Order::Promote(member.node, member.directory))
         };
         let Some(order) = due.or_else(demoted) else { return };
         if self.under_way.is_some() || !self.send(order, desk) {
