@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 /// At least `min.insync.replicas` disks hold each committed record.
 ///
-/// A lower minimum counts at once. A higher one copies nothing, so it counts only for the records that are committed after a
+/// A lower minimum counts at once. A higher one copies nothing, so it counts only for the records that are written after a
 /// comparison at which all machines knew it.
 #[derive(Debug, Default)]
 pub struct EnoughCopies {
