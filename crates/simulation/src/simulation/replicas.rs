@@ -162,7 +162,9 @@ impl Simulation {
         let counted = &replica.counted_replicas();
         self.oracle.see(&Sight::Counts { partition, epoch: log.epoch, counted });
         // The only candidate is elected in any case. Reading the list is slow, so it is read only after a raise.
+        // An unclean election may choose a follower that has not synced its copy yet, and may lose those records.
         if log.durable_end < log.high_watermark
+            && !self.oracle.was_unclean(partition.id)
             && partition.state.isr.len() > 1
             && replica.config().durability == Durability::Fsync
         {
