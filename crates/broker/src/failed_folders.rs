@@ -7,8 +7,7 @@
 use crate::hand_over::hand_over;
 use crate::metadata::ask;
 use crate::shared::Shared;
-use headwater_metadata::command::Command;
-use headwater_node::start::registration;
+use headwater_node::start::{registration, registration_command};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,7 +37,7 @@ pub(crate) async fn give_up(shared: Arc<Shared>) {
             continue;
         }
         if let Some(controller) = shared.controller.get() {
-            let telling = ask(controller, Command::RegisterBroker(left));
+            let telling = ask(controller, registration_command(node, left));
             // The next look repeats it.
             let _ = tokio::time::timeout(ANSWER_TIMEOUT, telling).await;
         }

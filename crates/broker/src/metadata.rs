@@ -265,7 +265,15 @@ pub(crate) async fn join(prepared: &Prepared) -> Result<(), StartError> {
     let mut registration = start::registration(&shared.node, endpoints.clone(), *incarnation_id);
     registration.fenced = !is_alone;
     // The same incarnation may register twice, so a lost answer does no harm.
-    insist(shared, controller, &Command::RegisterBroker(registration)).await?;
+    let command = || start::registration_command(&shared.node, registration.clone());
+    while let Err(error) = insist(shared, controller, &command()).await {
+        // The late request of an earlier process may have come first.
+        if !matches!(&error, StartError::Refused(refusal) if refusal.code == ErrorCode::StaleBrokerEpoch)
+        {
+            return Err(error);
+        }
+        tokio::time::sleep(ASK_AGAIN).await;
+    }
     while !is_registered(prepared) {
         tokio::time::sleep(ASK_AGAIN).await;
     }

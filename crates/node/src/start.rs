@@ -8,7 +8,7 @@ use crate::node::Node;
 use headwater_log::{
     Disk, FolderError, FolderOptions, FolderSurvey, LogFolder, MetadataLog, survey_folder,
 };
-use headwater_metadata::command::{InitializeCluster, LoseDirectories, RegisterBroker};
+use headwater_metadata::command::{Command, InitializeCluster, LoseDirectories, RegisterBroker};
 use headwater_metadata::config::{BrokerConfig, Layers, ServerConfig, TableRules};
 use headwater_metadata::decide::{DEFAULT_REPLICATION_FACTOR_MAX, Policy};
 use headwater_metadata::image::{Endpoint, FeatureRange};
@@ -327,6 +327,13 @@ pub fn registration(node: &Node, endpoints: Vec<Endpoint>, incarnation_id: Uuid)
         log_dirs: working.map(|folder| folder.id()).collect(),
         fenced: false,
     }
+}
+
+/// The command for a registration that may cross the network, and so may arrive after its process has ended. If it gets
+/// STALE_BROKER_EPOCH, a broker that starts asks again with a new command.
+pub fn registration_command(node: &Node, registration: RegisterBroker) -> Command {
+    let replaced_epoch = node.view().image.broker(node.me()).map_or(-1, |known| known.epoch);
+    Command::RegisterBrokerAfter { registration, replaced_epoch }
 }
 
 #[cfg(test)]

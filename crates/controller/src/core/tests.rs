@@ -680,3 +680,21 @@ fn a_broker_with_100_000_partitions_leaves_and_joins_in_entries_that_fit_a_messa
     }
     assert!(node.entries.iter().all(|entry| entry.data.len() <= parts::PROPOSED_BYTES_MAX));
 }
+
+#[test]
+fn the_late_registration_of_a_dead_process_does_not_displace_its_successor() {
+    let mut node = alone();
+    let Command::RegisterBroker(first) = register(1) else { unreachable!() };
+    let mut ask = |process, replaced_epoch| {
+        let registration = RegisterBroker { incarnation_id: Uuid([process; 16]), ..first.clone() };
+        let sent = Command::RegisterBrokerAfter { registration, replaced_epoch };
+        let outcome = node.answer(Command::decode(&sent.encode()).unwrap());
+        outcome.map(|_| node.core.committed().last_broker_epoch()).map_err(|error| error.code)
+    };
+    let stale = Err(ErrorCode::StaleBrokerEpoch);
+    assert_eq!([ask(7, -1), ask(6, -1)], [Ok(1), stale], "at the first start");
+    assert_eq!([ask(9, 1), ask(8, 1)], [Ok(2), stale], "after a restart");
+    assert_eq!(ask(7, 1), stale, "the report of a failed folder");
+    assert_eq!(ask(9, 1), Ok(2), "a repeat after a lost answer");
+    assert_eq!(ask(8, 2), Ok(3), "a living process asks again");
+}

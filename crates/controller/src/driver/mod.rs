@@ -768,7 +768,8 @@ impl<T> Driver<T> {
 /// The broker that a command takes out of in-sync sets although it lives.
 fn departing(command: &Command) -> Option<BrokerId> {
     match command {
-        Command::RegisterBroker(registration) => Some(registration.broker),
+        Command::RegisterBroker(registration)
+        | Command::RegisterBrokerAfter { registration, .. } => Some(registration.broker),
         Command::ControlledShutdown(broker) => Some(*broker),
         Command::ChangeBrokerState(command) => {
             (command.change == BrokerStateChange::ControlledShutdown).then_some(command.broker)

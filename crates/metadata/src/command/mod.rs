@@ -38,6 +38,14 @@ pub enum Command {
     InitializeCluster(InitializeCluster),
     /// Makes a broker's incarnation known.
     RegisterBroker(RegisterBroker),
+    /// The same for a sender that knows the metadata. If another incarnation has registered since, the command gets
+    /// STALE_BROKER_EPOCH. So the late request of a dead process cannot displace its successor.
+    RegisterBrokerAfter {
+        /// The sender.
+        registration: RegisterBroker,
+        /// The broker's epoch in the sender's metadata, or -1.
+        replaced_epoch: i64,
+    },
     /// Forgets a broker.
     UnregisterBroker(BrokerId),
     /// Takes a broker's leaderships and in-sync places away, whichever incarnation of it is registered.

@@ -63,6 +63,20 @@ pub(super) fn register(
     Ok(CommandReply::BrokerRegistered { epoch })
 }
 
+/// Refuses a registration that would replace an incarnation of which its sender has not heard.
+pub(super) fn check_replaced(
+    image: &Image,
+    command: &RegisterBroker,
+    replaced_epoch: i64,
+) -> Result<(), CommandError> {
+    match image.broker(command.broker) {
+        Some(known) if known.incarnation_id != command.incarnation_id => {
+            check_broker_epoch(image, command.broker, replaced_epoch)
+        }
+        _ => Ok(()),
+    }
+}
+
 fn check_registration(image: &Image, command: &RegisterBroker) -> Result<(), CommandError> {
     let refuse = |text: String| Err(CommandError::new(ErrorCode::InvalidRegistration, text));
     if let (Some(expected), Some(found)) = (image.cluster_id(), &command.cluster_id)

@@ -188,6 +188,10 @@ pub fn decide(
     let reply = match command {
         Command::InitializeCluster(command) => initialize_cluster(out, command)?,
         Command::RegisterBroker(command) => brokers::register(out, command, context)?,
+        Command::RegisterBrokerAfter { registration, replaced_epoch } => {
+            brokers::check_replaced(out.image(), registration, *replaced_epoch)?;
+            brokers::register(out, registration, context)?
+        }
         Command::UnregisterBroker(broker) => brokers::unregister(out, *broker, context)?,
         Command::FenceBroker(broker) => brokers::fence(out, *broker, context)?,
         Command::UnfenceBroker(broker) => brokers::unfence(out, *broker, context)?,

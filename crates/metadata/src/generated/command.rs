@@ -174,6 +174,9 @@ pub struct RegisterBroker {
     pub log_dirs: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
     #[prost(bool, tag = "8")]
     pub fenced: bool,
+    /// If set, the registration replaces only an incarnation of this broker epoch. An older controller ignores it.
+    #[prost(int64, optional, tag = "9")]
+    pub replaced_epoch: ::core::option::Option<i64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Endpoint {

@@ -20,6 +20,12 @@ impl Wire for Command {
         let kind = match self {
             Self::InitializeCluster(command) => Kind::InitializeCluster(command.write()),
             Self::RegisterBroker(command) => Kind::RegisterBroker(command.write()),
+            Self::RegisterBrokerAfter { registration, replaced_epoch } => {
+                Kind::RegisterBroker(message::RegisterBroker {
+                    replaced_epoch: Some(*replaced_epoch),
+                    ..registration.write()
+                })
+            }
             Self::UnregisterBroker(broker) => Kind::UnregisterBroker(broker.0),
             Self::FenceBroker(broker) => Kind::FenceBroker(broker.0),
             Self::UnfenceBroker(broker) => Kind::UnfenceBroker(broker.0),
@@ -58,7 +64,12 @@ impl Wire for Command {
     fn read(message: message::Command) -> Result<Self, WireError> {
         Ok(match message.kind.ok_or(WireError::Invalid("kind"))? {
             Kind::InitializeCluster(command) => Self::InitializeCluster(Wire::read(command)?),
-            Kind::RegisterBroker(command) => Self::RegisterBroker(Wire::read(command)?),
+            Kind::RegisterBroker(command) => match command.replaced_epoch {
+                None => Self::RegisterBroker(Wire::read(command)?),
+                Some(replaced_epoch) => {
+                    Self::RegisterBrokerAfter { registration: Wire::read(command)?, replaced_epoch }
+                }
+            },
             Kind::UnregisterBroker(broker) => Self::UnregisterBroker(BrokerId(broker)),
             Kind::FenceBroker(broker) => Self::FenceBroker(BrokerId(broker)),
             Kind::UnfenceBroker(broker) => Self::UnfenceBroker(BrokerId(broker)),
@@ -138,6 +149,7 @@ impl Wire for RegisterBroker {
             rack: self.rack.clone(),
             log_dirs: write_all(&self.log_dirs),
             fenced: self.fenced,
+            replaced_epoch: None,
         }
     }
 

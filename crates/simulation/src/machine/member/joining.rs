@@ -56,7 +56,10 @@ impl Member {
             {
                 start::adopt_cluster(node, self.cluster_id.clone())?;
                 start::check_directories(node)?;
-                (Joining::Registers, Some(Command::RegisterBroker(self.registration.clone())))
+                (
+                    Joining::Registers,
+                    Some(start::registration_command(node, self.registration.clone())),
+                )
             }
             Joining::Registered if self.is_registered(node) => {
                 match start::lost_directories(node) {
@@ -73,7 +76,9 @@ impl Member {
                 let left = start::registration(node, own.endpoints.clone(), own.incarnation_id);
                 let known = view.image.broker(node.me());
                 match known.is_some_and(|known| known.log_dirs != left.log_dirs) {
-                    true => (Joining::GivesUpFolders, Some(Command::RegisterBroker(left))),
+                    true => {
+                        (Joining::GivesUpFolders, Some(start::registration_command(node, left)))
+                    }
                     false => (Joining::Serves, None),
                 }
             }
@@ -97,6 +102,12 @@ impl Member {
         match outcome {
             Ok(_) => self.joining = after,
             Err(error) if is_temporary(error.code) => self.joining = before,
+            Err(error)
+                if error.code == ErrorCode::StaleBrokerEpoch
+                    && self.joining == Joining::Registers =>
+            {
+                self.joining = before
+            }
             Err(error) => {
                 hands.step.outputs.push(Output::Refuses(format!("the cluster refuses: {error}")));
             }
