@@ -411,7 +411,7 @@ impl Node {
     }
 
     /// Something is due at the groups that are kept in a partition of the offsets topic, as an
-    /// [`Effect::Attend`] has asked.
+    /// [`Effect::Attend`](crate::Effect::Attend) has asked.
     pub fn attend(&self, partition: i32, now: Now, out: &mut Outbox) {
         self.groups.attend(self, partition, now, out);
         // What was decided is to become durable, whoever called.
