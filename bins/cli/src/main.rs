@@ -1,41 +1,5 @@
-//! The headwater command line: topics, configs, records, groups, cluster and log files of any cluster.
-//!
-//! Start reading at [`arguments`], the table of contents; each command is one file under
-//! [`commands`]. A command prints its result to standard output, as a table or as JSON, and
-//! whatever went wrong to standard error; [`exit`] says which exit code that makes.
+//! The `headwater` command line. The crate `headwater-commands` does its work.
 
-mod arguments;
-mod blob;
-mod client_settings;
-mod commands;
-mod connect;
-mod consuming;
-mod exit;
-mod layout;
-mod outages;
-mod output;
-mod producing;
-mod progress;
-mod signals;
-mod text_file;
-mod time;
-
-use std::process::ExitCode;
-
-fn main() -> ExitCode {
-    commands::completions::answer_shell();
-    let arguments = match arguments::Arguments::read() {
-        Ok(arguments) => arguments,
-        // Help and version are asked for, and go to standard output with success.
-        Err(error) => {
-            let usage = error.use_stderr();
-            // Nobody is left to tell when that fails.
-            let _ = error.print();
-            return if usage { exit::USAGE.into() } else { exit::OK.into() };
-        }
-    };
-    match commands::run(arguments) {
-        Ok(()) => exit::OK.into(),
-        Err(failures) => failures.report(),
-    }
+fn main() -> std::process::ExitCode {
+    headwater_commands::main()
 }

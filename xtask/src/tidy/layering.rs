@@ -5,7 +5,7 @@ use super::Finding;
 use super::packages::{Kind, Package};
 
 /// Each crate and the crates of ours that it may depend on. What a test needs is not asked about.
-const EDGES: [(&str, &[&str]); 23] = [
+const EDGES: [(&str, &[&str]); 27] = [
     ("headwater-types", &[]),
     ("headwater-history", &["types"]),
     (
@@ -57,10 +57,26 @@ const EDGES: [(&str, &[&str]); 23] = [
     // Only its tests use the others.
     ("headwater-released", &[]),
     ("headwater-client-tests", &["broker", "client", "consumer", "producer", "protocol"]),
-    ("headwater-server", &["broker", "metadata", "types"]),
+    ("headwater-server", &["broker", "metadata", "service", "types"]),
+    ("headwater-service", &[]),
+    ("headwater-operations", &["client", "metadata", "protocol", "types"]),
+    ("headwater-offline", &["controller", "log", "metadata", "protocol", "types"]),
+    ("headwater-cli", &["commands"]),
     (
-        "headwater-cli",
-        &["client", "consumer", "controller", "log", "metadata", "producer", "protocol", "types"],
+        "headwater-commands",
+        &[
+            "client",
+            "consumer",
+            "controller",
+            "log",
+            "metadata",
+            "offline",
+            "operations",
+            "producer",
+            "protocol",
+            "service",
+            "types",
+        ],
     ),
     (
         "headwater-benches",
