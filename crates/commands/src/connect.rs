@@ -1,7 +1,7 @@
 //! From the global options to a client, and a runtime to use it in.
 
-use crate::arguments::Global;
 use crate::exit::{Failure, Failures};
+use crate::options::Global;
 use headwater_client::core::ConnectionConfig;
 use headwater_client::{AdminClient, Client, ClientConfig, parse_bootstrap};
 use headwater_protocol::wire::Str;

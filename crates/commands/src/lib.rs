@@ -16,6 +16,7 @@ mod connect;
 mod consuming;
 mod exit;
 mod layout;
+mod options;
 mod outages;
 mod output;
 mod producing;

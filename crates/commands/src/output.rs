@@ -1,7 +1,7 @@
 //! Results for people and for programs.
 
-use crate::arguments::Format;
 use crate::exit::{Failure, Failures};
+use crate::options::Format;
 use headwater_client::core::{AdminError, Disposition};
 use serde::Serialize;
 use std::io::{self, IsTerminal, Write};

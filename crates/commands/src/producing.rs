@@ -1,9 +1,9 @@
 //! What the commands have in common that write records: their producer's settings, and what is said
 //! when records fail.
 
-use crate::arguments::Global;
 use crate::commands::config::parse_pair;
 use crate::exit::{Failure, Failures};
+use crate::options::Global;
 use crate::output::counted;
 use crate::signals::Signals;
 use clap::Args;

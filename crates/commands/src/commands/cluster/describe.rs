@@ -1,8 +1,8 @@
 //! `headwater cluster describe`.
 
-use crate::arguments::Format;
 use crate::exit::{Failure, Failures};
 use crate::layout::PROBE_TIMEOUT;
+use crate::options::Format;
 use crate::output::{JsonError, Table, conclude};
 use crate::progress::shown_bytes;
 use clap::Args;

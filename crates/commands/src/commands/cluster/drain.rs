@@ -1,10 +1,10 @@
 //! `headwater cluster drain`.
 
-use crate::arguments::Format;
 use crate::commands::partition::moves::{Execution, Moves};
 use crate::commands::partition::plan::{ALL_FOLDERS, CORDONED, Planner};
 use crate::exit::Failures;
 use crate::layout::{Layout, no_such_node};
+use crate::options::Format;
 use clap::Args;
 use headwater_client::AdminClient;
 use headwater_client::core::admin::{AlterConfigs, ConfigChange, ConfigOperation, ConfigResource};

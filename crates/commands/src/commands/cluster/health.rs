@@ -1,10 +1,10 @@
 //! `headwater cluster health`.
 
 use super::findings::{Finding, Severity, Survey};
-use crate::arguments::Global;
 use crate::commands::partition::throttle::throttled_topics;
 use crate::exit::{FAILED, Failures};
 use crate::layout::{LOOK_EVERY, Layout, PROBE_TIMEOUT, config_values, moving, no_such_node};
+use crate::options::Global;
 use crate::output::{alarming, print, printable};
 use clap::Args;
 use headwater_client::AdminClient;

@@ -6,9 +6,9 @@ mod findings;
 mod health;
 mod remove;
 
-use crate::arguments::Global;
 use crate::connect::with_admin;
 use crate::exit::Failures;
+use crate::options::Global;
 use clap::Subcommand;
 
 /// What to do with the cluster.

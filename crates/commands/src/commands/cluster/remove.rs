@@ -1,8 +1,8 @@
 //! `headwater cluster remove`.
 
-use crate::arguments::Format;
 use crate::exit::{Failure, Failures};
 use crate::layout::{Layout, no_such_node};
+use crate::options::Format;
 use crate::output::{NOT_EXECUTED, counted, print};
 use clap::Args;
 use headwater_client::AdminClient;

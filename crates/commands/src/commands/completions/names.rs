@@ -1,9 +1,10 @@
 //! Names for a shell to complete: topics and groups of the cluster that the command line means, and
 //! profiles.
 
-use crate::arguments::{Arguments, Given, Global};
+use crate::arguments::Arguments;
 use crate::commands::profile;
 use crate::connect::with_admin;
+use crate::options::{Given, Global};
 use clap::{Arg, Command, FromArgMatches};
 use clap_complete::{ArgValueCandidates, CompletionCandidate};
 use headwater_client::AdminClient;

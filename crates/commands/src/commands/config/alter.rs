@@ -1,8 +1,8 @@
 //! `headwater config alter`.
 
 use super::{Resource, Whose, parse_pair, remedy};
-use crate::arguments::Format;
 use crate::exit::{Failure, Failures};
+use crate::options::Format;
 use crate::output::{JsonError, Table, conclude};
 use clap::Args;
 use headwater_client::AdminClient;

@@ -1,8 +1,8 @@
 //! `headwater config describe`.
 
 use super::{Resource, Whose, remedy};
-use crate::arguments::Format;
 use crate::exit::{Failure, Failures};
+use crate::options::Format;
 use crate::output::{JsonError, Table, conclude, printable};
 use clap::Args;
 use headwater_client::AdminClient;

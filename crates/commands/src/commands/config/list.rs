@@ -1,7 +1,7 @@
 //! `headwater config list`: the configs that there are, without a broker.
 
-use crate::arguments::Format;
 use crate::exit::Failures;
+use crate::options::Format;
 use crate::output::{Table, print};
 use clap::{Args, ValueEnum};
 use headwater_client::core::admin::ConfigResourceKind;

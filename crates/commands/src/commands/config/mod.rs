@@ -4,9 +4,9 @@ mod alter;
 mod describe;
 mod list;
 
-use crate::arguments::Global;
 use crate::connect::with_admin;
 use crate::exit::Failures;
+use crate::options::Global;
 use clap::{Args, Subcommand};
 use headwater_client::core::admin::{ConfigResource, ConfigResourceKind};
 use headwater_types::BrokerId;

@@ -5,11 +5,11 @@ mod place;
 mod printer;
 mod start;
 
-use crate::arguments::{Format, Global};
 use crate::client_settings::ClientSettings;
 use crate::connect::with_client;
 use crate::consuming;
 use crate::exit::{Failure, Failures};
+use crate::options::{Format, Global};
 use crate::outages;
 use crate::signals::Signals;
 use clap::Args;

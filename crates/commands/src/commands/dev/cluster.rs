@@ -1,9 +1,9 @@
 //! `headwater dev cluster`.
 
 use super::member::{Member, Place, data_folder};
-use crate::arguments::Global;
 use crate::connect::with_admin;
 use crate::exit::{Failure, Failures};
+use crate::options::Global;
 use crate::output::{Table, counted, joined};
 use crate::signals::Signals;
 use clap::Args;

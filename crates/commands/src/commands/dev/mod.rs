@@ -3,8 +3,8 @@
 mod cluster;
 mod member;
 
-use crate::arguments::Global;
 use crate::exit::Failures;
+use crate::options::Global;
 use clap::Subcommand;
 
 /// What to run.

@@ -1,7 +1,7 @@
 //! `headwater group delete`.
 
-use crate::arguments::Format;
 use crate::exit::Failures;
+use crate::options::Format;
 use crate::output::{JsonError, Table, conclude, noted};
 use clap::Args;
 use headwater_client::AdminClient;

@@ -1,8 +1,8 @@
 //! `headwater group delete-offsets`.
 
 use super::selection::TopicPartitions;
-use crate::arguments::Format;
 use crate::exit::{Failure, Failures};
+use crate::options::Format;
 use crate::output::{JsonError, Table, conclude, noted};
 use clap::Args;
 use headwater_client::AdminClient;

@@ -1,8 +1,8 @@
 //! `headwater group describe`: offsets and lag, once or again and again.
 
 use super::places::ends;
-use crate::arguments::Format;
 use crate::exit::{Failure, Failures};
+use crate::options::Format;
 use crate::output::{JsonError, Table, conclude, counted, noted, print, printable};
 use crate::time::parse_span_ms;
 use clap::Args;

@@ -1,7 +1,7 @@
 //! `headwater group list`.
 
-use crate::arguments::Format;
 use crate::exit::{Failure, Failures};
+use crate::options::Format;
 use crate::output::{Table, conclude};
 use clap::Args;
 use clap::builder::PossibleValuesParser;

@@ -1,7 +1,7 @@
 //! `headwater group members`.
 
-use crate::arguments::Format;
 use crate::exit::Failures;
+use crate::options::Format;
 use crate::output::{JsonError, Table, conclude, joined, noted, printable};
 use clap::Args;
 use headwater_client::AdminClient;

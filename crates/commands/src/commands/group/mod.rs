@@ -9,9 +9,9 @@ pub mod places;
 mod reset;
 mod selection;
 
-use crate::arguments::Global;
 use crate::connect::with_admin;
 use crate::exit::Failures;
+use crate::options::Global;
 use clap::Subcommand;
 
 /// What to do with groups of consumers.

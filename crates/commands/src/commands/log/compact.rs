@@ -3,8 +3,8 @@
 //! Kafka's protocol has no word for it, so the order goes to the broker's port for operators, which
 //! speaks HTTP.
 
-use crate::arguments::Global;
 use crate::exit::{Failure, Failures};
+use crate::options::Global;
 use crate::output::print;
 use clap::Args;
 use serde::Serialize;

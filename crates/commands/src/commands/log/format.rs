@@ -1,8 +1,8 @@
 //! `headwater log format`.
 
 use super::offline;
-use crate::arguments::Format;
 use crate::exit::{Failure, Failures};
+use crate::options::Format;
 use crate::output::print;
 use clap::Args;
 use headwater_log::{FolderOptions, LogFolder};

@@ -20,8 +20,8 @@ mod verify;
 
 pub use adopt::lock;
 
-use crate::arguments::Global;
 use crate::exit::Failures;
+use crate::options::Global;
 use clap::Subcommand;
 
 /// What to do with log files.

@@ -1,8 +1,8 @@
 //! `headwater log recover`.
 
 use super::offline::{self, Offline, Recovered, Target};
-use crate::arguments::Format;
 use crate::exit::{Failure, Failures};
+use crate::options::Format;
 use crate::output::{Table, conclude};
 use crate::progress::shown_bytes;
 use clap::Args;

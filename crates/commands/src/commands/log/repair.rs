@@ -1,8 +1,8 @@
 //! `headwater log repair`.
 
 use super::offline::{self, Offline, OpenTransactions, Target};
-use crate::arguments::Format;
 use crate::exit::{Failure, Failures};
+use crate::options::Format;
 use crate::output::{conclude, counted, printable};
 use crate::progress::Progress;
 use clap::Args;

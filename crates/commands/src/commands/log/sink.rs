@@ -2,7 +2,7 @@
 
 use super::entry::{Batch, Entry, Producer, Record};
 use super::files::Kind;
-use crate::arguments::Format;
+use crate::options::Format;
 use std::io::{self, Write};
 use std::path::Path;
 

@@ -1,8 +1,8 @@
 //! `headwater log verify`.
 
 use super::offline::{self, Target};
-use crate::arguments::Format;
 use crate::exit::{Failure, Failures};
+use crate::options::Format;
 use crate::output::{alarming, counted, print, printable};
 use crate::progress::{Progress, shown_bytes};
 use clap::Args;

@@ -1,9 +1,9 @@
 //! `headwater partition elect`.
 
 use super::Selection;
-use crate::arguments::Format;
 use crate::exit::Failures;
 use crate::layout::Layout;
+use crate::options::Format;
 use crate::output::{JsonError, NOT_EXECUTED, Table, alarming, conclude, joined, noted};
 use clap::Args;
 use headwater_client::AdminClient;

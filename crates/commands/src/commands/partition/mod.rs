@@ -6,10 +6,10 @@ pub mod plan;
 mod reassign;
 pub mod throttle;
 
-use crate::arguments::Global;
 use crate::connect::with_admin;
 use crate::exit::{Failure, Failures};
 use crate::layout::Layout;
+use crate::options::Global;
 use clap::{Args, Subcommand};
 use headwater_client::core::admin::PartitionKey;
 

@@ -2,9 +2,9 @@
 
 use super::plan::Targets;
 use super::throttle::{self, parse_rate};
-use crate::arguments::Format;
 use crate::exit::{Failure, Failures};
 use crate::layout::{LOOK_EVERY, Layout, without};
+use crate::options::Format;
 use crate::output::{JsonError, NOT_EXECUTED, Table, conclude, counted, joined, noted, print};
 use crate::progress::shown_bytes;
 use clap::Args;

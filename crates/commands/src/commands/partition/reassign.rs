@@ -3,9 +3,9 @@
 use super::moves::{Execution, Moves};
 use super::plan::{Planner, Targets};
 use super::{Selection, check_exists};
-use crate::arguments::Format;
 use crate::exit::{Failure, Failures};
 use crate::layout::{Layout, no_such_node};
+use crate::options::Format;
 use clap::{ArgGroup, Args};
 use headwater_client::AdminClient;
 use headwater_client::core::admin::PartitionKey;

@@ -2,9 +2,9 @@
 //! have the rates.
 
 use super::plan::Targets;
-use crate::arguments::Format;
 use crate::exit::{Failure, Failures};
 use crate::layout::{Layout, config_values, unless_deleted, without};
+use crate::options::Format;
 use crate::output::{NOT_EXECUTED, Table, print};
 use clap::Args;
 use headwater_client::AdminClient;

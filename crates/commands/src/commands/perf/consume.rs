@@ -1,10 +1,10 @@
 //! `headwater perf consume`.
 
-use crate::arguments::{Format, Global};
 use crate::client_settings::ClientSettings;
 use crate::connect::with_client;
 use crate::consuming;
 use crate::exit::{Failure, Failures};
+use crate::options::{Format, Global};
 use crate::output::{Table, print};
 use crate::progress::Progress;
 use crate::signals::Signals;

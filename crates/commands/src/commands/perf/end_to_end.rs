@@ -6,9 +6,9 @@
 use super::keys::Keys;
 use super::latency::{Latencies, Percentiles};
 use super::paced;
-use crate::arguments::{Format, Global};
 use crate::connect::with_client;
 use crate::exit::{Failure, Failures};
+use crate::options::{Format, Global};
 use crate::output::{Table, print};
 use crate::producing::{parse_rate, start};
 use crate::progress::Progress;

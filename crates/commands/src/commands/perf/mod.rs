@@ -8,8 +8,8 @@ mod paced;
 mod produce;
 mod transactions;
 
-use crate::arguments::Global;
 use crate::exit::Failures;
+use crate::options::Global;
 use clap::Subcommand;
 
 /// What to measure.

@@ -5,8 +5,8 @@
 
 use super::keys::Keys;
 use super::latency::Latencies;
-use crate::arguments::Global;
 use crate::exit::{Failure, Failures};
+use crate::options::Global;
 use crate::producing::{Pace, start};
 use crate::progress::Progress;
 use headwater_client::{AdminClient, Client};

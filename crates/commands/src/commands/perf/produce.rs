@@ -6,9 +6,9 @@
 
 use super::keys::Keys;
 use super::latency::{Latencies, Percentiles};
-use crate::arguments::Global;
 use crate::connect::with_admin;
 use crate::exit::{Failure, Failures};
+use crate::options::Global;
 use crate::output::{Table, print};
 use crate::producing::{Failed, Pace, ProducerSettings, UNTIL_SETTLED, close, parse_rate, start};
 use crate::progress::Progress;

@@ -1,9 +1,9 @@
 //! `headwater perf transactions`.
 
 use super::latency::{Latencies, Percentiles};
-use crate::arguments::Global;
 use crate::connect::with_admin;
 use crate::exit::{Failure, Failures};
+use crate::options::Global;
 use crate::output::{Table, print};
 use crate::producing::{ProducerSettings, start_transactional};
 use crate::progress::Progress;

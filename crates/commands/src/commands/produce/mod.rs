@@ -4,10 +4,10 @@ mod input;
 mod json;
 mod transactions;
 
-use crate::arguments::Global;
 use crate::commands::config::parse_pair;
 use crate::connect::with_admin;
 use crate::exit::{Failure, Failures};
+use crate::options::Global;
 use crate::outages;
 use crate::output::{Table, print};
 use crate::producing::{Failed, Pace, ProducerSettings, UNTIL_SETTLED, close, parse_rate, start};

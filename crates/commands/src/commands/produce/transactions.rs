@@ -2,8 +2,8 @@
 
 use super::input::Parsed;
 use super::{Outcomes, Produce, Reading, Written, was_read};
-use crate::arguments::Global;
 use crate::exit::{Failure, Failures};
+use crate::options::Global;
 use crate::outages;
 use crate::producing::{Pace, start_transactional};
 use crate::progress::Progress;

@@ -3,9 +3,9 @@
 
 mod store;
 
-use crate::arguments::{Format, Given, Global};
 use crate::client_settings::ClientSettings;
 use crate::exit::{Failure, Failures};
+use crate::options::{Format, Given, Global};
 use crate::output::{Table, print};
 use clap::Subcommand;
 use serde::Serialize;

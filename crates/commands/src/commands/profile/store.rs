@@ -1,7 +1,7 @@
 //! The file in which profiles are kept: TOML that people may edit.
 
-use crate::arguments::{Format, Given};
 use crate::exit::{Failure, Failures};
+use crate::options::{Format, Given};
 use crate::time::parse_duration;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! `headwater quorum describe`.
 
-use crate::arguments::Format;
 use crate::exit::Failures;
+use crate::options::Format;
 use crate::output::{Table, print};
 use headwater_client::AdminClient;
 use headwater_client::core::admin::QuorumReplica;

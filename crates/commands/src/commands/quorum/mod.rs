@@ -5,9 +5,9 @@ mod recover;
 mod voters;
 
 use super::profile;
-use crate::arguments::Given;
 use crate::connect::with_admin;
 use crate::exit::Failures;
+use crate::options::Given;
 use clap::Subcommand;
 
 /// The commands about the metadata quorum.

@@ -1,8 +1,8 @@
 //! `headwater quorum recover`.
 
-use crate::arguments::Format;
 use crate::commands::log::{lock, offline};
 use crate::exit::{Failure, Failures};
+use crate::options::Format;
 use crate::output::{counted, joined, print};
 use clap::Args;
 use headwater_controller::recovery::Recovery;

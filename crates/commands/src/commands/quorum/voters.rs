@@ -1,7 +1,7 @@
 //! `headwater quorum add` and `remove`. Both can be repeated, because the answer of the first attempt may be lost.
 
-use crate::arguments::Format;
 use crate::exit::{Failure, Failures};
+use crate::options::Format;
 use crate::output::{joined, print};
 use clap::Args;
 use headwater_client::AdminClient;

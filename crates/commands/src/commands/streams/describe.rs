@@ -1,7 +1,7 @@
 //! `headwater streams describe`.
 
-use crate::arguments::Format;
 use crate::exit::{Failure, Failures};
+use crate::options::Format;
 use crate::output::{Table, conclude, joined, printable};
 use clap::Args;
 use headwater_client::AdminClient;

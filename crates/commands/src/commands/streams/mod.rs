@@ -4,9 +4,9 @@ mod describe;
 mod reset;
 
 use super::group::list::List;
-use crate::arguments::Global;
 use crate::connect::with_admin;
 use crate::exit::Failures;
+use crate::options::Global;
 use clap::Subcommand;
 
 /// The commands for Kafka Streams applications.

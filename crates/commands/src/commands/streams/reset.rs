@@ -1,8 +1,8 @@
 //! `headwater streams reset` and `delete`. They work for applications of both protocols.
 
-use crate::arguments::Format;
 use crate::commands::group::places::places;
 use crate::exit::{Failure, Failures};
+use crate::options::Format;
 use crate::output::{NOT_EXECUTED, Table, joined, print};
 use clap::Args;
 use headwater_client::AdminClient;

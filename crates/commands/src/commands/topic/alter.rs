@@ -1,8 +1,8 @@
 //! `headwater topic alter`.
 
 use super::assignment::Assignment;
-use crate::arguments::Format;
 use crate::exit::Failures;
+use crate::options::Format;
 use crate::output::{JsonError, Table, conclude, noted};
 use clap::Args;
 use headwater_client::AdminClient;

@@ -1,9 +1,9 @@
 //! `headwater topic create`.
 
 use super::assignment::Assignment;
-use crate::arguments::Format;
 use crate::commands::config::{parse_pair, remedy};
 use crate::exit::{Failure, Failures};
+use crate::options::Format;
 use crate::output::{JsonError, Table, conclude};
 use clap::Args;
 use headwater_client::AdminClient;

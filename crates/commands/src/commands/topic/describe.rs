@@ -1,7 +1,7 @@
 //! `headwater topic describe`.
 
-use crate::arguments::Format;
 use crate::exit::{Failure, Failures};
+use crate::options::Format;
 use crate::output::{JsonError, Table, conclude, joined, noted, printable};
 use crate::time::age;
 use clap::Args;

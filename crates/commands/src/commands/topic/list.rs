@@ -1,7 +1,7 @@
 //! `headwater topic list`.
 
-use crate::arguments::Format;
 use crate::exit::Failures;
+use crate::options::Format;
 use crate::output::{Table, print};
 use clap::Args;
 use headwater_client::AdminClient;

@@ -7,9 +7,9 @@ mod delete;
 mod describe;
 mod list;
 
-use crate::arguments::Global;
 use crate::connect::with_admin;
 use crate::exit::Failures;
+use crate::options::Global;
 use clap::Subcommand;
 
 /// What to do with topics.

@@ -1,8 +1,8 @@
 //! `headwater transaction describe`.
 
 use super::list::OPEN;
-use crate::arguments::Format;
 use crate::exit::{Failure, Failures};
+use crate::options::Format;
 use crate::output::{Table, conclude, joined};
 use crate::time::age;
 use clap::Args;

@@ -7,10 +7,10 @@
 use super::describe::describe_listed;
 use super::list::OPEN;
 use super::producers::{self, producers_of};
-use crate::arguments::Format;
 use crate::commands::partition::Selection;
 use crate::exit::{FAILED, Failure, Failures};
 use crate::layout::Layout;
+use crate::options::Format;
 use crate::output::{JsonError, NOT_EXECUTED, Table, conclude, joined, noted};
 use crate::time::{age, before_now_ms};
 use clap::Args;

@@ -1,7 +1,7 @@
 //! `headwater transaction list`.
 
-use crate::arguments::Format;
 use crate::exit::{Failure, Failures};
+use crate::options::Format;
 use crate::output::{Table, conclude};
 use crate::time::parse_span_ms;
 use clap::Args;

@@ -5,9 +5,9 @@ mod hanging;
 mod list;
 mod producers;
 
-use crate::arguments::Global;
 use crate::connect::with_admin;
 use crate::exit::Failures;
+use crate::options::Global;
 use clap::Subcommand;
 
 /// The commands for transactions.

@@ -1,9 +1,9 @@
 //! `headwater transaction producers`.
 
-use crate::arguments::Format;
 use crate::commands::partition::Selection;
 use crate::exit::{Failure, Failures};
 use crate::layout::Layout;
+use crate::options::Format;
 use crate::output::{Table, conclude, joined};
 use crate::time::age;
 use clap::Args;

@@ -5,8 +5,8 @@ mod target;
 
 use super::places::{ends, places};
 use super::selection::{TopicPartitions, existing};
-use crate::arguments::Format;
 use crate::exit::{Failure, Failures};
+use crate::options::Format;
 use crate::output::{JsonError, Table, conclude, printable};
 use crate::time::{before_now_ms, parse_moment_ms, parse_span_ms};
 use clap::Args;

@@ -1,0 +1,69 @@
+//! The options that every command takes.
+
+use crate::client_settings::ClientSettings;
+use crate::time::parse_duration;
+use clap::{Args, ValueEnum};
+use serde::{Deserialize, Serialize};
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// Options of every command, as far as they were given.
+#[derive(Clone, Debug, Default, Args)]
+#[command(next_help_heading = "For every command")]
+pub struct Given {
+    /// HOST:PORT of any broker of the cluster, several with commas
+    /// [env: HEADWATER_BOOTSTRAP_SERVER] [default: 127.0.0.1:9092]
+    #[arg(long, short = 'b', global = true, value_name = "HOST:PORT")]
+    pub bootstrap_server: Option<String>,
+
+    /// Use the options saved under this name (see `headwater profile`) [env: HEADWATER_PROFILE]
+    #[arg(long, global = true, value_name = "NAME")]
+    pub profile: Option<String>,
+
+    /// A client.properties, as Kafka's tools take it
+    #[arg(long, global = true, value_name = "FILE")]
+    pub command_config: Option<PathBuf>,
+
+    /// How results are printed [default: table]
+    #[arg(long, short, global = true, value_enum, value_name = "FORMAT")]
+    pub output: Option<Format>,
+
+    /// How long the command may take, e.g. 500ms, 30s or 1h30m [default: 30s]
+    #[arg(long, global = true, value_name = "TIME", value_parser = parse_duration)]
+    pub timeout: Option<Duration>,
+}
+
+/// What holds for every command: the options that were given, else those of the profile, else the
+/// defaults.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Global {
+    /// `HOST:PORT` of any broker, several with commas.
+    pub bootstrap_server: String,
+    /// How results are printed.
+    pub output: Format,
+    /// How long the command may take.
+    pub timeout: Duration,
+    /// The settings in the file of `--command-config`.
+    pub client: ClientSettings,
+}
+
+impl Default for Global {
+    fn default() -> Self {
+        Self {
+            bootstrap_server: "127.0.0.1:9092".to_owned(),
+            output: Format::Table,
+            timeout: Duration::from_secs(30),
+            client: ClientSettings::default(),
+        }
+    }
+}
+
+/// How results are printed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Format {
+    /// Columns for people
+    Table,
+    /// One JSON document for programs
+    Json,
+}
