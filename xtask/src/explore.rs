@@ -1,7 +1,7 @@
 //! `cargo xtask explore`: looks for new bugs where the gate, whose seeds are fixed, cannot find any.
 //!
 //! A finding is printed with the command that shows it again. Its seed joins the fixed ones together with
-//! the cure: a simulated run in the ledger of `docs/simulation.md`, the rest as a test beside the code.
+//! the cure: a simulated run in `xtask/simulate/ledger.md`, the rest as a test beside the code.
 
 use crate::arguments::Arguments;
 use crate::commands;

@@ -8,7 +8,7 @@
 //! in the same order; disk, network, clocks and threads are models that do their worst. `headwater-history`
 //! judges what clients saw, and the [`invariants`] judge what each step touched.
 //!
-//! The same seed gives the same run, to the byte: [`Outcome::hash`] tells. `docs/simulation.md` says
+//! The same seed gives the same run, to the byte: [`Outcome::hash`] tells. `docs/contributing/simulation.md` says
 //! what is covered and what is not, and how to look into a seed that fails.
 //!
 //! ```

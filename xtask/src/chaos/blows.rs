@@ -143,7 +143,10 @@ impl Blows {
             deck.extend(DECK.iter().filter(|(blow, target)| {
                 name == format!("{blow:?}") || name == format!("{blow:?}:{target:?}")
             }));
-            ensure!(deck.len() > before, "no blow `{name}`; docs/testing.md lists them");
+            ensure!(
+                deck.len() > before,
+                "no blow `{name}`; docs/contributing/testing.md lists them"
+            );
         }
         Ok(Self { deck, left: Vec::new() })
     }

@@ -43,7 +43,7 @@ cargo xtask chaos --brokers 3 [OPTIONS]
   --brokers N      a cluster of so many, each controller too, with three replicas of everything; our producer
                    writes too, and a group reads. Brokers are killed, frozen, restarted and cut off, a disk
                    fills up, and partitions move
-  --blows A,B      only these faults of a cluster, like CutOff or Kill:Leader; docs/testing.md lists them
+  --blows A,B      only these faults of a cluster, like CutOff or Kill:Leader; docs/contributing/testing.md lists them
   --transactions   transactional writers and copiers work too, and are killed, frozen and fenced
   --in-sync        strikes only when all replicas are in sync, so that each outage is that of one fault
   --proxy          cuts links in a proxy, even if the machine allows namespaces

@@ -1,4 +1,4 @@
-//! `cargo xtask simulate --ledger`: runs every seed that once found a bug. The table in `docs/simulation.md` lists them.
+//! `cargo xtask simulate --ledger`: runs every seed that once found a bug. The table in `xtask/simulate/ledger.md` lists them.
 
 use super::jobs::options_of;
 use super::{Options, simulate};
@@ -6,7 +6,7 @@ use crate::commands;
 use anyhow::{Context, Result, ensure};
 use std::path::Path;
 
-const HEADING: &str = "## Bugs that it has found";
+const HEADING: &str = "# Seeds that found a bug";
 
 /// Runs the seeds one after the other.
 ///
@@ -25,8 +25,8 @@ pub fn run(program: &Path) -> Result<()> {
 
 /// Each seed behind its options.
 fn seeds() -> Result<Vec<(Vec<String>, u64)>> {
-    let page = std::fs::read_to_string(commands::root()?.join("docs/simulation.md"))?;
-    let (_, section) = page.split_once(HEADING).context("docs/simulation.md has no ledger")?;
+    let page = std::fs::read_to_string(commands::root()?.join("xtask/simulate/ledger.md"))?;
+    let (_, section) = page.split_once(HEADING).context("the ledger lacks its heading")?;
     let lines = section.lines().take_while(|line| !line.starts_with('#'));
     let mut all = Vec::new();
     for row in lines.filter(|line| line.starts_with('|')).skip(2) {
@@ -37,7 +37,7 @@ fn seeds() -> Result<Vec<(Vec<String>, u64)>> {
             all.push((options_of(machines), seed.parse().with_context(wrong)?));
         }
     }
-    ensure!(!all.is_empty(), "the ledger of docs/simulation.md is empty");
+    ensure!(!all.is_empty(), "the ledger is empty");
     Ok(all)
 }
 

@@ -37,7 +37,7 @@ cargo xtask simulate [OPTIONS]
   --trace         print every event (of a single seed)
   --machine N     with --trace: leave out the events of other machines (the first is 0)
   --builds        a few seeds also in the debug build: the hashes must be those of the optimised build
-  --ledger        only the seeds that once found a bug, as docs/simulation.md lists them
+  --ledger        only the seeds that once found a bug, as xtask/simulate/ledger.md lists them
   --mutants [NAME...]  plants one bug after the other in a copy of the broker, and demands that each
                   is noticed; with names, only those whose own contains one of them
   --mutant-seconds 600  how long a bug is looked for at most

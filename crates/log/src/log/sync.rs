@@ -110,7 +110,7 @@ impl Log {
     ///
     /// Without that record, a recovery takes damage in the last synced batch for a torn end and cuts it. The replica
     /// would pass for complete, and if it were elected the others would cut their good copies too.
-    /// `docs/journal.md` names an exception under "Limits".
+    /// `docs/contributing/journal.md` names an exception under "Limits".
     pub fn set_has_other_replicas(&mut self, has_other_replicas: bool) {
         self.sync.has_other_replicas = has_other_replicas;
     }

@@ -12,7 +12,7 @@ use headwater_types::Uuid;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// The two slots of `raft-state`, as `docs/metadata-log.md` describes them.
+/// The two slots of `raft-state`, as `docs/contributing/metadata-log.md` describes them.
 const SLOT_BYTES: u64 = 44;
 const SLOT_DISTANCE: u64 = 4_096;
 

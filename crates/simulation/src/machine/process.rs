@@ -2,7 +2,7 @@
 //!
 //! It calls what the shell calls, in the shell's order: frames are handed to a worker, rounds are
 //! ended, effects delivered, mail read, deadlines kept. What the shell does with threads is done
-//! here by events that come a while later; see `docs/simulation.md` for what that leaves out.
+//! here by events that come a while later; see `docs/contributing/simulation.md` for what that leaves out.
 
 mod neighbours;
 
