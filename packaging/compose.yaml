@@ -6,6 +6,12 @@ x-node: &node
   image: headwater
   restart: unless-stopped
   stop_grace_period: 2m
+  # The same check serves a node that is only a controller.
+  healthcheck:
+    test: ["CMD", "/headwater", "node", "ready"]
+    interval: 5s
+    timeout: 5s
+    start_period: 1m
 
 x-settings: &settings
   KAFKA_PROCESS_ROLES: broker,controller

@@ -1,0 +1,115 @@
+# Three nodes, each a broker and a controller. Set the image and the sizes first.
+# docs/containers.md explains this file, and says how far it is checked.
+apiVersion: v1
+kind: Service
+metadata:
+  name: headwater
+spec:
+  clusterIP: None
+  # The nodes must find each other before they are ready.
+  publishNotReadyAddresses: true
+  selector: {app: headwater}
+  ports:
+    - {name: clients, port: 9092}
+    - {name: controller, port: 9093}
+    - {name: metrics, port: 9404}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: headwater
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app: headwater}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: headwater
+spec:
+  serviceName: headwater
+  replicas: 3
+  # The first start needs all three nodes.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels: {app: headwater}
+  template:
+    metadata:
+      labels: {app: headwater}
+    spec:
+      # The broker would take variables such as KAFKA_PORT for settings.
+      enableServiceLinks: false
+      automountServiceAccountToken: false
+      terminationGracePeriodSeconds: 120
+      securityContext:
+        runAsNonRoot: true
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      # Remove this rule to try the cluster on one machine.
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app: headwater}
+      containers:
+        - name: headwater
+          image: registry.example/headwater:0.1.1
+          env:
+            - name: NAMESPACE
+              valueFrom:
+                fieldRef: {fieldPath: metadata.namespace}
+            - name: POD
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+            - name: DOMAIN
+              value: headwater.$(NAMESPACE).svc
+            - name: HEADWATER_NODE_ID
+              valueFrom:
+                fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}
+            - name: HEADWATER_PROCESS_ROLES
+              value: broker,controller
+            - name: HEADWATER_LISTENERS
+              value: PLAINTEXT://:9092,CONTROLLER://:9093
+            - name: HEADWATER_ADVERTISED_LISTENERS
+              value: PLAINTEXT://$(POD).$(DOMAIN):9092,CONTROLLER://$(POD).$(DOMAIN):9093
+            - name: HEADWATER_CONTROLLER_LISTENER_NAMES
+              value: CONTROLLER
+            - name: HEADWATER_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS
+              value: headwater-0.$(DOMAIN):9093,headwater-1.$(DOMAIN):9093,headwater-2.$(DOMAIN):9093
+            - name: HEADWATER_CONTROLLER_QUORUM_AUTO_JOIN_ENABLE
+              value: "true"
+            - name: HEADWATER_LOG_DIRS
+              value: /data/logs
+          ports:
+            - {name: clients, containerPort: 9092}
+            - {name: controller, containerPort: 9093}
+            - {name: metrics, containerPort: 9404}
+          readinessProbe:
+            httpGet: {path: /readyz, port: metrics}
+            periodSeconds: 5
+            timeoutSeconds: 5
+          # A node that waits for others or catches up is alive, and a restart would not help it.
+          livenessProbe:
+            httpGet: {path: /healthz, port: metrics}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 12
+          # A memory limit would also bound the page cache.
+          resources:
+            requests: {cpu: 500m, memory: 1Gi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 100Gi}
