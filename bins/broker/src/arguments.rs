@@ -3,6 +3,7 @@
 use clap::builder::{FalseyValueParser, OsStringValueParser, TypedValueParser};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Parser, ValueEnum};
+use headwater_service::logging;
 use std::path::{Path, PathBuf};
 
 const AFTER_HELP: &str = "\
@@ -58,7 +59,7 @@ pub struct Arguments {
 
     /// The level of the log on standard error: off, error, warn, info, debug, trace; for single parts as in
     /// info,headwater_node=debug
-    #[arg(long, value_name = "LEVEL", default_value = crate::logging::DEFAULT, env = "HEADWATER_LOG_LEVEL")]
+    #[arg(long, value_name = "LEVEL", default_value = logging::DEFAULT, env = "HEADWATER_LOG_LEVEL")]
     pub log_level: String,
 }
 

@@ -11,14 +11,11 @@ mod arguments;
 mod configuration;
 mod folders;
 mod greeting;
-mod logging;
-mod open_files;
-mod signals;
-mod systemd;
 
 use arguments::Arguments;
 use clap::Parser;
 use headwater_broker::{Broker, BrokerOptions, ServerConfig};
+use headwater_service::{Signals, logging, open_files, systemd};
 use std::process::ExitCode;
 use std::sync::Arc;
 
@@ -85,7 +82,7 @@ impl Failure {
 
 fn run(arguments: &Arguments) -> Result<Outcome, Failure> {
     let bad = |text: String| Failure::new(Outcome::BadConfiguration, text);
-    let log_level = logging::start(&arguments.log_level).map_err(bad)?;
+    let log_level = logging::start(&arguments.log_level).map_err(|error| bad(error.to_string()))?;
     let server = configuration::load(arguments).map_err(bad)?;
     for warning in configuration::summarize(&server.warnings) {
         tracing::warn!("{warning}");
@@ -109,16 +106,17 @@ fn run(arguments: &Arguments) -> Result<Outcome, Failure> {
 
 async fn serve(server: ServerConfig, log_level: logging::Level) -> Result<Outcome, Failure> {
     // Before the broker starts, so that a signal during the start is not lost.
-    let mut signals = signals::Signals::listen().map_err(|error| {
+    let mut signals = Signals::for_server().map_err(|error| {
         Failure::new(Outcome::CannotStart, format!("signals cannot be received: {error}"))
     })?;
     let node_id = server.node_id;
     let mut options = BrokerOptions::from(server);
     let log_level = Arc::new(log_level);
     let changed = Arc::clone(&log_level);
-    options.set_log_level = Some(Arc::new(move |level| changed.set(level)));
+    options.set_log_level =
+        Some(Arc::new(move |level| changed.set(level).map_err(|error| error.to_string())));
     options.get_log_level = Some(Arc::new(move || log_level.text()));
-    let started = Broker::start_until(options, signals.stop()).await;
+    let started = Broker::start_until(options, signals.next()).await;
     let started =
         started.map_err(|error| Failure::new(Outcome::CannotStart, advice::with_remedy(&error)))?;
     let Some(mut broker) = started else { return Ok(Outcome::Stopped) };
@@ -133,7 +131,7 @@ async fn serve(server: ServerConfig, log_level: logging::Level) -> Result<Outcom
     systemd::notify("READY=1");
 
     tokio::select! {
-        () = signals.stop() => {}
+        () = signals.next() => {}
         error = broker.stopped_by_itself() => {
             systemd::notify("STOPPING=1");
             return Err(Failure::new(
@@ -155,7 +153,7 @@ async fn serve(server: ServerConfig, log_level: logging::Level) -> Result<Outcom
                 format!("{error}; acknowledged records are safe, the next start recovers the rest"),
             )),
         },
-        () = signals.stop() => Err(Failure::new(
+        () = signals.next() => Err(Failure::new(
             Outcome::Hurried,
             "stopped at once; acknowledged records are safe, the next start recovers the rest",
         )),

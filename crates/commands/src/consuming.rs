@@ -2,8 +2,8 @@
 
 use crate::exit::{Failure, Failures};
 use crate::outages;
-use crate::signals::Signals;
 use headwater_consumer::Consumer;
+use headwater_service::Signals;
 
 /// Has the group take the offsets, and leaves it. A signal ends the wait for that.
 ///

@@ -28,6 +28,11 @@ pub struct Failure {
 }
 
 impl Failure {
+    /// The system does not let the command listen to signals.
+    pub fn without_signals(error: std::io::Error) -> Self {
+        Self::failed(format!("cannot listen to signals: {error}"))
+    }
+
     /// Something failed for a reason of its own.
     pub fn failed(text: impl fmt::Display) -> Self {
         Self { code: FAILED, text: text.to_string(), remedy: None }

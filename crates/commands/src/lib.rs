@@ -21,7 +21,6 @@ mod outages;
 mod output;
 mod producing;
 mod progress;
-mod signals;
 mod text_file;
 mod time;
 

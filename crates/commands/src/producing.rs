@@ -5,13 +5,13 @@ use crate::commands::config::parse_pair;
 use crate::exit::{Failure, Failures};
 use crate::options::Global;
 use crate::output::counted;
-use crate::signals::Signals;
 use clap::Args;
 use headwater_client::AdminClient;
 use headwater_client::core::{AdminError, MetadataRequestFor};
 use headwater_producer::{
     ConfigError, ProduceError, Producer, ProducerConfig, TransactionalConfig, TransactionalProducer,
 };
+use headwater_service::Signals;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 

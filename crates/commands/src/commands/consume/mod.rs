@@ -11,7 +11,6 @@ use crate::consuming;
 use crate::exit::{Failure, Failures};
 use crate::options::{Format, Global};
 use crate::outages;
-use crate::signals::Signals;
 use clap::Args;
 use format::{Template, write_json};
 use headwater_client::core::Disposition;
@@ -21,6 +20,7 @@ use headwater_consumer::{
     Batch, Consumer, ConsumerConfig, ConsumerError, Isolation, OffsetReset, Settings, StartAt,
     TopicPartition,
 };
+use headwater_service::Signals;
 use headwater_types::ErrorCode;
 use place::{Place, check_in_every};
 use printer::Printer;
@@ -103,7 +103,7 @@ impl Consume {
             None => self.places(&client, partitions, &ends).await?,
         };
         // Until here the system ends the command: there is nothing to finish yet.
-        let mut signals = Signals::listen()?;
+        let mut signals = Signals::for_command().map_err(Failure::without_signals)?;
         let check_in_every = check_in_every(settings.poll_interval_max_ms);
         let mut consumer = Consumer::on(client.clone(), settings);
         match self.group {

@@ -5,7 +5,7 @@
 //! how much was written, because a group commits just that.
 
 use crate::exit::Failures;
-use crate::signals::Signals;
+use headwater_service::Signals;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::ioctl_fionread;
 use std::fs::File;

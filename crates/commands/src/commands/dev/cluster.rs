@@ -5,10 +5,10 @@ use crate::connect::with_admin;
 use crate::exit::{Failure, Failures};
 use crate::options::Global;
 use crate::output::{Table, counted, joined};
-use crate::signals::Signals;
 use clap::Args;
 use headwater_client::AdminClient;
 use headwater_client::core::admin::DescribeCluster;
+use headwater_service::Signals;
 use std::io::{self, Write};
 use std::net::TcpListener;
 use std::path::PathBuf;
@@ -51,7 +51,7 @@ impl Cluster {
         let bootstrap_server = joined(places.iter().map(Place::address));
         let global = Global { bootstrap_server, ..global.clone() };
         with_admin(&global, |admin| async move {
-            let mut signals = Signals::listen()?;
+            let mut signals = Signals::for_command().map_err(Failure::without_signals)?;
             let start = |place: &Place| Member::start(place, &places, &self.folder, &self.set);
             let mut members = places.iter().map(start).collect::<Result<Vec<_>, _>>()?;
             tokio::select! {

@@ -7,10 +7,10 @@ use crate::exit::{Failure, Failures};
 use crate::options::{Format, Global};
 use crate::output::{Table, print};
 use crate::progress::Progress;
-use crate::signals::Signals;
 use clap::Args;
 use headwater_client::Client;
 use headwater_consumer::{Consumer, ConsumerConfig, OffsetReset, Settings};
+use headwater_service::Signals;
 use serde::Serialize;
 use std::time::{Duration, Instant};
 
@@ -86,7 +86,7 @@ impl Consume {
             consumer.assign(partitions.into_iter().map(|at| ((self.topic.as_str(), at), start)));
         }
         // Until here the system ends the command: there is nothing to finish yet.
-        let mut signals = Signals::listen()?;
+        let mut signals = Signals::for_command().map_err(Failure::without_signals)?;
         let (mut records, mut bytes) = (0, 0);
         let mut progress = Progress::records("reading", self.count);
         let mut first = None;

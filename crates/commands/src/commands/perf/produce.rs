@@ -12,10 +12,10 @@ use crate::options::Global;
 use crate::output::{Table, print};
 use crate::producing::{Failed, Pace, ProducerSettings, UNTIL_SETTLED, close, parse_rate, start};
 use crate::progress::Progress;
-use crate::signals::Signals;
 use clap::Args;
 use headwater_client::AdminClient;
 use headwater_producer::{Delivery, ProducerConfig, Record};
+use headwater_service::Signals;
 use serde::Serialize;
 use std::io::Write;
 use std::time::Instant;
@@ -95,7 +95,7 @@ impl Produce {
         let mut failed = Failed::default();
         let mut pace = Pace::new(self.rate);
         let mut progress = Progress::records("writing", self.records);
-        let mut signals = Signals::listen()?;
+        let mut signals = Signals::for_command().map_err(Failure::without_signals)?;
         let began = Instant::now();
         let sending = async {
             for number in 0..self.records {

@@ -7,9 +7,9 @@ use crate::options::Global;
 use crate::output::{Table, print};
 use crate::producing::{ProducerSettings, start_transactional};
 use crate::progress::Progress;
-use crate::signals::Signals;
 use clap::Args;
 use headwater_producer::{ProduceError, Record, TransactionalConfig, TransactionalProducer};
+use headwater_service::Signals;
 use serde::Serialize;
 use std::time::Instant;
 
@@ -57,7 +57,7 @@ impl Transactions {
         let config = TransactionalConfig::from_properties(properties).map_err(Failure::usage)?;
         with_admin(global, |admin| async move {
             let mut producer = start_transactional(&admin, config).await?;
-            let mut signals = Signals::listen()?;
+            let mut signals = Signals::for_command().map_err(Failure::without_signals)?;
             let report = tokio::select! {
                 report = self.measure(&mut producer) => report.map_err(Failure::from),
                 () = signals.next() => Err(Failure::failed("interrupted")),

@@ -12,12 +12,12 @@ use crate::outages;
 use crate::output::{Table, print};
 use crate::producing::{Failed, Pace, ProducerSettings, UNTIL_SETTLED, close, parse_rate, start};
 use crate::progress::Progress;
-use crate::signals::Signals;
 use clap::Args;
 use headwater_client::AdminClient;
 use headwater_producer::{
     Delivery, ProduceError, Producer, ProducerConfig, RecordPlace, TransactionalConfig,
 };
+use headwater_service::Signals;
 use input::{Cut, Parsed, Shape};
 use serde::Serialize;
 use std::collections::{BTreeMap, VecDeque};
@@ -159,7 +159,7 @@ impl Produce {
         let bytes_max = config.request_bytes_max;
         let producer = start(&admin, config).await?;
         // Until here the system ends the command: nothing is written yet.
-        let mut signals = Signals::listen()?;
+        let mut signals = Signals::for_command().map_err(Failure::without_signals)?;
         let (mut records, reading) = self.start_reading(bytes_max);
         let mut outcomes = Outcomes::default();
         let writing = async {

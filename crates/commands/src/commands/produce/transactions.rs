@@ -7,9 +7,9 @@ use crate::options::Global;
 use crate::outages;
 use crate::producing::{Pace, start_transactional};
 use crate::progress::Progress;
-use crate::signals::Signals;
 use headwater_client::AdminClient;
 use headwater_producer::{Transaction, TransactionalConfig, TransactionalProducer};
+use headwater_service::Signals;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -38,7 +38,8 @@ impl Produce {
     ) -> Result<(), Failures> {
         let bytes_max = config.producer.request_bytes_max;
         let mut producer = start_transactional(&admin, config).await?;
-        let (mut signals, client) = (Signals::listen()?, producer.client().clone());
+        let (mut signals, client) =
+            (Signals::for_command().map_err(Failure::without_signals)?, producer.client().clone());
         let (records, reading) = self.start_reading(bytes_max);
         let (pace, progress) = (Pace::new(self.rate), self.progress());
         let mut transfer = Transfer {

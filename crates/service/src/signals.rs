@@ -1,5 +1,5 @@
-//! Signals that stop the broker: SIGINT (Ctrl-C), SIGTERM, and SIGHUP, which a terminal sends when it
-//! closes. The program ignores SIGHUP under `nohup`, and always outside of Linux.
+//! Signals that ask a program to end: SIGINT (Ctrl-C), SIGTERM, and SIGHUP, which a terminal sends when it
+//! closes. The program ignores SIGHUP under `nohup`.
 
 use std::io;
 use std::time::Duration;
@@ -14,27 +14,32 @@ const ONE_WISH: Duration = Duration::from_secs(1);
 pub struct Signals {
     interrupt: Signal,
     terminate: Signal,
-    /// `None` where the program was started with `nohup`, and outside of Linux.
+    /// `None` where the program was started with `nohup`, and in a server outside of Linux.
     hangup: Option<Signal>,
     wishes: Wishes,
 }
 
 impl Signals {
-    /// Begins to listen; none is lost from here on.
+    /// Begins to listen for a program that may outlive its terminal. No signal is lost from here on.
     ///
     /// # Errors
-    /// The system does not let us.
-    pub fn listen() -> io::Result<Signals> {
-        let hangup = match (cfg!(target_os = "linux"), ignores_hangup()) {
-            (true, true) => None,
-            (true, false) => Some(signal(SignalKind::hangup())?),
-            // Only Linux tells whether `nohup` started the program, so SIGHUP is ignored elsewhere: the
+    /// The system does not allow it.
+    pub fn for_server() -> io::Result<Signals> {
+        let mut signals = Self::for_command()?;
+        if !cfg!(target_os = "linux") {
+            // Only Linux tells whether `nohup` started the program, so a server ignores SIGHUP elsewhere. The
             // handler stays when the receiver is dropped.
-            (false, _) => {
-                drop(signal(SignalKind::hangup())?);
-                None
-            }
-        };
+            signals.hangup = None;
+        }
+        Ok(signals)
+    }
+
+    /// Begins to listen for a program that ends with its terminal. No signal is lost from here on.
+    ///
+    /// # Errors
+    /// The system does not allow it.
+    pub fn for_command() -> io::Result<Signals> {
+        let hangup = if ignores_hangup() { None } else { Some(signal(SignalKind::hangup())?) };
         Ok(Signals {
             interrupt: signal(SignalKind::interrupt())?,
             terminate: signal(SignalKind::terminate())?,
@@ -43,10 +48,15 @@ impl Signals {
         })
     }
 
+    /// Notes that the program was asked to end in another way. A signal that follows at once is the same wish.
+    pub fn count_as_heard(&mut self) {
+        self.wishes.last = Some(Instant::now());
+    }
+
     /// Waits until somebody asks to stop, or asks again.
     ///
     /// Cancel-safe: a signal that came is not lost, the next call sees it.
-    pub async fn stop(&mut self) {
+    pub async fn next(&mut self) {
         loop {
             tokio::select! {
                 _ = self.interrupt.recv() => {}

@@ -7,8 +7,23 @@ use tracing_subscriber::reload;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Registry, fmt};
 
-/// The names of the broker's own parts begin so.
+/// The names of Headwater's own parts begin so.
 const OWN_PARTS: &str = "headwater";
+
+/// The reason why a level was not taken.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum LevelError {
+    /// The text names no level.
+    #[error(
+        "{0:?} is no log level: expected off, error, warn, info, debug or trace, or \
+         single parts as in info,headwater_node=debug"
+    )]
+    Unknown(String),
+    /// The process has another logger, or its logger is gone.
+    #[error("{0}")]
+    Logger(String),
+}
 
 /// The level in force.
 pub struct Level {
@@ -26,10 +41,10 @@ impl Level {
     ///
     /// # Errors
     /// The text is no such thing.
-    pub fn set(&self, level: &str) -> Result<(), String> {
+    pub fn set(&self, level: &str) -> Result<(), LevelError> {
         let targets = parse(level)?;
         let mut text = self.text.lock().unwrap_or_else(PoisonError::into_inner);
-        self.filter.reload(targets).map_err(|error| error.to_string())?;
+        self.filter.reload(targets).map_err(|error| LevelError::Logger(error.to_string()))?;
         level.trim().clone_into(&mut text);
         Ok(())
     }
@@ -42,12 +57,12 @@ pub const DEFAULT: &str = "info";
 ///
 /// # Errors
 /// The level is none.
-pub fn start(level: &str) -> Result<Level, String> {
+pub fn start(level: &str) -> Result<Level, LevelError> {
     let level = or_default(level);
     let (filter, handle) = reload::Layer::new(parse(level)?);
     let lines = fmt::layer().with_writer(std::io::stderr).with_ansi(false);
     let installed = tracing_subscriber::registry().with(filter).with(lines).try_init();
-    installed.map_err(|error| error.to_string())?;
+    installed.map_err(|error| LevelError::Logger(error.to_string()))?;
     Ok(Level { filter: handle, text: Mutex::new(level.trim().to_owned()) })
 }
 
@@ -55,13 +70,8 @@ fn or_default(level: &str) -> &str {
     if level.trim().is_empty() { DEFAULT } else { level }
 }
 
-fn parse(level: &str) -> Result<Targets, String> {
-    let refuse = || {
-        format!(
-            "{level:?} is no log level: expected off, error, warn, info, debug or trace, or \
-             single parts as in info,headwater_node=debug"
-        )
-    };
+fn parse(level: &str) -> Result<Targets, LevelError> {
+    let refuse = || LevelError::Unknown(level.to_owned());
     // The parser of `Targets` takes every word that is no level for a part of the program, and logs all
     // of that part. A misspelt level would silence everything else, so only our own parts may do that.
     let is_known = |part: &&str| {
@@ -98,7 +108,7 @@ mod tests {
         for text in
             ["inof", "warning", "verbose", "", " ", "info,", "x=loud", "headwater_node=loud"]
         {
-            assert!(parse(text).unwrap_err().contains("is no log level"), "{text:?}");
+            assert!(parse(text).unwrap_err().to_string().contains("is no log level"), "{text:?}");
         }
         assert!(parse("WARN").is_ok(), "capitals are as good");
         let spaced = parse(" info, headwater_node=debug ").unwrap();
