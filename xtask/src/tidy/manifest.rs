@@ -16,13 +16,8 @@ pub fn check(package: &Package) -> Vec<Finding> {
     if !package.manifest.replace(' ', "").contains("[lints]\nworkspace=true") {
         missing.push("`[lints] workspace = true`");
     }
-    if package.published {
-        if package.repository.is_none() {
-            missing.push("`repository.workspace = true`");
-        }
-        if package.library && !package.crate_docs.contains("//! ```") {
-            missing.push("an example in the crate's own documentation (lib.rs)");
-        }
+    if package.published && package.library && !package.crate_docs.contains("//! ```") {
+        missing.push("an example in the crate's own documentation (lib.rs)");
     }
     missing.into_iter().map(|what| Finding::new(&place, format!("missing {what}"))).collect()
 }
@@ -42,17 +37,15 @@ mod tests {
         let mut package = sample_package("headwater-log", "crates/log");
         package.description = Some(" ".to_owned());
         package.license = None;
-        package.repository = None;
         package.manifest.clear();
         package.crate_docs = "//! Something.\n".to_owned();
-        assert_eq!(check(&package).len(), 5);
+        assert_eq!(check(&package).len(), 4);
     }
 
     #[test]
     fn what_stays_at_home_needs_less() {
         let mut package = sample_package("xtask", "xtask");
         package.published = false;
-        package.repository = None;
         package.crate_docs.clear();
         assert_eq!(check(&package), []);
     }

@@ -88,7 +88,6 @@ fn sample_package(name: &str, folder: &str) -> packages::Package {
         published: true,
         description: Some("Something".to_owned()),
         license: Some("Apache-2.0".to_owned()),
-        repository: Some("https://example.org/headwater".to_owned()),
         source: None,
         dependencies: Vec::new(),
         manifest: "[lints]\nworkspace = true\n".to_owned(),

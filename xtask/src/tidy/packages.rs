@@ -16,7 +16,6 @@ pub struct Package {
     pub published: bool,
     pub description: Option<String>,
     pub license: Option<String>,
-    pub repository: Option<String>,
     /// The registry or repository it came from; none for our own.
     pub source: Option<String>,
     pub dependencies: Vec<Dependency>,
@@ -88,7 +87,6 @@ fn parse(value: &Value) -> Result<Package> {
         published: value.get("publish").and_then(Value::as_array).is_none_or(|to| !to.is_empty()),
         description: optional(value, "description"),
         license: optional(value, "license"),
-        repository: optional(value, "repository"),
         source: optional(value, "source"),
         dependencies: dependencies
             .context("a package lists its dependencies")?
