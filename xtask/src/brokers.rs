@@ -451,13 +451,9 @@ pub fn built(program: &str) -> Result<PathBuf> {
     Ok(commands::target_folder()?.join("release").join(program))
 }
 
-/// The folder with other people's suites: `HEADWATER_SUITES`, or `tools` in a folder `shared`
-/// beside the workspace.
+/// The folder with the tools that run Apache Kafka and other people's suites.
 pub fn suites() -> Result<PathBuf> {
-    match std::env::var_os("HEADWATER_SUITES") {
-        Some(folder) => Ok(folder.into()),
-        None => Ok(commands::root()?.join("../shared/tools")),
-    }
+    Ok(commands::root()?.join("xtask/tools"))
 }
 
 fn quietly(command: &mut Command) -> Result<()> {

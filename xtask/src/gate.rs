@@ -130,7 +130,7 @@ fn own_steps() -> Result<Vec<Step>> {
     // The fuzz targets have a lock file of their own, which must follow the crates' dependencies.
     let fuzz_lock = ["update", "--manifest-path", "fuzz/Cargo.toml", "--workspace", "--locked"];
     let mut tests = cargo(&["test", "--workspace", "--locked", "--no-fail-fast"])?;
-    tests.envs([("PROPTEST_RNG_SEED", PROPERTY_SEED), SHORT_LIVED_JAVA]);
+    tests.env("PROPTEST_RNG_SEED", PROPERTY_SEED);
     let programs = ["--bin", "headwater-broker", "--bin", "headwater", "--test", "crash"];
     let sound: &[&str] = &["format", "style", "generated code"];
     let mut steps = vec![
@@ -181,8 +181,16 @@ fn foreign_steps() -> Result<Vec<Step>> {
     let (broker, cli) = (path("headwater-broker")?, path("headwater")?);
     let mut interop = chore(&["interop", "--bounded", "--broker", &broker, "--cli", &cli])?;
     interop.envs([SHORT_LIVED_JAVA]);
+    // The ignored tests start Apache Kafka. The oracle of groups needs one that a person has prepared.
+    let mut ignored =
+        commands::cargo(&["test", "--workspace", "--locked", "--no-fail-fast", "--tests"])?;
+    ignored.args(["--", "--ignored", "--skip", "answers_are_those_of_apache_kafka"]);
+    ignored.envs([SHORT_LIVED_JAVA]);
+    let lint = Command::new(commands::root()?.join("xtask/lint/run"));
     Ok(vec![
         step("foreign tools", Lane::Clients, &[], install),
+        step("scripts", Lane::Clients, &["foreign tools"], lint),
+        step("tests on Kafka", Lane::Tests, &["foreign tools", "test build"], ignored),
         step("foreign clients", Lane::Clients, &["foreign tools", "optimised build"], interop),
     ])
 }

@@ -23,8 +23,8 @@ impl Cluster {
     }
 
     /// Apache Kafka with so many nodes, as [`Kafka::start`] has it.
-    pub fn kafka(nodes: usize) -> Option<Self> {
-        Kafka::start(nodes).map(Self::Kafka)
+    pub fn kafka(nodes: usize) -> Self {
+        Self::Kafka(Kafka::start(nodes))
     }
 
     /// Where clients find it.

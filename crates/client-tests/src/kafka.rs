@@ -40,20 +40,13 @@ fn free_ports(nodes: usize) -> Vec<u16> {
 }
 
 impl Kafka {
-    /// Starts so many nodes; `None`, and a word about it, where `HEADWATER_SUITES` does not name the
-    /// folder with the starter.
+    /// Starts so many nodes. That needs Java and Maven, so the calling test must be ignored by default. The gate runs
+    /// the ignored tests.
     ///
     /// # Panics
-    /// Kafka does not start, or this is the gate (`CI`), which leaves nothing out.
-    #[expect(clippy::print_stderr, reason = "a test that skips says so")]
-    pub fn start(nodes: usize) -> Option<Self> {
-        let Some(suites) = std::env::var_os("HEADWATER_SUITES") else {
-            let why = "HEADWATER_SUITES does not name the folder of apache-kafka";
-            assert!(!matches!(std::env::var("CI").as_deref(), Ok("true" | "1")), "{why}");
-            eprintln!("skipped: {why}");
-            return None;
-        };
-        let tool = PathBuf::from(suites).join("apache-kafka");
+    /// Kafka does not start.
+    pub fn start(nodes: usize) -> Self {
+        let tool = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../xtask/tools/apache-kafka");
         let turn = TURNS.lock().unwrap_or_else(PoisonError::into_inner);
         let folder = tempfile::tempdir().unwrap();
         let ports = free_ports(nodes);
@@ -75,7 +68,7 @@ impl Kafka {
             .unwrap_or_else(|error| panic!("{}: {error}", kafka.tool.display()));
         // What did start is stopped when it is dropped.
         assert!(started.success(), "Apache Kafka does not start");
-        Some(kafka)
+        kafka
     }
 
     /// Where clients find it.

@@ -236,10 +236,10 @@ async fn acks_hold_up_commits(bootstrap: &str, protocol: GroupProtocol, topic: &
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Apache Kafka"]
 async fn with_apache_kafka() {
-    if let Some(kafka) = Kafka::start(1) {
-        groups_of_both_protocols(kafka.bootstrap()).await;
-    }
+    let kafka = Kafka::start(1);
+    groups_of_both_protocols(kafka.bootstrap()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -17,10 +17,10 @@ async fn a_record_of_another_format_is_told_and_stops_nobody() {
 }
 
 #[tokio::test]
+#[ignore = "needs Apache Kafka"]
 async fn so_it_is_with_apache_kafka() {
-    if let Some(kafka) = Kafka::start(1) {
-        payments(kafka.bootstrap()).await;
-    }
+    let kafka = Kafka::start(1);
+    payments(kafka.bootstrap()).await;
 }
 
 async fn payments(bootstrap: &str) {

@@ -1,5 +1,4 @@
-//! The producer against real brokers: ours in this process and, where the `apache-kafka` tool can be
-//! had (`HEADWATER_SUITES`), Apache Kafka.
+//! The producer against real brokers: ours in this process and, with `--ignored`, Apache Kafka.
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "helpers of tests")]
 
@@ -129,10 +128,10 @@ async fn everything_works_with_our_broker() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Apache Kafka"]
 async fn everything_works_with_apache_kafka() {
-    if let Some(kafka) = Kafka::start(1) {
-        everything(kafka.bootstrap()).await;
-    }
+    let kafka = Kafka::start(1);
+    everything(kafka.bootstrap()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

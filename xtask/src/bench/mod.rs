@@ -139,12 +139,7 @@ fn start_to_first_acknowledged(binary: &Path, port: u16, prepared: bool) -> Resu
 }
 
 fn compare(ours: &[Broker], kafka: &[Broker], words: &[String]) -> Result<()> {
-    let suites = brokers::suites()?;
-    let tool = suites.join("side-by-side");
-    if !tool.is_file() {
-        bail!("no side-by-side in {} (HEADWATER_SUITES names the folder)", suites.display());
-    }
-    let mut command = Command::new(tool);
+    let mut command = Command::new(brokers::suites()?.join("side-by-side"));
     for (name, cluster) in [("ours", ours), ("kafka", kafka)] {
         let pids: Vec<_> =
             cluster.iter().flat_map(Broker::pids).map(|pid| pid.to_string()).collect();

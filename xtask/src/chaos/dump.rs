@@ -15,9 +15,6 @@ const FILES_AT_ONCE: usize = 200;
 /// The tool is not there, fails, or complains.
 pub fn check(data: &Path) -> Result<()> {
     let tool = brokers::suites()?.join("apache-kafka");
-    if !tool.is_file() {
-        bail!("no Apache Kafka (HEADWATER_SUITES names the folder)");
-    }
     let mut files = Vec::new();
     for folder in std::fs::read_dir(data)? {
         let folder = folder?;

@@ -406,18 +406,12 @@ fn command(
     Ok(command)
 }
 
-fn no_suite(plan: &Plan, tool: &str) -> Option<String> {
-    let is_there = plan.suites.join(tool).is_file();
-    (!is_there).then(|| format!("no suite {tool} (HEADWATER_SUITES names the folder)"))
-}
-
 /// What the round needs and this machine lacks.
 fn missing(plan: &Plan, round: &Round) -> Option<String> {
     match round.program {
-        Program::Suite(tool) => no_suite(plan, tool),
-        Program::Librdkafka(_) => no_suite(plan, LIBRDKAFKA_SUITE),
+        Program::Suite(_) | Program::Librdkafka(_) => None,
         Program::JavaSuite => match plan.kind {
-            Some(Kind::Headwater(_)) => no_suite(plan, JAVA_SUITE),
+            Some(Kind::Headwater(_)) => None,
             _ => Some("it starts brokers of our own".to_owned()),
         },
         Program::Python { module, .. } => {
@@ -432,7 +426,7 @@ fn missing(plan: &Plan, round: &Round) -> Option<String> {
         Program::CommandLine { .. } | Program::Folders { .. } if plan.cli.is_none() => {
             Some("no headwater binary (--cli names it)".to_owned())
         }
-        Program::CommandLine { .. } if round.on_kafka => no_kafka_to_start(plan),
+        Program::CommandLine { .. } if round.on_kafka => no_kafka_tools(plan),
         Program::CommandLine { .. } => {
             let there = commands::on_path("kcat") && commands::on_path("python3");
             (!there).then(|| "no kcat, or no python3".to_owned())
@@ -447,9 +441,7 @@ fn missing(plan: &Plan, round: &Round) -> Option<String> {
             _ => Some("it starts brokers of our own".to_owned()),
         },
         Program::Folders { .. } => match plan.kind {
-            Some(Kind::Headwater(_)) if commands::on_path("kcat") => {
-                no_kafka_to_start(plan).or_else(|| no_kafka_tools(plan))
-            }
+            Some(Kind::Headwater(_)) if commands::on_path("kcat") => no_kafka_tools(plan),
             Some(Kind::Headwater(_)) => Some("no kcat".to_owned()),
             _ => Some("it starts brokers of its own".to_owned()),
         },
@@ -460,11 +452,6 @@ fn missing(plan: &Plan, round: &Round) -> Option<String> {
             (!there).then(|| "no kafkajs (xtask/interop/install installs it)".to_owned())
         }
     }
-}
-
-fn no_kafka_to_start(plan: &Plan) -> Option<String> {
-    let there = plan.suites.join("apache-kafka").is_file();
-    (!there).then(|| "no Apache Kafka (HEADWATER_SUITES names the folder)".to_owned())
 }
 
 fn no_kafka_tools(plan: &Plan) -> Option<String> {

@@ -21,8 +21,9 @@ pub const AT_ONCE: BackoffPolicy = BackoffPolicy { initial_ms: 1, max_ms: 5 };
 const KAFKA_STEPS: usize = 83;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Apache Kafka"]
 async fn apache_kafka_sees_everything_once() {
-    let Some(kafka) = Cluster::kafka(1) else { return };
+    let kafka = Cluster::kafka(1);
     let (cluster, client) = filled(kafka).await;
     an_assigned_consumer(&cluster, &client, KAFKA_STEPS).await;
     members_of_both_protocols(&cluster, &client, KAFKA_STEPS).await;

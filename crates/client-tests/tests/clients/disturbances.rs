@@ -23,8 +23,9 @@ async fn our_broker_ends_and_comes_back_in_every_way() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Apache Kafka"]
 async fn apache_kafka_is_killed_and_comes_back() {
-    let Some(mut cluster) = Cluster::kafka(1) else { return };
+    let mut cluster = Cluster::kafka(1);
     flow(&mut cluster, "flow", async |cluster| cluster.kill_and_restart().await).await;
 }
 
@@ -56,47 +57,63 @@ async fn a_broker_that_answers_too_late_gets_everything_once() {
 /// Answers of which each comes in many pieces are put together.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn answers_that_trickle_are_read() {
-    for cluster in [Some(Cluster::headwater()), Cluster::kafka(1)].into_iter().flatten() {
-        let bootstrap = cluster.bootstrap();
-        cluster.create_topic("t", 1).await;
-        let network = Trickling { bytes: 7, pause: Duration::from_micros(100) };
-        let config = ProducerConfig::new(&bootstrap);
-        let producer = Producer::with_transport(config, Box::new(network)).unwrap();
-        for number in 0..10 {
-            let value = number.to_string();
-            drop(producer.send(Record::to("t").value(&value)).await.unwrap());
-        }
-        producer.close(headwater_client_tests::PATIENCE).await.unwrap();
-        let config = ConsumerConfig::new(&bootstrap).unwrap();
-        let client = ClientConfig::new(parse_bootstrap(&bootstrap).unwrap());
-        let client = Client::with_transport(client, Box::new(network));
-        let mut consumer = Consumer::on(client, config.settings);
-        consumer.assign([(("t", 0), StartAt::Earliest)]);
-        for number in 0..10 {
-            let record = soon(consumer.poll_one()).await.unwrap();
-            assert_eq!(record.value(), Some(number.to_string().as_bytes()));
-        }
+    trickle(&Cluster::headwater()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Apache Kafka"]
+async fn answers_of_apache_kafka_that_trickle_are_read() {
+    trickle(&Cluster::kafka(1)).await;
+}
+
+async fn trickle(cluster: &Cluster) {
+    let bootstrap = cluster.bootstrap();
+    cluster.create_topic("t", 1).await;
+    let network = Trickling { bytes: 7, pause: Duration::from_micros(100) };
+    let config = ProducerConfig::new(&bootstrap);
+    let producer = Producer::with_transport(config, Box::new(network)).unwrap();
+    for number in 0..10 {
+        let value = number.to_string();
+        drop(producer.send(Record::to("t").value(&value)).await.unwrap());
+    }
+    producer.close(headwater_client_tests::PATIENCE).await.unwrap();
+    let config = ConsumerConfig::new(&bootstrap).unwrap();
+    let client = ClientConfig::new(parse_bootstrap(&bootstrap).unwrap());
+    let client = Client::with_transport(client, Box::new(network));
+    let mut consumer = Consumer::on(client, config.settings);
+    consumer.assign([(("t", 0), StartAt::Earliest)]);
+    for number in 0..10 {
+        let record = soon(consumer.poll_one()).await.unwrap();
+        assert_eq!(record.value(), Some(number.to_string().as_bytes()));
     }
 }
 
 /// A group that subscribes to a topic before it is there reads it once it is.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn topics_may_come_after_their_readers() {
-    for cluster in [Some(Cluster::headwater()), Cluster::kafka(1)].into_iter().flatten() {
-        let bootstrap = cluster.bootstrap();
-        for protocol in [GroupProtocol::Consumer, GroupProtocol::Classic] {
-            let topic = format!("later-{protocol:?}");
-            let config = ConsumerConfig::new(&bootstrap).unwrap().group(&topic);
-            let config = config.group_protocol(protocol).offset_reset(OffsetReset::Earliest);
-            let mut consumer = Consumer::new(config).unwrap();
-            consumer.subscribe([&*topic]).unwrap();
-            let nothing = tokio::time::timeout(Duration::from_secs(1), consumer.poll_batch()).await;
-            assert!(nothing.is_err(), "{nothing:?}");
-            cluster.create_topic(&topic, 1).await;
-            let producer = Producer::new(ProducerConfig::new(&bootstrap)).unwrap();
-            drop(producer.send(Record::to(&topic).value("v")).await.unwrap());
-            let record = soon(consumer.poll_one()).await.unwrap();
-            assert_eq!(record.value(), Some(&b"v"[..]));
-        }
+    late_topics(&Cluster::headwater()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Apache Kafka"]
+async fn topics_of_apache_kafka_may_come_after_their_readers() {
+    late_topics(&Cluster::kafka(1)).await;
+}
+
+async fn late_topics(cluster: &Cluster) {
+    let bootstrap = cluster.bootstrap();
+    for protocol in [GroupProtocol::Consumer, GroupProtocol::Classic] {
+        let topic = format!("later-{protocol:?}");
+        let config = ConsumerConfig::new(&bootstrap).unwrap().group(&topic);
+        let config = config.group_protocol(protocol).offset_reset(OffsetReset::Earliest);
+        let mut consumer = Consumer::new(config).unwrap();
+        consumer.subscribe([&*topic]).unwrap();
+        let nothing = tokio::time::timeout(Duration::from_secs(1), consumer.poll_batch()).await;
+        assert!(nothing.is_err(), "{nothing:?}");
+        cluster.create_topic(&topic, 1).await;
+        let producer = Producer::new(ProducerConfig::new(&bootstrap)).unwrap();
+        drop(producer.send(Record::to(&topic).value("v")).await.unwrap());
+        let record = soon(consumer.poll_one()).await.unwrap();
+        assert_eq!(record.value(), Some(&b"v"[..]));
     }
 }

@@ -88,11 +88,19 @@ async fn the_open_transaction_is_committed_before_partitions_go() {
         ("group.consumer.heartbeat.interval.ms", "100"),
     ];
     let ours = Cluster::Headwater(headwater_broker::testing::TestBroker::start_with(settings));
-    for cluster in [Some(ours), Cluster::kafka(1)].iter().flatten() {
-        for (level, protocol) in [(2, GroupProtocol::Consumer), (0, GroupProtocol::Classic)] {
-            set_version(cluster, level).await;
-            two_members(cluster, &format!("level-{level}"), protocol).await;
-        }
+    rebalances(&ours).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Apache Kafka"]
+async fn apache_kafka_commits_the_open_transaction_before_partitions_go() {
+    rebalances(&Cluster::kafka(1)).await;
+}
+
+async fn rebalances(cluster: &Cluster) {
+    for (level, protocol) in [(2, GroupProtocol::Consumer), (0, GroupProtocol::Classic)] {
+        set_version(cluster, level).await;
+        two_members(cluster, &format!("level-{level}"), protocol).await;
     }
 }
 

@@ -46,8 +46,9 @@ async fn values(cluster: &Cluster, topic: &str, count: usize) -> Vec<String> {
 }
 
 #[tokio::test]
+#[ignore = "needs Apache Kafka"]
 async fn apache_kafka_is_left_as_whole() {
-    let Some(cluster) = Cluster::kafka(1) else { return };
+    let cluster = Cluster::kafka(1);
     sends(&cluster, "sends").await;
     waits_for_records(&cluster, "waits").await;
     for protocol in [GroupProtocol::Consumer, GroupProtocol::Classic] {

@@ -81,8 +81,9 @@ async fn kill_leader(client: &Client, kafka: &mut Kafka, partition: i32) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Apache Kafka"]
 async fn producer_and_groups_follow_leaders_that_move() {
-    let Some(mut cluster) = Cluster::kafka(usize::try_from(NODES).unwrap()) else { return };
+    let mut cluster = Cluster::kafka(usize::try_from(NODES).unwrap());
     flow(&mut cluster, TOPIC, async |cluster| {
         let client = cluster.client();
         for round in 1..=4 {

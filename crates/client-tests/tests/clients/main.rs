@@ -1,5 +1,4 @@
-//! The clients against our broker and, where `HEADWATER_SUITES` names the folder with its starter,
-//! against Apache Kafka.
+//! The clients against our broker and, with `--ignored`, against Apache Kafka.
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
 

@@ -89,13 +89,21 @@ async fn in_both_protocols(cluster: &Cluster, test: impl AsyncFn(&str)) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_committed_records_and_offsets_count() {
-    for cluster in [Some(Cluster::headwater()), Cluster::kafka(1)].iter().flatten() {
-        in_both_protocols(cluster, async |name| {
-            ends_of_transactions(cluster, name).await;
-            fencing(cluster, name).await;
-        })
-        .await;
-    }
+    ends_and_fencing(&Cluster::headwater()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Apache Kafka"]
+async fn only_committed_records_and_offsets_count_in_apache_kafka() {
+    ends_and_fencing(&Cluster::kafka(1)).await;
+}
+
+async fn ends_and_fencing(cluster: &Cluster) {
+    in_both_protocols(cluster, async |name| {
+        ends_of_transactions(cluster, name).await;
+        fencing(cluster, name).await;
+    })
+    .await;
 }
 
 async fn ends_of_transactions(cluster: &Cluster, name: &str) {

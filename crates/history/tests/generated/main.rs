@@ -42,6 +42,10 @@ struct Asked {
 }
 
 fn main() -> ExitCode {
+    // `cargo test -- --ignored` asks every test program. This one has no ignored tests.
+    if std::env::args().any(|word| word == "--ignored") {
+        return ExitCode::SUCCESS;
+    }
     let mut asked = Asked { histories: 2_000, plants: 500, seed: 0, show: None, show_plant: None };
     let words: Vec<String> = std::env::args().skip(1).collect();
     for pair in words.chunks(2) {

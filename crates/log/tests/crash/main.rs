@@ -61,6 +61,10 @@ struct Options {
 const STATES_ORDINARY: u64 = 50;
 
 fn main() -> ExitCode {
+    // `cargo test -- --ignored` asks every test program. This one has no ignored tests.
+    if std::env::args().any(|word| word == "--ignored") {
+        return ExitCode::SUCCESS;
+    }
     let options = match parse(std::env::args().skip(1)) {
         Ok(options) => options,
         Err(problem) => {
