@@ -122,7 +122,7 @@ fn own_steps() -> Result<Vec<Step>> {
     let search = |name, command| step(name, Lane::Searches, &["optimised build"], command);
     let cargo = commands::cargo;
     let mut docs = cargo(&["doc", "--workspace", "--no-deps", "--locked", "--quiet"])?;
-    docs.args(["--features", "headwater-simulation/cluster"]);
+    docs.arg("--all-features");
     docs.env("RUSTDOCFLAGS", "-D warnings");
     let clippy = ["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"];
     // Whether each library's package is complete; the other steps build what it holds.
@@ -148,6 +148,7 @@ fn own_steps() -> Result<Vec<Step>> {
         cores("optimised build", sound, optimised_build(&programs)?),
         cores("clippy", sound, cargo(&clippy)?),
         cores("docs", sound, docs),
+        cores("released API", sound, chore(&["api"])?),
         cores("packages", sound, cargo(&packages)?),
         search("simulator build", optimised_build(&["--example", "simulate"])?),
         search("crash", chore(&["crash", "--runs", CRASH_RUNS, "--flips", CRASH_FLIPS])?),

@@ -5,6 +5,7 @@
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "chores talk to a person")]
 
+mod api;
 mod arguments;
 mod bench;
 mod brokers;
@@ -34,6 +35,7 @@ cargo xtask CHORE [OPTIONS]
 
   codegen [--check]     write the code generated from proto/ (--check: fail where it is stale)
   tidy                  the style test: layering, banned calls, headers, manifests, licences
+  api [--record]        fail if a released public item has changed; --help says more
   interop [--bounded]   foreign clients against the broker; --help says more
   bench                 what the same work costs ours and Apache Kafka; --help says more
   crash                 power cuts, failing syncs and flipped bits on the log; --help says more
@@ -77,6 +79,7 @@ fn run(arguments: &mut Arguments) -> Result<()> {
             arguments.finish()?;
             gate::run_own()
         }
+        "api" => api::run(arguments),
         "bench" => bench::run(arguments),
         "chaos" => chaos::run(arguments),
         "crash" => crash::run(arguments),
