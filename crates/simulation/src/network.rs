@@ -72,6 +72,10 @@ pub enum Side {
 }
 
 impl Side {
+    /// The first release's name of [`Side::Server`].
+    #[expect(non_upper_case_globals, reason = "it stands for a variant")]
+    pub const Machine: Self = Self::Server;
+
     /// The other one.
     pub fn other(self) -> Self {
         match self {
@@ -280,7 +284,7 @@ impl Network {
     pub fn darken(&mut self, machine: MachineId) {
         self.dark.insert(machine);
         for (id, side) in self.pipes_of(Party::Machine(machine)) {
-            self.vanish(id, side);
+            self.lose_side(id, side);
         }
     }
 
@@ -289,7 +293,12 @@ impl Network {
         self.dark.remove(&machine);
     }
 
-    fn vanish(&mut self, id: PipeId, gone: Side) {
+    /// The machine at a connection's end is gone, as after a power cut. The client learns of it when it sends.
+    pub fn vanish(&mut self, id: PipeId) {
+        self.lose_side(id, Side::Server);
+    }
+
+    fn lose_side(&mut self, id: PipeId, gone: Side) {
         let Some(pipe) = self.pipes.get_mut(&id) else { return };
         if pipe.vanished == Some(gone.other()) {
             // Now nobody is left who could learn of it.

@@ -13,3 +13,17 @@ fn first_steps() {
     }
     program().unwrap();
 }
+
+#[test]
+fn the_ends_of_connections() {
+    use headwater_simulation::machine::Process;
+    use headwater_simulation::network::{Network, PipeId, Side};
+
+    let _: fn(&mut Network, PipeId) = Network::vanish;
+    let _: fn(&mut Process, PipeId) = Process::closed;
+    let is_machine = |side| match side {
+        Side::Client => false,
+        Side::Machine => true,
+    };
+    assert!(is_machine(Side::Client.other()));
+}

@@ -354,7 +354,8 @@ impl Process {
         self.end_step(clock, now, step);
     }
 
-    fn closed(&mut self, pipe: PipeId) {
+    /// Forgets a connection that this process has accepted.
+    pub fn closed(&mut self, pipe: PipeId) {
         let Some((index, id)) = self.places.remove(&pipe) else { return };
         if let Some(side) = self.workers.get_mut(index) {
             side.connections.remove(&id);
