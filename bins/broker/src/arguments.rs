@@ -29,7 +29,7 @@ pub enum ForeignEnvironment {
 
 /// A Kafka-compatible broker.
 #[derive(Debug, Parser)]
-#[command(name = "headwater-broker", version, about, after_help = AFTER_HELP)]
+#[command(name = "headwater-broker", version = headwater_service::VERSION, about, after_help = AFTER_HELP)]
 pub struct Arguments {
     /// Configuration file: TOML where its name ends in .toml, else a server.properties
     // An empty name is refused later, in words that also fit the variable.

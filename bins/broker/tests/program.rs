@@ -98,7 +98,8 @@ fn help_and_version_are_answers() {
     let folder = tempfile::tempdir().unwrap();
     let version = run(folder.path(), &["--version"]);
     assert_eq!(code(&version), 0);
-    assert!(stdout(&version).starts_with("headwater-broker "), "{}", stdout(&version));
+    let release = concat!("headwater-broker ", env!("CARGO_PKG_VERSION"), " (commit ");
+    assert!(stdout(&version).starts_with(release), "{}", stdout(&version));
     let help = run(folder.path(), &["--help"]);
     assert_eq!(code(&help), 0);
     for option in ["--config", "--set", "--strict", "--check", "--log-level", "Exit codes"] {

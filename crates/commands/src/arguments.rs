@@ -12,7 +12,7 @@ use clap::{Arg, CommandFactory, FromArgMatches, Parser, Subcommand};
 #[derive(Debug, Parser)]
 #[command(
     name = "headwater",
-    version,
+    version = headwater_service::VERSION,
     arg_required_else_help = true,
     after_help = "Exit codes: 0 done, 1 failed, 2 wrong usage, 3 no broker reached or none answered in time."
 )]

@@ -21,3 +21,7 @@ mod signals;
 pub mod systemd;
 
 pub use signals::Signals;
+
+/// The release and its commit, as `--version` prints them. A build outside a checkout takes the commit from the
+/// variable `SOURCE_COMMIT`.
+pub const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (commit ", env!("BUILT_FROM"), ")");
