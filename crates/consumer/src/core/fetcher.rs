@@ -93,6 +93,7 @@ impl Fetcher {
                 last_epoch: place.epoch,
                 bytes_max: self.settings.partition_fetch_bytes,
                 generation: assigned.generation,
+                asks_follower: broker != leader,
             };
             wishes.entry(broker).or_default().insert(source.clone(), wish);
         }
@@ -109,6 +110,9 @@ impl Fetcher {
             backoff: Backoff::new(settings.backoff, seed),
         });
         source.under_way = true;
+        // If Apache Kafka's leader names a replica, it does not compare the logs. Without a rack it names none.
+        let may_diverge = |at| positions.get(at).is_some_and(|assigned| assigned.may_diverge);
+        let rack = settings.rack.as_deref().filter(|_| !wishes.keys().any(may_diverge));
         let session = source.session.request(wishes);
         let share = i32::try_from(share).unwrap_or(i32::MAX);
         let request = FetchRequest {
@@ -120,7 +124,7 @@ impl Fetcher {
             session_epoch: session.session_epoch,
             topics: session.topics,
             forgotten_topics_data: session.forgotten,
-            rack_id: settings.rack.as_deref().map(Str::from).unwrap_or_default(),
+            rack_id: rack.map(Str::from).unwrap_or_default(),
             ..Default::default()
         };
         Some((broker, request))
@@ -141,6 +145,7 @@ impl Fetcher {
             Ok(response) => response,
             Err(error) => {
                 source.session.failed(None);
+                positions.forget_replica(broker);
                 source.resume_ms = now_ms.saturating_add(source.backoff.failed());
                 // Its partitions may have another leader by now.
                 let topics = positions.iter().map(|(at, _)| at.topic.to_string());
@@ -165,6 +170,7 @@ impl Fetcher {
                 )
             );
             if !known {
+                positions.forget_replica(broker);
                 source.resume_ms = now_ms.saturating_add(source.backoff.failed());
                 self.tell(refused(broker, Subject::Broker(broker), response.error_code).into());
             }
@@ -315,7 +321,7 @@ impl Fetcher {
         if data.error_code != ErrorCode::None.code() {
             let code = ErrorCode::from_code(data.error_code);
             if code == Some(ErrorCode::OffsetOutOfRange) {
-                if assigned.replica.take().is_some() {
+                if assigned.replica.take().is_some() || wish.asks_follower {
                     // A follower may lag behind: its leader knows.
                     return;
                 }
@@ -359,7 +365,13 @@ impl Fetcher {
             return;
         }
         assigned.refused = None;
-        if data.diverging_epoch.epoch >= 0 {
+        assigned.may_diverge = data.diverging_epoch.epoch >= 0;
+        if assigned.may_diverge {
+            assigned.replica = None;
+            if wish.asks_follower {
+                // Only the leader proves a divergence. A follower of Apache Kafka that lags gives the same answer.
+                return;
+            }
             if !is_done_so_far {
                 assigned.resume_ms = rest_ms;
                 return;

@@ -298,3 +298,38 @@ fn work_that_was_given_up_is_told_and_comes_again() {
     world.core.release(&at(0), since, 14);
     assert_eq!(committed(&mut world), Some(LOG_END));
 }
+
+/// A consumer that has read one batch, and whose next fetch is under way to follower 2.
+fn reading_from_a_follower() -> World {
+    let mut world = World::new(Settings { rack: Some("r".to_owned()), ..settings() });
+    world.core.assign([(at(0), StartAt::Offset(BATCH))]);
+    next_fetch(&mut world).unwrap();
+    answer(&mut world, 1, PartitionData { preferred_read_replica: 2, ..Default::default() });
+    assert_eq!(next_fetch(&mut world).unwrap().0, BrokerId(2));
+    world
+}
+
+#[test]
+fn only_the_leader_proves_a_divergence() {
+    for (of_leader, next) in [(PartitionData::default(), (BATCH, "r")), (log_ends_at(4), (4, ""))] {
+        let mut world = reading_from_a_follower();
+        answer(&mut world, 2, log_ends_at(2));
+        let (broker, request) = next_fetch(&mut world).unwrap();
+        assert_eq!((broker, offsets(&request)[&0], &*request.rack_id), (BrokerId(1), BATCH, ""));
+        answer(&mut world, 1, of_leader);
+        let (_, request) = next_fetch(&mut world).unwrap();
+        assert_eq!((offsets(&request)[&0], &*request.rack_id), next);
+    }
+}
+
+#[test]
+fn a_follower_that_fails_is_forgotten() {
+    let cause = ConnectionError::ClosedByPeer;
+    let cut = CallError::Connection { broker: Default::default(), api: ApiKey::Fetch, cause };
+    let error_code = ErrorCode::UnknownServerError.code();
+    for outcome in [Err(cut), Ok(FetchResponse { error_code, ..Default::default() })] {
+        let mut world = reading_from_a_follower();
+        world.core.answered(world.now_ms, Outcome::Fetched(BrokerId(2), outcome));
+        assert_eq!(next_fetch(&mut world).unwrap().0, BrokerId(1));
+    }
+}

@@ -70,6 +70,8 @@ pub(super) struct Assigned {
     pub resume_ms: u64,
     /// A nearer replica, and until when it is preferred.
     pub replica: Option<(BrokerId, u64)>,
+    /// The last answer has said that the log differs from the position. The leader answers the next fetch itself.
+    pub may_diverge: bool,
     /// The end of what may be read, as the last answer had it.
     pub end: Option<i64>,
     /// Why the last fetch brought nothing, where the broker refused it.
@@ -120,6 +122,13 @@ impl Positions {
         self.partitions.get_mut(source)
     }
 
+    /// Sends the partitions that prefer this broker back to their leaders.
+    pub(super) fn forget_replica(&mut self, broker: BrokerId) {
+        for assigned in self.partitions.values_mut() {
+            assigned.replica.take_if(|(replica, _)| *replica == broker);
+        }
+    }
+
     /// The partition, if it is still in that generation.
     pub(super) fn current(
         &mut self,
@@ -144,6 +153,7 @@ impl Positions {
             leaving: false,
             resume_ms: 0,
             replica: None,
+            may_diverge: false,
             end: None,
             refused: None,
             held: BTreeSet::new(),

@@ -25,6 +25,8 @@ pub(super) struct Wish {
     pub bytes_max: i32,
     /// Which life of the position asks. It does not travel.
     pub generation: u64,
+    /// Whether the broker is asked as a nearer replica. It does not travel.
+    pub asks_follower: bool,
 }
 
 impl Wish {
@@ -159,6 +161,7 @@ mod tests {
             last_epoch: -1,
             bytes_max: 1,
             generation: 0,
+            asks_follower: false,
         }
     }
 
