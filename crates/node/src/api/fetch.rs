@@ -32,6 +32,8 @@ use std::sync::Arc;
 
 /// First version whose clients know KAFKA_STORAGE_ERROR. Older ones ask again after another error.
 const KNOWS_STORAGE_ERROR_FROM: i16 = 6;
+/// First version that a follower serves (KIP-392).
+const FOLLOWERS_SERVE_FROM: i16 = 11;
 /// First version that names topics by id alone.
 const BY_ID_FROM: i16 = 13;
 /// First version whose errors carry the leader that should have been asked (KIP-951).
@@ -207,7 +209,7 @@ impl From<ErrorCode> for Refused {
 struct Waiting {
     plan: SessionPlan,
     limits: Limits,
-    /// The consumer's rack, if it may read from a follower there.
+    /// The consumer's rack, if this broker names followers there.
     rack: Option<Str>,
     /// Where it is on the list.
     registered: Vec<Arc<Partition>>,
@@ -285,14 +287,14 @@ impl Waiting {
                         current_epoch: wanted.current_leader_epoch,
                         last_fetched_epoch: wanted.last_fetched_epoch,
                     };
-                    let read = match &self.rack {
-                        None => partition.read(&request, call.now),
-                        Some(rack) => {
-                            let read =
-                                partition.read_in_rack(&request, rack, &call.view.image, call.now);
-                            nearer = read.as_ref().ok().and_then(|(_, replica)| *replica);
-                            read.map(|(read, _)| read)
-                        }
+                    let read = if call.api_version < FOLLOWERS_SERVE_FROM {
+                        partition.read(&request, call.now)
+                    } else {
+                        let rack = self.rack.as_deref();
+                        let read =
+                            partition.read_nearby(&request, rack, &call.view.image, call.now);
+                        nearer = read.as_ref().ok().and_then(|(_, replica)| *replica);
+                        read.map(|(read, _)| read)
                     };
                     if matches!(read, Err(PartitionError::Opening)) {
                         reading.pending.push((Arc::clone(partition), Condition::Open));

@@ -9,27 +9,26 @@ use headwater_replication::Role;
 use headwater_types::{BrokerId, LeaderEpoch, Now};
 
 impl Partition {
-    /// Reads for a consumer in a rack. If another replica is nearer, there are no records, and that replica is named.
+    /// Reads as leader or as follower. If the leader knows a replica that is nearer to `rack`,
+    /// there are no records, and that replica is named.
     ///
     /// # Errors
     /// As [`Partition::read`].
-    pub(crate) fn read_in_rack(
+    pub(crate) fn read_nearby(
         &self,
         request: &ReadRequest,
-        rack: &str,
+        rack: Option<&str>,
         cluster: &Image,
         now: Now,
     ) -> Result<(PartitionRead, Option<BrokerId>), PartitionError> {
         let is_near = |id: BrokerId| {
-            cluster
-                .broker(id)
-                .is_some_and(|one| one.is_active() && one.rack.as_deref() == Some(rack))
+            cluster.broker(id).is_some_and(|one| one.is_active() && one.rack.as_deref() == rack)
         };
         let mut state = self.state.lock();
         let State { phase, image, discard, .. } = &mut *state;
         if let Ok(serving) = phase.serving() {
             match &serving.role {
-                Role::Leader(leader) if !is_near(self.me) => {
+                Role::Leader(leader) if rack.is_some() && !is_near(self.me) => {
                     check_epoch(Some(leader), request.current_epoch)?;
                     if let Some(near) =
                         leader.followers_with(request.offset).find(|id| is_near(*id))

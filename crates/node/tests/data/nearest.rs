@@ -47,7 +47,7 @@ fn a_leader_names_a_follower_in_sync_in_the_consumers_rack() {
 
 #[test]
 fn a_follower_serves_committed_records_while_it_is_in_sync() {
-    let mut broker = follower_with(BY_RACK.to_vec(), &[]);
+    let mut broker = follower_with(Vec::new(), &[]);
     let data = records(placed(&broker, "a", 0, 0), 0);
     send(&mut broker, data);
     broker.send(12, &request("rack-1", 0));
@@ -57,7 +57,9 @@ fn a_follower_serves_committed_records_while_it_is_in_sync() {
     assert_eq!(values(partitions(&response)[0]), [(0, "a".to_owned())]);
     let sent_back = (ErrorCode::NotLeaderOrFollower.code(), -1, 0);
     assert_eq!(read(&mut broker, "rack-1", 2), sent_back);
-    assert_eq!(read(&mut broker, "", 0), sent_back);
+    assert_eq!(read(&mut broker, "", 0), (0, -1, 1), "it needs neither a selector nor a rack");
+    let of_old_client = broker.ask(10, &request("", 0));
+    assert_eq!(partitions(&of_old_client)[0].error_code, sent_back.0);
     set_in_sync(&mut broker, &[LEADER]);
     assert_eq!(read(&mut broker, "rack-1", 0), sent_back);
 }
