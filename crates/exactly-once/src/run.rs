@@ -20,7 +20,7 @@ const REBALANCE_WAIT_MAX: Duration = Duration::from_secs(5);
 /// Polls records, gives them to `process`, and commits its records with the consumer's offsets, until an error ends that.
 ///
 /// A transaction ends at the limits of [`ExactlyOnce::new`], and before the group takes partitions away. If one fails for a
-/// reason that can pass, it is aborted and its records are read again.
+/// reason that can pass, it is aborted and its records are read again. The loop waits for a coordinator that is away.
 ///
 /// If the future is dropped, the open transaction is aborted, and the consumer goes back to its first record.
 ///
@@ -130,7 +130,18 @@ impl<Stop: Future> ExactlyOnce<Stop> {
             let (mut input, transaction) = (Input::new(consumer), producer.begin());
             let filled =
                 fill(first, &mut input, &transaction, self.limits, &mut stop, &mut process).await;
-            match end(filled, input, transaction).await {
+            let outcome = match filled {
+                Ok(()) => {
+                    input.is_in_doubt = true;
+                    let committed = transaction.commit().await;
+                    settle(committed, input, producer, &mut stop).await
+                }
+                Err(error) => {
+                    drop(input);
+                    Err(abort(error, transaction).await)
+                }
+            };
+            match outcome {
                 Err(error) if error.is_passing() => {
                     tracing::warn!(%error, "a transaction was aborted, and its records are read again");
                     sleep(ABORT_PAUSE).await;
@@ -203,21 +214,30 @@ async fn fill(
     Ok(transaction.commit_offsets(&member, offsets).await?)
 }
 
-/// Commits a transaction that was filled, and aborts one that has failed.
-async fn end(
-    filled: Result<(), ExactlyOnceError>,
-    mut input: Input<'_>,
-    transaction: Transaction<'_>,
-) -> Result<(), ExactlyOnceError> {
-    if let Err(error) = filled {
-        // A failure of the program's own says more than that of the abort.
-        return match transaction.abort().await {
-            Err(ended) if error.is_passing() => Err(ended.into()),
-            Ok(()) | Err(_) => Err(error),
-        };
+/// Aborts a transaction that has failed. Returns the error that counts.
+async fn abort(error: ExactlyOnceError, transaction: Transaction<'_>) -> ExactlyOnceError {
+    // A failure of the program's own says more than that of the abort.
+    match transaction.abort().await {
+        Err(ended) if error.is_passing() => ended.into(),
+        Ok(()) | Err(_) => error,
     }
-    input.is_in_doubt = true;
-    let outcome = transaction.commit().await;
+}
+
+/// Waits for the end of a commit that is in doubt, and leaves the consumer at the first record that is not committed.
+async fn settle(
+    mut outcome: Result<(), ProduceError>,
+    mut input: Input<'_>,
+    producer: &mut TransactionalProducer,
+    stop: &mut Stopper<'_, impl Future>,
+) -> Result<(), ExactlyOnceError> {
+    if let Err(error @ ProduceError::CommitInDoubt { .. }) = &outcome {
+        tracing::warn!(%error, "the coordinator has not confirmed a commit");
+        tokio::select! {
+            biased;
+            settled = producer.settle_commit() => outcome = settled,
+            () = stop.wait() => {}
+        }
+    }
     match outcome {
         Ok(()) => input.committed(),
         Err(ProduceError::Abortable { .. }) => input.is_in_doubt = false,

@@ -1,6 +1,8 @@
 //! `exactly_once` copies a topic: the output equals the input.
 
-use crate::transactions::{offset_of, producer, read_until, set_version};
+use crate::transactions::{
+    OUTAGE_REQUESTS, impatient, offset_of, producer, read_until, set_version,
+};
 use headwater_broker::testing::{Api, ErrorCode};
 use headwater_client_tests::{Cluster, soon, until};
 use headwater_consumer::{
@@ -262,4 +264,19 @@ async fn a_program_without_a_runtime_copies_the_same() {
     assert_copied(&cluster, "t", 10).await;
     drop(stop);
     program.join().unwrap().unwrap();
+}
+
+#[tokio::test]
+async fn the_loop_outlasts_an_outage_of_a_coordinator() {
+    let outage = async |api| {
+        let cluster = Cluster::headwater();
+        let Cluster::Headwater(broker) = &cluster else { return };
+        create(&cluster, "t").await;
+        let (mut consumer, mut producer) =
+            (member(config(&cluster, "t"), "t"), impatient(&cluster, "a").await);
+        broker.refuse(api, ErrorCode::CoordinatorNotAvailable, OUTAGE_REQUESTS);
+        let copier = ExactlyOnce::new().until(assert_copied(&cluster, "t", 10));
+        copier.run(&mut consumer, &mut producer, copy).await.unwrap();
+    };
+    tokio::join!(outage(Api::EndTxn), outage(Api::TxnOffsetCommit));
 }

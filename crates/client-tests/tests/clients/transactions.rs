@@ -305,3 +305,96 @@ async fn a_timeout_above_the_maximum_is_refused_at_the_start() {
         matches!(refused, Err(ConfigError::NotStarted(cause)) if cause.error_code() == Some(ErrorCode::InvalidTransactionTimeout))
     );
 }
+
+/// An API that is refused so often is away for more than twice the patience of [`impatient`], and then comes back.
+pub const OUTAGE_REQUESTS: usize = 12;
+
+/// A producer that makes at most five attempts at a request before it reports a timeout.
+pub async fn impatient(cluster: &Cluster, id: &str) -> TransactionalProducer {
+    let mut config = config(cluster, id);
+    config.producer = config
+        .producer
+        .request_timeout(Duration::from_millis(2_900))
+        .delivery_timeout(Duration::from_secs(3));
+    (config.producer.backoff.initial_ms, config.producer.backoff.max_ms) = (1_000, 1_000);
+    soon(TransactionalProducer::with_config(config)).await.unwrap()
+}
+
+#[tokio::test]
+async fn a_commit_in_doubt_is_settled_after_the_outage() {
+    let cluster = Cluster::headwater();
+    cluster.create_topic("t", 2).await;
+    let mut producer = impatient(&cluster, "a").await;
+    let transaction = written(&mut producer, "t", "first").await;
+    broker(&cluster).refuse(Api::EndTxn, ErrorCode::CoordinatorNotAvailable, OUTAGE_REQUESTS);
+    assert!(matches!(transaction.commit().await, Err(ProduceError::CommitInDoubt { .. })));
+    assert_eq!(give_up_after(0, producer.settle_commit()).await, None);
+    assert_eq!(read_until(&cluster, ("t", 0), "first").await, ["first"]);
+    let again = producer.begin();
+    assert!(matches!(again.send(Record::to("t")).await, Err(ProduceError::CommitInDoubt { .. })));
+    assert!(matches!(again.commit().await, Err(ProduceError::CommitInDoubt { .. })));
+    soon(producer.settle_commit()).await.unwrap();
+    written(&mut producer, "t", "second").await.commit().await.unwrap();
+    assert_eq!(read_until(&cluster, ("t", 0), "second").await, ["first", "second"]);
+}
+
+#[tokio::test]
+async fn a_commit_stays_in_doubt_if_the_producer_is_fenced_in_the_outage() {
+    let cluster = Cluster::headwater();
+    cluster.create_topic("t", 2).await;
+    let mut producer = impatient(&cluster, "a").await;
+    let transaction = written(&mut producer, "t", "v").await;
+    broker(&cluster).refuse(Api::EndTxn, ErrorCode::CoordinatorNotAvailable, 5);
+    broker(&cluster).refuse(Api::EndTxn, ErrorCode::ProducerFenced, 1);
+    assert!(matches!(transaction.commit().await, Err(ProduceError::CommitInDoubt { .. })));
+    let error = soon(producer.settle_commit()).await.unwrap_err();
+    assert!(matches!(error, ProduceError::CommitInDoubt { .. }));
+    assert_eq!(error.error_code(), Some(ErrorCode::ProducerFenced));
+}
+
+#[tokio::test]
+async fn an_outage_in_an_abort_or_before_a_new_epoch_fails_transactions_and_not_the_producer() {
+    let outage = async |level, api| {
+        let cluster = Cluster::headwater();
+        set_version(&cluster, level).await;
+        cluster.create_topic("t", 2).await;
+        let mut producer = impatient(&cluster, "a").await;
+        let transaction = written(&mut producer, "t", "aborted").await;
+        broker(&cluster).refuse(api, ErrorCode::CoordinatorNotAvailable, OUTAGE_REQUESTS);
+        assert!(matches!(transaction.abort().await, Ok(()) | Err(ProduceError::Abortable { .. })));
+        for attempt in 0.. {
+            let transaction = producer.begin();
+            let sent = transaction.send(Record::to("t").partition(0).value("next")).await;
+            match (sent.map(drop), transaction.commit().await) {
+                (Ok(()), Ok(())) if attempt > 0 => break,
+                (Err(ProduceError::Abortable { .. }), Err(ProduceError::Abortable { .. })) => {}
+                other => unreachable!("{other:?}"),
+            }
+        }
+        assert_eq!(read_until(&cluster, ("t", 0), "next").await, ["next"]);
+    };
+    tokio::join!(outage(2, Api::EndTxn), outage(0, Api::EndTxn), outage(0, Api::InitProducerId));
+}
+
+#[tokio::test]
+async fn the_position_of_a_consumer_is_committed_with_its_leader_epoch() {
+    let cluster = Cluster::headwater();
+    cluster.create_topic("t", 2).await;
+    let mut producer = producer(&cluster, "a").await;
+    written(&mut producer, "t", "v").await.commit().await.unwrap();
+    let config = ConsumerConfig::new(&cluster.bootstrap()).unwrap().group("g").for_transactions();
+    let (mut consumer, at) = (Consumer::new(config).unwrap(), TopicPartition::new("t", 0));
+    consumer.assign([(at.clone(), StartAt::Earliest)]);
+    soon(consumer.poll_batch()).await.unwrap();
+    let member = consumer.group_member().await.unwrap();
+    assert_eq!(member, GroupMember::outside("g"));
+    for (offset, epoch) in [(consumer.handle().position(&at).unwrap(), 0), (0, -1)] {
+        let transaction = producer.begin();
+        let offsets = [(PartitionKey::new("t", 0), offset)].into();
+        transaction.commit_offsets(&member, offsets).await.unwrap();
+        transaction.commit().await.unwrap();
+        let committed = consumer.committed([at.clone()]).await.unwrap();
+        let committed = committed[&at].as_ref().unwrap();
+        assert_eq!((committed.offset, committed.leader_epoch), (offset, epoch));
+    }
+}

@@ -1,7 +1,11 @@
 //! The consumer as a transactional producer names it.
 
+use super::admin::PartitionKey;
+use headwater_types::LeaderEpoch;
+use std::collections::BTreeMap;
+
 /// A member of a group. A consumer tells it, and a transaction commits offsets in its name.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Eq)]
 #[non_exhaustive]
 pub struct GroupMember {
     /// `group.id`
@@ -12,11 +16,40 @@ pub struct GroupMember {
     pub epoch: i32,
     /// `group.instance.id`
     pub instance_id: Option<String>,
+    /// The consumer's next offsets, each with the leader epoch of the record before it.
+    positions: BTreeMap<PartitionKey, (i64, LeaderEpoch)>,
 }
 
 impl GroupMember {
     /// A program that keeps its offsets in a group without being a member. No rebalance can fence it.
     pub fn outside(group: impl Into<String>) -> Self {
-        Self { group: group.into(), member_id: String::new(), epoch: -1, instance_id: None }
+        Self {
+            group: group.into(),
+            member_id: String::new(),
+            epoch: -1,
+            instance_id: None,
+            positions: BTreeMap::new(),
+        }
+    }
+
+    /// Notes the leader epoch of the record before an offset. A transaction that commits this offset stores the epoch with
+    /// it, so that the next consumer notices a truncation (KIP-320). A consumer notes its own positions.
+    pub fn set_position(&mut self, partition: PartitionKey, offset: i64, epoch: LeaderEpoch) {
+        self.positions.insert(partition, (offset, epoch));
+    }
+
+    /// The leader epoch of the record before an offset, or [`LeaderEpoch::NONE`] if the offset is not the noted position.
+    pub fn leader_epoch_before(&self, partition: &PartitionKey, offset: i64) -> LeaderEpoch {
+        let position = self.positions.get(partition).filter(|(next, _)| *next == offset);
+        position.map_or(LeaderEpoch::NONE, |(_, epoch)| *epoch)
+    }
+}
+
+/// A member stays the same while it reads on.
+impl PartialEq for GroupMember {
+    fn eq(&self, other: &Self) -> bool {
+        let Self { group, member_id, epoch, instance_id, positions: _ } = self;
+        (group, member_id, epoch, instance_id)
+            == (&other.group, &other.member_id, &other.epoch, &other.instance_id)
     }
 }

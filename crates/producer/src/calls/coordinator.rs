@@ -63,6 +63,8 @@ pub struct Coordinator<B> {
     needs_new_epoch: bool,
     /// Whether the last request was sent more than once, or got no answer.
     was_repeated: bool,
+    /// Whether an earlier call may have committed the open transaction.
+    is_in_doubt: bool,
 }
 
 impl<B: Brokers> Coordinator<B> {
@@ -84,6 +86,7 @@ impl<B: Brokers> Coordinator<B> {
             protocol: TransactionProtocol::First,
             needs_new_epoch: true,
             was_repeated: false,
+            is_in_doubt: false,
         };
         coordinator.prepare().await?;
         coordinator.patience_ms = ms(config.producer.delivery_timeout);
@@ -93,7 +96,7 @@ impl<B: Brokers> Coordinator<B> {
     /// The identity and the protocol of the next transaction.
     ///
     /// # Errors
-    /// The producer cannot go on.
+    /// After a timeout the caller may repeat the call. Otherwise the producer cannot go on.
     pub async fn prepare(&mut self) -> Result<(Identity, TransactionProtocol), AdminError> {
         if self.brokers.now_ms() >= self.version_due_ms {
             // A producer that has started keeps its protocol, and asks again before its next transaction.
@@ -197,6 +200,7 @@ impl<B: Brokers> Coordinator<B> {
                 TxnOffsetCommitRequestPartition {
                     partition_index: key.partition,
                     committed_offset,
+                    committed_leader_epoch: member.leader_epoch_before(key, committed_offset).0,
                     ..Default::default()
                 },
             )
@@ -229,22 +233,25 @@ impl<B: Brokers> Coordinator<B> {
     /// Commits the transaction. All its batches must be acknowledged.
     ///
     /// # Errors
-    /// After [`ProduceError::Abortable`] the caller has to abort. After the others the producer cannot go on.
+    /// After [`ProduceError::Abortable`] the caller has to abort. After a timeout it may repeat the call. Otherwise the
+    /// producer cannot go on.
     pub async fn commit(&mut self) -> Result<(), ProduceError> {
-        self.end(true).await.map_err(|cause| match cause.error_code() {
+        let outcome = self.end(true).await.map_err(|cause| match cause.error_code() {
             // The coordinator has aborted the transaction itself.
             Some(ErrorCode::InvalidTxnState | ErrorCode::TransactionAbortable) => {
                 ProduceError::Abortable { cause: Arc::new(ProduceError::Coordinator(cause)) }
             }
-            Some(_) if !self.was_repeated => ProduceError::Fenced { cause },
+            Some(_) if !self.was_repeated && !self.is_in_doubt => ProduceError::Fenced { cause },
             Some(_) | None => ProduceError::CommitInDoubt { cause },
-        })
+        });
+        self.is_in_doubt = matches!(outcome, Err(ProduceError::CommitInDoubt { .. }));
+        outcome
     }
 
     /// Aborts the transaction. None of its batches may be under way.
     ///
     /// # Errors
-    /// The producer cannot go on.
+    /// After a timeout the caller may repeat the call. Otherwise the producer cannot go on.
     pub async fn abort(&mut self) -> Result<(), AdminError> {
         self.needs_new_epoch |= self.protocol == TransactionProtocol::First;
         match self.end(false).await {

@@ -143,8 +143,8 @@ pub enum ProduceError {
         /// The failure of its last request.
         cause: AdminError,
     },
-    /// The coordinator has not confirmed a commit, so the transaction may be committed or not. The producer has ended. A new
-    /// one settles the transaction when it starts.
+    /// The coordinator has not confirmed a commit, so the transaction may be committed or not. The producer takes no
+    /// further transaction until its `settle_commit` has told the outcome. A new producer also settles the transaction.
     #[error("the transaction may be committed or not: {cause}")]
     CommitInDoubt {
         /// The failure of the last attempt.

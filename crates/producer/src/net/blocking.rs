@@ -134,6 +134,14 @@ impl BlockingTransactionalProducer {
         self.producer.begin()
     }
 
+    /// See [`TransactionalProducer::settle_commit`].
+    ///
+    /// # Errors
+    /// The same.
+    pub fn settle_commit(&mut self) -> Result<(), ProduceError> {
+        self.runtime.wait(self.producer.settle_commit())
+    }
+
     /// Runs async code with the producer, and waits for it.
     pub fn wait<T>(&mut self, work: impl AsyncFnOnce(&mut TransactionalProducer) -> T) -> T {
         self.runtime.wait(work(&mut self.producer))

@@ -2,13 +2,16 @@
 //!
 //! It carries out orders one after the other. So a caller may drop its future at any time, and a dropped transaction is
 //! aborted before the next one begins.
+//!
+//! If the coordinator is away, the task repeats a commit, an abort or a request for a new epoch until the producer is
+//! dropped. It reports an [`Outage`] after each `delivery.timeout.ms`, and callers stop waiting then.
 
 use super::shared::Shared;
 use crate::calls::Coordinator;
 use crate::core::ProduceError;
 use headwater_client::Client;
 use headwater_client::core::admin::PartitionKey;
-use headwater_client::core::{AdminError, GroupMember};
+use headwater_client::core::{AdminError, CallError, GroupMember};
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
@@ -26,14 +29,23 @@ pub(super) enum Work {
 /// The number of the transaction that takes records, or the reason why the producer has ended.
 pub(super) type Progress = Result<u64, ProduceError>;
 
+/// The last timeout of the request that the task is repeating.
+pub(super) type Outage = Option<AdminError>;
+
+/// The error of a transaction that a coordinator has refused, or has left without an answer.
+pub(super) fn abortable(cause: AdminError) -> ProduceError {
+    ProduceError::Abortable { cause: Arc::new(ProduceError::Coordinator(cause)) }
+}
+
 /// Runs until the producer is dropped or cannot go on.
 pub(super) async fn serve(
     shared: Arc<Shared>,
     coordinator: Coordinator<Client>,
     mut orders: mpsc::UnboundedReceiver<Order>,
     progress: watch::Sender<Progress>,
+    outage: watch::Sender<Outage>,
 ) {
-    let mut task = Task { shared, coordinator, has_offsets: false };
+    let mut task = Task { shared, coordinator, outage, has_offsets: false, unanswered_abort: None };
     for number in 1.. {
         let outcome = match task.begin().await {
             Ok(()) => {
@@ -44,6 +56,7 @@ pub(super) async fn serve(
         };
         if let Err(error) = outcome {
             task.shared.with(|core, _| core.fail_transaction(error.clone()));
+            task.end_outage();
             return progress.send_modify(|progress| *progress = Err(error));
         }
     }
@@ -54,14 +67,38 @@ struct Task {
     coordinator: Coordinator<Client>,
     /// Whether a group's coordinator may have offsets of the open transaction.
     has_offsets: bool,
+    /// The timeout of an abort. The task repeats that abort before the next transaction.
+    unanswered_abort: Option<AdminError>,
+    outage: watch::Sender<Outage>,
 }
 
 impl Task {
     async fn begin(&mut self) -> Result<(), AdminError> {
-        let (identity, protocol) = self.coordinator.prepare().await?;
+        while let Some(cause) = self.unanswered_abort.take() {
+            if !self.waits_out(&cause) {
+                return Err(cause);
+            }
+            self.unanswered_abort = self.coordinator.abort().await.err();
+        }
+        let (identity, protocol) = loop {
+            match self.coordinator.prepare().await {
+                Err(cause) if self.waits_out(&cause) => {}
+                outcome => break outcome?,
+            }
+        };
         self.shared.with(|core, _| core.begin_transaction(identity, protocol));
         self.has_offsets = false;
+        self.end_outage();
         Ok(())
+    }
+
+    /// Reports a timeout as an outage. Returns whether the request is to be repeated.
+    fn waits_out(&self, cause: &AdminError) -> bool {
+        is_timeout(cause) && self.outage.send(Some(cause.clone())).is_ok()
+    }
+
+    fn end_outage(&self) {
+        self.outage.send_if_modified(|outage| outage.take().is_some());
     }
 
     /// Carries out the orders of one transaction. An error ends the producer.
@@ -81,6 +118,7 @@ impl Task {
                 Work::Commit => self.commit().await,
                 Work::Abort => self.abort().await,
             };
+            self.end_outage();
             drop(reply.send(outcome.clone()));
             return match outcome {
                 Err(ProduceError::Abortable { .. }) => Ok(()),
@@ -132,11 +170,18 @@ impl Task {
         let end = shared.with(|core, _| core.flush());
         self.add_partitions_until(shared.told(end)).await;
         let outcome = match self.check() {
-            Ok(()) if self.has_begun() => self.coordinator.commit().await,
+            Ok(()) if self.has_begun() => loop {
+                match self.coordinator.commit().await {
+                    Err(ProduceError::CommitInDoubt { cause }) if self.waits_out(&cause) => {}
+                    outcome => break outcome,
+                }
+            },
             outcome => outcome,
         };
-        if let Err(ProduceError::Abortable { .. }) = outcome {
-            self.abort().await?;
+        if let Err(ProduceError::Abortable { .. }) = outcome
+            && let Err(ended @ ProduceError::Fenced { .. }) = self.abort().await
+        {
+            return Err(ended);
         }
         outcome
     }
@@ -145,10 +190,16 @@ impl Task {
         self.shared.with(|core, _| core.fail_transaction(ProduceError::Aborted));
         // Brokers before Kafka 3.6 let a batch that comes behind the marker open a transaction that nobody ends.
         self.shared.quiet().await;
-        if self.has_begun() {
-            self.coordinator.abort().await.map_err(|cause| ProduceError::Fenced { cause })?;
+        if !self.has_begun() {
+            return Ok(());
         }
-        Ok(())
+        match self.coordinator.abort().await {
+            Err(cause) if is_timeout(&cause) => {
+                self.unanswered_abort = Some(cause.clone());
+                Err(abortable(cause))
+            }
+            outcome => outcome.map_err(|cause| ProduceError::Fenced { cause }),
+        }
     }
 
     /// Whether the coordinator may know of the transaction.
@@ -161,7 +212,10 @@ impl Task {
     }
 
     fn fail(&self, cause: AdminError) {
-        let cause = Arc::new(ProduceError::Coordinator(cause));
-        self.shared.with(|core, _| core.fail_transaction(ProduceError::Abortable { cause }));
+        self.shared.with(|core, _| core.fail_transaction(abortable(cause)));
     }
+}
+
+fn is_timeout(cause: &AdminError) -> bool {
+    matches!(cause, AdminError::Call(CallError::TimedOut { .. }))
 }

@@ -3,17 +3,17 @@
 //! A transaction is a value. Records are sent and offsets committed through it, and `commit` or `abort` uses it up. So a
 //! program cannot send outside of a transaction, or into one that has ended.
 
-use super::coordination::{self, Order, Progress, Work};
+use super::coordination::{self, Order, Outage, Progress, Work, abortable};
 use super::shared::Threads;
 use super::{Delivery, Producer};
 use crate::calls::Coordinator;
 use crate::core::{self, ProduceError, ProducerConfig, Record, TransactionalConfig};
 use headwater_client::core::admin::PartitionKey;
-use headwater_client::core::{ConfigError, GroupMember};
+use headwater_client::core::{AdminError, ConfigError, GroupMember};
 use headwater_client::metrics::Metrics;
 use headwater_client::{Client, TcpTransport, Transport};
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::OnceLock;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -33,18 +33,24 @@ use tokio::sync::{mpsc, oneshot, watch};
 /// # }
 /// ```
 ///
-/// The producer retries all that can pass, for `delivery.timeout.ms`. The errors that remain are of two kinds:
+/// The producer retries all that can pass, for `delivery.timeout.ms`. A longer outage fails the call, but not the
+/// producer. These errors remain:
 ///
 /// | error | the transaction | next step |
 /// |---|---|---|
 /// | [`ProduceError::Abortable`] | is not committed | begin the next one |
 /// | [`ProduceError::Fenced`] | is not committed | create a new producer, unless another instance has taken over |
-/// | [`ProduceError::CommitInDoubt`] | may be committed | the same |
+/// | [`ProduceError::CommitInDoubt`] | may be committed | call [`TransactionalProducer::settle_commit`], or create a new producer |
 #[derive(Debug)]
 pub struct TransactionalProducer {
     producer: Producer,
     orders: mpsc::UnboundedSender<Order>,
     progress: watch::Receiver<Progress>,
+    outage: watch::Receiver<Outage>,
+    /// The last commit, until the program has heard how it ended.
+    open_commit: Option<oneshot::Receiver<Result<(), ProduceError>>>,
+    /// The outcome of the last commit, as the program has heard it.
+    last_commit: Result<(), ProduceError>,
     runtime: Handle,
     /// Transactions that were committed, aborted or dropped.
     ended: u64,
@@ -97,9 +103,26 @@ impl TransactionalProducer {
         let coordinator = coordinator.map_err(|cause| ConfigError::NotStarted(Box::new(cause)))?;
         let ((orders, taken), (reported, progress)) =
             (mpsc::unbounded_channel(), watch::channel(Ok(0)));
+        let (timeouts, outage) = watch::channel(None);
         let runtime = Handle::current();
-        runtime.spawn(coordination::serve(producer.shared().clone(), coordinator, taken, reported));
-        Ok(Self { producer, orders, progress, runtime, ended: 0, is_open: false })
+        runtime.spawn(coordination::serve(
+            producer.shared().clone(),
+            coordinator,
+            taken,
+            reported,
+            timeouts,
+        ));
+        Ok(Self {
+            producer,
+            orders,
+            progress,
+            outage,
+            open_commit: None,
+            last_commit: Ok(()),
+            runtime,
+            ended: 0,
+            is_open: false,
+        })
     }
 
     /// Begins a transaction. There is one at a time, and the compiler sees to it. The timeout runs from its first record or
@@ -107,17 +130,49 @@ impl TransactionalProducer {
     pub fn begin(&mut self) -> Transaction<'_> {
         // A transaction that was leaked has not aborted itself.
         self.abort_open();
-        self.is_open = true;
-        Transaction { producer: self, has_turn: AtomicBool::new(false) }
+        // A program that sent the records of a commit in doubt again could store them twice.
+        self.is_open = !self.is_in_doubt();
+        let turn = if self.is_open { OnceLock::new() } else { self.last_commit.clone().into() };
+        Transaction { producer: self, turn }
+    }
+
+    /// Tells how the last commit has ended. After [`ProduceError::CommitInDoubt`] it waits until the coordinator is back,
+    /// without a limit. The producer then takes transactions again.
+    ///
+    /// Cancel-safe: the next call waits on.
+    ///
+    /// # Errors
+    /// As [`Transaction::commit`]. Here [`ProduceError::CommitInDoubt`] is final: the producer has ended.
+    pub async fn settle_commit(&mut self) -> Result<(), ProduceError> {
+        if let Some(order) = &mut self.open_commit {
+            self.last_commit = match order.await {
+                Ok(outcome) => outcome,
+                Err(_) if self.is_in_doubt() => self.last_commit.clone(),
+                Err(_) => Err(self.reason_of_end()),
+            };
+            self.open_commit = None;
+        }
+        self.last_commit.clone()
     }
 
     /// Waits until a dropped transaction is aborted, and ends the producer. A program that exits without this leaves the
     /// abort to the timeout or to the next producer.
     ///
     /// # Errors
-    /// The producer had ended before.
+    /// The producer had ended before, its last commit is in doubt, or its coordinator is away.
     pub async fn close(self) -> Result<(), ProduceError> {
-        self.turn().await
+        if self.is_in_doubt() {
+            return self.last_commit;
+        }
+        let outage = self.outage.borrow().clone();
+        let outcome = match outage {
+            Some(cause) => Err(cause),
+            None => unless_away(self.outage.clone(), self.turn()).await,
+        };
+        outcome.map_err(|cause| match self.open_commit {
+            Some(_) => ProduceError::CommitInDoubt { cause },
+            None => abortable(cause),
+        })?
     }
 
     /// The client beneath.
@@ -128,6 +183,10 @@ impl TransactionalProducer {
     /// See [`Producer::metrics`].
     pub fn metrics(&self) -> Metrics {
         self.producer.metrics()
+    }
+
+    fn is_in_doubt(&self) -> bool {
+        matches!(self.last_commit, Err(ProduceError::CommitInDoubt { .. }))
     }
 
     /// Waits until all earlier transactions have ended.
@@ -160,16 +219,33 @@ impl TransactionalProducer {
         &self,
         order: oneshot::Receiver<Result<(), ProduceError>>,
     ) -> Result<(), ProduceError> {
-        match order.await {
-            Ok(outcome) => outcome,
-            Err(_) => Err(self.reason_of_end().await),
-        }
+        order.await.unwrap_or_else(|_| Err(self.reason_of_end()))
     }
 
-    async fn reason_of_end(&self) -> ProduceError {
-        let mut progress = self.progress.clone();
-        let ended = progress.wait_for(Result::is_err).await;
-        ended.ok().and_then(|now| now.clone().err()).unwrap_or(ProduceError::Closed)
+    /// The task reports its end before it drops an order.
+    fn reason_of_end(&self) -> ProduceError {
+        self.progress.borrow().clone().err().unwrap_or(ProduceError::Closed)
+    }
+}
+
+/// Waits for `work`, or until the task reports the next timeout.
+async fn unless_away<T>(
+    mut outage: watch::Receiver<Outage>,
+    work: impl Future<Output = T>,
+) -> Result<T, AdminError> {
+    outage.mark_unchanged();
+    let timeout = async {
+        loop {
+            outage.changed().await.ok()?;
+            if let Some(cause) = outage.borrow_and_update().clone() {
+                return Some(cause);
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        outcome = work => Ok(outcome),
+        Some(cause) = timeout => Err(cause),
     }
 }
 
@@ -181,8 +257,8 @@ impl TransactionalProducer {
 #[must_use = "a transaction that is not committed is aborted"]
 pub struct Transaction<'a> {
     producer: &'a mut TransactionalProducer,
-    /// Whether all earlier transactions are known to have ended.
-    has_turn: AtomicBool,
+    /// The outcome of the wait for all earlier transactions. After an error the transaction cannot be committed.
+    turn: OnceLock<Result<(), ProduceError>>,
 }
 
 impl Transaction<'_> {
@@ -194,14 +270,15 @@ impl Transaction<'_> {
     /// # Errors
     /// The record was not taken. If the record itself is at fault, the transaction goes on without it.
     pub async fn send(&self, record: Record<'_>) -> Result<Delivery, ProduceError> {
-        if !self.has_turn.load(Ordering::Relaxed) {
-            self.producer.turn().await?;
-            self.has_turn.store(true, Ordering::Relaxed);
+        match self.turn.get() {
+            Some(turn) => turn.clone()?,
+            None => self.take_turn().await?,
         }
         self.producer.producer.send(record).await
     }
 
-    /// Commits a consumer's offsets with the transaction: for each partition that of the next record to read.
+    /// Commits a consumer's offsets with the transaction: for each partition that of the next record to read. An offset that
+    /// was the consumer's position when it told `member` is stored with its leader epoch.
     ///
     /// If the future is dropped, the offsets are added all the same.
     ///
@@ -212,9 +289,10 @@ impl Transaction<'_> {
         member: &GroupMember,
         offsets: BTreeMap<PartitionKey, i64>,
     ) -> Result<(), ProduceError> {
-        self.producer
-            .outcome_of(self.producer.order(Work::CommitOffsets(member.clone(), offsets)))
-            .await
+        self.check()?;
+        let order = self.producer.order(Work::CommitOffsets(member.clone(), offsets));
+        self.take_turn().await?;
+        self.producer.outcome_of(order).await
     }
 
     /// Waits for the acknowledgements of all records, and makes records and offsets visible.
@@ -222,10 +300,20 @@ impl Transaction<'_> {
     /// If the future is dropped after its first poll, the commit goes on.
     ///
     /// # Errors
-    /// See [`TransactionalProducer`]. After [`ProduceError::Abortable`] the transaction is aborted already.
+    /// See [`TransactionalProducer`]. After [`ProduceError::Abortable`] the program need not abort.
     pub async fn commit(self) -> Result<(), ProduceError> {
-        let order = self.producer.end(Work::Commit);
-        self.producer.outcome_of(order).await
+        if let Err(error) = self.check() {
+            if !self.producer.is_in_doubt() {
+                (self.producer.open_commit, self.producer.last_commit) = (None, Err(error.clone()));
+            }
+            return Err(error);
+        }
+        let producer = &mut *self.producer;
+        producer.open_commit = Some(producer.end(Work::Commit));
+        if let Err(cause) = unless_away(producer.outage.clone(), producer.settle_commit()).await {
+            producer.last_commit = Err(ProduceError::CommitInDoubt { cause });
+        }
+        producer.last_commit.clone()
     }
 
     /// Takes all records and offsets back.
@@ -233,10 +321,14 @@ impl Transaction<'_> {
     /// If the future is dropped, the abort goes on.
     ///
     /// # Errors
-    /// The producer has ended. The transaction is aborted by its timeout, or by the next producer.
+    /// [`ProduceError::Abortable`] if the coordinator is away: the producer repeats the abort before the next transaction.
+    /// Otherwise the producer has ended, and the transaction is aborted by its timeout, or by the next producer.
     pub async fn abort(self) -> Result<(), ProduceError> {
+        self.check()?;
         let order = self.producer.end(Work::Abort);
-        self.producer.outcome_of(order).await
+        unless_away(self.producer.outage.clone(), self.producer.outcome_of(order))
+            .await
+            .map_err(abortable)?
     }
 
     /// See [`Transaction::send`].
@@ -273,6 +365,16 @@ impl Transaction<'_> {
     /// The same.
     pub fn blocking_abort(self) -> Result<(), ProduceError> {
         self.producer.runtime.clone().block_on(self.abort())
+    }
+
+    /// Waits until all earlier transactions have ended.
+    async fn take_turn(&self) -> Result<(), ProduceError> {
+        let turn = unless_away(self.producer.outage.clone(), self.producer.turn()).await;
+        self.turn.get_or_init(|| turn.map_err(abortable)?).clone()
+    }
+
+    fn check(&self) -> Result<(), ProduceError> {
+        self.turn.get().cloned().unwrap_or(Ok(()))
     }
 }
 

@@ -12,7 +12,7 @@ use super::super::record::Record;
 use super::super::settings::StartAt;
 use super::{Closing, Consumer, Given, Source, check_offset};
 use headwater_client::core::{GroupMember, Refusal};
-use headwater_types::BrokerId;
+use headwater_types::{BrokerId, LeaderEpoch};
 use std::collections::BTreeMap;
 
 impl Consumer {
@@ -236,6 +236,11 @@ impl Consumer {
     pub fn group_member(&self) -> Result<Option<GroupMember>, ConsumerError> {
         let mut told =
             GroupMember::outside(&*self.settings.group.as_ref().ok_or(ConsumerError::NoGroup)?.id);
+        for (partition, assigned) in self.positions.iter() {
+            if let Some(next) = assigned.next {
+                told.set_position(partition.key(), next.offset, LeaderEpoch(next.epoch));
+            }
+        }
         let Source::Group { member, .. } = &self.source else { return Ok(Some(told)) };
         let member = member.as_ref().filter(|_| !self.ownership.has_lost());
         let Some(identity) = member.ok_or(ConsumerError::Rebalanced)?.identity() else {
