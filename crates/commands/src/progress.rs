@@ -1,24 +1,19 @@
 //! A bar for work that takes long, where a person watches.
 
-use std::io::{self, IsTerminal, Write};
-use std::time::{Duration, Instant};
+use indicatif::{ProgressBar, ProgressFinish, ProgressState, ProgressStyle};
+use std::fmt::Write;
+use std::time::Duration;
 
 /// Nothing is shown of work that is done sooner.
 const QUIET: Duration = Duration::from_millis(500);
-/// How often the bar is drawn anew.
-const INTERVAL: Duration = Duration::from_millis(100);
-const WIDTH: u64 = 30;
 
-/// How far something is.
+const TEMPLATE: &str = "{prefix} [{bar:30}] {percent:>3}%  {amounts}";
+
+/// How far something is. The bar is drawn only if standard error is a terminal.
 #[derive(Debug)]
 pub struct Progress {
-    what: &'static str,
-    total: u64,
+    bar: Option<ProgressBar>,
     done: u64,
-    shown: fn(u64) -> String,
-    began: Instant,
-    drawn: Option<Instant>,
-    watched: bool,
 }
 
 impl Progress {
@@ -33,51 +28,23 @@ impl Progress {
     }
 
     fn counted(what: &'static str, total: u64, shown: fn(u64) -> String) -> Self {
-        Self {
-            what,
-            total,
-            done: 0,
-            shown,
-            began: Instant::now(),
-            drawn: None,
-            watched: io::stderr().is_terminal(),
-        }
+        let amounts = move |state: &ProgressState, out: &mut dyn Write| {
+            // A file may grow meanwhile.
+            let _ = write!(out, "{} of {}", shown(state.pos().min(total)), shown(total));
+        };
+        let bar = ProgressBar::new(total).with_prefix(what).with_finish(ProgressFinish::AndClear);
+        let style = ProgressStyle::with_template(TEMPLATE).ok().filter(|_| !bar.is_hidden());
+        let style = style.map(|style| style.with_key("amounts", amounts).progress_chars("#-"));
+        Self { bar: style.map(|style| bar.with_style(style)), done: 0 }
     }
 
     /// More of them are done.
     pub fn add(&mut self, more: u64) {
         self.done = self.done.saturating_add(more);
-        if !self.watched {
-            return;
-        }
-        let now = Instant::now();
-        if now >= self.drawn.map_or(self.began + QUIET, |drawn| drawn + INTERVAL) {
-            self.drawn = Some(now);
-            let line = self.line();
-            // Nobody is left to tell when that fails.
-            let _ = write!(io::stderr(), "\r{line}\x1b[K");
-        }
-    }
-
-    fn line(&self) -> String {
-        let done = self.done.min(self.total);
-        let share = |of: u64| done.saturating_mul(of) / self.total.max(1);
-        let full = usize::try_from(share(WIDTH)).unwrap_or(0);
-        let bar: String = "#".repeat(full) + &"-".repeat(WIDTH as usize - full);
-        format!(
-            "{} [{bar}] {:>3}%  {} of {}",
-            self.what,
-            share(100),
-            (self.shown)(done),
-            (self.shown)(self.total)
-        )
-    }
-}
-
-impl Drop for Progress {
-    fn drop(&mut self) {
-        if self.drawn.is_some() {
-            let _ = write!(io::stderr(), "\r\x1b[K");
+        if let Some(bar) = &self.bar
+            && bar.elapsed() >= QUIET
+        {
+            bar.set_position(self.done);
         }
     }
 }
@@ -102,16 +69,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bar_grows_with_the_work() {
-        let mut progress = Progress::new("checking", 2048);
-        progress.add(512);
-        assert_eq!(
-            progress.line(),
-            "checking [#######-----------------------]  25%  512 bytes of 2.0 KiB"
-        );
-        progress.add(5000);
-        assert!(progress.line().contains("100%"), "a file may grow meanwhile");
-        assert!(Progress::new("checking", 0).line().contains("0 bytes of 0 bytes"));
-        assert!(Progress::records("reading", 7).line().ends_with("0 records of 7 records"));
+    fn a_bar_has_a_template_and_sizes_for_people() {
+        assert!(ProgressStyle::with_template(TEMPLATE).is_ok());
+        assert_eq!([0, 512, 2048].map(shown_bytes), ["0 bytes", "512 bytes", "2.0 KiB"]);
     }
 }

@@ -1,5 +1,8 @@
 //! Points in time and spans of it: every option of every command takes them in the same forms.
 
+use jiff::civil::Time;
+use jiff::fmt::temporal::Pieces;
+use jiff::tz::Offset;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 const SECOND_MS: u64 = 1_000;
@@ -102,7 +105,7 @@ pub fn before_now_ms(ms: u64) -> i64 {
 ///
 /// # Errors
 /// What is wrong with it, in words.
-fn parse_datetime_ms(text: &str) -> Result<i64, String> {
+pub fn parse_datetime_ms(text: &str) -> Result<i64, String> {
     read_datetime(text).ok_or_else(|| {
         format!(
             "{text:?} is no time; write 2026-02-28T12:30:00 (UTC; +02:00 behind it for a zone), \
@@ -112,79 +115,18 @@ fn parse_datetime_ms(text: &str) -> Result<i64, String> {
 }
 
 fn read_datetime(text: &str) -> Option<i64> {
-    let (date, time) = match text.split_once(['T', ' ']) {
-        Some((date, time)) => (date, time),
-        None => (text, "00:00"),
-    };
-    let day = days_since_1970(date)?;
-    let (time, zone_minutes) = match time.find(['Z', '+', '-']) {
-        Some(at) => {
-            let (time, zone) = time.split_at(at);
-            (time, zone_minutes(zone)?)
-        }
-        None => (time, 0),
-    };
-    let day_ms = i64::try_from(DAY_MS).ok()?;
-    let minute_ms = i64::try_from(MINUTE_MS).ok()?;
-    day.checked_mul(day_ms)?
-        .checked_add(time_of_day_ms(time)?)?
-        .checked_sub(zone_minutes * minute_ms)
-}
-
-/// A number of so many digits, up to a greatest one.
-fn number(text: &str, digits: usize, max: i64) -> Option<i64> {
-    let plain = text.len() == digits && text.bytes().all(|byte| byte.is_ascii_digit());
-    text.parse().ok().filter(|&number| plain && number <= max)
-}
-
-fn days_since_1970(date: &str) -> Option<i64> {
-    let mut parts = date.split('-');
-    let year = number(parts.next()?, 4, 9_999)?;
-    let month = number(parts.next()?, 2, 12).filter(|&month| month >= 1)?;
-    let leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
-    let days = match month {
-        2 => 28 + i64::from(leap),
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    };
-    let day = number(parts.next()?, 2, days).filter(|&day| day >= 1)?;
-    if parts.next().is_some() {
+    let pieces = Pieces::parse(text).ok()?;
+    // ISO 8601 also has digits without dashes and an hour alone. Here they are more likely slips.
+    let is_whole = text.get(4..5) == Some("-") && (pieces.time().is_none() || text.contains(':'));
+    // The program knows no zones by name.
+    if !is_whole || pieces.time_zone_annotation().is_some() {
         return None;
     }
-    // Years that begin in March end with the leap day; an era of 400 of them has 146,097 days.
-    let year = if month <= 2 { year - 1 } else { year };
-    let (era, year_of_era) = (year.div_euclid(400), year.rem_euclid(400));
-    let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-    let day_of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year;
-    Some(era * 146_097 + day_of_era - 719_468)
-}
-
-fn time_of_day_ms(time: &str) -> Option<i64> {
-    let (whole, fraction) = time.split_once('.').unwrap_or((time, "0"));
-    let mut parts = whole.split(':');
-    let hours = number(parts.next()?, 2, 23)?;
-    let minutes = number(parts.next()?, 2, 59)?;
-    let seconds = parts.next().map_or(Some(0), |text| number(text, 2, 59))?;
-    if parts.next().is_some() || fraction.is_empty() || fraction.len() > 9 {
-        return None;
-    }
-    let ms = number(&format!("{fraction:0<9}"), 9, 999_999_999)? / 1_000_000;
-    Some(((hours * 60 + minutes) * 60 + seconds) * 1_000 + ms)
-}
-
-/// Minutes that a zone is ahead of UTC.
-fn zone_minutes(zone: &str) -> Option<i64> {
-    if zone == "Z" {
-        return Some(0);
-    }
-    let (sign, rest) = match zone.strip_prefix('+') {
-        Some(rest) => (1, rest),
-        None => (-1, zone.strip_prefix('-')?),
-    };
-    let digits = rest.replace(':', "");
-    let (hours, minutes) =
-        if digits.len() == 2 { (&*digits, "00") } else { digits.split_at_checked(2)? };
-    Some(sign * (number(hours, 2, 18)? * 60 + number(minutes, 2, 59)?))
+    let local = pieces.date().to_datetime(pieces.time().unwrap_or(Time::midnight()));
+    // A `Timestamp` ends before 9999-12-31, which people write for "never".
+    let since_1970 = local.duration_since(jiff::civil::date(1970, 1, 1).into());
+    let zone = pieces.to_numeric_offset().unwrap_or(Offset::UTC).duration_since(Offset::UTC);
+    i64::try_from(since_1970.checked_sub(zone)?.as_millis()).ok()
 }
 
 #[cfg(test)]
@@ -239,6 +181,7 @@ mod tests {
     fn points_in_time_are_utc_unless_they_have_a_zone() {
         let ms = |text| parse_datetime_ms(text);
         assert_eq!(ms("1970-01-01"), Ok(0));
+        assert_eq!(ms("9999-12-31"), Ok(253_402_214_400_000));
         assert_eq!(ms("1969-12-31T23:59:59.999"), Ok(-1));
         // `date -u -d 2026-02-28T12:30:05Z +%s`
         assert_eq!(ms("2026-02-28T12:30:05"), Ok(1_772_281_805_000));
@@ -266,6 +209,7 @@ mod tests {
             "2026-02-28T12:30+2",
             "2026-02-28T12:30Zulu",
             "2026-02-28-01",
+            "2026-02-28T12:30[Europe/Berlin]",
             "+026-02-28",
             "2026-02-28T12:30+ü0:00",
         ] {

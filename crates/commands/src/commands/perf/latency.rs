@@ -1,16 +1,17 @@
 //! How long things took: percentiles of any number of times in little memory.
 
+use hdrhistogram::Histogram;
 use serde::Serialize;
 use std::time::Duration;
 
-/// Buckets of each doubling: a time is known to a 64th.
-const STEPS: u64 = 64;
+/// A time is known to so many decimal digits.
+const DIGITS: u8 = 2;
 
 /// Times, counted in buckets that grow with them.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct Latencies {
-    buckets: Vec<u64>,
-    count: u64,
+    times_us: Histogram<u64>,
+    /// The histogram knows this only to the end of its bucket.
     max_us: u64,
 }
 
@@ -24,46 +25,35 @@ pub struct Percentiles {
     pub max: f64,
 }
 
+impl Default for Latencies {
+    #[expect(clippy::expect_used, reason = "no input reaches it")]
+    fn default() -> Self {
+        Self { times_us: Histogram::new(DIGITS).expect("it takes up to five digits"), max_us: 0 }
+    }
+}
+
 impl Latencies {
     /// Counts one.
     pub fn add(&mut self, time: Duration) {
         let us = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
-        let bucket = usize::try_from(bucket_of(us)).unwrap_or(usize::MAX);
-        if self.buckets.len() <= bucket {
-            self.buckets.resize(bucket + 1, 0);
-        }
-        if let Some(count) = self.buckets.get_mut(bucket) {
-            *count += 1;
-        }
-        self.count += 1;
+        self.times_us += us;
         self.max_us = self.max_us.max(us);
     }
 
     /// Counts what others have counted.
     pub fn merge(&mut self, other: &Latencies) {
-        let length = self.buckets.len().max(other.buckets.len());
-        self.buckets.resize(length, 0);
-        self.buckets.iter_mut().zip(&other.buckets).for_each(|(ours, theirs)| *ours += theirs);
-        self.count += other.count;
+        self.times_us += &other.times_us;
         self.max_us = self.max_us.max(other.max_us);
     }
 
     /// How many there are.
     pub fn count(&self) -> u64 {
-        self.count
+        self.times_us.len()
     }
 
     /// How long the given share took at most.
     fn at(&self, share: f64) -> f64 {
-        let wanted = (self.count as f64 * share).ceil() as u64;
-        let mut seen = 0;
-        for (bucket, count) in (0..).zip(&self.buckets) {
-            seen += count;
-            if seen >= wanted && seen > 0 {
-                return end_of(bucket).min(self.max_us) as f64 / 1e3;
-            }
-        }
-        0.0
+        self.times_us.value_at_quantile(share).min(self.max_us) as f64 / 1e3
     }
 
     /// What is shown of them.
@@ -78,37 +68,9 @@ impl Latencies {
     }
 }
 
-/// Times below [`STEPS`] have a bucket each, then each doubling has as many.
-fn bucket_of(us: u64) -> u64 {
-    if us < STEPS {
-        return us;
-    }
-    let doublings = u64::from(us.ilog2() - STEPS.ilog2());
-    doublings * STEPS + (us >> doublings)
-}
-
-/// The longest time of a bucket.
-fn end_of(bucket: u64) -> u64 {
-    if bucket < 2 * STEPS {
-        return bucket;
-    }
-    let doublings = bucket / STEPS - 1;
-    ((bucket - doublings * STEPS + 1) << doublings) - 1
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_time_lies_in_its_bucket_and_that_is_narrow() {
-        for us in (0..10_000).chain([1 << 20, (1 << 20) + 12_345, 3_600_000_000]) {
-            let (bucket, end) = (bucket_of(us), end_of(bucket_of(us)));
-            assert!(end >= us && end - us <= us / STEPS, "{us}: {end}");
-            assert_eq!(bucket_of(end), bucket);
-            assert_eq!(bucket_of(end + 1), bucket + 1);
-        }
-    }
 
     #[test]
     fn percentiles_are_those_of_the_times() {
