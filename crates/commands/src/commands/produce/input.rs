@@ -1,8 +1,8 @@
 //! From bytes to records: lines, lines with a key in front, JSON lines, whole files.
 
 use super::json;
+use super::parsed::Parsed;
 use crate::exit::Failure;
-use headwater_producer::{Header, Record};
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
@@ -36,43 +36,6 @@ pub enum Shape {
     JsonLines,
     /// Each file is one value.
     Files,
-}
-
-/// Names with their values, in order; a name may come several times.
-pub type Headers = Vec<(String, Option<Vec<u8>>)>;
-
-/// A record of the input; what it leaves open, the command line says.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Parsed {
-    pub key: Option<Vec<u8>>,
-    pub value: Option<Vec<u8>>,
-    pub headers: Headers,
-    pub partition: Option<i32>,
-    pub timestamp_ms: Option<i64>,
-    /// Bytes of input that it was.
-    pub read_bytes: u64,
-}
-
-impl Parsed {
-    /// Its headers as a producer takes them.
-    pub fn borrowed_headers(&self) -> Vec<Header<'_>> {
-        self.headers
-            .iter()
-            .map(|(name, value)| Header { key: name.as_bytes(), value: value.as_deref() })
-            .collect()
-    }
-
-    /// As a producer takes it. `headers` holds those of the record.
-    pub fn record<'a>(&'a self, topic: &'a str, headers: &'a [Header<'a>]) -> Record<'a> {
-        Record {
-            topic,
-            partition: self.partition,
-            key: self.key.as_deref(),
-            value: self.value.as_deref(),
-            headers,
-            timestamp_ms: self.timestamp_ms,
-        }
-    }
 }
 
 /// Reads files one after another, or standard input where there is none, and hands the records to
@@ -159,7 +122,7 @@ fn read_one(
     Ok(true)
 }
 
-/// The record; `None` for an empty line between JSON lines.
+/// The record; `None` for an empty line between JSON lines or lines with keys.
 fn parse(mut bytes: Vec<u8>, cut: &Cut) -> Result<Option<Parsed>, String> {
     if matches!(cut.shape, Shape::Files) {
         return Ok(Some(Parsed { value: Some(bytes), ..Default::default() }));
@@ -177,6 +140,9 @@ fn parse(mut bytes: Vec<u8>, cut: &Cut) -> Result<Option<Parsed>, String> {
         Shape::KeyedLines(separator) => {
             let separator = separator.as_bytes();
             let at = bytes.windows(separator.len()).position(|window| window == separator);
+            if at.is_none() && bytes.trim_ascii().is_empty() {
+                return Ok(None);
+            }
             let at = at.ok_or("there is no key separator in it")?;
             let value = bytes.split_off(at + separator.len());
             bytes.truncate(at);
@@ -248,5 +214,12 @@ mod tests {
         assert!(records(&long, Shape::Lines).unwrap_err().contains("longer than 40 bytes"));
         let keyless = records("abc", Shape::KeyedLines(":".to_owned())).unwrap_err();
         assert!(keyless.contains("no key separator"));
+    }
+
+    #[test]
+    fn lines_with_keys_may_have_empty_ones_between_them() {
+        let keyed = |key: &str, text| Parsed { key: Some(key.into()), ..value(text) };
+        let read = records("a\t1\n\r\n \n\t\n\n", Shape::KeyedLines("\t".to_owned()));
+        assert_eq!(read.unwrap(), [keyed("a", "1"), keyed("", "")]);
     }
 }

@@ -3,10 +3,14 @@
 //! A value that is itself JSON becomes a record byte for byte. Numbers keep all their digits, names their
 //! order and their repetitions, because nothing is read but where the value begins and ends.
 
-use super::input::{Headers, Parsed};
+use super::parsed::{Headers, Parsed};
+use crate::time::{parse_datetime_ms, parse_moment_ms};
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use std::fmt;
+
+/// A smaller timestamp is no count of seconds and no date without its dashes. Tests use such times on purpose.
+const MISTAKEN_TIMESTAMP_MIN: i64 = 10_000_000;
 
 /// A field of a JSON object: its name, and its value as it stands.
 type Field<'a> = (String, &'a RawValue);
@@ -18,6 +22,7 @@ type Field<'a> = (String, &'a RawValue);
 pub fn parse(line: &[u8]) -> Result<Parsed, String> {
     let Fields(fields) = serde_json::from_slice(line).map_err(|error| error.to_string())?;
     let mut parsed = Parsed::default();
+    let is_copy = fields.iter().any(|(name, _)| name == "offset");
     for (name, value) in fields {
         match (&*name, value.get()) {
             ("key", value) => parsed.key = bytes_of(value)?,
@@ -29,10 +34,11 @@ pub fn parse(line: &[u8]) -> Result<Parsed, String> {
                 let number = value.parse().ok().filter(|&number| number >= 0);
                 parsed.partition = Some(number.ok_or("a partition is a number from 0 on")?);
             }
-            ("timestamp", value) => {
-                let wrong = |_| "a timestamp is a whole number of milliseconds since 1970";
-                parsed.timestamp_ms = Some(value.parse().map_err(wrong)?);
+            // A record that `headwater consume` has printed keeps its time, however early.
+            ("timestamp", value) if is_copy && value.parse::<i64>().is_ok() => {
+                parsed.timestamp_ms = value.parse().ok()
             }
+            ("timestamp", value) => parsed.timestamp_ms = Some(timestamp_of(value)?),
             (name, _) => {
                 let known = ["key", "value", "headers", "partition", "timestamp"];
                 let meant = headwater_types::nearest(name, known.into_iter());
@@ -42,6 +48,17 @@ pub fn parse(line: &[u8]) -> Result<Parsed, String> {
         }
     }
     Ok(parsed)
+}
+
+/// Milliseconds since 1970, or a date. Seconds are refused, because retention would delete a record of 1970 at once.
+fn timestamp_of(json: &str) -> Result<i64, String> {
+    match json.parse() {
+        Ok(ms) if ms < MISTAKEN_TIMESTAMP_MIN => Ok(ms),
+        Ok(_) => parse_moment_ms(json).map_err(|error| format!("the timestamp {error}")),
+        Err(_) => parse_datetime_ms(json.trim_matches('"')).map_err(|_| {
+            "a timestamp is a whole number of milliseconds since 1970, or a text as \"2026-02-28T12:30:00Z\"".to_owned()
+        }),
+    }
 }
 
 /// `{"NAME": VALUE}`, or `[["NAME", VALUE]]` as `headwater consume` prints them.
@@ -184,5 +201,19 @@ mod tests {
         assert!(error(r#"{"headers":"x"}"#).contains("NAME"));
         assert!(error(r#"{"partition":-1}"#).contains("from 0 on"));
         assert!(error(r#"{"timestamp":1.5}"#).contains("whole number"));
+    }
+
+    #[test]
+    fn seconds_are_not_taken_for_milliseconds() {
+        let time = |json| {
+            parse(format!(r#"{{"timestamp":{json}}}"#).as_bytes()).map(|one| one.timestamp_ms)
+        };
+        assert!(
+            time("1798440000").unwrap_err().contains("write 1798440000000 if it counts seconds")
+        );
+        assert!(time("20260228").is_err());
+        assert_eq!(time("1798440000000"), Ok(Some(1_798_440_000_000)));
+        assert_eq!(time(r#""1970-01-02""#), Ok(Some(86_400_000)));
+        assert_eq!(time(r#"1798440000,"offset":3"#), Ok(Some(1_798_440_000)));
     }
 }

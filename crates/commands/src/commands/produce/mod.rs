@@ -2,6 +2,7 @@
 
 mod input;
 mod json;
+mod parsed;
 mod transactions;
 
 use crate::commands::config::parse_pair;
@@ -18,7 +19,8 @@ use headwater_producer::{
     Delivery, ProduceError, Producer, ProducerConfig, RecordPlace, TransactionalConfig,
 };
 use headwater_service::Signals;
-use input::{Cut, Parsed, Shape};
+use input::{Cut, Shape};
+use parsed::Parsed;
 use serde::Serialize;
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, IsTerminal, Write};

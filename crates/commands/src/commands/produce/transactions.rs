@@ -1,6 +1,6 @@
 //! `headwater produce --transactional-id`. Any failure and any signal aborts the open transaction.
 
-use super::input::Parsed;
+use super::parsed::Parsed;
 use super::{Outcomes, Produce, Reading, Written, was_read};
 use crate::exit::{Failure, Failures};
 use crate::options::Global;
