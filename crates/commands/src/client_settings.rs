@@ -1,9 +1,10 @@
 //! The file of `--command-config`: settings of a Kafka client, as Kafka's own tools take them.
 //!
-//! One file serves every command. So a setting of producers is passed over where nothing is produced, and
-//! only one that no client has is refused.
+//! One file serves every command. So a setting of producers is passed over where nothing is produced. A setting
+//! of an application is ignored with a warning. A misspelt one is refused, and so is one that asks for protection.
 
 use crate::exit::Failure;
+use crate::outages::tell;
 use headwater_client::{CLIENT_SETTINGS, ClientConfig, ConfigError};
 use headwater_consumer::ConsumerConfig;
 use headwater_producer::ProducerConfig;
@@ -17,6 +18,17 @@ const DECIDED_BY_CONSUME: &[&str] =
 /// Settings that can contradict each other.
 const TIMEOUTS: [&str; 2] = ["default.api.timeout.ms", "request.timeout.ms"];
 
+/// Settings of TLS that have a default in Java. They do not show that the file's author expects protection.
+const TLS_DEFAULTS: &[&str] = &[
+    "ssl.enabled.protocols",
+    "ssl.endpoint.identification.algorithm",
+    "ssl.keymanager.algorithm",
+    "ssl.keystore.type",
+    "ssl.protocol",
+    "ssl.trustmanager.algorithm",
+    "ssl.truststore.type",
+];
+
 /// Names and values, in the order of the file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClientSettings(Vec<(String, String)>);
@@ -25,7 +37,7 @@ impl ClientSettings {
     /// Reads a `.properties` file.
     ///
     /// # Errors
-    /// It cannot be read, or has a setting that no client has, or one that this program cannot honour.
+    /// It cannot be read, or has a misspelt setting, or one that this program cannot honour.
     pub fn read(path: &Path) -> Result<Self, Failure> {
         let text = crate::text_file::read(path)
             .map_err(|error| Failure::usage(format!("{}: {error}", path.display())))?;
@@ -34,8 +46,10 @@ impl ClientSettings {
 
     pub fn parse(text: &str) -> Result<Self, ConfigError> {
         let entries = headwater_types::properties::parse(text)?;
-        let settings: Vec<_> =
-            entries.into_iter().map(|entry| (entry.key, entry.value.trim().to_owned())).collect();
+        let (ignored, settings): (Vec<_>, Vec<_>) = entries
+            .into_iter()
+            .map(|entry| (entry.key, entry.value.trim().to_owned()))
+            .partition(|(name, value)| is_harmless(name, value));
         for (name, value) in &settings {
             match ClientConfig::from_properties([(name, value)]) {
                 Err(ConfigError::Unknown { .. })
@@ -49,6 +63,9 @@ impl ClientSettings {
         let timeouts = TIMEOUTS.map(|name| Some((name, settings.get(name)?)));
         if let [Some(of_call), Some(of_request)] = timeouts {
             ClientConfig::from_properties([of_call, of_request])?;
+        }
+        for (name, _) in ignored {
+            tell(&format!("warning: the setting {name} of --command-config is ignored"));
         }
         Ok(settings)
     }
@@ -108,6 +125,27 @@ impl ClientSettings {
             .filter(|(name, value)| is_of_consumers(name, value))
             .filter(|(name, _)| !DECIDED_BY_CONSUME.contains(name))
     }
+}
+
+/// Whether no client takes a setting, and the user loses nothing by that.
+fn is_harmless(name: &str, value: &str) -> bool {
+    if TLS_DEFAULTS.contains(&name) || name.starts_with("schema.registry.") {
+        return true;
+    }
+    // Frameworks put a prefix before Kafka's names, as in `producer.security.protocol`.
+    let lower = name.to_ascii_lowercase();
+    let mut words = lower.split(|letter: char| !letter.is_ascii_alphanumeric());
+    let protects = words.any(|word| ["sasl", "security", "ssl", "tls"].contains(&word))
+        && !value.eq_ignore_ascii_case("PLAINTEXT");
+    let errors = [
+        ClientConfig::from_properties([(name, value)]).err(),
+        ProducerConfig::new("").set(name, value).err(),
+        ConsumerConfig::from_properties([(name, value)]).err(),
+    ];
+    !protects
+        && errors
+            .iter()
+            .all(|error| matches!(error, Some(ConfigError::Unknown { nearest: None, .. })))
 }
 
 fn is_of_producers(name: &str, value: &str) -> bool {
@@ -182,5 +220,27 @@ mod tests {
             ClientSettings::parse("transactional.id=t").is_ok(),
             "only producers cannot have it"
         );
+    }
+
+    #[test]
+    fn settings_of_an_application_are_ignored_unless_they_protect_or_are_misspelt() {
+        let file = "security.protocol=PLAINTEXT\nssl.endpoint.identification.algorithm=https\n\
+                    schema.registry.url=http://registry\napplication.id=billing\n";
+        assert_eq!(
+            ClientSettings::parse(file),
+            ClientSettings::parse("security.protocol=PLAINTEXT")
+        );
+        for line in [
+            "security.protocol=SASL_SSL",
+            "securty.protocol=SSL",
+            "producer.security.protocol=SSL",
+            "KAFKA_SASL_MECHANISM=PLAIN",
+            "sasl.jaas.config=x",
+            "ssl.truststore.location=x",
+            "isolation.levl=read_committed",
+            "transactionl.id=a",
+        ] {
+            assert!(ClientSettings::parse(&format!("{file}{line}")).is_err(), "{line}");
+        }
     }
 }
