@@ -67,6 +67,28 @@ fn the_input_is_written_whole_or_not_at_all() {
 }
 
 #[test]
+fn the_last_records_are_counted_without_markers() {
+    let broker = TestBroker::start();
+    run(&broker, "produce t --transactional-id a --transaction-records 1", "1\n2\n3\n");
+    let config = ProducerConfig::new(broker.bootstrap());
+    let mut producer = BlockingTransactionalProducer::new(config, "a").unwrap();
+    producer.wait(async |producer| {
+        let transaction = producer.begin();
+        transaction.send(Record::to("t").value("aborted")).await.unwrap().await.unwrap();
+        transaction.abort().await.unwrap();
+    });
+    assert_eq!(committed(&broker, "a"), "1\n2\n3\n");
+    for (from, last) in [
+        ("-1", "aborted\n"),
+        ("-1 --read-committed", "3\n"),
+        ("-2 --read-committed", "2\n3\n"),
+        ("-5", "1\n2\n3\naborted\n"),
+    ] {
+        assert_eq!(run(&broker, &format!("consume t -e --from {from}"), "").1, last, "{from}");
+    }
+}
+
+#[test]
 fn a_measurement_commits_one_more_than_it_counts() {
     let broker = TestBroker::start();
     let line = "perf transactions t -n 2 --records 2 --size 1 --transactional-id p";

@@ -1,6 +1,7 @@
 //! `headwater consume`.
 
 mod format;
+mod last;
 mod place;
 mod printer;
 mod start;
@@ -100,7 +101,7 @@ impl Consume {
         };
         let places = match self.group {
             Some(_) => Vec::new(),
-            None => self.places(&client, partitions, &ends).await?,
+            None => self.places(&client, &settings, partitions, &ends).await?,
         };
         // Until here the system ends the command: there is nothing to finish yet.
         let mut signals = Signals::for_command().map_err(Failure::without_signals)?;
@@ -130,6 +131,7 @@ impl Consume {
     async fn places(
         &self,
         client: &Client,
+        settings: &Settings,
         partitions: Vec<TopicPartition>,
         ends: &BTreeMap<TopicPartition, i64>,
     ) -> Result<Vec<(TopicPartition, StartAt)>, Failures> {
@@ -145,12 +147,18 @@ impl Consume {
             }
             _ => ends,
         };
-        let place = |at: &TopicPartition| {
-            let offset = |of: &BTreeMap<TopicPartition, i64>| of.get(at).copied().unwrap_or(0);
-            self.from.place(offset(&begins), offset(log_ends))
+        let logs = partitions.into_iter().map(|at| {
+            let offset = |of: &BTreeMap<TopicPartition, i64>| of.get(&at).copied().unwrap_or(0);
+            let log = offset(&begins)..offset(log_ends);
+            (at, log)
+        });
+        let From::Last(count) = self.from else {
+            return Ok(logs.map(|(at, log)| (at, self.from.place(log.start, log.end))).collect());
         };
-        let places = partitions.into_iter().map(|at| (at.clone(), place(&at)));
-        Ok(places.collect())
+        tokio::select! {
+            starts = last::starts(client, settings, logs, count) => Ok(starts?),
+            () = outages::report(client) => Ok(Vec::new()),
+        }
     }
 
     /// Prints records until there are enough, a signal comes or the reader of the output goes away.

@@ -45,7 +45,7 @@ impl From {
         matches!(self, Self::Offset(_) | Self::Last(_))
     }
 
-    /// The place in a partition with these first and last offsets.
+    /// The place in a partition with these first and last offsets, if each offset has a record.
     pub fn place(self, begin: i64, end: i64) -> StartAt {
         match self {
             Self::Beginning => StartAt::Earliest,
