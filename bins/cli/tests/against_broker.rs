@@ -348,6 +348,32 @@ async fn people_get_tables() {
 }
 
 #[tokio::test]
+async fn a_health_check_asks_one_node_and_an_order_for_another_node_is_refused() {
+    use std::io::{Read, Write};
+    let server = ServerConfig::embedded().set("metrics.listener", "127.0.0.1:0").build().unwrap();
+    let mut options = BrokerOptions::from(server);
+    options.temporary = true;
+    let cluster = Cluster { broker: Broker::start(options).await.unwrap() };
+    let metrics = cluster.broker.metrics_address().unwrap();
+    cluster.json("topic create t --config cleanup.policy=compact");
+    assert_eq!(cluster.json(&format!("node alive --metrics {metrics}"))["answer"], "ok");
+    assert_eq!(cluster.json(&format!("node ready --metrics {metrics}"))["answer"], "ready");
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let line = format!("node ready --timeout 100ms --metrics {}", silent.local_addr().unwrap());
+    assert_eq!(cluster.headwater(&line).status.code(), Some(1));
+
+    let (mut stream, mut answer) = (std::net::TcpStream::connect(metrics).unwrap(), String::new());
+    stream
+        .write_all(
+            b"POST /compact HTTP/1.1\r\nheadwater-node: other/1\r\ncontent-length: 1\r\n\r\nt",
+        )
+        .unwrap();
+    stream.read_to_string(&mut answer).unwrap();
+    assert!(answer.starts_with("HTTP/1.1 421"), "{answer}");
+    cluster.broker.shutdown().await.unwrap();
+}
+
+#[tokio::test]
 async fn a_topic_is_compacted_when_somebody_asks_for_it() {
     let server = ServerConfig::embedded().set("metrics.listener", "127.0.0.1:0").build().unwrap();
     let mut options = BrokerOptions::from(server);

@@ -110,3 +110,14 @@ fn a_cluster_goes_on_when_nobody_reads_its_greeting() {
     assert_eq!(cluster.run("consume t --until-end", ""), "one\n");
     cluster.stop();
 }
+
+#[test]
+fn each_broker_of_a_cluster_is_asked_to_compact() {
+    let folder = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(folder.path().to_str().unwrap());
+    cluster.run("topic create t --assignment 1:2:3 --config cleanup.policy=compact", "");
+    cluster.run("produce t --key k", "v\n");
+    let told = cluster.run("log compact t", "");
+    cluster.stop();
+    assert!((1..=3).all(|id| told.contains(&format!("broker {id}: 1 partition is"))), "{told}");
+}

@@ -29,6 +29,8 @@ const HEAD_TIME_MAX: Duration = Duration::from_secs(5);
 const BODY_BYTES_MAX: usize = 4096;
 const ONLY_FROM_HERE: &str = "only clients on the broker's machine may change something \
                               (metrics.remote.changes=true allows it to all)\n";
+/// An order may name its node in this header, as `CLUSTER_ID/NODE_ID`. Other nodes refuse it then.
+const MEANT_NODE: &str = "headwater-node";
 /// The content type of Prometheus' text format.
 const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
@@ -174,9 +176,17 @@ async fn change_level(
 
 /// Has the topic named by the body compacted now.
 async fn compact(shared: &Arc<Shared>, request: Request<Incoming>) -> Response<Full<Bytes>> {
+    let meant = request.headers().get(MEANT_NODE).cloned();
     let Some(topic) = body_of(request).await else {
         return text(StatusCode::BAD_REQUEST, "the body must be a topic's name\n");
     };
+    let cluster = shared.node.view().image.cluster_id().cloned().unwrap_or_default();
+    let me = shared.node.me();
+    if meant.is_some_and(|meant| meant != format!("{cluster}/{me}")) {
+        let told =
+            format!("its metrics.listener leads to node {me} of cluster {cluster} from here\n");
+        return text(StatusCode::MISDIRECTED_REQUEST, told);
+    }
     let mut out = Outbox::new();
     let asked = shared.node.compact_now(topic.trim(), shared.clock.now(), &mut out);
     shared.deliver(&mut out);

@@ -1,9 +1,10 @@
 //! The command line's shape: its table of contents.
 
 use crate::commands::{
-    cluster, completions, config, consume, dev, generate, group, log, manual, partition, perf,
-    produce, profile, quorum, streams, topic, transaction,
+    cluster, completions, config, consume, dev, generate, group, log, manual, node, partition,
+    perf, produce, profile, quorum, streams, topic, transaction,
 };
+use crate::exit::Failures;
 use crate::options::Given;
 use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, CommandFactory, FromArgMatches, Parser, Subcommand};
@@ -50,6 +51,9 @@ pub enum Command {
     /// Describe the metadata quorum, change its voters, and recover it
     #[command(subcommand)]
     Quorum(quorum::Command),
+    /// Ask one node whether it is alive or ready, as a health check does
+    #[command(subcommand)]
+    Node(node::Command),
     /// Write records: lines, JSON lines or whole files
     Produce(produce::Produce),
     /// Read records and print them
@@ -76,20 +80,50 @@ pub enum Command {
     Manual(manual::Manual),
 }
 
+/// Carries out what the command line asks for.
+///
+/// # Errors
+/// All that went wrong; results that were there are printed already.
+pub fn run(arguments: Arguments) -> Result<(), Failures> {
+    let given = arguments.given;
+    let global = || profile::resolve(&given);
+    match arguments.command {
+        Command::Topic(command) => topic::run(&global()?, command),
+        Command::Partition(command) => partition::run(&global()?, command),
+        Command::Config(command) => config::run(&global()?, command),
+        Command::Group(command) => group::run(&global()?, command),
+        Command::Streams(command) => streams::run(&global()?, command),
+        Command::Transaction(command) => transaction::run(&global()?, command),
+        Command::Cluster(command) => cluster::run(&global()?, command),
+        Command::Quorum(command) => quorum::run(&given, command),
+        Command::Node(command) => command.run(&profile::resolve_offline(&given)?),
+        Command::Produce(command) => command.run(&global()?),
+        Command::Consume(command) => command.run(&global()?),
+        Command::Perf(command) => perf::run(&global()?, command),
+        Command::Log(command @ log::Command::Compact(_)) => log::run(&global()?, command),
+        Command::Log(command) => log::run(&profile::resolve_offline(&given)?, command),
+        Command::Profile(command) => command.run(&given),
+        Command::Dev(command) => dev::run(&profile::resolve_offline(&given)?, command),
+        Command::Generate(command) => command.run(),
+        Command::Completions(command) => command.run(),
+        Command::Manual(command) => command.run(Arguments::shape()),
+    }
+}
+
 /// Options of every command that mean nothing to some: these still take them, and do not offer them.
 const NOT_OFFERED: &[(&[&str], &[&str])] = &[
     (&["completions"], &["bootstrap_server", "profile", "command_config", "output", "timeout"]),
     (&["config", "list"], &["bootstrap_server", "command_config", "timeout"]),
     (&["dev"], &["bootstrap_server", "profile", "command_config", "output"]),
     (&["generate"], &["bootstrap_server", "profile", "command_config", "output", "timeout"]),
-    (&["log"], &["bootstrap_server", "command_config"]),
-    (&["log", "adopt"], &["timeout"]),
-    (&["log", "dump"], &["timeout"]),
-    (&["log", "format"], &["timeout"]),
-    (&["log", "recover"], &["timeout"]),
-    (&["log", "repair"], &["timeout"]),
-    (&["log", "verify"], &["timeout"]),
+    (&["log", "adopt"], &["bootstrap_server", "command_config", "timeout"]),
+    (&["log", "dump"], &["bootstrap_server", "command_config", "timeout"]),
+    (&["log", "format"], &["bootstrap_server", "command_config", "timeout"]),
+    (&["log", "recover"], &["bootstrap_server", "command_config", "timeout"]),
+    (&["log", "repair"], &["bootstrap_server", "command_config", "timeout"]),
+    (&["log", "verify"], &["bootstrap_server", "command_config", "timeout"]),
     (&["manual"], &["bootstrap_server", "profile", "command_config", "output", "timeout"]),
+    (&["node"], &["bootstrap_server", "profile", "command_config"]),
     (&["profile"], &["command_config"]),
     (&["profile", "delete"], &["bootstrap_server", "profile", "output", "timeout"]),
     (&["profile", "list"], &["bootstrap_server", "profile", "timeout"]),

@@ -72,11 +72,19 @@ where
         ..ClientConfig::new(bootstrap)
     };
     global.client.apply(&mut config);
+    block_on(async { command(Client::new(config)).await })
+}
+
+/// Runs a command in a runtime of its own.
+///
+/// # Errors
+/// Whatever the command says.
+pub fn block_on(command: impl Future<Output = Result<(), Failures>>) -> Result<(), Failures> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(|error| Failure::failed(format!("cannot start: {error}")))?;
-    let outcome = runtime.block_on(async { command(Client::new(config)).await });
+    let outcome = runtime.block_on(command);
     // A name that is still being resolved must not keep the program.
     runtime.shutdown_background();
     outcome

@@ -1,6 +1,6 @@
 //! What went wrong, in words and as an exit code that a script can trust.
 
-use crate::output::{counted, printable};
+use crate::words::{counted, printable};
 use headwater_client::core::AdminError;
 use headwater_consumer::ConsumerError;
 use std::fmt;
@@ -46,6 +46,11 @@ impl Failure {
     /// The command line asks for something that makes no sense.
     pub fn usage(text: impl fmt::Display) -> Self {
         Self { code: USAGE, text: text.to_string(), remedy: None }
+    }
+
+    /// The same failure with another exit code.
+    pub fn with_code(self, code: u8) -> Self {
+        Self { code, ..self }
     }
 
     /// Adds what a person can do about it.

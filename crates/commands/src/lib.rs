@@ -15,6 +15,7 @@ mod commands;
 mod connect;
 mod consuming;
 mod exit;
+mod http;
 mod layout;
 mod options;
 mod outages;
@@ -23,12 +24,13 @@ mod producing;
 mod progress;
 mod text_file;
 mod time;
+mod words;
 
 use std::process::ExitCode;
 
 /// Runs the command that the arguments of this process name.
 pub fn main() -> ExitCode {
-    commands::completions::answer_shell();
+    commands::completions::answer_shell(arguments::Arguments::shape);
     let arguments = match arguments::Arguments::read() {
         Ok(arguments) => arguments,
         // Help and version are asked for, and go to standard output with success.
@@ -39,7 +41,7 @@ pub fn main() -> ExitCode {
             return if usage { exit::USAGE.into() } else { exit::OK.into() };
         }
     };
-    match commands::run(arguments) {
+    match arguments::run(arguments) {
         Ok(()) => exit::OK.into(),
         Err(failures) => failures.report(),
     }

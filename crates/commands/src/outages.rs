@@ -3,7 +3,7 @@
 //! Clients go on by themselves after an outage. Until then they are silent, and a person who waits cannot
 //! tell an outage from a quiet topic.
 
-use crate::output::printable;
+use crate::words::printable;
 use headwater_client::Client;
 use headwater_consumer::ConsumerHandle;
 use std::collections::BTreeSet;

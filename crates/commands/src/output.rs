@@ -5,6 +5,9 @@ use crate::options::Format;
 use headwater_client::core::{AdminError, Disposition};
 use serde::Serialize;
 use std::io::{self, IsTerminal, Write};
+use unicode_width::UnicodeWidthStr;
+
+pub use crate::words::{counted, printable};
 
 /// Prints a result: as one JSON document, or as `table` writes it.
 ///
@@ -138,13 +141,13 @@ impl Table {
             .enumerate()
             .map(|(column, title)| {
                 let cells = self.rows.iter().filter_map(|row| row.get(column));
-                cells.chain([title]).map(|cell| cell.chars().count()).max().unwrap_or(0)
+                cells.chain([title]).map(|cell| cell.width()).max().unwrap_or(0)
             })
             .collect();
         for row in std::iter::once(&titles).chain(&self.rows) {
             let mut line = " ".repeat(self.indent);
             for ((cell, &width), heading) in row.iter().zip(&widths).zip(&self.headings) {
-                let space = " ".repeat(width.saturating_sub(cell.chars().count()));
+                let space = " ".repeat(width.saturating_sub(cell.width()));
                 let (before, after) = if right(heading) { (&*space, "") } else { ("", &*space) };
                 let cell = if *heading == "STATUS" && cell == FAILED { failed } else { cell };
                 line.extend([before, cell, after, "  "]);
@@ -155,16 +158,6 @@ impl Table {
     }
 }
 
-/// A text of somebody else's as a terminal may get it: control characters are spelled out, since
-/// a terminal would obey them.
-pub fn printable(text: &str) -> String {
-    let spelled = |letter: char| match letter.is_control() {
-        true => letter.escape_default().to_string(),
-        false => letter.to_string(),
-    };
-    text.chars().map(spelled).collect()
-}
-
 /// A word that must not be overlooked: red where a person reads standard output, unless NO_COLOR is set.
 pub fn alarming(word: &str) -> String {
     let is_plain = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
@@ -172,17 +165,6 @@ pub fn alarming(word: &str) -> String {
         true => format!("\x1b[1;31m{word}\x1b[0m"),
         false => word.to_owned(),
     }
-}
-
-/// `1 partition`, `2 partitions`, `2 batches`.
-pub fn counted(count: impl ToString, noun: &str) -> String {
-    let count = count.to_string();
-    let ending = match count.as_str() {
-        "1" => "",
-        _ if noun.ends_with("ch") => "es",
-        _ => "s",
-    };
-    format!("{count} {noun}{ending}")
 }
 
 /// Numbers with commas.
@@ -257,5 +239,15 @@ mod tests {
         let mut out = Vec::new();
         table.write_with("<failed>", &mut out).unwrap();
         assert_eq!(String::from_utf8(out).unwrap(), "STATUS  TOPIC\n<failed>  failed\n");
+    }
+
+    #[test]
+    fn wide_and_combining_letters_take_their_columns() {
+        let mut table = Table::new(["ID", "N"]);
+        table.row(["注文".to_owned(), "1".to_owned()]);
+        table.row(["e\u{301}".to_owned(), "2".to_owned()]);
+        let mut out = Vec::new();
+        table.write(&mut out).unwrap();
+        assert_eq!(String::from_utf8(out).unwrap(), "ID    N\n注文  1\ne\u{301}     2\n");
     }
 }

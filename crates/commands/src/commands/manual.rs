@@ -1,6 +1,5 @@
 //! `headwater manual`: the man pages, for those who package the program.
 
-use crate::arguments::Arguments;
 use crate::exit::{Failure, Failures};
 use clap::Args;
 use std::path::PathBuf;
@@ -17,9 +16,9 @@ impl Manual {
     ///
     /// # Errors
     /// The folder cannot be written.
-    pub fn run(self) -> Result<(), Failures> {
+    pub fn run(self, shape: clap::Command) -> Result<(), Failures> {
         let written = std::fs::create_dir_all(&self.folder)
-            .and_then(|()| clap_mangen::generate_to(Arguments::shape(), &self.folder));
+            .and_then(|()| clap_mangen::generate_to(shape, &self.folder));
         let failed = |error| Failure::failed(format!("{}: {error}", self.folder.display())).into();
         written.map_err(failed)
     }

@@ -3,7 +3,6 @@
 
 mod names;
 
-use crate::arguments::Arguments;
 use crate::exit::{Failure, Failures};
 use clap::Args;
 use clap_complete::env::Shells;
@@ -51,6 +50,8 @@ fn this_program() -> String {
 }
 
 /// Answers a shell that asks how a command line may go on, and ends the program then.
-pub fn answer_shell() {
-    CompleteEnv::with_factory(|| names::offered_in(Arguments::shape())).var(VARIABLE).complete();
+pub fn answer_shell(shape: fn() -> clap::Command) {
+    CompleteEnv::with_factory(|| names::offered_in(shape(), &names::given_so_far(shape())))
+        .var(VARIABLE)
+        .complete();
 }

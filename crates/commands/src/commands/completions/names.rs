@@ -1,7 +1,6 @@
 //! Names for a shell to complete: topics and groups of the cluster that the command line means, and
 //! profiles.
 
-use crate::arguments::Arguments;
 use crate::commands::profile;
 use crate::connect::with_admin;
 use crate::options::{Given, Global};
@@ -16,7 +15,7 @@ use std::time::Duration;
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Has every argument that names something existing offer the names that there are.
-pub fn offered_in(command: Command) -> Command {
+pub fn offered_in(command: Command, given: &Given) -> Command {
     // Nobody completes the name of a new topic.
     let is_new = command.get_name() == "create";
     let is_consume = command.get_name() == "consume";
@@ -24,9 +23,9 @@ pub fn offered_in(command: Command) -> Command {
     let is_profile = command.get_name() == "profile";
     let command = command.mut_args(|argument| match argument.get_id().as_str() {
         _ if !argument.get_action().takes_values() => argument,
-        "topic" | "topics" if !is_new => offering(argument, topics),
-        "group" | "groups" => offering(argument, groups),
-        "profile" => offering(argument, profiles),
+        "topic" | "topics" if !is_new => offering(argument, given, topics),
+        "group" | "groups" => offering(argument, given, groups),
+        "profile" => offering(argument, given, profiles),
         "acks" if counts_acks => offering_words(argument, &["1", "-1"]),
         "acks" => offering_words(argument, &["0", "1", "all"]),
         "compression" => offering_words(argument, &["none", "gzip", "snappy", "lz4", "zstd"]),
@@ -35,15 +34,16 @@ pub fn offered_in(command: Command) -> Command {
     });
     command.mut_subcommands(|command| match is_profile {
         true => command.mut_args(|argument| match argument.get_id().as_str() {
-            "name" => offering(argument, profiles),
+            "name" => offering(argument, given, profiles),
             _ => argument,
         }),
-        false => offered_in(command),
+        false => offered_in(command, given),
     })
 }
 
-fn offering(argument: Arg, names: fn() -> Vec<String>) -> Arg {
-    let candidates = move || names().into_iter().map(CompletionCandidate::new).collect();
+fn offering(argument: Arg, given: &Given, names: fn(&Given) -> Vec<String>) -> Arg {
+    let given = given.clone();
+    let candidates = move || names(&given).into_iter().map(CompletionCandidate::new).collect();
     argument.add(ArgValueCandidates::new(candidates))
 }
 
@@ -52,19 +52,19 @@ fn offering_words(argument: Arg, words: &'static [&'static str]) -> Arg {
     argument.add(ArgValueCandidates::new(candidates))
 }
 
-fn profiles() -> Vec<String> {
+fn profiles(_: &Given) -> Vec<String> {
     profile::names()
 }
 
-fn topics() -> Vec<String> {
-    ask(|admin| async move {
+fn topics(given: &Given) -> Vec<String> {
+    ask(given, |admin| async move {
         let topics = admin.list_topics().await.unwrap_or_default();
         topics.into_iter().map(|topic| topic.name).collect()
     })
 }
 
-fn groups() -> Vec<String> {
-    ask(|admin| async move {
+fn groups(given: &Given) -> Vec<String> {
+    ask(given, |admin| async move {
         let listed = admin.list_groups(Vec::new(), Vec::new()).await.unwrap_or_default();
         let groups = listed.into_values().filter_map(Result::ok).flatten();
         groups.map(|group| group.group).collect()
@@ -72,9 +72,12 @@ fn groups() -> Vec<String> {
 }
 
 /// Asks the cluster that the unfinished command line means.
-fn ask<F: Future<Output = Vec<String>>>(question: impl FnOnce(AdminClient) -> F) -> Vec<String> {
+fn ask<F: Future<Output = Vec<String>>>(
+    given: &Given,
+    question: impl FnOnce(AdminClient) -> F,
+) -> Vec<String> {
     let mut names = Vec::new();
-    if let Ok(global) = profile::resolve(&given_so_far()) {
+    if let Ok(global) = profile::resolve(given) {
         let global = Global { timeout: PATIENCE, ..global };
         let found = &mut names;
         // If anything goes wrong, there are no names.
@@ -87,10 +90,10 @@ fn ask<F: Future<Output = Vec<String>>>(question: impl FnOnce(AdminClient) -> F)
 }
 
 /// The options that the shell's command line has, which may end anywhere.
-fn given_so_far() -> Given {
+pub fn given_so_far(shape: Command) -> Given {
     // The shell's script calls the program as `headwater -- WORD...`.
     let words: Vec<OsString> =
         std::env::args_os().skip_while(|word| word != "--").skip(1).collect();
-    let matches = Arguments::shape().ignore_errors(true).try_get_matches_from(words);
+    let matches = shape.ignore_errors(true).try_get_matches_from(words);
     matches.ok().and_then(|matches| Given::from_arg_matches(&matches).ok()).unwrap_or_default()
 }

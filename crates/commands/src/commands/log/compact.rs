@@ -1,88 +1,141 @@
-//! `headwater log compact`: has a broker compact a topic now.
+//! `headwater log compact`: has the brokers compact a topic now.
 //!
-//! Kafka's protocol has no word for it, so the order goes to the broker's port for operators, which
+//! Kafka's protocol has no word for it, so the order goes to each broker's port for operators, which
 //! speaks HTTP.
 
+use crate::connect::{block_on, with_admin};
 use crate::exit::{Failure, Failures};
+use crate::http;
 use crate::options::Global;
-use crate::output::print;
+use crate::outages::tell;
+use crate::output::{print, printable};
 use clap::Args;
+use headwater_client::AdminClient;
+use headwater_client::core::Address;
+use headwater_client::core::admin::{
+    ClusterDescription, ConfigResource, DescribeCluster, DescribeConfigs,
+};
+use headwater_types::BrokerId;
+use hyper::Request;
 use serde::Serialize;
-use std::io::{self, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
-use std::time::Duration;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 
-/// Bytes of an answer that are read: it is a line or two.
-const ANSWER_BYTES_MAX: u64 = 64 * 1024;
-
-/// Has a running broker compact a topic now.
+/// Has the running brokers compact a topic now.
 #[derive(Debug, Args)]
 pub struct Compact {
     /// The topic
     #[arg(value_name = "TOPIC")]
     topic: String,
 
-    /// The broker's port for operators, its `metrics.listener`
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9404")]
-    metrics: String,
+    /// Ask only the broker with this `metrics.listener` [default: each broker that has a replica]
+    #[arg(long, value_name = "HOST:PORT")]
+    metrics: Option<String>,
 }
 
 #[derive(Debug, Serialize)]
-struct Report {
-    topic: String,
-    /// What the broker will do.
+struct Report<'a> {
+    topic: &'a str,
+    /// A line for each broker that has taken the order.
     answer: String,
+    /// The brokers that have a replica and have not taken it.
+    missed: Vec<i32>,
 }
 
 impl Compact {
     pub fn run(self, global: &Global) -> Result<(), Failures> {
-        let (status, answer) = self.ask(global.timeout).map_err(|error| {
-            let text = format!("no answer from {}: {error}", self.metrics);
-            Failure::unreachable(text).with_remedy(
-                "run it beside the broker, and name the broker's `metrics.listener` with --metrics",
-            )
-        })?;
-        if status != 200 {
-            return Err(Failure::failed(answer).into());
+        match &self.metrics {
+            Some(address) => block_on(self.ask_one(address, global)),
+            None => with_admin(global, |admin| self.ask_all(admin, global)),
         }
-        print(global.output, &Report { topic: self.topic, answer }, |report, out| {
-            writeln!(out, "{}", report.answer)
-        })
     }
 
-    /// Gives the status and the text of the answer.
-    fn ask(&self, timeout: Duration) -> io::Result<(u16, String)> {
-        let mut refused = io::Error::other("the name has no address");
-        for address in self.metrics.to_socket_addrs()? {
-            match TcpStream::connect_timeout(&address, timeout) {
-                Ok(stream) => return self.ask_on(stream, timeout),
-                Err(error) => refused = error,
+    async fn ask_one(&self, address: &str, global: &Global) -> Result<(), Failures> {
+        let answer =
+            http::ask(address, Request::post("/compact"), &self.topic, global.timeout).await?;
+        self.print(answer, Vec::new(), global)
+    }
+
+    async fn ask_all(&self, admin: AdminClient, global: &Global) -> Result<(), Failures> {
+        let cluster = match admin.describe_cluster(DescribeCluster::default()).await {
+            // Beside a broker the command needs no options, whichever port the broker has for clients.
+            Err(error) if global.bootstrap_server == Global::default().bootstrap_server => {
+                tell(&format!("warning: only {} is asked: {error}", http::DEFAULT_ADDRESS));
+                return self.ask_one(http::DEFAULT_ADDRESS, global).await;
+            }
+            cluster => cluster?,
+        };
+        let mut replicas = BTreeSet::new();
+        for topic in admin.describe_topics([self.topic.clone()]).await.into_values() {
+            replicas.extend(topic?.partitions.into_iter().flat_map(|one| one.replicas));
+        }
+        let (mut answers, mut missed) = (Vec::new(), Vec::new());
+        for id in replicas {
+            match self.ask_broker(&admin, &cluster, id, global).await {
+                Ok(answer) => answers.push(format!("broker {id}: {answer}")),
+                Err(failure) => missed.push((id.0, failure)),
             }
         }
-        Err(refused)
+        if answers.is_empty() {
+            return Failures::check(missed.into_iter().map(|(_, failure)| failure).collect());
+        }
+        // By default a broker takes orders only from its own machine, so a script runs the command on each.
+        for (id, failure) in &missed {
+            tell(&format!(
+                "warning: broker {id} does not compact now: {failure}; run this command beside it"
+            ));
+        }
+        self.print(answers.join("\n"), missed.into_iter().map(|(id, _)| id).collect(), global)
     }
 
-    fn ask_on(&self, mut stream: TcpStream, timeout: Duration) -> io::Result<(u16, String)> {
-        stream.set_read_timeout(Some(timeout))?;
-        stream.set_write_timeout(Some(timeout))?;
-        let (host, topic) = (&self.metrics, &self.topic);
-        let length = topic.len();
-        let request = format!(
-            "POST /compact HTTP/1.1\r\nHost: {host}\r\nContent-Length: {length}\r\n\
-             Connection: close\r\n\r\n{topic}"
-        );
-        stream.write_all(request.as_bytes())?;
-        let mut answer = String::new();
-        stream.take(ANSWER_BYTES_MAX).read_to_string(&mut answer)?;
-        parse(&answer).ok_or_else(|| io::Error::other("this is no Headwater broker"))
+    async fn ask_broker(
+        &self,
+        admin: &AdminClient,
+        cluster: &ClusterDescription,
+        id: BrokerId,
+        global: &Global,
+    ) -> Result<String, Failure> {
+        let broker = cluster.brokers.iter().find(|broker| broker.id == id);
+        let broker =
+            broker.ok_or_else(|| Failure::unreachable(format!("broker {id} is not running")))?;
+        let call = DescribeConfigs {
+            resources: [(ConfigResource::broker(id), None)].into(),
+            ..Default::default()
+        };
+        let settings = admin.describe_configs(call).await.into_values().next().transpose()?;
+        let listener = settings.into_iter().flatten().find(|one| one.name == "metrics.listener");
+        let listener = listener.and_then(|one| one.value).unwrap_or_default();
+        // An address such as 127.0.0.1:9404 may lead to another node, which then refuses.
+        let meant = format!("{}/{id}", cluster.cluster_id.as_deref().unwrap_or_default());
+        let mut first_failure = None;
+        for address in addresses(&listener, &broker.host) {
+            let request = Request::post("/compact").header("headwater-node", &meant);
+            match http::ask(&address, request, &self.topic, global.timeout).await {
+                Ok(answer) => return Ok(answer),
+                Err(failure) => first_failure = first_failure.or(Some(failure)),
+            }
+        }
+        Err(first_failure.unwrap_or_else(|| {
+            Failure::failed(format!("broker {id} has no `metrics.listener` with a fixed port"))
+        }))
+    }
+
+    fn print(&self, answer: String, missed: Vec<i32>, global: &Global) -> Result<(), Failures> {
+        print(global.output, &Report { topic: &self.topic, answer, missed }, |report, out| {
+            report.answer.lines().try_for_each(|line| writeln!(out, "{}", printable(line)))
+        })
     }
 }
 
-/// Status and body of an answer that was read to its end.
-fn parse(answer: &str) -> Option<(u16, String)> {
-    let (head, body) = answer.split_once("\r\n\r\n")?;
-    let status = head.strip_prefix("HTTP/1.")?.split(' ').nth(1)?.parse().ok()?;
-    Some((status, body.trim().to_owned()))
+/// The addresses that may lead to a broker's `metrics.listener`.
+fn addresses(listener: &str, advertised_host: &str) -> Vec<String> {
+    let Some((host, port)) = listener.rsplit_once(':') else { return Vec::new() };
+    let Ok(port @ 1..) = port.parse::<u16>() else { return Vec::new() };
+    let host = host.trim_matches(['[', ']']);
+    let is_everywhere = host.is_empty() || host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified());
+    // With `metrics.remote.changes=false` the broker takes the order only on loopback.
+    let hosts = if is_everywhere { vec![advertised_host, "127.0.0.1"] } else { vec![host] };
+    hosts.into_iter().map(|host| Address { host: host.to_owned(), port }.to_string()).collect()
 }
 
 #[cfg(test)]
@@ -90,11 +143,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_is_its_status_and_its_text() {
-        let answer = "HTTP/1.1 404 Not Found\r\ncontent-length: 9\r\n\r\nno topic\n";
-        assert_eq!(parse(answer), Some((404, "no topic".to_owned())));
-        for other in ["", "HTTP/1.1 200 OK\r\n", "SSH-2.0-OpenSSH\r\n\r\n", "HTTP/1.1\r\n\r\n"] {
-            assert_eq!(parse(other), None, "{other:?}");
+    fn a_listener_on_all_interfaces_is_reached_by_the_advertised_host() {
+        for listener in [":7", "0.0.0.0:7", "[::]:7"] {
+            assert_eq!(addresses(listener, "b"), ["b:7", "127.0.0.1:7"]);
         }
+        assert_eq!(addresses("[::1]:7", "b"), ["[::1]:7"]);
+        assert!(addresses("", "b").is_empty() && addresses("b:0", "b").is_empty());
     }
 }

@@ -43,7 +43,7 @@ struct Row {
     name: String,
     current: bool,
     bootstrap_server: Option<String>,
-    /// The same under the name that release 0.1 gave it.
+    /// The same under the name that the first release gave it. Scripts read it, so it stays.
     #[serde(rename = "bootstrap-server")]
     bootstrap_server_of_0_1: Option<String>,
     timeout: Option<String>,
