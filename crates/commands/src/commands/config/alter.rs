@@ -1,6 +1,8 @@
 //! `headwater config alter`.
 
-use super::{Resource, Whose, parse_pair, remedy};
+use super::list::remedy;
+use super::pair::parse_pair;
+use super::resource::{Resource, Whose};
 use crate::exit::{Failure, Failures};
 use crate::options::Format;
 use crate::output::{JsonError, Table, conclude};

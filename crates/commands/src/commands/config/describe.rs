@@ -1,6 +1,7 @@
 //! `headwater config describe`.
 
-use super::{Resource, Whose, remedy};
+use super::list::remedy;
+use super::resource::{Resource, Whose};
 use crate::exit::{Failure, Failures};
 use crate::options::Format;
 use crate::output::{JsonError, Table, conclude, printable};

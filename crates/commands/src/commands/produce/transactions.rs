@@ -1,7 +1,7 @@
 //! `headwater produce --transactional-id`. Any failure and any signal aborts the open transaction.
 
+use super::command::{Outcomes, Produce, Reading, Written, was_read};
 use super::parsed::Parsed;
-use super::{Outcomes, Produce, Reading, Written, was_read};
 use crate::exit::{Failure, Failures};
 use crate::options::Global;
 use crate::outages;
