@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use headwater_node::Reply;
 use headwater_protocol::header::{RequestHeader, encode_response};
+use headwater_protocol::messages::add_offsets_to_txn::AddOffsetsToTxnRequest;
 use headwater_protocol::messages::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use headwater_protocol::messages::create_topics::CreateTopicsRequest;
 use headwater_protocol::messages::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
@@ -42,6 +43,7 @@ pub enum Api {
     InitProducerId,
     ConsumerGroupHeartbeat,
     EndTxn,
+    AddOffsetsToTxn,
 }
 
 impl Api {
@@ -64,6 +66,7 @@ impl Api {
             ApiKey::InitProducerId => Self::InitProducerId,
             ApiKey::ConsumerGroupHeartbeat => Self::ConsumerGroupHeartbeat,
             ApiKey::EndTxn => Self::EndTxn,
+            ApiKey::AddOffsetsToTxn => Self::AddOffsetsToTxn,
             _ => return None,
         })
     }
@@ -100,6 +103,7 @@ pub(crate) fn refuse(api: Api, frame: Bytes, code: ErrorCode) -> Option<Refused>
         Api::SyncGroup => told::<SyncGroupRequest>(frame, code),
         Api::CreateTopics => told::<CreateTopicsRequest>(frame, code),
         Api::EndTxn => told::<EndTxnRequest>(frame, code),
+        Api::AddOffsetsToTxn => told::<AddOffsetsToTxnRequest>(frame, code),
         Api::InitProducerId => told::<InitProducerIdRequest>(frame, code),
         Api::ConsumerGroupHeartbeat => told::<ConsumerGroupHeartbeatRequest>(frame, code),
     }

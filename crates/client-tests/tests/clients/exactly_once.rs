@@ -268,9 +268,10 @@ async fn a_program_without_a_runtime_copies_the_same() {
 
 #[tokio::test]
 async fn the_loop_outlasts_an_outage_of_a_coordinator() {
-    let outage = async |api| {
+    let outage = async |level, api| {
         let cluster = Cluster::headwater();
         let Cluster::Headwater(broker) = &cluster else { return };
+        set_version(&cluster, level).await;
         create(&cluster, "t").await;
         let (mut consumer, mut producer) =
             (member(config(&cluster, "t"), "t"), impatient(&cluster, "a").await);
@@ -278,5 +279,5 @@ async fn the_loop_outlasts_an_outage_of_a_coordinator() {
         let copier = ExactlyOnce::new().until(assert_copied(&cluster, "t", 10));
         copier.run(&mut consumer, &mut producer, copy).await.unwrap();
     };
-    tokio::join!(outage(Api::EndTxn), outage(Api::TxnOffsetCommit));
+    tokio::join!(outage(2, Api::EndTxn), outage(0, Api::AddOffsetsToTxn));
 }

@@ -299,7 +299,7 @@ fn work_that_was_given_up_is_told_and_comes_again() {
     assert_eq!(committed(&mut world), Some(LOG_END));
 }
 
-/// A consumer that has read one batch, and whose next fetch is under way to follower 2.
+/// A consumer behind the first batch, whose next fetch is under way to follower 2.
 fn reading_from_a_follower() -> World {
     let mut world = World::new(Settings { rack: Some("r".to_owned()), ..settings() });
     world.core.assign([(at(0), StartAt::Offset(BATCH))]);
