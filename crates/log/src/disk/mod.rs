@@ -84,6 +84,12 @@ pub trait Disk: Send + Sync + fmt::Debug {
         false
     }
 
+    /// The oldest sync of a file that has not ended: a number that no other sync has, and the file. This never
+    /// waits for the device.
+    fn oldest_sync(&self) -> Option<(u64, PathBuf)> {
+        None
+    }
+
     /// Free and total bytes of the file system that holds a path.
     ///
     /// # Errors

@@ -17,7 +17,7 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::thread::JoinHandle;
 use std::time::UNIX_EPOCH;
@@ -83,6 +83,10 @@ struct Common {
     handles: AtomicUsize,
     /// By device.
     syncs: Mutex<BTreeMap<u64, Arc<Syncs>>>,
+    /// Counts the syncs of files.
+    syncs_begun: AtomicU64,
+    /// The files that are being synced, by that count.
+    syncing: Mutex<BTreeMap<u64, PathBuf>>,
 }
 
 impl Common {
@@ -304,6 +308,10 @@ impl Disk for RealDisk {
         self.common.handles.load(Ordering::Relaxed) > self.handles_max
     }
 
+    fn oldest_sync(&self) -> Option<(u64, PathBuf)> {
+        self.common.syncing.lock().first_key_value().map(|(number, path)| (*number, path.clone()))
+    }
+
     fn space(&self, path: &Path) -> Result<Space, DiskError> {
         let stat = rustix::fs::statvfs(path)
             .map_err(|error| DiskError::new("measure the space of", path, error))?;
@@ -508,7 +516,10 @@ impl DiskFile for RealFile {
     }
 
     fn sync(&self) -> Result<(), DiskError> {
+        let number = self.common.syncs_begun.fetch_add(1, Ordering::Relaxed);
+        self.common.syncing.lock().insert(number, self.path.clone());
         let synced = self.syncs.note(|| platform::sync(&self.file));
+        self.common.syncing.lock().remove(&number);
         synced.map_err(|error| self.error("sync", error))
     }
 
