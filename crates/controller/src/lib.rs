@@ -58,8 +58,8 @@ pub mod shell;
 pub mod storage;
 
 pub use self::core::{
-    Committed, QuorumStatus, QuorumTimeouts, RaftMetrics, SnapshotEvery, VERSION_FEATURE,
-    VoterStatus,
+    Committed, DiskHealth, DiskWatch, QuorumStatus, QuorumTimeouts, RaftMetrics, SnapshotEvery,
+    VERSION_FEATURE, VoterStatus,
 };
 pub use self::driver::{
     ControllerOptions, DiskJob, Driver, EndedJob, Membership, PieceJob, Surroundings,

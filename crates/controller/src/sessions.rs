@@ -52,6 +52,8 @@ pub(crate) enum Death {
     Silent,
     /// Its process is gone.
     Refused,
+    /// Its disk hangs.
+    Hangs,
 }
 
 /// The brokers that count as active, although the active controller has heard nothing of them since it became

@@ -3,6 +3,7 @@
 //! The crate `raft` has the flag `recent_active`, but clears it for all members once per election timeout. So the flag
 //! cannot tell a living member from a dead one.
 
+use super::DiskHealth;
 use std::collections::BTreeMap;
 
 /// The leader's notes of one term. Times are ticks since the term began.
@@ -19,6 +20,8 @@ struct Contact {
     since: usize,
     heard: Option<usize>,
     caught_up: Option<usize>,
+    /// From its last answer to a heartbeat.
+    disk: Option<DiskHealth>,
     /// A commit index and its time. Under constant load a member may never hold the newest entry.
     goal: (u64, usize),
 }
@@ -34,6 +37,7 @@ impl Contacts {
             since: self.now,
             heard: None,
             caught_up: None,
+            disk: None,
             goal: (committed, self.now),
         };
         self.members = members.map(|id| (id, known.remove(&id).unwrap_or_else(new))).collect();
@@ -44,14 +48,31 @@ impl Contacts {
         self.term
     }
 
+    /// Ticks since the term began.
+    pub(super) fn age(&self) -> usize {
+        self.now
+    }
+
+    /// The state of a member's disks, if it has reported one.
+    pub(super) fn disk(&self, member: u64) -> Option<DiskHealth> {
+        self.members.get(&member)?.disk
+    }
+
     pub(super) fn tick(&mut self) {
         self.now += 1;
     }
 
     /// A member has answered, and has the log up to `matched`.
-    pub(super) fn heard(&mut self, member: u64, matched: u64, committed: u64) {
+    pub(super) fn heard(
+        &mut self,
+        member: u64,
+        matched: u64,
+        committed: u64,
+        disk: Option<DiskHealth>,
+    ) {
         let Some(contact) = self.members.get_mut(&member) else { return };
         contact.heard = Some(self.now);
+        contact.disk = disk.or(contact.disk);
         let (goal, goal_time) = contact.goal;
         if matched >= goal {
             contact.caught_up = Some(if matched >= committed { self.now } else { goal_time });

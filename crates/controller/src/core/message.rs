@@ -22,6 +22,8 @@ pub(super) struct Known<'a> {
     pub(super) cluster_id: Option<&'a str>,
     /// Whether all members knew the cluster before their first message.
     pub(super) is_cluster_agreed: bool,
+    /// Its term.
+    pub(super) term: u64,
     /// The last index of its log.
     pub(super) last_index: u64,
     /// The index up to which its log is committed.
@@ -153,6 +155,8 @@ pub(super) fn check(
         MessageType::MsgHeartbeat if message.commit > known.last_index => {
             return Err(impossible(COMMIT_INDEX));
         }
+        // The log may have changed since an earlier term. The library ignores such answers.
+        _ if message.term < known.term => {}
         MessageType::MsgAppendResponse if !message.reject && message.index > known.last_index => {
             return Err(impossible("index"));
         }
@@ -238,7 +242,8 @@ fn check_entries(
             return Err(impossible("term of an entry"));
         }
         term = entry.term;
-        if index <= known.committed {
+        // A deposed leader may still send entries that its successor has replaced. The library ignores them.
+        if index <= known.committed && message.term >= known.term {
             // The term is 0 where a snapshot has replaced the entry.
             let own = (known.term_of)(index);
             if own.is_some_and(|own| own != 0 && own != entry.term) {
@@ -303,19 +308,20 @@ mod tests {
             is_peer: &|id| id == 2,
             cluster_id: None,
             is_cluster_agreed: false,
+            term: 3,
             last_index: 60,
             committed: 60,
             can_be_elected: true,
             term_of: &term_of,
         };
-        let append = |index, term| {
+        let append_in = |leader_term, index, term| {
             let kind = EntryKind::Metadata as u32;
             let entry = wire::RaftEntry { kind, term, index: index + 1, ..Default::default() };
             let message = wire::RaftMessage {
                 kind: MessageType::MsgAppend as u32,
                 to: 1,
                 from: 2,
-                term: 3,
+                term: leader_term,
                 index,
                 log_term: term,
                 entries: vec![entry],
@@ -323,6 +329,8 @@ mod tests {
             };
             check(message, &known).map(|_| ())
         };
+        assert_eq!(append_in(2, 55, 2), Ok(()), "a deposed leader is not to blame");
+        let append = |index, term| append_in(3, index, term);
         assert_eq!(append(10, 2), Ok(()));
         assert_eq!(append(55, 3), Ok(()));
         let kind = MessageType::MsgAppend;

@@ -11,8 +11,10 @@
 mod admission;
 mod contacts;
 mod copies;
+mod disk_watch;
 mod entries;
 mod entry;
+mod hanging;
 mod interface;
 mod message;
 mod parts;
@@ -26,6 +28,7 @@ mod voters;
 mod writes;
 
 pub use admission::Refusal;
+pub use disk_watch::{DiskHealth, DiskWatch};
 pub(crate) use entry::MEMBERS_MAX;
 pub use entry::{EntryKind, HardState, LogEntry, SnapshotMark};
 pub use interface::{
@@ -99,6 +102,8 @@ pub struct Core<T> {
     snapshots: Snapshots,
     copies: Copies,
     contacts: Contacts,
+    /// Of this node.
+    disk: DiskHealth,
     /// The term that Raft last wanted to be durable, and the step that writes it.
     term_written: (u64, u64),
     unfinished: Unfinished,
@@ -195,6 +200,7 @@ impl<T> Core<T> {
             snapshots,
             copies: Copies::default(),
             contacts: Contacts::default(),
+            disk: DiskHealth::default(),
             term_written: (hard_state.term, 0),
             unfinished: Unfinished::default(),
             agreed_cluster: None,
@@ -241,6 +247,7 @@ impl<T> Core<T> {
         self.node.tick();
         self.tick_succession();
         self.contacts.tick();
+        self.leave_hanging_disk();
         self.tend_members();
         let members = self.node.raft.prs();
         self.copies.retain(|id| {
@@ -258,6 +265,8 @@ impl<T> Core<T> {
     ///
     /// The message is refused; nothing else has happened.
     pub fn handle_message(&mut self, message: wire::RaftMessage) -> Result<(), MessageError> {
+        let disk = (message.kind == MessageType::MsgHeartbeatResponse as u32)
+            .then(|| DiskHealth::decode(&message.context));
         let message = self.judge(|known| check(message, known))?;
         if !message.entries.is_empty() && self.writes.waiting_bytes() >= WAITING_BYTES_MAX {
             // The disk is too slow for this leader. It sends the entries again.
@@ -275,7 +284,7 @@ impl<T> Core<T> {
         let _ = self.node.step(message);
         let raft = &self.node.raft;
         if let Some(member) = raft.prs().get(from).filter(|_| is_answer && term == raft.term) {
-            self.contacts.heard(from, member.matched, raft.raft_log.committed);
+            self.contacts.heard(from, member.matched, raft.raft_log.committed, disk);
         }
         self.timeouts.set(&mut self.node);
         Ok(())
@@ -346,6 +355,7 @@ impl<T> Core<T> {
             is_peer: &|id| self.is_peer(id),
             cluster_id: self.cluster_id(),
             is_cluster_agreed: self.agreed_cluster.is_some(),
+            term: self.node.raft.term,
             last_index: log.last_index(),
             committed: log.committed,
             can_be_elected: self.node.raft.state != StateRole::Candidate
@@ -535,7 +545,10 @@ impl<T> Core<T> {
                 // The leader of a snapshot's time may be unknown.
                 _ if message.to == 0 => {}
                 // It promises nothing about the log, and a leader that misses it for long steps down.
-                MessageType::MsgHeartbeatResponse => out.push(Effect::Send(wire(message))),
+                MessageType::MsgHeartbeatResponse => {
+                    let context = self.disk.encode();
+                    out.push(Effect::Send(wire::RaftMessage { context, ..wire(message) }));
+                }
                 _ => then.push(wire(message)),
             }
         }

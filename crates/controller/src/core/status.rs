@@ -126,6 +126,33 @@ impl<T> Core<T> {
         (raft.term, (raft.leader_id != raft::INVALID_ID).then_some(raft.leader_id))
     }
 
+    /// A leader's heartbeats, or a follower's answer to one. They name no entry, so they may be sent at any later time.
+    #[cfg(feature = "net")]
+    pub(crate) fn signs_of_life(&self) -> Vec<super::wire::RaftMessage> {
+        use raft::eraftpb::MessageType::{MsgHeartbeat, MsgHeartbeatResponse};
+        let (from, (term, leader)) = (self.options.raft_id, self.leadership());
+        let sign = |kind, to| super::wire::RaftMessage {
+            cluster_id: self.cluster_id().unwrap_or_default().to_owned(),
+            kind,
+            to,
+            from,
+            term,
+            context: self.disk.encode(),
+            ..Default::default()
+        };
+        match leader {
+            Some(leader) if leader != from => vec![sign(MsgHeartbeatResponse as u32, leader)],
+            // A sole voter leads before its term is durable.
+            Some(_)
+                if self.term_written.0 == term && self.writes.is_durable(self.term_written.1) =>
+            {
+                let others = self.node.raft.prs().iter().filter(|(id, _)| **id != from);
+                others.map(|(id, _)| sign(MsgHeartbeat as u32, *id)).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
     pub(crate) fn metrics(&self) -> RaftMetrics {
         let raft = &self.node.raft;
         RaftMetrics {

@@ -1,7 +1,7 @@
 //! How another node comes to lead sooner than by the usual timeout: the leader hands over before it stops, or
 //! its process is gone.
 
-use super::{Core, node_of};
+use super::{Core, DiskHealth, node_of};
 use raft::StateRole;
 use std::cmp::Reverse;
 
@@ -19,7 +19,8 @@ pub(super) struct Hurry {
 }
 
 impl<T> Core<T> {
-    /// If this node leads, asks the member with the longest log to lead instead. Gives whether there is one.
+    /// If this node leads, asks a voter with working disks and the longest log to lead instead.
+    /// Gives whether there is one.
     pub fn hand_over(&mut self) -> bool {
         let raft = &self.node.raft;
         if raft.state != StateRole::Leader {
@@ -30,7 +31,9 @@ impl<T> Core<T> {
         let others =
             members.filter(|(id, _)| **id != self.options.raft_id && voters.contains(**id));
         let living = others.filter(|(id, _)| self.lives(**id));
-        let rank = |id: u64, matched: u64| (matched, Reverse(self.contacts.silence(id)), id);
+        let works = |id: u64| self.disk_of(id).is_none_or(DiskHealth::works);
+        let rank =
+            |id: u64, matched: u64| (works(id), matched, Reverse(self.contacts.silence(id)), id);
         let Some((&heir, _)) = living.max_by_key(|(id, progress)| rank(**id, progress.matched))
         else {
             return false;

@@ -160,7 +160,7 @@ impl<T> Core<T> {
         raft_id == self.options.raft_id || self.contacts.since_heard(raft_id).is_some_and(is_recent)
     }
 
-    fn can_vote(&self, raft_id: u64) -> bool {
+    pub(super) fn can_vote(&self, raft_id: u64) -> bool {
         self.contacts
             .since_caught_up(raft_id)
             .is_some_and(|ticks| ticks < self.timeouts.lease_ticks())

@@ -7,6 +7,9 @@
 use super::Write;
 use crate::generated::controller as wire;
 
+/// Messages that may wait behind a write that hangs. Raft gets over the loss of the older ones.
+const MESSAGES_MAX: usize = 4_096;
+
 /// Writes under way and waiting.
 #[derive(Debug, Default)]
 pub(super) struct Writes {
@@ -57,6 +60,7 @@ impl Writes {
                 waiting.number = step.number;
                 waiting.write.append(step.write);
                 waiting.then.extend(step.then);
+                waiting.then.drain(..waiting.then.len().saturating_sub(MESSAGES_MAX));
             }
         }
     }
@@ -134,6 +138,14 @@ mod tests {
         writes.complete();
         assert_eq!(writes.begin().unwrap().then.len(), 1);
         assert!(writes.are_done());
+    }
+
+    #[test]
+    fn only_the_newest_messages_wait_for_a_write_that_hangs() {
+        let mut writes = Writes::default();
+        (0..=MESSAGES_MAX as u64).for_each(|number| writes.push(step(number, 1, 0..0)));
+        let then = writes.begin().unwrap().then;
+        assert_eq!((then.len(), then[0].index), (MESSAGES_MAX, 1));
     }
 
     #[test]

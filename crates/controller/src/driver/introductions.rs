@@ -4,6 +4,7 @@
 //! nodes, folders, addresses and versions, and the member learns of controllers that its own metadata lacks.
 
 use super::Driver;
+use super::health::Standing;
 use crate::core::{MEMBERS_MAX, MessageError, Refusal};
 use crate::first_start::{REFUSALS_MAX, Report, View, VoterSet};
 use headwater_metadata::image::{Image, Vote};
@@ -18,6 +19,7 @@ pub(super) struct Introductions {
     /// Why this node cannot go on.
     pub(super) failure: Option<String>,
     pub(super) addresses: Addresses,
+    pub(super) standing: Standing,
     /// The last term whose leader has confirmed this node.
     confirmed: Option<u64>,
     /// Answers in a row that say that this node does not belong here.
@@ -132,7 +134,7 @@ impl<T> Driver<T> {
                 self.introductions.failure = Some(reason);
                 Err(changing())
             }
-            outcome => outcome,
+            outcome => outcome.inspect(|()| self.introductions.standing.confirm(0)),
         }
     }
 
@@ -151,7 +153,10 @@ impl<T> Driver<T> {
             return;
         }
         match answer.refusal {
-            None => (state.confirmed, state.refusals) = (Some(answer.view.term), 0),
+            None => {
+                (state.confirmed, state.refusals) = (Some(answer.view.term), 0);
+                state.standing.confirm(answer.view.applied);
+            }
             Some(Refusal::InUse(reason)) if is_leaderless => state.count_refusal(reason),
             Some(Refusal::InUse(_) | Refusal::Wait(_)) => state.refusals = 0,
             Some(Refusal::Unfit(reason)) => state.failure = Some(reason),
@@ -187,6 +192,7 @@ impl<T> Driver<T> {
         };
         let is_isolated = self.core.leadership().1.is_none() || !self.has_peers();
         let state = &mut self.introductions;
+        state.standing.meet_stranger(&reason);
         if !std::mem::replace(&mut state.told_stranger, true) {
             tracing::error!(reason, "a controller of another cluster answers");
         }

@@ -6,6 +6,7 @@
 //! goes on to send heartbeats while the disk works.
 
 mod copying;
+mod health;
 mod introductions;
 mod jobs;
 mod open;
@@ -349,6 +350,7 @@ impl<T> Driver<T> {
     pub fn tick(&mut self) {
         self.core.handle_tick();
         self.copying.tick();
+        self.introductions.standing.tick();
         if self.is_active() && (self.has_peers() || self.image().members().next().is_some()) {
             // The next tick tries again.
             let _ = self.admit_itself();
@@ -360,7 +362,8 @@ impl<T> Driver<T> {
             sessions.follow(node_of(leader));
         }
         let image = self.core.is_active().then(|| Arc::clone(self.core.committed()));
-        for (broker, death) in sessions.tick(image.as_deref()) {
+        let hanging = self.core.hanging_brokers().into_iter().map(|broker| (broker, Death::Hangs));
+        for (broker, death) in sessions.tick(image.as_deref()).into_iter().chain(hanging) {
             let Some(known) = image.as_ref().and_then(|image| image.broker(broker)) else {
                 continue;
             };
@@ -375,6 +378,7 @@ impl<T> Driver<T> {
                 Death::Silent => {
                     tracing::warn!(%broker, "a broker is fenced: its session has ended")
                 }
+                Death::Hangs => tracing::warn!(%broker, "a broker is fenced: its disk hangs"),
                 Death::Refused => {
                     tracing::warn!(%broker, "a broker is fenced: its port refuses connections");
                 }
@@ -405,7 +409,9 @@ impl<T> Driver<T> {
             Verdict::Stays(state) => Ok(state),
             Verdict::Returns => {
                 let image = Arc::clone(self.core.committed());
-                if let Some(known) = image.broker(heartbeat.broker) {
+                if let Some(known) = image.broker(heartbeat.broker)
+                    && !self.core.waits_for_disk(known.id)
+                {
                     self.change_state(known, BrokerStateChange::Unfence);
                 }
                 Ok(SessionState::Fenced)

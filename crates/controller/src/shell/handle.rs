@@ -1,23 +1,24 @@
 //! What the rest of a process holds of its controller.
 
 use super::gate::Refused;
+use super::pulse::Pulse;
 use super::runner::{self, StartError};
 use super::timings::{RaftTimings, Stopwatch};
-use crate::core::{Committed, QuorumStatus, RaftMetrics};
+use crate::core::{Committed, DiskHealth, QuorumStatus, RaftMetrics};
 use crate::driver::ControllerOptions;
 use crate::sessions::{Heartbeat, SessionState};
 use headwater_metadata::command::{Command, CommandError, CommandReply};
 use headwater_metadata::image::Image;
 use headwater_types::ErrorCode;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, mpsc, watch};
 
-/// Takes the outcome of a command, on the controller's thread: it must be quick and not block.
+/// Takes the outcome of a command, on a thread of the controller: it must be quick and not block.
 pub type Answer = Box<dyn FnOnce(Result<CommandReply, CommandError>) + Send>;
 
-/// Takes the active controller's answer to a heartbeat, on the controller's thread: it must be quick and not
+/// Takes the active controller's answer to a heartbeat, on any thread: it must be quick and not
 /// block. It is dropped where no answer comes.
 pub type SessionAnswer = Box<dyn FnOnce(Result<SessionState, CommandError>) + Send>;
 
@@ -114,6 +115,11 @@ pub(super) struct Shared {
     pub(super) applied: watch::Sender<i64>,
     /// Why nothing can be written now.
     pub(super) stalled: Mutex<Option<String>>,
+    pub(super) disk: Mutex<DiskHealth>,
+    /// Why the quorum cannot count on this node.
+    pub(super) obstacle: Mutex<Option<String>>,
+    /// Of a member, while it runs.
+    pub(super) pulse: Mutex<Weak<Pulse>>,
     /// Told once when the thread shall end.
     pub(super) stop: Notify,
     /// Why the thread ended, if it was not asked to.
@@ -188,7 +194,32 @@ impl ControllerHandle {
     /// Tells the active controller, which may be another node, that a broker lives. The first heartbeats
     /// after a registration make the broker active.
     pub fn heartbeat(&self, heartbeat: Heartbeat, answer: SessionAnswer) {
-        self.hand_over(Ask::Heartbeat(heartbeat, answer));
+        // This node's broker learns nothing more of the metadata until there is room. Others must lead its
+        // partitions if that lasts, so its session may end.
+        if let Some(reason) = self.stalled() {
+            return answer(Err(CommandError::new(ErrorCode::KafkaStorageError, reason)));
+        }
+        let pulse = lock(&self.shared.pulse).upgrade();
+        match pulse.and_then(|pulse| pulse.other_leader().zip(Some(pulse))) {
+            Some((leader, pulse)) => pulse.heartbeat(leader, &heartbeat, answer),
+            // It may wait here, because sessions do not age while the active controller is busy.
+            None => self.hand_over(Ask::Heartbeat(heartbeat, answer)),
+        }
+    }
+
+    /// Takes the newest verdict on this node's disks: see [`Driver::note_disk`](crate::Driver::note_disk).
+    pub fn note_disk(&self, health: DiskHealth) {
+        *lock(&self.shared.disk) = health;
+    }
+
+    /// The last verdict on this node's disks.
+    pub fn disk(&self) -> DiskHealth {
+        *lock(&self.shared.disk)
+    }
+
+    /// See [`Driver::obstacle`](crate::Driver::obstacle).
+    pub fn obstacle(&self) -> Option<String> {
+        lock(&self.shared.obstacle).clone()
     }
 
     fn hand_over(&self, request: Ask) {

@@ -257,3 +257,41 @@ fn a_node_with_a_new_disk_votes_again() {
     quorum.wait_for("after");
     std::mem::take(&mut quorum.nodes).into_values().for_each(Node::stop);
 }
+
+#[test]
+fn heartbeats_go_on_while_the_controllers_threads_are_busy() {
+    // Longer than an election timeout, and than a ping may take.
+    const BUSY: Duration = Duration::from_secs(5);
+    let mut quorum = Quorum::start();
+    let (_, registered) = quorum.decide(&register());
+    let CommandReply::BrokerRegistered { epoch } = registered else { panic!("{registered:?}") };
+    let (leader, _) = quorum.decide(&create("before"));
+    quorum.wait_for("before");
+    let term = quorum.nodes[&leader].handle.quorum().epoch;
+    // An answer holds the node's thread until the sender is dropped.
+    let occupy = |node: &Node| {
+        let (release, released) = mpsc::sync_channel(0);
+        node.handle.submit(Command::DescribeQuorum, Box::new(move |_| released.iter().collect()));
+        release.send(()).unwrap();
+        release
+    };
+    let (_open, silent) = mpsc::channel::<()>();
+    let stay_busy = || silent.recv_timeout(BUSY).unwrap_err();
+    let busy = occupy(&quorum.nodes[&leader]);
+    stay_busy();
+    drop(busy);
+
+    let followers = || quorum.nodes.iter().filter(|(id, _)| **id != leader).map(|(_, node)| node);
+    let busy: Vec<_> = followers().map(occupy).collect();
+    stay_busy();
+    for follower in followers() {
+        let heartbeat = Heartbeat { broker: BrokerId(0), epoch, applied: EndOffset(0) };
+        let (sender, answer) = mpsc::channel();
+        follower.handle.heartbeat(heartbeat, Box::new(move |state| sender.send(state).unwrap()));
+        assert_eq!(answer.recv_timeout(10 * BUSY), Ok(Ok(crate::SessionState::Active)));
+    }
+    drop(busy);
+    assert_eq!(quorum.decide(&create("after")).0, leader);
+    assert_eq!(quorum.nodes[&leader].handle.quorum().epoch, term);
+    std::mem::take(&mut quorum.nodes).into_values().for_each(Node::stop);
+}

@@ -6,6 +6,7 @@ mod links;
 mod member;
 #[cfg(test)]
 mod member_tests;
+mod pulse;
 mod runner;
 #[cfg(test)]
 mod tests;

@@ -3,6 +3,7 @@
 use super::gate::{Input, refuse};
 use super::handle::{Answer, Ask, OnCommitted, Request, Shared, Target, lock, stopped};
 use super::links::{Links, no_leader, write_session};
+use super::pulse::Pulse;
 use crate::core::{
     Committed, MessageError, QuorumStatus, TICK, VoterStatus, node_of, not_controller, overloaded,
     raft_id_of, unknown_outcome,
@@ -75,7 +76,7 @@ pub(super) struct World {
 
 /// The other voters, and what comes from them.
 struct Peers {
-    links: Links,
+    pulse: Arc<Pulse>,
     inputs: mpsc::Receiver<Input>,
     /// A permit for each piece of a snapshot that is being read.
     reads: Arc<Semaphore>,
@@ -88,13 +89,14 @@ struct Peers {
 impl Peers {
     /// A tick has passed.
     fn tick(&mut self, driver: &Driver<Answer>) {
+        self.pulse.renew(driver);
         self.route(driver);
         if self.asks_next {
             if let Some(report) = driver.question() {
-                self.links.ask_all(&report);
+                self.pulse.links().ask_all(&report);
             }
             if driver.is_active() {
-                self.links.probe_brokers(driver.image());
+                self.pulse.links().probe_brokers(driver.image());
             }
         }
         self.asks_next = !self.asks_next;
@@ -114,7 +116,7 @@ impl Peers {
     fn route(&mut self, driver: &Driver<Answer>) {
         let mut controllers = driver.controllers();
         controllers.remove(&node_of(driver.raft_id()));
-        self.links.route(controllers);
+        self.pulse.links().route(controllers);
     }
 
     /// Reads a piece of a snapshot on another thread. Without a permit the answer ends, and the peer asks
@@ -143,7 +145,8 @@ impl World {
         inputs: mpsc::Receiver<Input>,
     ) -> Self {
         let reads = Arc::new(Semaphore::new(READS_MAX));
-        let peers = Some(Peers { links, inputs, reads, leaderless_ticks: 0, asks_next: true });
+        let pulse = Pulse::start(links, &shared);
+        let peers = Some(Peers { pulse, inputs, reads, leaderless_ticks: 0, asks_next: true });
         Self { peers, ..Self::alone(on_committed, shared) }
     }
 }
@@ -197,13 +200,13 @@ impl Surroundings for World {
 
     fn send(&mut self, message: RaftMessage) {
         if let Some(peers) = &self.peers {
-            peers.links.send(message);
+            peers.pulse.links().send(message);
         }
     }
 
     fn fetch(&mut self, from: u64, request: SnapshotRequest) {
         if let Some(peers) = &self.peers {
-            peers.links.fetch(from, request);
+            peers.pulse.links().fetch(from, request);
         }
     }
 
@@ -213,7 +216,7 @@ impl Surroundings for World {
 
     fn run(&mut self, job: DiskJob) -> Option<EndedJob> {
         let Some(peers) = &self.peers else { return Some(job.run()) };
-        let inputs = peers.links.inputs().clone();
+        let inputs = peers.pulse.links().inputs().clone();
         tokio::task::spawn_blocking(move || {
             // Nobody listens any more where the controller has failed.
             let _ = inputs.blocking_send(Input::Ended(job.run()));
@@ -260,21 +263,32 @@ impl Runner {
     }
 
     /// Runs until it is asked to stop, or cannot go on.
-    pub(super) fn run(self, requests: mpsc::Receiver<Ask>) {
+    pub(super) fn run(mut self, mut requests: mpsc::Receiver<Ask>) {
         match tokio::runtime::Builder::new_current_thread().enable_time().build() {
-            Ok(runtime) => self.run_in(&runtime, requests),
+            Ok(runtime) => {
+                let outcome = runtime.block_on(self.serve(&mut requests));
+                self.end(outcome.map_err(|error| error.to_string()), requests);
+            }
             Err(error) => self.end(Err(error.to_string()), requests),
         }
     }
 
-    /// The same in a runtime that is there.
+    /// The same for a member. Another thread runs the tasks of `network`, so that pings and heartbeats never wait for
+    /// a decision.
     pub(super) fn run_in(
         mut self,
-        runtime: &tokio::runtime::Runtime,
+        network: &tokio::runtime::Runtime,
         mut requests: mpsc::Receiver<Ask>,
     ) {
-        let outcome = runtime.block_on(self.serve(&mut requests));
-        self.end(outcome.map_err(|error| error.to_string()), requests);
+        let outcome = std::thread::scope(|scope| {
+            let (_running, ended) = oneshot::channel::<()>();
+            let thread = std::thread::Builder::new().name("headwater-quorum".to_owned());
+            thread
+                .spawn_scoped(scope, || network.block_on(ended))
+                .map_err(|error| StartError::Thread(error).to_string())?;
+            network.handle().block_on(self.serve(&mut requests)).map_err(|error| error.to_string())
+        });
+        self.end(outcome, requests);
     }
 
     fn end(mut self, outcome: Result<(), String>, mut requests: mpsc::Receiver<Ask>) {
@@ -313,40 +327,41 @@ impl Runner {
                 retry_at = Instant::now() + FULL_RETRY;
             }
             let first = tokio::select! {
-                // A member still passes commands on to the active controller.
-                request = requests.recv(), if !full || peers => request,
-                () = tokio::time::sleep_until(retry_at), if full => {
-                    // An active controller that cannot write learns of no decision, not even of its own.
-                    if self.driver.hand_over() {
-                        tracing::warn!("another controller is asked to lead: this one has no room for metadata");
-                    }
-                    self.driver.retry(&mut self.world)?;
-                    retry_at = Instant::now() + FULL_RETRY;
-                    self.tell();
-                    continue;
-                }
-                () = shared.stop.notified() => None,
-                written = finished(&mut self.world.snapshot) => {
-                    self.driver.snapshot_ended(written, now_ms());
-                    self.work()?;
-                    continue;
-                }
-                input = next_input(&mut self.world.peers) => {
-                    self.handle(input)?;
-                    self.work()?;
-                    continue;
-                }
-                // Without a listener no other node can come, so no tick wakes an idle process.
-                _ = ticks.tick(), if is_connected => {
-                    self.driver.tick();
-                    if let Some(peers) = &mut self.world.peers {
-                        peers.tick(&self.driver);
-                    }
-                    self.look_for_leader();
-                    self.work()?;
-                    continue;
-                }
-            };
+                            // A member still passes commands on to the active controller.
+                            request = requests.recv(), if !full || peers => request,
+                            () = tokio::time::sleep_until(retry_at), if full => {
+                                // An active controller that cannot write learns of no decision, not even of its own.
+                                if self.driver.hand_over() {
+                                    tracing::warn!("another controller is asked to lead: this one has no room for metadata");
+                                }
+                                self.driver.retry(&mut self.world)?;
+                                retry_at = Instant::now() + FULL_RETRY;
+                                self.tell();
+                                continue;
+                            }
+                            () = shared.stop.notified() => None,
+                            written = finished(&mut self.world.snapshot) => {
+                                self.driver.snapshot_ended(written, now_ms());
+                                self.work()?;
+                                continue;
+                            }
+                            input = next_input(&mut self.world.peers) => {
+                                self.handle(input)?;
+                                self.work()?;
+                                continue;
+                            }
+                            // Without a listener no other node can come, so no tick wakes an idle process.
+                            _ = ticks.tick(), if is_connected => {
+            self.driver.note_disk(*lock(&shared.disk));
+                                self.driver.tick();
+                                if let Some(peers) = &mut self.world.peers {
+                                    peers.tick(&self.driver);
+                                }
+                                self.look_for_leader();
+                                self.work()?;
+                                continue;
+                            }
+                        };
             let Some(first) = first else { return self.finish(requests).await };
             self.take_any(first);
             for _ in 1..BATCH_MAX {
@@ -365,6 +380,9 @@ impl Runner {
         }
         self.work()?;
         self.hand_over().await?;
+        if let Some(peers) = &self.world.peers {
+            peers.pulse.stop();
+        }
         if self.world.snapshot.is_some() {
             let written = finished(&mut self.world.snapshot).await;
             self.driver.snapshot_ended(written, now_ms());
@@ -422,7 +440,7 @@ impl Runner {
                 let votes =
                     driver.quorum().voters.iter().any(|voter| voter.raft_id == request.from);
                 if let Some(peers) = world.peers.as_mut().filter(|_| !votes) {
-                    peers.links.add_observer(request.from, stream);
+                    peers.pulse.links().add_observer(request.from, stream);
                 }
             }
             Input::Request(request, answer) => {
@@ -465,7 +483,8 @@ impl Runner {
                 let _ = reply.send(Ok(write_session(driver.heartbeat(&heartbeat))));
             }
             Input::Refused(address) => {
-                for node in world.peers.iter().flat_map(|peers| peers.links.nodes_at(&address)) {
+                let links = world.peers.as_ref().map(|peers| peers.pulse.links());
+                for node in links.iter().flat_map(|links| links.nodes_at(&address)) {
                     driver.refused(raft_id_of(node));
                 }
             }
@@ -482,26 +501,15 @@ impl Runner {
     }
 
     fn take_any(&mut self, ask: Ask) {
-        let (heartbeat, answer) = match ask {
-            Ask::Command(request) => return self.take(request),
-            Ask::Snapshot => return self.driver.request_snapshot(),
-            Ask::Heartbeat(heartbeat, answer) => (heartbeat, answer),
-        };
-        // This node's broker learns nothing more of the metadata until there is room. Others must lead its
-        // partitions if that lasts, so its session may end.
-        if let Some(reason) = &*lock(&self.world.shared.stalled) {
-            return answer(Err(CommandError::new(ErrorCode::KafkaStorageError, reason.as_str())));
-        }
-        match (&self.world.peers, self.driver.quorum().leader) {
-            (Some(Peers { links, .. }), Some(leader)) if leader != self.driver.raft_id() => {
-                links.heartbeat(leader, &heartbeat, answer);
-            }
-            _ => answer(self.driver.heartbeat(&heartbeat)),
+        match ask {
+            Ask::Command(request) => self.take(request),
+            Ask::Snapshot => self.driver.request_snapshot(),
+            Ask::Heartbeat(heartbeat, answer) => answer(self.driver.heartbeat(&heartbeat)),
         }
     }
 
     fn take(&mut self, request: Request) {
-        let Some(Peers { links, .. }) = &self.world.peers else { return self.decide(request) };
+        let Some(Peers { pulse, .. }) = &self.world.peers else { return self.decide(request) };
         let Target::Leader(until) = request.target else { return self.decide(request) };
         if self.driver.is_active() {
             return self.decide(request);
@@ -511,7 +519,7 @@ impl Runner {
         }
         match self.driver.quorum().leader {
             Some(leader) if leader != self.driver.raft_id() => {
-                links.forward(leader, request, self.world.shared.applied.subscribe());
+                pulse.links().forward(leader, request, self.world.shared.applied.subscribe());
             }
             // This node leads as soon as it has applied all that earlier leaders have committed.
             _ if self.leaderless.len() < LEADERLESS_MAX => self.leaderless.push(request),
@@ -531,6 +539,9 @@ impl Runner {
     }
 
     fn work(&mut self) -> Result<(), DriveError> {
+        if let Some(peers) = &self.world.peers {
+            peers.pulse.follow(&self.driver);
+        }
         // A lone voter commits within this call.
         self.measure();
         self.driver.work(&mut self.world)?;
@@ -545,6 +556,7 @@ impl Runner {
     }
 
     fn tell(&mut self) {
+        *lock(&self.world.shared.obstacle) = self.driver.obstacle().map(str::to_owned);
         let now = self.driver.quorum();
         let before = std::mem::replace(&mut *lock(&self.world.shared.quorum), now.clone());
         self.measure();

@@ -650,7 +650,7 @@ pub(super) fn register(broker: BrokerId, incarnation: u8) -> Command {
     })
 }
 
-fn create(name: &str) -> Command {
+pub(super) fn create(name: &str) -> Command {
     let topics = vec![NewTopic { name: name.to_owned(), ..NewTopic::default() }];
     Command::CreateTopics(CreateTopics { topics, validate_only: false })
 }

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod crash;
+mod health;
 mod judge;
 mod members;
 

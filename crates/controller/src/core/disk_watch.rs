@@ -1,0 +1,143 @@
+//! Tells a disk that hangs from one that is busy, by looking at its open operations again and again.
+//!
+//! Time is counted in looks, so a process that was frozen does not blame its disk.
+
+use bytes::Bytes;
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// Looks from the end of one probe until the next one is seen open, at most.
+const GAP_LOOKS: u32 = 4;
+
+const _: () = assert!(
+    DiskWatch::PROBE_EVERY.as_millis()
+        < DiskWatch::LOOK_EVERY.as_millis() * (GAP_LOOKS as u128 - 1)
+);
+
+/// An ordinary sync may take so many times as long as a probe, because it may write much.
+const SYNC_ALLOWANCE: u32 = 2;
+
+/// A disk outruns another one if it is so many times as fast. Disks that have stopped together differ by less.
+const OUTRUN_FACTOR: u32 = 3;
+
+/// Judges the disks of one node. The caller probes each folder with a small write and a sync, and calls
+/// [`DiskWatch::look`] from a thread that never waits for a disk.
+#[derive(Debug)]
+pub struct DiskWatch {
+    limit_looks: u32,
+    probe: Age,
+    sync: Age,
+    /// The wait at each of the last looks. They reach so far back that a disk which stays slow never seems fast.
+    waits: VecDeque<u32>,
+}
+
+/// An open operation's number, and the looks since it was first seen.
+#[derive(Debug, Default)]
+struct Age(Option<u64>, u32);
+
+impl Age {
+    fn look(&mut self, open: Option<u64>) -> u32 {
+        let is_same = open.is_some() && open == self.0;
+        *self = Self(open, if is_same { self.1.saturating_add(1) } else { 0 });
+        self.1
+    }
+}
+
+impl DiskWatch {
+    /// The time between two looks. Nodes compare their counts of looks, so all releases must agree on it.
+    pub const LOOK_EVERY: Duration = Duration::from_millis(500);
+
+    /// The pause between two probes.
+    pub const PROBE_EVERY: Duration = Duration::from_secs(1);
+
+    /// A disk hangs once a probe has been open for `limit`, or another sync for twice as long.
+    pub fn new(limit: Duration) -> Self {
+        let looks = limit.as_millis().div_ceil(Self::LOOK_EVERY.as_millis());
+        let limit_looks = u16::try_from(looks).unwrap_or(u16::MAX).max(1).into();
+        Self { limit_looks, probe: Age::default(), sync: Age::default(), waits: VecDeque::new() }
+    }
+
+    /// Takes the number of the open probe and that of the oldest open sync. A number is never used twice.
+    pub fn look(&mut self, probe: Option<u64>, sync: Option<u64>) -> DiskHealth {
+        let wait = self.probe.look(probe).max(self.sync.look(sync) / SYNC_ALLOWANCE);
+        self.waits.push_front(wait);
+        self.waits.truncate((self.limit_looks + GAP_LOOKS) as usize);
+        let worst_looks = self.waits.iter().copied().max().unwrap_or(wait);
+        let phase = match (wait >= self.limit_looks, worst_looks >= self.limit_looks) {
+            (true, _) => Phase::Hangs,
+            (false, true) => Phase::Recovers,
+            (false, false) => Phase::Works,
+        };
+        DiskHealth { phase, worst_looks }
+    }
+}
+
+/// The verdict of a [`DiskWatch`]. The default is a disk that answers at once.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DiskHealth {
+    phase: Phase,
+    /// The longest recent wait.
+    worst_looks: u32,
+}
+
+/// The numbers travel between nodes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Phase {
+    #[default]
+    Works = 0,
+    Recovers = 1,
+    Hangs = 2,
+}
+
+impl DiskHealth {
+    /// Whether an operation is overdue now.
+    pub fn hangs(self) -> bool {
+        self.phase == Phase::Hangs
+    }
+
+    /// Whether no operation has been overdue for a while.
+    pub fn works(self) -> bool {
+        self.phase == Phase::Works
+    }
+
+    /// Whether it helps to move work from the other disk to this one.
+    pub(super) fn outruns(self, other: Self) -> bool {
+        self.works() && self.worst_looks.saturating_mul(OUTRUN_FACTOR) <= other.worst_looks
+    }
+
+    /// The context of an answer to a Raft heartbeat: the phase, then the wait. Later releases may append to it.
+    pub(super) fn encode(self) -> Bytes {
+        if self == Self::default() {
+            return Bytes::new();
+        }
+        [self.phase as u8].into_iter().chain(self.worst_looks.to_be_bytes()).collect()
+    }
+
+    /// Reads such a context. Release 0.1.0 sends an empty one.
+    pub(super) fn decode(context: &[u8]) -> Self {
+        let Some(&[code, wait @ ..]) = context.first_chunk::<5>() else { return Self::default() };
+        let phase = [Phase::Recovers, Phase::Hangs].into_iter().find(|one| *one as u8 == code);
+        Self { phase: phase.unwrap_or_default(), worst_looks: u32::from_be_bytes(wait) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_probe_is_overdue_at_the_limit_and_a_sync_at_twice_the_limit() {
+        for (probe, sync, looks) in [(Some(1), None, 10), (None, Some(1), 20)] {
+            let mut watch = DiskWatch::new(Duration::from_secs(5));
+            assert!(
+                (2..99).all(|busy| watch.look(Some(busy), Some(busy)) == DiskHealth::default())
+            );
+            assert!((0..looks).all(|_| watch.look(probe, sync).works()));
+            let hanging = watch.look(probe, sync);
+            assert!(hanging.hangs());
+            assert_eq!(DiskHealth::decode(&hanging.encode()), hanging);
+            assert!((0..13).all(|_| watch.look(None, None).phase == Phase::Recovers));
+            assert!(watch.look(None, None).works());
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! The leader's decisions about members whose disks hang.
+//!
+//! Each member reports its disks in its answers to Raft's heartbeats, which wait for no write. A member loses its roles
+//! only to members with much faster disks. So leaders stay if all disks are slow.
+
+use super::{Core, DiskHealth};
+use headwater_types::BrokerId;
+use raft::StateRole;
+
+impl<T> Core<T> {
+    /// Takes the newest verdict on this node's disks.
+    pub(crate) fn note_disk(&mut self, health: DiskHealth) {
+        self.disk = health;
+    }
+
+    /// The disks of a member that answers this leader.
+    pub(super) fn disk_of(&self, member: u64) -> Option<DiskHealth> {
+        match member == self.options.raft_id {
+            true => Some(self.disk),
+            false => self.contacts.disk(member).filter(|_| self.lives(member)),
+        }
+    }
+
+    /// Hands the lead over if this leader's disk hangs, and a majority can elect and commit without it.
+    pub(super) fn leave_hanging_disk(&mut self) {
+        let raft = &self.node.raft;
+        if !self.disk.hangs() || raft.state != StateRole::Leader || raft.lead_transferee.is_some() {
+            return;
+        }
+        let is_faster = |id: &u64| {
+            self.can_vote(*id) && self.disk_of(*id).is_some_and(|disk| disk.outruns(self.disk))
+        };
+        let voters = raft.prs().conf().voters().ids();
+        if voters.iter().filter(is_faster).count() * 2 > voters.iter().count() {
+            self.hand_over();
+        }
+    }
+
+    /// The brokers that the active controller must fence because their disks hang.
+    pub(crate) fn hanging_brokers(&self) -> Vec<BrokerId> {
+        let unfenced = self.committed.brokers().filter(|one| !one.fenced && self.is_active());
+        let must_go = |id: &BrokerId| {
+            self.disk_of_broker(*id).is_some_and(|disk| disk.hangs() && self.is_outrun(*id, disk))
+        };
+        unfenced.map(|one| one.id).filter(must_go).collect()
+    }
+
+    /// Whether a fenced broker must stay so because of its disks.
+    pub(crate) fn waits_for_disk(&self, broker: BrokerId) -> bool {
+        // A new leader has yet to hear the members' reports.
+        let is_new = self.contacts.age() < self.timeouts.lease_ticks();
+        match self.disk_of_broker(broker) {
+            Some(disk) => !disk.works() && (is_new || self.is_outrun(broker, disk)),
+            None => is_new && self.committed.member(broker).is_some(),
+        }
+    }
+
+    fn disk_of_broker(&self, broker: BrokerId) -> Option<DiskHealth> {
+        self.disk_of(self.committed.member(broker)?.raft_id)
+    }
+
+    /// Whether at least half of the other living brokers have much faster disks.
+    fn is_outrun(&self, broker: BrokerId, disk: DiskHealth) -> bool {
+        let others = self.committed.brokers().filter(|one| one.id != broker);
+        let others: Vec<_> = others.filter_map(|one| self.disk_of_broker(one.id)).collect();
+        let faster = others.iter().filter(|other| other.outruns(disk)).count();
+        faster > 0 && faster * 2 >= others.len()
+    }
+}

@@ -1,0 +1,73 @@
+//! Whether this node does its part in the quorum, and the state of its disks.
+
+use super::Driver;
+use crate::core::{DiskHealth, node_of};
+use headwater_metadata::image::Vote;
+
+/// Ticks for which the answer of another cluster's controller counts. They outlast that controller's restart.
+const STRANGER_TICKS: u32 = 100;
+
+/// The facts about readiness that only the other controllers can tell.
+#[derive(Debug, Default)]
+pub(super) struct Standing {
+    /// The last entry that an active controller had applied when it first confirmed this process.
+    must_apply: Option<u64>,
+    /// The last meeting with a controller of another cluster in words, and the ticks for which it still counts.
+    stranger: Option<(String, u32)>,
+}
+
+impl Standing {
+    /// An active controller that has applied so many entries counts this node as a member.
+    pub(super) fn confirm(&mut self, applied: u64) {
+        self.must_apply.get_or_insert(applied);
+    }
+
+    pub(super) fn meet_stranger(&mut self, reason: &str) {
+        self.stranger = Some((reason.to_owned(), STRANGER_TICKS));
+    }
+
+    pub(super) fn tick(&mut self) {
+        let stranger = self.stranger.take();
+        self.stranger = stranger.and_then(|(reason, ticks)| Some((reason, ticks.checked_sub(1)?)));
+    }
+}
+
+impl<T> Driver<T> {
+    /// Takes the newest verdict on this node's disks. If they hang and those of the others work, this node loses the
+    /// lead of the quorum, and its broker is fenced.
+    pub fn note_disk(&mut self, health: DiskHealth) {
+        self.core.note_disk(health);
+    }
+
+    /// The reason why the quorum cannot count on this node, if there is one. It does not say whether there is a leader.
+    pub fn obstacle(&self) -> Option<&str> {
+        let Standing { must_apply, stranger } = &self.introductions.standing;
+        if !self.has_peers() {
+            return stranger.as_ref().map(|(reason, _)| reason.as_str());
+        }
+        let applied = u64::try_from(self.image().position().end.0).unwrap_or(0);
+        let own = self.image().member(node_of(self.raft_id));
+        if self.told_stalled {
+            Some("there is no room for metadata")
+        } else if !self.is_active() && must_apply.is_none_or(|goal| applied < goal) {
+            Some("this node has not caught up with the active controller yet")
+        } else if own.is_some_and(|own| own.vote == Vote::Wanted) && !self.core.votes(self.raft_id)
+        {
+            Some("this controller does not vote yet")
+        } else {
+            None
+        }
+    }
+
+    /// See [`Core::signs_of_life`](crate::core::Core::signs_of_life).
+    #[cfg(feature = "net")]
+    pub(crate) fn signs_of_life(&self) -> Vec<crate::messages::RaftMessage> {
+        self.core.signs_of_life()
+    }
+
+    /// The term, and the Raft id of the leader that this node hears.
+    #[cfg(feature = "net")]
+    pub(crate) fn leadership(&self) -> (u64, Option<u64>) {
+        self.core.leadership()
+    }
+}

@@ -1,0 +1,104 @@
+//! Keeps a node's heartbeats going while the controller's thread decides or applies a large change.
+//!
+//! At each tick that thread leaves the messages here that say "I live". If it misses ticks, the network's thread sends
+//! them. They promise nothing about the log, so Raft takes them like any message that comes late or twice.
+
+use super::handle::{SessionAnswer, Shared, lock};
+use super::links::Links;
+use crate::core::TICK;
+use crate::driver::Driver;
+use crate::grpc::RaftMessage;
+use crate::sessions::Heartbeat;
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::time::Duration;
+use tokio::runtime::Handle;
+use tokio::time::Instant;
+
+/// The controller's thread counts as busy if its last tick is so old.
+const BUSY_MIN: Duration = TICK.saturating_mul(2);
+
+/// After so long it counts as stuck, and the node falls silent. A change of a million partitions takes about 10 s.
+const BUSY_MAX: Duration = Duration::from_secs(30);
+
+/// The links of a member, shared between its threads.
+pub(super) struct Pulse {
+    links: Mutex<Links>,
+    note: Mutex<Option<Note>>,
+    runtime: Handle,
+}
+
+/// The state of the controller's thread at one time.
+struct Note {
+    at: Instant,
+    /// The term and the leader.
+    leadership: (u64, Option<u64>),
+    raft_id: u64,
+    signs: Vec<RaftMessage>,
+}
+
+impl Pulse {
+    /// Must be called within the network's runtime.
+    pub(super) fn start(links: Links, shared: &Arc<Shared>) -> Arc<Self> {
+        let (links, note) = (Mutex::new(links), Mutex::default());
+        let pulse = Arc::new(Self { links, note, runtime: Handle::current() });
+        *lock(&shared.pulse) = Arc::downgrade(&pulse);
+        tokio::spawn(stand_in(Arc::downgrade(&pulse), Arc::clone(shared)));
+        pulse
+    }
+
+    /// The caller must not decide or apply anything while it holds the links.
+    pub(super) fn links(&self) -> MutexGuard<'_, Links> {
+        lock(&self.links)
+    }
+
+    /// The controller's thread is at work.
+    pub(super) fn renew<T>(&self, driver: &Driver<T>) {
+        let (leadership, signs) = (driver.leadership(), driver.signs_of_life());
+        let note = Note { at: Instant::now(), leadership, raft_id: driver.raft_id(), signs };
+        *lock(&self.note) = Some(note);
+    }
+
+    /// Renews the note after an election, because a large change often follows before the next tick.
+    pub(super) fn follow<T>(&self, driver: &Driver<T>) {
+        if lock(&self.note).as_ref().is_some_and(|note| note.leadership != driver.leadership()) {
+            self.renew(driver);
+        }
+    }
+
+    /// The controller stops, so the others must not wait for it.
+    pub(super) fn stop(&self) {
+        *lock(&self.note) = None;
+    }
+
+    /// The active controller, if it is another node and this node is not stuck.
+    pub(super) fn other_leader(&self) -> Option<u64> {
+        let note = lock(&self.note);
+        let note = note.as_ref().filter(|note| note.at.elapsed() < BUSY_MAX)?;
+        note.leadership.1.filter(|leader| *leader != note.raft_id)
+    }
+
+    /// Sends the broker's heartbeat from any thread.
+    pub(super) fn heartbeat(&self, leader: u64, heartbeat: &Heartbeat, answer: SessionAnswer) {
+        let (sender, outcome) = tokio::sync::oneshot::channel();
+        let _entered = self.runtime.enter();
+        self.links().heartbeat(leader, heartbeat, Box::new(|state| drop(sender.send(state))));
+        // The caller's code must not run under the lock, because it may send the next heartbeat.
+        tokio::spawn(async { outcome.await.map(answer) });
+    }
+}
+
+async fn stand_in(pulse: Weak<Pulse>, shared: Arc<Shared>) {
+    loop {
+        tokio::time::sleep(TICK).await;
+        let Some(pulse) = pulse.upgrade() else { return };
+        // Then the thread may wait for the disk, for example to write a log line.
+        if lock(&shared.disk).hangs() {
+            continue;
+        }
+        let signs = match &*lock(&pulse.note) {
+            Some(note) if (BUSY_MIN..BUSY_MAX).contains(&note.at.elapsed()) => note.signs.clone(),
+            _ => continue,
+        };
+        signs.into_iter().for_each(|sign| pulse.links().send(sign));
+    }
+}
