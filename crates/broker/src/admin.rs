@@ -11,6 +11,7 @@ use crate::shared::Shared;
 use headwater_node::{CompactError, Outbox};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Bytes, Incoming};
+use hyper::header::HeaderValue;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -74,6 +75,8 @@ pub(crate) async fn serve(
             return;
         }
     };
+    let turns =
+        Arc::new(Turns { locking: Semaphore::new(1).into(), readiness: Semaphore::new(1).into() });
     let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
         let Ok(place) = Arc::clone(&places).acquire_owned().await else { return };
@@ -86,15 +89,17 @@ pub(crate) async fn serve(
             }
         };
         let (shared, log_level) = (Arc::clone(&shared), log_level.clone());
+        let turns = Arc::clone(&turns);
         let may_change = changes.are_allowed(peer.ip());
         tokio::task::spawn_local(async move {
             let service = service_fn(|request: Request<Incoming>| {
                 let (shared, log_level) = (Arc::clone(&shared), log_level.clone());
+                let turns = Arc::clone(&turns);
                 async move {
                     if !may_change && matches!(*request.method(), Method::PUT | Method::POST) {
                         return Ok(text(StatusCode::FORBIDDEN, ONLY_FROM_HERE));
                     }
-                    answer(shared, log_level, request).await
+                    answer(shared, &turns, log_level, request).await
                 }
             });
             let served = hyper::server::conn::http1::Builder::new()
@@ -111,14 +116,36 @@ pub(crate) async fn serve(
     }
 }
 
+/// One permit for each kind of answer that walks the partitions. So a disk that hangs holds one thread at most.
+struct Turns {
+    /// For answers that take the partitions' locks.
+    locking: Arc<Semaphore>,
+    readiness: Arc<Semaphore>,
+}
+
+/// Makes an answer on another thread, because this one sends the broker's heartbeats.
+async fn aside(
+    turn: &Arc<Semaphore>,
+    make: impl FnOnce() -> Response<Full<Bytes>> + Send + 'static,
+) -> Response<Full<Bytes>> {
+    let permit = Arc::clone(turn).acquire_owned().await;
+    let made = tokio::task::spawn_blocking(move || {
+        let _permit = permit;
+        make()
+    });
+    made.await.unwrap_or_else(|error| text(StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")))
+}
+
 async fn answer(
     shared: Arc<Shared>,
+    turns: &Turns,
     log_level: LogLevel,
     request: Request<Incoming>,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
     let response = match (request.method(), request.uri().path()) {
         (&Method::GET, "/metrics") => {
-            let mut response = text(StatusCode::OK, metrics::render(&shared));
+            let mut response =
+                aside(&turns.locking, move || text(StatusCode::OK, metrics::render(&shared))).await;
             if let Ok(kind) = METRICS_TYPE.parse() {
                 response.headers_mut().insert(hyper::header::CONTENT_TYPE, kind);
             }
@@ -130,16 +157,23 @@ async fn answer(
         {
             text(StatusCode::SERVICE_UNAVAILABLE, "the node has not joined its cluster yet\n")
         }
-        (&Method::GET, "/readyz") => match readiness::obstacle(&shared) {
-            Some(obstacle) => text(StatusCode::SERVICE_UNAVAILABLE, obstacle + "\n"),
-            None => text(StatusCode::OK, "ready\n"),
-        },
+        (&Method::GET, "/readyz") => {
+            let judge = move || match readiness::obstacle(&shared) {
+                Some(obstacle) => text(StatusCode::SERVICE_UNAVAILABLE, obstacle + "\n"),
+                None => text(StatusCode::OK, "ready\n"),
+            };
+            aside(&turns.readiness, judge).await
+        }
         (&Method::GET, "/log-level") => match log_level.get {
             Some(get) => text(StatusCode::OK, format!("{}\n", get())),
             None => text(StatusCode::NOT_IMPLEMENTED, "this program does not tell its level\n"),
         },
         (&Method::PUT, "/log-level") => change_level(log_level.set, request).await,
-        (&Method::POST, "/compact") => compact(&shared, request).await,
+        (&Method::POST, "/compact") => {
+            let meant = request.headers().get(MEANT_NODE).cloned();
+            let topic = body_of(request).await;
+            aside(&turns.locking, move || compact(&shared, meant, topic)).await
+        }
         (_, "/metrics" | "/healthz" | "/readyz" | "/log-level" | "/compact") => {
             let allowed = "GET, also PUT for /log-level, and only POST for /compact\n";
             text(StatusCode::METHOD_NOT_ALLOWED, allowed)
@@ -175,9 +209,12 @@ async fn change_level(
 }
 
 /// Has the topic named by the body compacted now.
-async fn compact(shared: &Arc<Shared>, request: Request<Incoming>) -> Response<Full<Bytes>> {
-    let meant = request.headers().get(MEANT_NODE).cloned();
-    let Some(topic) = body_of(request).await else {
+fn compact(
+    shared: &Arc<Shared>,
+    meant: Option<HeaderValue>,
+    topic: Option<String>,
+) -> Response<Full<Bytes>> {
+    let Some(topic) = topic else {
         return text(StatusCode::BAD_REQUEST, "the body must be a topic's name\n");
     };
     let cluster = shared.node.view().image.cluster_id().cloned().unwrap_or_default();

@@ -156,7 +156,7 @@ struct Connection<'a> {
     id: ConnectionId,
     /// Rung when there is something to do besides the socket.
     bell: Rc<Notify>,
-    /// How often tests had cut connections when this one began.
+    /// How often all connections had been cut when this one began.
     cuts: u64,
     stream: TcpStream,
     receiver: Receiver,

@@ -1,4 +1,7 @@
-//! The control thread: starts everything, keeps time, stops everything.
+//! The control thread: starts everything, accepts connections, sends the broker's heartbeats, stops everything.
+//!
+//! While the broker runs, this thread takes no partition's lock and does no work that grows with the partitions. The
+//! timers that do have a thread of their own.
 
 use crate::acceptor::accept;
 use crate::admin::{Changes, LogLevel};
@@ -6,6 +9,7 @@ use crate::broker::StopError;
 use crate::facts;
 use crate::failed_folders;
 use crate::hand_over::hand_over;
+use crate::hanging_disks;
 use crate::mailbox::Message;
 use crate::membership::{keep_session, until_active};
 use crate::metadata::{
@@ -18,6 +22,7 @@ use crate::worker;
 use headwater_log::FolderError;
 use headwater_node::Outbox;
 use std::collections::BTreeSet;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
@@ -80,6 +85,8 @@ struct Running {
     stop_accepting: Arc<Notify>,
     acceptors: Vec<tokio::task::JoinHandle<()>>,
     timers: JoinSet<()>,
+    /// Timers with threads of their own. Each ends when its sender is dropped.
+    apart: Vec<(oneshot::Sender<()>, JoinHandle<std::io::Result<()>>)>,
     workers: Vec<JoinHandle<std::io::Result<()>>>,
     controller: JoinHandle<()>,
 }
@@ -104,6 +111,7 @@ async fn start(
         stop_accepting: Arc::new(Notify::new()),
         acceptors: Vec::new(),
         timers: JoinSet::new(),
+        apart: Vec::new(),
         workers: Vec::new(),
         controller,
     };
@@ -159,6 +167,13 @@ impl Running {
                 crate::admin::serve(Arc::clone(&prepared.shared), listener, log_level, changes);
             self.timers.spawn_local(serving);
         }
+        let (shared, disk) = (&prepared.shared, &prepared.disk);
+        let watch = hanging_disks::watch(Arc::clone(shared), Arc::clone(disk));
+        self.run_apart("headwater-watch", Box::pin(watch))?;
+        if is_member {
+            let probe = hanging_disks::probe(Arc::clone(shared), Arc::clone(disk));
+            self.run_apart("headwater-probe", Box::pin(probe))?;
+        }
         if !is_member {
             headwater_node::start::check_directories(&prepared.shared.node)?;
             register(&prepared).await?;
@@ -195,9 +210,7 @@ impl Running {
                 accept(shared, listener, stop).await;
             })
         }));
-        self.timers.spawn_local(tick(Arc::clone(&shared)));
-        self.timers.spawn_local(keep_appointments(Arc::clone(&shared)));
-        self.timers.spawn_local(housekeeping(Arc::clone(&shared)));
+        self.run_apart("headwater-timers", Box::pin(keep_time(Arc::clone(&shared))))?;
         self.timers.spawn_local(request_snapshots(Arc::clone(&shared)));
         if has_session {
             let session = keep_session(Arc::clone(&shared), incarnation_id);
@@ -216,6 +229,25 @@ impl Running {
         })
     }
 
+    /// Runs an endless timer on a thread of its own.
+    fn run_apart(
+        &mut self,
+        name: &str,
+        timer: Pin<Box<dyn Future<Output = ()> + Send>>,
+    ) -> Result<(), StartError> {
+        let (stop, stopped) = oneshot::channel();
+        let thread = std::thread::Builder::new().name(name.to_owned()).spawn(move || {
+            tokio::runtime::Builder::new_current_thread().enable_time().build()?.block_on(async {
+                tokio::select! {
+                    () = timer => Ok(()),
+                    _ = stopped => Ok(()),
+                }
+            })
+        });
+        self.apart.push((stop, thread.map_err(StartError::Thread)?));
+        Ok(())
+    }
+
     /// Waits until something has ended without which the broker cannot go on, and says what.
     async fn cannot_go_on(&mut self) -> String {
         let mut turns = tokio::time::interval(WATCH_EVERY);
@@ -229,7 +261,9 @@ impl Running {
                 let why = failure.unwrap_or_else(|| "its thread has panicked".to_owned());
                 return format!("the metadata cannot be kept: {why}");
             }
-            if let Some(Err(_)) = self.timers.try_join_next() {
+            if matches!(self.timers.try_join_next(), Some(Err(_)))
+                || self.apart.iter().any(|(_, thread)| thread.is_finished())
+            {
                 return "a timer has panicked".to_owned();
             }
             if self.workers.iter().any(JoinHandle::is_finished) {
@@ -239,10 +273,17 @@ impl Running {
     }
 }
 
+/// The timers that work on partitions.
+async fn keep_time(shared: Arc<Shared>) {
+    let share = || Arc::clone(&shared);
+    tokio::join!(tick(share()), keep_appointments(share()), housekeeping(share()));
+}
+
 /// Lists what is due for a sync by `flush.messages` and `flush.ms`, and tells once of what has
 /// broken for good.
 async fn tick(shared: Arc<Shared>) {
     let mut turns = tokio::time::interval(TICK_EVERY);
+    turns.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut out = Outbox::new();
     let mut told = BTreeSet::new();
     loop {
@@ -370,12 +411,13 @@ impl Running {
             acceptor.abort();
         }
         drop(self.timers);
+        let mut workers = self.workers;
+        workers.extend(self.apart.into_iter().map(|(_stop, thread)| thread));
         for mailbox in &self.shared.mailboxes {
             mailbox.send([Message::Stop]);
         }
         // The threads end by themselves; waiting for them must not stop the controller, whose
         // answers their last requests may need.
-        let workers = self.workers;
         let joined = tokio::task::spawn_blocking(move || {
             workers.into_iter().map(JoinHandle::join).collect::<Vec<_>>()
         });

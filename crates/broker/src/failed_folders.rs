@@ -2,14 +2,15 @@
 //!
 //! A failed sync takes a folder out of service until the next start. The broker tells the controller which folders are
 //! left. If none is left, the broker hands over all that it leads and stops, as Apache Kafka does. A broker without
-//! others has nobody to hand over to, and goes on with what it has.
+//! others has nobody to hand over to, and goes on with what it has. A broker that cannot tell the controller within
+//! `log.dir.failure.timeout.ms` stops too, because only then do others take over.
 
 use crate::hand_over::hand_over;
 use crate::metadata::ask;
 use crate::shared::Shared;
 use headwater_node::start::{registration, registration_command};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// How often the folders are looked at. A command that was not carried out is repeated then.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
@@ -20,6 +21,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Watches the folders for as long as the broker runs.
 pub(crate) async fn give_up(shared: Arc<Shared>) {
     let mut turns = tokio::time::interval(LOOK_EVERY);
+    let mut untold_since = None;
     loop {
         turns.tick().await;
         let node = &shared.node;
@@ -39,7 +41,14 @@ pub(crate) async fn give_up(shared: Arc<Shared>) {
         let Some(own) = own else { continue };
         let left = registration(node, own.endpoints.clone(), own.incarnation_id);
         if own.log_dirs == left.log_dirs {
+            untold_since = None;
             continue;
+        }
+        let limit = Duration::from_millis(view.settings.log_dir_failure_timeout_ms);
+        if untold_since.get_or_insert_with(Instant::now).elapsed() > limit
+            && view.image.broker_count() > 1
+        {
+            return shared.cannot_go_on("the controller has not learned of a failed log folder within log.dir.failure.timeout.ms");
         }
         if let Some(controller) = shared.controller.get() {
             let telling = ask(controller, registration_command(node, left));

@@ -18,6 +18,9 @@ const DECISION_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long it then waits until the other brokers have applied the decision.
 const SPREAD_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Both waits grow by this for each partition of the cluster, because every node applies the decision.
+const TIME_PER_PARTITION: Duration = Duration::from_micros(200);
+
 /// How often it asks them.
 const ASK_EVERY: Duration = Duration::from_millis(5);
 
@@ -41,14 +44,24 @@ pub(crate) async fn hand_over(shared: &Shared) {
         broker_epoch: own.epoch,
         change: BrokerStateChange::ControlledShutdown,
     });
-    match timeout(DECISION_TIMEOUT + grace, insist(shared, controller, &leaving)).await {
-        Ok(Ok(_)) => match wait_for_others(shared, SPREAD_TIMEOUT + grace).await.as_slice() {
-            [] => tracing::info!("other brokers lead the partitions of this broker now"),
-            brokers => tracing::warn!(
-                ?brokers,
-                "these brokers have not confirmed that this broker has handed over"
-            ),
-        },
+    let partitions = u32::try_from(view.image.partition_count()).unwrap_or(u32::MAX);
+    let work = TIME_PER_PARTITION * partitions;
+    let mut decision = std::pin::pin!(insist(shared, controller, &leaving));
+    let mut decided = timeout(DECISION_TIMEOUT + grace, &mut decision).await;
+    // Without an active controller nobody works on it.
+    if decided.is_err() && controller.quorum().leader.is_some() {
+        decided = timeout(work, decision).await;
+    }
+    match decided {
+        Ok(Ok(_)) => {
+            match wait_for_others(shared, SPREAD_TIMEOUT + work + grace).await.as_slice() {
+                [] => tracing::info!("other brokers lead the partitions of this broker now"),
+                brokers => tracing::warn!(
+                    ?brokers,
+                    "these brokers have not confirmed that this broker has handed over"
+                ),
+            }
+        }
         Ok(Err(error)) => {
             tracing::warn!(%error, "the partitions of this broker were not handed over");
         }

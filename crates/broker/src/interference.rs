@@ -1,5 +1,5 @@
 //! What a test does to a running broker from outside. Every broker can be interfered with; only
-//! [`crate::testing`] does it.
+//! [`crate::testing`] does it. A broker whose disk hangs also cuts its own connections this way.
 
 use crate::testing::{Api, refuse};
 use bytes::Bytes;

@@ -30,6 +30,7 @@ mod facts;
 mod failed_folders;
 mod frame_budget;
 mod hand_over;
+mod hanging_disks;
 mod idleness;
 mod interference;
 mod jobs;

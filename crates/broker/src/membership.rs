@@ -1,6 +1,7 @@
 //! A broker's place in a cluster with other voters, while it runs: it keeps its session at the active
 //! controller.
 
+use crate::mailbox::Message;
 use crate::shared::Shared;
 use headwater_controller::{ControllerHandle, Heartbeat, SessionState};
 use headwater_metadata::command::CommandError;
@@ -44,6 +45,9 @@ pub(crate) async fn keep_session(shared: Arc<Shared>, incarnation_id: Uuid) {
                 SessionState::Fenced => tracing::info!("this broker is fenced for now"),
             }
         }
+        if state == Ok(SessionState::Fenced) && controller.disk().hangs() && !is_fenced(&shared) {
+            send_clients_away(&shared);
+        }
         let every = Duration::from_millis(view.settings.broker_heartbeat_interval_ms);
         let next = begun + if state == Ok(SessionState::Active) { every } else { SOON };
         drop(view);
@@ -54,6 +58,15 @@ pub(crate) async fn keep_session(shared: Arc<Shared>, incarnation_id: Uuid) {
                 break;
             }
         }
+    }
+}
+
+/// Closes all connections of a broker that cannot apply its own fencing. It still takes itself for a leader, so its
+/// consumers would wait in vain, and records with acks=1 would be lost.
+fn send_clients_away(shared: &Shared) {
+    shared.interference.cut();
+    for mailbox in &shared.mailboxes {
+        mailbox.send([Message::LookAgain]);
     }
 }
 

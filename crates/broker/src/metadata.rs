@@ -45,7 +45,7 @@ struct Source {
 impl QuorumSource for QuorumView {
     fn is_left_behind(&self) -> bool {
         self.source.get().is_some_and(|Source { controller, .. }| {
-            controller.stalled().is_some()
+            (controller.stalled().is_some() || controller.disk().hangs())
                 && controller.quorum().high_watermark > controller.image().position().end
         })
     }
@@ -255,7 +255,9 @@ pub(crate) async fn join(prepared: &Prepared) -> Result<(), StartError> {
     }
     start::check_directories(&shared.node)?;
     let is_only_broker = shared.node.view().image.brokers().all(|one| one.id == server.node_id);
-    let is_alone = is_only_broker && quorum.members().count() == 1;
+    let is_alone = is_only_broker
+        && quorum.members().count() == 1
+        && quorum.voters.iter().all(|voter| voter.node() == server.node_id);
     for folder in start::begin_run(&shared.node, *incarnation_id)?.iter().filter(|_| !is_alone) {
         tracing::warn!(
             folder = %folder.display(),
@@ -271,6 +273,9 @@ pub(crate) async fn join(prepared: &Prepared) -> Result<(), StartError> {
         if !matches!(&error, StartError::Refused(refusal) if refusal.code == ErrorCode::StaleBrokerEpoch)
         {
             return Err(error);
+        }
+        if shared.repeats.is_news("repeated registrations", shared.clock.monotonic_ms()) {
+            tracing::warn!(%error, "another process has just registered with this node.id; this broker registers again");
         }
         tokio::time::sleep(ASK_AGAIN).await;
     }

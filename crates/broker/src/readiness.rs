@@ -8,10 +8,16 @@ pub(crate) fn obstacle(shared: &Shared) -> Option<String> {
     if let Some(failure) = shared.controller.get().and_then(|controller| controller.failure()) {
         return Some(format!("the controller has stopped: {failure}"));
     }
+    if let Some(obstacle) = shared.disks.obstacle() {
+        return Some(obstacle);
+    }
     let quorum = shared.node.quorum();
     let is_alone = quorum.voters.iter().all(|voter| voter.node == shared.node.me());
     if quorum.leader.is_none() && !is_alone {
         return Some("no controller is active".to_owned());
+    }
+    if let Some(obstacle) = shared.controller.get().and_then(|controller| controller.obstacle()) {
+        return Some(obstacle);
     }
     shared.node.server().is_broker().then(|| broker_obstacle(shared))?
 }

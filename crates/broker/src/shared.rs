@@ -4,6 +4,7 @@ use crate::applier::Applier;
 use crate::appointments::Appointments;
 use crate::clock::Clock;
 use crate::frame_budget::FrameBudget;
+use crate::hanging_disks::HangingDisks;
 use crate::idleness::Idleness;
 use crate::interference::Interference;
 use crate::jobs::Jobs;
@@ -44,6 +45,7 @@ pub(crate) struct Shared {
     pub idleness: Idleness,
     pub controller: OnceLock<ControllerHandle>,
     pub applier: Applier,
+    pub disks: HangingDisks,
     /// Set when the node has joined its cluster and serves.
     pub has_started: AtomicBool,
     pub jobs: Jobs,

@@ -5,6 +5,7 @@ use crate::applier::Applier;
 use crate::appointments::Appointments;
 use crate::clock::Clock;
 use crate::frame_budget::FrameBudget;
+use crate::hanging_disks::HangingDisks;
 use crate::idleness::Idleness;
 use crate::jobs::{JobOptions, Jobs};
 use crate::latency::Latencies;
@@ -194,6 +195,7 @@ pub(crate) fn prepare(
         idleness: Idleness::default(),
         controller: OnceLock::new(),
         applier: Applier::default(),
+        disks: HangingDisks::default(),
         has_started: AtomicBool::new(false),
         jobs,
         moving,

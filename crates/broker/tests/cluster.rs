@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, reason = "tests")]
 
-use headwater_broker::testing::TestCluster;
+use headwater_broker::testing::{DiskState, TestBroker, TestCluster};
 use headwater_broker::{Broker, ServerConfig};
 use headwater_client::core::admin::{
     AddRaftVoter, AlterPartitionReassignments, CreateTopics, DeleteTopics, DescribeCluster,
@@ -15,7 +15,8 @@ use headwater_producer::{Producer, ProducerConfig, Record};
 use headwater_types::{BrokerId, ErrorCode};
 use socket2::{Domain, Protocol, Socket, Type};
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::io::{Read, Write};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
@@ -56,6 +57,7 @@ impl Ports {
             .set("controller.listener.names", "CONTROLLER")
             .set("controller.quorum.bootstrap.servers", &servers.join(","))
             .set("controller.quorum.auto.join.enable", "true")
+            .set("metrics.listener", "127.0.0.1:0")
             .set("log.dirs", folder.path().to_str().unwrap())
             .set("worker.threads", "1")
             .build()
@@ -186,6 +188,110 @@ async fn write_and_read_on(broker: &Broker) -> i64 {
     member.commit().await.unwrap();
     member.close().await.unwrap();
     offset
+}
+
+/// Waits until the answer of `/readyz` has these words.
+async fn wait_for_readyz(metrics: Option<SocketAddr>, words: &str) {
+    let ask = async || {
+        let mut stream = TcpStream::connect(metrics.unwrap()).unwrap();
+        stream.write_all(b"GET /readyz HTTP/1.0\r\n\r\n").unwrap();
+        std::io::read_to_string(stream).unwrap()
+    };
+    wait_until(words, ask, |answer| answer.contains(words)).await;
+}
+
+#[tokio::test]
+async fn an_active_controller_whose_disk_hangs_hands_over_and_returns() {
+    // No other timeout may do the work.
+    let never = "86400000";
+    let settings = [
+        ("metrics.listener", "127.0.0.1:0"),
+        ("broker.session.timeout.ms", never),
+        ("replica.lag.time.max.ms", never),
+    ];
+    let mut cluster = TestCluster::start_with(3, settings);
+    let connect = |to: &str| AdminClient::new(ClientConfig::new(parse_bootstrap(to).unwrap()));
+    let first = connect(&cluster.bootstrap());
+    create(&first, "t").await;
+    cluster.wait_until_in_sync();
+    let id = wait_for_voters(&first, &[1, 2, 3]).await.leader;
+    let sick = usize::try_from(id.0).unwrap();
+    let sound = cluster.broker(sick % 3 + 1).bootstrap().to_owned();
+    let sick = cluster.broker(sick);
+    let mut client = TcpStream::connect(sick.bootstrap()).unwrap();
+    client.set_read_timeout(Some(WAIT_MAX)).unwrap();
+
+    sick.hang_disk();
+    wait_for_readyz(sick.metrics_address(), "a disk hangs").await;
+    assert_eq!(client.read(&mut [0]).unwrap(), 0, "its clients must ask another broker");
+    let admin = connect(&sound);
+    let look = async || partition(&admin, "t").await;
+    wait_until("the hand-over", look, |seen| !seen.in_sync.contains(&id)).await;
+    assert_ne!(wait_for_voters(&admin, &[1, 2, 3]).await.leader, id);
+    let producer = Producer::new(ProducerConfig::new(sound)).unwrap();
+    producer.send(Record::to("t").value("v")).await.unwrap().await.unwrap();
+
+    sick.set_disk(DiskState::Working);
+    wait_for_readyz(sick.metrics_address(), "200 OK").await;
+    cluster.wait_until_in_sync();
+}
+
+#[tokio::test]
+#[should_panic(expected = "within log.dir.failure.timeout.ms")]
+async fn a_broker_stops_if_no_controller_learns_of_its_failed_folder() {
+    let ports = Ports::take();
+    let [own, first, second] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let one = Broker::start(ports.dynamic(1, "broker,controller", 1, &own)).await.unwrap();
+    let mut two = TestBroker::start_with([
+        ("node.id", "2"),
+        ("process.roles", "broker"),
+        ("controller.quorum.bootstrap.servers", &format!("127.0.0.1:{}", ports.0[&1].0)),
+        ("log.dirs", &format!("{},{}", first.path().display(), second.path().display())),
+        ("log.dir.failure.timeout.ms", "1"),
+    ]);
+    wait_for_active(&admin(&one), &[1, 2]).await;
+    let topic = NewTopic { partitions: Some(2), replication_factor: Some(1), ..Default::default() };
+    let call = CreateTopics { topics: [("t".to_owned(), topic)].into(), ..Default::default() };
+    admin(&one).create_topics(call).await.remove("t").unwrap().unwrap();
+    let led_by_two = i32::from(partition(&admin(&one), "t").await.leader != Some(BrokerId(2)));
+    let producer = Producer::new(ProducerConfig::new(two.bootstrap())).unwrap();
+    let record = || Record::to("t").partition(led_by_two).value("v");
+    producer.send(record()).await.unwrap().await.unwrap();
+    one.shutdown().await.unwrap();
+
+    // Only the folder of that partition is written, so the other one stays in service.
+    two.set_disk(DiskState::Broken);
+    let _refused = producer.send(record()).await.unwrap();
+    let is_open = async || TcpStream::connect(two.bootstrap()).is_ok();
+    wait_until("the stop", is_open, |is_open| !is_open).await;
+    // It panics with the broker's reason.
+    two.stop();
+}
+
+#[tokio::test]
+async fn nodes_that_began_alone_are_not_ready_beside_each_other() {
+    let ports = Ports::take();
+    let folders: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
+    for (node, folder) in ["1", "2"].into_iter().zip(&folders) {
+        let alone = ServerConfig::embedded()
+            .set("node.id", node)
+            .set("log.dirs", folder.path().to_str().unwrap());
+        Broker::start(alone.build().unwrap()).await.unwrap().shutdown().await.unwrap();
+    }
+    let start = |node, folder: usize| {
+        Broker::start(ports.dynamic(node, "broker,controller", 2, &folders[folder]))
+    };
+    // So far this is a cluster that grows.
+    let one = start(1, 0).await.unwrap();
+    wait_for_readyz(one.metrics_address(), "200 OK").await;
+    let two = start(2, 1).await.unwrap();
+    wait_for_readyz(one.metrics_address(), two.cluster_id()).await;
+    wait_for_readyz(two.metrics_address(), one.cluster_id()).await;
+    two.shutdown().await.unwrap();
+    let two = start(2, 2).await.unwrap();
+    wait_for_readyz(one.metrics_address(), "200 OK").await;
+    wait_for_readyz(two.metrics_address(), "200 OK").await;
+    tokio::try_join!(one.shutdown(), two.shutdown()).unwrap();
 }
 
 #[tokio::test]

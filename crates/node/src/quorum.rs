@@ -41,7 +41,7 @@ pub trait QuorumSource: Send + Sync {
     /// How the quorum stands now.
     fn status(&self) -> QuorumStatus;
 
-    /// Whether the quorum has committed metadata that this node cannot apply, because its disk is full.
+    /// Whether the quorum has committed metadata that this node cannot apply, because its disk is full or hangs.
     fn is_left_behind(&self) -> bool {
         false
     }

@@ -7,7 +7,7 @@ use headwater_log::{
     Disk, DiskError, DiskFile, DiskTask, FolderEntry, LockError, LockGuard, OpenMode, QueueFull,
     Space,
 };
-use parking_lot::Mutex;
+use parking_lot::{Condvar, Mutex};
 use std::io;
 use std::os::fd::BorrowedFd;
 use std::path::Path;
@@ -31,22 +31,33 @@ pub enum DiskState {
 #[derive(Debug, Default)]
 pub(super) struct DiskFaults {
     state: Mutex<State>,
+    /// Wakes the syncs that hang.
+    changed: Condvar,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct State {
     told: DiskState,
+    /// No sync ends.
+    hangs: bool,
     /// The process counts as killed: nothing that it still does reaches the disk.
     is_cut_off: bool,
 }
 
 impl DiskFaults {
     pub fn set(&self, told: DiskState) {
-        self.state.lock().told = told;
+        let mut state = self.state.lock();
+        (state.told, state.hangs) = (told, false);
+        self.changed.notify_all();
+    }
+
+    pub fn hang(&self) {
+        self.state.lock().hangs = true;
     }
 
     pub fn cut_off(&self, is_cut_off: bool) {
         self.state.lock().is_cut_off = is_cut_off;
+        self.changed.notify_all();
     }
 
     /// Whether something may be changed; `grows` is asked whether that takes room.
@@ -195,6 +206,8 @@ impl DiskFile for FaultyFile {
     }
 
     fn sync(&self) -> Result<(), DiskError> {
+        let DiskFaults { state, changed } = &*self.faults;
+        changed.wait_while(&mut state.lock(), |state| state.hangs && !state.is_cut_off);
         self.allow("sync", 0)
     }
 

@@ -154,6 +154,12 @@ impl TestBroker {
         self.disk.set(state);
     }
 
+    /// Has each sync hang until the next [`TestBroker::set_disk`]. In a cluster the other brokers take over after some
+    /// seconds. A clean stop hangs too.
+    pub fn hang_disk(&self) {
+        self.disk.hang();
+    }
+
     /// Refuses that many requests of an API with an error code, after what was asked for before.
     /// Nothing of them is carried out.
     pub fn refuse(&self, api: Api, code: ErrorCode, requests: usize) {

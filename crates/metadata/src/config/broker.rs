@@ -99,6 +99,8 @@ typed_config! {
             |from, name| from.get::<u64>(name).saturating_mul(1_000);
         broker_heartbeat_interval_ms: u64 = "broker.heartbeat.interval.ms";
         broker_session_timeout_ms: u64 = "broker.session.timeout.ms";
+        log_dir_failure_timeout_ms: u64 = "log.dir.failure.timeout.ms";
+        disk_hang_timeout_ms: u64 = "disk.hang.timeout.ms";
         initial_broker_registration_timeout_ms: u64 = "initial.broker.registration.timeout.ms";
         /// The former, if it is set.
         initial_broker_registration_timeout_set_ms: Option<u64> = "initial.broker.registration.timeout.ms", if_set;

@@ -49,8 +49,9 @@ configs! {
     List "log.cleanup.policy" = "delete", SomeOf(&["compact", "delete"]),
         Medium, ClusterWide, Works:
         "Default of `cleanup.policy`.";
-    Long "log.dir.failure.timeout.ms" = "30000", AtLeast(1), Low, ReadOnly, Later:
-        "Stop when the controller has not heard of a failed folder for this long.";
+    Long "log.dir.failure.timeout.ms" = "30000", AtLeast(1), Low, ReadOnly, Works:
+        "A broker in a cluster stops if it cannot tell the controller of a failed folder for this \
+         long. For a disk that does not answer, see `disk.hang.timeout.ms`.";
     List "log.dirs" = null, NonEmptyList, High, ReadOnly, Works:
         "The folders for the data, separated by commas; `./headwater-data` where neither this nor \
          `log.dir` is set.";

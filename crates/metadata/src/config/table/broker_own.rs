@@ -7,6 +7,9 @@ configs! {
     String "cluster.id" = null, Any, Low, ReadOnly, Works, own:
         "The id that a new cluster gets, e.g. one of `kafka-storage random-uuid`; a random one where \
          not set. A cluster that exists keeps its own.";
+    Int "disk.hang.timeout.ms" = "5000", Between(3000, 3600000), Low, ReadOnly, Works, own:
+        "A disk hangs if a small test write takes this long, or another sync twice as long. Its node \
+         then fails `/readyz`, and hands its roles to nodes with working disks.";
     String "durability" = "fsync", OneOf(&["fsync", "replicated"]), High, ClusterWide, Works, own:
         "When acks=all counts as done: `fsync` once every in-sync replica has the records on \
          stable storage, `replicated` once every in-sync replica has them in memory, as in Kafka. \

@@ -1,0 +1,113 @@
+//! Notices a disk that hangs, and tells the controller and the operator. The active controller decides what follows.
+//!
+//! One thread probes the folders, and may hang with them. Another one only looks, and never touches a disk.
+
+use crate::shared::Shared;
+use headwater_controller::{ControllerHandle, DiskWatch};
+use headwater_log::{Disk, DiskError, DiskFile, DiskTask, OpenMode};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The file of a probe. It loses its name at once, so no backup or tool meets it.
+const PROBE_FILE: &str = ".headwater-probe";
+
+/// The state of a node's disks, as its threads share it.
+#[derive(Default)]
+pub(crate) struct HangingDisks {
+    /// The number and the folder of the open probe.
+    probe: Mutex<Option<(u64, PathBuf)>>,
+    /// The file or folder that has hung, until the disks work again.
+    culprit: Mutex<Option<PathBuf>>,
+}
+
+impl HangingDisks {
+    /// The reason why the node is not ready, if a disk is one.
+    pub fn obstacle(&self) -> Option<String> {
+        let culprit = self.culprit.lock();
+        Some(format!("a disk hangs, or did so a moment ago: {}", culprit.as_ref()?.display()))
+    }
+}
+
+/// Looks at the open operations for as long as the node runs.
+pub(crate) async fn watch(shared: Arc<Shared>, disk: Arc<dyn Disk>) {
+    let Some(controller) = shared.controller.get() else { return };
+    let limit_ms = shared.node.view().settings.disk_hang_timeout_ms;
+    let mut watch = DiskWatch::new(Duration::from_millis(limit_ms));
+    let HangingDisks { probe, culprit } = &shared.disks;
+    let number = |open: &Option<(u64, PathBuf)>| open.as_ref().map(|(number, _)| *number);
+    loop {
+        tokio::time::sleep(DiskWatch::LOOK_EVERY).await;
+        let (probe, sync) = (probe.lock().clone(), disk.oldest_sync());
+        let sync = sync.filter(|(_, path)| !is_given_up(&shared, path));
+        let health = watch.look(number(&probe), number(&sync));
+        // The log comes last, because it may lie on the same disk.
+        controller.note_disk(health);
+        if health.works() && culprit.lock().take().is_some() {
+            tracing::info!("the disks work again");
+        } else if health.hangs()
+            && culprit.lock().is_none()
+            && let Some((_, path)) = sync.filter(|(_, path)| !path.ends_with(PROBE_FILE)).or(probe)
+        {
+            *culprit.lock() = Some(path.clone());
+            tracing::error!(
+                path = %path.display(),
+                limit_ms,
+                "a disk hangs: check the device. If other nodes have working disks, they lead instead of this one \
+                 until its disk answers again"
+            );
+        }
+    }
+}
+
+/// Writes to each folder again and again, so that an idle disk also shows whether it works. It blocks its thread.
+pub(crate) async fn probe(shared: Arc<Shared>, disk: Arc<dyn Disk>) {
+    let server = shared.node.server();
+    let folders = server.log_dirs.iter().chain([&server.metadata_log_dir]);
+    let mut files: BTreeMap<_, _> = folders.map(|folder| (folder, None)).collect();
+    let has_others = |own: &ControllerHandle| own.quorum().members().count() > 1;
+    let mut number = 0;
+    loop {
+        tokio::time::sleep(DiskWatch::PROBE_EVERY).await;
+        // A single node has nobody to hand over to, so its disks may sleep.
+        if !shared.controller.get().is_some_and(has_others) {
+            continue;
+        }
+        for (folder, file) in files.iter_mut().filter(|(path, _)| !is_given_up(&shared, path)) {
+            number += 1;
+            *shared.disks.probe.lock() = Some((number, PathBuf::clone(folder)));
+            // An error is an answer too. The logs notice a full or broken disk by themselves.
+            *file = write_and_sync(&*disk, folder, file.take(), number).ok();
+            *shared.disks.probe.lock() = None;
+        }
+    }
+}
+
+/// Whether a path lies in a log folder that is out of service. The node can work without that disk.
+fn is_given_up(shared: &Shared, path: &Path) -> bool {
+    let mut failed = shared.node.folders().iter().filter(|folder| folder.has_failed());
+    !path.starts_with(&shared.node.server().metadata_log_dir)
+        && failed.any(|folder| path.starts_with(folder.path()))
+}
+
+fn write_and_sync(
+    disk: &dyn Disk,
+    folder: &Path,
+    file: Option<Arc<dyn DiskFile>>,
+    number: u64,
+) -> Result<Arc<dyn DiskFile>, DiskError> {
+    let file = match file {
+        Some(file) => file,
+        None => {
+            let path = folder.join(PROBE_FILE);
+            let file = disk.open(&path, OpenMode::Create)?;
+            disk.run(&DiskTask::Unlink(path))?;
+            file
+        }
+    };
+    file.write_at(&[&number.to_be_bytes()], 0)?;
+    file.sync()?;
+    Ok(file)
+}
