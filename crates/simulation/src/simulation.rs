@@ -139,6 +139,8 @@ pub struct Simulation {
     impaired: Option<MachineId>,
     /// The machines that stay away while the others are healed.
     away: Vec<MachineId>,
+    /// Since when they do.
+    away_since: Micros,
     /// The fault that waits for a follower to join an in-sync set.
     slow_join: Option<SlowJoin>,
     /// How many replicas the offsets topic is to have.
@@ -232,6 +234,7 @@ impl Simulation {
             sweeps: 0,
             impaired: None,
             away: Vec::new(),
+            away_since: 0,
             slow_join: None,
             offsets_replicas: plan.offsets_replicas(),
             agenda,

@@ -80,3 +80,14 @@ fn a_cluster_does_the_same_each_time() {
     assert_eq!(first.violations, []);
     assert_eq!((first.hash, first.events), (second.hash, second.events));
 }
+
+#[test]
+fn a_machine_whose_disk_hangs_hands_over() {
+    let has_hung = (0..20).any(|seed| {
+        let plan = short_cluster(seed).with_faults(Vec::new());
+        let (outcome, _, counts) = Simulation::new(plan, Trace::default()).run_and_count();
+        assert_eq!(outcome.violations, []);
+        counts.contains_key("hanging disks")
+    });
+    assert!(has_hung);
+}

@@ -4,6 +4,7 @@
 
 mod joining;
 mod left_behind;
+mod probe;
 
 pub(super) use left_behind::LeftBehind;
 
@@ -27,6 +28,7 @@ use headwater_metadata::command::{
 use headwater_node::{Node, Now, Outbox, Ticket};
 use headwater_types::{EndOffset, ErrorCode, Uuid};
 use joining::Joining;
+use probe::Probe;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -92,6 +94,7 @@ pub struct Member {
     beat_every: Micros,
     session_ticks: u32,
     retry_at: Micros,
+    pub(super) probe: Probe,
     /// Set once the broker is to stop.
     leaving: Option<Leaving>,
 }
@@ -190,6 +193,7 @@ impl Member {
             beat_every,
             session_ticks: u32::try_from(ticks).unwrap_or(u32::MAX),
             retry_at: 0,
+            probe: Probe::new(hands.node),
             leaving: None,
         };
         member.agree(hands)?;
@@ -274,7 +278,7 @@ impl Member {
         }
     }
 
-    fn leads_quorum(&self) -> bool {
+    pub(super) fn leads_quorum(&self) -> bool {
         match &self.stage {
             Stage::Agrees(_) => false,
             Stage::Votes(driver) => driver.quorum().leader == Some(self.raft_id),
@@ -296,6 +300,7 @@ impl Member {
         match &mut self.stage {
             Stage::Agrees(_) => {}
             Stage::Votes(driver) => {
+                driver.note_disk(self.probe.look(now));
                 driver.tick();
                 if driver.stalled().is_some() && self.retry_at <= now {
                     self.retry_at = now + FULL_RETRY;

@@ -4,6 +4,7 @@ mod accounts;
 mod clock;
 mod connection;
 mod controller;
+mod hanging;
 mod links;
 mod lookups;
 mod member;
@@ -222,6 +223,8 @@ pub struct Machine {
     /// How the next start ends, at a disk operation of it.
     doomed_start: Option<(End, u64)>,
     slow_until: Micros,
+    /// While the disk hangs: the work that waits for it.
+    held: Option<Vec<Alarm>>,
     paused_until: Micros,
     random: Random,
     /// What the last start failed with.
@@ -259,6 +262,7 @@ impl Machine {
             doom: None,
             doomed_start: None,
             slow_until: 0,
+            held: None,
             paused_until: 0,
             random,
             refused: None,
@@ -507,6 +511,7 @@ impl Machine {
     pub fn ring(&mut self, alarm: Alarm, now: Micros) -> Reaction {
         let mut step = Step::default();
         match alarm {
+            _ if self.holds_back(alarm) => {}
             Alarm::Start { life } if life == self.life && self.process.is_none() => {
                 return self.start(now);
             }

@@ -17,6 +17,10 @@ use headwater_metadata::image::Vote;
 const ORDER_TIME_MAX: Micros = 40 * SECOND;
 /// How often it is looked whether everything has come to rest.
 const LOOK_EVERY: Micros = 200 * MS;
+/// In how many of a thousand runs the minority stays on with disks that hang.
+const HANGING_PER_MILLE: u64 = 400;
+/// How long a node whose disk hangs may keep its roles.
+const HAND_OVER_TIME_MAX: Micros = 15 * SECOND;
 /// Numbers of the final readers in the history.
 const FINAL_READERS: [Process; 2] = [Process(1_000), Process(1_001)];
 
@@ -57,7 +61,8 @@ impl Simulation {
             Phase::AwaitingVoters => self.begin_majority(now),
             Phase::Majority(until) => {
                 self.oracle.trouble(now + self.aftermath);
-                let is_due = now >= until;
+                let has_handed_over = self.check_hand_over(now);
+                let is_due = now >= until && has_handed_over;
                 let unsettled = self.unsettled();
                 let present = self.machine_ids().filter(|id| !self.away.contains(id));
                 self.oracle.note_settled(present.filter(|_| unsettled.is_none()).collect());
@@ -145,8 +150,8 @@ impl Simulation {
         self.happened.iter().any(is_recent) || members.any(|member| member.vote == Vote::Removed)
     }
 
-    /// Ends the brokers of the largest minority. A machine that has lost records belongs to it, because it counts
-    /// as a failed one already.
+    /// Ends the brokers of the largest minority, or has their disks hang. A machine that has lost records belongs to
+    /// it, because it counts as a failed one already.
     fn take_minority_away(&mut self, until: Micros, now: Micros) {
         let mut away: Vec<MachineId> = self.machine_ids().collect();
         let decays = |id: &MachineId| self.machines.get(id.0).is_some_and(Machine::decays);
@@ -155,7 +160,16 @@ impl Simulation {
         });
         away.truncate((away.len() - 1) / 2);
         self.trace.say(now, || format!("FAULT {away:?} stay away"));
+        // The time of a hand-over is promised only while the other machines work.
+        let hangs = Random::named(self.plan.seed, "hanging disks").per_mille(HANGING_PER_MILLE)
+            && self.unsettled().is_none();
         for &id in &away {
+            if let Some(machine) = self.machines.get_mut(id.0).filter(|_| hangs) {
+                machine.hang_disk();
+                self.oracle.count("hanging disks");
+                self.trace.say(now, || format!("FAULT the disk of {} hangs", id.host()));
+                continue;
+            }
             let end = match self.hazard() {
                 Hazard::LostTails => End::Stop,
                 Hazard::Kills => End::Kill,
@@ -164,9 +178,22 @@ impl Simulation {
             };
             self.end(id, end, 2 * Settles::MAJORITY_TIME_MAX, now);
         }
-        self.away = away;
+        (self.away, self.away_since) = (away, now);
         self.phase = Phase::Majority(until);
         self.settles = Settles::with_majority(now);
+    }
+
+    /// Whether all machines with hanging disks have lost their roles; a violation when that takes too long.
+    fn check_hand_over(&mut self, now: Micros) -> bool {
+        let keeper = self.away.iter().find(|id| {
+            let leads = self.machines.get_mut(id.0).and_then(Machine::leads_while_hanging);
+            let is_active = self.oracle.image().is_some_and(|image| image.is_active(id.broker()));
+            leads.is_some_and(|leads| leads || is_active)
+        });
+        if let Some(id) = keeper.filter(|_| now > self.away_since + HAND_OVER_TIME_MAX) {
+            self.oracle.violated("a node whose disk hangs hands over", id.host());
+        }
+        keeper.is_none()
     }
 
     /// All machines are back, and the clients begin nothing new.
@@ -175,8 +202,11 @@ impl Simulation {
         self.oracle.note_settled(Vec::new());
         self.settles = Settles::with_all(now.max(self.work_until));
         for id in std::mem::take(&mut self.away) {
-            let life = self.machines.get(id.0).map_or(0, Machine::life);
-            self.agenda.at(now, Event::Alarm(id, Alarm::Start { life }));
+            let Some(machine) = self.machines.get_mut(id.0) else { continue };
+            let start = Alarm::Start { life: machine.life() };
+            for alarm in machine.release_disk().into_iter().chain([start]) {
+                self.agenda.at(now, Event::Alarm(id, alarm));
+            }
         }
         // A request to a machine that was gone waits until it times out.
         self.oracle.trouble(now + self.aftermath);
@@ -275,7 +305,9 @@ impl Simulation {
 
     /// A ticket or a file that belongs to nothing, in words. While clients work, such a thing may exist for a moment.
     fn leftover(&mut self) -> Option<String> {
-        self.machines.iter_mut().find_map(|machine| {
+        let mut present =
+            self.machines.iter_mut().filter(|one| !self.away.contains(&one.config().id));
+        present.find_map(|machine| {
             show_rest(machine, |sight| NoTicketHeld.see(sight).or_else(|| NoOrphans.see(sight)))?
         })
     }

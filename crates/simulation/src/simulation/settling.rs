@@ -37,7 +37,8 @@ impl Simulation {
     /// A replica that its broker has yet to remove or to repair, in words. A topic that has rotten may be beyond repair.
     fn stale_replica(&self, partition: &Known<'_>, has_rotten: bool) -> Option<String> {
         partition.state.leader?;
-        self.machines.iter().filter_map(Machine::node).find_map(|node| {
+        let present = self.machines.iter().filter(|one| !self.away.contains(&one.config().id));
+        present.filter_map(Machine::node).find_map(|node| {
             let (broker, status) = (node.me(), node.view().partitions.get(&partition.id)?.status());
             let problem = match partition.state.replicas.contains(&broker) {
                 true if has_rotten => return None,

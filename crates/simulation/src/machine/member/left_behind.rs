@@ -1,4 +1,4 @@
-//! Tells the node whether a full disk has made it miss metadata, as the broker's shell does.
+//! Tells the node whether a full or hanging disk has made it miss metadata, as the broker's shell does.
 
 use super::{Member, Stage};
 use headwater_node::quorum::{QuorumSource, QuorumStatus};
@@ -12,7 +12,8 @@ impl LeftBehind {
     /// Takes the state of the machine's controller.
     pub fn follow(&self, member: &Member) {
         let is_behind = matches!(&member.stage, Stage::Votes(driver)
-            if driver.stalled().is_some() && driver.quorum().high_watermark > driver.image().position().end);
+            if (driver.stalled().is_some() || member.probe.health.hangs())
+                && driver.quorum().high_watermark > driver.image().position().end);
         self.0.store(is_behind, Ordering::Relaxed);
     }
 }

@@ -65,6 +65,14 @@ impl Process {
         }
     }
 
+    /// The controller, if its quorum has other voters.
+    pub(in crate::machine) fn member(&mut self) -> Option<&mut Member> {
+        match &mut self.controller {
+            Controller::Alone(_) => None,
+            Controller::Member(member) => Some(member),
+        }
+    }
+
     /// The leaders' wishes for in-sync sets do not reach the active controller before then.
     pub fn hold_wishes(&mut self, until: Micros) {
         if let Controller::Member(member) = &mut self.controller {

@@ -1,0 +1,34 @@
+//! A disk that hangs: the threads that wait for it end no work until the disk is released.
+
+use super::{Alarm, Machine};
+
+impl Machine {
+    /// The disk hangs from now on.
+    pub(crate) fn hang_disk(&mut self) {
+        self.held = Some(Vec::new());
+    }
+
+    /// The disk works again. Returns the alarms of the work that has waited.
+    pub(crate) fn release_disk(&mut self) -> Vec<Alarm> {
+        self.held.take().unwrap_or_default()
+    }
+
+    /// Whether the controller leads the quorum. `None` unless it runs on a disk that hangs.
+    pub(crate) fn leads_while_hanging(&mut self) -> Option<bool> {
+        self.held.as_ref()?;
+        Some(self.process.as_mut()?.member()?.leads_quorum())
+    }
+
+    /// Keeps an alarm if its work needs a disk that hangs. The node's probe fares the same.
+    pub(super) fn holds_back(&mut self, alarm: Alarm) -> bool {
+        if let Some(member) = self.process.as_mut().and_then(|process| process.member()) {
+            member.probe.hangs = self.held.is_some();
+        }
+        let (Some(held), Alarm::Todo { number, .. }) = (&mut self.held, alarm) else {
+            return false;
+        };
+        let waits = self.todos.get(&number).is_some_and(|todo| todo.is_work());
+        held.extend(waits.then_some(alarm));
+        waits
+    }
+}

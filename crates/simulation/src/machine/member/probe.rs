@@ -1,0 +1,33 @@
+//! Watches the machine's disk, as the broker's shell does.
+
+use crate::agenda::Micros;
+use headwater_controller::{DiskHealth, DiskWatch};
+use headwater_node::Node;
+use std::time::Duration;
+
+/// The probe of a node's disk, and the verdict on it.
+pub(crate) struct Probe {
+    /// Whether the probe is open. Otherwise it ends between two looks.
+    pub hangs: bool,
+    /// The last verdict.
+    pub health: DiskHealth,
+    watch: DiskWatch,
+    looked_at: Micros,
+}
+
+impl Probe {
+    pub fn new(node: &Node) -> Self {
+        let watch =
+            DiskWatch::new(Duration::from_millis(node.view().settings.disk_hang_timeout_ms));
+        Self { hangs: false, health: DiskHealth::default(), watch, looked_at: 0 }
+    }
+
+    /// Looks at the disk if that is due, and returns the last verdict.
+    pub fn look(&mut self, now: Micros) -> DiskHealth {
+        if Duration::from_micros(now - self.looked_at) >= DiskWatch::LOOK_EVERY {
+            self.looked_at = now;
+            self.health = self.watch.look(self.hangs.then_some(0), None);
+        }
+        self.health
+    }
+}
