@@ -380,3 +380,32 @@ fn a_folder_of_kafka_is_left_alone() {
     assert_eq!(std::fs::read_dir(&metadata).unwrap().count(), 2);
     assert_eq!(std::fs::read(metadata.join("00000000000000000000.log")).unwrap(), b"theirs");
 }
+
+#[test]
+fn a_lost_segment_is_covered_by_a_snapshot_or_refused() {
+    let (disk, root) = (MemoryDisk::new(), Path::new("/metadata"));
+    let mut storage = Storage::open(Arc::new(disk.clone()), root, 0).unwrap().storage;
+    for commit in [10, 20, 30] {
+        for entries in [(commit - 9..=commit).map(|index| entry(index, 1)).collect(), Vec::new()] {
+            let hard_state = Some(HardState { commit, ..state(1) });
+            storage.persist(&Write { install: None, hard_state, entries }, 0).unwrap();
+        }
+        if commit == 10 {
+            write_snapshot(&mut storage, 10, 3);
+        } else if commit == 20 {
+            storage.log.roll(0).unwrap();
+        }
+    }
+    for lost in [&[0][..], &[10], &[20], &[0, 10], &[0, 10, 20]] {
+        let disk = disk.kill();
+        for base in lost {
+            disk.run(&DiskTask::Unlink(storage.folder().join(format!("{base:020}.log")))).unwrap();
+        }
+        let opened = match salvage(&disk, root).unwrap() {
+            None => Storage::open(Arc::new(disk), root, 0).ok(),
+            Some(_) => None,
+        };
+        let expected = (lost == [0]).then(|| Vec::from_iter(11..=30));
+        assert_eq!(opened.as_ref().map(indexes), expected, "{lost:?}");
+    }
+}

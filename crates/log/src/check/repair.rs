@@ -25,7 +25,7 @@ const INDEXES: [FileKind; 3] = [FileKind::OffsetIndex, FileKind::TimeIndex, File
 /// One thing that a repair does.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RepairStep {
-    /// Bytes are taken out of a segment and kept in a file beside it.
+    /// Bytes are taken out of a segment and kept in a file beside it. With no bytes, the records of a lost segment are given up.
     TakeOut {
         /// The segment.
         file: PathBuf,
@@ -69,6 +69,9 @@ pub enum RepairStep {
 impl fmt::Display for RepairStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::TakeOut { file, bytes: 0, offsets: Some(offsets), .. } => {
+                write!(f, "go on without {}: {offsets} are lost", file.display())
+            }
             Self::TakeOut { file, position, bytes, offsets, is_torn_tail } => {
                 let what = if *is_torn_tail { "cut the torn tail of" } else { "take out" };
                 write!(f, "{what} {bytes} bytes at byte {position} of {}", file.display())?;
@@ -200,6 +203,17 @@ impl RepairPlan {
 
     fn make(&mut self) {
         for finding in &self.examined.report.findings {
+            if self.examined.missing.iter().any(|(_, missing)| missing == finding) {
+                let (file, offsets) = (finding.file.clone(), finding.offsets);
+                self.steps.push(RepairStep::TakeOut {
+                    file,
+                    position: 0,
+                    bytes: 0,
+                    offsets,
+                    is_torn_tail: false,
+                });
+                continue;
+            }
             if let Some(new_end) = self.new_end_after(finding) {
                 self.new_end = Some(new_end);
                 continue;
@@ -357,7 +371,7 @@ impl RepairPlan {
         rebuild(disk, &folder, &bases, &self.examined.snapshots, wanted)?;
         sync_all(disk, &folder)?;
         let after = examine(disk, &folder, &self.around, CheckOptions::default(), progress)?;
-        Ok(after.report)
+        give_up_missing(disk, after)
     }
 
     /// A failed sync of the broker may have left records only in the page cache, and no later sync writes them.
@@ -373,6 +387,22 @@ impl RepairPlan {
         }
         Ok(())
     }
+}
+
+/// Durably allows the gaps that lost segments and a repair have left. Returns the report without them.
+fn give_up_missing(disk: &dyn Disk, examined: Examined) -> Result<PartitionReport, DiskError> {
+    let Examined { mut report, coverage, missing, segments, .. } = examined;
+    let (Some(mut coverage), Some(&first)) = (coverage, segments.keys().next()) else {
+        return Ok(report);
+    };
+    coverage.move_to(disk, &report.folder, first)?;
+    for (gap, finding) in missing {
+        report.findings.retain(|other| *other != finding);
+        coverage.gaps.extend(Some(gap).filter(|gap| gap.end > first));
+    }
+    coverage.write(disk, &report.folder)?;
+    disk.run(&DiskTask::SyncFolder(report.folder.clone()))?;
+    Ok(report)
 }
 
 /// Writes a segment anew with its edits.

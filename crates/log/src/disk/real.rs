@@ -267,7 +267,12 @@ impl Disk for RealDisk {
         for entry in fs::read_dir(folder).map_err(wrap)? {
             let entry = entry.map_err(wrap)?;
             // A file may go away between the listing and the look at it.
-            let Ok(metadata) = entry.metadata() else { continue };
+            let metadata = match entry.metadata() {
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
+                metadata => {
+                    metadata.map_err(|error| DiskError::new("list", &entry.path(), error))?
+                }
+            };
             // A name that is no text cannot be one of ours.
             let Ok(name) = entry.file_name().into_string() else { continue };
             let modified = metadata.modified().ok();

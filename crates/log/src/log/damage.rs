@@ -404,7 +404,7 @@ pub(super) enum Noted {
 }
 
 impl Noted {
-    fn names(&self, segment: i64) -> bool {
+    pub fn names(&self, segment: i64) -> bool {
         match self {
             Self::Segments { segments, .. } => segments.contains(&segment),
             Self::Somewhere => true,

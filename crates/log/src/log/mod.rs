@@ -3,13 +3,14 @@
 //! [`Log`] is the whole state; what it does stands in one file each: [`open`], [`recovery`],
 //! [`resume`] and [`epochs`], [`append`], [`follow`], [`lead`], [`read`], [`lookup`], [`verified`], [`damage`],
 //! [`resync`] and [`scrub`], [`sync`], [`roll`], [`retention`], [`truncate`], [`clean`]. The formats of its files:
-//! [`offset_index`], [`time_index`], [`txn_index`], [`producer_state`], [`epoch_cache`].
+//! [`offset_index`], [`time_index`], [`txn_index`], [`producer_state`], [`epoch_cache`], [`coverage`].
 
 mod aborted;
 mod append;
 mod append_rules;
 mod clean;
 mod cold;
+mod coverage;
 mod damage;
 mod epoch_cache;
 mod epochs;
@@ -82,6 +83,7 @@ use crate::config::LogConfig;
 use crate::disk::{Disk, DiskError, DiskFile};
 use crate::error::EpochEnd;
 use crate::journal::Journal;
+use coverage::Coverage;
 use damage::Quarantine;
 use epoch_cache::EpochCache;
 use headwater_types::{EndOffset, LeaderEpoch, Offset};
@@ -139,6 +141,8 @@ pub struct Log {
     under_swap_name: Vec<i64>,
     /// Everything before it was compacted.
     cleaned_to: Offset,
+    /// `None` as long as the log does not know which segments it must have.
+    coverage: Option<Coverage>,
     quarantine: Quarantine,
     cursors: Cursors,
     /// Shared by the logs of a folder.
@@ -151,6 +155,7 @@ pub struct Log {
 
 /// What a check of the files looks at besides.
 pub(crate) mod parts {
+    pub(crate) use super::coverage::Coverage;
     pub(crate) use super::epoch_cache::EpochCache;
     pub(crate) use super::head::{HEAD_BYTES, Head};
     pub(crate) use super::names::{EPOCHS, METADATA, file_path};

@@ -1,6 +1,6 @@
 //! Opening a log: what is in its folder, and what to make of it.
 //!
-//! After a clean stop only names, sizes and the end of the active segment are looked at. Otherwise
+//! After a clean stop only names, sizes and the ends of the segments are looked at. Otherwise
 //! the segments from the recovery point on are checked batch by batch (see [`recovery`]
 //! (super::recovery)).
 
@@ -80,6 +80,7 @@ impl Log {
             swap: None,
             under_swap_name: Vec::new(),
             cleaned_to: checkpointed.cleaned_to,
+            coverage: None,
             quarantine: Quarantine::default(),
             cursors: Cursors::default(),
             tail_budget: Arc::default(),
@@ -113,7 +114,7 @@ impl Log {
     fn open_folder(
         &mut self,
         entries: Vec<FolderEntry>,
-        checkpointed: Checkpointed,
+        mut checkpointed: Checkpointed,
         kind: OpenKind,
         now_ms: i64,
     ) -> Result<(), OpenError> {
@@ -122,10 +123,14 @@ impl Log {
             true => self.disk.list(&self.folder)?,
             false => entries,
         };
+        self.load_coverage(&entries)?;
         let mut inventory = self.take_inventory(entries, now_ms)?;
         let stored_epochs = self.load_epochs()?;
         // Before anything else is found, which is noted over it.
         let noted = self.read_note()?;
+        let lost_end =
+            self.replace_lost_first(&mut inventory, checkpointed, noted.as_ref(), now_ms)?;
+        checkpointed.known_end = checkpointed.known_end.max(lost_end.unwrap_or_default());
         if self.quarantine.has_lost_frames {
             self.replace_lost_front(&mut inventory, checkpointed, now_ms)?;
             // A compaction does not sync a segment that it leaves as it is. So a gap there may be a loss too.
@@ -154,6 +159,7 @@ impl Log {
         if self.damage().is_none() {
             self.remove_orphans(&inventory)?;
         }
+        self.settle_coverage()?;
         // The files that may not be durable were noted on the way.
         self.sync.durable_end = self.log_end;
         self.sync.recovery_point = checkpointed.recovery_point.min(self.log_end);

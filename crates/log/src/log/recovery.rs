@@ -116,12 +116,15 @@ impl Log {
                     *replay_from.insert(offset)
                 }
             };
-            if self.active.is_some() {
+            if let Some(before) = &self.active {
                 // We leave no gap between segments but one too wide for an index, and never an
                 // overlap: here the end of the one before was lost, or is not what it was.
                 let mut gap = self.log_end.0 < base && relative(self.log_end.0, base).is_some();
+                let is_allowed = self.allows_gap(before.base, self.log_end.0..base);
+                gap &= is_allowed != Some(true);
+                let may_lack = is_allowed.is_none() && self.may_lack(self.log_end.0);
                 let overlap = base < self.log_end.0;
-                let is_lost = gap && self.log_end < known_end && !self.may_lack(self.log_end.0);
+                let is_lost = gap && self.log_end < known_end && !may_lack;
                 if is_lost && base <= known_end.0 {
                     self.pass_missing(base, &epochs);
                     gap = false;
@@ -208,12 +211,12 @@ impl Log {
         self.log_end = self.log_end.max(known_end);
     }
 
-    /// Looks whether closed segments end where the next ones begin: by their last few headers after a
-    /// crash, by their sizes alone after a clean stop.
+    /// Looks whether closed segments end where the next ones begin, by their last few headers. After a clean stop,
+    /// a log that does not know its gaps goes by their sizes alone.
     pub(super) fn check_ends(&mut self, kind: OpenKind) -> Result<(), OpenError> {
         let closed: Vec<(i64, u64)> =
             self.sealed.iter().map(|(base, segment)| (*base, segment.size)).collect();
-        let all = matches!(kind, OpenKind::AfterCrash(_));
+        let all = matches!(kind, OpenKind::AfterCrash(_)) || self.coverage.is_some();
         for (base, size) in closed {
             let end = self.segment_end(base);
             let is_needed = self.log_start < end.next();
@@ -228,10 +231,24 @@ impl Log {
     }
 
     fn ends_at(&self, base: i64, size: u64, end: EndOffset) -> Result<bool, DiskError> {
-        let from = self.last_index_entry(base).map_or(0, |entry| u64::from(entry.position));
-        let found = self.find_clean_end(base, from, size, |_| {})?;
-        Ok(found
-            .is_some_and(|found| found == end || found < end && relative(found.0, end.0).is_none()))
+        let may_lack = |found: EndOffset| {
+            self.allows_gap(base, found.0..end.0)
+                .unwrap_or_else(|| relative(found.0, end.0).is_none())
+        };
+        let found = self.end_of_batches(base, size)?;
+        Ok(found.is_some_and(|found| found == end || found < end && may_lack(found)))
+    }
+
+    /// Where the batches of a closed segment end. `None` if its last index entry does not lead there.
+    pub(super) fn end_of_batches(
+        &self,
+        base: i64,
+        size: u64,
+    ) -> Result<Option<EndOffset>, DiskError> {
+        match self.last_index_entry(base).map_or(0, |entry| u64::from(entry.position)) {
+            from if from > 0 && from >= size => Ok(None),
+            from => self.find_clean_end(base, from, size, |_| {}),
+        }
     }
 
     /// Counts a segment that is removed whole.

@@ -164,6 +164,7 @@ impl Log {
         }
         // Only a damaged segment costs a sync here.
         self.note_removal(base).map_err(|error| self.removal_failed(error))?;
+        self.cover_from(self.segment_end(base).0).map_err(|error| self.removal_failed(error))?;
         let under_way = Arc::new(());
         self.removing = Arc::downgrade(&under_way);
         Ok(Some(Removal {
@@ -246,8 +247,19 @@ impl Log {
         let before_start = !is_active && end.0 <= self.log_start.0;
         let too_much = config.cleanup_delete
             && config.retention_bytes.is_some_and(|limit| self.size_bytes() - size >= limit);
-        let go = before_start || too_much || self.is_too_old(base, now_ms)?;
+        let go = before_start
+            || too_much
+            || self.is_too_old(base, now_ms)? && !self.may_miss_younger(base, now_ms)?;
         Ok(go.then_some(base))
+    }
+
+    /// Whether lost records at the end of a segment may be too young to go. The log's start would pass them, and the other
+    /// replicas would delete their copies.
+    fn may_miss_younger(&self, base: i64, now_ms: i64) -> Result<bool, ChangeError> {
+        let Some(next) = self.next_segment(base) else { return Ok(false) };
+        Ok(self.sync.has_other_replicas
+            && self.sound_until(Offset(next - 1)).is_err()
+            && !self.is_too_old(next, now_ms)?)
     }
 
     fn is_too_old(&self, base: i64, now_ms: i64) -> Result<bool, ChangeError> {

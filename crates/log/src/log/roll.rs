@@ -39,6 +39,7 @@ impl Log {
             self.write_indexes(IndexEnd::Closed)?;
             self.write_snapshot(base)?;
             self.write_epochs()?;
+            self.cover_only_segment()?;
             self.settle_front()?;
         } else {
             self.create_folder()?;
@@ -57,6 +58,8 @@ impl Log {
         self.seal_active();
         self.active = Some(new);
         self.sync.folders.insert(self.folder.clone());
+        // If this fails, the next roll tries again. Until then the log has no later segment that could pass for its first.
+        let _ = self.cover_only_segment();
         Ok(())
     }
 

@@ -50,7 +50,7 @@ pub(crate) struct SyncState {
     /// For the journal.
     pub unsynced: Unsynced,
     /// See [`Log::set_has_other_replicas`].
-    has_other_replicas: bool,
+    pub has_other_replicas: bool,
     /// Appended since the last checkpoint.
     bytes_since_checkpoint: u64,
     /// Where checkpoints have left snapshots.

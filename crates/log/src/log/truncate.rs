@@ -311,7 +311,8 @@ impl Log {
     }
 
     /// Makes the removal of all segments durable, and removes their snapshots.
-    fn finish_removal(&self) -> Result<(), OpenError> {
+    fn finish_removal(&mut self) -> Result<(), OpenError> {
+        self.remove_coverage()?;
         self.disk.run(&DiskTask::SyncFolder(self.folder.clone()))?;
         for at in self.snapshots()? {
             self.disk.run(&DiskTask::Unlink(self.path(at, FileKind::Snapshot)))?;

@@ -378,8 +378,9 @@ impl Log {
                 against_cache: at.against_cache + u32::from(against_cache),
             };
         }
-        let may_end_early =
-            self.may_lack(at.end) || at.was_compacted && !self.quarantine.has_lost_frames;
+        let may_end_early = self.allows_gap(segment, at.end..limit).unwrap_or_else(|| {
+            self.may_lack(at.end) || at.was_compacted && !self.quarantine.has_lost_frames
+        });
         let is_known = || self.sound_until(Offset(at.end)).is_err();
         if at.position >= size && at.end < limit && !may_end_early && !is_known() {
             // The offsets of two segments may lie further apart than an index can say.

@@ -57,6 +57,7 @@ fn files(folder: &Path) -> Vec<(PathBuf, Vec<u8>)> {
         .unwrap()
         .map(|entry| entry.unwrap().path())
         .filter(|path| path.extension().is_none_or(|extension| extension != "txncrc"))
+        .filter(|path| !path.to_string_lossy().contains("headwater-segments-"))
         .map(|path| (path.strip_prefix(folder).unwrap().to_owned(), std::fs::read(path).unwrap()))
         .collect();
     files.sort();

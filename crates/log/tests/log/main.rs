@@ -37,6 +37,8 @@ mod leftovers;
 #[cfg(test)]
 mod lookups;
 #[cfg(test)]
+mod lost_files;
+#[cfg(test)]
 mod model;
 #[cfg(test)]
 mod outage;

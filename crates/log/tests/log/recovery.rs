@@ -260,6 +260,10 @@ fn a_gap_between_segments_is_a_loss_but_where_compaction_leaves_gaps() {
     let copy = disk.crash(|_| Fate::Kept);
     let cleaned_to = all.next();
     let known = Checkpointed { cleaned_to, ..OpenKind::UNKNOWN.checkpointed() };
+    let own = open_on(&disk.crash(|_| Fate::Kept), compacted.clone(), OpenKind::AfterCrash(known))
+        .unwrap();
+    assert!(own.damage().is_some(), "only Apache Kafka's compaction leaves gaps");
+    copy.run(&DiskTask::Unlink(folder().join(format!("headwater-segments-v1-{:020}", 0)))).unwrap();
     let log = open_on(&copy, compacted.clone(), OpenKind::AfterCrash(known)).unwrap();
     assert_eq!((log.log_end(), log.damage()), (all, None));
     for config in [small(), compacted] {

@@ -4,7 +4,7 @@ use super::{Check, DAMAGED};
 use crate::check::finding::{Finding, Meaning};
 use crate::disk::{DiskError, read_whole};
 use crate::folder::parse_partition_metadata;
-use crate::log::parts::{METADATA, file_path};
+use crate::log::parts::{Coverage, METADATA, file_path};
 use crate::log::{FileKind, FileName};
 
 impl Check<'_> {
@@ -16,6 +16,7 @@ impl Check<'_> {
             }
             entries => entries?,
         };
+        self.inventory.coverage = Coverage::read(self.disk, &self.folder, &entries)?;
         for entry in entries.into_iter().filter(|entry| !entry.is_folder) {
             let path = self.folder.join(&entry.name);
             match FileName::parse(&entry.name) {
@@ -34,7 +35,8 @@ impl Check<'_> {
                     let problem = "a file that was being written is left";
                     self.find(Finding::of(path, Meaning::Leftover, problem));
                 }
-                FileName::Swap { .. } => {
+                FileName::Swap { kind, .. } => {
+                    self.inventory.has_swap |= kind == FileKind::Log;
                     let problem = "a rewritten file has not taken its place yet";
                     self.find(Finding::of(path, Meaning::Leftover, problem));
                 }

@@ -2,6 +2,7 @@
 
 mod beside;
 mod inventory;
+mod missing;
 mod records;
 
 use super::finding::{Finding, Meaning, Severity};
@@ -10,10 +11,11 @@ use super::index_checks::{Completeness, IndexChecks, check_aborted};
 use super::shadow::Shadow;
 use super::walk::{Bounds, Piece, Walker, header_bytes};
 use crate::disk::{Disk, DiskError, OpenMode};
-use crate::log::parts::{EpochCache, Head, WINDOW_LOOKUP, file_path};
+use crate::log::parts::{Coverage, EpochCache, Head, WINDOW_LOOKUP, file_path};
 use crate::log::{ActiveProducer, FileKind, FileName, Found, Marker, Scanner, SnapshotLine, Step};
 use headwater_types::{EndOffset, LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 /// Ends the name of what a repair keeps: `….log.damaged-4096`.
@@ -83,6 +85,10 @@ pub(super) struct Examined {
     pub snapshots: BTreeSet<i64>,
     /// Producers as they are at the log's end.
     pub producers: Vec<ActiveProducer>,
+    /// The offsets that the segments must cover, if the log knows them.
+    pub coverage: Option<Coverage>,
+    /// The offsets that are lost in front of a segment, each range with its finding.
+    pub missing: Vec<(Range<i64>, Finding)>,
     /// The first offset that was left out.
     first_gap: Option<Offset>,
 }
@@ -156,6 +162,9 @@ struct Inventory {
     snapshots: BTreeSet<i64>,
     /// Bases of the other files.
     indexes: BTreeSet<(i64, FileKind)>,
+    coverage: Option<Coverage>,
+    /// A rewritten segment has not taken its place yet.
+    has_swap: bool,
 }
 
 struct Check<'a> {
@@ -175,6 +184,7 @@ struct Check<'a> {
     /// No offset was left out since `known_from`.
     unbroken: bool,
     first_gap: Option<Offset>,
+    missing: Vec<(Range<i64>, Finding)>,
     snapshots_left: BTreeMap<i64, Vec<SnapshotLine>>,
     snapshots_right: BTreeSet<i64>,
     epochs: Option<EpochCache>,
@@ -220,6 +230,7 @@ impl<'a> Check<'a> {
             snapshots_left: BTreeMap::new(),
             snapshots_right: BTreeSet::new(),
             first_gap: None,
+            missing: Vec::new(),
             epochs: None,
             epochs_problem: None,
         }
@@ -310,6 +321,7 @@ impl<'a> Check<'a> {
         if (0..base).contains(&expected) {
             self.note_gap(expected);
         }
+        self.check_nothing_is_missing(base, expected);
         let mut indexes = IndexChecks::load(self.disk, &path, base)?;
         let known_end = self.around.recovery_point.filter(|_| self.around.clean_stop);
         let known_end = known_end.map(|end| end.0);
@@ -456,6 +468,8 @@ impl<'a> Check<'a> {
         Examined {
             report: self.report,
             first_gap: self.first_gap,
+            coverage: self.inventory.coverage,
+            missing: self.missing,
             segments: self.edits,
             snapshots: self.snapshots_right,
             producers: self.shadow.producers.list(),

@@ -1,0 +1,40 @@
+//! Finds lost segments, by the rules of [`Coverage`](crate::log::parts::Coverage).
+
+use super::Check;
+use crate::check::finding::{Finding, Meaning};
+use crate::log::FileKind;
+use crate::log::parts::file_path;
+use headwater_types::EndOffset;
+
+impl Check<'_> {
+    /// Looks for a loss in front of a segment. The batches before it end at `expected`.
+    pub(super) fn check_nothing_is_missing(&mut self, base: i64, expected: i64) {
+        let Some(coverage) = &self.inventory.coverage else { return };
+        let before = self.inventory.logs.range(..base).next_back();
+        let gap = match before.map(|(before, _)| self.edits.get(before)) {
+            None => coverage.first..base,
+            // A running broker has removed that segment since the listing.
+            Some(None) => return,
+            Some(Some((length, edits))) => {
+                // Its broken end is a finding already.
+                if edits.last().is_some_and(|edit| edit.head.is_none() && edit.end == *length) {
+                    return;
+                }
+                expected..base
+            }
+        };
+        let first = gap.start.max(self.around.log_start.0);
+        // The journal may still hold newer records, and a compacted segment may wait for its name.
+        if first >= base || !self.was_durable(first) || self.inventory.has_swap {
+            return;
+        }
+        self.report.end = self.report.end.max(EndOffset(base));
+        if !coverage.allows(before.map_or(gap.start, |(before, _)| *before), &gap) {
+            let file = file_path(&self.folder, gap.start, FileKind::Log);
+            let problem = format!("records up to offset {base} are missing");
+            let finding = Finding::of(file, Meaning::Missing, problem).offsets(first, Some(base));
+            self.missing.push((gap, finding.clone()));
+            self.find(finding);
+        }
+    }
+}

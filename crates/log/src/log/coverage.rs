@@ -1,0 +1,207 @@
+//! The offsets that a log's segments must cover, so that a lost segment cannot pass for retention or compaction.
+//!
+//! Each segment ends where the next one begins, and the checkpoints and the journal know where the last one ends. The file
+//! `headwater-segments-v1-OFFSET` holds the two remaining facts:
+//!
+//! - Its name has the base of the first segment. Retention renames it, durably, before it removes a segment. A rename is
+//!   atomic, and works on a full disk.
+//! - Each line `FROM TO` allows one gap between segments. Only Apache Kafka's compaction and a repair leave such gaps, so
+//!   most of these files are empty.
+//!
+//! A log without the file is taken as it is, and gets one. The metadata log has none, because its snapshots and its commit
+//! index say which entries it must have.
+
+use super::Log;
+use super::damage::Noted;
+use super::names::FileKind;
+use super::open::Inventory;
+use super::segment::relative;
+use super::types::Checkpointed;
+use crate::checkpoint::FILE_BYTES_MAX;
+use crate::disk::{
+    Disk, DiskError, DiskTask, FolderEntry, OpenMode, read_whole, write_whole_durably,
+};
+use crate::folder::METADATA_TOPIC;
+use headwater_types::EndOffset;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+/// Begins the file's name, and holds the version of its format.
+const PREFIX: &str = "headwater-segments-v1-";
+
+/// The content of the file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Coverage {
+    /// The first segment begins here or earlier.
+    pub first: i64,
+    /// The offsets between segments that may be missing.
+    pub gaps: Vec<Range<i64>>,
+}
+
+impl Coverage {
+    /// Reads the file among the entries of a folder. `None` if it is missing or makes no sense.
+    pub fn read(
+        disk: &dyn Disk,
+        folder: &Path,
+        entries: &[FolderEntry],
+    ) -> Result<Option<Self>, DiskError> {
+        let named = entries.iter().filter_map(|entry| Some((first_in(entry)?, entry.length)));
+        let Some((first, length)) = named.max() else { return Ok(None) };
+        if length == 0 {
+            return Ok(Some(Self { first, gaps: Vec::new() }));
+        }
+        let parse = |line: &str| {
+            let (from, to) = line.split_once(' ')?;
+            Some(from.parse().ok()?..to.parse().ok()?)
+        };
+        let gaps = read_whole(disk, &path(folder, first), FILE_BYTES_MAX)?
+            .and_then(|bytes| str::from_utf8(&bytes).ok()?.lines().map(parse).collect());
+        Ok(gaps.map(|gaps| Self { first, gaps }))
+    }
+
+    /// Writes the file. The caller syncs the folder.
+    pub fn write(&self, disk: &dyn Disk, folder: &Path) -> Result<(), DiskError> {
+        let path = path(folder, self.first);
+        if self.gaps.is_empty() {
+            return disk.open(&path, OpenMode::Create).map(drop);
+        }
+        let lines: Vec<_> =
+            self.gaps.iter().map(|gap| format!("{} {}\n", gap.start, gap.end)).collect();
+        write_whole_durably(disk, &path, lines.concat().as_bytes())
+    }
+
+    /// Names another first segment. The caller syncs the folder.
+    pub fn move_to(&mut self, disk: &dyn Disk, folder: &Path, first: i64) -> Result<(), DiskError> {
+        if first != self.first {
+            match disk.rename(&path(folder, self.first), &path(folder, first)) {
+                Err(error) if !error.is_not_found() => return Err(error),
+                // If the file is lost, the next start writes it again.
+                _ => self.first = first,
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether these offsets may be missing behind a segment. The log itself leaves a gap where an index cannot hold the
+    /// offsets of the gap, or any more offsets of that segment.
+    pub fn allows(&self, segment: i64, gap: &Range<i64>) -> bool {
+        relative(gap.start, gap.end).is_none()
+            || relative(segment, gap.start).is_none()
+            || self.gaps.iter().any(|known| known.start <= gap.start && gap.end <= known.end)
+    }
+}
+
+fn path(folder: &Path, first: i64) -> PathBuf {
+    folder.join(format!("{PREFIX}{first:020}"))
+}
+
+fn first_in(entry: &FolderEntry) -> Option<i64> {
+    let digits = entry.name.strip_prefix(PREFIX).filter(|digits| digits.len() == 20)?;
+    digits.parse().ok().filter(|first| *first >= 0)
+}
+
+impl Log {
+    /// Reads the file, and removes those that do not count.
+    pub(super) fn load_coverage(&mut self, entries: &[FolderEntry]) -> Result<(), DiskError> {
+        self.coverage = Coverage::read(&*self.disk, &self.folder, entries)?;
+        let counting = self.coverage.as_ref().map(|coverage| coverage.first);
+        for stale in entries.iter().filter_map(first_in).filter(|first| Some(*first) != counting) {
+            self.disk.run(&DiskTask::Unlink(path(&self.folder, stale)))?;
+            self.sync.folders.insert(self.folder.clone());
+        }
+        Ok(())
+    }
+
+    /// If the first segment is lost, an empty one takes its place. The log then misses those records, and does not just start
+    /// later. Returns the end of the loss, so that a recovery does not take it for a torn end and cut all later segments.
+    pub(super) fn replace_lost_first(
+        &self,
+        inventory: &mut Inventory,
+        checkpointed: Checkpointed,
+        noted: Option<&Noted>,
+        now_ms: i64,
+    ) -> Result<Option<EndOffset>, DiskError> {
+        let Some(Coverage { first, .. }) = self.coverage else { return Ok(None) };
+        let was_replaced = inventory.logs.get(&first).is_some_and(|(size, _)| *size == 0)
+            && noted.is_some_and(|noted| noted.names(first));
+        let found = inventory.logs.keys().copied().find(|base| *base != first || !was_replaced);
+        let start = first.max(checkpointed.log_start.0);
+        let Some(found) = found.filter(|found| relative(start, *found) > Some(0)) else {
+            return Ok(None);
+        };
+        if !was_replaced {
+            write_whole_durably(&*self.disk, &self.path(first, FileKind::Log), &[])?;
+            inventory.logs.insert(first, (0, now_ms));
+        }
+        Ok(Some(EndOffset(found)))
+    }
+
+    /// Whether the file allows a gap behind a segment. `None` if the log has no such file.
+    pub(super) fn allows_gap(&self, segment: i64, gap: Range<i64>) -> Option<bool> {
+        self.coverage.as_ref().map(|coverage| coverage.allows(segment, &gap))
+    }
+
+    /// Brings the file in line with the segments of a log that was just opened.
+    pub(super) fn settle_coverage(&mut self) -> Result<(), DiskError> {
+        let first = self.segments().next();
+        let Some((first, _)) = first else { return self.remove_coverage() };
+        let settled = match self.coverage {
+            Some(_) => self.cover_from(first),
+            None if self.damage().is_some() => Ok(()),
+            None => self.find_gaps()?.map_or(Ok(()), |gaps| self.begin_coverage(first, gaps)),
+        };
+        // On a full disk the log opens all the same. The next start tries again.
+        settled.or_else(|error| if error.lacks_only_room() { Ok(()) } else { Err(error) })
+    }
+
+    /// The gaps between the segments. `None` if one of them may be a loss.
+    fn find_gaps(&self) -> Result<Option<Vec<Range<i64>>>, DiskError> {
+        let mut gaps = Vec::new();
+        for (&base, segment) in &self.sealed {
+            let next = self.segment_end(base).0;
+            match self.end_of_batches(base, segment.size)? {
+                Some(EndOffset(end)) if end == next || relative(end, next).is_none() => {}
+                Some(EndOffset(end)) if self.may_lack(end) => gaps.push(end..next),
+                _ => return Ok(None),
+            }
+        }
+        Ok(Some(gaps))
+    }
+
+    /// If the active segment is the only one, the file names it.
+    pub(super) fn cover_only_segment(&mut self) -> Result<(), DiskError> {
+        match self.active.as_ref().filter(|_| self.sealed.is_empty()).map(|only| only.base) {
+            Some(base) if self.coverage.is_some() => self.cover_from(base),
+            Some(base) => self.begin_coverage(base, Vec::new()),
+            None => Ok(()),
+        }
+    }
+
+    fn begin_coverage(&mut self, first: i64, gaps: Vec<Range<i64>>) -> Result<(), DiskError> {
+        if self.identity.topic != METADATA_TOPIC {
+            let coverage = Coverage { first, gaps };
+            coverage.write(&*self.disk, &self.folder)?;
+            self.coverage = Some(coverage);
+            self.sync.folders.insert(self.folder.clone());
+        }
+        Ok(())
+    }
+
+    /// Lets the segments before `first` go, once the folder is synced.
+    pub(super) fn cover_from(&mut self, first: i64) -> Result<(), DiskError> {
+        if let Some(coverage) = self.coverage.as_mut().filter(|known| known.first != first) {
+            coverage.move_to(&*self.disk, &self.folder, first)?;
+            self.sync.folders.insert(self.folder.clone());
+        }
+        Ok(())
+    }
+
+    /// Lets a log without segments begin anywhere, once the folder is synced.
+    pub(super) fn remove_coverage(&mut self) -> Result<(), DiskError> {
+        if let Some(coverage) = self.coverage.take() {
+            self.disk.run(&DiskTask::Unlink(path(&self.folder, coverage.first)))?;
+            self.sync.folders.insert(self.folder.clone());
+        }
+        Ok(())
+    }
+}
