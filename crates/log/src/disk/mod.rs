@@ -8,6 +8,7 @@
 
 mod bulk;
 mod courtesy;
+mod locks;
 mod memory;
 mod real;
 mod slice;

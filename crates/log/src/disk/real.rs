@@ -334,11 +334,10 @@ impl Disk for RealDisk {
             .truncate(false)
             .open(path)
             .map_err(|error| DiskError::new("open", path, error))?;
-        // Two kinds of lock that do not know each other: one also keeps out other folder objects of
-        // this process, the other is the one that Java programs take.
-        let exclusive = FlockOperation::NonBlockingLockExclusive;
-        let locked = rustix::fs::flock(&file, exclusive)
-            .and_then(|()| rustix::fs::fcntl_lock(&file, exclusive));
+        let locked = super::locks::take(
+            |operation| rustix::fs::flock(&file, operation),
+            |operation| rustix::fs::fcntl_lock(&file, operation),
+        );
         match locked {
             Ok(()) => Ok(Box::new(FileLock { file })),
             Err(Errno::WOULDBLOCK | Errno::ACCESS) => {

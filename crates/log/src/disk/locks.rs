@@ -1,0 +1,63 @@
+//! Locks a file against other brokers and against Java programs, on local and on network file systems.
+//!
+//! `flock` keeps out other brokers, also those in this process. Java programs take the record lock of `fcntl`. A local Linux file
+//! system keeps the two apart, so a broker needs both. NFS and SMB turn `flock` into a record lock. There it keeps Java out by
+//! itself, and refuses its own holder the second lock.
+
+use rustix::fs::FlockOperation::{self, NonBlockingLockExclusive, NonBlockingUnlock};
+use rustix::io::{Errno, Result};
+
+/// Takes the locks with these two system calls. After a success the caller always holds the `flock`.
+pub(super) fn take(
+    flock: impl Fn(FlockOperation) -> Result<()>,
+    fcntl: impl Fn(FlockOperation) -> Result<()>,
+) -> Result<()> {
+    let try_both = || {
+        flock(NonBlockingLockExclusive)?;
+        match fcntl(NonBlockingLockExclusive) {
+            Err(Errno::WOULDBLOCK | Errno::ACCESS) => Ok(false),
+            locked => locked.map(|()| true),
+        }
+    };
+    if try_both()? {
+        return Ok(());
+    }
+    // If the record lock is free without the `flock`, no other program was in the way.
+    flock(NonBlockingUnlock)?;
+    fcntl(NonBlockingLockExclusive)?;
+    fcntl(NonBlockingUnlock)?;
+    try_both().map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::cell::Cell;
+
+    const FLOCK: u8 = 1;
+    const RECORD: u8 = 2;
+
+    /// The locks that a broker ends with, while another program holds `foreign`.
+    fn held(is_network: bool, foreign: u8) -> Result<u8> {
+        let own = Cell::new(0);
+        let call = |kind: u8, operation| {
+            let rivals = if is_network { foreign | own.get() & !kind } else { foreign & kind };
+            match operation {
+                NonBlockingUnlock => own.set(own.get() & !kind),
+                _ if rivals != 0 => return Err(Errno::WOULDBLOCK),
+                _ => own.set(own.get() | kind),
+            }
+            Ok(())
+        };
+        take(|operation| call(FLOCK, operation), |operation| call(RECORD, operation))?;
+        Ok(own.get())
+    }
+
+    #[test]
+    fn only_the_lock_of_another_program_is_in_the_way() {
+        assert_eq!((held(false, 0), held(true, 0)), (Ok(FLOCK | RECORD), Ok(FLOCK)));
+        for foreign in [FLOCK, RECORD, FLOCK | RECORD] {
+            assert_eq!([held(false, foreign), held(true, foreign)], [Err(Errno::WOULDBLOCK); 2]);
+        }
+    }
+}
