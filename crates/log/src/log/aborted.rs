@@ -1,17 +1,41 @@
 //! Finds the aborted transactions of a range. If the index of a segment is damaged, its batches tell them.
 
+use super::head::crc32c;
 use super::names::FileKind;
 use super::producer_state::Producers;
 use super::read::Walk;
 use super::recovery::replay;
+use super::txn_outline::{BLOCK_ENTRIES, Outline};
 use super::types::AbortedTransaction;
 use super::{INDEX_BYTES_MAX, Log, txn_index};
 use crate::disk::{DiskError, read_whole};
 use crate::error::ReadError;
 use bytes::Bytes;
-use headwater_types::Offset;
+use headwater_types::{EndOffset, Offset};
 use std::borrow::Cow;
 use std::ops::Range;
+use std::sync::OnceLock;
+
+const BLOCK_BYTES: usize = BLOCK_ENTRIES * txn_index::ENTRY_BYTES;
+
+/// The aborted transactions of a closed segment. The first reader checks the whole index, and later ones read single blocks.
+#[derive(Debug, Default)]
+pub(crate) struct Aborted {
+    /// The checksum of each block of a sound index.
+    in_file: OnceLock<(Outline, Vec<u32>)>,
+    /// The entries themselves, if there are none or their index is damaged.
+    in_memory: OnceLock<(Outline, Vec<AbortedTransaction>)>,
+}
+
+impl Aborted {
+    fn keep(&self, entries: Vec<AbortedTransaction>) -> &(Outline, Vec<AbortedTransaction>) {
+        self.in_memory.get_or_init(|| (Outline::of(&entries), entries))
+    }
+}
+
+fn block(entries: &[AbortedTransaction], number: usize) -> &[AbortedTransaction] {
+    entries.chunks(BLOCK_ENTRIES).nth(number).unwrap_or_default()
+}
 
 impl Log {
     /// Aborted transactions that have records in a range, as a read-committed fetch of that range
@@ -24,26 +48,77 @@ impl Log {
         range: Range<Offset>,
     ) -> Result<Vec<AbortedTransaction>, ReadError> {
         let mut aborted = Vec::new();
-        for (base, _) in self.segments() {
-            // A transaction stands in the index of the segment that holds its marker.
-            if self.segment_end(base).0 <= range.start.0 {
-                continue;
-            }
-            let entries = self.aborted_in(base)?;
-            let behind =
-                entries.iter().skip(entries.partition_point(|entry| entry.last < range.start));
-            for entry in behind {
-                aborted.extend(Some(entry).filter(|entry| entry.first < range.end));
-                // Followers of earlier releases wrote too high a last stable offset in the middle of a fetch.
-                let is_right =
-                    !self.end_at_open.covers(entry.last) || entries.last() == Some(entry);
-                // A transaction that was aborted later did not begin before this last stable offset.
-                if is_right && entry.last_stable.0 >= range.end.0 {
-                    return Ok(aborted);
-                }
+        let mut take = |entries: &[AbortedTransaction]| {
+            let overlaps =
+                |one: &&AbortedTransaction| range.start <= one.last && one.first < range.end;
+            aborted.extend(entries.iter().filter(overlaps));
+        };
+        // A transaction stands in the index of the segment that holds its marker.
+        let holding = self.sealed.range(..=range.start.0).next_back().map_or(0, |(base, _)| *base);
+        for (&base, segment) in self.sealed.range(holding..) {
+            if self.segment_end(base).0 > range.start.0
+                && self.search_closed(base, &segment.aborted, &range, &mut take)?.0 >= range.end.0
+            {
+                return Ok(aborted);
             }
         }
+        if let Some(active) = &self.active {
+            let mut outline = active.aborted_outline.lock();
+            outline.catch_up(&active.aborted);
+            outline.blocks_for(&range).for_each(|number| take(block(&active.aborted, number)));
+        }
         Ok(aborted)
+    }
+
+    /// Gives `take` the blocks of a closed segment that a range needs. Returns [`Outline::last_stable`].
+    fn search_closed(
+        &self,
+        base: i64,
+        known: &Aborted,
+        range: &Range<Offset>,
+        take: &mut impl FnMut(&[AbortedTransaction]),
+    ) -> Result<EndOffset, ReadError> {
+        if known.in_memory.get().is_none()
+            && known.in_file.get().is_none()
+            && let Cow::Owned(entries) = self.aborted_in(base)?
+        {
+            let checksums =
+                entries.chunks(BLOCK_ENTRIES).map(|block| crc32c(&txn_index::to_bytes(block)));
+            known.in_file.get_or_init(|| (Outline::of(&entries), checksums.collect()));
+        }
+        if let (None, Some((outline, checksums))) = (known.in_memory.get(), known.in_file.get()) {
+            let blocks =
+                outline.blocks_for(range).map(|number| self.read_block(base, number, checksums));
+            if let Some(blocks) = blocks.collect::<Result<Option<Vec<_>>, _>>()? {
+                blocks.iter().for_each(|block| take(block));
+                return Ok(outline.last_stable);
+            }
+        }
+        let (outline, entries) = match known.in_memory.get() {
+            Some(in_memory) => in_memory,
+            // The index has changed since it was checked.
+            None => known.keep(self.replay_aborted(base)?),
+        };
+        outline.blocks_for(range).for_each(|number| take(block(entries, number)));
+        Ok(outline.last_stable)
+    }
+
+    /// A block of a closed segment's index. `None` if it is gone or does not fit its checksum.
+    fn read_block(
+        &self,
+        base: i64,
+        number: usize,
+        checksums: &[u32],
+    ) -> Result<Option<Vec<AbortedTransaction>>, DiskError> {
+        let file = match self.disk.open_shared(&self.path(base, FileKind::TxnIndex)) {
+            Err(error) if error.is_not_found() => return Ok(None),
+            file => file?,
+        };
+        let mut buffer = [0; BLOCK_BYTES];
+        let read = file.read_at(&mut buffer, (number * BLOCK_BYTES) as u64)?;
+        let bytes =
+            buffer.get(..read).filter(|bytes| checksums.get(number) == Some(&crc32c(bytes)));
+        Ok(bytes.and_then(txn_index::parse))
     }
 
     /// The transactions whose abort markers are in a segment, in the order of these.
@@ -51,7 +126,7 @@ impl Log {
         let Some(segment) = self.sealed.get(&base) else {
             return Ok(Cow::Borrowed(self.active.as_ref().map_or(&[], |active| &active.aborted)));
         };
-        if let Some(known) = segment.aborted.get() {
+        if let Some((_, known)) = segment.aborted.in_memory.get() {
             return Ok(Cow::Borrowed(known));
         }
         let entries = match self.read_txn_index(base)?.and_then(|bytes| txn_index::parse(&bytes)) {
@@ -59,7 +134,7 @@ impl Log {
             Some(none) => none,
             None => self.replay_aborted(base)?,
         };
-        Ok(Cow::Borrowed(segment.aborted.get_or_init(|| entries)))
+        Ok(Cow::Borrowed(&segment.aborted.keep(entries).1))
     }
 
     /// The bytes of a segment's index. `None` if they do not fit its checksum. The indexes of Apache Kafka and of earlier

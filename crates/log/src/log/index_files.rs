@@ -57,23 +57,23 @@ impl Log {
         };
         let offsets = active.offsets.to_bytes_from(before.offsets);
         let times = active.times.to_bytes_from(before.times);
-        let all_aborted = txn_index::to_bytes(&active.aborted);
+        let aborted = txn_index::to_bytes(active.aborted.get(before.aborted..).unwrap_or_default());
+        let checksum = active.aborted_checksum.catch_up(&active.aborted);
         let times_at = before.times * time_index::ENTRY_BYTES;
         let offsets_at = before.offsets * offset_index::ENTRY_BYTES;
         let mut files = vec![
             self.write_index(base, FileKind::TimeIndex, &times, times_at)?,
             self.write_index(base, FileKind::OffsetIndex, &offsets, offsets_at)?,
         ];
-        if all_aborted.is_empty() {
+        if written.aborted == 0 {
             // There may be one from before a truncation.
             for kind in [FileKind::TxnIndex, FileKind::TxnChecksum] {
                 self.disk.run(&DiskTask::Unlink(self.path(base, kind)))?;
             }
         } else {
             let aborted_at = before.aborted * txn_index::ENTRY_BYTES;
-            let aborted = all_aborted.get(aborted_at..).unwrap_or_default();
-            files.push(self.write_index(base, FileKind::TxnIndex, aborted, aborted_at)?);
-            self.write_txn_checksum(base, &all_aborted)?;
+            files.push(self.write_index(base, FileKind::TxnIndex, &aborted, aborted_at)?);
+            self.write_txn_checksum(base, &checksum)?;
         }
         if let Some(active) = &mut self.active {
             active.written = written;
@@ -90,10 +90,9 @@ impl Log {
     }
 
     /// Writes over the old checksum, so that a crash leaves one of the two.
-    fn write_txn_checksum(&mut self, base: i64, index: &[u8]) -> Result<(), DiskError> {
-        let checksum = txn_index::checksum(index);
+    fn write_txn_checksum(&mut self, base: i64, checksum: &[u8]) -> Result<(), DiskError> {
         let file = self.disk.open(&self.path(base, FileKind::TxnChecksum), OpenMode::Create)?;
-        file.write_at(&[&checksum], 0)?;
+        file.write_at(&[checksum], 0)?;
         file.set_length(checksum.len() as u64)?;
         self.note_to_sync(file);
         Ok(())

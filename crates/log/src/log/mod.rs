@@ -43,6 +43,7 @@ mod time_index;
 mod truncate;
 mod truncations;
 mod txn_index;
+mod txn_outline;
 mod types;
 mod varint;
 mod verification;

@@ -253,7 +253,7 @@ impl Log {
             largest_timestamp: Mutex::new(None),
             unindexed_found: OnceLock::new(),
             first_timestamp: OnceLock::new(),
-            aborted: OnceLock::new(),
+            aborted: Default::default(),
             verified,
         };
         self.sealed.insert(base, segment);

@@ -1,9 +1,12 @@
 //! The segments of a log: closed ones, of which little is kept in memory, and the active one.
 
+use super::aborted::Aborted;
 use super::head::Head;
 use super::offset_index::{self, OffsetIndex};
 use super::tail::{Tail, TailBudget};
 use super::time_index::{self, TimeIndex};
+use super::txn_index::Checksum;
+use super::txn_outline::Outline;
 use super::types::AbortedTransaction;
 use super::verified::Verified;
 use crate::config::LogConfig;
@@ -24,8 +27,8 @@ pub(crate) struct Segment {
     pub unindexed_found: OnceLock<i64>,
     /// Largest timestamp of its first batch, once it was asked for; -1 when that has none.
     pub first_timestamp: OnceLock<i64>,
-    /// Its aborted transactions, once a reader has found that there are none or that their index is damaged.
-    pub aborted: OnceLock<Vec<AbortedTransaction>>,
+    /// Its aborted transactions, as far as readers have asked for them.
+    pub aborted: Aborted,
     pub verified: Verified,
 }
 
@@ -40,7 +43,12 @@ pub(crate) struct Active {
     pub times: TimeIndex,
     /// What of them is in their files.
     pub written: Written,
+    /// Once the segment is in use, entries are only added.
     pub aborted: Vec<AbortedTransaction>,
+    /// Readers bring it up to `aborted`.
+    pub aborted_outline: Mutex<Outline>,
+    /// Checkpoints bring it up to `aborted`.
+    pub aborted_checksum: Checksum,
     /// Log bytes since the last index entry.
     pub bytes_since_index: usize,
     /// Largest timestamp of what was appended first: the segment's age counts from it.
@@ -86,6 +94,8 @@ impl Active {
             times: TimeIndex::default(),
             written: Written::default(),
             aborted: Vec::new(),
+            aborted_outline: Mutex::default(),
+            aborted_checksum: Checksum::default(),
             bytes_since_index: 0,
             first_timestamp: None,
             largest: None,

@@ -348,7 +348,7 @@ impl Log {
                 false => old.unindexed_found,
             },
             first_timestamp: OnceLock::from(old.first_timestamp.unwrap_or(-1)),
-            aborted: OnceLock::new(),
+            aborted: Default::default(),
             verified: old.verified.closed(),
         };
         self.sealed.insert(old.base, segment);

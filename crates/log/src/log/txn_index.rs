@@ -8,6 +8,7 @@
 
 use super::head::{crc32c, i16_at, i64_at};
 use super::types::AbortedTransaction;
+use crc_fast::{CrcAlgorithm, checksum_combine};
 use headwater_types::{EndOffset, Offset, ProducerId};
 
 /// Bytes of an entry.
@@ -59,7 +60,31 @@ pub(crate) fn to_bytes(entries: &[AbortedTransaction]) -> Vec<u8> {
 
 /// The bytes of `.txncrc` for an index.
 pub(crate) fn checksum(index: &[u8]) -> Vec<u8> {
-    [&(index.len() as u64).to_be_bytes()[..], &crc32c(index).to_be_bytes()].concat()
+    checksum_bytes(index.len(), crc32c(index))
+}
+
+/// The same for an index that grows.
+#[derive(Debug, Default)]
+pub(crate) struct Checksum {
+    entries_count: usize,
+    crc: u64,
+}
+
+impl Checksum {
+    /// Takes in the entries that the index has gained since the last call, and returns the bytes of `.txncrc`.
+    pub fn catch_up(&mut self, all: &[AbortedTransaction]) -> Vec<u8> {
+        let new = to_bytes(all.get(self.entries_count..).unwrap_or_default());
+        if !new.is_empty() {
+            let (crc, length) = (crc32c(&new).into(), new.len() as u64);
+            self.crc = checksum_combine(CrcAlgorithm::Crc32Iscsi, self.crc, crc, length);
+        }
+        self.entries_count = all.len();
+        checksum_bytes(all.len() * ENTRY_BYTES, self.crc as u32)
+    }
+}
+
+fn checksum_bytes(length: usize, crc: u32) -> Vec<u8> {
+    [&(length as u64).to_be_bytes()[..], &crc.to_be_bytes()].concat()
 }
 
 /// Whether an index begins with the bytes that a checksum was made of.

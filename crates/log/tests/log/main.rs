@@ -39,6 +39,8 @@ mod lookups;
 #[cfg(test)]
 mod lost_files;
 #[cfg(test)]
+mod many_aborts;
+#[cfg(test)]
 mod model;
 #[cfg(test)]
 mod outage;

@@ -314,7 +314,7 @@ impl Log {
                 largest_timestamp: Mutex::new(Some(part.largest_timestamp)),
                 unindexed_found: OnceLock::new(),
                 first_timestamp: OnceLock::from(part.first_timestamp),
-                aborted: OnceLock::new(),
+                aborted: Default::default(),
                 // All of it was checked and written by this process.
                 verified: Verified::default(),
             };

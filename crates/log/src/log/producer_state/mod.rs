@@ -28,6 +28,8 @@ pub(crate) struct Producers {
     ended: BTreeMap<i64, i64>,
     /// The largest high watermark that was asked about.
     committed: AtomicI64,
+    /// The transactions in `ended` that begin before it have their markers before `committed`.
+    committed_front: AtomicI64,
 }
 
 /// A transaction that a marker ended.
@@ -66,6 +68,7 @@ impl Producers {
             ongoing: self.ongoing.clone(),
             ended: self.ended.clone(),
             committed: AtomicI64::new(self.committed.load(Ordering::Relaxed)),
+            committed_front: AtomicI64::default(),
         }
     }
 
@@ -203,6 +206,7 @@ impl Producers {
             oldest.remove();
         }
         self.ended.insert(ended.first, ended.last);
+        self.committed_front.fetch_min(ended.first, Ordering::Relaxed);
         let oldest_open = self.ongoing.range(..ended.last).next();
         let stable = oldest_open.map_or(ended.last + 1, |(first, _)| *first);
         ended.aborted.then_some(AbortedTransaction {
@@ -223,12 +227,19 @@ impl Producers {
         self.note_committed(high_watermark);
         let ongoing = self.ongoing.keys().next().copied();
         let uncommitted = self
-            .ended
-            .iter()
+            .maybe_uncommitted(high_watermark)
             .find(|(_, marker)| **marker >= high_watermark.0)
             .map(|(first, _)| *first);
+        self.committed_front.fetch_max(uncommitted.unwrap_or(i64::MAX), Ordering::Release);
         let unstable = ongoing.into_iter().chain(uncommitted).min();
         unstable.map_or(high_watermark, |first| high_watermark.min(EndOffset(first)))
+    }
+
+    /// The ended transactions that may not be committed under a high watermark.
+    fn maybe_uncommitted(&self, high_watermark: EndOffset) -> impl Iterator<Item = (&i64, &i64)> {
+        let front = self.committed_front.load(Ordering::Acquire);
+        let is_latest = high_watermark.0 >= self.committed.load(Ordering::Relaxed);
+        self.ended.range(if is_latest { front } else { i64::MIN }..)
     }
 
     /// Forgets ended transactions whose marker is committed.
@@ -341,4 +352,24 @@ fn end_transaction(
     entry.last_timestamp = head.max_timestamp;
     entry.transaction_first = None;
     Ok(ended)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_first_fetch_passes_over_replayed_transactions() {
+        let mut producers = Producers::default();
+        let ended = |first, last| Ended { producer: 1, first, last, aborted: false };
+        for n in 1..1000 {
+            producers.end(ended(2 * n, 2 * n + 1));
+        }
+        for (high_watermark, stable, left) in [(1999, 1998, 1), (2000, 2000, 0), (5, 4, 999)] {
+            assert_eq!(producers.last_stable(EndOffset(high_watermark)), EndOffset(stable));
+            assert_eq!(producers.maybe_uncommitted(EndOffset(high_watermark)).count(), left);
+        }
+        producers.end(ended(0, 2000));
+        assert_eq!(producers.last_stable(EndOffset(2000)), EndOffset(0));
+    }
 }
