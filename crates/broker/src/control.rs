@@ -142,7 +142,7 @@ fn end_jobs(shared: &Shared) {
     shared.cleaning.stop();
     shared.opening.stop();
     shared.jobs.stop();
-    facts::tell(shared.node.take_facts());
+    facts::tell_news(&shared.node);
 }
 
 impl Running {
@@ -290,7 +290,7 @@ async fn tick(shared: Arc<Shared>) {
         turns.tick().await;
         shared.node.tick(shared.clock.now(), &mut out);
         shared.deliver(&mut out);
-        facts::tell(shared.node.take_facts());
+        facts::tell_news(&shared.node);
         shared.tell_repeats();
         for folder in shared.node.folders() {
             if let Some(error) = folder.failure()

@@ -1,7 +1,7 @@
 //! Says in the log what the node has noted for whoever runs the broker.
 
 use headwater_log::Recovered;
-use headwater_node::{Fact, GroupEvent};
+use headwater_node::{CutRecords, Fact, GroupEvent, Node};
 use headwater_types::{ErrorCode, PartitionIndex};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -48,8 +48,34 @@ struct Removed {
     bytes: u64,
 }
 
+/// Logs all that the node has noted since the last call.
+pub(crate) fn tell_news(node: &Node) {
+    node.take_cuts().iter().for_each(tell_of_cut);
+    tell(node.take_facts());
+}
+
+fn tell_of_cut(CutRecords { replica, first, end, high_watermark, kept, .. }: &CutRecords) {
+    let copy = match kept {
+        Ok(kept) => format!(
+            "kept up to offset {} for seven days: `headwater log dump {} --records`",
+            kept.end,
+            kept.file.display()
+        ),
+        Err(problem) => format!("none: {problem}"),
+    };
+    tracing::warn!(
+        topic = &*replica.topic,
+        partition = replica.partition.0,
+        first = first.0,
+        end = end.0,
+        high_watermark = high_watermark.0,
+        copy,
+        "a replica cuts records that may have been acknowledged, because its leader lacks them"
+    );
+}
+
 /// One line a fact, and one a topic for what retention has removed.
-pub(crate) fn tell(facts: Vec<Fact>) {
+fn tell(facts: Vec<Fact>) {
     let mut removed: BTreeMap<Arc<str>, Removed> = BTreeMap::new();
     for fact in facts {
         match fact {

@@ -113,8 +113,8 @@ pub use folder::{
 pub use journal::{Commit, Reclaim, ReplaySummary};
 pub use log::{
     AbortedTransaction, ActiveProducer, AppendOptions, Appended, Checkpointed, CleanError,
-    Cleanable, Cleaning, CleaningStats, CleaningStep, ColdChunk, Damage, KeyMap, Log, LogIdentity,
-    OpenKind, Origin, Read, ReadLimit, ReadSlice, Recovered, Removal, RetentionOutcome,
-    ScrubCursor, ScrubStep, SyncPlan, Taken, TimestampedOffset, TransactionEnd, TruncationWatch,
-    Verification,
+    Cleanable, Cleaning, CleaningStats, CleaningStep, ColdChunk, Damage, KeptRecords, KeyMap, Log,
+    LogIdentity, OpenKind, Origin, Read, ReadLimit, ReadSlice, Recovered, Removal,
+    RetentionOutcome, ScrubCursor, ScrubStep, SyncPlan, Taken, TimestampedOffset, TransactionEnd,
+    TruncationWatch, Verification,
 };

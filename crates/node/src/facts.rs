@@ -4,9 +4,9 @@
 //! each in one line.
 
 use headwater_group::Event;
-use headwater_log::{CleaningStats, Damage, DiskError, Recovered};
+use headwater_log::{CleaningStats, Damage, DiskError, KeptRecords, Recovered};
 use headwater_protocol::wire::Str;
-use headwater_types::{BrokerId, ErrorCode, Now, Offset, PartitionIndex, ProducerId};
+use headwater_types::{BrokerId, EndOffset, ErrorCode, Now, Offset, PartitionIndex, ProducerId};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -229,6 +229,22 @@ pub enum DiscardReason {
     TopicDeleted,
 }
 
+/// Records that a replica gives up because its leader lacks them, though they were or may have been committed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CutRecords {
+    /// Which partition.
+    pub replica: Replica,
+    /// The first of them.
+    pub first: Offset,
+    /// Their end.
+    pub end: EndOffset,
+    /// The replica knew that those before it were committed.
+    pub high_watermark: EndOffset,
+    /// Their copy, or the reason why there is none.
+    pub kept: Result<KeptRecords, String>,
+}
+
 /// A partition and where it lies here.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replica {
@@ -244,6 +260,7 @@ pub struct Replica {
 #[derive(Debug, Default)]
 pub(crate) struct Facts {
     waiting: Mutex<Waiting>,
+    cuts: Mutex<Vec<CutRecords>>,
     /// The folders that are full, with the time of the last append that was refused.
     full: Mutex<BTreeMap<PathBuf, u64>>,
     /// Whether there are any: every append asks.
@@ -264,6 +281,19 @@ impl Facts {
         } else {
             waiting.lost += 1;
         }
+    }
+
+    pub fn note_cut(&self, cut: CutRecords) {
+        let mut cuts = self.cuts.lock();
+        if cuts.len() < WAITING_MAX {
+            cuts.push(cut);
+        } else {
+            self.waiting.lock().lost += 1;
+        }
+    }
+
+    pub fn take_cuts(&self) -> Vec<CutRecords> {
+        std::mem::take(&mut *self.cuts.lock())
     }
 
     /// An append did not find room.

@@ -68,7 +68,7 @@ pub use context::{ConnectionId, RequestContext};
 pub use coordinators::{
     OFFSETS_TOPIC, TRANSACTIONS_TOPIC, coordinator_of, transaction_partition_of,
 };
-pub use facts::{DiscardReason, Fact, Replica};
+pub use facts::{CutRecords, DiscardReason, Fact, Replica};
 pub use folder::Folder;
 pub use groups::{GroupStatus, GroupStatuses, OffsetStatus};
 pub use headwater_group::Event as GroupEvent;

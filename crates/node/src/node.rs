@@ -304,6 +304,11 @@ impl Node {
         self.facts.take()
     }
 
+    /// The committed records that replicas have given up since the last call. The operator should be warned of them.
+    pub fn take_cuts(&self) -> Vec<crate::CutRecords> {
+        self.facts.take_cuts()
+    }
+
     /// Bytes of closed segments that the scrubber has checked since the start.
     pub fn scrubbed_bytes(&self) -> u64 {
         self.scrubber.scrubbed_bytes()

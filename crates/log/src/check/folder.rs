@@ -173,6 +173,11 @@ pub fn check_folder(disk: &dyn Disk, folder: &Path) -> Result<FolderReport, Disk
                 let problem = "a partition that was moved aside";
                 report.findings.push(Finding::of(path, Meaning::Stray, problem));
             }
+            (None, _) if entry.name.ends_with("-cut") => {
+                let problem =
+                    "records that a replica has cut; the broker removes them after seven days";
+                report.findings.push(Finding::of(path, Meaning::Stray, problem));
+            }
             (None, _) => {}
         }
     }

@@ -1,7 +1,9 @@
 //! Folders of partitions that are to go, or are in the way of others: they get another name, durably,
 //! under which nobody takes them for a replica.
 
-use super::names::{FolderName, damaged_name, deleted_name, parse_damaged_name, stray_name};
+use super::names::{
+    FolderName, cut_at_ms, damaged_name, deleted_name, parse_damaged_name, stray_name,
+};
 use super::{FolderError, LogFolder, topic_or};
 use crate::disk::{DiskError, DiskTask};
 use crate::log::LogIdentity;
@@ -11,6 +13,9 @@ use std::path::Path;
 /// The distance between the ids in the names of a partition's strays: the range divided by the golden ratio. No small multiple
 /// of it is near 0. That matters, because a name with the topic's true id would say that its log was given up.
 const STRAY_ID_STEP: u128 = 0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835;
+
+/// How long the copies of [`Log::keep_aside`](crate::Log::keep_aside) stay.
+const CUT_KEPT_MS: i64 = 7 * 24 * 60 * 60 * 1000;
 
 impl LogFolder {
     /// A partition's topic was deleted: [`delete_log`](Self::delete_log) follows. Does not touch the
@@ -161,16 +166,16 @@ impl LogFolder {
     /// When one cannot be removed; the others are removed all the same.
     pub fn remove_deleted(&self) -> Result<(), FolderError> {
         let mut outcome = Ok(());
-        for name in self.deleted()? {
+        for name in self.deleted(i64::MIN)? {
             outcome = outcome.and(self.remove_folder(&name));
         }
         Ok(outcome?)
     }
 
     /// Removes the folders of deleted partitions that a call at least `delay_ms` ago has seen
-    /// already. Gives what could not be removed. May take long.
+    /// already, and expired copies of cut records. Gives what could not be removed. May take long.
     pub fn remove_deleted_after(&self, now_ms: i64, delay_ms: i64) -> Vec<FolderError> {
-        let deleted = match self.deleted() {
+        let deleted = match self.deleted(now_ms.saturating_sub(CUT_KEPT_MS)) {
             Ok(deleted) => deleted,
             Err(error) => return vec![error.into()],
         };
@@ -186,10 +191,13 @@ impl LogFolder {
         errors
     }
 
-    fn deleted(&self) -> Result<Vec<String>, DiskError> {
+    /// The folders of deleted partitions, and of records that were cut before a time.
+    fn deleted(&self, cut_before_ms: i64) -> Result<Vec<String>, DiskError> {
         let entries = self.disk.list(&self.path)?.into_iter();
         let deleted = entries.filter(|entry| {
-            entry.is_folder && FolderName::parse(&entry.name) == FolderName::Deleted
+            let has_expired = cut_at_ms(&entry.name).is_some_and(|at_ms| at_ms < cut_before_ms);
+            entry.is_folder
+                && (has_expired || FolderName::parse(&entry.name) == FolderName::Deleted)
         });
         Ok(deleted.map(|entry| entry.name).collect())
     }

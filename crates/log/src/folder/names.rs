@@ -1,6 +1,7 @@
 //! The names of partition folders, and the file in them that says which topic it is.
 
-use headwater_types::{PartitionIndex, TopicId, TopicPartition, Uuid};
+use crate::log::LogIdentity;
+use headwater_types::{Offset, PartitionIndex, TopicId, TopicPartition, Uuid};
 use std::collections::BTreeSet;
 
 /// Longest name that file systems take.
@@ -13,6 +14,8 @@ const FUTURE: &str = "-future";
 const STRAY: &str = "-stray";
 /// Ends the name of a damaged replica that is kept until a new copy is complete.
 const DAMAGED: &str = "-damaged";
+/// Ends the name of a folder with committed records that a replica has cut.
+const CUT: &str = "-cut";
 
 /// What the name of a folder says.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,6 +79,20 @@ pub(crate) fn parse_damaged_name(name: &str) -> Option<TopicPartition> {
         topic: Uuid(u128::from_str_radix(id, 16).ok()?.to_be_bytes()),
         partition: PartitionIndex(front.rsplit_once('-')?.1.parse().ok()?),
     })
+}
+
+/// The name of the folder for the records that a replica cuts. The first half of its id is the time.
+pub(crate) fn cut_name(log: &LogIdentity, first: Offset, now_ms: i64) -> String {
+    // The topic's id keeps long names apart, which are shortened.
+    let rest = u128::from_be_bytes(log.topic_id.0) as u64 ^ first.0 as u64;
+    let unique = u128::from(now_ms as u64) << 64 | u128::from(rest);
+    name_aside(&log.topic, log.partition, Uuid(unique.to_be_bytes()), CUT)
+}
+
+/// The time in such a name; `None` for any other name.
+pub(crate) fn cut_at_ms(name: &str) -> Option<i64> {
+    let (_, id) = name.strip_suffix(CUT)?.rsplit_once('.').filter(|(_, id)| id.len() == 32)?;
+    Some((u128::from_str_radix(id, 16).ok()? >> 64) as i64)
 }
 
 /// The name of a copy of a partition that is not a replica yet.

@@ -217,3 +217,25 @@ fn a_new_leader_answers_each_of_five_repeated_batches_with_its_first_offset() {
     }
     assert_eq!(log.log_end(), EndOffset(12));
 }
+
+#[test]
+fn a_copy_of_records_that_are_cut_does_not_fill_the_disk() {
+    let (disk, mut log) = new_log(small());
+    for _ in 0..30 {
+        append(&mut log, &records(1, 500)).unwrap();
+    }
+    let all = read_all(&log, Offset(2));
+    for (room, end) in [(100, None), (3000, Some(6)), (1 << 20, Some(30))] {
+        let space = disk.space(&folder()).unwrap();
+        disk.plan_failures(|plan| {
+            plan.capacity_bytes = Some(space.total_bytes - space.usable_bytes + room)
+        });
+        let kept = log.keep_aside(Offset(2), T0).ok();
+        assert_eq!(kept.as_ref().map(|kept| kept.end.0), end);
+        assert_eq!(disk.list("/data".as_ref()).unwrap().len(), 1 + kept.iter().count());
+        if let Some(kept) = kept {
+            let copy = read_whole(&disk, &kept.file, 1 << 20).unwrap().unwrap();
+            assert!(copy == all[..all.len() / 28 * (kept.end.0 as usize - 2)]);
+        }
+    }
+}

@@ -228,15 +228,18 @@ impl Partition {
                         || log.may_be_compacted_behind(end)
                         || config.cleanup_policy.compact && end < before.high_watermark()) =>
             {
+                self.keep_committed(log, end, &before, config, now);
                 *follower = before;
                 state.discard = Some(DiscardReason::CannotBeCut);
             }
             // The checkpoints and the journal know no start that goes back.
             Step::StartAt { start } if start < log.log_start() => {
+                self.keep_committed(log, start.as_end(), &before, config, now);
                 *follower = before;
                 state.discard = Some(DiscardReason::CannotBeCut);
             }
             Step::Truncate { end } => {
+                self.keep_committed(log, end, &before, config, now);
                 return Ok(Some(Cut { partition: Arc::clone(self), fetch: *fetch, end }));
             }
             Step::StartAt { start } => {

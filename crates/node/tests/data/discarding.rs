@@ -7,7 +7,8 @@ use super::follower::{
 use super::leader::{all, fetched, in_sync, leader, send_record};
 use super::{batch, fetch_request, outcomes, partitions, produce_request, values};
 use crate::support::{Broker, ME};
-use headwater_log::{Disk, Fate, OperationKind};
+use headwater_log::dump::LogDump;
+use headwater_log::{Disk, DiskTask, Fate, OperationKind};
 use headwater_metadata::command::{
     AlterPartition, Command, DeleteTopics, PartitionAlteration, ReassignPartitions, Reassignment,
     TopicRef,
@@ -141,11 +142,7 @@ fn a_replica_that_was_assigned_away_while_its_broker_was_down_is_removed() {
     assert_eq!(discards(&broker), [DiscardReason::Reassigned]);
 }
 
-#[test]
-fn a_replica_that_recovered_metadata_does_not_assign_is_kept_and_listed() {
-    let mut broker = follower();
-    copy(&mut broker, 0..1);
-    broker.commit(&reassignment(&[LEADER])).expect("decided");
+fn restart_with_recovered_metadata(broker: &mut Broker) {
     let mut recovered = ImageBuilder::new(&Image::default());
     for mut record in broker.image.to_records() {
         if let Some(Kind::Partition(partition)) = &mut record.kind {
@@ -155,7 +152,15 @@ fn a_replica_that_recovered_metadata_does_not_assign_is_kept_and_listed() {
     }
     broker.image = recovered.finish(broker.image.position());
     broker.kill_and_restart();
-    ticks(&mut broker);
+    ticks(broker);
+}
+
+#[test]
+fn a_replica_that_recovered_metadata_does_not_assign_is_kept_and_listed() {
+    let mut broker = follower();
+    copy(&mut broker, 0..1);
+    broker.commit(&reassignment(&[LEADER])).expect("decided");
+    restart_with_recovered_metadata(&mut broker);
     for _ in 0..2 {
         broker.node.keep_house(broker.now, &mut Outbox::new());
     }
@@ -495,7 +500,81 @@ fn a_cut_into_committed_records_of_a_compacted_log_discards_it() {
     assert_eq!(ends(&broker), (3, 3), "the next leader must not find the cut harmless");
     ticks(&mut broker);
     assert_eq!(discards(&broker), [DiscardReason::CannotBeCut]);
+    assert_eq!(kept(&broker), [(2, 1)]);
     assert_eq!(asked(&take(&mut broker, PeerConnection::Records)).fetch_offset, 0);
+}
+
+/// The first offset of each reported cut, and the batches that its copy has after a power cut.
+fn kept(broker: &Broker) -> Vec<(i64, usize)> {
+    let disk = broker.disk.crash(|_| Fate::Lost);
+    let count = |file: &Path| LogDump::open(&disk, file).expect("a segment").flatten().count();
+    let cuts = broker.node.take_cuts().into_iter();
+    cuts.map(|cut| (cut.first.0, cut.kept.map_or(0, |kept| count(&kept.file)))).collect()
+}
+
+/// A follower outside the in-sync set, with four records. It knows that two are committed.
+fn left_behind() -> Broker {
+    let mut broker = follower();
+    for offset in 0..4 {
+        let data = records(placed(&broker, "a", offset, 0), 2);
+        send(&mut broker, data);
+    }
+    set_in_sync(&mut broker, &[LEADER]);
+    broker
+}
+
+fn cut_to(broker: &mut Broker, end_offset: i64) {
+    let diverging_epoch = EpochEndOffset { epoch: 0, end_offset, ..EpochEndOffset::default() };
+    send(broker, PartitionData { diverging_epoch, ..quiet() });
+    assert_eq!(ends(broker).0, end_offset);
+}
+
+#[test]
+fn committed_records_that_are_cut_stay_readable_for_seven_days() {
+    let mut broker = left_behind();
+    cut_to(&mut broker, 3);
+    assert_eq!(kept(&broker), [], "an ordinary failover keeps nothing");
+    cut_to(&mut broker, 1);
+    assert_eq!(kept(&broker), [(1, 2)]);
+    for (days, left) in [(6, &["0", "cut"][..]), (1, &["0"])] {
+        broker.pass(days * 24 * 3_600_000);
+        ticks(&mut broker);
+        keep_house_for_long(&mut broker);
+        assert_eq!(folders(&broker), left);
+    }
+}
+
+#[test]
+fn after_the_recovery_of_a_quorum_a_cut_is_kept_whatever_the_high_watermark() {
+    let mut broker = left_behind();
+    restart_with_recovered_metadata(&mut broker);
+    cut_to(&mut broker, 3);
+    assert_eq!(kept(&broker), [(3, 1)]);
+}
+
+#[test]
+fn a_leader_without_its_first_segment_hands_over_and_keeps_its_start() {
+    let mut broker = leader(&[("segment.ms", "1")]);
+    for end in 1..=3 {
+        broker.pass(10);
+        send_record(&mut broker, "a");
+        for replica in [2, 3] {
+            fetched(&mut broker, replica, all(end));
+        }
+    }
+    broker.node.close().expect("a clean stop");
+    let files = broker.disk.list(Path::new("/logs-0/t-0")).expect("there");
+    assert_eq!(files.iter().filter(|file| file.name.ends_with(".log")).count(), 3);
+    broker
+        .disk
+        .run(&DiskTask::Unlink("/logs-0/t-0/00000000000000000000.log".into()))
+        .expect("removed");
+    broker.kill_and_restart();
+    let answer = broker.ask(12, &fetch_request(&[(0, 0)]));
+    assert_eq!(partitions(&answer)[0].error_code, ErrorCode::NotLeaderOrFollower.code());
+    ticks(&mut broker);
+    assert_eq!((image(&broker).leader, in_sync(&broker)), (Some(LEADER), vec![2, 3]));
+    assert_eq!(discards(&broker), [DiscardReason::Damaged]);
 }
 
 #[test]

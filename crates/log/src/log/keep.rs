@@ -1,0 +1,93 @@
+//! Copies records that are about to be cut, so that an operator can still read them.
+
+use super::Log;
+use super::names::{FileKind, file_path};
+use super::types::{ReadLimit, ReadSlice};
+use crate::disk::{DiskError, DiskFile, DiskTask, OpenMode, Space};
+use crate::error::ReadError;
+use crate::folder::parts::cut_name;
+use headwater_types::{EndOffset, Offset};
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+/// Bytes of one copy. The partition waits while they are written.
+const KEPT_BYTES_MAX: u64 = 256 << 20;
+/// A copy leaves this part of the disk free: one of so many.
+const ROOM_LEFT: u64 = 50;
+/// Bytes that are copied at once.
+const PIECE_BYTES: u64 = 1 << 20;
+
+/// The result of [`Log::keep_aside`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct KeptRecords {
+    /// The copy, in the format of a segment.
+    pub file: PathBuf,
+    /// Where the copied records end. A bound or damage may keep it before the log's end.
+    pub end: EndOffset,
+}
+
+impl Log {
+    /// Durably copies the batches from an offset on into a new folder `topic-partition.id-cut` beside the log. It copies at most
+    /// 256 MiB, and does not fill the disk. [`LogFolder::remove_deleted_after`](crate::LogFolder::remove_deleted_after) removes
+    /// the folder after seven days.
+    ///
+    /// # Errors
+    /// No batch can be read or has room, or the copy cannot be written.
+    pub fn keep_aside(&self, from: Offset, now_ms: i64) -> Result<KeptRecords, ReadError> {
+        let folder = self.folder.with_file_name(cut_name(&self.identity, from, now_ms));
+        self.keep_in(&folder, from).inspect_err(|error| {
+            if let ReadError::Disk(error) = error {
+                self.report_failed_sync(error);
+            }
+            // If this fails too, the folder expires like any other.
+            let _ = self.disk.run(&DiskTask::RemoveFolder(folder.clone()));
+        })
+    }
+
+    fn keep_in(&self, folder: &Path, from: Offset) -> Result<KeptRecords, ReadError> {
+        let Space { total_bytes, usable_bytes } = self.disk.space(&self.folder)?;
+        let room = usable_bytes.saturating_sub(total_bytes / ROOM_LEFT).min(KEPT_BYTES_MAX);
+        self.disk.create_folder(folder)?;
+        let path = file_path(folder, from.0, FileKind::Log);
+        let file = self.disk.open(&path, OpenMode::Truncate)?;
+        let end = self.copy_batches(from, &*file, room)?;
+        if !end.covers(from) {
+            return Err(DiskError::new("write", &path, ErrorKind::StorageFull).into());
+        }
+        let folders = folder.ancestors().take(2).map(Path::to_owned).collect();
+        self.disk.run(&DiskTask::Sync { files: vec![file], folders })?;
+        Ok(KeptRecords { file: path, end })
+    }
+
+    /// Returns where the copied batches end.
+    fn copy_batches(
+        &self,
+        mut from: Offset,
+        to: &dyn DiskFile,
+        room: u64,
+    ) -> Result<EndOffset, ReadError> {
+        let mut position = 0;
+        loop {
+            let max_bytes = (room - position).min(PIECE_BYTES) as usize;
+            let read = match self
+                .read(from, ReadLimit { max_bytes, at_least_one: true, upper: self.log_end })
+            {
+                Err(ReadError::Damaged(_)) if position > 0 => return Ok(from.as_end()),
+                read => read?,
+            };
+            if read.bytes == 0 || position + read.bytes as u64 > room {
+                return Ok(from.as_end());
+            }
+            for slice in read.slices {
+                let bytes = match slice {
+                    ReadSlice::Memory(bytes) => bytes,
+                    ReadSlice::File(slice) => slice.read(usize::MAX)?,
+                };
+                to.write_at(&[&bytes], position)?;
+                position += bytes.len() as u64;
+            }
+            from = read.next;
+        }
+    }
+}

@@ -1,0 +1,38 @@
+//! Keeps committed records aside before a follower gives them up. A leader lacks such records only after an unclean election
+//! or the recovery of a quorum, and this replica may have the last copy.
+
+use super::Partition;
+use crate::facts::CutRecords;
+use headwater_log::Log;
+use headwater_metadata::config::TopicConfig;
+use headwater_metadata::limits::RECOVERY_EPOCH_JUMP;
+use headwater_replication::Follower;
+use headwater_types::{EndOffset, Now};
+
+impl Partition {
+    /// The records from `end` on are about to go. If they may be committed, it copies them and reports that. A failed copy
+    /// does not hold the cut up, because the partition may need this replica to take writes.
+    pub(super) fn keep_committed(
+        &self,
+        log: &Log,
+        end: EndOffset,
+        follower: &Follower,
+        config: &TopicConfig,
+        now: Now,
+    ) {
+        let first = end.next().max(log.log_start());
+        let high_watermark = follower.high_watermark();
+        // After a crash the high watermark is that of the last checkpoint, so later records may be committed too.
+        let is_from_before_recovery = log.epoch_of(first).is_some_and(|epoch| {
+            epoch.0 / RECOVERY_EPOCH_JUMP < follower.epoch().0 / RECOVERY_EPOCH_JUMP
+        });
+        let may_be_committed = high_watermark.covers(first)
+            || is_from_before_recovery
+            || config.unclean_leader_election_enable;
+        if may_be_committed && log.log_end().covers(first) {
+            let kept = log.keep_aside(first, now.wall_ms).map_err(|error| error.to_string());
+            let (replica, end) = (self.replica(), log.log_end());
+            self.facts.note_cut(CutRecords { replica, first, end, high_watermark, kept });
+        }
+    }
+}
