@@ -8,7 +8,7 @@ use crate::oracle::{Oracle, TopicKind};
 use crate::random::Random;
 use headwater_controller::storage::METADATA_TOPIC;
 use headwater_log::check::find_damaged_files;
-use headwater_log::{Disk, Fate, MemoryDisk, OpenMode};
+use headwater_log::{Disk, DiskTask, Fate, MemoryDisk, OpenMode};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
@@ -30,7 +30,7 @@ pub struct Damage {
 /// What has changed on a disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rotten {
-    /// The files, and the bit of each.
+    /// The files, and the bit of each. A file that is gone has bit 0.
     pub files: Vec<(PathBuf, u64)>,
     /// Partitions whose copy on this disk has lost records.
     pub lost: Vec<Damage>,
@@ -62,9 +62,11 @@ enum Target {
     Checkpoints,
     /// The journal of a log folder.
     Journal,
+    /// A whole segment file, which is gone.
+    Segment,
 }
 
-const TARGETS: [Target; 8] = [
+const TARGETS: [Target; 10] = [
     Target::Records,
     Target::Records,
     Target::Tail,
@@ -73,9 +75,11 @@ const TARGETS: [Target; 8] = [
     Target::OfPartition("partition.metadata"),
     Target::Checkpoints,
     Target::Journal,
+    Target::Segment,
+    Target::Segment,
 ];
 
-/// Changes bits in the files of a log folder, or in those of topics without unclean elections.
+/// Changes bits in the files of a log folder, or in those of topics without unclean elections. It may remove segments instead.
 pub fn decay(disk: &MemoryDisk, bits: u64, random: &mut Random) -> Rotten {
     let has_copy = |path: &Path| {
         partition_of(path).is_some_and(|of| {
@@ -86,7 +90,7 @@ pub fn decay(disk: &MemoryDisk, bits: u64, random: &mut Random) -> Rotten {
     let is_target = |path: &Path| {
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         match target {
-            Target::Records | Target::Header | Target::Tail => {
+            Target::Records | Target::Header | Target::Tail | Target::Segment => {
                 name.ends_with(".log") && has_copy(path)
             }
             Target::OfPartition(wanted) => name == wanted && has_copy(path),
@@ -113,9 +117,14 @@ pub fn decay(disk: &MemoryDisk, bits: u64, random: &mut Random) -> Rotten {
             Target::Header => header_bit(disk, path, random),
             Target::Tail => tail_bit(disk, path, random),
             Target::Journal => journal_bit(disk, path, random.below(length * 8)),
+            Target::Segment => Some(0),
             _ => Some(random.below(length * 8)),
         };
-        let Some(bit) = bit.filter(|bit| disk.flip_bit(path, *bit)) else { continue };
+        let strikes = |bit: &u64| match target {
+            Target::Segment => remove(disk, path),
+            _ => disk.flip_bit(path, *bit),
+        };
+        let Some(bit) = bit.filter(strikes) else { continue };
         rotten.files.push((path.clone(), bit));
         if !matches!(target, Target::Checkpoints) {
             let folder = path.parent().unwrap_or(path);
@@ -125,6 +134,14 @@ pub fn decay(disk: &MemoryDisk, bits: u64, random: &mut Random) -> Rotten {
     }
     rotten.lost.dedup();
     rotten
+}
+
+/// Removes a file durably, and returns whether it did.
+fn remove(disk: &MemoryDisk, file: &Path) -> bool {
+    let folder = file.parent().unwrap_or(file).to_owned();
+    [DiskTask::Unlink(file.to_owned()), DiskTask::SyncFolder(folder)]
+        .iter()
+        .all(|task| disk.run(task).is_ok())
 }
 
 /// Whether a file belongs to the journal of its log folder.
