@@ -7,9 +7,11 @@ mod admin;
 mod blocking;
 mod client;
 mod connection;
-// Only the other crates of Headwater use it.
+// Only the other crates of Headwater use these two.
 #[doc(hidden)]
 pub mod environment;
+#[doc(hidden)]
+pub mod names;
 mod own_runtime;
 mod transport;
 

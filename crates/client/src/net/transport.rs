@@ -1,14 +1,16 @@
 //! How a connection comes about: the seam for TLS, and for tests without a network.
 
 use super::environment;
+use super::names::{Fallback, look_up};
 use crate::core::Address;
 use socket2::{SockRef, TcpKeepalive};
 use std::future::Future;
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 
 /// After so long without a word the other end is asked whether it is there,
 const KEEPALIVE: Duration = Duration::from_secs(60);
@@ -50,6 +52,23 @@ impl TcpTransport {
     pub fn with_receive_buffer(bytes: Option<usize>) -> impl Transport {
         WithReceiveBuffer(bytes)
     }
+
+    /// Plain TCP to one address, whatever the name stands for. Only the other crates of Headwater use it.
+    #[doc(hidden)]
+    pub fn pinned(at: SocketAddr, receive_bytes: Option<usize>) -> impl Transport {
+        Pinned { at, receive_bytes }
+    }
+}
+
+struct Pinned {
+    at: SocketAddr,
+    receive_bytes: Option<usize>,
+}
+
+impl Transport for Pinned {
+    fn connect<'a>(&'a self, _: &'a Address, timeout: Duration) -> ConnectFuture<'a> {
+        Box::pin(connect_at(self.at, timeout, self.receive_bytes))
+    }
 }
 
 struct WithReceiveBuffer(Option<usize>);
@@ -66,20 +85,11 @@ async fn connect_tcp(
     timeout: Duration,
     receive_bytes: Option<usize>,
 ) -> io::Result<Streams> {
-    let named = (address.host.as_str(), address.port);
-    let found = tokio::time::timeout(timeout, lookup_host(named))
-        .await
-        .map_err(|_| late("the name was not resolved", timeout))??;
     let mut failures = Vec::new();
-    for candidate in found {
-        match tokio::time::timeout(timeout, TcpStream::connect(candidate)).await {
-            Ok(Ok(stream)) => {
-                prepare(&stream, receive_bytes)?;
-                let (reader, writer) = stream.into_split();
-                return Ok(Streams { reader: Box::new(reader), writer: Box::new(writer) });
-            }
-            Ok(Err(error)) => failures.push((candidate, error)),
-            Err(_) => failures.push((candidate, late("no connection", timeout))),
+    for candidate in look_up(address, Fallback::Recent, timeout).await? {
+        match connect_at(candidate, timeout, receive_bytes).await {
+            Ok(streams) => return Ok(streams),
+            Err(error) => failures.push((candidate, error)),
         }
     }
     if failures.len() == 1
@@ -95,6 +105,18 @@ async fn connect_tcp(
         reasons.join("; ")
     };
     Err(io::Error::other(text))
+}
+
+async fn connect_at(
+    at: SocketAddr,
+    timeout: Duration,
+    receive_bytes: Option<usize>,
+) -> io::Result<Streams> {
+    let connected = tokio::time::timeout(timeout, TcpStream::connect(at)).await;
+    let stream = connected.map_err(|_| late("no connection", timeout))??;
+    prepare(&stream, receive_bytes)?;
+    let (reader, writer) = stream.into_split();
+    Ok(Streams { reader: Box::new(reader), writer: Box::new(writer) })
 }
 
 fn prepare(stream: &TcpStream, receive_bytes: Option<usize>) -> io::Result<()> {
@@ -113,7 +135,7 @@ fn keep_alive(stream: &TcpStream) -> io::Result<()> {
     SockRef::from(stream).set_tcp_keepalive(&probes)
 }
 
-fn late(what: &str, timeout: Duration) -> io::Error {
+pub(super) fn late(what: &str, timeout: Duration) -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, format!("{what} within {} ms", timeout.as_millis()))
 }
 

@@ -1,0 +1,177 @@
+//! Looks host names up, so that a slow name server delays connections and does not prevent them.
+//!
+//! Each caller starts a lookup or joins the one under way. A lookup runs to its end even if its callers give up. While
+//! it is slow, the result of the last one stands in.
+
+use crate::core::Address;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::time::{Duration, Instant};
+use tokio::sync::watch;
+
+/// A lookup is slow after so long.
+const SLOW: Duration = Duration::from_millis(100);
+
+/// How long a result counts as recent. Java remembers a name for the same time.
+const RECENT: Duration = Duration::from_secs(30);
+
+/// Names that a process remembers.
+const NAMES_MAX: usize = 4_096;
+
+static NAMES: Mutex<BTreeMap<Address, watch::Sender<Name>>> = Mutex::new(BTreeMap::new());
+
+/// The earlier results that may stand in for a lookup. An old address may belong to another machine by now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Fallback {
+    /// A recent result stands in for a slow lookup.
+    Recent,
+    /// Any result stands in for a slow or failed lookup. The caller must check the node that answers.
+    Any,
+}
+
+#[derive(Default)]
+struct Name {
+    /// The start of the lookup that is under way.
+    begun: Option<Instant>,
+    /// The last good result, and its time.
+    found: Option<(Vec<SocketAddr>, Instant)>,
+    /// The error of the last lookup, if it failed.
+    failure: Option<String>,
+}
+
+impl Name {
+    fn addresses(&self, fallback: Fallback) -> Option<Vec<SocketAddr>> {
+        let (addresses, at) = self.found.as_ref()?;
+        let is_recent = self.failure.is_none() && at.elapsed() < RECENT;
+        (is_recent || fallback == Fallback::Any).then(|| addresses.clone())
+    }
+
+    fn end_lookup(&mut self, outcome: io::Result<Vec<SocketAddr>>) {
+        (self.begun, self.failure) = (None, None);
+        match outcome {
+            Ok(addresses) => self.found = Some((addresses, Instant::now())),
+            Err(error) => self.failure = Some(error.to_string()),
+        }
+    }
+}
+
+/// All addresses of a name, in the resolver's order. Cancel-safe.
+///
+/// # Errors
+/// The lookup has failed or has not ended within `timeout`, and no earlier result stands in.
+pub async fn look_up(
+    address: &Address,
+    fallback: Fallback,
+    timeout: Duration,
+) -> io::Result<Vec<SocketAddr>> {
+    if let Ok(ip) = address.host.parse::<IpAddr>() {
+        return Ok(vec![SocketAddr::new(ip, address.port)]);
+    }
+    let name = {
+        let mut names = NAMES.lock();
+        if names.len() >= NAMES_MAX && !names.contains_key(address) {
+            names.pop_first();
+        }
+        names.entry(address.clone()).or_default().clone()
+    };
+    let named = (address.host.clone(), address.port);
+    begin(&name, move || Ok(named.to_socket_addrs()?.collect()));
+    wait(&name, fallback, timeout).await
+}
+
+/// Starts a lookup unless one is under way. It has its own thread, because a runtime that ends would wait for it.
+fn begin(
+    name: &watch::Sender<Name>,
+    resolve: impl FnOnce() -> io::Result<Vec<SocketAddr>> + Send + 'static,
+) {
+    let shared = name.clone();
+    let run = move || {
+        let outcome = resolve();
+        shared.send_modify(|name| name.end_lookup(outcome));
+    };
+    name.send_modify(|name| {
+        if name.begun.is_none() {
+            match std::thread::Builder::new().name("headwater-lookup".to_owned()).spawn(run) {
+                Ok(_) => name.begun = Some(Instant::now()),
+                Err(error) => name.end_lookup(Err(error)),
+            }
+        }
+    });
+}
+
+async fn wait(
+    name: &watch::Sender<Name>,
+    fallback: Fallback,
+    timeout: Duration,
+) -> io::Result<Vec<SocketAddr>> {
+    let mut changes = name.subscribe();
+    let (begun, earlier) = {
+        let name = changes.borrow_and_update();
+        (name.begun, name.addresses(fallback))
+    };
+    if let Some(since) = begun {
+        let limit = if earlier.is_some() { SLOW.saturating_sub(since.elapsed()) } else { timeout };
+        if tokio::time::timeout(limit, changes.wait_for(|name| name.begun != begun)).await.is_err()
+        {
+            return earlier
+                .ok_or_else(|| super::transport::late("the name was not resolved", timeout));
+        }
+    }
+    let name = name.borrow();
+    name.addresses(fallback)
+        .ok_or_else(|| io::Error::other(name.failure.clone().unwrap_or_default()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PATIENCE: Duration = Duration::from_secs(300);
+
+    fn at(host: u8) -> Vec<SocketAddr> {
+        vec![SocketAddr::from(([127, 0, 0, host], 1))]
+    }
+
+    /// Starts a lookup that lasts until the returned function gives it an outcome.
+    fn hang(name: &watch::Sender<Name>) -> impl AsyncFnOnce(io::Result<Vec<SocketAddr>>) {
+        let (answer, answered) = std::sync::mpsc::channel();
+        begin(name, move || answered.recv().unwrap());
+        async move |outcome| {
+            answer.send(outcome).unwrap();
+            name.subscribe().wait_for(|name| name.begun.is_none()).await.unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn a_slow_lookup_outlasts_its_caller_and_stands_in_for_the_next_one() {
+        let name = watch::Sender::default();
+        let end = hang(&name);
+        begin(&name, || Ok(at(9)));
+        let late = wait(&name, Fallback::Any, SLOW).await.unwrap_err();
+        assert_eq!(late.kind(), io::ErrorKind::TimedOut, "one lookup runs at a time");
+        end(Ok(at(1))).await;
+        let end = hang(&name);
+        assert_eq!(wait(&name, Fallback::Recent, PATIENCE).await.unwrap(), at(1));
+        end(Ok(at(2))).await;
+        assert_eq!(wait(&name, Fallback::Recent, PATIENCE).await.unwrap(), at(2));
+    }
+
+    #[tokio::test]
+    async fn only_a_caller_that_checks_its_peer_gets_an_old_address() {
+        let found = Some((at(1), Instant::now() - RECENT));
+        let name = watch::Sender::new(Name { found, ..Name::default() });
+        let end = hang(&name);
+        assert!(wait(&name, Fallback::Recent, SLOW).await.is_err());
+        assert_eq!(wait(&name, Fallback::Any, PATIENCE).await.unwrap(), at(1));
+        end(Ok(at(2))).await;
+        hang(&name)(Err(io::Error::other("unknown"))).await;
+        assert_eq!(
+            wait(&name, Fallback::Recent, PATIENCE).await.unwrap_err().to_string(),
+            "unknown"
+        );
+        assert_eq!(wait(&name, Fallback::Any, PATIENCE).await.unwrap(), at(2));
+    }
+}
