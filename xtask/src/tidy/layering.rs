@@ -35,7 +35,7 @@ const EDGES: [(&str, &[&str]); 27] = [
     ("headwater-consumer", &["client", "protocol", "types"]),
     ("headwater-producer", &["client", "protocol", "types"]),
     ("headwater-exactly-once", &["consumer", "producer"]),
-    ("headwater-controller", &["log", "metadata", "protocol", "types"]),
+    ("headwater-controller", &["client", "log", "metadata", "protocol", "types"]),
     (
         "headwater-node",
         &[
