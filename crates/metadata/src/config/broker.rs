@@ -122,6 +122,8 @@ typed_config! {
         replica_socket_timeout_ms: u64 = "replica.socket.timeout.ms";
         /// The former, if it is set.
         replica_socket_timeout_set_ms: Option<u64> = "replica.socket.timeout.ms", if_set;
+        /// `None` if it is not set.
+        socket_connection_setup_timeout_set_ms: Option<u64> = "socket.connection.setup.timeout.ms", if_set;
         /// `None` leaves it to the system.
         replica_socket_receive_buffer_bytes: Option<usize> = "replica.socket.receive.buffer.bytes", socket_buffer;
         metadata_snapshot_bytes: u64 = "metadata.log.max.record.bytes.between.snapshots";

@@ -13,7 +13,7 @@ use super::problem::ConfigProblem;
 use super::protections;
 use super::quorum::{
     BOOTSTRAP, QuorumSettings, VOTERS, VoterAddress, Voters, advertised_controller,
-    check_controller_listener, check_roles, parse_bootstrap, parse_voters,
+    check_controller_listener, check_ports, check_roles, parse_bootstrap, parse_voters,
 };
 use super::rules::{NOBODY_MAY_CONNECT, PER_IP, PER_IP_OVERRIDES, check_counts};
 use super::server::{
@@ -180,7 +180,10 @@ impl Given {
             |name: &str| self.text(name).filter(|text| !text.is_empty()).map(str::to_owned);
         let (rack, cluster_id) = (filled("broker.rack"), filled("cluster.id"));
         let metrics_remote_changes = self.is_on("metrics.remote.changes");
-        let doubts = [doubts::about(&self), unmet.doubts].concat();
+        let own = net.listeners.iter().chain(&net.advertised).collect::<Vec<_>>();
+        let ports =
+            found.keep(check_ports(&self, &voters, &bootstrap_controllers, &own, &net.controllers));
+        let doubts = [doubts::about(&self), unmet.doubts, ports].concat();
         let quorum = QuorumSettings::of(&self);
         self.fill_in_synonyms();
         let given =
@@ -275,8 +278,9 @@ impl Given {
             &protocols,
             Ports::Distinct,
         )?;
-        let (controllers, listeners): (Vec<Listener>, Vec<Listener>) =
+        let (mut controllers, listeners): (Vec<Listener>, Vec<Listener>) =
             all.into_iter().partition(|listener| controller_names.contains(&listener.name));
+        controllers.sort_by_key(|one| controller_names.iter().position(|name| *name == one.name));
         check_roles(self, &listeners, &controllers)?;
         if listeners.is_empty() && self.roles().contains(&Role::Broker) {
             return Err(ServerConfigError::Demand(

@@ -1,5 +1,6 @@
 //! The controllers that decide the metadata together, as `controller.quorum.*` and `process.roles` name them.
 
+use super::doubts::Doubt;
 use super::given::Given;
 use super::listeners::Listener;
 use super::server::{Role, ServerConfig, ServerConfigError};
@@ -107,16 +108,53 @@ impl ServerConfig {
 
     /// Whether an address is certainly that of this node's controller.
     fn is_own_controller(&self, address: &VoterAddress) -> bool {
-        let is_host_of = |own: &Listener| {
-            let both = [own.host.as_str(), address.host.as_str()];
-            own.host == address.host
-                || (is_wildcard(&own.host) && is_loopback(&address.host))
-                || (both.contains(&"localhost") && both.contains(&"127.0.0.1"))
-        };
-        let mut own =
-            self.controller_listeners.first().into_iter().chain(&self.advertised_controller);
-        own.any(|own| own.port == address.port && is_host_of(own))
+        let mut own = self.controller_listeners.iter().chain(&self.advertised_controller);
+        own.any(|own| leads_to(address, own))
     }
+}
+
+/// Whether an address is certainly that of a listener of this node.
+fn leads_to(address: &VoterAddress, own: &Listener) -> bool {
+    let both = [own.host.as_str(), address.host.as_str()];
+    let is_host = own.host == address.host
+        || (is_wildcard(&own.host) && is_loopback(&address.host))
+        || (both.contains(&"localhost") && both.contains(&"127.0.0.1"));
+    is_host && own.port == address.port
+}
+
+/// Looks for a port for `clients` among the addresses of the quorum. It is an error if a list of several certainly
+/// names one. Otherwise it is a doubt, because other machines may have other ports, and a lone node needs no address.
+pub(super) fn check_ports(
+    given: &Given,
+    voters: &Voters,
+    bootstrap: &BTreeSet<VoterAddress>,
+    clients: &[&Listener],
+    controllers: &[Listener],
+) -> Result<Vec<Doubt>, ServerConfigError> {
+    let mut doubts = Vec::new();
+    let is_connected = given.roles().len() == 1 || !controllers.is_empty();
+    for (name, mut all) in
+        [(VOTERS, Vec::from_iter(voters.values())), (BOOTSTRAP, Vec::from_iter(bootstrap))]
+    {
+        let must_connect = is_connected && all.len() > 1;
+        all.retain(|one| controllers.iter().all(|own| own.port != one.port));
+        let certain = all.iter().find(|one| clients.iter().any(|own| leads_to(one, own)));
+        let likely = all.iter().find(|one| clients.iter().any(|own| own.port == one.port));
+        let Some(address) = certain.or(likely) else { continue };
+        let own =
+            controllers.first().map(|own| format!(" (here {})", own.port)).unwrap_or_default();
+        let text = format!(
+            "{name} names {address}, but {} is this node's port for clients: write the port of each \
+             controller listener{own}",
+            address.port
+        );
+        let doubt = Doubt { place: given.place(name), text };
+        if certain.is_some() && must_connect {
+            return Err(ServerConfigError::Demand(doubt.to_string()));
+        }
+        doubts.push(doubt);
+    }
+    Ok(doubts)
 }
 
 fn is_loopback(host: &str) -> bool {

@@ -63,7 +63,7 @@ pub struct ServerConfig {
     /// Where clients are told to come to; empty only on a node that is no broker. A host may be empty (this
     /// machine's name) and a port may be 0 (the one that was bound).
     pub advertised_listeners: Vec<Listener>,
-    /// Listeners of controllers. Other nodes connect to the first, if [`ServerConfig::uses_quorum_network`].
+    /// Listeners of controllers. The first is advertised. All listen, if [`ServerConfig::uses_quorum_network`].
     pub controller_listeners: Vec<Listener>,
     /// `controller.quorum.voters`: the nodes that decide the metadata. Empty, or only this node, where
     /// it is alone.

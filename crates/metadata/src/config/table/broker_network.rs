@@ -9,8 +9,8 @@ configs! {
     Long "connections.max.idle.ms" = "600000", Any, Medium, ReadOnly, Works:
         "Close connections that were silent for this long.";
     List "controller.listener.names" = required, NonEmptyList, High, ReadOnly, Works:
-        "The names among `listeners` that belong to the controller. Other nodes connect there; a node \
-         without others opens none of them.";
+        "The names among `listeners` that belong to the controller. All of them listen, and the first \
+         is advertised to other nodes. A node without others opens none of them.";
     Int "controller.socket.timeout.ms" = "30000", Any, Medium, ReadOnly, Inapplicable:
         "A leftover of ZooKeeper's days.";
     Int "delete.records.purgatory.purge.interval.requests" = "1", Any,
@@ -39,7 +39,8 @@ configs! {
         "Open connections from one address at most.";
     Int "max.connections" = "2147483647", AtLeast(0), Medium, ClusterWide, Works:
         "Open connections at most. Further ones wait until others close. If there are several \
-         listeners, the inter-broker listener is exempt.";
+         listeners, the inter-broker listener is exempt. On a single listener other brokers have \
+         places of their own.";
     Int "max.incremental.fetch.session.cache.slots" = "1000", AtLeast(0), Medium, ReadOnly, Works:
         "How many fetch sessions are remembered.";
     Int "max.request.partition.size.limit" = "2000", AtLeast(1), Medium, ReadOnly, Works:
@@ -58,10 +59,11 @@ configs! {
         "Length of the queue between Kafka's two kinds of threads; Headwater has none.";
     Int "request.timeout.ms" = "30000", Any, High, ReadOnly, Later:
         "How long the broker waits for answers of other nodes.";
-    Long "socket.connection.setup.timeout.max.ms" = "30000", Any, Medium, ReadOnly, Later:
-        "The longest wait for a connection to another node, after several attempts.";
-    Long "socket.connection.setup.timeout.ms" = "10000", Any, Medium, ReadOnly, Later:
-        "The first wait for a connection to another node.";
+    Long "socket.connection.setup.timeout.max.ms" = "30000", Any, Medium, ReadOnly, Inapplicable:
+        "The wait for a connection to another node does not grow.";
+    Long "socket.connection.setup.timeout.ms" = "10000", Any, Medium, ReadOnly, Works:
+        "How long a node waits for a connection to one address of another node; 2 s if this is not \
+         set. A name lookup that takes longer goes on, and serves the next attempt.";
     Int "socket.listen.backlog.size" = "50", AtLeast(1), Medium, ReadOnly, Works:
         "Connections that may wait to be accepted; 1024 where this is not set.";
     Int "socket.receive.buffer.bytes" = "102400", Any, High, ReadOnly, Works:

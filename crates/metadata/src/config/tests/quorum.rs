@@ -194,3 +194,26 @@ fn a_node_with_one_role_has_the_listeners_of_that_role() {
         assert!(error.contains(expected), "{error}");
     }
 }
+
+#[test]
+fn a_quorum_at_the_ports_for_clients_is_named() {
+    let voters = "controller.quorum.voters=1@h1:9092,2@h2:9092,3@h3:9092";
+    let servers =
+        "controller.quorum.voters=\ncontroller.quorum.bootstrap.servers=h1:9092,h2:9092,h3:9092";
+    let advice = "9092 is this node's port for clients: write the port of each controller listener (here 9093)";
+    for quorum in [voters, servers] {
+        assert!(doubts(&member(quorum).unwrap()).concat().contains(advice));
+        let on_h2 =
+            |quorum: &str| member(&format!("advertised.listeners=PLAINTEXT://h2:9092\n{quorum}"));
+        let error = on_h2(quorum).unwrap_err();
+        assert!(error.contains("names h2:9092") && error.contains(advice), "{error}");
+        assert_eq!(doubts(&on_h2(&quorum.replace("9092", "9093")).unwrap()), [""; 0]);
+    }
+}
+
+#[test]
+fn the_first_name_of_a_controller_listener_is_advertised() {
+    let lines =
+        "listeners=PLAINTEXT://:9092,OLD://:9094,NEW://:9093\ncontroller.listener.names=NEW,OLD";
+    assert_eq!(member(lines).unwrap().advertised_controller.unwrap().name, "NEW");
+}
