@@ -67,8 +67,8 @@ pub use self::driver::{
 pub use self::sessions::{Heartbeat, SessionState};
 #[cfg(feature = "net")]
 pub use self::shell::{
-    Answer, ControllerHandle, MemberError, OnCommitted, QuorumOptions, RaftTimings, SessionAnswer,
-    StartError,
+    Answer, ControllerHandle, MemberError, OnCommitted, QuorumNetwork, QuorumOptions, RaftTimings,
+    SessionAnswer, StartError,
 };
 
 pub mod messages {

@@ -84,6 +84,9 @@ pub enum Obstacle {
 const ADVICE: &str = "once every voter answers and none of them belongs to a cluster, remove the metadata \
                       folders of all voters and start again";
 
+const ONLY_JOINS: &str =
+    "this node only joins a cluster that exists, and no active controller answers";
+
 /// Nodes as an error names them.
 pub(crate) fn list(nodes: &BTreeSet<BrokerId>) -> String {
     nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
@@ -97,6 +100,8 @@ pub struct FirstStart {
     listed: BTreeSet<BrokerId>,
     /// The addresses of the first voters, and the node that has answered at each.
     addresses: BTreeMap<String, Option<BrokerId>>,
+    /// The addresses at which another node with the id of this one has answered.
+    namesakes: BTreeSet<String>,
     /// Whether a single address leads to this machine alone.
     is_address_local: bool,
     profile: Profile,
@@ -117,9 +122,13 @@ impl FirstStart {
     pub fn with_profile(
         node: BrokerId,
         first: FirstVoters,
-        record: FolderRecord,
+        mut record: FolderRecord,
         profile: Profile,
     ) -> Self {
+        if let (Stage::Empty, Some(id)) = (&record.stage, &profile.cluster_id) {
+            // The operator may have corrected `cluster.id` since the record was written.
+            record.cluster_id.clone_from(id);
+        }
         let (listed, addresses) = match first {
             FirstVoters::Nodes(nodes) => {
                 (nodes.into_iter().chain([node]).collect(), BTreeMap::new())
@@ -133,6 +142,7 @@ impl FirstStart {
             node,
             listed,
             addresses,
+            namesakes: BTreeSet::new(),
             is_address_local: false,
             profile,
             refusal: None,
@@ -195,6 +205,10 @@ impl FirstStart {
         if let Some(found) = self.addresses.get_mut(address) {
             let has_own_id = report.node == self.node && report.record.folder != self.record.folder;
             *found = Some(report.node).filter(|_| !has_own_id);
+            match has_own_id {
+                true => self.namesakes.insert(address.to_owned()),
+                false => self.namesakes.remove(address),
+            };
             let nodes: BTreeSet<_> = self.addresses.values().flatten().copied().collect();
             let is_first =
                 is_unique && nodes.len() == self.addresses.len() && nodes.contains(&self.node);
@@ -220,24 +234,53 @@ impl FirstStart {
             _ => self.reports.values().find_map(Report::quorum)?.cluster_id.clone(),
         };
         (*own != other).then(|| format!(
-            "the log folders of this node belong to cluster {own}, and its controllers to cluster {other}: give \
-             all nodes folders with the same cluster id, or new ones"
+            "this node belongs to cluster {own} by its log folders or its cluster.id, and its controllers belong to \
+             cluster {other}: correct controller.quorum.*, or give this node new folders and cluster.id={other}"
         ))
     }
 
     /// Why this node waits, in words. `obstacles` are those of [`Next::Wait`].
     pub fn describe(&self, obstacles: &BTreeMap<BrokerId, Obstacle>) -> String {
+        self.describe_with(obstacles, &BTreeMap::new())
+    }
+
+    /// The same, with the reason for each address that this node has not reached.
+    pub(crate) fn describe_with(
+        &self,
+        obstacles: &BTreeMap<BrokerId, Obstacle>,
+        unreached: &BTreeMap<String, String>,
+    ) -> String {
         if let Some((refusal, _)) = &self.refusal {
             return refusal.to_string();
         }
-        let silent = self.addresses.iter().filter(|(_, node)| node.is_none());
-        let silent = silent
-            .map(|(address, _)| format!("{address}: no controller with another node.id answers"));
+        let mut problems = unreached.clone();
+        for (address, node) in &self.addresses {
+            let problem = match node {
+                None if self.namesakes.contains(address) => {
+                    format!(
+                        "another node with node.id={} answers there: give each node its own id",
+                        self.node
+                    )
+                }
+                None => "no answer has come yet".to_owned(),
+                Some(id) if self.addresses.values().filter(|other| *other == node).count() > 1 => {
+                    format!(
+                        "node.id={id} answers at another address too: give each node its own id, and list it once"
+                    )
+                }
+                Some(_) => continue,
+            };
+            problems.entry(address.clone()).or_insert(problem);
+        }
+        let silent = problems.iter().map(|(address, problem)| format!("{address}: {problem}"));
         let voters = obstacles.iter().map(|(node, obstacle)| format!("voter {node}: {obstacle}"));
         let reasons: Vec<_> = voters.chain(silent).collect();
+        let only_joins =
+            self.listed.is_empty() && self.addresses.is_empty() && obstacles.is_empty();
         match (reasons.is_empty(), self.addresses.is_empty()) {
+            (false, _) if only_joins => format!("{ONLY_JOINS}; {}", reasons.join("; ")),
             (false, _) => reasons.join("; "),
-            (true, true) => "this node only joins a cluster that exists, and no active controller answers".to_owned(),
+            (true, true) => ONLY_JOINS.to_owned(),
             (true, false) => "no active controller answers; this node begins a cluster only if controller.quorum.bootstrap.servers \
                 names each first voter once, and this node by its advertised address".to_owned(),
         }

@@ -46,7 +46,7 @@ pub struct Profile {
     pub vote: Vote,
     /// The highest level of `headwater.version` that it supports.
     pub version_max: i16,
-    /// The cluster to which its log folders belong, if they name one. The node joins no other.
+    /// The cluster that its log folders name, or else its `cluster.id`. The node joins no other.
     pub cluster_id: Option<String>,
 }
 
@@ -90,6 +90,21 @@ impl Report {
             view: View::default(),
             refusal: None,
         }
+    }
+
+    /// A report that only asks for the other side's. It has no Raft id, so no controller acts on it.
+    #[cfg(feature = "net")]
+    pub(crate) fn anonymous() -> Self {
+        let (node, folder) = (BrokerId(0), DirectoryId::ZERO);
+        let stage = Stage::Prepared(VoterSet {
+            voters: vec![super::Voter { node, folder }],
+            ..VoterSet::default()
+        });
+        Self::new(
+            node,
+            FolderRecord { folder, cluster_id: String::new(), stage },
+            Profile::default(),
+        )
     }
 
     /// The Raft id that the folder has or will have as a member of a quorum that exists. `None` if it is about to

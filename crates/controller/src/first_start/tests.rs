@@ -310,3 +310,35 @@ fn bootstrap_servers_begin_one_cluster_or_none() {
         assert_eq!(first_voters(&[list; 3], |node, _| node), [None; 3], "each reaches itself");
     }
 }
+
+fn numbered(folder: u8) -> FolderRecord {
+    FolderRecord { folder: Uuid([folder; 16]), cluster_id: "first".to_owned(), stage: Stage::Empty }
+}
+
+#[test]
+fn a_node_says_what_is_wrong_at_each_address() {
+    let first = FirstVoters::At(["a", "b", "c", "d", "e", "f"].map(str::to_owned).into());
+    let mut start = FirstStart::with_profile(BrokerId(1), first, numbered(1), Profile::default());
+    for (address, node, folder) in [("a", 1, 1), ("b", 1, 2), ("c", 3, 3), ("d", 3, 4)] {
+        start.take_from(address, Report::new(BrokerId(node), numbered(folder), Profile::default()));
+    }
+    let text = start.describe_with(&BTreeMap::new(), &[("e".to_owned(), "down".to_owned())].into());
+    let expected = [
+        "b: another node with node.id=1",
+        "c: node.id=3",
+        "d: node.id=3",
+        "e: down",
+        "f: no answer",
+    ];
+    assert_eq!(text.split("; ").count(), expected.len(), "{text}");
+    assert!(text.split("; ").zip(expected).all(|(one, start)| one.starts_with(start)), "{text}");
+}
+
+#[test]
+fn an_empty_folder_proposes_the_corrected_cluster_id() {
+    let profile = Profile { cluster_id: Some("corrected".to_owned()), ..Profile::default() };
+    let start =
+        FirstStart::with_profile(BrokerId(1), FirstVoters::Nodes([].into()), numbered(1), profile);
+    assert_eq!(start.failure(), None);
+    assert_eq!(start.proposal().cluster_id, "corrected");
+}

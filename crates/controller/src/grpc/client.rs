@@ -16,7 +16,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Status, Streaming};
 
 /// How long connecting may take.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How often a silent connection is asked whether it lives.
 const KEEP_ALIVE: Duration = Duration::from_secs(1);
@@ -50,27 +50,26 @@ impl Stream for Messages {
 }
 
 impl Peer {
-    /// The controller at an address like `http://host:9093`; must be called within a runtime.
+    /// The controller at an address like `http://host:9093`; must be called within a runtime. It does not
+    /// check which node answers there.
     ///
     /// # Errors
     ///
     /// It is no address.
     pub fn new(address: String) -> Result<Self, tonic::transport::Error> {
-        let endpoint = Endpoint::from_shared(address)?
-            .connect_timeout(CONNECT_TIMEOUT)
-            .http2_keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
-            .keep_alive_while_idle(true)
-            .tcp_nodelay(true);
-        let channel = endpoint.connect_lazy();
+        let endpoint = endpoint(address)?.connect_timeout(CONNECT_TIMEOUT).tcp_nodelay(true);
+        Ok(Self::over(endpoint.connect_lazy(), endpoint.connect_lazy()))
+    }
+
+    pub(super) fn over(channel: Channel, for_commands: Channel) -> Self {
         let quorum = QuorumClient::new(channel.clone())
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
         let sessions = ClusterClient::new(channel);
-        let cluster = ClusterClient::new(endpoint.connect_lazy())
+        let cluster = ClusterClient::new(for_commands)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
-        Ok(Self { quorum, sessions, cluster })
+        Self { quorum, sessions, cluster }
     }
 
     /// Whether an address can be used.
@@ -161,4 +160,17 @@ impl Peer {
     ) -> Result<Streaming<MetadataChunk>, Status> {
         Ok(self.cluster.clone().metadata(request).await?.into_inner())
     }
+}
+
+/// The URL of the controller at `host:port`.
+pub(crate) fn url(address: &str) -> String {
+    format!("http://{address}")
+}
+
+/// The settings of HTTP/2 for all connections to a controller.
+pub(super) fn endpoint(url: String) -> Result<Endpoint, tonic::transport::Error> {
+    Ok(Endpoint::from_shared(url)?
+        .http2_keep_alive_interval(KEEP_ALIVE)
+        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
+        .keep_alive_while_idle(true))
 }

@@ -19,14 +19,20 @@ pub(crate) fn connections(
     let places = Arc::new(Semaphore::new(most));
     TcpIncoming::from(listener).with_nodelay(Some(true)).filter_map(move |accepted| {
         let place = Arc::clone(&places).try_acquire_owned().inspect_err(|_| refused()).ok()?;
-        Some(accepted.map(|stream| Connection { stream, _place: place }))
+        Some(accepted.map(|stream| Connection::new(stream, place)))
     })
 }
 
-/// A connection that holds one of the listener's places.
+/// A connection that holds a permit until it is closed.
 pub(crate) struct Connection {
     stream: TcpStream,
     _place: OwnedSemaphorePermit,
+}
+
+impl Connection {
+    pub(super) fn new(stream: TcpStream, place: OwnedSemaphorePermit) -> Self {
+        Self { stream, _place: place }
+    }
 }
 
 impl Connected for Connection {

@@ -4,8 +4,11 @@
 //! of messages here, queues at the [`Service`] that takes them. A quorum of one starts none of it.
 
 mod client;
+pub(crate) mod line;
 mod listener;
 mod server;
+#[cfg(test)]
+pub(crate) mod stand_in;
 #[cfg(test)]
 mod tests;
 
@@ -15,6 +18,7 @@ pub use crate::generated::controller::{
     SnapshotRequest, VoterReport,
 };
 pub use client::Peer;
+pub(crate) use client::{CONNECT_TIMEOUT, url};
 pub(crate) use listener::connections;
 pub use server::{Reply, Service, router};
 

@@ -3,20 +3,21 @@
 
 use super::gate::{Gate, Input};
 use super::handle::{Request, SessionAnswer, stopped};
+use super::probes::Probes;
 use crate::core::{MEMBERS_MAX, QuorumTimeouts, TICK, node_of, overloaded, unknown_outcome};
 use crate::first_start::Report;
+use crate::grpc::line::{Line, Purpose, Target, Unreached, is_unsent};
 use crate::grpc::{
-    CommandRequest, CommandResponse, FollowRequest, HeartbeatRequest, HeartbeatResponse, Peer,
-    RaftMessage, STREAM_QUEUE_MAX, Service, SnapshotRequest,
+    CONNECT_TIMEOUT, CommandRequest, CommandResponse, FollowRequest, HeartbeatRequest,
+    HeartbeatResponse, RaftMessage, STREAM_QUEUE_MAX, Service, SnapshotRequest,
 };
 use crate::sessions::{Heartbeat, SessionState};
-use headwater_metadata::command::{CommandError, decode_outcome};
-use headwater_metadata::image::{Image, Vote};
+use headwater_metadata::command::{CommandError, CommandReply, decode_outcome};
+use headwater_metadata::image::Image;
 use headwater_types::{BrokerId, ErrorCode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -47,22 +48,24 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a command waits that another node did not take, before it is forwarded again.
 const FORWARD_AGAIN: Duration = Duration::from_millis(50);
 
-/// The controllers that a node's settings name, as `host:port`.
+/// The controllers that a node's settings name, as `host:port`, and the settings of connections.
 #[derive(Debug, Default)]
 pub(super) struct Configured {
     /// These addresses win over those in the metadata.
     pub(super) voters: BTreeMap<BrokerId, String>,
     pub(super) bootstrap: BTreeSet<String>,
+    pub(super) connect_timeout: Option<Duration>,
+    pub(super) broker_listener: String,
 }
 
 /// The other members.
 pub(super) struct Links {
     configured: Configured,
     timeouts: QuorumTimeouts,
-    /// The address of each controller.
-    routes: BTreeMap<BrokerId, String>,
-    /// By address.
-    links: BTreeMap<String, Link>,
+    links: BTreeMap<BrokerId, Link>,
+    /// By address. Any node may answer there.
+    bootstrap: BTreeMap<String, Asking>,
+    probes: Probes,
     /// The streams that observers without a listener have opened, by Raft id.
     observers: BTreeMap<u64, mpsc::Sender<Result<RaftMessage, Status>>>,
     /// The name of this node's quorum, once it has one.
@@ -78,12 +81,20 @@ pub(super) struct Links {
 
 /// The way to one controller. Its tasks end when it is dropped.
 struct Link {
-    peer: Peer,
+    address: String,
+    line: Line,
+    /// A connection carries a limited number of calls at a time, and commands may wait for long.
+    commands: Line,
+    asking: Asking,
     queue: mpsc::Sender<RaftMessage>,
+    _tasks: JoinSet<()>,
+}
+
+/// The way of introductions to one address.
+struct Asking {
+    line: Line,
     /// One introduction is under way at a time, so that answers come in their order.
-    asking: Arc<Semaphore>,
-    is_following: bool,
-    tasks: JoinSet<()>,
+    turn: Arc<Semaphore>,
 }
 
 impl Links {
@@ -94,8 +105,9 @@ impl Links {
         let mut links = Self {
             configured,
             timeouts,
-            routes: BTreeMap::new(),
             links: BTreeMap::new(),
+            bootstrap: BTreeMap::new(),
+            probes: Probes::default(),
             observers: BTreeMap::new(),
             quorum_name: String::new(),
             follows_as: None,
@@ -103,60 +115,93 @@ impl Links {
             forwards: Arc::new(Semaphore::new(FORWARDS_MAX)),
             heartbeats: Arc::new(Semaphore::new(HEARTBEATS_MAX)),
         };
-        links.route(BTreeMap::new());
+        links.renew();
         links
     }
 
     /// This node has become a member of a quorum.
     pub(super) fn join(&mut self, quorum_name: String, follows_as: Option<u64>) {
         (self.quorum_name, self.follows_as) = (quorum_name, follows_as);
+        self.renew();
+    }
+
+    /// Replaces all lines, so that they expect this node's present quorum.
+    fn renew(&mut self) {
+        let bootstrap = self.configured.bootstrap.iter();
+        self.bootstrap =
+            bootstrap.map(|address| (address.clone(), self.asking(address, None))).collect();
+        let known = std::mem::take(&mut self.links).into_iter();
+        self.route(known.map(|(node, link)| (node, link.address)).collect());
     }
 
     /// Keeps links to exactly these controllers and the configured ones.
     pub(super) fn route(&mut self, mut controllers: BTreeMap<BrokerId, String>) {
         controllers.extend(self.configured.voters.clone());
-        self.routes = controllers;
-        let wanted: BTreeSet<_> = self.routes.values().chain(&self.configured.bootstrap).collect();
-        self.links.retain(|address, _| wanted.contains(address));
-        let pause = self.timeouts.retry_backoff;
-        for address in wanted {
-            // A controller with an unusable address stays silent. The node itself refuses to advertise one.
-            if !self.links.contains_key(address)
-                && let Ok(peer) = Peer::new(url(address))
-            {
-                let (queue, waiting) = mpsc::channel(STREAM_QUEUE_MAX);
-                let mut tasks = JoinSet::new();
-                tasks.spawn(carry(
-                    address.clone(),
-                    peer.clone(),
-                    waiting,
-                    self.gate.inputs.clone(),
-                    pause,
-                ));
-                let asking = Arc::new(Semaphore::new(1));
-                self.links.insert(
-                    address.clone(),
-                    Link { peer, queue, asking, is_following: false, tasks },
-                );
-            }
+        self.links.retain(|node, link| controllers.get(node) == Some(&link.address));
+        controllers.retain(|node, _| !self.links.contains_key(node));
+        for (node, address) in controllers {
+            self.links.insert(node, self.new_link(node, address));
         }
-        let Some(from) = self.follows_as else { return };
-        for address in self.routes.values() {
-            if let Some(link) = self.links.get_mut(address).filter(|link| !link.is_following) {
-                link.is_following = true;
-                let request = FollowRequest { cluster_id: self.quorum_name.clone(), from };
-                link.tasks.spawn(follow(link.peer.clone(), request, self.gate.clone(), pause));
-            }
+    }
+
+    fn new_link(&self, node: BrokerId, address: String) -> Link {
+        let [line, commands] = [(); 2].map(|()| self.line(&address, Some(node), Purpose::Members));
+        let (queue, waiting) = mpsc::channel(STREAM_QUEUE_MAX);
+        let (mut tasks, pause) = (JoinSet::new(), self.timeouts.retry_backoff);
+        tasks.spawn(carry(address.clone(), line.clone(), waiting, self.inputs().clone(), pause));
+        if let Some(from) = self.follows_as {
+            let request = FollowRequest { cluster_id: self.quorum_name.clone(), from };
+            tasks.spawn(follow(line.clone(), request, self.gate.clone(), pause));
         }
+        Link {
+            asking: self.asking(&address, Some(node)),
+            address,
+            line,
+            commands,
+            queue,
+            _tasks: tasks,
+        }
+    }
+
+    fn asking(&self, address: &str, node: Option<BrokerId>) -> Asking {
+        Asking {
+            line: self.line(address, node, Purpose::Introductions),
+            turn: Arc::new(Semaphore::new(1)),
+        }
+    }
+
+    fn line(&self, address: &str, node: Option<BrokerId>, purpose: Purpose) -> Line {
+        Line::new(Target {
+            address: address.to_owned(),
+            node,
+            quorum_name: self.quorum_name.clone(),
+            purpose,
+            connect_timeout: self.configured.connect_timeout.unwrap_or(CONNECT_TIMEOUT),
+        })
+    }
+
+    /// The addresses that get this node's introductions.
+    fn asked(&self) -> impl Iterator<Item = (&String, &Asking)> {
+        let others = self.links.values().filter(|link| !self.bootstrap.contains_key(&link.address));
+        others.map(|link| (&link.address, &link.asking)).chain(&self.bootstrap)
+    }
+
+    /// The reason for each address that the last introduction has not reached.
+    pub(super) fn unreached(&self) -> BTreeMap<String, String> {
+        self.asked()
+            .filter_map(|(address, asking)| {
+                Some((address.clone(), asking.line.problem()?.to_string()))
+            })
+            .collect()
     }
 
     /// The controllers at an address.
     pub(super) fn nodes_at(&self, address: &str) -> impl Iterator<Item = BrokerId> {
-        self.routes.iter().filter(move |(_, at)| *at == address).map(|(node, _)| *node)
+        self.links.iter().filter(move |(_, link)| link.address == address).map(|(node, _)| *node)
     }
 
     fn link(&self, raft_id: u64) -> Option<&Link> {
-        self.links.get(self.routes.get(&node_of(raft_id))?)
+        self.links.get(&node_of(raft_id))
     }
 
     fn observer(&self, raft_id: u64) -> Option<&mpsc::Sender<Result<RaftMessage, Status>>> {
@@ -176,26 +221,17 @@ impl Links {
         }
     }
 
-    /// Tries the port of each active broker that should have a stream to this controller and has none.
-    pub(super) fn probe_brokers(&self, image: &Image) {
-        let absent = image
-            .members()
-            .filter(|one| one.vote == Vote::Never && self.observer(one.raft_id).is_none());
-        for member in absent {
-            let broker = image.broker(member.node).filter(|broker| !broker.fenced);
-            let Some(endpoint) = broker.and_then(|broker| broker.endpoints.first()) else {
-                continue;
-            };
-            let (address, raft_id, inputs) =
-                (endpoint.address(), member.raft_id, self.inputs().clone());
-            tokio::spawn(async move {
-                if let Ok(Err(error)) =
-                    tokio::time::timeout(PAUSE_MAX, TcpStream::connect(address)).await
-                    && error.kind() == std::io::ErrorKind::ConnectionRefused
-                {
-                    let _ = inputs.try_send(Input::BrokerGone(raft_id));
-                }
-            });
+    /// Watches the ports of the brokers. Every controller does so, because it may be the next active one.
+    pub(super) fn probe_brokers(&mut self, image: &Image) {
+        if self.follows_as.is_none() {
+            let has_stream =
+                |raft_id| self.observers.get(&raft_id).is_some_and(|one| !one.is_closed());
+            self.probes.update(
+                image,
+                &self.configured.broker_listener,
+                has_stream,
+                &self.gate.inputs,
+            );
         }
     }
 
@@ -209,12 +245,14 @@ impl Links {
 
     /// Asks a voter for a piece of a snapshot.
     pub(super) fn fetch(&self, from: u64, request: SnapshotRequest) {
-        let Some(Link { peer, .. }) = self.link(from) else { return };
-        let (peer, inputs, timeout) = (peer.clone(), self.inputs().clone(), self.timeouts.request);
+        let Some(Link { line, .. }) = self.link(from) else { return };
+        let (line, inputs, timeout) = (line.clone(), self.inputs().clone(), self.timeouts.request);
         tokio::spawn(async move {
-            let answer = async { peer.snapshot(request).await?.message().await };
+            let answer = async {
+                line.peer().await.ok()?.snapshot(request).await.ok()?.message().await.ok()?
+            };
             // The driver asks again for a piece that does not come.
-            if let Ok(Ok(Some(piece))) = tokio::time::timeout(timeout, answer).await {
+            if let Ok(Some(piece)) = tokio::time::timeout(timeout, answer).await {
                 let _ = inputs.send(Input::Piece(from, piece)).await;
             }
         });
@@ -229,13 +267,13 @@ impl Links {
         mut request: Request,
         mut applied: watch::Receiver<i64>,
     ) {
-        let Some(Link { peer, .. }) = self.link(leader) else {
+        let Some(Link { commands, .. }) = self.link(leader) else {
             return request.caller.answer(Err(no_leader()));
         };
         let Ok(permit) = Arc::clone(&self.forwards).try_acquire_owned() else {
             return request.caller.answer(Err(overloaded()));
         };
-        let (peer, inputs) = (peer.clone(), self.inputs().clone());
+        let (line, inputs) = (commands.clone(), self.inputs().clone());
         let message = CommandRequest {
             cluster_id: self.quorum_name.clone(),
             command: request.command.encode().into(),
@@ -243,14 +281,7 @@ impl Links {
         };
         request.caller.otherwise(unknown_outcome);
         tokio::spawn(async move {
-            let response = tokio::time::timeout(FORWARD_TIMEOUT, peer.submit(message)).await;
-            let (outcome, offset) = match response {
-                Ok(Ok(CommandResponse { reply, offset, .. })) => {
-                    (decode_outcome(&reply).unwrap_or_else(|_| Err(unknown_outcome())), offset)
-                }
-                Ok(Err(status)) if is_refused(&status) => (Err(no_leader()), 0),
-                Ok(Err(_)) | Err(_) => (Err(unknown_outcome()), 0),
-            };
+            let (outcome, offset) = submit(&line, message).await;
             if matches!(&outcome, Err(error) if error.code == ErrorCode::NotController) {
                 request.caller.otherwise(stopped);
                 tokio::time::sleep(FORWARD_AGAIN).await;
@@ -268,13 +299,13 @@ impl Links {
 
     /// Sends a broker's heartbeat to the voter that leads.
     pub(super) fn heartbeat(&self, leader: u64, heartbeat: &Heartbeat, answer: SessionAnswer) {
-        let Some(Link { peer, .. }) = self.link(leader) else {
+        let Some(Link { line, .. }) = self.link(leader) else {
             return answer(Err(no_leader()));
         };
         let Ok(permit) = Arc::clone(&self.heartbeats).try_acquire_owned() else {
             return answer(Err(overloaded()));
         };
-        let (peer, timeout) = (peer.clone(), self.timeouts.request);
+        let (line, timeout) = (line.clone(), self.timeouts.request);
         let request = HeartbeatRequest {
             broker_id: heartbeat.broker.0,
             broker_epoch: heartbeat.epoch,
@@ -282,10 +313,10 @@ impl Links {
             ..Default::default()
         };
         tokio::spawn(async move {
-            let response = tokio::time::timeout(timeout, peer.heartbeat(request)).await;
-            answer(match response {
-                Ok(Ok(response)) => read_session(&response),
-                Ok(Err(_)) | Err(_) => Err(no_leader()),
+            let response = async { line.peer().await.ok()?.heartbeat(request).await.ok() };
+            answer(match tokio::time::timeout(timeout, response).await {
+                Ok(Some(response)) => read_session(&response),
+                Ok(None) | Err(_) => Err(no_leader()),
             });
             drop(permit);
         });
@@ -299,12 +330,14 @@ impl Links {
     /// Introduces this node to every controller that has answered the introduction before.
     pub(super) fn ask_all(&self, report: &Report) {
         let (report, timeout) = (report.to_wire(), self.timeouts.request);
-        for (address, link) in &self.links {
-            let Ok(permit) = Arc::clone(&link.asking).try_acquire_owned() else { continue };
-            let (address, peer) = (address.clone(), link.peer.clone());
+        for (address, asking) in self.asked() {
+            let Ok(permit) = Arc::clone(&asking.turn).try_acquire_owned() else { continue };
+            let (address, line) = (address.clone(), asking.line.clone());
             let (inputs, report) = (self.inputs().clone(), report.clone());
             tokio::spawn(async move {
-                if let Ok(Ok(answer)) = tokio::time::timeout(timeout, peer.introduce(report)).await
+                if let Ok(peer) = line.peer().await
+                    && let Ok(Ok(answer)) =
+                        tokio::time::timeout(timeout, peer.introduce(report)).await
                     && let Some(answer) = Report::from_wire(answer)
                 {
                     let _ = inputs.send(Input::Report(address, Box::new(answer))).await;
@@ -315,9 +348,16 @@ impl Links {
     }
 }
 
-/// The URL of the controller at `host:port`.
-pub(super) fn url(address: &str) -> String {
-    format!("http://{address}")
+/// Sends a command once. Returns its outcome, and the end of the metadata that holds it.
+async fn submit(line: &Line, message: CommandRequest) -> (Result<CommandReply, CommandError>, i64) {
+    let Ok(peer) = line.peer().await else { return (Err(no_leader()), 0) };
+    match tokio::time::timeout(FORWARD_TIMEOUT, peer.submit(message)).await {
+        Ok(Ok(CommandResponse { reply, offset, .. })) => {
+            (decode_outcome(&reply).unwrap_or_else(|_| Err(unknown_outcome())), offset)
+        }
+        Ok(Err(status)) if is_unsent(&status) => (Err(no_leader()), 0),
+        Ok(Err(_)) | Err(_) => (Err(unknown_outcome()), 0),
+    }
 }
 
 /// The answer where no active controller has taken a command.
@@ -326,14 +366,6 @@ pub(super) fn no_leader() -> CommandError {
         ErrorCode::NotController,
         "There is no active controller at present. An election needs most of the voters.",
     )
-}
-
-/// Whether the system of a peer has refused the connection: no process listens there, and nothing was sent.
-fn is_refused(status: &Status) -> bool {
-    let first = std::error::Error::source(status);
-    std::iter::successors(first, |error| error.source())
-        .filter_map(|error| error.downcast_ref::<std::io::Error>())
-        .any(|error| error.kind() == std::io::ErrorKind::ConnectionRefused)
 }
 
 /// The answer to a heartbeat as it travels.
@@ -357,10 +389,12 @@ fn read_session(response: &HeartbeatResponse) -> Result<SessionState, CommandErr
 }
 
 /// Receives a controller's messages for this node, and connects again when the stream ends.
-async fn follow(peer: Peer, request: FollowRequest, gate: Gate, first_pause: Duration) {
+async fn follow(line: Line, request: FollowRequest, gate: Gate, first_pause: Duration) {
     let mut pause = first_pause;
     loop {
-        if let Ok(mut messages) = peer.follow(request.clone()).await {
+        if let Ok(peer) = line.peer().await
+            && let Ok(mut messages) = peer.follow(request.clone()).await
+        {
             while let Ok(Some(message)) = messages.message().await {
                 // Raft sends again what finds no room.
                 gate.raft_message(message);
@@ -376,7 +410,7 @@ async fn follow(peer: Peer, request: FollowRequest, gate: Gate, first_pause: Dur
 /// message: a port that refuses the connection shows at once that the peer's process is gone.
 async fn carry(
     address: String,
-    peer: Peer,
+    line: Line,
     mut queue: mpsc::Receiver<RaftMessage>,
     inputs: mpsc::Sender<Input>,
     first_pause: Duration,
@@ -385,23 +419,26 @@ async fn carry(
     let mut pause = first_pause;
     loop {
         let begun = Instant::now();
-        let (sender, stream) = peer.messages();
-        if let Some(message) = next.take() {
-            let _ = sender.try_send(message);
-        }
-        tokio::pin!(stream);
-        let end = loop {
-            tokio::select! {
-                end = &mut stream => break end,
-                message = queue.recv() => match message {
-                    Some(message) => drop(sender.try_send(message)),
-                    None => return,
-                },
+        match line.peer().await {
+            Ok(peer) => {
+                let (sender, stream) = peer.messages();
+                if let Some(message) = next.take() {
+                    let _ = sender.try_send(message);
+                }
+                tokio::pin!(stream);
+                loop {
+                    tokio::select! {
+                        _ = &mut stream => break,
+                        message = queue.recv() => match message {
+                            Some(message) => drop(sender.try_send(message)),
+                            None => return,
+                        },
+                    }
+                }
             }
-        };
-        if end.is_err_and(|status| is_refused(&status)) {
             // Without room it is told after the next attempt.
-            let _ = inputs.try_send(Input::Refused(address.clone()));
+            Err(Unreached::Refused) => drop(inputs.try_send(Input::Refused(address.clone()))),
+            Err(_) => {}
         }
         if begun.elapsed() > LASTED {
             pause = first_pause;
@@ -421,69 +458,21 @@ mod tests {
     use super::super::handle::{Caller, Target};
     use super::*;
     use crate::core::raft_id_of;
-    use crate::grpc::{MetadataChunk, MetadataRequest, Reply, SnapshotChunk, router};
-    use headwater_metadata::command::{Command, CommandReply, CreateTopics, encode_outcome};
-    use std::net::{Shutdown, TcpListener};
-    use std::sync::Mutex;
+    use crate::grpc::stand_in::{StandIn, quorum_name, report};
+    use headwater_metadata::command::{Command, CreateTopics};
+    use std::net::TcpListener;
     use std::sync::mpsc::channel;
     use tokio::sync::oneshot;
-    use tonic::codegen::tokio_stream::StreamExt;
-    use tonic::transport::server::TcpIncoming;
-
-    /// A leader that takes its first command and drops its connections without an answer.
-    #[derive(Default)]
-    struct Dropping {
-        sockets: Mutex<Vec<std::net::TcpStream>>,
-        commands: Mutex<Vec<Vec<u8>>>,
-    }
-
-    impl Dropping {
-        /// Keeps a handle with which the leader can drop a connection.
-        fn accept(&self, socket: TcpStream) -> std::io::Result<TcpStream> {
-            let socket = socket.into_std()?;
-            self.sockets.lock().unwrap().push(socket.try_clone()?);
-            TcpStream::from_std(socket)
-        }
-    }
-
-    impl Service for Dropping {
-        fn submit(&self, request: CommandRequest, reply: Reply<CommandResponse>) {
-            let mut commands = self.commands.lock().unwrap();
-            commands.push(request.command.into());
-            if commands.len() == 1 {
-                for socket in self.sockets.lock().unwrap().drain(..) {
-                    socket.shutdown(Shutdown::Both).unwrap();
-                }
-            }
-            let done = encode_outcome(&Ok(CommandReply::Done)).into();
-            let _ = reply.send(Ok(CommandResponse { reply: done, ..Default::default() }));
-        }
-
-        fn raft_message(&self, _: RaftMessage) -> bool {
-            true
-        }
-
-        fn snapshot(&self, _: SnapshotRequest, _: mpsc::Sender<Result<SnapshotChunk, Status>>) {}
-
-        fn register(&self, _: CommandRequest, _: Reply<CommandResponse>) {}
-
-        fn heartbeat(&self, _: HeartbeatRequest, _: Reply<HeartbeatResponse>) {}
-
-        fn metadata(&self, _: MetadataRequest, _: mpsc::Sender<Result<MetadataChunk, Status>>) {}
-    }
 
     #[tokio::test]
     async fn a_command_whose_answer_is_lost_is_not_sent_again() {
-        let incoming = TcpIncoming::bind("127.0.0.1:0".parse().unwrap()).unwrap();
-        let address = incoming.local_addr().unwrap().to_string();
-        let leader = Arc::new(Dropping::default());
-        let accepting = Arc::clone(&leader);
-        let incoming = incoming.map(move |socket| accepting.accept(socket?));
-        tokio::spawn(router(Arc::clone(&leader)).serve_with_incoming(incoming));
+        let (leader, address) = StandIn::start(report(1, Some("ours")));
+        let address = address.to_string();
         let node = BrokerId(1);
         let (gate, mut inputs) = Gate::open(Arc::default());
         let configured = Configured { voters: [(node, address)].into(), ..Configured::default() };
-        let links = Links::open(configured, QuorumTimeouts::default(), gate);
+        let mut links = Links::open(configured, QuorumTimeouts::default(), gate);
+        links.join(quorum_name("ours"), None);
         let mut forward = async |command: &Command| {
             let (answer, answered) = oneshot::channel();
             let caller = Caller::new(Box::new(move |outcome| drop(answer.send(outcome))));

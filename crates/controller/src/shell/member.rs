@@ -2,14 +2,14 @@
 
 use super::gate::{Gate, Input, refuse};
 use super::handle::{Ask, ControllerHandle, OnCommitted, QUEUE_MAX, Shared, lock};
-use super::links::{ASK_EVERY, Configured, Links, url};
+use super::links::{ASK_EVERY, Configured, Links};
 use super::runner::{Runner, StartError, World, random_id};
 use crate::core::{MEMBERS_MAX, QuorumTimeouts};
 use crate::driver::{ControllerOptions, Membership, OpenError};
 use crate::first_start::{
     FirstStart, FirstVoters, FolderError, Next, Profile, Stage, VoterFolder, VoterSet,
 };
-use crate::grpc::{Peer, connections, router};
+use crate::grpc::{Peer, connections, router, url};
 use headwater_metadata::command::CommandError;
 use headwater_metadata::image::Endpoint;
 use headwater_types::{BrokerId, ErrorCode, Uuid};
@@ -20,8 +20,8 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// Connections to the controller listener. Each member has two, and one of an earlier process may linger.
-const CONNECTIONS_MAX: usize = 3 * MEMBERS_MAX;
+/// Connections to the controller listener. Each member has up to three, and one of an earlier process may linger.
+const CONNECTIONS_MAX: usize = 4 * MEMBERS_MAX;
 
 /// How a node finds its quorum, and which part it takes in it.
 #[derive(Debug)]
@@ -40,6 +40,18 @@ pub struct QuorumOptions {
     pub session_timeout: Duration,
     /// The timeouts of elections and requests.
     pub timeouts: QuorumTimeouts,
+}
+
+/// Further settings of a member's connections.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct QuorumNetwork {
+    /// They serve like [`QuorumOptions::listener`], and are not advertised.
+    pub more_listeners: Vec<TcpListener>,
+    /// How long a connection to one address may take; 2 s without it.
+    pub connect_timeout: Option<Duration>,
+    /// The name of the listener that brokers use between themselves.
+    pub broker_listener: String,
 }
 
 impl QuorumOptions {
@@ -114,14 +126,28 @@ impl ControllerHandle {
         quorum: QuorumOptions,
         on_committed: OnCommitted,
     ) -> Result<(Self, JoinHandle<()>), MemberError> {
+        Self::start_member_with(options, quorum, QuorumNetwork::default(), on_committed)
+    }
+
+    /// [`ControllerHandle::start_member`] with further settings.
+    ///
+    /// # Errors
+    ///
+    /// The same.
+    pub fn start_member_with(
+        options: ControllerOptions,
+        quorum: QuorumOptions,
+        network: QuorumNetwork,
+        on_committed: OnCommitted,
+    ) -> Result<(Self, JoinHandle<()>), MemberError> {
         quorum.check_addresses(options.node)?;
-        if let Some(listener) = &quorum.listener {
+        for listener in quorum.listener.iter().chain(&network.more_listeners) {
             listener.set_nonblocking(true).map_err(MemberError::Listener)?;
         }
         let (sender, requests) = mpsc::channel(QUEUE_MAX);
         let shared = Arc::new(Shared::default());
         let seed = getrandom::u64().map_err(StartError::Random)?;
-        let member = Member { options, quorum, seed, shared: Arc::clone(&shared) };
+        let member = Member { options, quorum, network, seed, shared: Arc::clone(&shared) };
         let thread = std::thread::Builder::new()
             .name("headwater-controller".to_owned())
             .spawn(move || member.run(on_committed, requests))
@@ -134,6 +160,7 @@ impl ControllerHandle {
 struct Member {
     options: ControllerOptions,
     quorum: QuorumOptions,
+    network: QuorumNetwork,
     seed: u64,
     shared: Arc<Shared>,
 }
@@ -167,7 +194,7 @@ impl Member {
         on_committed: OnCommitted,
         requests: &mut mpsc::Receiver<Ask>,
     ) -> Result<Option<Runner>, FirstStartError> {
-        let Self { mut options, quorum, seed, shared } = self;
+        let Self { mut options, quorum, network, seed, shared } = self;
         let first = quorum.first_voters();
         let QuorumOptions {
             mut voters,
@@ -182,10 +209,12 @@ impl Member {
         let is_only_local =
             bootstrap.len() == 1 && bootstrap.iter().all(|address| is_local(address));
         let (gate, mut inputs) = Gate::open(Arc::clone(&shared));
-        let mut links = Links::open(Configured { voters, bootstrap }, timeouts, gate.clone());
+        let QuorumNetwork { more_listeners, connect_timeout, broker_listener } = network;
+        let configured = Configured { voters, bootstrap, connect_timeout, broker_listener };
+        let mut links = Links::open(configured, timeouts, gate.clone());
         let listens = listener.is_some();
-        if let Some(listener) = listener {
-            serve(listener, gate, Arc::clone(&shared))?;
+        for listener in listener.into_iter().chain(more_listeners) {
+            serve(listener, gate.clone(), Arc::clone(&shared))?;
         }
         let new = (Uuid::from_random(random_id()), options.initialize.cluster_id.clone());
         let (folder, record) =
@@ -254,7 +283,7 @@ async fn agree(
                 first_start.written(record);
                 continue;
             }
-            Next::Wait(obstacles) => first_start.describe(&obstacles),
+            Next::Wait(obstacles) => first_start.describe_with(&obstacles, &links.unreached()),
         };
         tokio::select! {
             _ = turns.tick() => {

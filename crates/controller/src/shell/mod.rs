@@ -6,6 +6,7 @@ mod links;
 mod member;
 #[cfg(test)]
 mod member_tests;
+mod probes;
 mod pulse;
 mod runner;
 #[cfg(test)]
@@ -13,6 +14,6 @@ mod tests;
 mod timings;
 
 pub use handle::{Answer, ControllerHandle, OnCommitted, SessionAnswer};
-pub use member::{MemberError, QuorumOptions};
+pub use member::{MemberError, QuorumNetwork, QuorumOptions};
 pub use runner::StartError;
 pub use timings::RaftTimings;

@@ -95,9 +95,7 @@ impl Peers {
             if let Some(report) = driver.question() {
                 self.pulse.links().ask_all(&report);
             }
-            if driver.is_active() {
-                self.pulse.links().probe_brokers(driver.image());
-            }
+            self.pulse.links().probe_brokers(driver.image());
         }
         self.asks_next = !self.asks_next;
         self.leaderless_ticks = match driver.quorum().leader {
