@@ -11,7 +11,8 @@ use crate::start::{Prepared, StartError, endpoints};
 use headwater_controller::core::SnapshotEvery;
 use headwater_controller::first_start::Profile;
 use headwater_controller::{
-    Committed, ControllerHandle, ControllerOptions, QuorumOptions, QuorumTimeouts, VoterStatus,
+    Committed, ControllerHandle, ControllerOptions, QuorumNetwork, QuorumOptions, QuorumTimeouts,
+    VoterStatus,
 };
 use headwater_log::{Disk, FolderError, survey_folder};
 use headwater_metadata::command::{Command, CommandError, CommandReply};
@@ -103,9 +104,9 @@ pub(crate) fn start_controller(
     prepared: &mut Prepared,
     quorum: &QuorumView,
 ) -> Result<std::thread::JoinHandle<()>, StartError> {
-    let controller_listener = prepared.controller_listener.take();
+    let mut listeners = std::mem::take(&mut prepared.controller_listeners).into_iter();
     let member =
-        prepared.is_member.then(|| quorum_options(prepared, controller_listener)).transpose()?;
+        prepared.is_member.then(|| quorum_options(prepared, listeners.next())).transpose()?;
     let endpoint = member.as_ref().and_then(|member| member.profile.endpoint.clone());
     let Prepared { shared, server, disk, cluster_id, incarnation_id, .. } = prepared;
     let options = controller_options(server, disk, cluster_id);
@@ -133,7 +134,12 @@ pub(crate) fn start_controller(
             shared.applier.start(shared, apply).map_err(StartError::Thread)?;
             let on_committed =
                 Box::new(move |committed: &Committed| follower.applier.apply(committed.clone()));
-            ControllerHandle::start_member(options, member, on_committed)?
+            ControllerHandle::start_member_with(
+                options,
+                member,
+                quorum_network(server, listeners),
+                on_committed,
+            )?
         }
     };
     let directory = shared.node.folders().first().map_or(DirectoryId::ZERO, |one| one.id());
@@ -187,7 +193,10 @@ fn quorum_options(
             (true, false) => Vote::OnRequest,
             (true, true) => Vote::Wanted,
         },
-        cluster_id: folders.iter().find_map(|one| one.log_folder().cluster_id()),
+        cluster_id: folders
+            .iter()
+            .find_map(|one| one.log_folder().cluster_id())
+            .or_else(|| server.cluster_id.clone()),
         ..Profile::default()
     };
     let has_others = server.names_other_controllers();
@@ -208,6 +217,19 @@ fn quorum_options(
             retry_backoff: ms(server.quorum.retry_backoff_ms),
         },
     })
+}
+
+fn quorum_network(
+    server: &ServerConfig,
+    more_listeners: impl Iterator<Item = BoundListener>,
+) -> QuorumNetwork {
+    let timeout_ms =
+        BrokerConfig::resolve(Layers::at_start(server)).socket_connection_setup_timeout_set_ms;
+    let mut network = QuorumNetwork::default();
+    network.more_listeners = more_listeners.map(|listener| listener.socket).collect();
+    network.connect_timeout = timeout_ms.map(Duration::from_millis);
+    network.broker_listener.clone_from(&server.inter_broker_listener);
+    network
 }
 
 /// Makes this broker known to the cluster that it decides alone. When it returns, the node knows its own

@@ -109,8 +109,8 @@ pub(crate) struct Prepared {
     pub listeners: Vec<BoundListener>,
     /// The port of metrics and health, where there is one.
     pub admin: Option<BoundListener>,
-    /// Where other nodes reach this node's controller, if they can.
-    pub controller_listener: Option<BoundListener>,
+    /// Where other nodes reach this node's controller, if they can. The first is advertised.
+    pub controller_listeners: Vec<BoundListener>,
     /// Whether this node connects to a quorum or listens for one.
     pub is_member: bool,
     pub endpoints: Vec<Endpoint>,
@@ -150,8 +150,8 @@ pub(crate) fn prepare(
         .as_ref()
         .map(|listener| open_admin(&server, listener))
         .transpose()?;
-    let controller_listener = open_controller_listener(&server, backlog)?;
-    let is_member = controller_listener.is_some() || !server.is_controller();
+    let controller_listeners = open_controller_listeners(&server, backlog)?;
+    let is_member = !controller_listeners.is_empty() || !server.is_controller();
     let clock = Clock::start(Arc::clone(&options.interference.ahead_ms));
     let completes_to: Arc<OnceLock<Weak<Shared>>> = Arc::new(OnceLock::new());
     let disk: Arc<dyn Disk> = Arc::new(
@@ -217,7 +217,7 @@ pub(crate) fn prepare(
         shared,
         listeners,
         admin,
-        controller_listener,
+        controller_listeners,
         is_member,
         endpoints,
         cluster_id,
@@ -228,20 +228,20 @@ pub(crate) fn prepare(
     })
 }
 
-/// Opens the port for other nodes. A node that may be a cluster of its own starts without that port if it must.
-fn open_controller_listener(
+/// Opens the ports for other nodes. A node that may be a cluster of its own starts without them if it must.
+fn open_controller_listeners(
     server: &ServerConfig,
     backlog: i32,
-) -> Result<Option<BoundListener>, ListenError> {
-    let listener = server.controller_listeners.first().filter(|_| server.uses_quorum_network());
+) -> Result<Vec<BoundListener>, ListenError> {
+    let listeners = server.controller_listeners.iter().filter(|_| server.uses_quorum_network());
     let loopback = server.controller_loopback();
-    match listener
+    match listeners
         .map(|one| bind(&one.name, loopback.unwrap_or(&one.host), one.port, backlog))
-        .transpose()
+        .collect()
     {
         Err(error) if server.is_broker() && !server.names_other_controllers() => {
             tracing::warn!(%error, "the controller listener stays closed, so no other node can join this one");
-            Ok(None)
+            Ok(Vec::new())
         }
         opened => opened,
     }

@@ -505,3 +505,42 @@ async fn a_broker_that_catches_up_from_a_snapshot_removes_a_topic_that_was_delet
     cluster.start_stopped();
     wait_until("the removal", async || replica.exists(), |exists| !exists).await;
 }
+
+/// A node with the lines of a file.
+async fn start_from(lines: &str, folder: &TempDir) -> Result<Broker, headwater_broker::StartError> {
+    let server = ServerConfig::embedded().properties("server.properties", lines).unwrap();
+    Broker::start(server.set("log.dirs", folder.path().to_str().unwrap()).build().unwrap()).await
+}
+
+#[tokio::test]
+async fn an_empty_node_joins_only_the_cluster_of_its_cluster_id() {
+    let (ports, folders) = (Ports::take(), [(); 3].map(|()| tempfile::tempdir().unwrap()));
+    let first = Broker::start(ports.dynamic(1, "broker,controller", 1, &folders[0])).await.unwrap();
+    let mut joined = Vec::new();
+    for (node, roles) in [(2, "broker"), (3, "controller")] {
+        let mut server = ports.dynamic(node, roles, 1, &folders[node as usize - 1]);
+        server.cluster_id = Some("staging".to_owned());
+        let error = Broker::start(server.clone()).await.unwrap_err().to_string();
+        assert!(error.contains("cluster staging"), "{error}");
+        server.cluster_id = error.rsplit_once("cluster.id=").map(|(_, advised)| advised.to_owned());
+        joined.push(Broker::start(server).await.unwrap());
+    }
+    assert!(joined.iter().all(|node| node.cluster_id() == first.cluster_id()));
+}
+
+#[tokio::test]
+async fn a_broker_joins_through_the_second_controller_listener() {
+    let (ports, folders) = (Ports::take(), [(); 2].map(|()| tempfile::tempdir().unwrap()));
+    let [old, new] = [1, 2].map(|place| format!("127.0.0.1:{}", ports.0[&place].0));
+    let first = format!(
+        "listeners=PLAINTEXT://127.0.0.1:0,OLD://{old},NEW://{new}\n\
+         controller.listener.names=OLD,NEW\ncontroller.quorum.voters=1@{old}"
+    );
+    let second = format!(
+        "node.id=2\nprocess.roles=broker\ninitial.broker.registration.timeout.ms=300000\n\
+         controller.listener.names=NEW\ncontroller.quorum.voters=1@{new}"
+    );
+    let first = start_from(&first, &folders[0]).await.unwrap();
+    let _second = start_from(&second, &folders[1]).await.unwrap();
+    wait_for_active(&admin(&first), &[1, 2]).await;
+}
