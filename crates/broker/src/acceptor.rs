@@ -1,7 +1,9 @@
 //! Listeners, and the thread that accepts connections and deals them to the workers.
 
+use crate::lobby::{Lobby, is_from_broker};
 use crate::mailbox::Message;
 use crate::named_hosts::NamedHosts;
+use crate::places::Places;
 use crate::shared::{Complaint, Shared};
 use headwater_node::NetworkSettings;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
@@ -15,6 +17,9 @@ use tokio::sync::Notify;
 
 /// How long to wait while file handles, memory or places for connections are lacking.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Places beyond `max.connections` for each broker: its six connections, and as many that it is replacing.
+const PLACES_PER_BROKER: usize = 12;
 
 /// A listener could not be opened.
 #[derive(Debug, Error)]
@@ -96,6 +101,7 @@ pub(crate) async fn accept(shared: Arc<Shared>, listener: BoundListener, stop: A
         }
     };
     let mut named_hosts = NamedHosts::default();
+    let (mut lobby, reserved) = (Lobby::default(), Arc::new(Places::default()));
     loop {
         let settings = settings_of(&shared, &name);
         let wait = shared.places.wait_to_accept(settings.connection_creation_rate);
@@ -113,14 +119,74 @@ pub(crate) async fn accept(shared: Arc<Shared>, listener: BoundListener, stop: A
                 let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
                 let view = shared.node.view();
                 named_hosts.look_up(&view.settings.max_connections_per_ip_overrides).await;
-                wait_for_place(&shared, &name).await;
-                let mut settings = settings_of(&shared, &name);
-                named_hosts.add_to(&mut settings);
-                deal(&shared, &name, (stream, peer), &settings);
+                let arrival = Arrival {
+                    shared: Arc::clone(&shared),
+                    listener: Arc::clone(&name),
+                    stream,
+                    peer,
+                    named_hosts: named_hosts.clone(),
+                };
+                let must_wait =
+                    !lobby.is_empty() || shared.places.is_full(&settings_of(&shared, &name));
+                if must_wait
+                    && shared.node.server().listeners.len() == 1
+                    && shared.node.server().uses_quorum_network()
+                {
+                    // Another broker may be behind this connection in the backlog.
+                    lobby.enter(arrival.wait_unless_broker(lobby.turn(), Arc::clone(&reserved)));
+                } else {
+                    // Further connections stay in the listener's backlog, as in Kafka.
+                    wait_for_place(&shared, &name).await;
+                    arrival.admit();
+                }
             }
             Err(error) => {
                 tracing::warn!(listener = %name, %error, "a connection could not be accepted");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
+            }
+        }
+    }
+}
+
+/// An accepted connection that has no place yet.
+struct Arrival {
+    shared: Arc<Shared>,
+    listener: Arc<str>,
+    stream: tokio::net::TcpStream,
+    peer: SocketAddr,
+    named_hosts: NamedHosts,
+}
+
+impl Arrival {
+    fn settings(&self) -> NetworkSettings {
+        let mut settings = settings_of(&self.shared, &self.listener);
+        self.named_hosts.add_to(&mut settings);
+        settings
+    }
+
+    fn admit(self) {
+        let settings = self.settings();
+        deal(
+            &self.shared,
+            &self.listener,
+            (self.stream, self.peer),
+            &self.shared.places,
+            &settings,
+        );
+    }
+
+    /// A client waits for its `turn` and a place. Another broker takes a `reserved` place at once.
+    async fn wait_unless_broker(self, turn: impl Future, reserved: Arc<Places>) {
+        let place = async {
+            let _turn = turn.await;
+            wait_for_place(&self.shared, &self.listener).await;
+        };
+        tokio::select! {
+            () = place => self.admit(),
+            true = is_from_broker(&self.stream) => {
+                let connections_max = PLACES_PER_BROKER * self.shared.node.view().image.brokers().count();
+                let settings = NetworkSettings { connections_max, ..self.settings() };
+                deal(&self.shared, &self.listener, (self.stream, self.peer), &reserved, &settings);
             }
         }
     }
@@ -136,7 +202,7 @@ fn settings_of(shared: &Shared, listener: &str) -> NetworkSettings {
     settings
 }
 
-/// Waits until fewer than `max.connections` are open. Further connections stay in the listener's backlog, as in Kafka.
+/// Waits until fewer than `max.connections` are open.
 async fn wait_for_place(shared: &Shared, listener: &str) {
     let is_full = || shared.places.is_full(&settings_of(shared, listener));
     let kind = "connections that waited for max.connections";
@@ -153,9 +219,10 @@ fn deal(
     shared: &Shared,
     name: &Arc<str>,
     (stream, peer): (tokio::net::TcpStream, SocketAddr),
+    places: &Places,
     settings: &NetworkSettings,
 ) {
-    let place = match shared.places.take(peer.ip(), settings) {
+    let place = match places.take(peer.ip(), settings) {
         Ok(place) => place,
         Err(refusal) => {
             let complaint = Complaint { kind: "too many", reason: refusal.to_string() };

@@ -139,6 +139,11 @@ impl Broker {
         self.started.shared.upgrade().map(|shared| Arc::clone(&shared.node.view().image))
     }
 
+    #[cfg(test)]
+    pub(crate) fn shared(&self) -> Option<Arc<crate::shared::Shared>> {
+        self.started.shared.upgrade()
+    }
+
     /// Tells every worker the same.
     pub(crate) fn tell_workers(&self, message: impl Fn() -> Message) {
         if let Some(shared) = self.started.shared.upgrade() {

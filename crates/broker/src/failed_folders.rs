@@ -33,12 +33,7 @@ pub(crate) async fn give_up(shared: Arc<Shared>) {
             return shared.cannot_go_on("all its log folders are out of service");
         }
         let view = node.view();
-        // If another process has taken this node id, this one must not speak for it.
-        let own = view
-            .image
-            .broker(node.me())
-            .filter(|own| Some(own.incarnation_id) == node.incarnation());
-        let Some(own) = own else { continue };
+        let Some(own) = node.own_registration(&view.image) else { continue };
         let left = registration(node, own.endpoints.clone(), own.incarnation_id);
         if own.log_dirs == left.log_dirs {
             untold_since = None;

@@ -1,13 +1,14 @@
 //! A controlled shutdown: the broker has others lead its partitions, and serves until they know it. Otherwise they would
 //! send clients to a closed port.
 
+use crate::dial::{PeerError, Target, call};
 use crate::metadata::insist;
 use crate::shared::Shared;
-use headwater_client::core::{Address, CallError, ConnectionConfig};
-use headwater_client::{Connection, TcpTransport};
 use headwater_metadata::command::{BrokerStateChange, ChangeBrokerState, Command};
+use headwater_node::PeerConnection;
 use headwater_protocol::messages::api_versions::ApiVersionsRequest;
 use headwater_types::{BrokerId, EndOffset};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -24,17 +25,20 @@ const TIME_PER_PARTITION: Duration = Duration::from_micros(200);
 /// How often it asks them.
 const ASK_EVERY: Duration = Duration::from_millis(5);
 
+/// How long it waits after a failure before it connects again.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// Bytes of an answer. The largest lists all brokers.
+const ANSWER_BYTES_MAX: usize = 4 << 20;
+
 /// Hands the partitions over. Without an answer the broker stops all the same, and its session ends.
-pub(crate) async fn hand_over(shared: &Shared) {
+pub(crate) async fn hand_over(shared: &Arc<Shared>) {
     let grace = shared.interference.hand_over_grace();
     let Some(controller) = shared.controller.get().filter(|own| own.failure().is_none()) else {
         return;
     };
     let view = shared.node.view();
-    let own = view.image.broker(shared.node.me());
-    let Some(own) = own.filter(|own| Some(own.incarnation_id) == shared.node.incarnation()) else {
-        return;
-    };
+    let Some(own) = shared.node.own_registration(&view.image) else { return };
     if !view.settings.controlled_shutdown_enable {
         return;
     }
@@ -70,36 +74,39 @@ pub(crate) async fn hand_over(shared: &Shared) {
 }
 
 /// Waits until the active brokers have applied this broker's metadata. Returns the ids of those that are late.
-async fn wait_for_others(shared: &Shared, limit: Duration) -> Vec<i32> {
+async fn wait_for_others(shared: &Arc<Shared>, limit: Duration) -> Vec<i32> {
     let view = shared.node.view();
     let end = view.image.position().end;
     let mut asked = JoinSet::new();
     for id in view.image.brokers().filter(|one| one.is_active()).map(|one| one.id) {
-        let Some((host, port)) = shared.node.address_of(id) else { continue };
-        let applied = timeout(limit, until_applied(id, Address { host, port }, end, limit));
-        // A broker that refuses or closes the connection is stopping too.
+        let applied = timeout(limit, until_confirmed(Arc::clone(shared), id, end, limit));
         asked.spawn(async move { applied.await.is_err().then_some(id.0) });
     }
     asked.join_all().await.into_iter().flatten().collect()
 }
 
+/// Waits until a broker has applied the metadata, or is stopping or fenced itself. A failed connection proves neither.
+async fn until_confirmed(shared: Arc<Shared>, broker: BrokerId, end: EndOffset, limit: Duration) {
+    while shared.node.view().image.is_active(broker) {
+        if let Some(target) = Target::of(&shared, broker) {
+            match until_applied(&target, end, limit).await {
+                Ok(()) => return,
+                Err(error) => error.tell_of_stranger(broker, &shared),
+            }
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+}
+
 /// Asks a broker until its metadata reaches `end`. As in Kafka, the epoch of the features is that offset.
-async fn until_applied(
-    broker: BrokerId,
-    address: Address,
-    end: EndOffset,
-    limit: Duration,
-) -> Result<(), CallError> {
-    let negotiation_timeout_ms = u64::try_from(limit.as_millis()).unwrap_or(u64::MAX);
-    let config = ConnectionConfig { negotiation_timeout_ms, ..ConnectionConfig::default() };
-    let connection = Connection::open(&TcpTransport, &address, Some(broker), config, limit).await?;
-    let version = connection.version::<ApiVersionsRequest>()?;
+async fn until_applied(target: &Target, end: EndOffset, limit: Duration) -> Result<(), PeerError> {
+    let connection = target.dial(PeerConnection::Reports, ANSWER_BYTES_MAX).await?;
     let request = ApiVersionsRequest {
         client_software_name: "headwater".into(),
         client_software_version: env!("CARGO_PKG_VERSION").into(),
         ..ApiVersionsRequest::default()
     };
-    while connection.call(&request, version, limit).await?.finalized_features_epoch < end.0 {
+    while call(&connection, &request, limit).await?.finalized_features_epoch < end.0 {
         tokio::time::sleep(ASK_EVERY).await;
     }
     Ok(())
@@ -148,15 +155,25 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_failed_connection_is_no_confirmation() {
+        let stranger = TestBroker::start();
+        let advertised = format!("PLAINTEXT://{}", stranger.bootstrap());
+        let refusing = [("max.connections.per.ip.overrides", "127.0.0.1:0")];
+        for settings in [[("advertised.listeners", advertised.as_str())], refusing] {
+            let broker = TestBroker::start_with(settings);
+            assert_eq!(wait_for_others(&broker.shared(), 4 * RETRY_PAUSE).await, [1]);
+        }
+    }
+
+    #[tokio::test]
     async fn the_wait_for_a_broker_lasts_until_it_has_the_decision() {
         let broker = TestBroker::start();
         let end = || broker.image().unwrap().position().end;
-        let (address, next) =
-            (parse_bootstrap(broker.bootstrap()).unwrap().remove(0), EndOffset(end().0 + 1));
+        let (target, next) =
+            (Target::of(&broker.shared(), BrokerId(1)).unwrap(), EndOffset(end().0 + 1));
         let waiting = async {
             // A loaded machine may let a request time out.
-            while until_applied(BrokerId(1), address.clone(), next, SPREAD_TIMEOUT).await.is_err() {
-            }
+            while until_applied(&target, next, SPREAD_TIMEOUT).await.is_err() {}
             assert!(end() >= next);
         };
         tokio::join!(waiting, create(broker.bootstrap()));

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 /// The addresses of the named hosts, looked up whenever the setting changes.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct NamedHosts {
     /// The setting that was looked up.
     setting: BTreeMap<String, usize>,

@@ -1,23 +1,18 @@
 //! Carries requests to other brokers, on a thread of its own. A broker that asks no other one has no
 //! such thread.
 
+use crate::dial::{PeerError, Target, call};
 use crate::shared::Shared;
-use headwater_client::core::{Address, CallError, ConnectionConfig};
-use headwater_client::{Connection, TcpTransport, Transport};
+use headwater_client::{Address, CallError, Connection};
 use headwater_node::{Ask, Outbox, PeerConnection, PeerRequest, PeerResponse};
-use headwater_protocol::Request;
-use headwater_protocol::wire::Str;
-use headwater_types::BrokerId;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::mpsc;
-
-/// How long it may take to connect to another broker.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The thread, if there is one. Its queue needs no bound, because the node has one request under way over each connection.
 #[derive(Default)]
@@ -95,31 +90,28 @@ async fn carry(shared: Weak<Shared>, mut asks: mpsc::UnboundedReceiver<Box<Ask>>
     let mut next = next_ask(&mut asks, &mut last).await;
     let Some(broker) = shared.upgrade() else { return };
     let interference = Arc::clone(&broker.interference);
-    let transport = TcpTransport::with_receive_buffer(
-        broker.node.view().settings.replica_socket_receive_buffer_bytes,
-    );
-    let me = broker.node.me();
     drop(broker);
     while let Some(ask) = next.take() {
         interference.until_resumed().await;
-        let Some(address) = shared.upgrade().map(|shared| shared.node.address_of(ask.broker))
-        else {
+        let Some(target) = shared.upgrade().map(|shared| Target::of(&shared, ask.broker)) else {
             return;
         };
-        let answer = match address {
-            // The connection of a request that is given up is closed, so its answer never comes.
-            Some(address) => tokio::select! {
-                answer = exchange(&transport, &mut connection, address, me, &ask) => answer,
-                newer = next_ask(&mut asks, &mut last) => {
-                    next = newer;
-                    continue;
-                }
-            },
-            None => Err("the metadata names no address of it".to_owned()),
+        let newer = next_ask(&mut asks, &mut last);
+        let answer = match exchange(&mut connection, target, &ask, newer).await {
+            Ok(Exchange::Answered(response)) => Ok(response),
+            Ok(Exchange::Replaced(newer)) => {
+                next = newer;
+                continue;
+            }
+            Err(error) => Err(error),
         };
         let (told, over) = (Weak::clone(&shared), ask.connection);
         let carry_out = move || {
             tell(&told, |shared, out| {
+                let answer = answer.map_err(|error| {
+                    error.tell_of_stranger(ask.broker, shared);
+                    error.to_string()
+                });
                 let now = shared.clock.now();
                 shared.node.answered(&ask, answer, now, out);
             });
@@ -168,82 +160,84 @@ fn tell(shared: &Weak<Shared>, what: impl FnOnce(&Arc<Shared>, &mut Outbox)) {
 }
 
 /// A connection, and the address that it leads to.
-type Open = ((String, u16), Connection);
+type Open = (Address, Connection);
 
+/// The end of a request that has not failed.
+enum Exchange {
+    Answered(PeerResponse),
+    /// A newer request has come first, or the broker stops.
+    Replaced(Option<Box<Ask>>),
+}
+
+/// Sends a request, and waits for its answer or for a `newer` request. Afterwards no request waits on `open`.
 async fn exchange(
-    transport: &dyn Transport,
     open: &mut Option<Open>,
-    address: (String, u16),
-    me: BrokerId,
+    target: Option<Target>,
     ask: &Ask,
-) -> Result<PeerResponse, String> {
-    let reuse = open.take_if(|(known, connection)| *known == address && !connection.is_closed());
-    let connection = match reuse {
-        Some((_, connection)) => connection,
-        None => connect(transport, &address, me, ask).await.map_err(|error| error.to_string())?,
+    newer: impl Future<Output = Option<Box<Ask>>>,
+) -> Result<Exchange, PeerError> {
+    let (target, mut newer) = (target.ok_or(PeerError::NoAddress)?, pin!(newer));
+    let dial = || target.dial(ask.connection, ask.answer_bytes_max);
+    let connection = match open.take() {
+        Some((known, connection)) if known == target.address && !connection.is_closed() => {
+            connection
+        }
+        _ => tokio::select! {
+            opened = dial() => opened?,
+            newer = &mut newer => return Ok(Exchange::Replaced(newer)),
+        },
     };
+    let mut answer = pin!(send(&connection, ask));
+    let (kept, outcome) = tokio::select! {
+        answer = &mut answer => (connection.clone(), answer.map(Exchange::Answered)),
+        // The other broker may hold the old request for a while, so a new connection is faster. The working one
+        // stays until then, because a new one may be slow or impossible.
+        newer = newer => tokio::select! {
+            _ = answer => (connection.clone(), Ok(Exchange::Replaced(newer))),
+            Ok(opened) = dial() => (opened, Ok(Exchange::Replaced(newer))),
+        },
+    };
+    *open = Some((target.address, kept));
+    Ok(outcome?)
+}
+
+async fn send(connection: &Connection, ask: &Ask) -> Result<PeerResponse, CallError> {
     let timeout = Duration::from_millis(ask.timeout_ms);
-    let answer = match &ask.request {
+    match &ask.request {
         PeerRequest::Fetch(request) => {
-            call(&connection, request, timeout).await.map(PeerResponse::Fetch)
+            call(connection, request, timeout).await.map(PeerResponse::Fetch)
         }
         PeerRequest::AddPartitionsToTxn(request) => {
-            call(&connection, request, timeout).await.map(PeerResponse::AddPartitionsToTxn)
+            call(connection, request, timeout).await.map(PeerResponse::AddPartitionsToTxn)
         }
         PeerRequest::ListTransactions(request) => {
-            call(&connection, request, timeout).await.map(PeerResponse::ListTransactions)
+            call(connection, request, timeout).await.map(PeerResponse::ListTransactions)
         }
         PeerRequest::WriteTxnMarkers(request) => {
-            call(&connection, request, timeout).await.map(PeerResponse::WriteTxnMarkers)
+            call(connection, request, timeout).await.map(PeerResponse::WriteTxnMarkers)
         }
-    };
-    *open = Some((address, connection));
-    answer.map_err(|error| error.to_string())
-}
-
-async fn call<R: Request>(
-    connection: &Connection,
-    request: &R,
-    timeout: Duration,
-) -> Result<R::Response, CallError> {
-    connection.call(request, connection.version::<R>()?, timeout).await
-}
-
-async fn connect(
-    transport: &dyn Transport,
-    (host, port): &(String, u16),
-    me: BrokerId,
-    ask: &Ask,
-) -> Result<Connection, CallError> {
-    let name = match ask.connection {
-        PeerConnection::Records => format!("headwater-replica-{me}"),
-        PeerConnection::Reports => format!("headwater-replica-{me}-reports"),
-        PeerConnection::Verifications => format!("headwater-verifications-{me}"),
-        PeerConnection::Markers => format!("headwater-markers-{me}"),
-        PeerConnection::TransactionalIds => format!("headwater-transactional-ids-{me}"),
-    };
-    let config = ConnectionConfig {
-        client_id: Some(Str::from(name)),
-        // The node sends the next request when it has carried out the last answer.
-        idle_ms_max: u64::MAX,
-        response_bytes_max: ask.answer_bytes_max,
-        ..ConnectionConfig::default()
-    };
-    let address = Address { host: host.clone(), port: *port };
-    Connection::open(transport, &address, Some(ask.broker), config, CONNECT_TIMEOUT).await
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::dial::tests::target;
     use headwater_protocol::header::{RequestHeader, encode_response};
     use headwater_protocol::messages::api_versions::{
         ApiVersion, ApiVersionsRequest, ApiVersionsResponse,
     };
+    use headwater_protocol::messages::describe_cluster::{
+        DescribeClusterRequest, DescribeClusterResponse,
+    };
+    use headwater_protocol::messages::describe_configs::DescribeConfigsRequest;
     use headwater_protocol::messages::fetch::{
         FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData,
     };
     use headwater_protocol::wire::{Reader, Records, Writer};
+    use headwater_protocol::{ApiKey, Request};
+    use headwater_types::BrokerId;
+    use std::future::pending;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::{TcpListener, TcpStream};
 
@@ -259,23 +253,48 @@ mod tests {
         writer.into_bytes().unwrap()
     }
 
-    /// Plays a leader that answers every fetch in the same way, until the follower closes the connection.
+    fn fetch(answer_bytes_max: usize) -> Ask {
+        Ask {
+            broker: BrokerId(1),
+            connection: PeerConnection::Records,
+            number: 1,
+            timeout_ms: 300_000,
+            answer_bytes_max,
+            request: PeerRequest::Fetch(FetchRequest::default()),
+        }
+    }
+
+    /// Plays a leader of release 0.1.0 that answers every fetch in the same way, until the follower closes the connection.
     async fn lead(mut socket: TcpStream, answer: FetchResponse) -> std::io::Result<()> {
-        let fetch = ApiVersion {
-            api_key: FetchRequest::KEY.code(),
-            min_version: FETCH_VERSION,
-            max_version: FETCH_VERSION,
+        let apis = [
+            (ApiKey::Fetch, FETCH_VERSION),
+            (ApiKey::DescribeConfigs, 4),
+            (ApiKey::DescribeCluster, 2),
+        ];
+        let apis = apis.map(|(key, version)| ApiVersion {
+            api_key: key.code(),
+            min_version: version,
+            max_version: version,
             ..ApiVersion::default()
-        };
-        let versions = ApiVersionsResponse { api_keys: vec![fetch], ..Default::default() };
+        });
+        let versions = ApiVersionsResponse { api_keys: apis.into(), ..Default::default() };
+        let cluster = DescribeClusterResponse { cluster_id: "ours".into(), ..Default::default() };
         loop {
             let mut request = vec![0; socket.read_u32().await? as usize];
             socket.read_exact(&mut request).await?;
             let RequestHeader { api_key, api_version, correlation_id, .. } =
                 RequestHeader::decode(&mut Reader::new(request.into())).unwrap();
-            let frame = match api_key == FetchRequest::KEY.code() {
-                true => encoded::<FetchRequest>(&answer, api_version, correlation_id),
-                false => encoded::<ApiVersionsRequest>(&versions, api_version, correlation_id),
+            let frame = match ApiKey::from_code(api_key).unwrap() {
+                ApiKey::Fetch => encoded::<FetchRequest>(&answer, api_version, correlation_id),
+                ApiKey::DescribeCluster => {
+                    encoded::<DescribeClusterRequest>(&cluster, api_version, correlation_id)
+                }
+                ApiKey::DescribeConfigs => encoded::<DescribeConfigsRequest>(
+                    &Default::default(),
+                    api_version,
+                    correlation_id,
+                ),
+                _ => encoded::<ApiVersionsRequest>(&versions, api_version, correlation_id),
             };
             socket.write_u32(u32::try_from(frame.len()).unwrap()).await?;
             socket.write_all(&frame).await?;
@@ -290,7 +309,7 @@ mod tests {
         let answer = FetchResponse { responses, ..FetchResponse::default() };
         let answer_bytes = encoded::<FetchRequest>(&answer, FETCH_VERSION, 0).len();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = ("127.0.0.1".to_owned(), listener.local_addr().unwrap().port());
+        let leader = Some(target(&listener.local_addr().unwrap().to_string()));
         tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
                 tokio::spawn(lead(socket, answer.clone()));
@@ -298,24 +317,35 @@ mod tests {
         });
         let mut open = None;
         let mut fetch = async |answer_bytes_max| {
-            let ask = Ask {
-                broker: BrokerId(1),
-                connection: PeerConnection::Records,
-                number: 1,
-                timeout_ms: 300_000,
-                answer_bytes_max,
-                request: PeerRequest::Fetch(FetchRequest::default()),
-            };
             let answer =
-                exchange(&TcpTransport, &mut open, address.clone(), BrokerId(2), &ask).await;
+                exchange(&mut open, leader.clone(), &fetch(answer_bytes_max), pending()).await;
             answer
-                .map(|answer| matches!(answer, PeerResponse::Fetch(it) if it.responses.len() == 1))
+                .map(|answer| matches!(answer, Exchange::Answered(PeerResponse::Fetch(it)) if it.responses.len() == 1))
+                .map_err(|error| error.to_string())
         };
         for bound in [1_000, answer_bytes - 1] {
             let error = fetch(bound).await.unwrap_err();
             assert!(error.contains(&answer_bytes.to_string()), "{error}");
         }
         assert_eq!(fetch(answer_bytes).await, Ok(true), "the follower connects again");
+    }
+
+    #[tokio::test]
+    async fn a_replaced_request_keeps_its_connection_while_no_new_one_opens() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let leader = Some(target(&listener.local_addr().unwrap().to_string()));
+        // The leader serves its first connection only.
+        tokio::spawn(
+            async move { lead(listener.accept().await?.0, FetchResponse::default()).await },
+        );
+        let (mut open, ask) = (None, fetch(1_000));
+        for _ in 0..2 {
+            let answered = exchange(&mut open, leader.clone(), &ask, pending()).await;
+            assert!(matches!(answered, Ok(Exchange::Answered(_))));
+            let newer = async { Some(Box::new(fetch(1_000))) };
+            let replaced = exchange(&mut open, leader.clone(), &ask, newer).await;
+            assert!(matches!(replaced, Ok(Exchange::Replaced(Some(_)))));
+        }
     }
 
     #[tokio::test]

@@ -41,6 +41,7 @@ mod node;
 mod outbox;
 mod parked;
 mod partition;
+mod peer_identity;
 mod placement;
 mod preferred_leaders;
 mod producer_ids;
@@ -80,6 +81,7 @@ pub use partition::{
     Ends, FutureStatus, Isolation, Partition, PartitionCounters, PartitionError, PartitionRead,
     PartitionStatus, Promise, ReadRequest, ReplicationCounters,
 };
+pub use peer_identity::PeerIdentity;
 pub use reply::{Reply, ReplyPart};
 pub use settings::NetworkSettings;
 pub use shell::{Asker, Due, Shell};

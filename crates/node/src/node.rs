@@ -35,7 +35,9 @@ use headwater_log::{
     CleanStop, Completion, DiskError, FolderError, LogIdentity, PartitionCheckpoint,
 };
 use headwater_metadata::config::{BrokerConfig, ServerConfig, TopicConfig};
-use headwater_metadata::image::{ConfigResourceKind, Configs, Delta, Image, TopicImage};
+use headwater_metadata::image::{
+    BrokerImage, ConfigResourceKind, Configs, Delta, Image, TopicImage,
+};
 use headwater_metadata::limits::RECOVERY_EPOCH_JUMP;
 use headwater_transaction::Transactions;
 use headwater_types::{BrokerId, DirectoryId, Now, PartitionIndex, TopicId, TopicPartition, Uuid};
@@ -259,8 +261,13 @@ impl Node {
     /// Whether the metadata knows this run of the broker. Registration gives the partitions that an earlier run led
     /// a new epoch.
     pub(crate) fn is_registered(&self, image: &Image) -> bool {
-        let known = image.broker(self.me).map(|known| known.incarnation_id);
-        known.is_some() && known == self.incarnation()
+        self.own_registration(image).is_some()
+    }
+
+    /// The registration of this run of the broker. If another process has taken the node id, this one must not speak
+    /// for it, and gets `None`.
+    pub fn own_registration<'i>(&self, image: &'i Image) -> Option<&'i Arc<BrokerImage>> {
+        image.broker(self.me).filter(|own| Some(own.incarnation_id) == self.incarnation())
     }
 
     /// The epoch of this broker's registration; -1 before it is known.

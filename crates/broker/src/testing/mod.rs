@@ -260,6 +260,11 @@ impl TestBroker {
         self.running.as_ref().filter(|_| !self.interference.is_paused())?.image()
     }
 
+    #[cfg(test)]
+    pub(crate) fn shared(&self) -> Arc<crate::shared::Shared> {
+        self.running.as_ref().and_then(Broker::shared).expect("the broker runs")
+    }
+
     fn look_again(&self) {
         if let Some(running) = &self.running {
             running.tell_workers(|| Message::LookAgain);

@@ -3,6 +3,7 @@
 use super::metadata::controller_of;
 use crate::authorizer::{Resource, authorized_operations};
 use crate::call::{Answer, Call};
+use crate::peer_identity::PeerIdentity;
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::describe_cluster::{
     DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse,
@@ -51,7 +52,7 @@ pub(super) fn handle(
         .collect();
     let controller = controller_of(call);
     let is_listed = brokers.iter().any(|broker| broker.broker_id == controller);
-    Answer::Now(DescribeClusterResponse {
+    let mut response = DescribeClusterResponse {
         endpoint_type: BROKERS,
         cluster_id: image.cluster_id().map(|id| Str::from(&**id)).unwrap_or_default(),
         controller_id: if is_listed { controller } else { -1 },
@@ -62,5 +63,7 @@ pub(super) fn handle(
             i32::MIN
         },
         ..DescribeClusterResponse::default()
-    })
+    };
+    PeerIdentity::answer(call.node, &request, &mut response);
+    Answer::Now(response)
 }

@@ -1,0 +1,241 @@
+//! The one place where a broker opens a connection to another broker.
+//!
+//! An address may have passed to another node or cluster while its name still leads there. So no caller gets a
+//! connection before the other end has named the expected cluster and node. Each attempt looks the name up again, and
+//! tries all its addresses.
+
+use crate::shared::Shared;
+use headwater_client::core::{Address, CallError, ConnectionConfig};
+use headwater_client::names::{Fallback, look_up};
+use headwater_client::{Connection, TcpTransport};
+use headwater_node::{PeerConnection, PeerIdentity};
+use headwater_protocol::Request;
+use headwater_protocol::messages::describe_configs::{
+    DescribeConfigsRequest, DescribeConfigsResource,
+};
+use headwater_types::{BrokerId, DirectoryId, ErrorCode};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a lookup and each address may take, unless `socket.connection.setup.timeout.ms` is set.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a broker may take to name itself.
+const IDENTITY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The resource type of a broker in DescribeConfigs.
+const BROKER_RESOURCE: i8 = 4;
+
+/// The beginnings of all results of [`client_id`].
+pub(crate) const CLIENT_ID_PREFIXES: [&str; 4] = [
+    "headwater-replica-",
+    "headwater-verifications-",
+    "headwater-markers-",
+    "headwater-transactional-ids-",
+];
+
+/// The `client.id` of a broker's connection.
+pub(crate) fn client_id(me: BrokerId, connection: PeerConnection) -> String {
+    let [replica, verifications, markers, ids] = CLIENT_ID_PREFIXES;
+    match connection {
+        PeerConnection::Records => format!("{replica}{me}"),
+        PeerConnection::Reports => format!("{replica}{me}-reports"),
+        PeerConnection::Verifications => format!("{verifications}{me}"),
+        PeerConnection::Markers => format!("{markers}{me}"),
+        PeerConnection::TransactionalIds => format!("{ids}{me}"),
+    }
+}
+
+/// Why a request has not reached another broker.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PeerError {
+    #[error("the metadata names no address of it")]
+    NoAddress,
+    #[error("{0}: {1}")]
+    Lookup(Address, std::io::Error),
+    #[error(transparent)]
+    Call(#[from] CallError),
+    #[error("{found} answers at {at}")]
+    Stranger { at: SocketAddr, found: String },
+}
+
+impl PeerError {
+    /// Warns if a connection has reached the wrong node. The caller reports the other errors.
+    pub fn tell_of_stranger(&self, broker: BrokerId, shared: &Shared) {
+        if let Self::Stranger { at, found } = self
+            && shared.repeats.is_news(
+                &format!("connections for broker {broker} that reached another node"),
+                shared.clock.monotonic_ms(),
+            )
+        {
+            tracing::warn!(
+                %broker, %at, found,
+                "a connection for a broker has reached another node and was closed; if that lasts, check the name \
+                 server and advertised.listeners"
+            );
+        }
+    }
+}
+
+/// Another broker as the metadata describes it, and the settings of connections to it.
+#[derive(Clone)]
+pub(crate) struct Target {
+    pub me: BrokerId,
+    pub broker: BrokerId,
+    pub address: Address,
+    pub cluster_id: Arc<str>,
+    pub folders: Vec<DirectoryId>,
+    pub connect_timeout: Duration,
+    pub receive_buffer_bytes: Option<usize>,
+}
+
+impl Target {
+    pub fn of(shared: &Shared, broker: BrokerId) -> Option<Self> {
+        let (view, (host, port)) = (shared.node.view(), shared.node.address_of(broker)?);
+        let timeout_ms = view.settings.socket_connection_setup_timeout_set_ms;
+        Some(Self {
+            me: shared.node.me(),
+            broker,
+            address: Address { host, port },
+            cluster_id: Arc::clone(view.image.cluster_id()?),
+            folders: view.image.broker(broker)?.log_dirs.clone(),
+            connect_timeout: timeout_ms.map_or(CONNECT_TIMEOUT, Duration::from_millis),
+            receive_buffer_bytes: view.settings.replica_socket_receive_buffer_bytes,
+        })
+    }
+
+    /// Opens a connection to this very broker. Cancel-safe.
+    pub async fn dial(
+        &self,
+        kind: PeerConnection,
+        answer_bytes_max: usize,
+    ) -> Result<Connection, PeerError> {
+        let config = ConnectionConfig {
+            client_id: Some(client_id(self.me, kind).into()),
+            // The node sends the next request when it has carried out the last answer.
+            idle_ms_max: u64::MAX,
+            response_bytes_max: answer_bytes_max,
+            ..ConnectionConfig::default()
+        };
+        let found = look_up(&self.address, Fallback::Any, self.connect_timeout).await;
+        self.dial_any(
+            &found.map_err(|error| PeerError::Lookup(self.address.clone(), error))?,
+            &config,
+        )
+        .await
+    }
+
+    async fn dial_any(
+        &self,
+        addresses: &[SocketAddr],
+        config: &ConnectionConfig,
+    ) -> Result<Connection, PeerError> {
+        let mut failure = PeerError::NoAddress;
+        for at in addresses {
+            match self.dial_at(*at, config.clone()).await {
+                Ok(connection) => return Ok(connection),
+                Err(_) if matches!(failure, PeerError::Stranger { .. }) => {}
+                Err(error) => failure = error,
+            }
+        }
+        Err(failure)
+    }
+
+    async fn dial_at(
+        &self,
+        at: SocketAddr,
+        config: ConnectionConfig,
+    ) -> Result<Connection, PeerError> {
+        let transport = TcpTransport::pinned(at, self.receive_buffer_bytes);
+        let connection = Connection::open(
+            &transport,
+            &self.address,
+            Some(self.broker),
+            config,
+            self.connect_timeout,
+        )
+        .await?;
+        let answer = call(&connection, &PeerIdentity::question(), IDENTITY_TIMEOUT).await?;
+        let has_known_folder = |peer: &PeerIdentity| {
+            self.folders.is_empty() || self.folders.iter().any(|id| peer.folders.contains(id))
+        };
+        let found = match PeerIdentity::read_from(&answer) {
+            _ if *answer.cluster_id != *self.cluster_id => {
+                format!("a broker of cluster {:?}", &*answer.cluster_id)
+            }
+            Some(peer) if peer.broker != self.broker => format!("broker {}", peer.broker),
+            Some(peer) if !has_known_folder(&peer) => {
+                "a broker with the same ids and other log folders".to_owned()
+            }
+            None if self.denies_its_id(&connection).await? => "another broker".to_owned(),
+            Some(_) | None => return Ok(connection),
+        };
+        Err(PeerError::Stranger { at, found })
+    }
+
+    /// A broker of release 0.1.0 does not name itself, but it refuses to describe the settings of another broker.
+    async fn denies_its_id(&self, connection: &Connection) -> Result<bool, CallError> {
+        let resource = DescribeConfigsResource {
+            resource_type: BROKER_RESOURCE,
+            resource_name: self.broker.to_string().into(),
+            configuration_keys: Some(vec!["node.id".into()]),
+            ..Default::default()
+        };
+        let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+        let answer = call(connection, &request, IDENTITY_TIMEOUT).await?;
+        Ok(answer.results.iter().any(|one| one.error_code == ErrorCode::InvalidRequest.code()))
+    }
+}
+
+/// Sends a request in the newest version that both brokers know.
+pub(crate) async fn call<R: Request>(
+    connection: &Connection,
+    request: &R,
+    timeout: Duration,
+) -> Result<R::Response, CallError> {
+    connection.call(request, connection.version::<R>()?, timeout).await
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use crate::testing::TestBroker;
+
+    /// Broker 1 of cluster `ours`.
+    pub fn target(address: &str) -> Target {
+        Target {
+            me: BrokerId(2),
+            broker: BrokerId(1),
+            address: headwater_client::parse_bootstrap(address).unwrap().remove(0),
+            cluster_id: "ours".into(),
+            folders: Vec::new(),
+            connect_timeout: Duration::from_secs(300),
+            receive_buffer_bytes: None,
+        }
+    }
+
+    #[tokio::test]
+    async fn only_the_expected_broker_among_the_addresses_of_a_name_is_used() {
+        let brokers = [("theirs", "1"), ("ours", "3"), ("ours", "1"), ("ours", "1")].map(
+            |(cluster, node)| TestBroker::start_with([("cluster.id", cluster), ("node.id", node)]),
+        );
+        let addresses: Vec<SocketAddr> =
+            brokers.iter().map(|one| one.bootstrap().parse().unwrap()).collect();
+        let folders = brokers[3].image().unwrap().broker(BrokerId(1)).unwrap().log_dirs.clone();
+        let target = Target { folders, ..target(brokers[3].bootstrap()) };
+        let config = ConnectionConfig::default();
+        for (at, found) in
+            addresses.iter().zip(["cluster \"theirs\"", "broker 3", "other log folders"])
+        {
+            let error = target.dial_any(&[*at], &config).await.unwrap_err().to_string();
+            assert!(error.ends_with(&format!("{found} answers at {at}")), "{error}");
+        }
+        let connection = target.dial_any(&addresses, &config).await.unwrap();
+        let answer = call(&connection, &PeerIdentity::question(), IDENTITY_TIMEOUT).await.unwrap();
+        assert_eq!(PeerIdentity::read_from(&answer).unwrap().folders, target.folders);
+
+        assert!(!target.denies_its_id(&connection).await.unwrap());
+        assert!(Target { broker: BrokerId(3), ..target }.denies_its_id(&connection).await.unwrap());
+    }
+}

@@ -1,0 +1,54 @@
+//! The field by which a broker names itself to another broker that has connected to it.
+//!
+//! Kafka's DescribeCluster names the cluster, but not the broker that answers. So a broker marks its request with a
+//! tagged field (KIP-482), and the answer has one too. Release 0.1.0 ignores the mark.
+
+use crate::node::Node;
+use bytes::Bytes;
+use headwater_protocol::messages::describe_cluster::{
+    DescribeClusterRequest, DescribeClusterResponse,
+};
+use headwater_types::{BrokerId, DirectoryId, Uuid};
+
+/// In a request: no bytes. In an answer: the node id as an int32, big endian, then 16 bytes for each log folder.
+const IDENTITY_TAG: u32 = 10_000;
+
+/// The broker at the other end of a connection.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PeerIdentity {
+    /// Its node id.
+    pub broker: BrokerId,
+    /// The ids of its log folders. They differ even if operators have given two clusters the same id.
+    pub folders: Vec<DirectoryId>,
+}
+
+impl PeerIdentity {
+    /// The request that asks a broker for its cluster and its identity.
+    pub fn question() -> DescribeClusterRequest {
+        let mut request = DescribeClusterRequest::default();
+        request.unknown_tagged_fields.insert(IDENTITY_TAG, Bytes::new());
+        request
+    }
+
+    /// Names this broker in the response, if the request asks for that.
+    pub(crate) fn answer(
+        node: &Node,
+        request: &DescribeClusterRequest,
+        response: &mut DescribeClusterResponse,
+    ) {
+        if request.unknown_tagged_fields.get(IDENTITY_TAG).is_some() {
+            let folders = node.folders().iter().flat_map(|folder| folder.id().0);
+            let field: Bytes = node.me().0.to_be_bytes().into_iter().chain(folders).collect();
+            response.unknown_tagged_fields.insert(IDENTITY_TAG, field);
+        }
+    }
+
+    /// The broker that has answered [`PeerIdentity::question`]. `None` if it does not name itself.
+    pub fn read_from(response: &DescribeClusterResponse) -> Option<Self> {
+        let (broker, folders) =
+            response.unknown_tagged_fields.get(IDENTITY_TAG)?.split_first_chunk()?;
+        let folders = folders.as_chunks().0.iter().copied().map(Uuid).collect();
+        Some(Self { broker: BrokerId(i32::from_be_bytes(*broker)), folders })
+    }
+}
