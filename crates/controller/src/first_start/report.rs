@@ -102,7 +102,7 @@ impl Report {
         });
         Self::new(
             node,
-            FolderRecord { folder, cluster_id: String::new(), stage },
+            FolderRecord { folder, cluster_id: "anonymous".to_owned(), stage },
             Profile::default(),
         )
     }

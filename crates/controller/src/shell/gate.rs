@@ -14,7 +14,7 @@ use headwater_metadata::command::{CommandError, encode_outcome};
 use headwater_types::{BrokerId, EndOffset};
 use prost::Message as _;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tonic::Status;
 
@@ -89,12 +89,35 @@ pub(super) struct Gate {
     pub(super) inputs: mpsc::Sender<Input>,
     bytes: Arc<Semaphore>,
     shared: Arc<Shared>,
+    /// This node's report without its view, once it belongs to a quorum.
+    identity: Arc<OnceLock<Report>>,
 }
 
 impl Gate {
     pub(super) fn open(shared: Arc<Shared>) -> (Self, mpsc::Receiver<Input>) {
         let (inputs, receiver) = mpsc::channel(INPUTS_MAX);
-        (Self { inputs, bytes: Arc::new(Semaphore::new(INPUT_BYTES_MAX)), shared }, receiver)
+        (
+            Self {
+                inputs,
+                bytes: Arc::new(Semaphore::new(INPUT_BYTES_MAX)),
+                shared,
+                identity: Arc::default(),
+            },
+            receiver,
+        )
+    }
+
+    /// From now on the gate itself answers the check of a new connection. Otherwise the heartbeats behind that check
+    /// would wait for the controller's thread.
+    pub(super) fn identify_as(&self, report: Report) {
+        self.identity.get_or_init(|| report);
+    }
+
+    fn answer_check(&self, asking: &Report) -> Option<Report> {
+        let mut own = self.identity.get().filter(|_| *asking == Report::anonymous())?.clone();
+        let quorum = lock(&self.shared.quorum);
+        (own.view.leader, own.view.members) = (quorum.leader, quorum.members().collect());
+        Some(own)
     }
 
     /// Reserves room for an input of so many bytes.
@@ -143,7 +166,10 @@ impl Service for Gate {
 
     fn introduce(&self, report: VoterReport, reply: Reply<VoterReport>) {
         match Report::from_wire(report) {
-            Some(report) => self.offer(Input::Introduced(Box::new(report), reply)),
+            Some(report) => match self.answer_check(&report) {
+                Some(own) => drop(reply.send(Ok(own.to_wire()))),
+                None => self.offer(Input::Introduced(Box::new(report), reply)),
+            },
             None => self.shared.refused.note("malformed", "an introduction"),
         }
     }
@@ -183,6 +209,20 @@ pub(super) fn refuse(reply: Reply<CommandResponse>, error: CommandError) {
 mod tests {
     use super::*;
     use crate::grpc::RaftEntry;
+    use crate::grpc::stand_in::report;
+
+    #[test]
+    fn the_check_of_a_connection_does_not_wait_for_the_controller() {
+        let (gate, _inputs) = Gate::open(Arc::default());
+        gate.identify_as(report(1, Some("ours")));
+        let answer_to = |asking: Report| {
+            let (reply, mut answer) = tokio::sync::oneshot::channel();
+            gate.introduce(asking.to_wire(), reply);
+            Report::from_wire(answer.try_recv().ok()?.ok()?)
+        };
+        assert_eq!(answer_to(Report::anonymous()).unwrap().record, report(1, Some("ours")).record);
+        assert_eq!(answer_to(report(2, None)), None, "the controller judges a real introduction");
+    }
 
     #[test]
     fn a_flood_is_refused_and_counted_until_there_is_room() {

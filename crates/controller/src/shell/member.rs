@@ -227,6 +227,7 @@ impl Member {
         let Some(set) = agreed.await? else { return Ok(None) };
         options.initialize.cluster_id = set.cluster_id.clone();
         let membership = Membership { timeouts, ..first_start.membership(&set) };
+        gate.identify_as(first_start.report());
         links.join(set.name(), (!listens).then_some(membership.raft_id));
         let world = World::member(on_committed, shared, links, inputs);
         let mut runner = Runner::open_member(options, membership, seed, world)?;
