@@ -153,7 +153,7 @@ impl Running {
         mut prepared: Prepared,
         stopped: &mut oneshot::Receiver<()>,
     ) -> Result<Started, StartError> {
-        let Prepared { incarnation_id, is_member, .. } = prepared;
+        let is_member = prepared.is_member;
         // Probes must get an answer while the node waits for its quorum.
         let metrics = prepared.admin.as_ref().map(|listener| listener.address);
         if let Some(listener) = prepared.admin.take() {
@@ -213,7 +213,7 @@ impl Running {
         self.run_apart("headwater-timers", Box::pin(keep_time(Arc::clone(&shared))))?;
         self.timers.spawn_local(request_snapshots(Arc::clone(&shared)));
         if has_session {
-            let session = keep_session(Arc::clone(&shared), incarnation_id);
+            let session = keep_session(Arc::clone(&shared));
             self.timers.spawn_local(session);
             let folders = failed_folders::give_up(Arc::clone(&shared));
             self.timers.spawn_local(folders);

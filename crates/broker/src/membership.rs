@@ -5,7 +5,7 @@ use crate::mailbox::Message;
 use crate::shared::Shared;
 use headwater_controller::{ControllerHandle, Heartbeat, SessionState};
 use headwater_metadata::command::CommandError;
-use headwater_types::{ErrorCode, Uuid};
+use headwater_types::ErrorCode;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -21,15 +21,14 @@ const LOOK_EVERY: Duration = Duration::from_millis(5);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Sends heartbeats for as long as the broker runs. The first ones make it active.
-pub(crate) async fn keep_session(shared: Arc<Shared>, incarnation_id: Uuid) {
+pub(crate) async fn keep_session(shared: Arc<Shared>) {
     let Some(controller) = shared.controller.get().cloned() else { return };
     let mut last = None;
     loop {
         shared.interference.until_resumed().await;
         let begun = Instant::now();
         let view = shared.node.view();
-        let own = view.image.broker(shared.node.me());
-        let Some(own) = own.filter(|own| own.incarnation_id == incarnation_id) else {
+        let Some(own) = shared.node.own_registration(&view.image) else {
             return shared.cannot_go_on(
                 "the cluster has removed this broker, or another process has registered with its node.id",
             );

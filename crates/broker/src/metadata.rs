@@ -108,7 +108,7 @@ pub(crate) fn start_controller(
     let member =
         prepared.is_member.then(|| quorum_options(prepared, listeners.next())).transpose()?;
     let endpoint = member.as_ref().and_then(|member| member.profile.endpoint.clone());
-    let Prepared { shared, server, disk, cluster_id, incarnation_id, .. } = prepared;
+    let Prepared { shared, server, disk, cluster_id, .. } = prepared;
     let options = controller_options(server, disk, cluster_id);
     let follower = Arc::clone(shared);
     let (controller, thread) = match member {
@@ -121,14 +121,11 @@ pub(crate) fn start_controller(
             ControllerHandle::start(options, on_committed)?
         }
         Some(member) => {
-            let (me, incarnation_id) = (server.node_id, *incarnation_id);
             let apply = move |shared: &Arc<Shared>, committed: &Committed| {
                 // The node may ask the controller for something at once.
                 shared.controller.wait();
                 // Before this broker has registered, it learns what others have decided without it.
-                let view = shared.node.view();
-                let own = view.image.broker(me);
-                let is_news = own.is_some_and(|own| own.incarnation_id == incarnation_id);
+                let is_news = is_registered(shared);
                 follow(shared, committed, is_news);
             };
             shared.applier.start(shared, apply).map_err(StartError::Thread)?;
@@ -301,7 +298,7 @@ pub(crate) async fn join(prepared: &Prepared) -> Result<(), StartError> {
         }
         tokio::time::sleep(ASK_AGAIN).await;
     }
-    while !is_registered(prepared) {
+    while !is_registered(shared) {
         tokio::time::sleep(ASK_AGAIN).await;
     }
     // The broker is fenced, so no replica of an empty folder can have been elected yet.
@@ -335,10 +332,8 @@ pub(crate) async fn request_snapshots(shared: Arc<Shared>) {
     }
 }
 
-fn is_registered(prepared: &Prepared) -> bool {
-    let Prepared { shared, incarnation_id, server, .. } = prepared;
-    let view = shared.node.view();
-    view.image.broker(server.node_id).is_some_and(|own| own.incarnation_id == *incarnation_id)
+fn is_registered(shared: &Shared) -> bool {
+    shared.node.own_registration(&shared.node.view().image).is_some()
 }
 
 /// Repeats a command until an active controller has answered it, and waits until the node knows what was decided.
