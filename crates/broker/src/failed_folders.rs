@@ -43,7 +43,9 @@ pub(crate) async fn give_up(shared: Arc<Shared>) {
         if untold_since.get_or_insert_with(Instant::now).elapsed() > limit
             && view.image.broker_count() > 1
         {
-            return shared.cannot_go_on("the controller has not learned of a failed log folder within log.dir.failure.timeout.ms");
+            return shared.cannot_go_on(
+                "the controller has not learned of a failed log folder within log.dir.failure.timeout.ms",
+            );
         }
         if let Some(controller) = shared.controller.get() {
             let telling = ask(controller, registration_command(node, left));

@@ -250,16 +250,15 @@ async fn a_broker_stops_if_no_controller_learns_of_its_failed_folder() {
         ("log.dir.failure.timeout.ms", "1"),
     ]);
     wait_for_active(&admin(&one), &[1, 2]).await;
-    let topic = NewTopic { partitions: Some(2), replication_factor: Some(1), ..Default::default() };
+    let topic = NewTopic { replication_factor: Some(2), ..Default::default() };
     let call = CreateTopics { topics: [("t".to_owned(), topic)].into(), ..Default::default() };
     admin(&one).create_topics(call).await.remove("t").unwrap().unwrap();
-    let led_by_two = i32::from(partition(&admin(&one), "t").await.leader != Some(BrokerId(2)));
     let producer = Producer::new(ProducerConfig::new(two.bootstrap())).unwrap();
-    let record = || Record::to("t").partition(led_by_two).value("v");
+    let record = || Record::to("t").value("v");
     producer.send(record()).await.unwrap().await.unwrap();
     one.shutdown().await.unwrap();
 
-    // Only the folder of that partition is written, so the other one stays in service.
+    // Broker 2 leads now. It writes only to the folder of that partition, so the other one stays in service.
     two.set_disk(DiskState::Broken);
     let _refused = producer.send(record()).await.unwrap();
     let is_open = async || TcpStream::connect(two.bootstrap()).is_ok();
