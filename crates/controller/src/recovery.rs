@@ -6,7 +6,7 @@
 
 use crate::core::{CoreError, SnapshotMark, raft_id_of};
 use crate::driver::Membership;
-use crate::first_start::{FolderRecord, RecordError, Stage, Voter, VoterSet};
+use crate::first_start::{FolderRecord, RecordError, Report, Stage, Voter, VoterSet};
 use crate::storage::{METADATA_TOPIC, Opened, Storage, StorageError, has_votes, salvage};
 use headwater_log::Disk;
 use headwater_metadata::image::{Image, ImageBuilder};
@@ -58,6 +58,7 @@ pub struct Recovery {
     term: u64,
     last_index: u64,
     committed_index: u64,
+    report_to_others: Option<Report>,
 }
 
 impl Recovery {
@@ -86,7 +87,7 @@ impl Recovery {
         salvage(&*disk, log_folder)?;
         let Opened { storage, restored, .. } =
             Storage::open(Arc::clone(&disk), log_folder, now_ms)?;
-        let Membership { raft_id, voters, .. } = membership;
+        let Membership { raft_id, voters, report, .. } = membership;
         if !voters.contains(&raft_id) && !restored.members(&voters).contains(&raft_id) {
             return Err(RecoveryError::OtherNode(node));
         }
@@ -109,12 +110,19 @@ impl Recovery {
             term,
             last_index,
             committed_index,
+            report_to_others: report.filter(|_| restored.members(&voters) != [raft_id].into()),
         })
     }
 
     /// The survivor's metadata. It includes the entries that are not known to be committed, because they may be.
     pub fn image(&self) -> &Image {
         &self.image
+    }
+
+    /// The node's report, if its quorum has other members.
+    #[cfg_attr(not(feature = "net"), allow(dead_code))]
+    pub(crate) fn report_to_others(&self) -> Option<&Report> {
+        self.report_to_others.as_ref()
     }
 
     /// The number of entries that are not known to be committed.

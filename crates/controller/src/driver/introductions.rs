@@ -5,6 +5,7 @@
 
 use super::Driver;
 use super::health::Standing;
+use super::rivals::{Came, LogEnd};
 use crate::core::{MEMBERS_MAX, MessageError, Refusal};
 use crate::first_start::{REFUSALS_MAX, Report, View, VoterSet};
 use headwater_metadata::image::{Image, Vote};
@@ -101,7 +102,7 @@ impl<T> Driver<T> {
         let mut answer = self.report()?;
         let own = answer.quorum()?;
         let belongs = match asking.quorum() {
-            Some(theirs) => self.is_same_quorum(own, theirs),
+            Some(_) => self.is_same_quorum(own, asking, Came::AsQuestion),
             None => asking.profile.cluster_id.as_ref().is_none_or(|id| *id == own.cluster_id),
         };
         let Some(raft_id) = asking.raft_id().filter(|_| belongs) else {
@@ -109,6 +110,7 @@ impl<T> Driver<T> {
             let is_early = belongs && answer.leads();
             answer.refusal = is_early
                 .then(|| Refusal::Wait("the first start is not over on this node".to_owned()));
+            self.rivals.answer_former(asking, &mut answer);
             return Some(answer);
         };
         if asking.quorum().is_some() {
@@ -142,7 +144,7 @@ impl<T> Driver<T> {
     pub fn take_report(&mut self, answer: Report) {
         let own = self.introductions.own.as_ref().and_then(Report::quorum).cloned();
         let (Some(own), Some(theirs)) = (own, answer.quorum()) else { return };
-        if !self.is_same_quorum(&own, theirs) {
+        if !self.is_same_quorum(&own, &answer, Came::AsAnswer) {
             return self.meet_stranger(&own, theirs, &answer);
         }
         let is_leaderless = self.core.leadership().1.is_none();
@@ -163,15 +165,20 @@ impl<T> Driver<T> {
         }
     }
 
-    /// Compares two quorums. If the other one has replaced this node's, this node must stop: its log may hold committed
-    /// entries that the cluster has given up.
-    fn is_same_quorum(&mut self, own: &VoterSet, theirs: &VoterSet) -> bool {
-        if theirs.cluster_id == own.cluster_id && theirs.recovered_term > own.recovered_term {
-            let text = "the quorum was recovered without this node: move the folder __cluster_metadata-0 out of its \
-                        log folder, and start the node again";
-            self.introductions.failure = Some(text.to_owned());
+    /// Compares this node's quorum with another node's. If a recovery has replaced one by the other, this node may stop.
+    fn is_same_quorum(&mut self, own: &VoterSet, other: &Report, came: Came) -> bool {
+        let is_same = other.quorum() == Some(own);
+        if !is_same && let Some(report) = self.report() {
+            let log = self.core.metrics();
+            let end = LogEnd {
+                term: u64::try_from(log.log_end_epoch.0).unwrap_or(0),
+                index: u64::try_from(log.log_end.0).unwrap_or(0),
+            };
+            if let Some(reason) = self.rivals.meet(&report, end, other, came) {
+                self.introductions.failure = Some(reason);
+            }
         }
-        own == theirs
+        is_same
     }
 
     /// A controller of another quorum answers. This node gives way if that quorum works and its own does not.

@@ -10,17 +10,21 @@ mod health;
 mod introductions;
 mod jobs;
 mod open;
+mod rivals;
 mod surroundings;
 #[cfg(test)]
 mod tests;
 
 pub use jobs::{DiskJob, EndedJob, PieceJob};
+#[cfg(feature = "net")]
+pub(crate) use rivals::refusal_of_survivor;
 pub use surroundings::Surroundings;
 
 use self::copying::{Copying, Me};
 use self::introductions::Introductions;
 use self::jobs::{Ended, Job, Pending};
 use self::open::open_storage;
+use self::rivals::Rivals;
 use crate::core::{
     Committed, Core, CoreError, CoreOptions, Effect, Environment, MessageError, QuorumStatus,
     QuorumTimeouts, RaftMetrics, Restored, SnapshotEvery, SnapshotMark, node_of, not_controller,
@@ -168,6 +172,7 @@ pub struct Driver<T> {
     /// A change of the voters waits for the one before.
     deferred: Vec<(T, Command)>,
     introductions: Introductions,
+    rivals: Rivals,
 }
 
 impl<T> std::fmt::Debug for Driver<T> {
@@ -260,6 +265,7 @@ impl<T> Driver<T> {
             let delta = Arc::new(headwater_metadata::image::delta(&empty, &image));
             world.committed(&Committed { image, delta });
         }
+        let rivals = Rivals::new(report.as_ref(), &restored.snapshot);
         let mut core = Core::with_timeouts(core_options, restored, &timeouts)?;
         if let Some(set) = report.as_ref().and_then(Report::quorum) {
             core.agree_on_cluster(set.name());
@@ -289,6 +295,7 @@ impl<T> Driver<T> {
             sessions: None,
             deferred: Vec::new(),
             introductions,
+            rivals,
         };
         driver.work(world).map_err(|error| match error {
             DriveError::Storage(error) => OpenError::Storage(error),
@@ -351,6 +358,7 @@ impl<T> Driver<T> {
         self.core.handle_tick();
         self.copying.tick();
         self.introductions.standing.tick();
+        self.rivals.tick(self.core.leadership().1.is_some() && self.has_peers());
         if self.is_active() && (self.has_peers() || self.image().members().next().is_some()) {
             // The next tick tries again.
             let _ = self.admit_itself();

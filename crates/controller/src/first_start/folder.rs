@@ -110,6 +110,13 @@ impl VoterFolder {
         }
     }
 
+    /// Whether the folder was recovered, and has committed nothing since.
+    #[cfg(feature = "net")]
+    pub(crate) fn is_newly_recovered(&self, set: &VoterSet) -> Result<bool, FolderError> {
+        Ok(set.recovered_term > 0
+            && crate::storage::ends_with_snapshot(&*self.disk, &self.path, set.recovered_term)?)
+    }
+
     /// Writes a record durably. Before the folder may vote, the file of its votes is there, so that a
     /// later start notices when that file is lost.
     ///

@@ -4,6 +4,7 @@ use super::gate::{Gate, Input, refuse};
 use super::handle::{Ask, ControllerHandle, OnCommitted, QUEUE_MAX, Shared, lock};
 use super::links::{ASK_EVERY, Configured, Links};
 use super::runner::{Runner, StartError, World, random_id};
+use super::visit::check_survivor;
 use crate::core::{MEMBERS_MAX, QuorumTimeouts};
 use crate::driver::{ControllerOptions, Membership, OpenError};
 use crate::first_start::{
@@ -206,6 +207,7 @@ impl Member {
             ..
         } = quorum;
         voters.remove(&options.node);
+        let addresses = voters.values().chain(&bootstrap).cloned().collect();
         let is_only_local =
             bootstrap.len() == 1 && bootstrap.iter().all(|address| is_local(address));
         let (gate, mut inputs) = Gate::open(Arc::clone(&shared));
@@ -225,6 +227,12 @@ impl Member {
         }
         let agreed = agree(&mut first_start, &folder, &mut links, &mut inputs, requests, &shared);
         let Some(set) = agreed.await? else { return Ok(None) };
+        if folder.is_newly_recovered(&set)?
+            && let Some(reason) =
+                check_survivor(&first_start.report(), addresses, timeouts.request).await
+        {
+            return Err(FirstStartError::Refused(reason));
+        }
         options.initialize.cluster_id = set.cluster_id.clone();
         let membership = Membership { timeouts, ..first_start.membership(&set) };
         gate.identify_as(first_start.report());

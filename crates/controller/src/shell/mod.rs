@@ -12,8 +12,10 @@ mod runner;
 #[cfg(test)]
 mod tests;
 mod timings;
+mod visit;
 
 pub use handle::{Answer, ControllerHandle, OnCommitted, SessionAnswer};
 pub use member::{MemberError, QuorumNetwork, QuorumOptions};
 pub use runner::StartError;
 pub use timings::RaftTimings;
+pub use visit::OtherControllers;

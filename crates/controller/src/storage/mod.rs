@@ -203,6 +203,18 @@ pub struct Opened {
     pub damaged_snapshots: Vec<String>,
 }
 
+/// Whether a folder's newest snapshot is of this term, and no later entry is known to be committed.
+#[cfg(feature = "net")]
+pub(crate) fn ends_with_snapshot(
+    disk: &dyn Disk,
+    folder: &Path,
+    term: u64,
+) -> Result<bool, StorageError> {
+    let committed = hard_state::committed(disk, folder)?;
+    let newest = snapshot::list(disk, folder)?.pop();
+    Ok(newest.is_some_and(|file| file.term == term && file.index >= committed))
+}
+
 /// Refuses a folder of Kafka's controller, which keeps its vote in a file of its own. If the folder is new, its log folder
 /// may be new too, and is created.
 fn prepare(disk: &dyn Disk, log_folder: &Path, folder: &Path) -> Result<(), StorageError> {

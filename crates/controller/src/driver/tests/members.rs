@@ -254,10 +254,11 @@ fn a_survivor_goes_on_with_counters_ahead_and_without_the_old_quorum() {
         assert_eq!((partition.leader_epoch.0, partition.partition_epoch), (EPOCH_JUMP, EPOCH_JUMP));
     }
     let question = cluster.driver(1).question().unwrap();
-    cluster.with(2, |driver, world| {
-        driver.answer_to(&question);
+    let answer = cluster.introduce(2, &question).unwrap();
+    cluster.with(1, |driver, world| {
+        driver.take_report(answer);
         let error = driver.work(world).unwrap_err();
-        assert!(error.to_string().contains("recovered without this node"), "{error}");
+        assert!(error.to_string().contains("has a working majority"), "{error}");
     });
 }
 
