@@ -710,3 +710,35 @@ async fn a_changed_topic_id_is_damage() {
     let right = TopicId::from_random([5; 16]).to_string();
     assert!(code == 2 && document.to_string().contains(&right), "{document}");
 }
+
+#[tokio::test]
+async fn a_format_names_the_node_that_it_assumes_and_can_be_corrected() {
+    let folder = tempfile::tempdir().unwrap();
+    let (code, _, warning) = run(&["format", path(&folder)]);
+    assert_eq!(code, 0);
+    assert!(warning.contains("node.id=1") && warning.contains("with --node-id"), "{warning}");
+    for more in [&["--node-id", "2"][..], &[]] {
+        let (code, report, errors) = run(&[&["format", path(&folder)], more].concat());
+        assert_eq!((code, &report["node_id"], &*errors), (0, &json!(2), ""));
+    }
+    let server = ServerConfig::embedded().set("log.dirs", path(&folder)).set("node.id", "2");
+    Broker::start(server.build().unwrap()).await.unwrap().shutdown().await.unwrap();
+    let before = everything(folder.path());
+    assert_eq!(run(&["format", path(&folder), "--node-id", "3"]).0, 1);
+    assert!(everything(folder.path()) == before, "a used folder keeps its node");
+}
+
+#[test]
+fn a_gap_in_the_metadata_log_is_damage() {
+    let broker = killed();
+    change(&segments(&broker.folder().join("__cluster_metadata-0"))[0], |bytes| {
+        let end_of = |at: usize| {
+            at + 12 + u32::from_be_bytes(bytes[at + 8..at + 12].try_into().unwrap()) as usize
+        };
+        let second_batch = end_of(0)..end_of(end_of(0));
+        bytes.drain(second_batch);
+    });
+    let (code, report, _) = run(&["verify", broker.folder().to_str().unwrap()]);
+    assert_eq!(code, 2, "{report}");
+    assert!(report.to_string().contains("which was committed"), "{report}");
+}

@@ -121,6 +121,24 @@ impl From<ConsumerError> for Failures {
     }
 }
 
+impl From<&headwater_offline::Error> for Failure {
+    fn from(error: &headwater_offline::Error) -> Self {
+        use headwater_offline::Error::{NeedsLogFolder, NeedsPartition, NoActiveController};
+        let code = match error {
+            NeedsLogFolder(_) | NeedsPartition(_) => USAGE,
+            NoActiveController(_) => UNREACHABLE,
+            _ => FAILED,
+        };
+        Self { code, text: error.to_string(), remedy: error.remedy().map(str::to_owned) }
+    }
+}
+
+impl From<headwater_offline::Error> for Failures {
+    fn from(error: headwater_offline::Error) -> Self {
+        Failure::from(&error).into()
+    }
+}
+
 impl From<io::Error> for Failures {
     /// An error of standard output; other I/O errors are told apart where they happen.
     fn from(error: io::Error) -> Self {

@@ -1,3 +1,35 @@
-//! Work on the folders of a stopped node: plan, execute, report.
+//! Work on the folders of a stopped node, as `headwater log` and `headwater quorum recover` do it.
+//!
+//! - [`verify`] checks logs and changes nothing.
+//! - [`repair`], [`adopt`] and [`quorum`] make a plan, and change a folder only when the caller executes it.
+//! - [`recover`] and [`format`](mod@format) need no plan, because they give up no record.
+//!
+//! All calls block, and none prints. Each report serializes to the JSON of its command.
+//!
+//! ```no_run
+//! use headwater_offline::adopt;
+//!
+//! let options = adopt::Options::new(vec!["/var/lib/kafka".into()], "/var/lib/headwater".into());
+//! let plan = adopt::plan(&options)?;
+//! if !plan.report().is_refused() {
+//!     assert!(plan.execute(&mut ())?.executed);
+//! }
+//! # Ok::<(), headwater_offline::Error>(())
+//! ```
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
+
+pub mod adopt;
+mod error;
+mod folder;
+pub mod format;
+mod locks;
+mod progress;
+pub mod quorum;
+pub mod recover;
+pub mod repair;
+mod system;
+pub mod verify;
+
+pub use error::Error;
+pub use progress::Progress;

@@ -1,13 +1,12 @@
 //! `headwater log format`.
 
-use super::offline;
-use crate::exit::{Failure, Failures};
+use crate::exit::Failures;
 use crate::options::Format;
 use crate::output::print;
 use clap::Args;
-use headwater_log::{FolderOptions, LogFolder};
+use headwater_offline::format::{self, Options, Report};
 use headwater_types::{BrokerId, DirectoryId};
-use serde::Serialize;
+use std::io::{self, Write};
 use std::path::PathBuf;
 
 /// Makes an empty folder a broker's log folder.
@@ -19,38 +18,32 @@ pub struct FormatFolder {
     #[arg(value_name = "DIR")]
     folder: PathBuf,
 
-    /// The broker's node.id
-    #[arg(long, value_name = "ID", default_value_t = 1, value_parser = clap::value_parser!(i32).range(0..))]
-    node_id: i32,
+    /// The broker's node.id; by default the one that the folder names, else 1
+    #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
+    node_id: Option<i32>,
 
     /// Take the place of a log folder that is lost: its partitions start empty
     #[arg(long, value_name = "ID")]
     directory_id: Option<DirectoryId>,
 }
 
-#[derive(Debug, Serialize)]
-struct Report {
-    folder: String,
-    node_id: i32,
-    directory_id: String,
-}
-
 impl FormatFolder {
     pub fn run(self, format: Format) -> Result<(), Failures> {
-        let id = match self.directory_id {
-            Some(id) => id,
-            None => offline::random_id()?,
-        };
-        let options = FolderOptions::new(BrokerId(self.node_id), None, id);
-        let disk = offline::disk()?;
-        LogFolder::format(&*disk, &self.folder, options).map_err(Failure::failed)?;
-        let report = Report {
-            folder: self.folder.display().to_string(),
-            node_id: self.node_id,
-            directory_id: id.to_string(),
-        };
+        let mut options = Options::default();
+        options.node = self.node_id.map(BrokerId);
+        options.directory_id = self.directory_id;
+        let report = format::run(&self.folder, &options)?;
+        if report.is_node_assumed {
+            // The folder is formatted even if nobody reads this.
+            let _ = writeln!(
+                io::stderr(),
+                "headwater: only a broker with node.id={} can use this folder; for another one, repeat the command \
+                 with --node-id",
+                report.node_id
+            );
+        }
         print(format, &report, |report, out| {
-            let Report { folder, node_id, directory_id } = report;
+            let Report { folder, node_id, directory_id, .. } = report;
             writeln!(out, "{folder} is a log folder of node {node_id}, directory.id={directory_id}")
         })
     }

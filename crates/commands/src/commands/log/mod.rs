@@ -2,7 +2,7 @@
 //!
 //! `dump` and `verify` never write, and work beside a broker that runs. The others need the log
 //! folder for themselves and take its lock; they say what they would do before they do it. Only
-//! `compact` asks a broker.
+//! `compact` asks a broker. The crate `headwater-offline` does the work on folders.
 
 mod adopt;
 mod batches;
@@ -12,13 +12,11 @@ mod entry;
 mod files;
 mod format;
 mod indexes;
-pub mod offline;
 mod recover;
 mod repair;
 mod sink;
 mod verify;
-
-pub use adopt::lock;
+mod watcher;
 
 use crate::exit::Failures;
 use crate::options::Global;

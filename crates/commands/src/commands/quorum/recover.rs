@@ -1,19 +1,12 @@
 //! `headwater quorum recover`.
 
-use crate::commands::log::{lock, offline};
 use crate::exit::{Failure, Failures};
 use crate::options::Format;
-use crate::output::{counted, joined, print};
+use crate::output::{conclude, counted, joined, print};
 use clap::Args;
-use headwater_controller::recovery::Recovery;
-use headwater_controller::storage::find_lost_entries;
-use headwater_log::check::{FolderIdentity, folder_identity};
-use headwater_types::BrokerId;
-use serde::Serialize;
+use headwater_offline::quorum::{self, Options, Report};
 use std::io::{self, IsTerminal, Write};
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use tempfile::TempDir;
+use std::path::PathBuf;
 
 /// Partitions at risk that the text names. JSON has all.
 const NAMED_MAX: usize = 20;
@@ -33,56 +26,21 @@ pub struct Recover {
     execute: bool,
 }
 
-#[derive(Debug, Serialize)]
-struct Report {
-    cluster_id: String,
-    node: i32,
-    epoch: i32,
-    log_end: i64,
-    unconfirmed_entries: u64,
-    /// Committed entries that the log no longer holds, because it is damaged.
-    lost_entries: u64,
-    topics: usize,
-    other_members: Vec<i32>,
-    /// Partitions whose acknowledged records this node need not have.
-    partitions_elsewhere: Vec<String>,
-    recovered: bool,
-}
-
 impl Recover {
     pub fn run(self, format: Format) -> Result<(), Failures> {
-        let disk = offline::disk()?;
-        let identity = folder_identity(&*disk, &self.folder).map_err(Failure::failed)?;
-        let unused = || Failure::failed(format!("no node has run on {}", self.folder.display()));
-        let FolderIdentity { node, cluster_id, .. } = identity.ok_or_else(unused)?;
-        let _lock = lock(&*disk, &self.folder)?;
-        let metadata = self.metadata_dir.as_ref().unwrap_or(&self.folder);
-        let is_apart = metadata.canonicalize().ok() != self.folder.canonicalize().ok();
-        let _metadata_lock = is_apart.then(|| lock(&*disk, metadata)).transpose()?;
-        let new_id = offline::random_id()?;
-        let open = |folder: &Path| {
-            Recovery::open(Arc::clone(&disk), folder, node, new_id, offline::now_ms())
-        };
-        let lost = find_lost_entries(&*disk, metadata).map_err(Failure::failed)?;
-        // Opening cuts a damaged log, so the plan comes from a copy.
-        let copy = lost.as_ref().map(|_| offline::copy_metadata(&*disk, metadata)).transpose()?;
-        let planned = open(copy.as_ref().map_or(metadata, TempDir::path));
-        let mut report = plan(&planned.map_err(Failure::failed)?, node);
-        let log_end = report.log_end.unsigned_abs();
-        report.lost_entries = lost.map_or(0, |lost| lost.committed.saturating_sub(log_end));
-        if let Some(own) = cluster_id.filter(|own| *own != report.cluster_id) {
-            let text = format!(
-                "the log folder belongs to cluster {own}, the metadata to {}",
-                report.cluster_id
-            );
-            return Err(Failure::failed(text).into());
+        let mut options = Options::default();
+        options.metadata_dir = self.metadata_dir;
+        let plan = quorum::plan(&self.folder, &options)?;
+        let (mut report, node) = (plan.report().clone(), plan.report().node);
+        // The execution checks by itself.
+        if !self.execute
+            && let Err(refusal) = plan.check()
+        {
+            return conclude(format, vec![Failure::from(&refusal)], &report, write_plan);
         }
         let asks = !self.execute && io::stdin().is_terminal() && io::stderr().is_terminal();
         if self.execute || (asks && is_confirmed(&report).map_err(Failure::failed)?) {
-            open(metadata)
-                .and_then(|recovery| recovery.carry_out(offline::now_ms()))
-                .map_err(Failure::failed)?;
-            report.recovered = true;
+            report = plan.execute()?;
         }
         print(format, &report, |report, out| {
             if !asks {
@@ -91,33 +49,11 @@ impl Recover {
             match report.recovered {
                 true => writeln!(
                     out,
-                    "Node {node} is the only voter now. On every other node, move __cluster_metadata-0 out of\nits log folder. Then start all nodes."
+                    "Node {node} is the only voter now. Start it, then the other nodes as they are.\nEach of them compares its metadata with that of node {node}, stops, and names its next step."
                 ),
                 false => writeln!(out, "The quorum was not changed. --execute recovers it."),
             }
         })
-    }
-}
-
-fn plan(recovery: &Recovery, node: BrokerId) -> Report {
-    let image = recovery.image();
-    let elsewhere = image.topics_by_name().flat_map(|topic| {
-        let partitions = topic
-            .partitions()
-            .filter(|(_, one)| !one.isr.contains(&node) && !one.elr.contains(&node));
-        partitions.map(|(index, _)| format!("{}-{index}", topic.name))
-    });
-    Report {
-        cluster_id: image.cluster_id().map(ToString::to_string).unwrap_or_default(),
-        node: node.0,
-        epoch: image.position().epoch.0,
-        log_end: image.position().end.0,
-        unconfirmed_entries: recovery.unconfirmed_entries(),
-        lost_entries: 0,
-        topics: image.topic_count(),
-        other_members: image.members().map(|one| one.node.0).filter(|id| *id != node.0).collect(),
-        partitions_elsewhere: elsewhere.collect(),
-        recovered: false,
     }
 }
 

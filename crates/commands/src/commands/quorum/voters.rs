@@ -8,6 +8,10 @@ use headwater_client::AdminClient;
 use headwater_client::core::admin::{AddRaftVoter, QuorumReplica, RemoveRaftVoter, VoterEndpoint};
 use headwater_types::ErrorCode;
 use serde::Serialize;
+use std::io::{self, Write};
+
+/// The fewest voters that go on without one of them.
+const TOLERANT_VOTERS_MIN: usize = 3;
 
 /// Adds a voter.
 #[derive(Debug, Args)]
@@ -54,6 +58,13 @@ impl Remove {
             if !is_removed {
                 return Err(error.into());
             }
+        }
+        if admin.describe_quorum().await?.voters.len() < TOLERANT_VOTERS_MIN {
+            // The voter is removed even if nobody reads this.
+            let _ = writeln!(
+                io::stderr(),
+                "headwater: the quorum now stops when one voter is down; `headwater quorum add {id}` undoes the removal"
+            );
         }
         print_voters(admin, format).await
     }

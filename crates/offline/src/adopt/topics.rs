@@ -1,15 +1,15 @@
 //! Which partitions there are, and what would be done with each.
 
-use super::super::offline;
-use super::Place;
-use crate::exit::Failure;
+use super::place::Place;
+use crate::Error;
+use crate::system::{self, same_file};
 use headwater_log::check::{RepairStep, SourcePartition, find_sources, plan_repair};
 use headwater_log::{ActiveProducer, Disk};
 use headwater_metadata::config::ConfigTable;
 use headwater_types::{LeaderEpoch, ProducerId, TopicId};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 pub use headwater_metadata::decide::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 
@@ -18,7 +18,7 @@ const PRODUCER_ID_JUMP: i64 = 1 << 32;
 
 /// The changes to the adopted topics that the caller allows.
 #[derive(Clone, Copy, Debug)]
-pub struct Options {
+pub struct Allowed {
     /// Partitions that are missing in between are made, empty.
     pub fill_missing: bool,
     /// Open transactions are aborted.
@@ -36,8 +36,8 @@ pub struct TopicPlan {
     pub name: String,
     pub id: TopicId,
     pub new_id: bool,
-    /// The folders name a topic that this cluster has deleted. They lose that id, because a broker removes such folders.
-    pub was_deleted: bool,
+    /// The folders lose the id that they name, because brokers would remove folders with that id.
+    pub drops_id: bool,
     pub partitions: BTreeMap<i32, PartitionPlan>,
     /// Made empty.
     pub missing: Vec<i32>,
@@ -64,8 +64,11 @@ pub struct PartitionPlan {
 
 /// A transaction without an end.
 #[derive(Clone, Copy, Debug, Serialize)]
+#[non_exhaustive]
 pub struct OpenTransaction {
+    /// Its producer.
     pub producer_id: i64,
+    /// The offset of its first record.
     pub first_offset: i64,
     /// Whether it is left to its coordinator.
     #[serde(skip)]
@@ -114,14 +117,13 @@ pub enum How {
 }
 
 /// Finds the topics that paths hold.
-pub fn find(disk: &dyn Disk, sources: &[PathBuf], wanted: &Wanted<'_>) -> Result<Found, Failure> {
+pub fn find(disk: &dyn Disk, sources: &[PathBuf], wanted: &Wanted<'_>) -> Result<Found, Error> {
     let mut groups_left = false;
     let mut topics: BTreeMap<String, Vec<SourcePartition>> = BTreeMap::new();
     for path in sources {
-        let found = find_sources(disk, path).map_err(Failure::failed)?;
+        let found = find_sources(disk, path)?;
         if found.partitions.is_empty() {
-            let text = format!("{}: no partition is in it", path.display());
-            return Err(Failure::failed(text));
+            return Err(Error::EmptySource(path.clone()));
         }
         for partition in found.partitions {
             if wanted.includes(&partition.topic) {
@@ -171,7 +173,7 @@ pub fn reserve_producer_ids(topics: &mut [TopicPlan]) {
 }
 
 impl TopicPlan {
-    fn new(name: String, found: Vec<SourcePartition>) -> Result<Self, Failure> {
+    fn new(name: String, found: Vec<SourcePartition>) -> Result<Self, Error> {
         let mut refused = Vec::new();
         let ids: BTreeSet<TopicId> = found.iter().filter_map(|one| one.topic_id).collect();
         if ids.len() > 1 {
@@ -180,7 +182,7 @@ impl TopicPlan {
         let known = ids.first().copied();
         let id = match known {
             Some(id) => id,
-            None => offline::random_id()?,
+            None => system::random_id()?,
         };
         let mut partitions = BTreeMap::new();
         for source in found {
@@ -206,7 +208,7 @@ impl TopicPlan {
             name,
             id,
             new_id: known.is_none(),
-            was_deleted: false,
+            drops_id: false,
             partitions,
             missing: Vec::new(),
             config: Vec::new(),
@@ -216,7 +218,7 @@ impl TopicPlan {
     }
 
     /// Looks into the folders and where they shall go.
-    pub fn look(&mut self, place: &Place, options: Options) -> Result<(), Failure> {
+    pub fn look(&mut self, place: &Place, options: Allowed) -> Result<(), Error> {
         let count = self.partitions.keys().next_back().map_or(0, |last| last.saturating_add(1));
         if count > PARTITIONS_MAX {
             self.refused.push(format!("it has {count} partitions, {PARTITIONS_MAX} at most"));
@@ -260,16 +262,16 @@ impl TopicPlan {
 /// The log folders that the topics come from.
 pub fn source_folders(topics: &[TopicPlan]) -> BTreeSet<PathBuf> {
     let partitions = topics.iter().flat_map(|topic| topic.partitions.values());
-    partitions.map(|partition| offline::parent(&partition.source.folder)).collect()
+    partitions.map(|partition| system::parent(&partition.source.folder)).collect()
 }
 
 impl PartitionPlan {
     /// Returns why it cannot be adopted.
-    fn look(&mut self, place: &Place, topic: &str, is_kept: bool) -> Result<Vec<String>, Failure> {
+    fn look(&mut self, place: &Place, topic: &str, is_kept: bool) -> Result<Vec<String>, Error> {
         let folder = &self.source.folder;
         let mut refused = Vec::new();
         let target = place.data.join(format!("{topic}-{}", self.source.partition));
-        let inside = same_file(&offline::parent(folder), &place.data);
+        let inside = same_file(&system::parent(folder), &place.data);
         self.how = match (inside, same_file(folder, &target)) {
             (true, true) => How::InPlace,
             (true, false) => How::Rename,
@@ -279,8 +281,7 @@ impl PartitionPlan {
             refused
                 .push(format!("{} is there already; adopt that, or remove it", target.display()));
         }
-        let plan = plan_repair(&*place.disk, folder, &self.source.around, &mut |_| {})
-            .map_err(Failure::failed)?;
+        let plan = plan_repair(&*place.disk, folder, &self.source.around, &mut |_| {})?;
         let report = plan.report();
         (self.bytes, self.start, self.end) = (report.bytes, report.first.0, report.end.0);
         // A leader of an idle partition notes its epoch without any record. A damaged file is made anew from the batches.
@@ -304,10 +305,4 @@ impl PartitionPlan {
         }
         Ok(refused)
     }
-}
-
-/// Whether two paths lead to one folder.
-pub fn same_file(one: &Path, other: &Path) -> bool {
-    let canonical = |path: &Path| std::fs::canonicalize(path).ok();
-    canonical(one).is_some_and(|one| Some(one) == canonical(other))
 }

@@ -1,9 +1,6 @@
-//! Keeps brokers out of the log folders that partitions are copied from and to. A running broker would go on
-//! writing, and the copy would lack that.
+//! Keeps brokers out of the log folders that an operation reads or writes.
 
-use super::Place;
-use super::plan::{self, TopicPlan};
-use crate::exit::Failure;
+use crate::Error;
 use headwater_log::{Disk, DiskError, LockError, LockGuard};
 use rustix::fs::{FlockOperation, fcntl_lock, flock};
 use rustix::io::Errno;
@@ -12,26 +9,10 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 /// The file that a broker locks in its log folder.
-const LOCK: &str = ".lock";
-
-/// Locks the log folders that topics are copied from.
-pub fn lock_sources(
-    place: &Place,
-    topics: &[TopicPlan],
-) -> Result<Vec<Box<dyn LockGuard>>, Failure> {
-    let mut locks = Vec::new();
-    for folder in plan::source_folders(topics) {
-        let is_own = [&place.data, &place.metadata].iter().any(|own| plan::same_file(&folder, own));
-        // A folder without a lock file is no broker's, and gets none.
-        if !is_own && folder.join(LOCK).is_file() {
-            locks.extend(lock_for_reading(&*place.disk, &folder)?);
-        }
-    }
-    Ok(locks)
-}
+pub const LOCK: &str = ".lock";
 
 /// Locks a folder that is written to.
-pub fn lock(disk: &dyn Disk, folder: &Path) -> Result<Box<dyn LockGuard>, Failure> {
+pub fn lock(disk: &dyn Disk, folder: &Path) -> Result<Box<dyn LockGuard>, Error> {
     disk.lock(&folder.join(LOCK)).map_err(|error| failure(folder, error))
 }
 
@@ -40,7 +21,7 @@ pub fn lock(disk: &dyn Disk, folder: &Path) -> Result<Box<dyn LockGuard>, Failur
 pub fn lock_for_reading(
     disk: &dyn Disk,
     folder: &Path,
-) -> Result<Option<Box<dyn LockGuard>>, Failure> {
+) -> Result<Option<Box<dyn LockGuard>>, Error> {
     let file = folder.join(LOCK);
     let locked = match disk.lock(&file) {
         Err(LockError::Disk(error)) => lock_unwritable(&file, error),
@@ -49,13 +30,10 @@ pub fn lock_for_reading(
     locked.map_err(|error| failure(folder, error))
 }
 
-fn failure(folder: &Path, error: LockError) -> Failure {
+fn failure(folder: &Path, error: LockError) -> Error {
     match error {
-        LockError::Held { .. } => {
-            let text = format!("the log folder {} is in use by a broker", folder.display());
-            Failure::failed(text).with_remedy("stop the broker first")
-        }
-        error => Failure::failed(error),
+        LockError::Held { .. } => Error::InUse(folder.to_owned()),
+        error => Error::Lock(error),
     }
 }
 
@@ -98,7 +76,7 @@ mod tests {
     fn a_folder_that_may_only_be_read_is_locked_all_the_same() {
         let place = tempfile::tempdir().unwrap();
         let file = place.path().join(LOCK);
-        let disk = crate::commands::log::offline::disk().unwrap();
+        let disk = crate::system::disk().unwrap();
         for kind in [ErrorKind::ReadOnlyFilesystem, ErrorKind::PermissionDenied] {
             let lock = || lock_unwritable(&file, DiskError::new("open", &file, kind));
             let _ = std::fs::remove_file(&file);

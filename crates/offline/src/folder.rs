@@ -1,112 +1,18 @@
-//! What the commands share that work on log files without a broker.
+//! Opens and closes a log folder and its logs without a broker.
 
-use crate::exit::Failure;
+use crate::error::Cause;
+use crate::system::{now_ms, random_id};
+use crate::{Error, Progress};
 use headwater_controller::storage::METADATA_TOPIC;
-use headwater_log::check::{
-    PartitionReport, Surroundings, check_folder, copy_partition, folder_identity,
-};
+use headwater_log::check::{PartitionReport, Surroundings, check_folder, folder_identity};
 use headwater_log::{
-    AppendOptions, Damage, Disk, DiskOptions, FolderError, FolderOptions, Log, LogConfig,
-    LogFolder, LogIdentity, OpenKind, Origin, PartitionCheckpoint, RealDisk,
+    AppendOptions, Damage, Disk, FolderOptions, Log, LogConfig, LogFolder, LogIdentity, OpenKind,
+    Origin, PartitionCheckpoint,
 };
 use headwater_protocol::records::EndTransactionMarker;
-use headwater_types::{EndOffset, LeaderEpoch, Offset, PartitionIndex, TopicId, Uuid};
-use std::fs;
-use std::io::Write;
-use std::path::{Path, PathBuf};
+use headwater_types::{EndOffset, LeaderEpoch, Offset, PartitionIndex, TopicId};
+use std::path::Path;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
-use tempfile::TempDir;
-
-/// The remedy for a damaged log.
-pub const REPAIR: &str = "`headwater log repair` says what can be saved";
-
-/// What a path stands for.
-#[derive(Debug)]
-pub enum Target {
-    /// A log folder.
-    Data(PathBuf),
-    /// A partition's folder.
-    Partition(PathBuf),
-    /// One segment.
-    Segment(PathBuf),
-}
-
-/// A disk on which everything is done at once.
-pub fn disk() -> Result<Arc<dyn Disk>, Failure> {
-    let options = DiskOptions { threads: 1, queued_max: 1, ..Default::default() };
-    match RealDisk::start(options) {
-        Ok(disk) => Ok(Arc::new(disk)),
-        Err(error) => Err(Failure::failed(format!("cannot start a thread: {error}"))),
-    }
-}
-
-/// Says what a path stands for.
-pub fn target(path: &Path) -> Result<Target, Failure> {
-    let failed = |error| Failure::failed(format!("{}: {error}", path.display()));
-    // `.` has no name that could be a partition's.
-    let path = match path.file_name() {
-        Some(_) => path.to_owned(),
-        None => fs::canonicalize(path).map_err(failed)?,
-    };
-    if !fs::metadata(&path).map_err(failed)?.is_dir() {
-        return Ok(Target::Segment(path));
-    }
-    let (mut has_log, mut has_partition) = (path.join("partition.metadata").is_file(), false);
-    for entry in fs::read_dir(&path).map_err(failed)? {
-        let entry = entry.map_err(failed)?;
-        let name = entry.file_name().to_string_lossy().into_owned();
-        let is_folder = entry.file_type().map_err(failed)?.is_dir();
-        has_log |= !is_folder && name.ends_with(".log") && name.len() == 24;
-        has_partition |= is_folder && name.rsplit_once('-').is_some();
-    }
-    if has_log {
-        Ok(Target::Partition(path))
-    } else if has_partition || path.join("meta.properties").is_file() {
-        Ok(Target::Data(path))
-    } else {
-        let text = format!("{}: neither a log folder nor one of a partition", path.display());
-        Err(Failure::failed(text))
-    }
-}
-
-/// The folder that a partition's folder is in.
-pub fn parent(folder: &Path) -> PathBuf {
-    match folder.parent() {
-        Some(parent) if parent != Path::new("") => parent.to_owned(),
-        _ => PathBuf::from("."),
-    }
-}
-
-/// The wall clock.
-pub fn now_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
-}
-
-/// A new id.
-pub fn random_id() -> Result<Uuid, Failure> {
-    let mut bytes = [0; 16];
-    getrandom::fill(&mut bytes)
-        .map_err(|error| Failure::failed(format!("no random numbers: {error}")))?;
-    Ok(Uuid::from_random(bytes))
-}
-
-/// Bytes of a folder's segments.
-pub fn size_bytes(disk: &dyn Disk, folder: &Path) -> u64 {
-    let entries = disk.list(folder).unwrap_or_default();
-    entries.iter().filter(|entry| entry.name.ends_with(".log")).map(|entry| entry.length).sum()
-}
-
-/// A temporary log folder with a copy of the metadata in `log_folder`. Plans use it, because opening the metadata changes it.
-pub fn copy_metadata(disk: &dyn Disk, log_folder: &Path) -> Result<TempDir, Failure> {
-    let copy = tempfile::tempdir()
-        .map_err(|error| Failure::failed(format!("no temporary folder: {error}")))?;
-    let name = format!("{METADATA_TOPIC}-0");
-    copy_partition(disk, &log_folder.join(&name), &copy.path().join(&name), &mut |_| {})
-        .map_err(Failure::failed)?;
-    Ok(copy)
-}
 
 /// No producer expires here, because only the broker knows when they do.
 fn config() -> Arc<LogConfig> {
@@ -128,30 +34,18 @@ pub struct Offline {
 
 impl Offline {
     /// Takes a folder for this process alone. It reports a damaged journal or checkpoint, because closing writes them anew.
-    pub fn open(disk: &Arc<dyn Disk>, path: &Path) -> Result<Self, Failure> {
-        let identity = folder_identity(&**disk, path).map_err(Failure::failed)?;
-        let identity = identity.ok_or_else(|| {
-            let text =
-                format!("{} is no broker's log folder: it has no meta.properties", path.display());
-            Failure::failed(text)
-        })?;
+    pub fn open(
+        disk: &Arc<dyn Disk>,
+        path: &Path,
+        progress: &mut dyn Progress,
+    ) -> Result<Self, Error> {
+        let identity = folder_identity(&**disk, path)?;
+        let identity = identity.ok_or_else(|| Error::NoIdentity(path.to_owned()))?;
         let id = random_id()?;
         let options = FolderOptions::new(identity.node, identity.cluster_id.clone(), id);
-        let folder = LogFolder::open(Arc::clone(disk), path, options).map_err(|error| {
-            let failure = Failure::failed(&error);
-            match error {
-                FolderError::InUse { .. } => failure.with_remedy("stop the broker first"),
-                _ => failure,
-            }
-        })?;
+        let folder = LogFolder::open(Arc::clone(disk), path, options)?;
         for name in folder.damaged_files() {
-            let file = path.join(name);
-            // The work goes on if nobody reads this.
-            let _ = writeln!(
-                std::io::stderr(),
-                "headwater: {} was damaged, so logs may lack their newest records, or serve deleted records again",
-                file.display()
-            );
+            progress.damaged_file(&path.join(name));
         }
         Ok(Self { disk: Arc::clone(disk), folder, closed: Vec::new(), failed: false })
     }
@@ -172,8 +66,8 @@ impl Offline {
         &self,
         topic: &str,
         partition: PartitionIndex,
-    ) -> Result<Surroundings, Failure> {
-        let report = check_folder(&*self.disk, self.folder.path()).map_err(Failure::failed)?;
+    ) -> Result<Surroundings, Error> {
+        let report = check_folder(&*self.disk, self.folder.path())?;
         let around = report.surroundings(topic, partition);
         let clean_stop = self.was_clean() && topic != METADATA_TOPIC;
         Ok(Surroundings { clean_stop, ..around })
@@ -185,9 +79,9 @@ impl Offline {
         &self,
         topic: &str,
         partition: PartitionIndex,
-    ) -> Result<(Surroundings, Option<TopicId>), Failure> {
+    ) -> Result<(Surroundings, Option<TopicId>), Error> {
         let mut around = self.surroundings(topic, partition)?;
-        let report = check_folder(&*self.disk, self.folder.path()).map_err(Failure::failed)?;
+        let report = check_folder(&*self.disk, self.folder.path())?;
         let id = report.topic_id(topic, partition);
         if let Some(topic_id) = id {
             let identity = LogIdentity { topic: topic.to_owned(), topic_id, partition };
@@ -203,7 +97,7 @@ impl Offline {
         &self,
         identity: &LogIdentity,
         report: &PartitionReport,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), Error> {
         let known = self.folder.checkpoint(&identity.topic, identity.partition);
         let log_start = known.log_start.min(Offset(report.end.0));
         let checkpoint = PartitionCheckpoint {
@@ -212,9 +106,9 @@ impl Offline {
             high_watermark: known.high_watermark.min(report.end),
             cleaned_to: known.cleaned_to.min(Offset(report.end.0)),
         };
-        self.folder.forget_end(identity).map_err(Failure::failed)?;
+        self.folder.forget_end(identity)?;
         let logs = [(identity.clone(), checkpoint)];
-        self.folder.write_checkpoints(&logs).map_err(Failure::failed)
+        self.folder.write_checkpoints(&logs).map_err(Error::from)
     }
 
     /// Takes in a log that was closed cleanly elsewhere.
@@ -222,28 +116,27 @@ impl Offline {
         &mut self,
         identity: LogIdentity,
         checkpoint: PartitionCheckpoint,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), Error> {
         let logs = [(identity, checkpoint)];
-        self.folder.write_checkpoints(&logs).map_err(Failure::failed)?;
+        self.folder.write_checkpoints(&logs)?;
         self.closed.extend(logs);
         Ok(())
     }
 
     /// Opens a partition's log as a start would, and closes it cleanly. Returns it as it was open.
-    pub fn recover(&mut self, identity: LogIdentity) -> Result<Recovered, Failure> {
+    pub fn recover(&mut self, identity: LogIdentity) -> Result<Recovered, Error> {
         let outcome = self.try_recover(identity);
         self.failed |= outcome.is_err();
         outcome
     }
 
-    fn try_recover(&mut self, identity: LogIdentity) -> Result<Recovered, Failure> {
+    fn try_recover(&mut self, identity: LogIdentity) -> Result<Recovered, Error> {
         let name = identity.folder_name();
-        let failed = |error: &dyn std::fmt::Display| Failure::failed(format!("{name}: {error}"));
         let known = self.folder.checkpoint(&identity.topic, identity.partition);
         let opened = self.folder.open_log(identity.clone(), config(), now_ms());
-        let log = opened.map_err(|error| failed(&error).with_remedy(REPAIR))?;
+        let log = opened.map_err(|error| Error::OpenLog(name.clone(), error.into()))?;
         let recovered = Recovered::of(&log);
-        let closed = close(log).map_err(|error| failed(&error))?;
+        let closed = close(log).map_err(|error| Error::CloseLog(name, error))?;
         let high_watermark = known
             .high_watermark
             .clamp(EndOffset(recovered.start.0), recovered.end.max(EndOffset(recovered.start.0)));
@@ -258,7 +151,7 @@ impl Offline {
     }
 
     /// Gives the folder back. Where nothing in it is in doubt, the proof of a clean stop is left.
-    pub fn close(self) -> Result<(), Failure> {
+    pub fn close(self) -> Result<(), Error> {
         let opened = |topic: &str, partition| {
             self.closed.iter().any(|(one, _)| one.topic == topic && one.partition == partition)
         };
@@ -268,7 +161,7 @@ impl Offline {
             (false, None) if all => self.folder.close_clean(&self.closed, -1),
             _ => self.folder.write_checkpoints(&self.closed),
         };
-        outcome.map_err(Failure::failed)
+        outcome.map_err(Error::from)
     }
 }
 
@@ -296,7 +189,7 @@ impl Recovered {
 }
 
 /// Closes a log; gives its recovery point and start.
-fn close(mut log: Log) -> Result<(EndOffset, Offset), Box<dyn std::error::Error>> {
+fn close(mut log: Log) -> Result<(EndOffset, Offset), Cause> {
     let known = log.close_clean()?;
     Ok((known.recovery_point, known.log_start))
 }
@@ -317,7 +210,7 @@ pub fn settle(
     identity: LogIdentity,
     whole: &PartitionReport,
     transactions: OpenTransactions,
-) -> Result<Recovered, Failure> {
+) -> Result<Recovered, Error> {
     let mut known = OpenKind::UNKNOWN.checkpointed();
     known.recovery_point = whole.end;
     known.log_start = whole.first;
@@ -329,7 +222,7 @@ pub fn recover_alone(
     disk: &Arc<dyn Disk>,
     folder: &Path,
     identity: LogIdentity,
-) -> Result<Recovered, Failure> {
+) -> Result<Recovered, Error> {
     open_and_close(disk, folder, identity, OpenKind::UNKNOWN, OpenTransactions::Keep)
 }
 
@@ -339,21 +232,20 @@ fn open_and_close(
     identity: LogIdentity,
     kind: OpenKind,
     transactions: OpenTransactions,
-) -> Result<Recovered, Failure> {
-    let failed =
-        |error: &dyn std::fmt::Display| Failure::failed(format!("{}: {error}", folder.display()));
+) -> Result<Recovered, Error> {
+    let failed = |error| Error::CloseLog(folder.display().to_string(), error);
     let mut log = Log::open(Arc::clone(disk), folder, identity, config(), now_ms(), kind)
-        .map_err(|error| failed(&error))?;
+        .map_err(|error| failed(error.into()))?;
     if transactions == OpenTransactions::Abort {
-        abort_transactions(&mut log).map_err(|error| failed(&error))?;
+        abort_transactions(&mut log).map_err(failed)?;
     }
     let recovered = Recovered::of(&log);
-    close(log).map_err(|error| failed(&error))?;
+    close(log).map_err(failed)?;
     Ok(recovered)
 }
 
 /// Writes an abort marker for each open transaction, as its coordinator does when it times out.
-fn abort_transactions(log: &mut Log) -> Result<(), Box<dyn std::error::Error>> {
+fn abort_transactions(log: &mut Log) -> Result<(), Cause> {
     let epoch = log.latest_epoch().unwrap_or(LeaderEpoch(0));
     for open in log.active_producers() {
         if open.transaction_start.is_none() {
@@ -369,13 +261,7 @@ fn abort_transactions(log: &mut Log) -> Result<(), Box<dyn std::error::Error>> {
 }
 
 /// The name of a partition with the id that its folder says.
-pub fn identity_of(report: &PartitionReport) -> Result<LogIdentity, Failure> {
-    let folder = report.folder.display();
-    let Some((topic, partition)) = report.partition.clone() else {
-        return Err(Failure::failed(format!("{folder}: its name is not that of a partition")));
-    };
-    let topic_id: TopicId = report.topic_id.ok_or_else(|| {
-        Failure::failed(format!("{folder}: partition.metadata does not say which topic it is of"))
-    })?;
-    Ok(LogIdentity { topic, topic_id, partition })
+pub fn identity_of(report: &PartitionReport) -> Option<LogIdentity> {
+    let (topic, partition) = report.partition.clone()?;
+    Some(LogIdentity { topic, topic_id: report.topic_id?, partition })
 }

@@ -1,49 +1,34 @@
 //! Doing what was planned, in the order that a crash may interrupt anywhere.
 
-use super::super::offline::{self, Offline, OpenTransactions};
-use super::metadata::Metadata;
-use super::plan::{How, PartitionPlan, TopicPlan};
-use super::{Place, copying};
-use crate::exit::Failure;
+use super::place::Place;
+use super::topics::{How, PartitionPlan, TopicPlan};
+use crate::folder::{self, Offline, OpenTransactions};
+use crate::{Error, Progress, system};
 use headwater_log::check::{copy_partition, plan_repair, remove_topic_id};
 use headwater_log::{DiskTask, LogIdentity, PartitionCheckpoint};
 use headwater_types::Offset;
 use std::path::Path;
 
-/// Adopts the topics.
-pub fn execute(
+/// Brings all partitions to their places, durably.
+pub fn place_all(
     place: &Place,
     offline: &mut Offline,
-    topics: &mut [TopicPlan],
-) -> Result<(), Failure> {
-    let mut progress = copying(topics);
-    let directory = Some(offline.folder().directory_id());
-    let identity =
-        headwater_log::check::FolderIdentity { directory_id: directory, ..place.identity.clone() };
-    for topic in topics.iter() {
+    topics: &[TopicPlan],
+    progress: &mut dyn Progress,
+) -> Result<(), Error> {
+    // Each byte is copied, checked, and checked again.
+    let partitions = topics.iter().flat_map(|topic| topic.partitions.values());
+    progress.begin(partitions.map(|partition| partition.bytes * 3).sum());
+    for topic in topics {
         // All folders lose the old id before one gets the new id, so an interrupted adoption can be repeated.
         for partition in topic.partitions.values().filter(|one| one.how != How::Copy) {
-            drop_deleted_id(place, topic, &partition.source.folder)?;
+            drop_old_id(place, topic, &partition.source.folder)?;
         }
         for partition in topic.partitions.values() {
-            take(place, offline, topic, partition, &mut |bytes| progress.add(bytes))?;
+            take(place, offline, topic, partition, &mut |bytes| progress.advance(bytes))?;
         }
     }
-    drop(progress);
-    // Everything is in its place and durable: now it is made known.
-    let metadata = Metadata::start(&place.disk, &place.metadata, &identity)?;
-    let mut outcome = Ok(());
-    for topic in topics {
-        match metadata.adopt(topic, &identity) {
-            Ok(()) => topic.adopted = true,
-            Err(error) => {
-                let text = format!("topic {}: {error}", topic.name);
-                outcome = outcome.and(Err(Failure::failed(text)));
-            }
-        }
-    }
-    metadata.stop()?;
-    outcome
+    Ok(())
 }
 
 /// Brings a partition to its place.
@@ -53,7 +38,7 @@ fn take(
     topic: &TopicPlan,
     partition: &PartitionPlan,
     progress: &mut dyn FnMut(u64),
-) -> Result<(), Failure> {
+) -> Result<(), Error> {
     let disk = &place.disk;
     let index = partition.source.partition;
     let identity = LogIdentity { topic: topic.name.clone(), topic_id: topic.id, partition: index };
@@ -61,28 +46,26 @@ fn take(
     let stage = match partition.how {
         // A name that a broker keeps and does not serve.
         How::Copy => {
-            let unique = u128::from_be_bytes(offline::random_id()?.0);
+            let unique = u128::from_be_bytes(system::random_id()?.0);
             let stage = place.data.join(aside(&topic.name, index.0, unique));
-            copy_partition(&**disk, &partition.source.folder, &stage, progress)
-                .map_err(Failure::failed)?;
-            drop_deleted_id(place, topic, &stage)?;
+            copy_partition(&**disk, &partition.source.folder, &stage, progress)?;
+            drop_old_id(place, topic, &stage)?;
             stage
         }
         How::Rename | How::InPlace => partition.source.folder.clone(),
     };
-    let plan = plan_repair(&**disk, &stage, &partition.source.around, progress)
-        .map_err(Failure::failed)?;
-    let whole = plan.execute(&**disk, progress).map_err(Failure::failed)?;
+    let plan = plan_repair(&**disk, &stage, &partition.source.around, progress)?;
+    let whole = plan.execute(&**disk, progress)?;
     let transactions = match partition.open_transactions.iter().all(|one| one.is_kept) {
         true => OpenTransactions::Keep,
         // The plan is refused unless they are to be aborted.
         false => OpenTransactions::Abort,
     };
-    let recovered = offline::settle(disk, &stage, identity.clone(), &whole, transactions)?;
+    let recovered = folder::settle(disk, &stage, identity.clone(), &whole, transactions)?;
     if stage != target && partition.how != How::InPlace {
-        disk.rename(&stage, &target).map_err(Failure::failed)?;
+        disk.rename(&stage, &target)?;
     }
-    disk.run(&DiskTask::SyncFolder(place.data.clone())).map_err(Failure::failed)?;
+    disk.run(&DiskTask::SyncFolder(place.data.clone()))?;
     let checkpoint = PartitionCheckpoint {
         recovery_point: recovered.end,
         log_start: recovered.start,
@@ -93,10 +76,10 @@ fn take(
     offline.note_closed(identity, checkpoint)
 }
 
-/// Takes the id of a deleted topic from a partition's folder. Opening the log writes the new id.
-fn drop_deleted_id(place: &Place, topic: &TopicPlan, folder: &Path) -> Result<(), Failure> {
-    match topic.was_deleted {
-        true => remove_topic_id(&*place.disk, folder).map_err(Failure::failed),
+/// Takes the old topic id from a partition's folder. Opening the log writes the new id.
+fn drop_old_id(place: &Place, topic: &TopicPlan, folder: &Path) -> Result<(), Error> {
+    match topic.drops_id {
+        true => remove_topic_id(&*place.disk, folder).map_err(Error::from),
         false => Ok(()),
     }
 }
