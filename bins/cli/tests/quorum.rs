@@ -184,10 +184,12 @@ fn a_node_with_newer_metadata_says_how_to_keep_it() {
         cluster.broker(3).kill();
         remove_metadata(&mut cluster, 3);
         if is_majority_lost {
-            assert_says(&refusal, "recover this node before that start");
+            assert_says(&refusal, "recover this node twice before that start");
             cluster.broker(2).lose_disk();
             let newer = folder(&mut cluster, 1);
-            done(&cluster, &format!("quorum recover {newer} --execute"));
+            for _ in 0..2 {
+                done(&cluster, &format!("quorum recover {newer} --execute"));
+            }
         }
         assert_nothing_is_lost(&mut cluster);
     }
@@ -248,8 +250,10 @@ fn an_adoption_needs_an_active_controller_and_the_own_producer_ids() {
     cluster.broker(2).stop();
     let adopt = format!("log adopt {source} --data {}", folder(&mut cluster, 2));
     assert_says(&expect(&cluster, 1, &adopt, Stdio::null()).0, "adopt it on a single node");
+    done(&cluster, "topic create own --assignment 1");
+    write(&cluster, "own", 1);
     cluster.broker(1).stop();
-    let adopt = format!("log adopt {source} --data {}", folder(&mut cluster, 1));
+    let adopt = format!("log adopt {0} --data {0}", folder(&mut cluster, 1));
     for line in [&adopt, &format!("{adopt} --execute")] {
         let (plan, refusal) = expect(&cluster, 3, line, Stdio::null());
         assert_says(&refusal, "node 1 belongs to a cluster, and no active controller answers");

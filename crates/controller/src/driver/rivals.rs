@@ -129,7 +129,7 @@ fn advice_to_former(own: LogEnd, former: &VoterSet, recovered: &VoterSet, told: 
     let go_back = format!(
         "stop all nodes, move the folder __cluster_metadata-0 out of the log folder of node {survivor} and of each \
          node that has joined it, and start all nodes; if no majority of the former voters is left, recover this \
-         node before that start"
+         node twice before that start, so that its epochs pass those of node {survivor}"
     );
     // After two recoveries the positions belong to different logs.
     let is_comparable = told.term.saturating_add(JUMP) == recovered.recovered_term

@@ -117,6 +117,11 @@ impl Gate {
         let mut own = self.identity.get().filter(|_| *asking == Report::anonymous())?.clone();
         let quorum = lock(&self.shared.quorum);
         (own.view.leader, own.view.members) = (quorum.leader, quorum.members().collect());
+        drop(quorum);
+        let image = Arc::clone(&lock(&self.shared.image));
+        let known =
+            image.members().filter_map(|one| Some((one.node, one.endpoint.as_ref()?.address())));
+        own.view.controllers = known.collect();
         Some(own)
     }
 

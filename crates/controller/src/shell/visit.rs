@@ -5,7 +5,7 @@
 use super::links::no_leader;
 use crate::core::MEMBERS_MAX;
 use crate::driver::refusal_of_survivor;
-use crate::first_start::{FolderRecord, Report, Stage};
+use crate::first_start::Report;
 use crate::grpc::{CommandRequest, Peer, url};
 use crate::recovery::Recovery;
 use headwater_metadata::command::{Command, CommandError, CommandReply, decode_outcome};
@@ -117,8 +117,7 @@ async fn ask(
     patience: Duration,
 ) -> Vec<(String, Report)> {
     let Some(set) = own.quorum() else { return Vec::new() };
-    let record = FolderRecord { stage: Stage::Prepared(set.clone()), ..own.record.clone() };
-    let question = Report::new(own.node, record, own.profile.clone()).to_wire();
+    let question = Report::anonymous().to_wire();
     let mut calls = JoinSet::new();
     for address in addresses {
         let (address, question) = (address.clone(), question.clone());
