@@ -1,20 +1,19 @@
 //! Writes the data that tests of later versions open: `bins/cli/tests/old-data/format-N.tar.gz`.
 //!
 //! Run it with the binaries of a release, once, when a release changes what it writes. The archive is
-//! committed and never written again. It holds a log folder that a clean stop has left (`clean`), one
-//! that `kill -9` has left (`killed`), and beside each what the broker of that release answered before
+//! committed and never written again. It holds the log folders of three nodes as a clean stop has left them
+//! (`clean/1` to `clean/3`) and as `kill -9` has (`killed`). Beside each lies what the cluster answered before
 //! it ended (`clean.json`, `killed.json`). The test `old_data` of `headwater-cli` opens the folders
-//! and asks the same questions.
+//! and asks the same questions. Format 1 knows no clusters, so its archive has one node.
 
 use crate::arguments::Arguments;
-use crate::brokers::{Broker, Kind, built};
+use crate::brokers::{Broker, Kind, built, new_folder};
 use crate::commands;
 use anyhow::{Context, Result, bail};
 use serde_json::{Value, json};
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
-use std::sync::Arc;
+use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 const HELP: &str = "\
@@ -29,20 +28,22 @@ const SETTINGS: [(&str, &str); 5] = [
     ("metadata.log.max.record.bytes.between.snapshots", "1000"),
     ("offsets.topic.num.partitions", "3"),
     ("offsets.topic.segment.bytes", "1048576"),
-    ("log.cleaner.backoff.ms", "3600000"),
-    ("metrics.listener", "127.0.0.1:19404"),
+    ("transaction.state.log.num.partitions", "3"),
+    ("log.cleaner.backoff.ms", "200"),
 ];
-const METRICS: &str = "127.0.0.1:19404";
+
+/// The metadata keeps the addresses, and the test's nodes may try them. So no other test may use these ports.
+const FIRST_PORT: u16 = 24_692;
 
 /// Rounds of writing. Each makes a segment of every partition that it writes to.
 const ROUNDS: usize = 4;
 
-/// How long a compaction may take.
+/// How long the cluster may take for a step.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// What the test asks again, as JSON.
 const QUESTIONS: [&str; 4] = [
-    "topic describe --offsets",
+    "topic describe orders accounts --offsets",
     "config describe --topic orders --topic accounts --cluster",
     "group describe",
     "topic list",
@@ -83,38 +84,36 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     Ok(())
 }
 
-/// Has a broker write every kind of file, ends it, and copies its log folder to `to`.
+/// Has a cluster write every kind of file, ends it, and copies its log folders to `to`.
 fn write(broker: &Path, cli: &Path, cleanly: bool, to: &Path) -> Result<Value> {
     let kind = Kind::Headwater(broker.to_owned());
-    let folder = Arc::new(tempfile::tempdir()?);
-    let first = Broker::start_in(&kind, 19_092, Arc::clone(&folder), &SETTINGS)?;
-    let cli = Cli { program: cli, bootstrap: first.bootstrap() };
+    let folders = [new_folder()?, new_folder()?, new_folder()?];
+    let first = Broker::start_cluster_in(&kind, FIRST_PORT, &folders, &SETTINGS)?;
+    let cli = Cli { program: cli, bootstrap: first.first().context("no node runs")?.bootstrap() };
+    cli.say("cluster health --wait", "")?;
     // Old records are kept, whenever the test runs.
-    cli.say("topic create orders -p 2 -c segment.ms=1 -c retention.ms=-1", "")?;
-    cli.say("topic create accounts -p 1 -c segment.ms=1 -c cleanup.policy=compact", "")?;
+    cli.say(
+        "topic create orders -p 2 --replication-factor 3 -c segment.ms=1 -c retention.ms=-1",
+        "",
+    )?;
+    cli.say("topic create accounts -p 1 --replication-factor 3 -c segment.ms=1 -c cleanup.policy=compact", "")?;
+    cli.say(
+        "topic create payments -p 1 --replication-factor 3 -c segment.ms=1 -c retention.ms=-1",
+        "",
+    )?;
     cli.say("config alter --cluster --set log.retention.ms=-1", "")?;
     cli.fill(0)?;
-    let ending = first.stop()?;
-    if let Some(complaint) = ending.complaint {
-        bail!("the broker did not stop cleanly: {complaint}");
-    }
+    end(first, true)?;
 
-    let second = Broker::start_in(&kind, 19_092, Arc::clone(&folder), &SETTINGS)?;
-    let cli = Cli { bootstrap: second.bootstrap(), ..cli };
+    let second = Broker::start_cluster_in(&kind, FIRST_PORT, &folders, &SETTINGS)?;
+    cli.say("cluster health --wait", "")?;
     for round in 1..ROUNDS {
         cli.fill(round)?;
     }
-    let accounts = second.data().join("accounts-0");
-    let before = segments(&accounts)?;
-    cli.say(&format!("log compact accounts --metrics {METRICS}"), "")?;
-    let deadline = Instant::now() + PATIENCE;
-    while segments(&accounts)? >= before {
-        if Instant::now() > deadline {
-            bail!("{} was not compacted", accounts.display());
-        }
-        // Asking takes a moment, too.
-        cli.say("topic describe accounts", "")?;
-    }
+    cli.wait_for("consume accounts -e", |records| !records.contains("balance 0."))?;
+    // The answers must not change any more.
+    cli.say("config alter --topic accounts --set min.cleanable.dirty.ratio=1", "")?;
+    cli.leave_open("forgotten", "left open")?;
     // One that stands in the journal alone when the broker is killed.
     cli.say("produce orders --key last", "written last")?;
 
@@ -123,29 +122,32 @@ fn write(broker: &Path, cli: &Path, cleanly: bool, to: &Path) -> Result<Value> {
         let answer = cli.say(&format!("{question} -o json"), "")?;
         answers.insert(question.to_owned(), serde_json::from_str(&answer)?);
     }
-    for topic in ["orders", "accounts"] {
+    for topic in ["orders", "accounts", "payments --read-committed", "payments"] {
         let question = format!("consume {topic} -e");
         let lines = cli.say(&format!("{question} -o json"), "")?;
         let records: Vec<Value> =
             lines.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
         answers.insert(question, json!(records));
     }
-    let data = second.data();
-    if cleanly {
-        if let Some(complaint) = second.stop()?.complaint {
-            bail!("the broker did not stop cleanly: {complaint}");
-        }
-    } else {
-        second.kill();
+    let data: Vec<_> = second.iter().map(Broker::data).collect();
+    end(second, cleanly)?;
+    std::fs::create_dir(to)?;
+    for (node, data) in (1..).zip(data) {
+        let copy = to.join(format!("{node}"));
+        commands::run(Command::new("cp").args(["-a", "--sparse=always"]).arg(data).arg(copy))?;
     }
-    commands::run(Command::new("cp").args(["-a", "--sparse=always"]).arg(data).arg(to))?;
     Ok(Value::Object(answers))
 }
 
-fn segments(folder: &Path) -> Result<usize> {
-    let names = std::fs::read_dir(folder)?.map(|entry| Ok(entry?.file_name()));
-    let names = names.collect::<Result<Vec<_>>>()?;
-    Ok(names.iter().filter(|name| name.to_string_lossy().ends_with(".log")).count())
+fn end(nodes: Vec<Broker>, cleanly: bool) -> Result<()> {
+    for node in nodes {
+        if !cleanly {
+            node.kill();
+        } else if let Some(complaint) = node.stop()?.complaint {
+            bail!("a broker did not stop cleanly: {complaint}");
+        }
+    }
+    Ok(())
 }
 
 /// The command line of the release, and its broker.
@@ -164,11 +166,34 @@ impl Cli<'_> {
         self.say("produce accounts -K :", &accounts)?;
         self.say("consume orders --group billing -n 10", "")?;
         self.say("consume accounts --group audit -n 2", "")?;
+        // The second producer with this id aborts the transaction of the first.
+        self.leave_open("payer", &format!("aborted {round}"))?;
+        self.say("produce payments --transactional-id payer", &format!("committed {round}"))?;
         Ok(())
     }
 
-    /// Gives what a command that works has printed.
-    fn say(&self, arguments: &str, input: &str) -> Result<String> {
+    /// Kills a producer whose transaction holds one record.
+    fn leave_open(&self, id: &str, value: &str) -> Result<()> {
+        let mut producer = self
+            .start(&format!("produce payments --transactional-id {id}"), &format!("{value}\n"))?;
+        self.wait_for("consume payments -e", |records| records.contains(value))?;
+        producer.kill()?;
+        producer.wait()?;
+        Ok(())
+    }
+
+    fn wait_for(&self, question: &str, is_done: impl Fn(&str) -> bool) -> Result<()> {
+        let deadline = Instant::now() + PATIENCE;
+        while !is_done(&self.say(question, "")?) {
+            if Instant::now() > deadline {
+                bail!("`headwater {question}` never gave the expected answer");
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts a command, and leaves its input open.
+    fn start(&self, arguments: &str, input: &str) -> Result<Child> {
         let mut child = Command::new(self.program)
             .args(arguments.split(' '))
             .env("HEADWATER_BOOTSTRAP_SERVER", &self.bootstrap)
@@ -177,8 +202,13 @@ impl Cli<'_> {
             .stderr(Stdio::piped())
             .spawn()
             .with_context(|| format!("starting {}", self.program.display()))?;
-        child.stdin.take().context("the input is piped")?.write_all(input.as_bytes())?;
-        let output = child.wait_with_output()?;
+        child.stdin.as_mut().context("the input is piped")?.write_all(input.as_bytes())?;
+        Ok(child)
+    }
+
+    /// Gives what a command that works has printed.
+    fn say(&self, arguments: &str, input: &str) -> Result<String> {
+        let output = self.start(arguments, input)?.wait_with_output()?;
         if !output.status.success() {
             let errors = String::from_utf8_lossy(&output.stderr);
             bail!("`headwater {arguments}`: {}: {errors}", output.status);

@@ -109,6 +109,62 @@ async fn format_1_is_whole_after_a_kill() {
     open_whole(1, "killed").await;
 }
 
+/// Opens the folders of three nodes. They have other addresses now.
+fn open_cluster(format: u32, left_by: &str) {
+    let (folder, answers) = unpack(format, left_by);
+    let for_ever = i32::MAX.to_string();
+    let mut cluster = TestCluster::start_with(3, [("offsets.retention.minutes", &*for_ever)]);
+    for node in 1..=3 {
+        cluster.broker(node).lose_disk();
+        let old = folder.path().join(format!("{left_by}/{node}"));
+        std::fs::rename(old, cluster.broker(node).folder()).unwrap();
+    }
+    cluster.start_stopped();
+    let bootstrap = cluster.bootstrap();
+    let ask = |question: &str| stored(&ask(&bootstrap, &format!("{question} --timeout 5m")));
+    // Each replica leads once, and each node starts again on what this version has made of its folder.
+    for node in 1..=3 {
+        cluster.wait_until_in_sync();
+        let order = ["1,2,3", "2,3,1", "3,1,2"][node - 1];
+        for topic in ["orders", "accounts", "payments"] {
+            ask(&format!("partition reassign {topic} --to {order} --execute"));
+        }
+        ask("partition elect --execute");
+        for (question, answer) in &answers {
+            let (mut now, mut then) = (ask(question), stored(answer));
+            // Two partitions come in any order.
+            for records in [&mut now, &mut then].into_iter().filter_map(Value::as_array_mut) {
+                records.sort_by_key(|record| record["partition"].as_u64());
+            }
+            assert_eq!(now, then, "{left_by}, node {node}: {question}");
+        }
+        cluster.broker(node).stop();
+        demand_sound_files(cluster.broker(node).folder());
+        cluster.start_stopped();
+    }
+
+    // The coordinator knows the open transaction, and aborts it. Otherwise no reader gets past it.
+    let input = folder.path().join("input");
+    std::fs::write(&input, "new").unwrap();
+    let mut produce = Command::new(env!("CARGO_BIN_EXE_headwater"));
+    produce.args(["-b", &bootstrap, "produce", "payments", "--transactional-id", "forgotten"]);
+    let produced = produce.stdin(std::fs::File::open(input).unwrap()).output().unwrap();
+    assert!(produced.status.success(), "{produced:?}");
+    let read = ask("consume payments --read-committed -n 5");
+    let values: Vec<_> = placed(read.as_array().unwrap()).iter().map(|record| record.2).collect();
+    assert_eq!(values, ["committed 0", "committed 1", "committed 2", "committed 3", "new"]);
+}
+
+#[test]
+fn format_2_is_whole_after_a_clean_stop() {
+    open_cluster(2, "clean");
+}
+
+#[test]
+fn format_2_is_whole_after_a_kill() {
+    open_cluster(2, "killed");
+}
+
 /// Writes to both partitions of `orders`, and reports each acknowledgement until the receiver is gone. Returns the
 /// acknowledged records, as `consume` prints them.
 #[tokio::main(flavor = "current_thread")]
