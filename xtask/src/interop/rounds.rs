@@ -240,6 +240,14 @@ pub const ROUNDS: &[Round] = &[
         limit_s: 1_200,
         ..BASE
     },
+    // It builds the last release, which takes too long for the gate.
+    Round {
+        name: "upgrade",
+        bounded: false,
+        program: Program::Folders { script: "round_upgrade.py" },
+        limit_s: 1_200,
+        ..BASE
+    },
     system("streams-under-fire", "round_streams.py"),
     system("connect-under-fire", "round_connect.py"),
     system("flink-under-fire", "round_flink.py"),

@@ -1,0 +1,132 @@
+"""Three nodes of the last release get this program one by one, while confluent-kafka writes and reads.
+
+EARLIER_BROKER names the program of that release. Without it the round builds one from the history.
+"""
+import os
+import subprocess
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from pathlib import Path
+from unittest.mock import patch
+
+from confluent_kafka import Consumer, KafkaException, Producer
+
+from brokers import CLI, Folder, kcat
+from harness import PATIENCE_S, case, equal, eventually, main, run
+from nodes import PORTS, member
+
+RELEASE = "d163843e"
+AT = ",".join(f"127.0.0.1:{port}" for port in PORTS.values())
+PARTITIONS = 6
+
+
+def earlier_broker():
+    if "EARLIER_BROKER" in os.environ:
+        return os.environ["EARLIER_BROKER"]
+    root = Path(__file__).resolve().parents[2]
+    source = root / "target" / "interop" / RELEASE
+    source.mkdir(parents=True, exist_ok=True)
+    subprocess.run(["tar", "-xC", source], input=subprocess.check_output(["git", "archive", RELEASE], cwd=root), check=True)
+    subprocess.run(["cargo", "build", "--locked", "--target-dir=target", "--bin=headwater-broker"], cwd=source, check=True)
+    return source / "target" / "debug" / "headwater-broker"
+
+
+def write_plainly(stop, written):
+    producer = Producer({"bootstrap.servers": AT, "enable.idempotence": True})
+    while not stop.is_set():
+        values, errors = range(len(written), len(written) + 60), []
+        for value in values:
+            producer.produce("plain", str(value), partition=value % PARTITIONS,
+                             on_delivery=lambda error, _, errors=errors: errors.append(error))
+        producer.flush(PATIENCE_S)
+        equal(errors, [None] * len(values))
+        written.extend(values)
+
+
+def write_transactions(stop, written):
+    """Aborts every third transaction."""
+    producer = Producer({"bootstrap.servers": AT, "transactional.id": "payer"})
+    producer.init_transactions(PATIENCE_S)
+    number = 0
+    while not stop.is_set():
+        number += 1
+        values = range(number * PARTITIONS, (number + 1) * PARTITIONS)
+        producer.begin_transaction()
+        try:
+            for value in values:
+                producer.produce("paid", str(value), partition=value % PARTITIONS)
+            producer.flush(PATIENCE_S)
+            if number % 3:
+                producer.commit_transaction(PATIENCE_S)
+                written.extend(values)
+                continue
+        except KafkaException as error:
+            if not error.args[0].txn_requires_abort():
+                raise
+        producer.abort_transaction(PATIENCE_S)
+
+
+def read_in_a_group(stop, read):
+    consumer = Consumer({"bootstrap.servers": AT, "group.id": "readers", "auto.offset.reset": "earliest"})
+    consumer.subscribe(["plain"])
+    while not stop.is_set():
+        read.extend(int(record.value()) for record in consumer.consume(500, 0.2) if not record.error())
+    consumer.close()
+
+
+def demand_stored(name, written):
+    for partition in range(PARTITIONS):
+        found = kcat(AT, "-C", "-t", name, "-p", str(partition), "-e", "-q", "-X", "isolation.level=read_committed")
+        wanted = [str(value) for value in written if value % PARTITIONS == partition]
+        assert found.split() == wanted, f"{name}-{partition} has {len(found.split())} records of {len(wanted)}"
+
+
+@case
+def a_cluster_upgrades_node_by_node_under_load():
+    with Folder() as folder, ExitStack() as running:
+        with patch("brokers.BINARY", earlier_broker()):
+            nodes = {node: running.enter_context(member(Path(folder), node)) for node in PORTS}
+        for broker in nodes.values():
+            broker.serving()
+        for name in ["plain", "paid"]:
+            eventually(lambda name=name: run([CLI, "-b", AT, "topic", "create", name, "-p", str(PARTITIONS),
+                                              "--replication-factor", "3", "-c", "segment.ms=2000"]))
+        plain, paid, read = [], [], []
+        stop_writing, stop_reading = threading.Event(), threading.Event()
+        threads = running.enter_context(ThreadPoolExecutor(3))
+        running.callback(stop_writing.set)
+        running.callback(stop_reading.set)
+        writers = [threads.submit(write_plainly, stop_writing, plain), threads.submit(write_transactions, stop_writing, paid)]
+        reader = threads.submit(read_in_a_group, stop_reading, read)
+
+        def wait_for_progress():
+            goals = [(records, len(records) + 120) for records in [plain, paid, read]]
+            eventually(lambda: equal([len(records) >= goal for records, goal in goals], [True] * 3,
+                                     str([client.exception() for client in [*writers, reader] if client.done()])))
+
+        wait_for_progress()
+        for node in PORTS:
+            eventually(lambda node=node: run([CLI, "-b", AT, "cluster", "health", "--before-stop", str(node)]))
+            equal(nodes[node].stop(), 0)
+            wait_for_progress()
+            nodes[node] = running.enter_context(member(Path(folder), node)).serving()
+            eventually(lambda: run([CLI, "-b", AT, "cluster", "health"]))
+            # The new program leads partitions that the old one follows.
+            eventually(lambda: run([CLI, "-b", AT, "partition", "elect", "--execute"]))
+            wait_for_progress()
+
+        stop_writing.set()
+        for writer in writers:
+            writer.result()
+        eventually(lambda: equal(len(set(plain) ^ set(read)), 0, "records that the group lacks"))
+        stop_reading.set()
+        reader.result()
+        demand_stored("plain", plain)
+        eventually(lambda: demand_stored("paid", paid))
+        for broker in nodes.values():
+            equal(broker.stop(), 0)
+
+
+if __name__ == "__main__":
+    main()
