@@ -2,7 +2,8 @@
 
 use crate::exit::{Failure, Failures};
 use crate::options::Format;
-use headwater_client::core::{AdminError, Disposition};
+use headwater_client::core::AdminError;
+pub use headwater_operations::ItemError as JsonError;
 use serde::Serialize;
 use std::io::{self, IsTerminal, Write};
 use unicode_width::UnicodeWidthStr;
@@ -54,27 +55,6 @@ pub fn noted(failures: &mut Vec<Failure>, error: AdminError) -> JsonError {
 
 /// The last line of a plan.
 pub const NOT_EXECUTED: &str = "nothing was changed; --execute does it";
-
-/// An error as programs read it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct JsonError {
-    /// Kafka's name of the error, where a broker sent one.
-    pub code: Option<&'static str>,
-    /// The whole text.
-    pub message: String,
-    /// Whether trying again can help.
-    pub retriable: bool,
-}
-
-impl From<&AdminError> for JsonError {
-    fn from(error: &AdminError) -> Self {
-        Self {
-            code: error.error_code().map(headwater_types::ErrorCode::name),
-            message: error.to_string(),
-            retriable: error.disposition() == Disposition::Retriable,
-        }
-    }
-}
 
 /// The status of a row that has failed.
 const FAILED: &str = "failed";

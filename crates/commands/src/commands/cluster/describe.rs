@@ -1,7 +1,6 @@
 //! `headwater cluster describe`.
 
 use crate::exit::{Failure, Failures};
-use crate::layout::PROBE_TIMEOUT;
 use crate::options::Format;
 use crate::output::{JsonError, Table, conclude};
 use crate::progress::shown_bytes;
@@ -11,6 +10,7 @@ use headwater_client::core::admin::{
     BrokerDescription, ClusterDescription, DescribeCluster, DescribeLogDirs, LogDirDescription,
 };
 use headwater_client::core::{BrokerVersions, Disposition};
+use headwater_operations::PROBE_TIMEOUT;
 use headwater_types::BrokerId;
 use serde::Serialize;
 use std::collections::BTreeMap;

@@ -2,7 +2,6 @@
 
 mod describe;
 mod drain;
-mod findings;
 mod health;
 mod remove;
 

@@ -1,12 +1,12 @@
 //! `headwater group delete-offsets`.
 
-use super::selection::TopicPartitions;
 use crate::exit::{Failure, Failures};
 use crate::options::Format;
 use crate::output::{JsonError, Table, conclude, noted};
 use clap::Args;
 use headwater_client::AdminClient;
 use headwater_client::core::admin::{DeleteGroupOffsets, ListGroupOffsets};
+use headwater_operations::groups::TopicPartitions;
 use serde::Serialize;
 
 /// Deletes offsets.

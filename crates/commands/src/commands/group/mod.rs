@@ -5,9 +5,7 @@ mod delete_offsets;
 mod describe;
 pub mod list;
 mod members;
-pub mod places;
 mod reset;
-mod selection;
 
 use crate::connect::with_admin;
 use crate::exit::Failures;

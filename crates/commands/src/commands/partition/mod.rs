@@ -2,16 +2,13 @@
 
 mod elect;
 pub mod moves;
-pub mod plan;
 mod reassign;
-pub mod throttle;
+mod throttle;
 
 use crate::connect::with_admin;
-use crate::exit::{Failure, Failures};
-use crate::layout::Layout;
+use crate::exit::Failures;
 use crate::options::Global;
 use clap::{Args, Subcommand};
-use headwater_client::core::admin::PartitionKey;
 
 /// The commands for partitions.
 #[derive(Debug, Subcommand)]
@@ -40,7 +37,7 @@ pub fn run(global: &Global, command: Command) -> Result<(), Failures> {
 }
 
 /// The partitions that a command is about.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub struct Selection {
     /// The topics [default: all, internal ones included]
     #[arg(value_name = "TOPIC")]
@@ -51,26 +48,8 @@ pub struct Selection {
     partition: Vec<i32>,
 }
 
-impl Selection {
-    /// The chosen partitions, in order.
-    pub fn keys(&self, layout: &Layout) -> Result<Vec<PartitionKey>, Failure> {
-        for topic in &self.topics {
-            for &partition in [0].iter().chain(&self.partition) {
-                check_exists(layout, &PartitionKey::new(topic, partition))?;
-            }
-        }
-        let is_selected = |key: &&PartitionKey| {
-            (self.topics.is_empty() || self.topics.contains(&key.topic))
-                && (self.partition.is_empty() || self.partition.contains(&key.partition))
-        };
-        Ok(layout.partitions.keys().filter(is_selected).cloned().collect())
-    }
-}
-
-fn check_exists(layout: &Layout, key: &PartitionKey) -> Result<(), Failure> {
-    match key.partition {
-        _ if layout.partitions.contains_key(key) => Ok(()),
-        0 => Err(Failure::failed(format!("topic {} does not exist", key.topic))),
-        _ => Err(Failure::failed(format!("partition {key} does not exist"))),
+impl From<Selection> for headwater_operations::Selection {
+    fn from(given: Selection) -> Self {
+        Self::topics(given.topics).partitions(given.partition)
     }
 }

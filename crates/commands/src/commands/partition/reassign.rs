@@ -1,18 +1,17 @@
 //! `headwater partition reassign`.
 
-use super::moves::{Execution, Moves};
-use super::plan::{Planner, Targets};
-use super::{Selection, check_exists};
+use super::Selection;
+use super::moves::Execution;
 use crate::exit::{Failure, Failures};
-use crate::layout::{Layout, no_such_node};
 use crate::options::Format;
 use clap::{ArgGroup, Args};
 use headwater_client::AdminClient;
 use headwater_client::core::admin::PartitionKey;
+use headwater_operations::reassign::{self, Change, Targets};
 use headwater_types::BrokerId;
 use serde::Deserialize;
-use std::collections::BTreeSet;
 use std::fmt::Display;
+use std::num::NonZeroU16;
 use std::path::{Path, PathBuf};
 
 /// Moves replicas.
@@ -54,54 +53,23 @@ pub struct Reassign {
 
 impl Reassign {
     pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
-        let mut layout = Layout::read(admin).await?;
-        layout.probe(admin).await;
-        let keys = self.selection.keys(&layout)?;
-        let targets = self.targets(admin, &layout, &keys).await?;
-        let moves = Moves::plan(admin, &layout, targets).await;
-        if self.cancel {
-            return moves.cancel(&self.execution, format).await;
+        let change = self.change()?;
+        let plan = reassign::plan(admin, &self.selection.into(), change).await?;
+        match self.cancel {
+            true => self.execution.cancel(admin, plan, format).await,
+            false => self.execution.run(admin, plan, format).await,
         }
-        moves.run(&self.execution, format).await
     }
 
-    async fn targets(
-        &self,
-        admin: &AdminClient,
-        layout: &Layout,
-        keys: &[PartitionKey],
-    ) -> Result<Targets, Failures> {
-        if let Some(count) = self.replication_factor {
-            return Ok(Planner::new(admin, layout).await?.resize(keys, count.into())?);
-        }
-        if self.balance {
-            return Ok(Planner::new(admin, layout).await?.balance(keys));
-        }
-        if let Some(file) = &self.file {
-            return checked(layout, read_plan(file)?);
-        }
-        if self.to.is_empty() {
-            return Ok(keys.iter().map(|key| (key.clone(), layout.target(key))).collect());
-        }
-        let replicas: Vec<_> = self.to.iter().copied().map(BrokerId).collect();
-        checked(layout, keys.iter().map(|key| (key.clone(), replicas.clone())).collect())
+    fn change(&self) -> Result<Change, Failure> {
+        Ok(match (self.replication_factor.and_then(NonZeroU16::new), &self.file) {
+            (Some(count), _) => Change::ReplicationFactor(count),
+            (_, Some(file)) => Change::Each(read_plan(file)?),
+            _ if self.balance => Change::Balance,
+            _ if self.to.is_empty() => Change::Running,
+            _ => Change::To(self.to.iter().copied().map(BrokerId).collect()),
+        })
     }
-}
-
-/// Refuses the whole plan of a user if the controller would refuse a part of it.
-fn checked(layout: &Layout, targets: Targets) -> Result<Targets, Failures> {
-    for (key, replicas) in &targets {
-        check_exists(layout, key)?;
-        if let Some(&unknown) = replicas.iter().find(|id| !layout.brokers.contains_key(id)) {
-            return Err(no_such_node(unknown));
-        }
-        if replicas.is_empty() || replicas.iter().collect::<BTreeSet<_>>().len() < replicas.len() {
-            return Err(
-                Failure::usage(format!("{key} needs at least one broker, and none twice")).into()
-            );
-        }
-    }
-    Ok(targets)
 }
 
 #[derive(Deserialize)]

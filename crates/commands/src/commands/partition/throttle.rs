@@ -1,25 +1,11 @@
-//! `headwater partition throttle`, by Kafka's four configs (KIP-73): topics list the throttled replicas, and brokers
-//! have the rates.
+//! `headwater partition throttle`.
 
-use super::plan::Targets;
-use crate::exit::{Failure, Failures};
-use crate::layout::{Layout, config_values, unless_deleted, without};
+use crate::exit::Failures;
 use crate::options::Format;
 use crate::output::{NOT_EXECUTED, Table, print};
 use clap::Args;
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{AlterConfigs, ConfigChange, ConfigOperation, ConfigResource};
-use headwater_metadata::limits::CONFIG_VALUE_BYTES_MAX;
-use serde::Serialize;
-use std::collections::BTreeMap;
-
-const RATES: [&str; 2] =
-    ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
-const REPLICAS: [&str; 2] =
-    ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
-
-/// Values of configs by resource and name. `None` removes a config.
-type Values = BTreeMap<(ConfigResource, &'static str), Option<String>>;
+use headwater_operations::reassign::throttle::{self, Change};
 
 /// Shows or changes the throttle.
 #[derive(Debug, Args)]
@@ -37,46 +23,18 @@ pub struct Throttle {
     execute: bool,
 }
 
-#[derive(Debug, Serialize)]
-struct Report {
-    executed: bool,
-    configs: Vec<Row>,
-}
-
-#[derive(Debug, Serialize)]
-struct Row {
-    resource: String,
-    name: &'static str,
-    value: Option<String>,
-}
-
 impl Throttle {
     pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
-        let mut layout = Layout::read(admin).await?;
-        layout.probe(admin).await;
-        let mut values = match self.rate {
-            Some(_) if layout.moving.is_empty() => {
-                let remedy = "give --throttle to `headwater partition reassign` or `headwater cluster drain`";
-                return Err(Failure::failed("no partition moves").with_remedy(remedy).into());
+        let change = self.rate.map(Change::Rate).or(self.off.then_some(Change::Off));
+        let report = match change {
+            None => throttle::describe(admin).await?,
+            Some(change) => {
+                let plan = throttle::plan(admin, change).await?;
+                if self.execute { plan.execute(admin).await? } else { plan.report() }
             }
-            Some(rate) => throttled(&layout, &Targets::new(), rate),
-            None => current(admin, &layout).await?,
         };
-        if self.off {
-            values.values_mut().for_each(|value| *value = None);
-            // Apache Kafka does not tell the rates.
-            values.extend(rates(&layout, None));
-        }
-        if self.execute {
-            alter(admin, values.clone()).await?;
-        }
-        let is_plan = !self.execute && (self.off || self.rate.is_some());
-        let rows = values.into_iter().map(|((resource, name), value)| Row {
-            resource: resource.to_string(),
-            name,
-            value,
-        });
-        print(format, &Report { executed: self.execute, configs: rows.collect() }, |report, out| {
+        let is_plan = !self.execute && change.is_some();
+        print(format, &report, |report, out| {
             if report.configs.is_empty() {
                 return writeln!(out, "Nothing is throttled.");
             }
@@ -92,99 +50,6 @@ impl Throttle {
             if is_plan { writeln!(out, "\n{NOT_EXECUTED}") } else { Ok(()) }
         })
     }
-}
-
-/// Throttles the running moves and those that are about to begin.
-pub(super) async fn set(
-    admin: &AdminClient,
-    layout: &Layout,
-    planned: &Targets,
-    rate: i64,
-) -> Result<(), Failures> {
-    alter(admin, throttled(layout, planned, rate)).await
-}
-
-/// Removes the throttle of moves that have ended. Configs that other moves need stay.
-pub(super) async fn release(
-    admin: &AdminClient,
-    layout: &Layout,
-    ended: &Targets,
-) -> Result<(), Failures> {
-    let lists = |topic: &str| REPLICAS.map(|name| (ConfigResource::topic(topic), name));
-    let mut values: Values =
-        ended.keys().flat_map(|key| lists(&key.topic)).map(|list| (list, None)).collect();
-    for list in layout.moving.keys().flat_map(|key| lists(&key.topic)) {
-        values.remove(&list);
-    }
-    if layout.moving.is_empty() {
-        values.extend(rates(layout, None));
-    }
-    alter(admin, values).await
-}
-
-/// The topics that list throttled replicas.
-pub async fn throttled_topics(
-    admin: &AdminClient,
-    layout: &Layout,
-) -> Result<Vec<String>, Failures> {
-    let [of_leaders, _] = REPLICAS;
-    Ok(config_values(admin, layout.topics(), of_leaders)
-        .await?
-        .into_keys()
-        .map(|topic| topic.name)
-        .collect())
-}
-
-fn throttled(layout: &Layout, planned: &Targets, rate: i64) -> Values {
-    let running = layout.moving.keys().map(|key| (key.clone(), layout.target(key)));
-    let mut lists: BTreeMap<_, Vec<String>> = BTreeMap::new();
-    for (key, to) in running.chain(planned.clone()).collect::<Targets>() {
-        let from = layout.original(&key);
-        let new = without(&to, &from);
-        for (name, brokers) in REPLICAS.into_iter().zip([from, new]) {
-            let list = lists.entry((ConfigResource::topic(&key.topic), name)).or_default();
-            list.extend(brokers.iter().map(|id| format!("{}:{id}", key.partition)));
-        }
-    }
-    let value = |list: Vec<String>| match list.join(",") {
-        text if text.len() > CONFIG_VALUE_BYTES_MAX => Some("*".to_owned()),
-        text => Some(text).filter(|text| !text.is_empty()),
-    };
-    lists
-        .into_iter()
-        .map(|(key, list)| (key, value(list)))
-        .chain(rates(layout, Some(rate)))
-        .collect()
-}
-
-fn rates(layout: &Layout, rate: Option<i64>) -> Values {
-    let keys = layout.active().flat_map(|id| RATES.map(|name| (ConfigResource::broker(id), name)));
-    keys.map(|key| (key, rate.map(|rate| rate.to_string()))).collect()
-}
-
-async fn current(admin: &AdminClient, layout: &Layout) -> Result<Values, Failures> {
-    let brokers: Vec<_> = layout.active().map(ConfigResource::broker).collect();
-    let mut values = Values::new();
-    for (names, resources) in [(RATES, brokers), (REPLICAS, layout.topics().collect())] {
-        for name in names {
-            let set = config_values(admin, resources.iter().cloned(), name).await?;
-            values.extend(set.into_iter().map(|(resource, value)| ((resource, name), Some(value))));
-        }
-    }
-    Ok(values)
-}
-
-async fn alter(admin: &AdminClient, values: Values) -> Result<(), Failures> {
-    let mut call = AlterConfigs::default();
-    for ((resource, name), value) in values {
-        let operation = value.map_or(ConfigOperation::Delete, ConfigOperation::Set);
-        call.resources
-            .entry(resource)
-            .or_default()
-            .push(ConfigChange { name: name.to_owned(), operation });
-    }
-    let outcomes = admin.alter_configs(call).await.into_values().map(unless_deleted);
-    Failures::check(outcomes.filter_map(Result::err).map(Failure::from).collect())
 }
 
 /// Reads bytes a second. `K`, `M` and `G` are powers of 1024.

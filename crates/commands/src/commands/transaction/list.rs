@@ -8,12 +8,9 @@ use clap::Args;
 use clap::builder::PossibleValuesParser;
 use headwater_client::AdminClient;
 use headwater_client::core::admin::ListTransactions;
+use headwater_operations::transactions::OPEN;
 use headwater_types::ProducerId;
 use serde::Serialize;
-
-/// Kafka's names of the states in which a transaction holds consumers up.
-pub(super) const OPEN: [&str; 4] =
-    ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"];
 
 /// Those of the other states.
 const ENDED: [&str; 3] = ["Empty", "CompleteCommit", "CompleteAbort"];

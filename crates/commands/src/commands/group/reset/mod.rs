@@ -1,26 +1,18 @@
 //! `headwater group reset-offsets`: where a group goes on, as a plan first.
 
 mod file;
-mod target;
 
-use super::places::{ends, places};
-use super::selection::{TopicPartitions, existing};
 use crate::exit::{Failure, Failures};
 use crate::options::Format;
-use crate::output::{JsonError, Table, conclude, printable};
+use crate::output::{Table, conclude, printable};
+use crate::remedies::failures_of;
 use crate::time::{before_now_ms, parse_moment_ms, parse_span_ms};
 use clap::Args;
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{
-    AlterGroupOffsets, CommittedOffset, GroupOffsets, GroupState, ListGroupOffsets, OffsetSpec,
-    PartitionKey,
-};
-use headwater_types::ErrorCode;
-use serde::Serialize;
-use std::collections::{BTreeMap, BTreeSet};
+use headwater_operations::groups::TopicPartitions;
+use headwater_operations::groups::reset::{self, Report, Target};
 use std::io::{self, Write};
 use std::path::PathBuf;
-use target::{Known, Target};
 
 /// Resets offsets.
 #[derive(Debug, Args)]
@@ -93,69 +85,22 @@ struct Place {
     to_current: bool,
 }
 
-#[derive(Debug, Serialize)]
-struct Report {
-    group: String,
-    executed: bool,
-    partitions: Vec<Row>,
-}
-
-#[derive(Debug, Serialize)]
-struct Row {
-    topic: String,
-    partition: i32,
-    current: Option<i64>,
-    new: i64,
-    /// Records from there to the end.
-    lag: Option<i64>,
-    error: Option<JsonError>,
-}
-
 impl ResetOffsets {
     pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
-        let mut failures = Vec::new();
         let file = self.scope.from_file.as_deref();
         let listed = file.map(|path| file::read(path, &self.group)).transpose()?;
         let target = match listed {
             Some(offsets) => Target::Each(offsets),
             None => self.place.target()?,
         };
-        let current = committed(admin, &self.group).await?;
-        let is_new = current.is_empty() && !exists(admin, &self.group).await?;
-        if self.scope.all_topics && current.is_empty() {
-            let why = if is_new { "does not exist" } else { "has committed no offsets" };
-            let text = format!("group {} {why}: there is nothing to reset", self.group);
-            let remedy =
-                "`headwater group list` shows the groups; --topic names topics to begin with";
-            return Err(Failure::failed(text).with_remedy(remedy).into());
-        }
-        let partitions = self.scope.partitions(admin, &target, &current, &mut failures).await;
-        let plan = plan(admin, &target, &partitions, &current, &mut failures).await;
+        let plan = reset::plan(admin, &self.group, &self.scope.topics, &target).await?;
         if let Some(path) = &self.to_file {
-            file::write(path, &plan)?;
+            file::write(path, plan.offsets())?;
         }
-        let ends = ends(admin, &partitions, &mut failures).await;
-        let row = |(key, &new): (&PartitionKey, &i64)| Row {
-            topic: key.topic.clone(),
-            partition: key.partition,
-            current: current.get(key).map(|place| place.offset),
-            new,
-            lag: ends.get(key).map(|end| end.saturating_sub(new).max(0)),
-            error: None,
-        };
-        let mut report = Report {
-            group: self.group.clone(),
-            // All or nothing: a plan with a hole in it is not what was meant.
-            executed: self.execute && failures.is_empty() && !plan.is_empty(),
-            partitions: plan.iter().map(row).collect(),
-        };
-        if report.executed {
-            check_inactive(admin, &self.group).await?;
-            execute(admin, &self.group, &plan, &mut report, &mut failures).await;
-        }
-        conclude(format, failures, &report, |report, out| {
+        let report = if self.execute { plan.execute(admin).await? } else { plan.report().clone() };
+        conclude(format, failures_of(&report.errors), &report, |report, out| {
             table(report, out)?;
-            match (report.executed, is_new) {
+            match (report.executed, report.is_new) {
                 (true, _) => Ok(()),
                 (false, false) => writeln!(out, "nothing was changed; --execute does it"),
                 (false, true) => {
@@ -164,30 +109,6 @@ impl ResetOffsets {
                 }
             }
         })
-    }
-}
-
-impl Scope {
-    async fn partitions(
-        &self,
-        admin: &AdminClient,
-        target: &Target,
-        current: &GroupOffsets,
-        failures: &mut Vec<Failure>,
-    ) -> BTreeSet<PartitionKey> {
-        if self.all_topics {
-            return current.keys().cloned().collect();
-        }
-        match target {
-            Target::Each(offsets) => {
-                let named = offsets.keys().map(|key| TopicPartitions {
-                    topic: key.topic.clone(),
-                    partitions: Some([key.partition].into()),
-                });
-                existing(admin, &named.collect::<Vec<_>>(), failures).await
-            }
-            _ => existing(admin, &self.topics, failures).await,
-        }
     }
 }
 
@@ -205,100 +126,6 @@ impl Place {
         targets.into_iter().flatten().next().ok_or_else(|| {
             Failure::usage("where to? Name one of --to-earliest, --to-latest, --to-offset, --to-datetime, --by-duration, --shift-by and --to-current")
         })
-    }
-}
-
-async fn committed(admin: &AdminClient, group: &str) -> Result<GroupOffsets, Failures> {
-    let call = ListGroupOffsets { groups: vec![group.to_owned()], require_stable: false };
-    let outcome = admin.list_group_offsets(call).await.into_values().next();
-    Ok(outcome.transpose()?.unwrap_or_default())
-}
-
-/// Whether there is such a group, with members or without.
-async fn exists(admin: &AdminClient, group: &str) -> Result<bool, Failures> {
-    match admin.describe_groups([group.to_owned()]).await.into_values().next() {
-        Some(Err(error)) if error.error_code() == Some(ErrorCode::GroupIdNotFound) => Ok(false),
-        Some(Err(error)) => Err(error.into()),
-        // Brokers before Kafka 4 describe a group that does not exist as one that is dead.
-        Some(Ok(group)) => Ok(group.state != GroupState::Dead),
-        None => Ok(false),
-    }
-}
-
-/// Where the group shall go on in each partition that has such a place.
-async fn plan(
-    admin: &AdminClient,
-    target: &Target,
-    partitions: &BTreeSet<PartitionKey>,
-    current: &GroupOffsets,
-    failures: &mut Vec<Failure>,
-) -> BTreeMap<PartitionKey, i64> {
-    let earliest = places(admin, partitions, OffsetSpec::Earliest, failures).await;
-    let latest = places(admin, partitions, OffsetSpec::Latest, failures).await;
-    let since = match target {
-        Target::Since(ms) => places(admin, partitions, OffsetSpec::Timestamp(*ms), failures).await,
-        _ => BTreeMap::new(),
-    };
-    let offset = |places: &BTreeMap<PartitionKey, _>, key: &PartitionKey| {
-        places.get(key).and_then(|place: &headwater_client::core::admin::ListedOffset| place.offset)
-    };
-    let mut plan = BTreeMap::new();
-    for key in partitions {
-        let (Some(start), Some(end)) = (offset(&earliest, key), offset(&latest, key)) else {
-            failures.push(Failure::failed(format!("{key} has no log that could be asked")));
-            continue;
-        };
-        let current = current.get(key).map(|place| place.offset);
-        let known = Known { start, end, current, since: offset(&since, key) };
-        match target.offset(key, known) {
-            Ok(offset) => {
-                plan.insert(key.clone(), offset);
-            }
-            Err(text) => failures.push(Failure::failed(format!("{key}: {text}"))),
-        }
-    }
-    plan
-}
-
-/// Members that read would go on where they are and commit that again.
-async fn check_inactive(admin: &AdminClient, group: &str) -> Result<(), Failures> {
-    let described = admin.describe_groups([group.to_owned()]).await.into_values().next();
-    match described {
-        Some(Ok(group)) if !group.state.is_inactive() => {
-            let text = format!(
-                "group {} is {} and has members: nothing was changed",
-                group.group, group.state
-            );
-            Err(Failure::failed(text).with_remedy("stop its members first").into())
-        }
-        Some(Err(error)) if error.error_code() != Some(ErrorCode::GroupIdNotFound) => {
-            Err(error.into())
-        }
-        Some(_) | None => Ok(()),
-    }
-}
-
-async fn execute(
-    admin: &AdminClient,
-    group: &str,
-    plan: &BTreeMap<PartitionKey, i64>,
-    report: &mut Report,
-    failures: &mut Vec<Failure>,
-) {
-    let offsets = plan.iter().map(|(key, &offset)| (key.clone(), CommittedOffset::new(offset)));
-    let call = AlterGroupOffsets { group: group.to_owned(), offsets: offsets.collect() };
-    let outcomes = admin.alter_group_offsets(call).await;
-    for (key, error) in
-        outcomes.into_iter().filter_map(|(key, outcome)| Some((key, outcome.err()?)))
-    {
-        let row = report
-            .partitions
-            .iter_mut()
-            .find(|row| row.topic == key.topic && row.partition == key.partition);
-        if let Some(row) = row {
-            row.error = Some(JsonError::from(&error));
-        }
-        failures.push(error.into());
     }
 }
 

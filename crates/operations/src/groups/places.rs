@@ -1,6 +1,6 @@
 //! Where logs begin and end, for all that is said about lag.
 
-use crate::exit::Failure;
+use crate::Error;
 use headwater_client::AdminClient;
 use headwater_client::core::admin::{ListOffsets, ListedOffset, OffsetSpec, PartitionKey};
 use headwater_types::ErrorCode;
@@ -12,7 +12,7 @@ pub async fn places(
     admin: &AdminClient,
     partitions: &BTreeSet<PartitionKey>,
     spec: OffsetSpec,
-    failures: &mut Vec<Failure>,
+    errors: &mut Vec<Error>,
 ) -> BTreeMap<PartitionKey, ListedOffset> {
     if partitions.is_empty() {
         return BTreeMap::new();
@@ -26,7 +26,7 @@ pub async fn places(
                 places.insert(key, place);
             }
             Err(error) if error.error_code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
-            Err(error) => failures.push(error.into()),
+            Err(error) => errors.push(error.into()),
         }
     }
     places
@@ -36,8 +36,8 @@ pub async fn places(
 pub async fn ends(
     admin: &AdminClient,
     partitions: &BTreeSet<PartitionKey>,
-    failures: &mut Vec<Failure>,
+    errors: &mut Vec<Error>,
 ) -> BTreeMap<PartitionKey, i64> {
-    let places = places(admin, partitions, OffsetSpec::Latest, failures).await;
+    let places = places(admin, partitions, OffsetSpec::Latest, errors).await;
     places.into_iter().filter_map(|(key, place)| Some((key, place.offset?))).collect()
 }

@@ -1,8 +1,7 @@
 //! Chooses new brokers for partitions. A plan copies little, and spreads each partition over the racks.
 
-use crate::exit::{Failure, Failures};
+use crate::Error;
 use crate::layout::{Layout, config_values, without};
-use crate::output::counted;
 use headwater_client::AdminClient;
 use headwater_client::core::admin::{ConfigResource, PartitionKey};
 use headwater_metadata::decide::Placer;
@@ -26,9 +25,10 @@ pub struct Planner<'a> {
 
 impl<'a> Planner<'a> {
     /// Plans with the brokers that are active and not cordoned.
-    pub async fn new(admin: &AdminClient, layout: &'a Layout) -> Result<Self, Failures> {
+    pub async fn new(admin: &AdminClient, layout: &'a Layout) -> Result<Self, Error> {
         let cordoned =
-            config_values(admin, layout.active().map(ConfigResource::broker), CORDONED).await?;
+            config_values(admin, layout.active().map(ConfigResource::broker).collect(), CORDONED)
+                .await?;
         let is_open = |id: &BrokerId| {
             cordoned.get(&ConfigResource::broker(*id)).is_none_or(|folders| folders != ALL_FOLDERS)
         };
@@ -36,7 +36,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Gives partitions so many replicas.
-    pub fn resize(&self, keys: &[PartitionKey], wanted: usize) -> Result<Targets, Failure> {
+    pub fn resize(&self, keys: &[PartitionKey], wanted: usize) -> Result<Targets, Error> {
         let (mut placer, mut load) = (self.placer(), self.load(keys));
         let mut targets = Targets::new();
         for key in keys {
@@ -56,7 +56,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Replaces a broker in all its partitions.
-    pub fn drain(&self, broker: BrokerId) -> Result<Targets, Failure> {
+    pub fn drain(&self, broker: BrokerId) -> Result<Targets, Error> {
         let mut placer = self.placer();
         let mut targets = Targets::new();
         for key in self.layout.held_by(broker) {
@@ -207,15 +207,12 @@ fn extend(
     replicas: &mut Vec<BrokerId>,
     wanted: usize,
     excluded: &[BrokerId],
-) -> Result<(), Failure> {
+) -> Result<(), Error> {
     placer.extend(replicas, wanted, excluded);
     if replicas.len() == wanted {
         return Ok(());
     }
-    let (wanted, found) = (counted(wanted, "replica"), counted(replicas.len(), "broker"));
-    Err(Failure::failed(format!("{key} needs {wanted}, but only {found} can hold one")).with_remedy(
-        "add a broker, or choose fewer replicas with `headwater partition reassign --replication-factor`",
-    ))
+    Err(Error::TooFewBrokers { partition: key.clone(), wanted, found: replicas.len() })
 }
 
 #[cfg(test)]

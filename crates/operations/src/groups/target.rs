@@ -1,10 +1,12 @@
 //! Which offset is meant, given what a partition's log holds.
 
+use crate::Error;
 use headwater_client::core::admin::PartitionKey;
 use std::collections::BTreeMap;
 
 /// The place a group shall go to.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Target {
     /// The first record that is there.
     Earliest,
@@ -37,10 +39,7 @@ pub struct Known {
 
 impl Target {
     /// The offset in one partition, within what its log holds.
-    ///
-    /// # Errors
-    /// Why there is none, in words.
-    pub fn offset(&self, key: &PartitionKey, known: Known) -> Result<i64, &'static str> {
+    pub(super) fn offset(&self, key: &PartitionKey, known: Known) -> Result<i64, Error> {
         let within = |offset: i64| offset.min(known.end).max(known.start);
         match self {
             Self::Earliest => Ok(known.start),
@@ -49,12 +48,12 @@ impl Target {
             Self::Since(_) => Ok(known.since.unwrap_or(known.end)),
             Self::Shift(by) => match known.current {
                 Some(current) => Ok(within(current.saturating_add(*by))),
-                None => Err("the group has no offset here that could be shifted"),
+                None => Err(Error::NothingToShift(key.clone())),
             },
             Self::Current => Ok(known.current.unwrap_or(known.end)),
             Self::Each(offsets) => match offsets.get(key) {
                 Some(offset) => Ok(within(*offset)),
-                None => Err("the file says no offset for it"),
+                None => Err(Error::NoOffsetGiven(key.clone())),
             },
         }
     }

@@ -1,4 +1,4 @@
-//! The rules by which `headwater cluster health` judges a cluster.
+//! The rules by which a cluster's health is judged.
 
 use crate::layout::Layout;
 use headwater_client::core::admin::{PartitionKey, QuorumDescription};
@@ -30,6 +30,7 @@ pub struct Survey {
 /// How much a finding matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
+#[non_exhaustive]
 pub enum Severity {
     /// Clients are refused.
     Critical,
@@ -40,13 +41,18 @@ pub enum Severity {
 }
 
 /// One kind of trouble, and all that have it.
-#[derive(Debug, Serialize)]
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
 pub struct Finding {
+    /// How much it matters.
     pub severity: Severity,
     /// A fixed name for scripts.
     pub kind: &'static str,
+    /// The trouble in words.
     pub message: &'static str,
+    /// The nodes, topics or partitions that have it.
     pub subjects: Vec<String>,
+    /// The operator's next step.
     pub remedy: String,
 }
 

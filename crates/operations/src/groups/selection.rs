@@ -1,6 +1,6 @@
-//! Topics, or some of their partitions, as the command line names them.
+//! Topics, or some of their partitions.
 
-use crate::exit::Failure;
+use crate::Error;
 use headwater_client::AdminClient;
 use headwater_client::core::admin::PartitionKey;
 use std::collections::BTreeSet;
@@ -8,6 +8,7 @@ use std::str::FromStr;
 
 /// `orders`, or `orders:0,2` for two of its partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct TopicPartitions {
     /// The topic's name.
     pub topic: String,
@@ -15,20 +16,32 @@ pub struct TopicPartitions {
     pub partitions: Option<BTreeSet<i32>>,
 }
 
-impl FromStr for TopicPartitions {
-    type Err = String;
+/// A text is not `TOPIC` or `TOPIC:PARTITION,...`.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ParseSelectionError {
+    /// The name is empty.
+    #[error("a topic has a name")]
+    NoTopic,
+    /// This part is no number from 0 on.
+    #[error("{0:?} is no partition")]
+    NoPartition(String),
+}
 
-    fn from_str(text: &str) -> Result<Self, String> {
+impl FromStr for TopicPartitions {
+    type Err = ParseSelectionError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
         let (topic, list) = match text.split_once(':') {
             Some((topic, list)) => (topic, Some(list)),
             None => (text, None),
         };
         if topic.is_empty() {
-            return Err("a topic has a name".to_owned());
+            return Err(ParseSelectionError::NoTopic);
         }
         let number = |text: &str| match text.parse() {
             Ok(number) if number >= 0 => Ok(number),
-            _ => Err(format!("{text:?} is no partition")),
+            _ => Err(ParseSelectionError::NoPartition(text.to_owned())),
         };
         let partitions = list.map(|list| list.split(',').map(number).collect()).transpose()?;
         Ok(Self { topic: topic.to_owned(), partitions })
@@ -36,6 +49,11 @@ impl FromStr for TopicPartitions {
 }
 
 impl TopicPartitions {
+    /// Some partitions of a topic; `None` means all.
+    pub fn new(topic: impl Into<String>, partitions: Option<BTreeSet<i32>>) -> Self {
+        Self { topic: topic.into(), partitions }
+    }
+
     /// Whether a partition is meant.
     pub fn contains(&self, key: &PartitionKey) -> bool {
         let partitions = self.partitions.as_ref();
@@ -48,7 +66,7 @@ impl TopicPartitions {
 pub async fn existing(
     admin: &AdminClient,
     wanted: &[TopicPartitions],
-    failures: &mut Vec<Failure>,
+    errors: &mut Vec<Error>,
 ) -> BTreeSet<PartitionKey> {
     let names: BTreeSet<_> = wanted.iter().map(|topic| topic.topic.clone()).collect();
     let mut there = BTreeSet::new();
@@ -58,7 +76,7 @@ pub async fn existing(
                 topic.partitions.iter().map(|one| PartitionKey::new(name.clone(), one.index)),
             ),
             Err(error) => {
-                failures.push(error.into());
+                errors.push(error.into());
                 continue;
             }
         }
@@ -66,8 +84,7 @@ pub async fn existing(
         for partition in named.filter_map(|topic| topic.partitions.as_ref()).flatten() {
             let key = PartitionKey::new(name.clone(), *partition);
             if !there.contains(&key) {
-                failures
-                    .push(Failure::failed(format!("topic {name} has no partition {partition}")));
+                errors.push(Error::BeyondTopic(key));
             }
         }
     }

@@ -1,6 +1,6 @@
-//! Where a cluster's replicas are: what the commands that judge or move them begin with.
+//! Where a cluster's replicas are: the operations that judge or move them begin here.
 
-use crate::exit::{Failure, Failures};
+use crate::Error;
 use headwater_client::AdminClient;
 use headwater_client::core::AdminError;
 use headwater_client::core::admin::{
@@ -12,10 +12,10 @@ use headwater_types::{BrokerId, ErrorCode};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long a command waits for a node that may be down, if it can go on without the answer.
+/// How long an operation waits for a node that may be down, if it can go on without the answer.
 pub const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How often a command that waits for the cluster looks again.
+/// How often an operation that waits for the cluster looks again.
 pub const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 /// The running reassignments.
@@ -34,13 +34,13 @@ pub struct Layout {
 
 impl Layout {
     /// Asks the cluster.
-    pub async fn read(admin: &AdminClient) -> Result<Self, Failures> {
+    pub async fn read(admin: &AdminClient) -> Result<Self, Error> {
         let moving = moving(admin).await?;
         Ok(Self { moving, ..Self::read_without_controller(admin).await? })
     }
 
     /// Asks for all but the reassignments, which only an active controller can tell.
-    pub async fn read_without_controller(admin: &AdminClient) -> Result<Self, Failures> {
+    pub async fn read_without_controller(admin: &AdminClient) -> Result<Self, Error> {
         let cluster = match admin.describe_cluster(DescribeCluster { include_fenced: true }).await {
             // Apache Kafka before 4.0 does not list fenced brokers.
             Err(error) if !error.is_unreachable() => {
@@ -48,7 +48,8 @@ impl Layout {
             }
             outcome => outcome?,
         };
-        let names = admin.list_topics().await?.into_iter().map(|topic| topic.name);
+        let names: Vec<_> =
+            admin.list_topics().await?.into_iter().map(|topic| topic.name).collect();
         let mut partitions = BTreeMap::new();
         for (name, outcome) in admin.describe_topics(names).await {
             let Some(topic) = unless_deleted(outcome)? else { continue };
@@ -70,11 +71,12 @@ impl Layout {
     }
 
     /// The topics, as resources with configs.
-    pub fn topics(&self) -> impl Iterator<Item = ConfigResource> {
+    pub fn topics(&self) -> Vec<ConfigResource> {
         self.partitions
             .keys()
             .filter(|key| key.partition == 0)
             .map(|key| ConfigResource::topic(&key.topic))
+            .collect()
     }
 
     /// The rack of a broker.
@@ -104,6 +106,16 @@ impl Layout {
             .iter()
             .filter(move |(_, one)| one.replicas.contains(&id))
             .map(|(key, _)| key)
+    }
+
+    /// Those of some partitions that have no leader.
+    pub fn leaderless<'k>(
+        &self,
+        keys: impl Iterator<Item = &'k PartitionKey>,
+    ) -> Vec<PartitionKey> {
+        keys.filter(|key| self.partitions.get(key).is_some_and(|one| one.leader.is_none()))
+            .cloned()
+            .collect()
     }
 
     /// Takes brokers that do not answer for fenced, because the controller needs a moment to notice. Gives the failed
@@ -154,10 +166,11 @@ pub async fn moving(admin: &AdminClient) -> Result<Moving, AdminError> {
 /// The value of one config, for each of the resources where it is not empty.
 pub async fn config_values(
     admin: &AdminClient,
-    resources: impl Iterator<Item = ConfigResource>,
+    resources: Vec<ConfigResource>,
     name: &str,
-) -> Result<BTreeMap<ConfigResource, String>, Failures> {
-    let resources = resources.map(|resource| (resource, Some(vec![name.to_owned()]))).collect();
+) -> Result<BTreeMap<ConfigResource, String>, Error> {
+    let resources =
+        resources.into_iter().map(|resource| (resource, Some(vec![name.to_owned()]))).collect();
     let mut values = BTreeMap::new();
     for (resource, outcome) in
         admin.describe_configs(DescribeConfigs { resources, ..Default::default() }).await
@@ -169,7 +182,7 @@ pub async fn config_values(
     Ok(values)
 }
 
-/// A topic may be deleted between two requests of a command.
+/// A topic may be deleted between two requests of an operation.
 pub fn unless_deleted<T>(outcome: Result<T, AdminError>) -> Result<Option<T>, AdminError> {
     match outcome {
         Err(error) if error.error_code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(None),
@@ -180,12 +193,6 @@ pub fn unless_deleted<T>(outcome: Result<T, AdminError>) -> Result<Option<T>, Ad
 /// Those of `all` that are not among `some`, in their order.
 pub fn without(all: &[BrokerId], some: &[BrokerId]) -> Vec<BrokerId> {
     all.iter().copied().filter(|id| !some.contains(id)).collect()
-}
-
-/// The failure for an id that the cluster does not know.
-pub fn no_such_node(id: BrokerId) -> Failures {
-    let failure = Failure::failed(format!("the cluster has no node {id}"));
-    failure.with_remedy("`headwater cluster describe --fenced` lists the brokers").into()
 }
 
 #[cfg(test)]

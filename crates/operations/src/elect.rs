@@ -1,0 +1,111 @@
+//! Gives partitions their preferred leader, or any leader.
+
+use crate::layout::Layout;
+use crate::report::noted;
+use crate::{Error, ItemError, Selection, Status};
+use headwater_client::AdminClient;
+use headwater_client::core::admin::{
+    ElectLeaders, ElectionType, PartitionDescription, PartitionKey,
+};
+use headwater_types::BrokerId;
+use serde::Serialize;
+
+/// Some elections.
+#[derive(Debug)]
+pub struct Plan {
+    election: ElectionType,
+    report: Report,
+}
+
+/// The partitions that need an election.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Report {
+    /// The partitions, in order.
+    pub partitions: Vec<Row>,
+    /// The errors of single items. The rest of the report holds in spite of them.
+    #[serde(skip)]
+    pub errors: Vec<Error>,
+}
+
+/// The election of one partition.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Row {
+    /// The topic's name.
+    pub topic: String,
+    /// The partition's number.
+    pub partition: i32,
+    /// Before the election.
+    pub leader: Option<i32>,
+    /// The brokers that can win.
+    pub candidates: Vec<i32>,
+    /// How far the change has come.
+    pub status: Status,
+    /// The reason, if the cluster has refused this item.
+    pub error: Option<ItemError>,
+}
+
+/// Finds the partitions that need an election.
+///
+/// # Errors
+/// The cluster does not answer, or a selected partition does not exist.
+pub async fn plan(
+    admin: &AdminClient,
+    selection: &Selection,
+    election: ElectionType,
+) -> Result<Plan, Error> {
+    let layout = Layout::read(admin).await?;
+    let rows = selection.keys(&layout)?.into_iter().filter_map(|key| {
+        let partition = layout.partitions.get(&key)?;
+        let candidates = candidates(election, &layout, partition)?;
+        Some(Row {
+            topic: key.topic,
+            partition: key.partition,
+            leader: partition.leader.map(|id| id.0),
+            status: if candidates.is_empty() { Status::Unavailable } else { Status::Planned },
+            candidates,
+            error: None,
+        })
+    });
+    Ok(Plan { election, report: Report { partitions: rows.collect(), errors: Vec::new() } })
+}
+
+impl Plan {
+    /// The changes that the plan would make.
+    pub fn report(&self) -> &Report {
+        &self.report
+    }
+
+    /// Holds the elections. An unclean one loses the records that the new leader lacks.
+    pub async fn execute(self, admin: &AdminClient) -> Report {
+        let Self { election, mut report } = self;
+        let key = |row: &Row| PartitionKey::new(&row.topic, row.partition);
+        let partitions = report.partitions.iter().map(key).collect();
+        let mut outcomes =
+            admin.elect_leaders(ElectLeaders { election, partitions, ..Default::default() }).await;
+        for row in &mut report.partitions {
+            (row.status, row.error) = match outcomes.remove(&key(row)) {
+                None => continue,
+                Some(Ok(())) => (Status::Elected, None),
+                Some(Err(error)) => (Status::Failed, Some(noted(&mut report.errors, error))),
+            };
+        }
+        report
+    }
+}
+
+/// The brokers that can win. `None` if the partition needs no election.
+fn candidates(
+    election: ElectionType,
+    layout: &Layout,
+    partition: &PartitionDescription,
+) -> Option<Vec<i32>> {
+    if election == ElectionType::Unclean {
+        let lives = |id: &&BrokerId| layout.is_active(**id) && !partition.offline.contains(id);
+        let living = partition.replicas.iter().filter(lives);
+        return partition.leader.is_none().then(|| living.map(|id| id.0).collect());
+    }
+    let preferred = partition.replicas.first().filter(|&&id| Some(id) != partition.leader)?;
+    Some(partition.in_sync.iter().filter(|&id| id == preferred).map(|id| id.0).collect())
+}

@@ -1,0 +1,118 @@
+//! The errors of all operations.
+
+use headwater_client::core::AdminError;
+use headwater_client::core::admin::{GroupState, PartitionKey};
+use headwater_types::{BrokerId, ProducerId};
+
+/// The reason why an operation, or one of its items, has failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// A request has failed.
+    #[error(transparent)]
+    Admin(#[from] AdminError),
+    /// The cluster does not know the node.
+    #[error("the cluster has no node {0}")]
+    NoSuchNode(BrokerId),
+    /// The topic does not exist.
+    #[error("topic {0} does not exist")]
+    NoSuchTopic(String),
+    /// The partition does not exist.
+    #[error("partition {0} does not exist")]
+    NoSuchPartition(PartitionKey),
+    /// A reset names a partition beyond the topic's last one.
+    #[error("topic {} has no partition {}", .0.topic, .0.partition)]
+    BeyondTopic(PartitionKey),
+    /// The wanted replicas of a partition are empty, or name a broker twice.
+    #[error("{0} needs at least one broker, and none twice")]
+    InvalidReplicas(PartitionKey),
+    /// Too few brokers are active and not cordoned.
+    #[error("{partition} needs {}, but only {} can hold one", counted(*.wanted, "replica"), counted(*.found, "broker"))]
+    #[non_exhaustive]
+    TooFewBrokers {
+        /// The first partition that does not fit.
+        partition: PartitionKey,
+        /// Its number of replicas.
+        wanted: usize,
+        /// The number of brokers that can hold one.
+        found: usize,
+    },
+    /// A move has ended elsewhere than planned.
+    #[error("{0} has not moved: its move was cancelled or replaced, or its topic deleted")]
+    NotMoved(PartitionKey),
+    /// A throttle needs a running move.
+    #[error("no partition moves")]
+    NothingMoves,
+    /// The broker must be drained first.
+    #[error("broker {broker} still holds {}", counted(*.count, "replica"))]
+    #[non_exhaustive]
+    HoldsReplicas {
+        /// The broker.
+        broker: BrokerId,
+        /// The number of its replicas.
+        count: usize,
+    },
+    /// The broker must be stopped first.
+    #[error("broker {0} still runs")]
+    BrokerRuns(BrokerId),
+    /// A reset of all offsets names a group that does not exist.
+    #[error("group {0} does not exist: there is nothing to reset")]
+    NoSuchGroup(String),
+    /// A reset of all offsets names a group that has none.
+    #[error("group {0} has committed no offsets: there is nothing to reset")]
+    NoOffsets(String),
+    /// The members must be stopped first.
+    #[error("group {group} is {state} and has members: nothing was changed")]
+    #[non_exhaustive]
+    GroupHasMembers {
+        /// The group's id.
+        group: String,
+        /// Its state.
+        state: GroupState,
+    },
+    /// No leader has told where the log begins and ends.
+    #[error("{0} has no log that could be asked")]
+    NoLog(PartitionKey),
+    /// A shift needs a committed offset.
+    #[error("{0}: the group has no offset here that could be shifted")]
+    NothingToShift(PartitionKey),
+    /// A list of offsets lacks a selected partition.
+    #[error("{0}: no offset is given for it")]
+    NoOffsetGiven(PartitionKey),
+    /// The instances of the Streams application must be stopped first.
+    #[error("application {0} still runs")]
+    ApplicationRuns(String),
+    /// The cluster has no trace of the Streams application.
+    #[error("application {0} has no group and no topics to delete")]
+    NoSuchApplication(String),
+    /// The caller has named a topic that the application does not own.
+    #[error("{topic} is no internal topic of {application}")]
+    #[non_exhaustive]
+    NotInternal {
+        /// The topic's name.
+        topic: String,
+        /// The application's id.
+        application: String,
+    },
+    /// A topic's name fits two applications.
+    #[error("topic {topic} may belong to group {other}")]
+    #[non_exhaustive]
+    AmbiguousTopic {
+        /// The topic's name.
+        topic: String,
+        /// The other application.
+        other: String,
+        /// All topics that may be internal.
+        candidates: Vec<String>,
+    },
+    /// A transaction coordinator is down or has just moved.
+    #[error("cannot tell which transactions hang, because {0} has no steady leader")]
+    UnsteadyCoordinator(PartitionKey),
+    /// A transaction was spared, because it may only seem to hang.
+    #[error("producer {} has written lately, and may have an id that you cannot see", (.0).0)]
+    ProducerMayLive(ProducerId),
+}
+
+fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}

@@ -1,0 +1,73 @@
+//! Moves replicas between brokers. Start at [`plan`].
+
+mod moves;
+pub(crate) mod planner;
+pub mod throttle;
+
+pub use moves::{Plan, Report, Row};
+pub use planner::Targets;
+
+use crate::layout::Layout;
+use crate::selection::check_exists;
+use crate::{Error, Selection};
+use headwater_client::AdminClient;
+use headwater_types::BrokerId;
+use planner::Planner;
+use std::collections::BTreeSet;
+use std::num::NonZeroU16;
+
+/// The wanted change of the selected partitions.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum Change {
+    /// No new move: the plan has the running ones.
+    Running,
+    /// Puts each partition on these brokers, the preferred leader first.
+    To(Vec<BrokerId>),
+    /// Adds or removes replicas until each partition has so many.
+    ReplicationFactor(NonZeroU16),
+    /// Spreads replicas and leaders evenly over brokers and racks.
+    Balance,
+    /// Puts these partitions on their brokers. The selection does not count.
+    Each(Targets),
+}
+
+/// Plans the moves for a change.
+///
+/// # Errors
+/// The cluster does not answer, a partition or broker does not exist, or too few brokers can hold replicas.
+pub async fn plan(
+    admin: &AdminClient,
+    selection: &Selection,
+    change: Change,
+) -> Result<Plan, Error> {
+    let mut layout = Layout::read(admin).await?;
+    layout.probe(admin).await;
+    let keys = selection.keys(&layout)?;
+    let targets = match change {
+        Change::Running => keys.iter().map(|key| (key.clone(), layout.target(key))).collect(),
+        Change::To(replicas) => {
+            checked(&layout, keys.into_iter().map(|key| (key, replicas.clone())).collect())?
+        }
+        Change::ReplicationFactor(count) => {
+            Planner::new(admin, &layout).await?.resize(&keys, count.get().into())?
+        }
+        Change::Balance => Planner::new(admin, &layout).await?.balance(&keys),
+        Change::Each(targets) => checked(&layout, targets)?,
+    };
+    Ok(Plan::new(admin, layout, targets).await)
+}
+
+/// Refuses the whole plan of a user if the controller would refuse a part of it.
+fn checked(layout: &Layout, targets: Targets) -> Result<Targets, Error> {
+    for (key, replicas) in &targets {
+        check_exists(layout, key)?;
+        if let Some(&unknown) = replicas.iter().find(|id| !layout.brokers.contains_key(id)) {
+            return Err(Error::NoSuchNode(unknown));
+        }
+        if replicas.is_empty() || replicas.iter().collect::<BTreeSet<_>>().len() < replicas.len() {
+            return Err(Error::InvalidReplicas(key.clone()));
+        }
+    }
+    Ok(targets)
+}

@@ -1,0 +1,290 @@
+//! Starts a plan of reassignments, and follows it to its end.
+
+use super::planner::{ALL_FOLDERS, CORDONED, Targets};
+use super::throttle;
+use crate::layout::{LOOK_EVERY, Layout, without};
+use crate::report::noted;
+use crate::{Error, ItemError, Status};
+use headwater_client::AdminClient;
+use headwater_client::core::admin::{
+    AlterConfigs, AlterPartitionReassignments, ConfigChange, ConfigOperation, ConfigResource,
+    PartitionKey,
+};
+use headwater_types::BrokerId;
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Looks in a row that must find a partition at rest on other brokers than planned. One is not enough, because a
+/// broker's metadata may be a moment behind.
+const LOOKS_ASTRAY_MAX: u32 = 10;
+
+/// Looks in a row that must fail before the operation stops waiting.
+const LOOKS_FAILED_MAX: u32 = 5;
+
+/// Some reassignments, planned or running.
+#[derive(Debug)]
+pub struct Plan {
+    /// As of the last look at the cluster.
+    layout: Layout,
+    moves: BTreeMap<PartitionKey, Move>,
+    cordon: Option<BrokerId>,
+    throttle: Option<i64>,
+    errors: Vec<Error>,
+}
+
+#[derive(Debug)]
+struct Move {
+    from: Vec<BrokerId>,
+    to: Vec<BrokerId>,
+    status: Status,
+    /// For all new replicas together; `None` if no broker has told the partition's size.
+    bytes_left: Option<u64>,
+    looks_astray: u32,
+    error: Option<ItemError>,
+}
+
+impl Plan {
+    /// Takes the partitions that are not at their targets yet.
+    pub(crate) async fn new(admin: &AdminClient, layout: Layout, targets: Targets) -> Self {
+        let moves = targets.into_iter().filter_map(|(key, to)| {
+            let status = match to == layout.target(&key) {
+                true => layout.moving.contains_key(&key).then_some(Status::Moving)?,
+                false => Status::Planned,
+            };
+            let from = layout.original(&key);
+            Some((key, Move { from, to, status, bytes_left: None, looks_astray: 0, error: None }))
+        });
+        let moves = moves.collect();
+        let mut plan = Self { layout, moves, cordon: None, throttle: None, errors: Vec::new() };
+        plan.measure(admin).await;
+        plan
+    }
+
+    pub(crate) fn cordoning(self, broker: BrokerId) -> Self {
+        // Only the broker itself accepts its configs.
+        Self { cordon: self.layout.is_active(broker).then_some(broker), ..self }
+    }
+
+    /// Limits the speed at which each broker copies.
+    #[must_use]
+    pub fn throttled(self, bytes_per_second: i64) -> Self {
+        Self { throttle: Some(bytes_per_second), ..self }
+    }
+
+    /// The moves of the plan.
+    pub fn report(&self) -> Report {
+        let numbers = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0).collect();
+        let rows = self.moves.iter().map(|(key, one)| Row {
+            topic: key.topic.clone(),
+            partition: key.partition,
+            from: numbers(&one.from),
+            replicas: numbers(&one.to),
+            bytes_left: one.bytes_left,
+            status: one.status,
+            error: one.error.clone(),
+        });
+        let open = || self.with(Status::Planned).chain(self.with(Status::Moving));
+        let brokers = open().flat_map(|(_, one)| one.to.iter().copied());
+        Report {
+            version: 1,
+            partitions: rows.collect(),
+            brokers_down: brokers.filter(|&id| !self.layout.is_active(id)).collect(),
+            leaderless: self.layout.leaderless(open().map(|(key, _)| key)),
+            errors: self.errors.clone(),
+        }
+    }
+
+    /// Starts the moves and returns. A throttle stays until [`throttle`] removes it.
+    ///
+    /// # Errors
+    /// The cluster refuses the cordon or the throttle. No move has begun then.
+    pub async fn start(mut self, admin: &AdminClient) -> Result<Report, Error> {
+        self.begin(admin).await?;
+        Ok(self.report())
+    }
+
+    /// Starts the moves, waits for their end without a time limit, and removes their throttle. Calls `progress` when
+    /// they have begun, and after each later look at the cluster.
+    ///
+    /// # Errors
+    /// Those of [`Plan::start`], or the cluster stops answering. Moves that have begun go on.
+    pub async fn execute(
+        mut self,
+        admin: &AdminClient,
+        mut progress: impl FnMut(&Report),
+    ) -> Result<Report, Error> {
+        self.begin(admin).await?;
+        progress(&self.report());
+        loop {
+            self.layout = look(admin).await?;
+            self.settle();
+            if self.with(Status::Moving).next().is_none() {
+                break;
+            }
+            self.measure(admin).await;
+            progress(&self.report());
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+        if self.throttle.is_some() && !self.moves.is_empty() {
+            throttle::release(admin, &self.layout, &self.targets()).await?;
+        }
+        Ok(self.report())
+    }
+
+    /// Cancels those moves of the plan that run. Their partitions stay on the old brokers.
+    pub async fn cancel(mut self, admin: &AdminClient) -> Report {
+        let running = self.with(Status::Moving).map(|(key, _)| (key.clone(), None)).collect();
+        self.alter(admin, running, Status::Cancelled).await;
+        self.report()
+    }
+
+    async fn begin(&mut self, admin: &AdminClient) -> Result<(), Error> {
+        if let Some(broker) = self.cordon {
+            cordon(admin, broker).await?;
+        }
+        if let Some(rate) = self.throttle
+            && !self.moves.is_empty()
+        {
+            throttle::set(admin, &self.layout, &self.targets(), rate).await?;
+        }
+        let planned = self
+            .with(Status::Planned)
+            .map(|(key, one)| (key.clone(), Some(one.to.clone())))
+            .collect();
+        self.alter(admin, planned, Status::Moving).await;
+        Ok(())
+    }
+
+    fn targets(&self) -> Targets {
+        self.moves.iter().map(|(key, one)| (key.clone(), one.to.clone())).collect()
+    }
+
+    fn with(&self, status: Status) -> impl Iterator<Item = (&PartitionKey, &Move)> {
+        self.moves.iter().filter(move |(_, one)| one.status == status)
+    }
+
+    async fn alter(
+        &mut self,
+        admin: &AdminClient,
+        partitions: BTreeMap<PartitionKey, Option<Vec<BrokerId>>>,
+        then: Status,
+    ) {
+        let call = AlterPartitionReassignments { partitions, ..Default::default() };
+        for (key, outcome) in admin.alter_partition_reassignments(call).await {
+            let Some(one) = self.moves.get_mut(&key) else { continue };
+            one.error = outcome.err().map(|error| noted(&mut self.errors, error));
+            one.status = if one.error.is_none() { then } else { Status::Failed };
+        }
+    }
+
+    fn settle(&mut self) {
+        let layout = &self.layout;
+        for (key, one) in self.moves.iter_mut().filter(|(_, one)| one.status == Status::Moving) {
+            one.looks_astray = if layout.target(key) == one.to { 0 } else { one.looks_astray + 1 };
+            if one.looks_astray == 0 && !layout.moving.contains_key(key) {
+                (one.status, one.bytes_left) = (Status::Done, Some(0));
+            } else if one.looks_astray == LOOKS_ASTRAY_MAX {
+                one.status = Status::Cancelled;
+                self.errors.push(Error::NotMoved(key.clone()));
+            }
+        }
+    }
+
+    /// Compares the sizes of the new replicas with those of the old ones.
+    async fn measure(&mut self, admin: &AdminClient) {
+        let open = self.with(Status::Planned).chain(self.with(Status::Moving));
+        let keys = open.map(|(key, _)| key.clone()).collect();
+        let mut sizes: BTreeMap<PartitionKey, BTreeMap<BrokerId, u64>> = BTreeMap::new();
+        for (broker, folders) in self.layout.log_dirs(admin, keys).await {
+            let replicas = folders.into_iter().flatten().flat_map(|folder| folder.replicas);
+            for (key, log) in replicas.filter(|(_, log)| !log.future) {
+                sizes
+                    .entry(key)
+                    .or_default()
+                    .insert(broker, u64::try_from(log.size_bytes).unwrap_or(0));
+            }
+        }
+        for (key, sizes) in sizes {
+            let Some(one) = self.moves.get_mut(&key) else { continue };
+            let whole = one.from.iter().filter_map(|id| sizes.get(id)).max();
+            let copied = without(&one.to, &one.from)
+                .into_iter()
+                .map(|id| sizes.get(&id).copied().unwrap_or(0));
+            one.bytes_left = whole.map(|whole| {
+                copied.map(|has| whole.saturating_sub(has)).fold(0, u64::saturating_add)
+            });
+        }
+    }
+}
+
+/// Reads the layout. A failover of the controller must not end a wait of hours.
+async fn look(admin: &AdminClient) -> Result<Layout, Error> {
+    for _ in 1..LOOKS_FAILED_MAX {
+        if let Ok(layout) = Layout::read(admin).await {
+            return Ok(layout);
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+    Layout::read(admin).await
+}
+
+/// Keeps new partitions away from a broker.
+async fn cordon(admin: &AdminClient, broker: BrokerId) -> Result<(), Error> {
+    let operation = ConfigOperation::Set(ALL_FOLDERS.to_owned());
+    let change = ConfigChange { name: CORDONED.to_owned(), operation };
+    let resources = [(ConfigResource::broker(broker), vec![change])].into();
+    let outcomes = admin.alter_configs(AlterConfigs { resources, validate_only: false }).await;
+    Ok(outcomes.into_values().collect::<Result<(), _>>()?)
+}
+
+/// The state of some moves. Its JSON is also a plan for kafka-reassign-partitions.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Report {
+    /// The version of Kafka's file format.
+    pub version: u8,
+    /// The partitions, in order.
+    pub partitions: Vec<Row>,
+    /// The brokers that are down and that a move waits for.
+    #[serde(skip)]
+    pub brokers_down: BTreeSet<BrokerId>,
+    /// The partitions that cannot move, because they have no leader to copy from.
+    #[serde(skip)]
+    pub leaderless: Vec<PartitionKey>,
+    /// The errors of single items. The rest of the report holds in spite of them.
+    #[serde(skip)]
+    pub errors: Vec<Error>,
+}
+
+impl Report {
+    /// The number of partitions with a status.
+    pub fn count(&self, status: Status) -> usize {
+        self.partitions.iter().filter(|row| row.status == status).count()
+    }
+
+    /// The bytes that the running moves still have to copy, as far as brokers have told.
+    pub fn bytes_left(&self) -> u64 {
+        let moving = self.partitions.iter().filter(|row| row.status == Status::Moving);
+        moving.filter_map(|row| row.bytes_left).fold(0, u64::saturating_add)
+    }
+}
+
+/// The move of one partition.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Row {
+    /// The topic's name.
+    pub topic: String,
+    /// The partition's number.
+    pub partition: i32,
+    /// The brokers before the move.
+    pub from: Vec<i32>,
+    /// The brokers after the move, the preferred leader first.
+    pub replicas: Vec<i32>,
+    /// The bytes that all new replicas lack, if a broker has told the size.
+    pub bytes_left: Option<u64>,
+    /// How far the change has come.
+    pub status: Status,
+    /// The reason, if the cluster has refused this item.
+    pub error: Option<ItemError>,
+}

@@ -1,0 +1,68 @@
+//! The parts that all reports share.
+
+use crate::Error;
+use headwater_client::core::{AdminError, Disposition};
+use serde::Serialize;
+use std::fmt;
+
+/// The error of one item, as programs read it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct ItemError {
+    /// Kafka's name of the error, where a broker sent one.
+    pub code: Option<&'static str>,
+    /// The whole text.
+    pub message: String,
+    /// Whether trying again can help.
+    pub retriable: bool,
+}
+
+impl From<&AdminError> for ItemError {
+    fn from(error: &AdminError) -> Self {
+        Self {
+            code: error.error_code().map(headwater_types::ErrorCode::name),
+            message: error.to_string(),
+            retriable: error.disposition() == Disposition::Retriable,
+        }
+    }
+}
+
+/// Adds an error to those of a report, and gives it as a row shows it.
+pub fn noted(errors: &mut Vec<Error>, error: AdminError) -> ItemError {
+    let shown = ItemError::from(&error);
+    errors.push(error.into());
+    shown
+}
+
+/// The state of one item of a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Status {
+    /// The change has not begun.
+    Planned,
+    /// The new replicas copy.
+    Moving,
+    /// The move is complete.
+    Done,
+    /// The move was cancelled or replaced.
+    Cancelled,
+    /// No replica can win the election.
+    Unavailable,
+    /// The partition has its new leader.
+    Elected,
+    /// No coordinator will end the transaction.
+    Hanging,
+    /// The plan leaves the transaction alone.
+    Spared,
+    /// The transaction is aborted.
+    Aborted,
+    /// The cluster has refused the change.
+    Failed,
+}
+
+impl fmt::Display for Status {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}

@@ -1,0 +1,7 @@
+//! Finds and aborts the transactions that hold consumers up.
+
+mod describe;
+pub mod hanging;
+pub mod producers;
+
+pub use describe::{OPEN, Report, Row, describe};
