@@ -2,10 +2,17 @@
 //! reads them. For several groups that tool writes `GROUP,TOPIC,PARTITION,OFFSET`.
 
 use crate::exit::Failure;
+use crate::output::counted;
 use headwater_client::core::admin::PartitionKey;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::Path;
+
+/// The columns in Kafka's order. The first may be missing.
+const COLUMNS: [&str; 4] = ["group", "topic", "partition", "offset"];
+
+/// Spreadsheets choose one by the user's language.
+const SEPARATORS: [char; 3] = [',', ';', '\t'];
 
 /// Reads a group's plan.
 ///
@@ -14,13 +21,14 @@ use std::path::Path;
 pub fn read(path: &Path, group: &str) -> Result<BTreeMap<PartitionKey, i64>, Failure> {
     let failed = |error| Failure::failed(format!("{}: {error}", path.display()));
     let text = crate::text_file::read(path).map_err(failed)?;
-    let plan = parse(&text, group).map_err(|line| {
-        Failure::failed(format!("{} line {line}: write TOPIC,PARTITION,OFFSET", path.display()))
+    let plan = parse(&text, group).map_err(|(line, cause)| {
+        Failure::failed(format!("{} line {line}: {cause}", path.display()))
+            .with_remedy("write TOPIC,PARTITION,OFFSET, and numbers as digits only")
     })?;
-    let has_entries = !text.trim_start_matches('\u{feff}').trim().is_empty();
-    if plan.is_empty() && has_entries {
+    if plan.is_empty() && lines(&text).next().is_some() {
         let text = format!("{} has no offsets of group {group}", path.display());
-        return Err(Failure::failed(text).with_remedy("its lines name other groups"));
+        return Err(Failure::failed(text)
+            .with_remedy("of four columns the first is the group; write numbers without commas"));
     }
     Ok(plan)
 }
@@ -39,30 +47,82 @@ pub fn write(path: &Path, plan: &BTreeMap<PartitionKey, i64>) -> Result<(), Fail
         .map_err(|error| Failure::failed(format!("{}: {error}", path.display())))
 }
 
-/// The group's plan in a text, or the number of the first line that makes no sense.
-fn parse(text: &str, group: &str) -> Result<BTreeMap<PartitionKey, i64>, usize> {
-    let mut plan = BTreeMap::new();
-    // Spreadsheets begin a file with a byte-order mark.
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    for (number, line) in (1_usize..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty())
-    {
-        let (of_group, key, offset) = entry(line).ok_or(number)?;
-        if of_group.is_none_or(|one| one == group) {
-            plan.insert(key, offset);
+/// The group's plan in a text, or the number of the first wrong line and the cause.
+fn parse(text: &str, group: &str) -> Result<BTreeMap<PartitionKey, i64>, (usize, String)> {
+    let (mut plan, mut lines) = (BTreeMap::new(), lines(text).peekable());
+    let Some(&(_, first)) = lines.peek() else { return Ok(plan) };
+    let separator = SEPARATORS.into_iter().find(|&one| cells(first, one).len() >= 3).unwrap_or(',');
+    // The first line fixes the columns. Otherwise `orders,0,1,200` would pass for a line of another group.
+    let mut columns = cells(&first.to_lowercase(), separator);
+    let usual = COLUMNS.into_iter().skip(usize::from(columns.len() != COLUMNS.len()));
+    let usual: Vec<_> = usual.map(str::to_owned).collect();
+    if columns.len() == usual.len() && usual.iter().all(|name| columns.contains(name)) {
+        lines.next();
+    } else {
+        columns = usual;
+    }
+    for (number, line) in lines {
+        let cells = cells(line, separator);
+        let (of_group, key, offset) = entry(&columns, &cells).map_err(|cause| (number, cause))?;
+        if of_group.is_none_or(|one| one == group)
+            && plan.insert(key.clone(), offset).is_some_and(|earlier| earlier != offset)
+        {
+            return Err((number, format!("an earlier line has another offset for {key}")));
         }
     }
     Ok(plan)
 }
 
+/// The lines with content, and their numbers. Spreadsheets add a byte-order mark, empty rows, and a line `sep=;`.
+fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    let lines = text.trim_start_matches('\u{feff}').lines().flat_map(|line| line.split('\r'));
+    let is_filler = |one: char| one.is_whitespace() || one == '"' || SEPARATORS.contains(&one);
+    (1..).zip(lines).filter(move |(_, line)| !matches!(line.trim_matches(is_filler), "" | "sep="))
+}
+
+/// The cells of a line, without the empty ones at its end. A separator between quotes belongs to its cell.
+fn cells(line: &str, separator: char) -> Vec<String> {
+    let mut is_quoted = false;
+    let parts = line.split(|letter| {
+        is_quoted ^= letter == '"';
+        letter == separator && !is_quoted
+    });
+    let unquoted = |cell: &str| {
+        let inner = cell.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
+        inner.unwrap_or(cell).replace("\"\"", "\"")
+    };
+    let mut cells: Vec<_> = parts.map(str::trim).map(unquoted).collect();
+    while cells.pop_if(|cell| cell.is_empty()).is_some() {}
+    cells
+}
+
 /// One line; the group where it names one.
-fn entry(line: &str) -> Option<(Option<&str>, PartitionKey, i64)> {
-    // Spreadsheets and Kafka's tool put quotes around texts.
-    let mut cells = line.split(',').map(|cell| cell.trim().trim_matches('"'));
-    let group = if cells.clone().count() == 4 { cells.next() } else { None };
-    let topic = cells.next().filter(|topic| !topic.is_empty())?;
-    let partition = cells.next()?.parse().ok().filter(|&partition: &i32| partition >= 0)?;
-    let offset = cells.next()?.parse().ok().filter(|&offset: &i64| offset >= 0)?;
-    cells.next().is_none().then(|| (group, PartitionKey::new(topic, partition), offset))
+fn entry<'c>(
+    columns: &[String],
+    cells: &'c [String],
+) -> Result<(Option<&'c str>, PartitionKey, i64), String> {
+    if cells.len() != columns.len() {
+        return Err(format!(
+            "expected {} ({}), but found {}",
+            counted(columns.len(), "column"),
+            columns.join(", "),
+            cells.len()
+        ));
+    }
+    let named = || columns.iter().zip(cells);
+    if let Some((name, _)) = named().find(|(_, cell)| cell.is_empty()) {
+        return Err(format!("the {name} is empty"));
+    }
+    let [group, topic, partition, offset] = COLUMNS
+        .map(|wanted| named().find(|(name, _)| *name == wanted).map(|(_, cell)| cell.as_str()));
+    let key = PartitionKey::new(topic.unwrap_or_default(), number("partition", partition)?);
+    Ok((group, key, number("offset", offset)?))
+}
+
+fn number<T: TryFrom<u64>>(name: &str, cell: Option<&str>) -> Result<T, String> {
+    let cell = cell.unwrap_or_default();
+    let number = cell.parse::<u64>().ok().and_then(|number| number.try_into().ok());
+    number.ok_or_else(|| format!("{cell:?} is no {name}"))
 }
 
 #[cfg(test)]
@@ -96,7 +156,38 @@ mod tests {
         let plan = parse("\u{feff}\"a\",0,7\r\n\r\n", "g").unwrap();
         assert_eq!(plan, [(PartitionKey::new("a", 0), 7)].into());
         for wrong in ["a,0", "a,x,1", "a,0,-1", ",0,1", "g,a,0,1,2"] {
-            assert_eq!(parse(&format!("a,1,1\n{wrong}"), "g"), Err(2), "{wrong}");
+            assert_eq!(parse(&format!("a,1,1\n{wrong}"), "g").unwrap_err().0, 2, "{wrong}");
+        }
+    }
+
+    #[test]
+    fn no_line_is_dropped_in_silence() {
+        for (text, line, cause) in [
+            ("a,0,\"1,200\"\na,2,7", 1, "\"1,200\" is no offset"),
+            ("a;0;1.200", 1, "\"1.200\" is no offset"),
+            ("a,2,7\na,0,1,200", 2, "expected 3 columns"),
+            ("a,0,1,200\na,2,7", 2, "expected 4 columns"),
+            ("g,a,0,1\n,a,1,1", 2, "the group is empty"),
+            ("a,0,1\na,0,2", 2, "another offset for a-0"),
+        ] {
+            let told = parse(text, "g").unwrap_err();
+            assert!(told.0 == line && told.1.contains(cause), "{text}: {told:?}");
+        }
+    }
+
+    #[test]
+    fn the_forms_of_spreadsheets_are_read() {
+        for text in [
+            "TOPIC;PARTITION;OFFSET\r\na;0;1200\r\n;;\r\n",
+            "sep=;\ra;0;1200;;\r",
+            "Offset\tTopic\tPartition\n1200\ta\t0",
+            "group,topic,partition,offset\n\"g,1\",a,0,1200",
+        ] {
+            assert_eq!(
+                parse(text, "g,1"),
+                Ok([(PartitionKey::new("a", 0), 1200)].into()),
+                "{text}"
+            );
         }
     }
 
