@@ -1,12 +1,13 @@
 //! `headwater topic delete`.
 
-use crate::exit::Failures;
+use crate::exit::{Failure, Failures};
 use crate::options::Format;
 use crate::output::{JsonError, Table, conclude, noted};
 use clap::Args;
 use headwater_client::AdminClient;
 use headwater_client::core::AdminError;
 use headwater_client::core::admin::{DeleteTopics, TopicKey};
+use headwater_metadata::decide::{INTERNAL_TOPICS, TRANSACTIONS_TOPIC};
 use headwater_types::{ErrorCode, TopicId};
 use serde::Serialize;
 
@@ -24,6 +25,10 @@ pub struct Delete {
     /// Succeed if the topic does not exist
     #[arg(long)]
     if_exists: bool,
+
+    /// Also delete internal topics, and with them all groups or all transactions
+    #[arg(long)]
+    force: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -41,6 +46,9 @@ struct Row {
 
 impl Delete {
     pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
+        if !self.force {
+            self.check_none_internal(admin).await?;
+        }
         let names = self.topics.into_iter().map(TopicKey::Name);
         let ids = self.id.into_iter().map(TopicKey::Id);
         let call = DeleteTopics { topics: names.chain(ids).collect(), ..Default::default() };
@@ -60,6 +68,23 @@ impl Delete {
             report.topics.push(row);
         }
         conclude(format, failures, &report, table)
+    }
+
+    async fn check_none_internal(&self, admin: &AdminClient) -> Result<(), Failures> {
+        let mut names = self.topics.clone();
+        if !self.id.is_empty() {
+            let all = admin.list_topics().await?.into_iter();
+            names.extend(all.filter(|topic| self.id.contains(&topic.id)).map(|topic| topic.name));
+        }
+        names.retain(|name| INTERNAL_TOPICS.contains(&name.as_str()));
+        let refusal = |name: &String| {
+            let held = if name == TRANSACTIONS_TOPIC { "transactions" } else { "groups" };
+            Failure::failed(format!(
+                "topic {name} holds the state of all {held}: nothing was deleted"
+            ))
+            .with_remedy("--force deletes an internal topic, and its state is lost")
+        };
+        Failures::check(names.iter().map(refusal).collect())
     }
 }
 
