@@ -254,6 +254,30 @@ mod tests {
     }
 
     #[test]
+    fn a_drain_spreads_replicas_and_leaders_over_all_brokers() {
+        for (count, factor) in [(4, 2), (6, 1), (6, 2), (6, 3), (9, 2), (9, 3)] {
+            let ring = |first| (0..factor).map(|at| (first + at) % count + 1).collect::<Vec<i32>>();
+            let before: Vec<_> = (0..count * 12).map(ring).collect();
+            let before: Vec<_> = before.iter().map(Vec::as_slice).collect();
+            let layout = Layout::example(&"a".repeat(count as usize), &before);
+            let (planner, _) = planner(&layout);
+            let targets = planner.drain(BrokerId(1)).unwrap();
+            let new = |places| {
+                planner.count(
+                    targets
+                        .iter()
+                        .flat_map(|(key, to)| without(&to[..places], &layout.target(key))),
+                )
+            };
+            let gains: Vec<_> = new(factor as usize).into_values().skip(1).collect();
+            let share = gains.iter().sum::<i64>() / i64::from(count - 1);
+            assert!(gains.iter().all(|&gain| gain > 0 && gain.abs_diff(share) <= 2), "{gains:?}");
+            let leaders = new(1).into_values().filter(|&gain| gain > 0).count();
+            assert_eq!(leaders as i32, count - factor, "{count} brokers, {factor} replicas");
+        }
+    }
+
+    #[test]
     fn a_balance_copies_only_the_share_of_a_new_broker() {
         let layout = Layout::example("aaaa", &[&[1, 2, 3][..]; 8]);
         let (first, keys) = planner(&layout);
