@@ -3,6 +3,7 @@
 use crate::exit::{Failure, Failures};
 use crate::output::joined;
 use headwater_operations::Error;
+use headwater_operations::elect::unclean_commands;
 
 /// The failures of a report's items.
 pub fn failures_of(errors: &[Error]) -> Vec<Failure> {
@@ -28,18 +29,29 @@ impl From<Error> for Failure {
 fn remedy(error: &Error) -> Option<String> {
     let text = match error {
         Error::NoSuchNode(_) => "`headwater cluster describe --fenced` lists the brokers",
-        Error::TooFewBrokers { .. } => {
-            "add a broker, or choose fewer replicas with `headwater partition reassign --replication-factor`"
-        }
+        Error::TooFewBrokers { found: 0, .. } => "add a broker",
+        Error::TooFewBrokers { partition, found, .. } => &format!(
+            "add a broker, or see the plan for fewer replicas: `headwater partition reassign {} --replication-factor {found}`",
+            partition.topic
+        ),
         Error::NothingMoves => {
             "give --throttle to `headwater partition reassign` or `headwater cluster drain`"
         }
+        Error::HoldsReplicas { broker, leaderless, .. } if !leaderless.is_empty() => &format!(
+            "some have no leader to copy from. If broker {broker} is lost for good, run \
+             `headwater cluster drain {broker} --execute --no-wait`, and then give up the records that only it had: {}",
+            unclean_commands(leaderless)
+        ),
         Error::HoldsReplicas { broker, .. } => {
             &format!("`headwater cluster drain {broker}` moves them away")
         }
         Error::BrokerRuns(id) => {
             &format!("stop it once `headwater cluster health --before-stop {id}` agrees")
         }
+        Error::VoterRuns(id) => &format!("stop it first, or run `headwater quorum remove {id}`"),
+        Error::StalePlan => "run the command again",
+        Error::SeparateClusters(_) => "name the servers of one cluster with --bootstrap-server",
+        Error::NoSuchTransactionalId(_) => "`headwater transaction list` shows the ids",
         Error::NoSuchGroup(_) | Error::NoOffsets(_) => {
             "`headwater group list` shows the groups; --topic names topics to begin with"
         }

@@ -1,6 +1,8 @@
 //! Gives partitions their preferred leader, or any leader.
 
+use crate::cluster::identity::check_one_cluster;
 use crate::layout::Layout;
+use crate::report::commands;
 use crate::report::noted;
 use crate::{Error, ItemError, Selection, Status};
 use headwater_client::AdminClient;
@@ -9,6 +11,7 @@ use headwater_client::core::admin::{
 };
 use headwater_types::BrokerId;
 use serde::Serialize;
+use std::collections::BTreeMap;
 
 /// Some elections.
 #[derive(Debug)]
@@ -55,6 +58,9 @@ pub async fn plan(
     selection: &Selection,
     election: ElectionType,
 ) -> Result<Plan, Error> {
+    if election == ElectionType::Unclean {
+        check_one_cluster(admin).await?;
+    }
     let layout = Layout::read(admin).await?;
     let rows = selection.keys(&layout)?.into_iter().filter_map(|key| {
         let partition = layout.partitions.get(&key)?;
@@ -93,6 +99,17 @@ impl Plan {
         }
         report
     }
+}
+
+/// The commands that hold an unclean election in exactly these partitions, quoted for a message.
+pub fn unclean_commands(partitions: &[PartitionKey]) -> String {
+    let mut topics: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for key in partitions {
+        topics.entry(&key.topic).or_default().push(key.partition.to_string());
+    }
+    commands(topics, |(topic, numbers)| {
+        format!("partition elect {topic} -p {} --unclean --execute", numbers.join(","))
+    })
 }
 
 /// The brokers that can win. `None` if the partition needs no election.

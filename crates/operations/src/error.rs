@@ -51,10 +51,24 @@ pub enum Error {
         broker: BrokerId,
         /// The number of its replicas.
         count: usize,
+        /// Its partitions that have no leader to copy from.
+        leaderless: Vec<PartitionKey>,
     },
     /// The broker must be stopped first.
     #[error("broker {0} still runs")]
     BrokerRuns(BrokerId),
+    /// The voter must be stopped first, or leave the quorum.
+    #[error("controller {0} still runs and votes")]
+    VoterRuns(BrokerId),
+    /// The cluster has changed since the plan was made.
+    #[error("the cluster has changed since the plan was made: nothing was changed")]
+    StalePlan,
+    /// The bootstrap servers disagree. Each text names a cluster id and its servers.
+    #[error("the bootstrap servers belong to different clusters: {}", .0.join(", "))]
+    SeparateClusters(Vec<String>),
+    /// No coordinator knows the transactional id.
+    #[error("transactional id {0} does not exist")]
+    NoSuchTransactionalId(String),
     /// A reset of all offsets names a group that does not exist.
     #[error("group {0} does not exist: there is nothing to reset")]
     NoSuchGroup(String),

@@ -108,14 +108,15 @@ impl Layout {
             .map(|(key, _)| key)
     }
 
-    /// Those of some partitions that have no leader.
+    /// Those of some partitions that have no leader, or whose replicas in sync are all down.
     pub fn leaderless<'k>(
         &self,
         keys: impl Iterator<Item = &'k PartitionKey>,
     ) -> Vec<PartitionKey> {
-        keys.filter(|key| self.partitions.get(key).is_some_and(|one| one.leader.is_none()))
-            .cloned()
-            .collect()
+        let is_offline = |one: &PartitionDescription| {
+            one.leader.is_none() || !one.in_sync.iter().any(|&id| self.is_active(id))
+        };
+        keys.filter(|key| self.partitions.get(key).is_some_and(is_offline)).cloned().collect()
     }
 
     /// Takes brokers that do not answer for fenced, because the controller needs a moment to notice. Gives the failed

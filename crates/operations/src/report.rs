@@ -66,3 +66,9 @@ impl fmt::Display for Status {
         self.serialize(f)
     }
 }
+
+/// One command of the command line for each item, as a remedy quotes them.
+pub fn commands<T>(items: impl IntoIterator<Item = T>, words: impl Fn(T) -> String) -> String {
+    let quoted = items.into_iter().map(|item| format!("`headwater {}`", words(item)));
+    quoted.collect::<Vec<_>>().join(" and ")
+}

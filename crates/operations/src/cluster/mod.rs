@@ -3,4 +3,9 @@
 pub mod drain;
 mod findings;
 pub mod health;
+pub(crate) mod identity;
+mod quorum;
 pub mod remove;
+mod rules;
+mod sites;
+mod survey;

@@ -1,5 +1,7 @@
-//! Removes a node that was drained and stopped.
+//! Removes a node that was drained and stopped. A voter that runs never loses its vote here.
 
+use super::identity::check_one_cluster;
+use super::quorum;
 use crate::Error;
 use crate::layout::Layout;
 use headwater_client::AdminClient;
@@ -15,7 +17,7 @@ pub struct Plan {
 }
 
 /// The roles that a node loses.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Report {
     /// The node's id.
@@ -24,6 +26,8 @@ pub struct Report {
     pub voter: bool,
     /// Whether its broker is unregistered.
     pub broker: bool,
+    /// Whether it runs as a controller, and so stays a voter.
+    pub keeps_voting: bool,
     /// Whether the plan was carried out.
     pub executed: bool,
 }
@@ -33,11 +37,14 @@ pub struct Report {
 /// # Errors
 /// The cluster does not answer, or the node is unknown, holds replicas or runs.
 pub async fn plan(admin: &AdminClient, id: BrokerId) -> Result<Plan, Error> {
+    check_one_cluster(admin).await?;
     let mut layout = Layout::read(admin).await?;
+    let is_unfenced = layout.is_active(id);
     layout.probe(admin).await;
     let count = layout.held_by(id).count();
     if count > 0 {
-        return Err(Error::HoldsReplicas { broker: id, count });
+        let leaderless = layout.leaderless(layout.held_by(id));
+        return Err(Error::HoldsReplicas { broker: id, count, leaderless });
     }
     if layout.is_active(id) {
         return Err(Error::BrokerRuns(id));
@@ -47,7 +54,18 @@ pub async fn plan(admin: &AdminClient, id: BrokerId) -> Result<Plan, Error> {
     if voter.is_none() && !broker {
         return Err(Error::NoSuchNode(id));
     }
-    let report = Report { node: id.0, voter: voter.is_some(), broker, executed: false };
+    // The node may be out of reach only for this client.
+    let runs = quorum::running(admin, [id].into()).await?.contains(&id);
+    if runs && is_unfenced {
+        return Err(Error::BrokerRuns(id));
+    }
+    if runs && !broker {
+        return Err(Error::VoterRuns(id));
+    }
+    let keeps_voting = runs && voter.is_some();
+    let voter = voter.filter(|_| !runs);
+    let report =
+        Report { node: id.0, voter: voter.is_some(), broker, keeps_voting, executed: false };
     Ok(Plan {
         voter: voter.map(|voter| RemoveRaftVoter { id, directory: voter.directory }),
         report,
@@ -60,11 +78,14 @@ impl Plan {
         &self.report
     }
 
-    /// Removes the node.
+    /// Checks the node again, because it may have started meanwhile, and removes it.
     ///
     /// # Errors
-    /// The cluster does not answer, or refuses.
+    /// Those of [`plan`], or the node's roles have changed, or the controller refuses.
     pub async fn execute(self, admin: &AdminClient) -> Result<Report, Error> {
+        if plan(admin, BrokerId(self.report.node)).await?.report != self.report {
+            return Err(Error::StalePlan);
+        }
         if let Some(voter) = self.voter {
             admin.remove_raft_voter(voter).await?;
         }

@@ -1,7 +1,7 @@
 //! Limits the speed of moves by Kafka's four configs (KIP-73): topics list the throttled replicas, and brokers
 //! have the rates.
 
-use super::Targets;
+use super::planner::Targets;
 use crate::Error;
 use crate::layout::{Layout, config_values, unless_deleted, without};
 use headwater_client::AdminClient;

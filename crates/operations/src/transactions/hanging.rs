@@ -37,6 +37,7 @@ pub struct Options {
 /// The abort of some hanging transactions.
 #[derive(Debug)]
 pub struct Plan {
+    selection: Selection,
     report: Report,
 }
 
@@ -103,7 +104,7 @@ pub async fn plan(
             Status::Planned
         };
     }
-    Ok(Plan { report })
+    Ok(Plan { selection: selection.clone(), report })
 }
 
 impl Plan {
@@ -112,11 +113,20 @@ impl Plan {
         &self.report
     }
 
-    /// Aborts the transactions.
-    pub async fn execute(self, admin: &AdminClient) -> Report {
+    /// Aborts the transactions that still hang. It looks again, because a late marker could abort a newer transaction.
+    ///
+    /// # Errors
+    /// Those of [`find`]. Nothing is aborted then.
+    pub async fn execute(self, admin: &AdminClient) -> Result<Report, Error> {
         let mut report = self.report;
+        let hanging = rows(admin, &self.selection, &mut report.errors).await?;
+        let identity = |row: &Row| {
+            (row.abort.partition.clone(), row.producer.producer_id, row.producer.start_offset)
+        };
+        let hanging: BTreeSet<_> = hanging.iter().map(identity).collect();
         for row in &mut report.transactions {
-            if row.status != Status::Planned {
+            if row.status != Status::Planned || !hanging.contains(&identity(row)) {
+                row.status = Status::Spared;
                 continue;
             }
             (row.status, row.error) = match admin.abort_transaction(row.abort.clone()).await {
@@ -124,7 +134,7 @@ impl Plan {
                 Err(error) => (Status::Failed, Some(noted(&mut report.errors, error))),
             };
         }
-        report
+        Ok(report)
     }
 }
 

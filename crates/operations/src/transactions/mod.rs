@@ -1,6 +1,7 @@
 //! Finds and aborts the transactions that hold consumers up.
 
 mod describe;
+pub mod fence;
 pub mod hanging;
 pub mod producers;
 

@@ -11,6 +11,7 @@ use headwater_client::core::admin::{
 };
 use headwater_client::core::{BrokerVersions, Disposition};
 use headwater_operations::PROBE_TIMEOUT;
+use headwater_operations::cluster::drain;
 use headwater_types::BrokerId;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -46,6 +47,8 @@ struct Broker {
     port: i32,
     rack: Option<String>,
     fenced: bool,
+    /// Whether it gets no new replicas, as after a drain.
+    cordoned: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     log_dirs: Option<Vec<LogDir>>,
 }
@@ -81,6 +84,12 @@ impl Describe {
         if self.log_dirs {
             add_log_dirs(admin, &mut report, &mut failures).await;
         }
+        let active = cluster.brokers.iter().filter(|broker| !broker.fenced);
+        let active: Vec<_> = active.map(|broker| broker.id).collect();
+        let cordoned = drain::cordoned(admin, &active).await;
+        for broker in &mut report.brokers {
+            broker.cordoned = cordoned.contains(&BrokerId(broker.id));
+        }
         // With a quorum, a broker names any broker that forwards to the controller.
         match tokio::time::timeout(PROBE_TIMEOUT, admin.describe_quorum()).await {
             Ok(Ok(quorum)) => report.controller = Some(quorum.leader.0),
@@ -109,6 +118,7 @@ fn broker(broker: &BrokerDescription) -> Broker {
         port: broker.port,
         rack: broker.rack.clone(),
         fenced: broker.fenced,
+        cordoned: false,
         log_dirs: None,
     }
 }
@@ -179,7 +189,12 @@ fn table(report: &Report, out: &mut dyn Write) -> io::Result<()> {
             broker.host.clone(),
             broker.port.to_string(),
             broker.rack.clone().unwrap_or_default(),
-            if broker.fenced { "fenced" } else { "active" }.to_owned(),
+            match (broker.fenced, broker.cordoned) {
+                (true, _) => "fenced",
+                (false, true) => "cordoned",
+                (false, false) => "active",
+            }
+            .to_owned(),
         ]);
     }
     brokers.write(out)?;

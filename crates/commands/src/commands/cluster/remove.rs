@@ -29,6 +29,9 @@ impl Remove {
             let roles = match (report.voter, report.broker) {
                 (true, true) => "voter and broker",
                 (true, false) => "voter",
+                (false, _) if report.keeps_voting => {
+                    "broker; its controller runs and goes on voting"
+                }
                 (false, _) => "broker",
             };
             match report.executed {

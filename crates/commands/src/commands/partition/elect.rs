@@ -1,6 +1,6 @@
 //! `headwater partition elect`.
 
-use super::Selection;
+use super::selection::Selection;
 use crate::exit::Failures;
 use crate::options::Format;
 use crate::output::{NOT_EXECUTED, Table, alarming, conclude, joined};

@@ -3,12 +3,13 @@
 mod elect;
 pub mod moves;
 mod reassign;
+pub mod selection;
 mod throttle;
 
 use crate::connect::with_admin;
 use crate::exit::Failures;
 use crate::options::Global;
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 
 /// The commands for partitions.
 #[derive(Debug, Subcommand)]
@@ -34,22 +35,4 @@ pub fn run(global: &Global, command: Command) -> Result<(), Failures> {
             Command::Throttle(command) => command.run(&admin, format).await,
         }
     })
-}
-
-/// The partitions that a command is about.
-#[derive(Clone, Debug, Args)]
-pub struct Selection {
-    /// The topics [default: all, internal ones included]
-    #[arg(value_name = "TOPIC")]
-    topics: Vec<String>,
-
-    /// Only these partitions of each topic, with commas
-    #[arg(long, short, value_name = "NUMBER", value_delimiter = ',', requires = "topics")]
-    partition: Vec<i32>,
-}
-
-impl From<Selection> for headwater_operations::Selection {
-    fn from(given: Selection) -> Self {
-        Self::topics(given.topics).partitions(given.partition)
-    }
 }

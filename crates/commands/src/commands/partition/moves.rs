@@ -3,12 +3,13 @@
 use super::throttle::parse_rate;
 use crate::exit::Failures;
 use crate::options::Format;
-use crate::output::{NOT_EXECUTED, Table, conclude, counted, joined, print};
+use crate::output::{NOT_EXECUTED, Table, conclude, counted, joined, print, printable};
 use crate::progress::shown_bytes;
 use crate::remedies::failures_of;
 use clap::Args;
 use headwater_client::AdminClient;
 use headwater_operations::Status;
+use headwater_operations::elect::unclean_commands;
 use headwater_operations::reassign::{Plan, Report};
 use std::io::{self, Write};
 
@@ -46,8 +47,15 @@ impl Execution {
         if self.no_wait || planned.partitions.is_empty() {
             return show(format, &plan.start(admin).await?, Status::Planned);
         }
-        let mut told = None;
-        let report = plan.execute(admin, |now| tell(format, now, &mut told)).await?;
+        let (mut told, mut leaderless) = (None, Vec::new());
+        let follow = |now: &Report| {
+            tell(format, now, &mut told);
+            if now.leaderless != leaderless {
+                leaderless.clone_from(&now.leaderless);
+                advise(now);
+            }
+        };
+        let report = plan.execute(admin, follow).await?;
         conclude(format, failures_of(&report.errors), &report, |report, out| {
             writeln!(out, "\n{} moved.", counted(report.count(Status::Done), "partition"))
         })
@@ -67,10 +75,27 @@ impl Execution {
 
 /// Prints a report. `--execute` would change its rows with the status `pending`.
 fn show(format: Format, report: &Report, pending: Status) -> Result<(), Failures> {
-    conclude(format, failures_of(&report.errors), report, |report, out| {
+    let outcome = conclude(format, failures_of(&report.errors), report, |report, out| {
         table(report, out)?;
         if report.count(pending) > 0 { writeln!(out, "\n{NOT_EXECUTED}") } else { Ok(()) }
-    })
+    });
+    advise(report);
+    outcome
+}
+
+/// Names the election that frees the moves without a leader.
+fn advise(report: &Report) {
+    if report.leaderless.is_empty() {
+        return;
+    }
+    let text = format!(
+        "{} cannot move without a leader. Start the brokers that are down. If they are lost for good, begin the \
+         moves, and then give up the records that only they had: {}",
+        counted(report.leaderless.len(), "partition"),
+        unclean_commands(&report.leaderless)
+    );
+    // Nobody is left to tell if that fails.
+    let _ = writeln!(io::stderr(), "  help: {}", printable(&text));
 }
 
 /// Prints the table first, and then each change of the progress. Errors are ignored, because the command waits also if

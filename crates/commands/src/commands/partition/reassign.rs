@@ -1,7 +1,7 @@
 //! `headwater partition reassign`.
 
-use super::Selection;
 use super::moves::Execution;
+use super::selection::Selection;
 use crate::exit::{Failure, Failures};
 use crate::options::Format;
 use clap::{ArgGroup, Args};

@@ -1,18 +1,21 @@
 //! `headwater transaction hanging` and `abort`.
 
-use crate::commands::partition::Selection;
+use crate::commands::partition::selection::Selection;
 use crate::exit::{FAILED, Failures};
 use crate::options::Format;
-use crate::output::{NOT_EXECUTED, Table, conclude, joined};
+use crate::output::{NOT_EXECUTED, Table, conclude, joined, print};
 use crate::remedies::failures_of;
 use crate::time::age;
 use clap::Args;
 use headwater_client::AdminClient;
+use headwater_operations::Status;
+use headwater_operations::transactions::fence;
 use headwater_operations::transactions::hanging::{self, Options, Report, Row};
 use headwater_types::ProducerId;
 use std::io::{self, Write};
 
-const LIVE_ONES: &str = "`headwater transaction describe` shows live transactions. A new producer with the same id aborts one.";
+const LIVE_ONES: &str =
+    "`headwater transaction describe` shows live transactions. --transactional-id aborts one.";
 
 /// Finds hanging transactions.
 #[derive(Debug, Args)]
@@ -26,6 +29,10 @@ pub struct Hanging {
 pub struct Abort {
     #[command(flatten)]
     selection: Selection,
+
+    /// Abort the open transaction of this id instead, and fence its producer
+    #[arg(long, value_name = "ID", conflicts_with_all = ["topics", "producer_id", "force"])]
+    transactional_id: Option<String>,
 
     /// Only the transactions of this producer
     #[arg(long, value_name = "NUMBER")]
@@ -50,11 +57,17 @@ impl Hanging {
 
 impl Abort {
     pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
+        if let Some(id) = &self.transactional_id {
+            let plan = fence::plan(admin, id).await?;
+            let report =
+                if self.execute { plan.execute(admin).await? } else { plan.report().clone() };
+            return print(format, &report, table_of_id);
+        }
         let mut options = Options::default();
         options.producer = self.producer_id.map(ProducerId);
         options.force = self.force;
         let plan = hanging::plan(admin, &self.selection.into(), &options).await?;
-        let report = if self.execute { plan.execute(admin).await } else { plan.report().clone() };
+        let report = if self.execute { plan.execute(admin).await? } else { plan.report().clone() };
         conclude(format, failures_of(&report.errors), &report, |report, out| {
             table(report, out)?;
             match self.execute {
@@ -63,6 +76,23 @@ impl Abort {
                 false => writeln!(out, "\n{NOT_EXECUTED}"),
             }
         })
+    }
+}
+
+fn table_of_id(report: &fence::Report, out: &mut dyn Write) -> io::Result<()> {
+    let mut table = Table::new(["ID", "STATE", ">PRODUCER", "PARTITIONS", "STATUS"]);
+    table.row([
+        report.transactional_id.clone(),
+        report.state.clone(),
+        report.producer_id.to_string(),
+        joined(&report.partitions),
+        report.status.to_string(),
+    ]);
+    table.write(out)?;
+    match report.status {
+        Status::Planned => writeln!(out, "\n{NOT_EXECUTED}"),
+        Status::Spared => writeln!(out, "\nThe id has no transaction that could be aborted."),
+        _ => Ok(()),
     }
 }
 

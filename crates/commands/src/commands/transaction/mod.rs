@@ -21,7 +21,7 @@ pub enum Command {
     Producers(producers::Producers),
     /// Find transactions that are open in a partition and that no coordinator will end
     Hanging(hanging::Hanging),
-    /// Abort hanging transactions; without --execute it only shows a plan
+    /// Abort hanging transactions, or that of an id; without --execute it only shows a plan
     Abort(hanging::Abort),
 }
 

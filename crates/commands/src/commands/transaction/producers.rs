@@ -1,6 +1,6 @@
 //! `headwater transaction producers`.
 
-use crate::commands::partition::Selection;
+use crate::commands::partition::selection::Selection;
 use crate::exit::Failures;
 use crate::options::Format;
 use crate::output::{Table, conclude, joined};

@@ -1,0 +1,465 @@
+//! The rules by which a cluster's health is judged.
+
+use super::findings::{Finding, Severity};
+use super::quorum::{LAG_MAX_MS, now_ms};
+use super::sites;
+use super::survey::Survey;
+use crate::elect::unclean_commands;
+use crate::reassign::planner::CORDONED;
+use crate::report::commands;
+use headwater_client::core::admin::{PartitionKey, QuorumDescription, QuorumReplica};
+use headwater_metadata::decide::DEFAULT_REPLICATION_FACTOR_MAX;
+use headwater_types::BrokerId;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The smallest quorum that goes on without one voter.
+const VOTERS_WANTED: usize = 3;
+
+/// A partition as the rules see it.
+struct Partition {
+    leader: Option<BrokerId>,
+    preferred: Option<BrokerId>,
+    /// Without those that a reassignment adds.
+    replicas: Vec<BrokerId>,
+    /// Without those that are down.
+    in_sync: Vec<BrokerId>,
+    minimum: usize,
+}
+
+impl Partition {
+    /// A leader that has just died does not count, if another replica is about to take over.
+    fn is_offline(&self) -> bool {
+        self.leader.is_none() || self.in_sync.is_empty()
+    }
+
+    fn is_complete(&self) -> bool {
+        self.replicas.iter().all(|id| self.in_sync.contains(id))
+    }
+}
+
+impl Survey {
+    /// All that is wrong, the worst first.
+    pub fn findings(&self) -> Vec<Finding> {
+        let all = self.of_whole_cluster().into_iter().chain(self.outages()).chain(self.warnings());
+        let all = all.chain(sites::findings(self)).chain(self.advice());
+        all.filter(|finding| !finding.subjects.is_empty()).collect()
+    }
+
+    /// All that would be wrong without a node.
+    pub fn before_stop(&self, node: BrokerId) -> Vec<Finding> {
+        let voters = self.voters();
+        let left = voters.iter().filter(|&(&id, &is_up)| is_up && id != node).count();
+        let breaks_quorum = voters.contains_key(&node) && left <= voters.len() / 2;
+        let needs_node =
+            |one: &Partition| one.in_sync.contains(&node) && one.in_sync.len() <= one.minimum;
+        let without_spare = self.keys(|one| needs_node(one) && one.is_complete());
+        // If nothing is down, waiting does not help. A refusal would block every upgrade.
+        let are_all_up = voters.values().all(|&is_up| is_up);
+        let all = [
+            Finding {
+                severity: if are_all_up { Severity::Advice } else { Severity::Critical },
+                kind: "needed_by_quorum",
+                message: "the quorum has no majority without voter",
+                subjects: texts(breaks_quorum.then_some(node)),
+                remedy: match are_all_up {
+                    true => "a quorum needs three voters to go on without one".into(),
+                    false => "start the other voters first; `headwater quorum describe` shows them"
+                        .into(),
+                },
+            },
+            Finding {
+                severity: Severity::Critical,
+                kind: "needed_by_partitions",
+                message: "partitions that would have too few replicas in sync",
+                subjects: self.partitions(|one| needs_node(one) && !one.is_complete()),
+                remedy: "wait until their other replicas are in sync; --wait does that".into(),
+            },
+            Finding {
+                severity: Severity::Advice,
+                kind: "no_spare_replica",
+                message: "partitions that refuse writes whenever this node is down",
+                remedy: self.spare_remedy(&without_spare),
+                subjects: texts(without_spare),
+            },
+        ];
+        let all = self.of_whole_cluster().into_iter().chain(all);
+        all.filter(|finding| !finding.subjects.is_empty()).collect()
+    }
+
+    /// Says how partitions get one replica more than their minimum.
+    fn spare_remedy(&self, keys: &[PartitionKey]) -> String {
+        let topics = texts(keys.iter().map(|key| &key.topic).collect::<BTreeSet<_>>());
+        let wanted =
+            topics.iter().filter_map(|topic| self.minimums.get(topic)).max().unwrap_or(&1) + 1;
+        if self.open_brokers().len() < wanted {
+            return format!("they need {wanted} replicas, so add brokers first");
+        }
+        format!(
+            "`headwater partition reassign {} --replication-factor {wanted}` shows a plan",
+            topics.join(" ")
+        )
+    }
+
+    /// The brokers that can take replicas.
+    fn open_brokers(&self) -> Vec<BrokerId> {
+        self.layout.active().filter(|id| !self.cordoned.contains(id)).collect()
+    }
+
+    /// Whether the cluster has a node, or cannot tell.
+    pub fn may_have(&self, node: BrokerId) -> bool {
+        let is_member = |quorum: &QuorumDescription| {
+            quorum.voters.iter().chain(&quorum.observers).any(|one| one.id == node)
+        };
+        self.layout.brokers.contains_key(&node) || self.quorum.as_ref().is_none_or(is_member)
+    }
+
+    /// While one of these holds, no node may be stopped by routine.
+    fn of_whole_cluster(&self) -> [Finding; 3] {
+        [
+            Finding {
+                severity: Severity::Critical,
+                kind: "separate_clusters",
+                message: "the bootstrap servers belong to different clusters",
+                subjects: self.separate_clusters.clone(),
+                remedy: "correct the list of servers. If the nodes were meant to be one cluster, each may hold records \
+                    that the others lack: see \"A node is refused\" in docs/recovery.md".into(),
+            },
+            Finding {
+                severity: Severity::Critical,
+                kind: "shared_address",
+                message: "brokers that advertise the same address",
+                subjects: self.shared_addresses.clone(),
+                remedy: "give each its own address in advertised.listeners, and restart it".into(),
+            },
+            // Without a leader nobody tells how many voters live. So the remedy must do no harm if most of them do.
+            Finding {
+                severity: Severity::Critical,
+                kind: "no_quorum",
+                message: "the cluster cannot change its metadata",
+                subjects: texts(self.quorum.is_none().then_some("no active controller answers")),
+                remedy: "start the voters that are down. If most voters run, their logs and /readyz name the cause, such \
+                    as a disk that hangs. docs/recovery.md has all cases".into(),
+            },
+        ]
+    }
+
+    fn outages(&self) -> [Finding; 4] {
+        // A failed folder looks the same, but its records may return.
+        let is_sound = |id: BrokerId| {
+            self.layout.is_active(id)
+                && !self.failed_folders.iter().any(|folder| folder.starts_with(&format!("{id}:")))
+        };
+        let is_lost = |one: &Partition| {
+            one.leader.is_none() && matches!(*one.replicas, [only] if is_sound(only))
+        };
+        let lost = self.keys(is_lost);
+        let lost_remedy = format!(
+            "the broker's log names the cause. If a disk is only not mounted, mount it and restart the broker. \
+             To give the records up and begin empty, run {}",
+            unclean_commands(&lost)
+        );
+        [
+            Finding {
+                severity: Severity::Critical,
+                kind: "replica_lost",
+                message: "partitions whose only replica is missing on its running broker",
+                subjects: texts(lost),
+                remedy: lost_remedy,
+            },
+            Finding {
+                severity: Severity::Critical,
+                kind: "no_leader",
+                message: "partitions without a leader",
+                subjects: self.partitions(|one| one.is_offline() && !is_lost(one)),
+                remedy: "start their brokers; if those are lost, see `headwater partition elect --unclean`".into(),
+            },
+            Finding {
+                severity: Severity::Critical,
+                kind: "under_min_isr",
+                message: "partitions below min.insync.replicas",
+                subjects: self.partitions(|one| !one.is_offline() && one.in_sync.len() < one.minimum),
+                remedy: "start their brokers; until then these partitions commit no records".into(),
+            },
+            Finding {
+                severity: Severity::Critical,
+                kind: "transactions_out_of_service",
+                message: "brokers that cannot coordinate some of their transactions",
+                subjects: texts(&self.failed_coordinators),
+                remedy: "their logs name the partition of __transaction_state; if it is damaged, see `headwater log repair --help`".into(),
+            },
+        ]
+    }
+
+    fn warnings(&self) -> [Finding; 6] {
+        let (layout, voters, idle) = (&self.layout, self.voters(), self.missing_voters());
+        let is_empty = |id| layout.held_by(id).next().is_none();
+        let fenced = layout.brokers.keys().copied().filter(|&id| !layout.is_active(id));
+        let (former, down): (Vec<_>, Vec<_>) =
+            fenced.partition(|id| voters.get(id) == Some(&true) && is_empty(*id));
+        let give_up = commands(&down, |&id| {
+            format!("cluster {} {id}", if is_empty(id) { "remove" } else { "drain" })
+        });
+        let unregister = commands(&former, |id| format!("cluster remove {id} --execute"));
+        let add = commands(&idle, |id| format!("quorum add {id}"));
+        [
+            Finding {
+                severity: Severity::Warning,
+                kind: "broker_down",
+                message: "brokers that are down",
+                subjects: texts(down),
+                remedy: format!("start them, or see the plan to give them up: {give_up}"),
+            },
+            Finding {
+                severity: Severity::Warning,
+                kind: "former_broker",
+                message: "voters that run without their registered broker",
+                subjects: texts(former),
+                remedy: format!(
+                    "if they are only controllers now, run {unregister}; they go on voting"
+                ),
+            },
+            Finding {
+                severity: Severity::Warning,
+                kind: "few_voters",
+                message: "controllers that do not vote, although the quorum can lose no voter",
+                subjects: texts(idle),
+                remedy: format!("run {add}"),
+            },
+            Finding {
+                severity: Severity::Warning,
+                kind: "voter_down",
+                message: "voters that are down or behind",
+                subjects: texts(voters.iter().filter(|(_, is_up)| !**is_up).map(|(id, _)| id)),
+                remedy: "`headwater quorum describe` shows how far each is".into(),
+            },
+            Finding {
+                severity: Severity::Warning,
+                kind: "log_dir_offline",
+                message: "log folders that have failed",
+                subjects: self.failed_folders.clone(),
+                remedy: "mend or replace the disk, and restart its broker".into(),
+            },
+            Finding {
+                severity: Severity::Warning,
+                kind: "under_replicated",
+                message: "partitions with a replica that is not in sync",
+                subjects: self.partitions(|one| !one.is_complete()),
+                remedy: "a replica catches up by itself while its broker runs".into(),
+            },
+        ]
+    }
+
+    fn advice(&self) -> [Finding; 6] {
+        let layout = &self.layout;
+        let active = self.open_brokers();
+        let wanted = active.len().min(DEFAULT_REPLICATION_FACTOR_MAX);
+        let short = layout.partitions.keys().filter(|key| layout.target(key).len() < wanted);
+        let short = texts(short.map(|key| &key.topic).collect::<BTreeSet<_>>());
+        let racks =
+            |ids: &[BrokerId]| ids.iter().map(|&id| layout.rack(id)).collect::<BTreeSet<_>>().len();
+        let has_racks = racks(&active) > 1;
+        let lift = commands(&self.cordoned, |id| {
+            format!("config alter --broker {id} --delete {CORDONED}")
+        });
+        [
+            Finding {
+                severity: Severity::Advice,
+                kind: "cordoned",
+                message: "brokers that are cordoned and get no new replicas",
+                subjects: texts(&self.cordoned),
+                remedy: format!("stop and remove them once they are drained, or keep them: {lift}"),
+            },
+            Finding {
+                severity: Severity::Advice,
+                kind: "few_replicas",
+                message: "topics with fewer replicas than the cluster can hold",
+                remedy: format!(
+                    "`headwater partition reassign {} --replication-factor {wanted}` shows a plan",
+                    short.join(" ")
+                ),
+                subjects: short,
+            },
+            Finding {
+                severity: Severity::Advice,
+                kind: "one_rack",
+                message: "partitions whose replicas in sync are all in one rack",
+                subjects: self.partitions(|one| {
+                    has_racks && one.replicas.len() > 1 && racks(&one.in_sync) == 1
+                }),
+                remedy: "`headwater partition reassign --balance` spreads replicas over the racks"
+                    .into(),
+            },
+            Finding {
+                severity: Severity::Advice,
+                kind: "reassigning",
+                message: "partitions that move",
+                subjects: texts(layout.moving.keys()),
+                remedy: "`headwater partition reassign` shows the progress".into(),
+            },
+            Finding {
+                severity: Severity::Advice,
+                kind: "throttled",
+                message: "topics that are throttled although nothing moves",
+                subjects: texts(self.throttled.iter().filter(|_| layout.moving.is_empty())),
+                remedy: "`headwater partition throttle --off` lets replicas catch up at full speed"
+                    .into(),
+            },
+            Finding {
+                severity: Severity::Advice,
+                kind: "not_preferred_leader",
+                message: "partitions that their preferred replica could lead",
+                subjects: self.partitions(|one| {
+                    one.leader != one.preferred
+                        && one.preferred.is_some_and(|id| one.in_sync.contains(&id))
+                }),
+                remedy: "`headwater partition elect` moves the leaders now".into(),
+            },
+        ]
+    }
+
+    /// Whether each voter is up.
+    fn voters(&self) -> BTreeMap<BrokerId, bool> {
+        let Some(quorum) = &self.quorum else { return BTreeMap::new() };
+        let voters = quorum.voters.iter().map(|voter| {
+            let follows = is_caught_up(quorum, voter) && !self.silent_voters.contains(&voter.id);
+            (voter.id, voter.id == quorum.leader || follows)
+        });
+        voters.collect()
+    }
+
+    /// The observers that would make the quorum large enough to lose a voter.
+    fn missing_voters(&self) -> Vec<BrokerId> {
+        let Some(quorum) = &self.quorum else { return Vec::new() };
+        let missing = VOTERS_WANTED.saturating_sub(quorum.voters.len());
+        let able = quorum
+            .observers
+            .iter()
+            .filter(|one| self.controllers.contains(&one.id) && is_caught_up(quorum, one));
+        let able: Vec<_> = able.map(|one| one.id).take(missing).collect();
+        if able.len() == missing { able } else { Vec::new() }
+    }
+
+    fn partitions(&self, select: impl Fn(&Partition) -> bool) -> Vec<String> {
+        texts(self.keys(select))
+    }
+
+    fn keys(&self, select: impl Fn(&Partition) -> bool) -> Vec<PartitionKey> {
+        let keys = self.layout.partitions.keys();
+        keys.filter(|key| self.partition(key).is_some_and(|one| select(&one))).cloned().collect()
+    }
+
+    fn partition(&self, key: &PartitionKey) -> Option<Partition> {
+        let (told, replicas) = (self.layout.partitions.get(key)?, self.layout.original(key));
+        let is_up = |id: &BrokerId| self.layout.is_active(*id);
+        Some(Partition {
+            leader: told.leader,
+            preferred: told.replicas.first().copied(),
+            in_sync: told.in_sync.iter().copied().filter(is_up).collect(),
+            minimum: self.minimums.get(&key.topic).copied().unwrap_or(1).min(replicas.len()),
+            replicas,
+        })
+    }
+}
+
+fn is_caught_up(quorum: &QuorumDescription, member: &QuorumReplica) -> bool {
+    now_ms(quorum)
+        .zip(member.last_caught_up_ms)
+        .is_some_and(|(now_ms, ms)| now_ms - ms <= LAG_MAX_MS)
+}
+
+fn texts<T: ToString>(items: impl IntoIterator<Item = T>) -> Vec<String> {
+    items.into_iter().map(|item| item.to_string()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::layout::Layout;
+
+    /// Nodes 1 to 3 are voters.
+    fn survey(racks: &str, partitions: &[&[i32]]) -> Survey {
+        let voter = |id| QuorumReplica {
+            id: BrokerId(id),
+            directory: headwater_types::Uuid::ZERO,
+            log_end: 9,
+            last_fetch_ms: Some(10_000),
+            last_caught_up_ms: Some(10_000),
+        };
+        let voters = (1..=3).map(voter).collect();
+        let quorum = QuorumDescription {
+            leader: BrokerId(1),
+            leader_epoch: 1,
+            high_watermark: 9,
+            voters,
+            observers: Vec::new(),
+        };
+        let (layout, minimums) = (Layout::example(racks, partitions), [("t".into(), 2)].into());
+        Survey { layout, quorum: Some(quorum), minimums, ..Survey::default() }
+    }
+
+    fn told(findings: Vec<Finding>) -> Vec<String> {
+        findings
+            .iter()
+            .map(|one| format!("{:?} {} {}", one.severity, one.kind, one.subjects.join(",")))
+            .collect()
+    }
+
+    #[test]
+    fn a_broker_that_is_down_counts_although_the_metadata_has_it_in_sync() {
+        let mut survey = survey("aaaa", &[&[1, 2, 3], &[1, 2, 4]]);
+        assert!(survey.findings().is_empty() && survey.before_stop(BrokerId(2)).is_empty());
+        survey.layout.brokers.get_mut(&BrokerId(3)).unwrap().fenced = true;
+        survey.silent_voters.insert(BrokerId(3));
+        assert_eq!(
+            told(survey.findings()),
+            ["Warning broker_down 3", "Warning voter_down 3", "Warning under_replicated t-0"]
+        );
+        assert_eq!(
+            told(survey.before_stop(BrokerId(2))),
+            ["Critical needed_by_quorum 2", "Critical needed_by_partitions t-0"]
+        );
+        assert!(
+            survey.before_stop(BrokerId(3)).is_empty()
+                && survey.before_stop(BrokerId(4)).is_empty()
+        );
+    }
+
+    #[test]
+    fn a_voter_that_runs_counts_although_its_broker_is_fenced() {
+        let mut survey = survey("aaa", &[]);
+        survey.layout.brokers.get_mut(&BrokerId(3)).unwrap().fenced = true;
+        assert_eq!(told(survey.findings()), ["Warning former_broker 3"]);
+        assert!(survey.before_stop(BrokerId(2)).is_empty());
+    }
+
+    #[test]
+    fn a_silent_controller_is_no_reason_to_recover_the_quorum() {
+        let findings = Survey { quorum: None, ..survey("aaa", &[]) }.findings();
+        assert!(findings[0].kind == "no_quorum" && !findings[0].remedy.contains("quorum recover"));
+    }
+
+    #[test]
+    fn a_replica_in_a_failed_folder_is_not_called_lost() {
+        let mut survey = survey("a", &[&[1]]);
+        survey.layout.partitions.values_mut().for_each(|one| one.leader = None);
+        assert_eq!(survey.findings()[0].kind, "replica_lost");
+        survey.failed_folders.push("1:/data".into());
+        assert_eq!(survey.findings()[0].kind, "no_leader");
+    }
+
+    #[test]
+    fn a_voter_that_lags_does_not_count_for_the_majority() {
+        let mut survey = survey("aaa", &[]);
+        for (lag_ms, findings) in [(LAG_MAX_MS, 0), (LAG_MAX_MS + 1, 1)] {
+            survey.quorum.as_mut().unwrap().voters[2].last_caught_up_ms = Some(10_000 - lag_ms);
+            assert_eq!(survey.before_stop(BrokerId(1)).len(), findings);
+        }
+    }
+
+    #[test]
+    fn a_weak_layout_gets_advice_and_blocks_no_restart() {
+        let survey = survey("aab", &[&[1], &[1, 2]]);
+        assert_eq!(told(survey.findings()), ["Advice few_replicas t", "Advice one_rack t-1"]);
+        assert_eq!(told(survey.before_stop(BrokerId(1))), ["Advice no_spare_replica t-0,t-1"]);
+    }
+}

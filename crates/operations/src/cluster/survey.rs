@@ -1,0 +1,154 @@
+//! Gathers all that the rules of health judge. A node that is down or hangs must not end the survey.
+
+use super::{drain, identity, quorum};
+use crate::Error;
+use crate::layout::{Layout, PROBE_TIMEOUT, config_values};
+use crate::layout::{Moving, moving};
+use crate::reassign::throttle::throttled_topics;
+use headwater_client::AdminClient;
+use headwater_client::core::admin::{
+    BrokerDescription, ConfigResource, DescribeConfigs, QuorumDescription,
+};
+use headwater_client::core::{Destination, Disposition};
+use headwater_protocol::messages::list_transactions::ListTransactionsRequest;
+use headwater_types::{BrokerId, ErrorCode};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// All that the cluster has told.
+#[derive(Debug, Default)]
+pub struct Survey {
+    /// A broker that does not answer counts as fenced.
+    pub layout: Layout,
+    /// `None` if no active controller answers.
+    pub quorum: Option<QuorumDescription>,
+    /// `min.insync.replicas` by topic.
+    pub minimums: BTreeMap<String, usize>,
+    /// Each as `broker:path`.
+    pub failed_folders: Vec<String>,
+    /// Topics with throttled replicas.
+    pub throttled: Vec<String>,
+    /// Brokers that cannot coordinate some of their transactional ids.
+    pub failed_coordinators: Vec<BrokerId>,
+    /// Each cluster id with its bootstrap servers, if there are several.
+    pub separate_clusters: Vec<String>,
+    /// Each address that several unfenced brokers advertise, with their ids.
+    pub shared_addresses: Vec<String>,
+    /// The members of the quorum that could vote.
+    pub controllers: BTreeSet<BrokerId>,
+    /// Voters that were watched and did not show that they run.
+    pub silent_voters: BTreeSet<BrokerId>,
+    /// Brokers that get no new replicas.
+    pub cordoned: BTreeSet<BrokerId>,
+    /// A broker's values of [`SETTINGS`].
+    pub settings: BTreeMap<String, usize>,
+}
+
+/// The broker settings that decide the replicas of later topics.
+const SETTINGS: [&str; 4] = [
+    "default.replication.factor",
+    "min.insync.replicas",
+    "transaction.state.log.replication.factor",
+    "transaction.state.log.min.isr",
+];
+
+/// How long the survey watches voters before it takes the controller for lost.
+const WATCH_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Asks the cluster. The client is replaced if its connections are held up.
+pub async fn survey(admin: &mut AdminClient) -> Result<Survey, Error> {
+    // The search for a broker that answers must not count against the controller.
+    let (cluster, separate_clusters) = tokio::join!(
+        admin.describe_cluster(Default::default()),
+        identity::separate_clusters(admin)
+    );
+    let shared_addresses = shared_addresses(&cluster?.brokers);
+    let of_controller = async {
+        tokio::try_join!(admin.describe_quorum(), quorum::controllers(admin), moving(admin))
+    };
+    let (mut quorum, controllers, moving) = match timeout(PROBE_TIMEOUT, of_controller).await {
+        Ok(Ok((quorum, controllers, moving))) => (Some(quorum), controllers, moving),
+        Ok(Err(error))
+            if !error.is_unreachable() && error.disposition() != Disposition::Retriable =>
+        {
+            return Err(error.into());
+        }
+        Ok(Err(_)) | Err(_) => {
+            reconnect(admin);
+            (None, BTreeSet::new(), Moving::new())
+        }
+    };
+    let mut layout = Layout { moving, ..Layout::read_without_controller(admin).await? };
+    let failed_folders = layout.probe(admin).await;
+    let voters = quorum.iter().flat_map(|quorum| &quorum.voters).map(|voter| voter.id);
+    let mut silent_voters: BTreeSet<_> = voters.filter(|&id| !layout.is_active(id)).collect();
+    match timeout(WATCH_TIMEOUT, quorum::running(admin, silent_voters.clone())).await {
+        Ok(Ok(running)) => silent_voters.retain(|id| !running.contains(id)),
+        Ok(Err(_)) | Err(_) => {
+            reconnect(admin);
+            quorum = None;
+        }
+    }
+    // The probe may have waited for a broker that was restarting, and that has left its in-sync sets meanwhile.
+    layout.partitions = Layout::read_without_controller(admin).await?.partitions;
+    let minimums = config_values(admin, layout.topics(), "min.insync.replicas").await?.into_iter();
+    let minimums =
+        minimums.filter_map(|(topic, value)| Some((topic.name, value.parse().ok()?))).collect();
+    let active: Vec<_> = layout.active().collect();
+    Ok(Survey {
+        throttled: throttled_topics(admin, &layout).await?,
+        failed_coordinators: coordinators_out_of_service(admin, &active).await,
+        cordoned: drain::cordoned(admin, &active).await,
+        settings: settings(admin, &active).await.unwrap_or_default(),
+        layout,
+        quorum,
+        minimums,
+        failed_folders,
+        separate_clusters,
+        shared_addresses,
+        controllers,
+        silent_voters,
+    })
+}
+
+/// A request that still waits for the controller holds up all later ones on its connection.
+fn reconnect(admin: &mut AdminClient) {
+    *admin = AdminClient::on(admin.client().with_own_connections());
+}
+
+fn shared_addresses(brokers: &[BrokerDescription]) -> Vec<String> {
+    let mut at: BTreeMap<_, Vec<String>> = BTreeMap::new();
+    for broker in brokers {
+        at.entry((broker.host.to_lowercase(), broker.port))
+            .or_default()
+            .push(broker.id.to_string());
+    }
+    at.retain(|_, ids| ids.len() > 1);
+    at.iter().map(|((host, port), ids)| format!("{} at {host}:{port}", ids.join(" and "))).collect()
+}
+
+/// `None` if the first broker does not tell. The caller may lack the right to ask.
+async fn settings(admin: &AdminClient, active: &[BrokerId]) -> Option<BTreeMap<String, usize>> {
+    let broker = ConfigResource::broker(*active.first()?);
+    let resources = [(broker, Some(SETTINGS.map(str::to_owned).into()))].into();
+    let call = admin.describe_configs(DescribeConfigs { resources, ..Default::default() });
+    let entries = timeout(PROBE_TIMEOUT, call).await.ok()?.into_values().flatten().flatten();
+    Some(entries.filter_map(|one| Some((one.name, one.value?.parse().ok()?))).collect())
+}
+
+/// The brokers that lead a partition of `__transaction_state` and cannot read it.
+async fn coordinators_out_of_service(admin: &AdminClient, active: &[BrokerId]) -> Vec<BrokerId> {
+    // No id has this producer, so the answers are short.
+    let request = ListTransactionsRequest { producer_id_filters: vec![-1], ..Default::default() };
+    let mut brokers = Vec::new();
+    for &broker in active {
+        let destination = Destination::Broker(broker);
+        let answer = timeout(PROBE_TIMEOUT, admin.client().call(&destination, &request)).await;
+        if matches!(answer, Ok(Ok(answer)) if answer.error_code == ErrorCode::CoordinatorNotAvailable.code())
+        {
+            brokers.push(broker);
+        }
+    }
+    brokers
+}
