@@ -2,6 +2,11 @@
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
 
+#[path = "against_cluster/library.rs"]
+mod library;
+#[path = "against_cluster/remedies.rs"]
+mod remedies;
+
 use headwater_broker::testing::TestCluster;
 use serde_json::{Value, json};
 use std::io::{Read, Write};

@@ -176,3 +176,29 @@ fn inspect_and_repair(broker: &TestBroker) {
     assert_eq!(column("transaction abort --force --execute", 0, "status"), json!(["aborted"]));
     assert_eq!(column("transaction producers t --open", 0, "start_offset"), json!([2]));
 }
+
+#[test]
+fn a_live_transaction_is_aborted_by_its_id() {
+    let broker = TestBroker::start();
+    let status = |words: &str| {
+        report(&broker, &format!("transaction abort --transactional-id {words}"), 0)["status"]
+            .take()
+    };
+    let mut producer =
+        BlockingTransactionalProducer::new(ProducerConfig::new(broker.bootstrap()), "live")
+            .unwrap();
+    assert_eq!(run(&broker, "produce t", "first\n").0, 0);
+    producer.wait(async |producer| {
+        let transaction = producer.begin();
+        transaction.send(Record::to("t").value("live")).await.unwrap().await.unwrap();
+        let told = tokio::task::block_in_place(|| {
+            ["live", "live --execute", "live --execute"].map(status)
+        });
+        assert_eq!(told, ["planned", "aborted", "spared"]);
+        assert!(transaction.commit().await.is_err());
+    });
+    assert_eq!(report(&broker, "transaction producers t --open", 0)["producers"], json!([]));
+    assert_eq!(committed(&broker, "live"), "first\n");
+    let (code, _, errors) = run(&broker, "transaction abort --transactional-id lvie --execute", "");
+    assert!(code == 1 && errors.contains("transactional id lvie does not exist"), "{errors}");
+}

@@ -226,6 +226,12 @@ impl TestBroker {
         must("make a new folder", std::fs::create_dir(self.folder()));
     }
 
+    /// Changes a setting for the broker's next start, as an operator edits its file.
+    pub fn set(&mut self, name: &str, value: &str) {
+        self.settings.retain(|(known, _)| known != name);
+        self.settings.push((name.to_owned(), value.to_owned()));
+    }
+
     /// Starts the broker again on its folder and port, after a clean stop if it runs. The clocks stay
     /// where they are, and so do the faults. In a cluster this waits for a majority of the brokers:
     /// [`TestCluster::start_stopped`] starts several at once.
