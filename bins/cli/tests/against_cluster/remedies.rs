@@ -106,7 +106,8 @@ fn a_former_broker_keeps_its_vote() {
     cluster.0.broker(3).set("process.roles", "controller");
     cluster.0.broker(3).restart();
     cluster.ends_with(0, "cluster health --before-stop 2 --wait");
-    cluster.mend("former_broker", &["3"]);
+    cluster.mend("broker_down", &["3"]);
+    assert_eq!(cluster.ends_with(0, "cluster remove 3 --execute")["keeps_voting"], true);
     cluster.ends_with(0, "cluster health --wait");
     let refusal = cluster.errors("cluster remove 3 --execute");
     assert!(refusal.contains("still runs and votes"), "{refusal}");

@@ -190,33 +190,18 @@ impl Survey {
         ]
     }
 
-    fn warnings(&self) -> [Finding; 6] {
+    fn warnings(&self) -> [Finding; 5] {
         let (layout, voters, idle) = (&self.layout, self.voters(), self.missing_voters());
-        let is_empty = |id| layout.held_by(id).next().is_none();
-        let fenced = layout.brokers.keys().copied().filter(|&id| !layout.is_active(id));
-        let (former, down): (Vec<_>, Vec<_>) =
-            fenced.partition(|id| voters.get(id) == Some(&true) && is_empty(*id));
-        let give_up = commands(&down, |&id| {
-            format!("cluster {} {id}", if is_empty(id) { "remove" } else { "drain" })
-        });
-        let unregister = commands(&former, |id| format!("cluster remove {id} --execute"));
+        let down: Vec<_> =
+            layout.brokers.keys().copied().filter(|&id| !layout.is_active(id)).collect();
         let add = commands(&idle, |id| format!("quorum add {id}"));
         [
             Finding {
                 severity: Severity::Warning,
                 kind: "broker_down",
                 message: "brokers that are down",
-                subjects: texts(down),
-                remedy: format!("start them, or see the plan to give them up: {give_up}"),
-            },
-            Finding {
-                severity: Severity::Warning,
-                kind: "former_broker",
-                message: "voters that run without their registered broker",
-                subjects: texts(former),
-                remedy: format!(
-                    "if they are only controllers now, run {unregister}; they go on voting"
-                ),
+                subjects: texts(&down),
+                remedy: self.down_remedy(&down),
             },
             Finding {
                 severity: Severity::Warning,
@@ -247,6 +232,24 @@ impl Survey {
                 remedy: "a replica catches up by itself while its broker runs".into(),
             },
         ]
+    }
+
+    /// A broker that hangs beside its running controller looks like one whose node has dropped the role.
+    fn down_remedy(&self, down: &[BrokerId]) -> String {
+        let voters = self.voters();
+        let is_empty = |id| self.layout.held_by(id).next().is_none();
+        let give_up = commands(down, |&id| {
+            format!("cluster {} {id}", if is_empty(id) { "remove" } else { "drain" })
+        });
+        let mut remedy = format!("start them, or see the plan to give them up: {give_up}");
+        let voting = texts(down.iter().filter(|id| voters.get(id) == Some(&true)));
+        if !voting.is_empty() {
+            remedy += &format!(
+                ". These run as controllers and will keep their votes: {}",
+                voting.join(", ")
+            );
+        }
+        remedy
     }
 
     fn advice(&self) -> [Finding; 6] {
@@ -428,7 +431,7 @@ mod tests {
     fn a_voter_that_runs_counts_although_its_broker_is_fenced() {
         let mut survey = survey("aaa", &[]);
         survey.layout.brokers.get_mut(&BrokerId(3)).unwrap().fenced = true;
-        assert_eq!(told(survey.findings()), ["Warning former_broker 3"]);
+        assert_eq!(told(survey.findings()), ["Warning broker_down 3"]);
         assert!(survey.before_stop(BrokerId(2)).is_empty());
     }
 
