@@ -50,7 +50,7 @@ pub fn write(path: &Path, plan: &BTreeMap<PartitionKey, i64>) -> Result<(), Fail
 /// The group's plan in a text, or the number of the first wrong line and the cause.
 fn parse(text: &str, group: &str) -> Result<BTreeMap<PartitionKey, i64>, (usize, String)> {
     let (mut plan, mut lines) = (BTreeMap::new(), lines(text).peekable());
-    let Some(&(_, first)) = lines.peek() else { return Ok(plan) };
+    let Some(&(first_number, first)) = lines.peek() else { return Ok(plan) };
     let separator = SEPARATORS.into_iter().find(|&one| cells(first, one).len() >= 3).unwrap_or(',');
     // The first line fixes the columns. Otherwise `orders,0,1,200` would pass for a line of another group.
     let mut columns = cells(&first.to_lowercase(), separator);
@@ -58,6 +58,8 @@ fn parse(text: &str, group: &str) -> Result<BTreeMap<PartitionKey, i64>, (usize,
     let usual: Vec<_> = usual.map(str::to_owned).collect();
     if columns.len() == usual.len() && usual.iter().all(|name| columns.contains(name)) {
         lines.next();
+    } else if ["partition", "offset"].iter().all(|name| columns.iter().any(|one| one == name)) {
+        return Err((first_number, format!("the header has the columns {columns:?}")));
     } else {
         columns = usual;
     }
@@ -164,6 +166,7 @@ mod tests {
     fn no_line_is_dropped_in_silence() {
         for (text, line, cause) in [
             ("a,0,\"1,200\"\na,2,7", 1, "\"1,200\" is no offset"),
+            ("topic,partition,offset,note", 1, "the header has the columns"),
             ("a;0;1.200", 1, "\"1.200\" is no offset"),
             ("a,2,7\na,0,1,200", 2, "expected 3 columns"),
             ("a,0,1,200\na,2,7", 2, "expected 4 columns"),
