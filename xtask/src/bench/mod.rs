@@ -26,6 +26,7 @@ cargo xtask bench [OPTIONS]
   --pairs N       pairs a cell (default 3)
   --scale F       multiplies the amount of data (default 1.0)
   --warm S        seconds of load before measuring (default 30)
+  --defaults      a single node of ours keeps durability=fsync, although Kafka does not sync
   --skip-kafka    only ours: start, memory
   --nodes N       compares clusters of N nodes, with the CPU time of all nodes
   --idle          only ours: what 10,000 idle partitions cost each node
@@ -36,6 +37,8 @@ cargo xtask bench [OPTIONS]
   --broker PATH   our broker's binary (default: built in release mode)
   --port N        first port to try (default 19800)
 ";
+
+const DEFAULTS: &[Setting<'static>] = &[("num.partitions", "4")];
 
 /// Kafka answers from the page cache; so does ours here, for a like-for-like comparison.
 const LIKE_KAFKA: &[Setting<'static>] = &[("num.partitions", "4"), ("durability", "replicated")];
@@ -59,6 +62,7 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
             words.extend([name.to_owned(), value]);
         }
     }
+    let settings = if arguments.flag("--defaults") { DEFAULTS } else { LIKE_KAFKA };
     let skip_kafka = arguments.flag("--skip-kafka");
     let port: u16 = arguments.value("--port")?.map_or(Ok(19800), |port| port.parse())?;
     let binary = match arguments.value("--broker")? {
@@ -99,13 +103,13 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
             median.as_secs_f64() * 1e3
         );
     }
-    let ours = Broker::start(&Kind::Headwater(binary), port, LIKE_KAFKA)?;
+    let ours = Broker::start(&Kind::Headwater(binary), port, settings)?;
     // Memory of a broker that has nothing to do: wait until starting is over.
     std::thread::park_timeout(Duration::from_secs(3));
     println!("| resident when idle | {} MB |", ours.memory_mb("VmRSS").unwrap_or(0));
     if !skip_kafka {
         let tool = Kind::Kafka(brokers::suites()?.join("apache-kafka"));
-        let kafka = Broker::start(&tool, port.saturating_add(50), &[("num.partitions", "4")])?;
+        let kafka = Broker::start(&tool, port.saturating_add(50), DEFAULTS)?;
         let resident = kafka.memory_mb("VmRSS").unwrap_or(0);
         println!("| Apache Kafka, resident when idle | {resident} MB |");
         compare(std::slice::from_ref(&ours), &[kafka], &words)?;
