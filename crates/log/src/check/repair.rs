@@ -371,7 +371,7 @@ impl RepairPlan {
         rebuild(disk, &folder, &bases, &self.examined.snapshots, wanted)?;
         sync_all(disk, &folder)?;
         let after = examine(disk, &folder, &self.around, CheckOptions::default(), progress)?;
-        give_up_missing(disk, after)
+        give_up_missing(disk, after, self.around.log_start)
     }
 
     /// A failed sync of the broker may have left records only in the page cache, and no later sync writes them.
@@ -390,12 +390,19 @@ impl RepairPlan {
 }
 
 /// Durably allows the gaps that lost segments and a repair have left. Returns the report without them.
-fn give_up_missing(disk: &dyn Disk, examined: Examined) -> Result<PartitionReport, DiskError> {
+fn give_up_missing(
+    disk: &dyn Disk,
+    examined: Examined,
+    start: Offset,
+) -> Result<PartitionReport, DiskError> {
     let Examined { mut report, coverage, missing, segments, .. } = examined;
     let (Some(mut coverage), Some(&first)) = (coverage, segments.keys().next()) else {
         return Ok(report);
     };
-    coverage.move_to(disk, &report.folder, first)?;
+    // Without checkpoints no plan has named a lost first segment, so that loss stays for the broker to report.
+    if first <= start.0 || missing.iter().any(|(gap, _)| gap.end == first) {
+        coverage.move_to(disk, &report.folder, first)?;
+    }
     for (gap, finding) in missing {
         report.findings.retain(|other| *other != finding);
         coverage.gaps.extend(Some(gap).filter(|gap| gap.end > first));

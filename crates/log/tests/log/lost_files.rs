@@ -125,6 +125,9 @@ fn any_other_lost_file_costs_nothing() {
 fn a_lost_first_segment_cuts_nothing_without_checkpoints() {
     let (disk, whole, _) = filled(false);
     let disk = without(&disk, &format!("{:020}.", whole.log_start().0));
+    let plan = plan_repair(&disk, &folder(), &Surroundings::default(), &mut |_| {}).unwrap();
+    assert_eq!(plan.lost(), []);
+    plan.execute(&disk, &mut |_| {}).unwrap();
     for _start in 0..2 {
         let log = open_on(&disk, small(), OpenKind::UNKNOWN).unwrap();
         assert_eq!(
