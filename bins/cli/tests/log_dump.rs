@@ -3,14 +3,16 @@
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
+use headwater_log::{DiskOptions, Log, LogIdentity, OpenKind, RealDisk};
 use headwater_protocol::records::{
     BatchBuilder, BatchOptions, Codec, NewRecord, ProducerStamp, RecordHeader,
 };
-use headwater_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use headwater_types::{LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Uuid};
 use serde_json::Value;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
+use std::sync::Arc;
 use tempfile::TempDir;
 
 const SEGMENT: &str = "00000000000000000010.log";
@@ -290,4 +292,22 @@ fn a_reader_that_goes_away_ends_it_quietly() {
         assert_eq!(output.status.code(), Some(0), "{format}");
         assert_eq!(stderr(&output), "", "{format}");
     }
+}
+
+#[test]
+fn the_command_in_the_warning_about_a_cut_shows_the_records() {
+    let data = tempfile::tempdir().unwrap();
+    let folder = data.path().join("the broker's data/t-0");
+    fs::create_dir_all(&folder).unwrap();
+    fs::write(folder.join(SEGMENT), sound()).unwrap();
+    let disk = Arc::new(RealDisk::start(DiskOptions::default()).unwrap());
+    let identity =
+        LogIdentity { topic: "t".into(), topic_id: Uuid([1; 16]), partition: PartitionIndex(0) };
+    let log = Log::open(disk, &folder, identity, Arc::default(), 0, OpenKind::UNKNOWN).unwrap();
+    let command = log.keep_aside(Offset(14), 0).unwrap().dump_command();
+    let programs = Path::new(env!("CARGO_BIN_EXE_headwater")).parent().unwrap();
+    let output =
+        Command::new("/bin/sh").args(["-c", &command]).env("PATH", programs).output().unwrap();
+    assert_eq!(output.status.code(), Some(0), "{}", stderr(&output));
+    assert_eq!(text(&output).matches(r#"value "v""#).count(), 3);
 }

@@ -56,11 +56,9 @@ pub(crate) fn tell_news(node: &Node) {
 
 fn tell_of_cut(CutRecords { replica, first, end, high_watermark, kept, .. }: &CutRecords) {
     let copy = match kept {
-        Ok(kept) => format!(
-            "kept up to offset {} for seven days: `headwater log dump {} --records`",
-            kept.end,
-            kept.file.display()
-        ),
+        Ok(kept) => {
+            format!("kept up to offset {} for seven days: `{}`", kept.end, kept.dump_command())
+        }
         Err(problem) => format!("none: {problem}"),
     };
     tracing::warn!(
@@ -69,7 +67,7 @@ fn tell_of_cut(CutRecords { replica, first, end, high_watermark, kept, .. }: &Cu
         first = first.0,
         end = end.0,
         high_watermark = high_watermark.0,
-        copy,
+        %copy,
         "a replica cuts records that may have been acknowledged, because its leader lacks them"
     );
 }

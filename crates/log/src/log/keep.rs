@@ -27,6 +27,14 @@ pub struct KeptRecords {
     pub end: EndOffset,
 }
 
+impl KeptRecords {
+    /// The shell command that shows them.
+    pub fn dump_command(&self) -> String {
+        let quoted = self.file.to_string_lossy().replace('\'', r"'\''");
+        format!("headwater log dump '{quoted}' --records")
+    }
+}
+
 impl Log {
     /// Durably copies the batches from an offset on into a new folder `topic-partition.id-cut` beside the log. It copies at most
     /// 256 MiB, and does not fill the disk. [`LogFolder::remove_deleted_after`](crate::LogFolder::remove_deleted_after) removes
