@@ -8,6 +8,9 @@
 //! - Each line `FROM TO` allows one gap between segments. Only Apache Kafka's compaction and a repair leave such gaps, so
 //!   most of these files are empty.
 //!
+//! Apache Kafka and earlier releases ignore the file. After their retention, the checkpoint of the log's start or the first entry
+//! of its epochs names the new first segment, and that counts too.
+//!
 //! A log without the file is taken as it is, and gets one. The metadata log has none, because its snapshots and its commit
 //! index say which entries it must have.
 
@@ -130,6 +133,9 @@ impl Log {
             return Ok(None);
         };
         if !was_replaced {
+            if self.epochs.begins_at(found) {
+                return Ok(None);
+            }
             write_whole_durably(&*self.disk, &self.path(first, FileKind::Log), &[])?;
             inventory.logs.insert(first, (0, now_ms));
         }

@@ -17,6 +17,11 @@ pub(crate) struct EpochCache {
 }
 
 impl EpochCache {
+    /// Whether the first epoch begins at an offset. It moves along with the log's start.
+    pub fn begins_at(&self, offset: i64) -> bool {
+        self.entries().first().is_some_and(|first| first.start == offset)
+    }
+
     pub fn new(entries: impl IntoIterator<Item = Entry>) -> Self {
         let mut cache = Self::default();
         for entry in entries {

@@ -211,3 +211,18 @@ fn retention_does_not_move_a_replicas_start_over_lost_records_that_may_be_young(
         assert_eq!(log.log_start(), Offset(start));
     }
 }
+
+#[test]
+fn the_retention_of_an_earlier_release_or_of_kafka_is_no_loss() {
+    let (disk, whole, known) = filled(false);
+    let name = |first: i64| folder().join(format!("{COVERAGE}v1-{first:020}"));
+    disk.rename(&name(whole.log_start().0), &name(0)).unwrap();
+    assert!(!verify_finds_damage(&disk, known));
+    let checkpointed = Checkpointed { log_start: whole.log_start(), ..known };
+    for (disk, known) in [(without(&disk, "leader-epoch"), checkpointed), (disk, known)] {
+        for kind in kinds(known) {
+            let log = open_on(&disk.crash(|_| Fate::Kept), small(), kind).unwrap();
+            assert_eq!((log.log_start(), log.damage()), (whole.log_start(), None));
+        }
+    }
+}

@@ -12,6 +12,7 @@ impl Check<'_> {
         let Some(coverage) = &self.inventory.coverage else { return };
         let before = self.inventory.logs.range(..base).next_back();
         let gap = match before.map(|(before, _)| self.edits.get(before)) {
+            None if self.epochs.as_ref().is_some_and(|epochs| epochs.begins_at(base)) => return,
             None => coverage.first..base,
             // A running broker has removed that segment since the listing.
             Some(None) => return,
