@@ -32,12 +32,7 @@ impl ReplicaChanges {
     pub fn note(&self, node: &Node, delta: &Delta) {
         let me = node.me();
         // Until it has registered, the broker reads the metadata of its earlier runs.
-        if node
-            .view()
-            .image
-            .broker(me)
-            .is_none_or(|own| Some(own.incarnation_id) != node.incarnation())
-        {
+        if node.own_registration(&node.view().image).is_none() {
             return;
         }
         let mut found: BTreeMap<Change, (u64, Vec<String>)> = BTreeMap::new();
