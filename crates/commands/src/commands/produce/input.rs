@@ -3,6 +3,7 @@
 use super::json;
 use super::parsed::Parsed;
 use crate::exit::Failure;
+use crate::outages::tell;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
@@ -108,6 +109,11 @@ fn read_one(
                 let remedy = "convert it, e.g. with `iconv -f UTF-16 -t UTF-8`";
                 return Err(Failure::failed(text).with_remedy(remedy));
             }
+            if has_only_carriage_returns(&bytes) {
+                tell(&format!(
+                    "warning: {name} counts as one line, because it has carriage returns and no line feed"
+                ));
+            }
             if bytes.starts_with(UTF8_MARK) {
                 bytes.drain(..UTF8_MARK.len());
             }
@@ -120,6 +126,11 @@ fn read_one(
         }
     }
     Ok(true)
+}
+
+/// Whether the first line holds all lines, as some spreadsheets on a Mac save them.
+fn has_only_carriage_returns(line: &[u8]) -> bool {
+    !line.ends_with(b"\n") && line.trim_ascii_end().contains(&b'\r')
 }
 
 /// The record; `None` for an empty line between JSON lines or lines with keys.
@@ -221,5 +232,12 @@ mod tests {
         let keyed = |key: &str, text| Parsed { key: Some(key.into()), ..value(text) };
         let read = records("a\t1\n\r\n \n\t\n\n", Shape::KeyedLines("\t".to_owned()));
         assert_eq!(read.unwrap(), [keyed("a", "1"), keyed("", "")]);
+    }
+
+    #[test]
+    fn lines_that_end_with_a_carriage_return_alone_are_noticed() {
+        let lines = ["a\rb\r", "a\rb", "a\rb\n", "a\r\n", "a\r"];
+        let noticed = lines.map(|line| has_only_carriage_returns(line.as_bytes()));
+        assert_eq!(noticed, [true, true, false, false, false]);
     }
 }

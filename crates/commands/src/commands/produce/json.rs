@@ -20,7 +20,8 @@ type Field<'a> = (String, &'a RawValue);
 /// # Errors
 /// Why the line is no record, in words.
 pub fn parse(line: &[u8]) -> Result<Parsed, String> {
-    let Fields(fields) = serde_json::from_slice(line).map_err(|error| error.to_string())?;
+    let Fields(fields) = serde_json::from_slice(line)
+        .map_err(|error| format!("each line must be one JSON object: {error}"))?;
     let mut parsed = Parsed::default();
     let is_copy = fields.iter().any(|(name, _)| name == "offset");
     for (name, value) in fields {
@@ -54,7 +55,7 @@ pub fn parse(line: &[u8]) -> Result<Parsed, String> {
 fn timestamp_of(json: &str) -> Result<i64, String> {
     match json.parse() {
         Ok(ms) if ms < MISTAKEN_TIMESTAMP_MIN => Ok(ms),
-        Ok(_) => parse_moment_ms(json).map_err(|error| format!("the timestamp {error}")),
+        Ok(_) => parse_moment_ms(json).map_err(|error| format!("the timestamp {error} in quotes")),
         Err(_) => parse_datetime_ms(json.trim_matches('"')).map_err(|_| {
             "a timestamp is a whole number of milliseconds since 1970, or a text as \"2026-02-28T12:30:00Z\"".to_owned()
         }),
