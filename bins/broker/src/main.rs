@@ -135,8 +135,7 @@ async fn serve(server: ServerConfig, log_level: logging::Level) -> Result<Outcom
         error = broker.stopped_by_itself() => {
             systemd::notify("STOPPING=1");
             return Err(Failure::new(
-                Outcome::Died,
-                format!("{error}; acknowledged records are safe, the next start recovers the rest"),
+                Outcome::Died, error.to_string()
             ));
         }
     }
