@@ -184,12 +184,10 @@ fn a_node_with_newer_metadata_says_how_to_keep_it() {
         cluster.broker(3).kill();
         remove_metadata(&mut cluster, 3);
         if is_majority_lost {
-            assert_says(&refusal, "recover this node twice before that start");
+            assert_says(&refusal, "recover this node before that start");
             cluster.broker(2).lose_disk();
             let newer = folder(&mut cluster, 1);
-            for _ in 0..2 {
-                done(&cluster, &format!("quorum recover {newer} --execute"));
-            }
+            done(&cluster, &format!("quorum recover {newer} --execute"));
         }
         assert_nothing_is_lost(&mut cluster);
     }

@@ -7,7 +7,9 @@
 use crate::core::{CoreError, SnapshotMark, raft_id_of};
 use crate::driver::Membership;
 use crate::first_start::{FolderRecord, RecordError, Report, Stage, Voter, VoterSet};
-use crate::storage::{METADATA_TOPIC, Opened, Storage, StorageError, has_votes, salvage};
+use crate::storage::{
+    METADATA_TOPIC, Opened, Storage, StorageError, has_votes, rival_term, salvage,
+};
 use headwater_log::Disk;
 use headwater_metadata::image::{Image, ImageBuilder};
 use headwater_metadata::record::Kind;
@@ -137,17 +139,21 @@ impl Recovery {
     pub fn carry_out(self, now_ms: i64) -> Result<(), RecoveryError> {
         let Self { disk, mut storage, node, folder, cluster_id, image, term, last_index, .. } =
             self;
+        // The counters also pass those of an earlier survivor that this node has met.
+        let rival = rival_term(&*disk, storage.folder()).map_err(StorageError::from)?;
+        let step = u64::from(EPOCH_JUMP.unsigned_abs());
+        let jumps = 1 + (rival / step).saturating_sub(term / step);
         let jump = |number: u64| {
-            let jumped =
-                i32::try_from(number).ok().and_then(|number| number.checked_add(EPOCH_JUMP));
-            jumped.map(|number| u64::from(number.unsigned_abs())).ok_or(RecoveryError::Exhausted)
+            let jumped = number.saturating_add(step.saturating_mul(jumps));
+            i32::try_from(jumped).map(|_| jumped).map_err(|_| RecoveryError::Exhausted)
         };
         let (index, term) = (jump(last_index)?, jump(term)?);
         let mut jumped = ImageBuilder::new(&Image::default());
         for kind in image.to_records().filter_map(|record| record.kind) {
             // A deletion may be one that was never committed, so it must not remove any files.
             if !matches!(kind, Kind::Member(_) | Kind::RemoveTopic(_)) {
-                let record = jump_ahead(kind).ok_or(RecoveryError::Exhausted)?.into();
+                let kind = (0..jumps).try_fold(kind, |kind, _| jump_ahead(kind));
+                let record = kind.ok_or(RecoveryError::Exhausted)?.into();
                 jumped.apply(&record).map_err(|error| CoreError::Apply { index, error })?;
             }
         }

@@ -35,7 +35,7 @@ use crate::generated::controller::RaftMessage;
 use crate::sessions::{Death, Heartbeat, SessionState, Sessions, Unheard, Verdict};
 use crate::storage::{
     METADATA_TOPIC, ReceivedSnapshot, SnapshotJob, SnapshotSource, Storage, StorageError,
-    WrittenSnapshot, has_votes,
+    WrittenSnapshot, has_votes, note_rival_term,
 };
 use headwater_log::Disk;
 use headwater_metadata::command::{
@@ -173,6 +173,8 @@ pub struct Driver<T> {
     deferred: Vec<(T, Command)>,
     introductions: Introductions,
     rivals: Rivals,
+    /// The disk and the metadata folder, for a last note while a job may have the storage.
+    home: (Arc<dyn Disk>, PathBuf),
 }
 
 impl<T> std::fmt::Debug for Driver<T> {
@@ -265,6 +267,7 @@ impl<T> Driver<T> {
             let delta = Arc::new(headwater_metadata::image::delta(&empty, &image));
             world.committed(&Committed { image, delta });
         }
+        let home = (options.disk, storage.folder().to_owned());
         let rivals = Rivals::new(report.as_ref(), &restored.snapshot);
         let mut core = Core::with_timeouts(core_options, restored, &timeouts)?;
         if let Some(set) = report.as_ref().and_then(Report::quorum) {
@@ -296,6 +299,7 @@ impl<T> Driver<T> {
             deferred: Vec::new(),
             introductions,
             rivals,
+            home,
         };
         driver.work(world).map_err(|error| match error {
             DriveError::Storage(error) => OpenError::Storage(error),
@@ -489,6 +493,9 @@ impl<T> Driver<T> {
     /// The controller cannot go on.
     pub fn work(&mut self, world: &mut dyn Surroundings<Ticket = T>) -> Result<(), DriveError> {
         if let Some(reason) = self.introductions.failure.take() {
+            if let Some(term) = self.rivals.met_term {
+                note_rival_term(&*self.home.0, &self.home.1, term).map_err(StorageError::from)?;
+            }
             return Err(CoreError::Excluded(reason).into());
         }
         if self.copying.is_late() {

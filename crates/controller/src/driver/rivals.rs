@@ -1,7 +1,7 @@
 //! Decides which node stops when a recovered quorum meets the former one.
 //!
 //! The two must not serve side by side. A former quorum with a leader has not lost its majority, so it goes on, and the
-//! survivor stops. Otherwise the former member stops. No node changes a file: the operator chooses the metadata that stays.
+//! survivor stops. Otherwise the former member stops. No node changes its log: the operator chooses the metadata that stays.
 
 use crate::core::SnapshotMark;
 use crate::first_start::{Report, View, VoterSet};
@@ -34,6 +34,8 @@ pub(super) enum Came {
 pub(super) struct Rivals {
     /// The end of this node's log before it was recovered. It is known if the node started from the recovery's snapshot.
     recovered_from: Option<LogEnd>,
+    /// The first term of the newest recovered quorum that this node has met. The driver stores it before the node stops.
+    pub(super) met_term: Option<u64>,
     has_had_leader: bool,
     leaderless_ticks: usize,
     /// Whether the log says that a rival runs.
@@ -80,6 +82,7 @@ impl Rivals {
             }
         } else {
             let (recovered, former) = replaces(other, own)?;
+            self.met_term = self.met_term.max(Some(recovered.recovered_term));
             // A node that starts waits for the survivor's answer, because only that shows which metadata is newer.
             let is_survivor = recovered.voters.iter().any(|voter| voter.node == other.node);
             let is_starting = !self.has_had_leader && came == Came::AsAnswer && is_survivor;
@@ -129,7 +132,7 @@ fn advice_to_former(own: LogEnd, former: &VoterSet, recovered: &VoterSet, told: 
     let go_back = format!(
         "stop all nodes, move the folder __cluster_metadata-0 out of the log folder of node {survivor} and of each \
          node that has joined it, and start all nodes; if no majority of the former voters is left, recover this \
-         node twice before that start, so that its epochs pass those of node {survivor}"
+         node before that start"
     );
     // After two recoveries the positions belong to different logs.
     let is_comparable = told.term.saturating_add(JUMP) == recovered.recovered_term

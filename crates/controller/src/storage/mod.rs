@@ -7,6 +7,7 @@ mod batch;
 mod entry_log;
 mod hard_state;
 mod lost;
+mod rival;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -18,6 +19,7 @@ pub use hard_state::RAFT_STATE_FILE;
 pub(crate) use hard_state::{begin_votes, has_votes};
 pub use lost::{LostEntries, find_lost_entries, salvage};
 #[cfg(feature = "net")]
+pub(crate) use rival::{note_rival_term, rival_term};
 pub(crate) use transfer::PIECE_BYTES;
 pub(crate) use transfer::{IncomingSnapshot, Piece, PieceError, ReceivedSnapshot, SnapshotSource};
 
