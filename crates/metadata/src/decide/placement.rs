@@ -1,6 +1,7 @@
 //! Which brokers hold the replicas of partitions.
 //!
-//! The replicas of a partition go to as many racks as possible. Within that rule leaders and followers spread evenly.
+//! The replicas of a partition go to as many racks as possible. Within that rule leaders and followers spread evenly,
+//! and so do the followers of each leader, because they take over its load if it stops.
 //! Active brokers go before fenced ones, and only an active one leads. A broker whose log folders are all cordoned
 //! gets no replica (KIP-1066).
 
@@ -14,6 +15,8 @@ use std::sync::Arc;
 pub(super) const CORDONED: &str = "cordoned.log.dirs";
 /// Stands for all of them.
 const ALL: &str = "*";
+/// Makes the next number of a Lehmer generator, whose high bits are random.
+const SHUFFLE_MULTIPLIER: u128 = 0xda94_2042_e4dd_58b5;
 
 /// A broker that can take replicas.
 #[derive(Debug)]
@@ -25,6 +28,10 @@ struct Candidate {
     replicas: usize,
     /// Partitions that the placer has made it the preferred leader of.
     leaders: usize,
+    /// Replicas that the placer has given it, by their preferred leader.
+    follows: BTreeMap<BrokerId, usize>,
+    /// Those of them in the second place, which takes over from the leader.
+    succeeds: BTreeMap<BrokerId, usize>,
 }
 
 /// Chooses brokers for replicas, and counts its choices from one partition to the next.
@@ -53,11 +60,13 @@ impl Placer {
             is_active: true,
             replicas: 0,
             leaders: 0,
+            follows: BTreeMap::new(),
+            succeeds: BTreeMap::new(),
         };
         Self { brokers: brokers.into_iter().map(candidate).collect() }
     }
 
-    /// Chooses among the brokers of an image; `seed` says where to begin.
+    /// Chooses among the brokers of an image; `seed` says in which order.
     pub(super) fn new(image: &Image, seed: [u8; 16]) -> Self {
         let open = image.brokers().filter(|broker| !is_cordoned(image, broker));
         let Self { mut brokers } = Self::among(open.map(|one| (one.id, one.rack.as_deref())));
@@ -66,6 +75,13 @@ impl Placer {
         }
         let start = usize::from(u16::from_be_bytes([seed[0], seed[1]])).checked_rem(brokers.len());
         brokers.rotate_left(start.unwrap_or(0));
+        // In a fixed order all small topics with the same leader would have the same followers.
+        let mut random = u128::from_le_bytes(seed);
+        for place in 1..brokers.len() {
+            random = random.wrapping_mul(SHUFFLE_MULTIPLIER);
+            let other = place + (random >> 96) as usize % (brokers.len() - place);
+            brokers.swap(place, other);
+        }
         Self { brokers }
     }
 
@@ -107,15 +123,26 @@ impl Placer {
         let Some(leader) = active.min_by_key(|one| (one.leaders, one.replicas)) else {
             return Vec::new();
         };
-        let (mut replicas, turn) = (vec![leader.id], leader.leaders);
+        let mut replicas = vec![leader.id];
         leader.leaders += 1;
         leader.replicas += 1;
         self.extend(&mut replicas, replication_factor, &[]);
-        // The followers take turns at the second place, so that several brokers take over from one that fails.
-        if let Some(followers) = replicas.get_mut(1..) {
-            followers.rotate_left(turn.checked_rem(followers.len()).unwrap_or(0));
-        }
+        self.choose_successor(&mut replicas);
         replicas
+    }
+
+    /// Puts the follower second that would so far take over the fewest partitions from this leader.
+    fn choose_successor(&mut self, replicas: &mut [BrokerId]) {
+        let Some((leader, followers)) = replicas.split_first_mut() else { return };
+        let placed = self
+            .brokers
+            .iter_mut()
+            .filter_map(|broker| Some((followers.iter().position(|&id| id == broker.id)?, broker)));
+        let least = placed.min_by_key(|(place, one)| (one.succeeds.get(leader).copied(), *place));
+        if let Some((place, broker)) = least {
+            *broker.succeeds.entry(*leader).or_default() += 1;
+            followers.rotate_left(place);
+        }
     }
 
     /// Counts replicas that exist already, so that their brokers get fewer new ones.
@@ -140,10 +167,17 @@ impl Placer {
             }
         }
         while replicas.len() < wanted {
-            let rank = |one: &Candidate| (in_rack.get(&one.rack), !one.is_active, one.replicas);
+            let leader = replicas.first().copied();
+            let rank = |one: &Candidate| {
+                let shared = leader.and_then(|id| one.follows.get(&id)).unwrap_or(&0);
+                (in_rack.get(&one.rack), !one.is_active, one.replicas + shared, one.replicas)
+            };
             let best = free.iter().enumerate().min_by_key(|(_, broker)| rank(broker));
             let Some((place, _)) = best else { return };
             let broker = free.remove(place);
+            if let Some(leader) = leader {
+                *broker.follows.entry(leader).or_default() += 1;
+            }
             broker.replicas += 1;
             *in_rack.entry(broker.rack.clone()).or_default() += 1;
             replicas.push(broker.id);
@@ -226,6 +260,34 @@ mod tests {
                 assert!(successors.len() > 1, "one broker would take over all of {id}");
             }
         }
+    }
+
+    #[test]
+    fn all_brokers_that_the_racks_allow_take_over_from_one_that_stops() {
+        for (racks, each, heirs) in [(1, 6, 5), (1, 9, 8), (3, 2, 4), (3, 3, 6)] {
+            for factor in [2, 3] {
+                let ids = (0..racks * each).map(BrokerId);
+                let rack = |id: BrokerId| Some(["a", "b", "c"][(id.0 / each) as usize]);
+                let mut placer = Placer::among(ids.clone().map(|id| (id, rack(id))));
+                let placed: Vec<_> = (0..racks * each * 30).map(|_| placer.place(factor)).collect();
+                for id in ids {
+                    let mut taken: BTreeMap<_, usize> = BTreeMap::new();
+                    for replicas in placed.iter().filter(|replicas| replicas[0] == id) {
+                        *taken.entry(replicas[1]).or_default() += 1;
+                    }
+                    assert_eq!(taken.len(), heirs, "{racks} x {each}: {taken:?}");
+                    assert!(taken.values().all(|&count| count <= 30 / heirs + 2), "{taken:?}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn topics_with_one_partition_use_all_pairs_of_brokers() {
+        let image = image_with_brokers([1, 2, 3, 4, 5, 6].map(broker));
+        let pairs: BTreeSet<_> =
+            (0..=255).map(|byte| Placer::new(&image, [byte; 16]).place(2)).collect();
+        assert_eq!(pairs.len(), 6 * 5);
     }
 
     #[test]
