@@ -142,10 +142,10 @@ impl Move {
         match self.advance(&mut copy, now, out) {
             Ok(Step::More) => self.queue(out),
             Ok(Step::Later) => {}
-            Ok(Step::Over) => self.end(&mut copy),
+            Ok(Step::Over) => self.end(&mut copy, moves),
             Err(error) => {
                 self.partition.give_up_move(self);
-                self.end(&mut copy);
+                self.end(&mut copy, moves);
                 moves.facts.note(Fact::MoveFailed {
                     replica: self.partition.replica(),
                     to: self.to.path().to_owned(),
@@ -155,11 +155,13 @@ impl Move {
         }
     }
 
-    fn end(&self, copy: &mut Copy) {
+    fn end(&self, copy: &mut Copy, moves: &Moves) {
         self.over.store(true, Ordering::Release);
-        if let Some(future) = copy.take() {
-            // What cannot be put away now is put away by the next start.
-            let _ = self.to.log_folder().discard_future(future);
+        if let Some(future) = copy.take()
+            && let Err(error) = self.to.log_folder().discard_future(future)
+        {
+            let replica = self.partition.replica_in(&self.to);
+            moves.facts.note(Fact::RemovalFailed { replica, problem: error.to_string() });
         }
     }
 

@@ -383,6 +383,26 @@ fn a_topic_deleted_on_its_way_leaves_nothing() {
 }
 
 #[test]
+fn a_copy_that_cannot_be_removed_is_reported() {
+    let mut broker = broker();
+    let (from, to) = (place(&broker), (place(&broker) + 1) % 3);
+    for number in 0..12 {
+        append(&mut broker, &big(number), number);
+    }
+    broker.hold_tasks(true);
+    assert_eq!(wish(&mut broker, to), ErrorCode::None);
+    broker.do_one_task();
+    assert_eq!(wish(&mut broker, from), ErrorCode::None);
+    broker.disk.plan_failures(|plan| {
+        plan.by_kind.insert(OperationKind::Rename, std::io::ErrorKind::PermissionDenied);
+    });
+    broker.hold_tasks(false);
+    let (facts, folder) = (broker.node.take_facts(), broker.node.folders()[to].path());
+    let is_told = |fact: &Fact| matches!(fact, Fact::RemovalFailed { replica, .. } if replica.folder == folder);
+    assert!(facts.iter().any(is_told), "{facts:?}");
+}
+
+#[test]
 fn a_folder_that_takes_nothing_keeps_the_replica_where_it_is() {
     let mut broker = broker();
     let (from, to) = (place(&broker), (place(&broker) + 1) % 3);
