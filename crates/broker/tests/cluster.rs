@@ -360,6 +360,28 @@ async fn controllers_and_brokers_are_separate_nodes_with_ids_of_their_own() {
 }
 
 #[tokio::test]
+async fn a_topic_that_a_client_creates_by_using_it_gets_the_brokers_defaults() {
+    let ports = Ports::take();
+    let folders: Vec<TempDir> = (0..2).map(|_| tempfile::tempdir().unwrap()).collect();
+    let first = Broker::start(ports.dynamic(1, "broker,controller", 1, &folders[0])).await.unwrap();
+    let usual = ports.dynamic(2, "broker", 1, &folders[1]);
+    let own =
+        usual.given().iter().fold(ServerConfig::builder(), |all, (name, text)| all.set(name, text));
+    let own = own.set("num.partitions", "6").set("default.replication.factor", "1");
+    let second = Broker::start(own.build().unwrap()).await.unwrap();
+    // Metadata v0 for topic `t`. A client might ask the other broker.
+    let request = [0, 0, 0, 17, 0, 3, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 1, 0, 1, b't'];
+    let mut connection = std::net::TcpStream::connect(second.bootstrap()).unwrap();
+    std::io::Write::write_all(&mut connection, &request).unwrap();
+    let client = admin(&second);
+    let look = async || client.describe_topics(["t".to_owned()]).await.remove("t").unwrap();
+    let topic = wait_until("the topic", look, Result::is_ok).await.unwrap();
+    assert_eq!((topic.partitions.len(), topic.partitions[0].replicas.len()), (6, 1));
+    second.shutdown().await.unwrap();
+    first.shutdown().await.unwrap();
+}
+
+#[tokio::test]
 async fn the_only_voter_is_replaced_through_a_broker_without_a_vote() {
     let mut cluster = TestCluster::start(1);
     assert_eq!((cluster.add_broker(), cluster.add_combined()), (2, 3));

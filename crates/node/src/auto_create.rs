@@ -19,6 +19,14 @@ pub(crate) fn create(call: &mut Call<'_>, missing: Vec<Str>) {
     if missing.is_empty() || !call.view.settings.auto_create_topics_enable {
         return;
     }
+    // As in Kafka, the broker's own settings win over the controller's.
+    let (settings, unset) = (&call.view.settings, NewTopic::default());
+    let has_partitions = call.node.server().given().contains_key("num.partitions");
+    let usual = NewTopic {
+        partitions: if has_partitions { settings.num_partitions } else { unset.partitions },
+        replication_factor: settings.default_replication_factor.unwrap_or(unset.replication_factor),
+        ..unset
+    };
     let topics: Vec<_> = missing
         .into_iter()
         .filter(|name| !awaits_coordinator(name))
@@ -30,7 +38,7 @@ pub(crate) fn create(call: &mut Call<'_>, missing: Vec<Str>) {
         .map(|name| {
             // The first client that looks at an internal topic must not make it other than its coordinator needs it.
             let internal = internal_topic(&name, call.node.server(), &call.view.image);
-            internal.unwrap_or_else(|| NewTopic { name: name.to_string(), ..NewTopic::default() })
+            internal.unwrap_or_else(|| NewTopic { name: name.to_string(), ..usual.clone() })
         })
         .collect();
     if !topics.is_empty() {
