@@ -1,11 +1,13 @@
 //! Settings that are honoured and will hardly do what their user meant.
 
 use super::given::Given;
+use super::listeners::{SecurityProtocol, parse_protocol_map};
 use super::quorum::{BOOTSTRAP, VOTERS};
+use super::server::Role;
 use super::sources::{KAFKA_PREFIX, Place, Setting};
 use super::spec::split_list;
 use super::table::ConfigTable;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// One such setting.
@@ -23,6 +25,14 @@ impl fmt::Display for Doubt {
     }
 }
 
+/// Settings by which the controller decides, each with its usual value if unset, and its subject.
+const OF_CONTROLLERS: [(&str, &str, &str); 4] = [
+    ("num.partitions", "1", "topics that an admin client creates"),
+    ("default.replication.factor", "3", "topics that an admin client creates"),
+    ("unclean.leader.election.enable", "false", "elections"),
+    ("delete.topic.enable", "true", "deletions"),
+];
+
 /// Everything odd about what was given.
 pub(super) fn about(given: &Given) -> Vec<Doubt> {
     let mut doubts = Vec::new();
@@ -37,6 +47,26 @@ pub(super) fn about(given: &Given) -> Vec<Doubt> {
                 format!(
                     "{name} names the folder {folder:?}, which looks like a path of Windows: here it \
                      is a folder below the current one (in a properties file a backslash is an escape)"
+                ),
+            );
+        }
+        if let Some(folder) = folders.iter().find(|folder| is_for_a_shell(folder)) {
+            doubt(
+                name,
+                format!(
+                    "{name} names the folder {folder}, and the broker takes quotes, ~ and $ as part of the name: \
+                     write the full path without them"
+                ),
+            );
+        }
+    }
+    for (name, default, scope) in OF_CONTROLLERS {
+        let is_changed = given.text(name).is_some_and(|text| !text.eq_ignore_ascii_case(default));
+        if is_changed && !given.roles().contains(&Role::Controller) {
+            doubt(
+                name,
+                format!(
+                    "the controller's {name} counts for {scope}: set it on the controllers too"
                 ),
             );
         }
@@ -103,6 +133,35 @@ fn is_of_windows(folder: &str) -> bool {
     let mut characters = folder.chars();
     let drive = characters.next().is_some_and(|c| c.is_ascii_alphabetic());
     (drive && characters.next() == Some(':')) || folder.chars().any(char::is_control)
+}
+
+/// `"/data"`, `~/data` and `${DATA}`.
+fn is_for_a_shell(folder: &str) -> bool {
+    folder.starts_with(['"', '\'', '~']) || folder.contains('$')
+}
+
+/// Names each listener for which the file asks for TLS or SASL, if a stronger source has replaced that.
+pub(super) fn replaced_security(
+    file: &[Setting],
+    in_force: &BTreeMap<String, Setting>,
+) -> Vec<Doubt> {
+    let names = ["listeners", "listener.security.protocol.map"];
+    let in_file = |name: &str| file.iter().rfind(|setting| setting.name == name);
+    let replacement = names.into_iter().find_map(|name| {
+        in_force.get(name).filter(|new| in_file(name).is_some_and(|old| old.value != new.value))
+    });
+    let [listeners, protocols] = names.map(in_file);
+    let (Some(new), Some(old)) = (replacement, listeners) else { return Vec::new() };
+    let default = || ConfigTable::get().broker("listener.security.protocol.map")?.default_text();
+    let protocols = protocols.map(|map| map.value.as_str()).or_else(default);
+    let protocols = parse_protocol_map(protocols.unwrap_or_default()).unwrap_or_default();
+    let secured = split_list(&old.value).into_iter().filter_map(|listener| {
+        let protocol = *protocols.get(&listener.split_once("://")?.0.to_ascii_uppercase())?;
+        let text =
+            format!("this replaces the {} listener {listener} of {}", protocol.name(), old.place);
+        (protocol != SecurityProtocol::Plaintext).then(|| Doubt { place: new.place.clone(), text })
+    });
+    secured.collect()
 }
 
 fn controllers_nobody_listens_on(given: &Given) -> Option<String> {

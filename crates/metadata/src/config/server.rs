@@ -277,7 +277,14 @@ impl ServerConfigBuilder {
         for setting in self.program.into_iter().rev() {
             settings.entry(setting.name.clone()).or_insert(setting);
         }
-        let mut config = Given::new(settings).resolve(self.strict)?;
+        let replaced = doubts::replaced_security(&self.file, &settings);
+        let mut config = Given::new(settings).resolve(self.strict).map_err(|mut faults| {
+            // The file's other settings may not fit the new listeners.
+            let causes = replaced.iter().map(ToString::to_string).map(ServerConfigError::Demand);
+            faults.others.extend(causes);
+            faults
+        })?;
+        config.doubts.extend(replaced);
         if !reads_kafka {
             config.doubts.extend(doubts::unread(&self.unread));
         }

@@ -158,6 +158,7 @@ pub(super) const ENVIRONMENT_PREFIX: &str = "HEADWATER_";
 /// What variables of Apache Kafka's container images begin with; Bitnami's have `KAFKA_CFG_`.
 pub(super) const KAFKA_PREFIX: &str = "KAFKA_";
 const KAFKA_PREFIX_OF_BITNAMI: &str = "KAFKA_CFG_";
+const CLUSTER_ID_OF_BITNAMI: &str = "KAFKA_KRAFT_CLUSTER_ID";
 
 /// Variables with that prefix that are no settings there either.
 const KAFKA_RESERVED: &[&str] = &[
@@ -218,6 +219,9 @@ pub(super) fn from_kafka_environment(variables: &[(String, String)]) -> Vec<Sett
         .filter(|(variable, _)| !KAFKA_RESERVED.contains(&variable.as_str()))
         .filter(|(variable, _)| !is_of_kubernetes(variable))
         .filter_map(|(variable, value)| {
+            if variable == CLUSTER_ID_OF_BITNAMI {
+                return Some(of(variable, "cluster.id".to_owned(), value));
+            }
             let rest = variable.strip_prefix(KAFKA_PREFIX_OF_BITNAMI);
             let rest = rest.or_else(|| variable.strip_prefix(KAFKA_PREFIX))?;
             Some(of(variable, name_of_variable(rest), value))

@@ -55,7 +55,7 @@ configs! {
     List "log.dirs" = null, NonEmptyList, High, ReadOnly, Works:
         "The folders for the data, separated by commas; `./headwater-data` where neither this nor \
          `log.dir` is set.";
-    List "log.dir" = "/tmp/kafka-logs", NonEmptyList, High, ReadOnly, Works:
+    List "log.dir" = "./headwater-data", NonEmptyList, High, ReadOnly, Works:
         "One folder for the data, where `log.dirs` is not set.";
     Long "log.flush.interval.messages" = "9223372036854775807", AtLeast(1),
         High, ClusterWide, Works:

@@ -57,8 +57,9 @@ configs! {
          bytes instead.";
     Int "queued.max.requests" = "500", AtLeast(1), High, ReadOnly, Inapplicable:
         "Length of the queue between Kafka's two kinds of threads; Headwater has none.";
-    Int "request.timeout.ms" = "30000", Any, High, ReadOnly, Later:
-        "How long the broker waits for answers of other nodes.";
+    Int "request.timeout.ms" = "30000", Any, High, ReadOnly, Inapplicable:
+        "Each kind of request between nodes has its own limit, such as `replica.socket.timeout.ms` and \
+         `controller.quorum.request.timeout.ms`.";
     Long "socket.connection.setup.timeout.max.ms" = "30000", Any, Medium, ReadOnly, Inapplicable:
         "The wait for a connection to another node does not grow.";
     Long "socket.connection.setup.timeout.ms" = "10000", Any, Medium, ReadOnly, Works:

@@ -7,8 +7,11 @@ use std::path::Path;
 const FACTS: &str = include_str!("../fixtures/kafka-4.3.1.txt");
 
 /// Where Headwater's defaults differ on purpose.
-const OUR_DEFAULTS: &[(&str, &str)] =
-    &[("listeners", "PLAINTEXT://127.0.0.1:9092"), ("node.id", "1")];
+const OUR_DEFAULTS: &[(&str, &str)] = &[
+    ("listeners", "PLAINTEXT://127.0.0.1:9092"),
+    ("log.dir", "./headwater-data"),
+    ("node.id", "1"),
+];
 
 fn row_of(resource: &str, spec: &ConfigSpec) -> String {
     let default = match spec.default {

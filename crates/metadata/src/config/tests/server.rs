@@ -523,3 +523,61 @@ fn sources_that_cannot_be_read_are_refused() {
     let set = ServerConfig::builder().assignment("novalue").unwrap_err();
     assert!(matches!(set, ServerConfigError::Source(_)), "{set}");
 }
+
+/// The doubts about a file under these variables, or all faults.
+fn said_about(file: &str, variables: &[(&str, &str)]) -> String {
+    let variables = variables.iter().map(|&(name, value)| (name.to_owned(), value.to_owned()));
+    let builder = ServerConfig::builder().properties("f", file).unwrap().environment(variables);
+    match builder.build_or_faults() {
+        Ok(server) => server.doubts.iter().map(ToString::to_string).collect(),
+        Err(faults) => faults.all().map(ToString::to_string).collect(),
+    }
+}
+
+#[test]
+fn a_folder_that_is_written_for_a_shell_is_doubted() {
+    for name in ["log.dirs", "log.dir", "metadata.log.dir"] {
+        for folder in ["\"/srv/kafka\"", "'/srv'", "~/kafka", "${DATA}", "/srv/$NODE"] {
+            let said = said_about(&format!("{name}={folder}"), &[]);
+            assert!(said.contains("write the full path"), "{name}={folder}: {said}");
+        }
+        assert_eq!(said_about(&format!("{name}=/srv/a~b"), &[]), "");
+    }
+}
+
+#[test]
+fn a_variable_does_not_replace_a_secured_listener_in_silence() {
+    let plain = [("HEADWATER_LISTENERS", "PLAINTEXT://h:1")];
+    let mapped = "listeners=OUT://h:2\nlistener.security.protocol.map=OUT:SSL,PLAINTEXT:PLAINTEXT";
+    for (file, variables) in [
+        ("listeners=SSL://h:2", plain),
+        ("listeners=SSL://h:2\nadvertised.listeners=SSL://h:2", plain),
+        (mapped, plain),
+        (mapped, [("HEADWATER_LISTENER_SECURITY_PROTOCOL_MAP", "OUT:PLAINTEXT")]),
+    ] {
+        let said = said_about(file, &variables);
+        assert!(
+            said.contains("replaces the SSL listener") && said.contains(variables[0].0),
+            "{said}"
+        );
+    }
+    assert_eq!(said_about("listeners=PLAINTEXT://h:2", &plain), "");
+}
+
+#[test]
+fn a_broker_names_its_settings_that_the_controller_decides_by() {
+    let broker = "node.id=1\nlisteners=PLAINTEXT://b:9092\nprocess.roles=broker\n\
+         controller.quorum.voters=2@h:9093\ncontroller.listener.names=C\n";
+    for line in ["num.partitions=6", "unclean.leader.election.enable=true"] {
+        assert!(said_about(&format!("{broker}{line}"), &[]).contains("on the controllers too"));
+        assert_eq!(said_about(line, &[]), "");
+    }
+    assert_eq!(said_about(&format!("{broker}num.partitions=1"), &[]), "");
+}
+
+#[test]
+fn the_cluster_id_of_bitnamis_image_is_read() {
+    let variables = [("KAFKA_KRAFT_CLUSTER_ID".to_owned(), "abc".to_owned())];
+    let server = ServerConfig::builder().kafka_environment(variables).strict(true).build().unwrap();
+    assert_eq!(server.cluster_id.as_deref(), Some("abc"));
+}
