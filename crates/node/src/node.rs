@@ -222,6 +222,19 @@ impl Node {
         self.folders.found(key).next().is_some()
     }
 
+    /// Whether the only copy of a partition belongs in a log folder that this broker lacks, and no other folder has it.
+    pub(crate) fn misses_only_copy(&self, topic: &TopicImage, partition: PartitionIndex) -> bool {
+        let is_missing = |told: DirectoryId| {
+            ![DirectoryId::ZERO, DirectoryId::LOST].contains(&told)
+                && self.folders().iter().all(|folder| folder.id() != told)
+        };
+        topic.partition(partition).is_some_and(|image| {
+            image.directory_of(self.me).is_some_and(is_missing)
+                && image.has_only_copy_on(self.me)
+                && !self.was_found(TopicPartition { topic: topic.id, partition })
+        })
+    }
+
     /// Who may do what.
     pub fn authorizer(&self) -> &dyn Authorizer {
         &*self.authorizer
@@ -374,6 +387,7 @@ impl Node {
             image: &image,
             settings: &settings,
             held: self.folders.held(partitions.values()),
+            was_registered: self.is_registered(&old.image),
             has_just_registered: self.is_registered(&image) && !self.is_registered(&old.image),
         };
         for topic in &delta.topics_created {
@@ -443,6 +457,13 @@ impl Node {
         let config = LazyCell::new(|| topic_config(&self.server, image, self.me, topic));
         for (index, partition_image) in topic.partitions() {
             let key = TopicPartition { topic: topic.id, partition: index };
+            // An empty log must not take the place of a missing one. Older metadata may have named another folder for it.
+            if (!taking.was_registered || !partitions.contains_key(&key))
+                && self.misses_only_copy(topic, index)
+            {
+                partitions.remove_mut(&key);
+                continue;
+            }
             // A replica that was assigned away while the broker was down is taken up to be discarded. Recovered metadata
             // proves nothing, because it may be older than the replica.
             let is_left_over = taking.has_just_registered
@@ -724,6 +745,8 @@ struct TakingUp<'a> {
     image: &'a Image,
     settings: &'a BrokerConfig,
     held: Held,
+    /// Whether an earlier image knew this run of the broker.
+    was_registered: bool,
     /// Whether this is the first image that knows this run of the broker.
     has_just_registered: bool,
 }

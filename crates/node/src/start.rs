@@ -72,6 +72,14 @@ fn counted_partitions(count: usize) -> String {
     format!("{count} partition{}", if count == 1 { "" } else { "s" })
 }
 
+/// A folder as one word of a command that the user can run from anywhere.
+fn shell_word(folder: &Path) -> String {
+    let folder = std::path::absolute(folder).unwrap_or_else(|_| folder.to_owned());
+    let text = folder.display().to_string();
+    let is_plain = text.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c));
+    if is_plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}
+
 /// Why a start must not use a log folder.
 fn unusable(
     server: &ServerConfig,
@@ -87,8 +95,8 @@ fn unusable(
         return Some(format!(
             "Apache Kafka wrote this folder, and Headwater does not run on it. Nothing in it was \
              changed. Give log.dirs another folder, start the broker once and stop it; then \
-             `headwater log adopt {} --data FOLDER` copies the topics",
-            folder.folder.display()
+             `headwater log adopt {} --data FOLDER --execute` copies the topics",
+            shell_word(&folder.folder)
         ));
     }
     // Other controllers have a copy of the metadata. Such a node only joins, and never begins a cluster.
@@ -102,9 +110,11 @@ fn unusable(
         ));
     }
     if !folder.has_identity && !server.log_dirs_create {
-        return Some(String::from(
+        return Some(format!(
             "it has no meta.properties, and log.dirs.create.enable is false. If its disk is not \
-             mounted, mount it. `headwater log format` makes a new log folder",
+             mounted, mount it. `headwater log format {} --node-id {}` makes a new log folder",
+            shell_word(&folder.folder),
+            server.node_id
         ));
     }
     None
@@ -112,6 +122,8 @@ fn unusable(
 
 /// Checks that every log folder is there in which the metadata has records that no other broker has: those of
 /// partitions with one replica. A replica of another partition begins anew. To be called once the node knows the metadata, before the broker registers with the folders that it has.
+///
+/// This is for a node that is a cluster of its own. A node with others starts without those partitions.
 ///
 /// # Errors
 /// One is not there: its disk is not mounted, or `log.dirs` does not name it any more.
@@ -142,6 +154,13 @@ pub fn check_directories(node: &Node) -> Result<(), FolderError> {
     let Some((directory, partitions)) = missing.into_iter().next() else { return Ok(()) };
     // The folder that the broker has not registered before is the one that took the other's place.
     let suspect = node.folders().iter().find(|folder| !registered.contains(&folder.id()));
+    let options = format!("--node-id {} --directory-id {directory}", node.me());
+    let remedy = match suspect {
+        Some(new) => format!("run `headwater log format {} {options}`", shell_word(new.path())),
+        None => format!(
+            "add an empty FOLDER to log.dirs and run `headwater log format FOLDER {options}`"
+        ),
+    };
     let file = suspect.or(node.folders().first()).map(|folder| folder.path().to_owned());
     let (count, first) =
         (counted_partitions(partitions.len()), partitions.first().cloned().unwrap_or_default());
@@ -150,10 +169,25 @@ pub fn check_directories(node: &Node) -> Result<(), FolderError> {
         problem: format!(
             "the log folder with directory.id={directory} is missing from log.dirs; it holds {count} \
              of this broker ({first} is one). If its disk is not mounted, mount it. If it \
-             is lost, `headwater log format FOLDER --directory-id {directory}` lets an empty folder \
-             take its place: its partitions start empty"
+             is lost, {remedy}: its partitions start empty"
         ),
     })
+}
+
+/// Describes each topic with partitions that are offline because this broker lacks the folder with their only copy.
+pub fn missing_copies(node: &Node) -> Vec<String> {
+    let view = node.view();
+    let described = view.image.topics_by_name().filter_map(|topic| {
+        let mut missing = topic.partitions().filter(|(index, _)| node.misses_only_copy(topic, *index));
+        let (name, directory) = (&topic.name, missing.next()?.1.directory_of(node.me())?);
+        Some(format!(
+            "topic {name} has {} offline, because the log folder with the only replica is missing \
+             (directory.id={directory}). If its disk is not mounted, stop this node and mount it. If it is lost, \
+             `headwater partition elect {name} --unclean --execute` gives the records up",
+            counted_partitions(missing.count() + 1)
+        ))
+    });
+    described.collect()
 }
 
 /// Opens and locks every log folder of a broker. `options` says how, one call a folder, each with

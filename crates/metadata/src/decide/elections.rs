@@ -76,8 +76,27 @@ fn plan(
         Transition::new(image, partition, ElectionRules::of(image, topic, context));
     transition.elect_preferred = election == ElectionType::Preferred;
     transition.rules.unclean = election == ElectionType::Unclean;
+    if election == ElectionType::Unclean {
+        give_up_missing_copy(&mut transition);
+    }
     transition.finish().filter(is_done).ok_or_else(|| match election {
         ElectionType::Preferred => ErrorCode::PreferredLeaderNotAvailable.into(),
         ElectionType::Unclean => ErrorCode::EligibleLeadersNotAvailable.into(),
     })
+}
+
+/// If a running broker lacks the folder with a partition's only copy, lets the replica begin empty in another folder.
+/// `unclean.leader.election.enable` never does this, because the disk may only be unmounted.
+fn give_up_missing_copy(transition: &mut Transition<'_>) {
+    let (image, partition) = (transition.image, transition.old);
+    let mut brokers = partition.replicas.iter().filter_map(|&id| image.broker(id));
+    // A replica that a reassignment adds may have some of the records.
+    if brokers.clone().any(|broker| partition.is_online_on(broker)) {
+        return;
+    }
+    if let Some(broker) = brokers.find(|one| one.is_active() && partition.has_only_copy_on(one.id))
+    {
+        transition.lose_tail(broker.id);
+        transition.set_directory(broker.id, broker.default_directory());
+    }
 }

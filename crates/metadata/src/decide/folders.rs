@@ -1,7 +1,7 @@
 //! Decides about replicas whose log folder has failed, is gone, or was not closed cleanly.
 //!
-//! The only replica of a partition always keeps its place, because no other one has records that it lacks. Its broker
-//! does not start if that replica is missing.
+//! The only copy of a partition stays assigned to a folder that is gone, because that disk may return. The partition has
+//! no leader until its broker finds the records again, or an operator gives them up with an unclean election.
 
 use super::configs::is_synced;
 use super::partitions::check_broker_epoch;
@@ -12,7 +12,8 @@ use crate::image::{BrokerImage, PartitionImage};
 use headwater_types::{BrokerId, DirectoryId};
 use std::collections::BTreeSet;
 
-/// A broker has started. Its replicas in log folders that it no longer has begin anew, without their records.
+/// A broker has started. Its replicas in log folders that it no longer has begin anew, without their records, unless
+/// they are the only copies.
 pub(super) fn begin_anew(
     out: &mut Emitter,
     broker: &BrokerImage,
@@ -21,15 +22,25 @@ pub(super) fn begin_anew(
 ) -> Result<(), CommandError> {
     let has = |folder: &DirectoryId| broker.log_dirs.contains(folder);
     let has_all = before.is_some_and(|before| before.log_dirs.iter().all(has));
+    let missing = before.and_then(|before| before.log_dirs.iter().copied().find(|id| !has(id)));
     // A replica whose folder was not told yet may be in any missing one.
     let is_gone = |folder: DirectoryId| if folder.is_zero() { !has_all } else { !has(&folder) };
     change_partitions(
         out,
         context,
-        |_, partition| folder_of(partition, broker.id).is_some_and(is_gone),
+        |_, partition| partition.directory_of(broker.id).is_some_and(is_gone),
         |transition| {
-            transition.lose_log(broker.id);
-            transition.set_directory(broker.id, broker.default_directory());
+            let told = transition.old.directory_of(broker.id).filter(|told| !told.is_zero());
+            match told.or(missing).filter(|&folder| folder != DirectoryId::LOST) {
+                Some(folder) if transition.old.has_only_copy_on(broker.id) => {
+                    transition.leave(broker.id);
+                    transition.set_directory(broker.id, folder);
+                }
+                _ => {
+                    transition.lose_log(broker.id);
+                    transition.set_directory(broker.id, broker.default_directory());
+                }
+            }
         },
     )
 }

@@ -159,9 +159,11 @@ fn plan_directory(
         transition.lose_log(broker);
         // In a new epoch the leader forgets how much this replica has reported.
         transition.restart_leader = true;
-    } else if partition.replicas.len() > 1 {
-        if before != replica.directory && !before.is_zero() && !is_online(before) {
-            // The broker cannot have copied the records from a folder that is offline.
+    } else {
+        let was_offline = before != replica.directory && !before.is_zero() && !is_online(before);
+        // The broker cannot have copied the records from a folder that is offline. But it names another folder for an
+        // only copy just if it has found the files there.
+        if was_offline && !partition.has_only_copy_on(broker) {
             transition.lose_log(broker);
         } else if !is_online(replica.directory) {
             transition.leave(broker);

@@ -93,6 +93,14 @@ impl Cluster {
         self.unfence(id)
     }
 
+    fn restart_with(&mut self, id: i32, log_dirs: &[Uuid]) -> &mut Self {
+        let incarnation_id = Uuid([100 + self.epoch_of(id) as u8; 16]);
+        let log_dirs = log_dirs.to_vec();
+        let again = RegisterBroker { incarnation_id, log_dirs, fenced: true, ..broker(id) };
+        self.run(Command::RegisterBroker(again));
+        self.unfence(id)
+    }
+
     fn set(&mut self, name: &str, value: &str) -> &mut Self {
         self.set_for(ConfigResource::topic("t"), name, value)
     }
@@ -442,4 +450,51 @@ fn the_cordon_of_a_broker_ends_with_its_removal() {
     assert!(cluster.0.image.configs(&resource).is_some());
     cluster.run(Command::UnregisterBroker(BrokerId(5)));
     assert_eq!(cluster.0.image.configs(&resource), None);
+}
+
+#[test]
+fn a_missing_only_copy_has_no_leader_until_an_operator_gives_it_up() {
+    let mut cluster = Cluster::with(&[1]);
+    cluster.restart_with(1, &[OTHER_FOLDER]).is("1 elr 1");
+    cluster.set("unclean.leader.election.enable", "true");
+    cluster.restart_with(1, &[OTHER_FOLDER]).is("1 elr 1");
+    assert!(cluster.elect(ElectionType::Preferred).is_err());
+    assert!(cluster.fence(&[1]).elect(ElectionType::Unclean).is_err());
+    cluster.unfence(1).elect(ElectionType::Unclean).unwrap().is("1 leader 1 isr 1");
+    assert_eq!(cluster.state().directories, [OTHER_FOLDER]);
+    assert!(cluster.state().leader_recovering);
+}
+
+#[test]
+fn a_missing_only_copy_leads_again_when_its_disk_or_its_files_return() {
+    for (target, expected) in [(1, "1 leader 1 isr 1"), (2, "2,1 +2 -1 leader 1 isr 1")] {
+        let mut cluster = Cluster::with(&[1]);
+        assert_eq!(
+            cluster.reassign(&[target]).restart_with(1, &[OTHER_FOLDER]).state().leader,
+            None
+        );
+        cluster.restart_with(1, &broker(1).log_dirs).is(expected);
+        cluster.restart_with(1, &[OTHER_FOLDER]).assign(1, OTHER_FOLDER).unwrap().is(expected);
+        assert!(!cluster.state().leader_recovering);
+    }
+}
+
+#[test]
+fn an_only_copy_whose_folder_was_not_told_may_be_in_the_missing_one() {
+    let (mut cluster, first) = (Cluster::with(&[1]), broker(2).log_dirs[0]);
+    cluster.restart_with(2, &[first, OTHER_FOLDER]).reassign(&[2]).in_sync(&[1, 2]);
+    assert_eq!(cluster.state().directories, [Uuid::ZERO]);
+    cluster.restart_with(2, &[first]).restart_with(2, &[first]).is("2 elr 2");
+}
+
+#[test]
+fn an_unclean_election_completes_the_move_from_a_lost_broker_or_disk() {
+    for returns_empty in [false, true] {
+        let mut cluster = Cluster::with(&[3]);
+        cluster.fence(&[3]).reassign(&[4]).is("4,3 +4 -3 elr 3");
+        if returns_empty {
+            cluster.restart_with(3, &[OTHER_FOLDER]);
+        }
+        cluster.elect(ElectionType::Unclean).unwrap().is("4 leader 4 isr 4");
+    }
 }

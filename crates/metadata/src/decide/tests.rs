@@ -640,7 +640,7 @@ fn a_broker_that_returns_with_an_empty_folder_is_not_elected() {
     assert_eq!((shared.leader, &shared.isr, &shared.elr), (None, &vec![], &vec![]));
     assert_eq!(shared.last_known_elr, [], "it lost what it had");
     assert_eq!(shared.directory_of(BrokerId(1)), Some(new_folder));
-    assert_eq!(state(&world, "only").leader, Some(BrokerId(1)), "nobody else has its records");
+    assert_eq!(state(&world, "only").leader, None, "it must not begin empty by itself");
 
     // 2 has not told which of its folders holds the replica, and comes back with one of them.
     let mut world =

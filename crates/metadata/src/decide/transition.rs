@@ -81,6 +81,7 @@ impl<'a> Transition<'a> {
         };
         self.new.directories = replicas.iter().map(directory).collect();
         self.new.isr.retain(|id| replicas.contains(id));
+        self.new.elr.retain(|id| replicas.contains(id));
         self.new.replicas = replicas;
         self.new.adding_replicas.clear();
         self.new.removing_replicas.clear();
@@ -91,6 +92,8 @@ impl<'a> Transition<'a> {
         self.complete_reassignment();
         self.new.elr = self.eligible();
         self.elect();
+        // The election may have put the last new replica in sync. No later change would end that reassignment.
+        self.complete_reassignment();
         let Self { old, mut new, .. } = self;
         if new.isr.len() >= new.min_in_sync(self.rules.min_in_sync) {
             // The leader commits again, so replicas outside the in-sync set fall behind.

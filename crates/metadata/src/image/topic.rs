@@ -86,12 +86,11 @@ impl PartitionImage {
     }
 
     /// Whether a replica may lead and be in sync: its broker is active, and has the log folder with the replica. While
-    /// the folder was not told yet, any will do. The only replica always may, because no other one could have records
-    /// that it lacks.
+    /// the folder was not told yet, any will do.
     pub fn is_online_on(&self, broker: &BrokerImage) -> bool {
         let directory = self.directory_of(broker.id).unwrap_or(DirectoryId::ZERO);
         let has_folder = directory.is_zero() || broker.log_dirs.contains(&directory);
-        broker.is_active() && (has_folder || self.replicas.len() == 1)
+        broker.is_active() && has_folder
     }
 
     /// How many replicas must be in sync for a write with acks=all. `configured` is `min.insync.replicas` or

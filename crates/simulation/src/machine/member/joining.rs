@@ -55,7 +55,6 @@ impl Member {
                 if view.image.cluster_id().is_some() && view.image.position().end >= end =>
             {
                 start::adopt_cluster(node, self.cluster_id.clone())?;
-                start::check_directories(node)?;
                 (
                     Joining::Registers,
                     Some(start::registration_command(node, self.registration.clone())),
