@@ -1,10 +1,11 @@
 //! One line for each way a start can fail: what is in the way, and what to do about it.
 
+use headwater_broker::ServerConfig;
 use std::error::Error;
 use std::io;
 
 /// The error with its causes, and the remedy where we know one.
-pub fn with_remedy(error: &(dyn Error + 'static)) -> String {
+pub fn with_remedy(error: &(dyn Error + 'static), server: &ServerConfig) -> String {
     let chain: Vec<&(dyn Error + 'static)> =
         std::iter::successors(Some(error), |&error| error.source()).collect();
     let mut text = String::new();
@@ -19,7 +20,7 @@ pub fn with_remedy(error: &(dyn Error + 'static)) -> String {
         }
     }
     let text = text.replace('\n', " ");
-    match remedy(&text, &chain) {
+    match remedy(&text, &chain, server) {
         Some(remedy) => format!("{} ({remedy})", without_number(&text)),
         None => text,
     }
@@ -34,17 +35,28 @@ fn without_number(text: &str) -> String {
     number.unwrap_or_else(|| text.to_owned())
 }
 
-fn remedy(text: &str, chain: &[&(dyn Error + 'static)]) -> Option<&'static str> {
+fn remedy(
+    text: &str,
+    chain: &[&(dyn Error + 'static)],
+    server: &ServerConfig,
+) -> Option<&'static str> {
     let kind = chain
         .iter()
         .find_map(|error| error.downcast_ref::<io::Error>())
         .map(io::Error::kind)
         .or_else(|| told_kind(text));
     let listening = text.contains("cannot listen");
+    // Otherwise the listener of the example would not fit the other settings.
+    let has_plain_listener = matches!(&server.listeners[..], [only] if only.name == "PLAINTEXT")
+        && !server.uses_quorum_network()
+        && !server.given().contains_key("advertised.listeners");
     match kind {
         Some(io::ErrorKind::AddrInUse) if text.contains("metrics") => Some(
             "another program has that port: take another one with --set \
              metrics.listener=127.0.0.1:19404, or none with --set metrics.listener=",
+        ),
+        Some(io::ErrorKind::AddrInUse) if !has_plain_listener => Some(
+            "another program has that port: stop it, or change the port in listeners and in each setting that names it",
         ),
         Some(io::ErrorKind::AddrInUse) => Some(
             "another program has that port: stop it, or take another one with --set \
@@ -116,6 +128,9 @@ mod tests {
     #[test]
     fn causes_are_told_once_and_remedies_follow() {
         let port = Outer("cannot listen on 127.0.0.1:9092", Some(io::ErrorKind::AddrInUse.into()));
+        let named = ServerConfig::builder().set("advertised.listeners", "PLAINTEXT://h:9092");
+        assert!(!with_remedy(&port, &named.build().unwrap()).contains("--set"));
+        let with_remedy = |error: &Outer| with_remedy(error, &ServerConfig::default());
         let text = with_remedy(&port);
         assert!(text.starts_with("cannot listen on 127.0.0.1:9092: "), "{text}");
         assert!(text.contains("--set listeners="), "{text}");

@@ -23,7 +23,8 @@ Exit codes: 0 stopped cleanly; 1 stopped, but not cleanly; 2 wrong command line 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum ForeignEnvironment {
     /// Those of Apache Kafka's container images: KAFKA_LOG_DIRS is log.dirs, CLUSTER_ID the id of a
-    /// new cluster. A file mounted as /mnt/shared/config/server.properties is taken, too
+    /// new cluster. A file mounted as /mnt/shared/config/server.properties is taken, too. Without log.dirs the data goes
+    /// to a volume at /var/lib/kafka/data or /bitnami/kafka
     Kafka,
 }
 

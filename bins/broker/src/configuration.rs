@@ -51,6 +51,9 @@ fn gather(arguments: &Arguments) -> Result<ServerConfigBuilder, String> {
     for assignment in &arguments.set {
         builder = builder.assignment(assignment).map_err(told)?;
     }
+    if is_kafkas {
+        builder = headwater_broker::use_kafka_volume(builder).map_err(told)?;
+    }
     Ok(builder)
 }
 

@@ -2,7 +2,7 @@
 //! write there, and whether a start would accept what is there.
 
 use crate::advice;
-use headwater_broker::ServerConfig;
+use headwater_broker::{ServerConfig, StartCheck};
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ const METADATA_LOG: &str = "__cluster_metadata-0";
 ///
 /// # Errors
 /// Those that cannot be written, and why: a line each. If all can be, what a start would be refused for.
-pub fn check(server: &ServerConfig) -> Result<(), String> {
+pub fn check(server: &ServerConfig) -> Result<StartCheck, String> {
     let mut folders: Vec<&Path> = server.log_dirs.iter().map(AsRef::as_ref).collect();
     if !folders.contains(&server.metadata_log_dir.as_path()) {
         folders.push(&server.metadata_log_dir);
@@ -24,7 +24,7 @@ pub fn check(server: &ServerConfig) -> Result<(), String> {
     if !unusable.is_empty() {
         return Err(unusable.join("\n"));
     }
-    headwater_broker::check_log_folders(server).map_err(|error| advice::with_remedy(&error))
+    headwater_broker::check_start(server).map_err(|error| advice::with_remedy(&error, server))
 }
 
 /// Rehearses the start if the broker has metadata and a new log folder. That folder may be the mount point
@@ -35,7 +35,8 @@ pub fn check(server: &ServerConfig) -> Result<(), String> {
 pub fn check_new_folders(server: &ServerConfig) -> Result<(), String> {
     let is_new = |folder: &PathBuf| !folder.join("meta.properties").exists();
     if server.metadata_log_dir.join(METADATA_LOG).exists() && server.log_dirs.iter().any(is_new) {
-        headwater_broker::check_log_folders(server).map_err(|error| advice::with_remedy(&error))?;
+        headwater_broker::check_log_folders(server)
+            .map_err(|error| advice::with_remedy(&error, server))?;
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! What the program tells its user on standard output.
 
-use headwater_broker::{Broker, ServerConfig};
+use headwater_broker::{Broker, ServerConfig, StartCheck};
 use std::fmt::Write as _;
 use std::io::{IsTerminal as _, Write as _};
 use std::net::SocketAddr;
@@ -24,15 +24,42 @@ pub fn started(broker: &Broker, node_id: impl std::fmt::Display) {
 }
 
 /// After `--check`.
-pub fn checked(server: &ServerConfig) {
-    let mut text = String::from("The configuration is good.\n");
+pub fn checked(server: &ServerConfig, check: &StartCheck) {
+    let mut text = String::from(match check.warnings.is_empty() {
+        true => "The configuration is good.\n",
+        false => "The node can start, with warnings.\n",
+    });
+    let mut line = |name: &str, value: &dyn std::fmt::Display| {
+        let _ = writeln!(text, "  {name:<13}{value}");
+    };
+    line("node id", &server.node_id);
+    let roles =
+        [server.is_broker().then_some("broker"), server.is_controller().then_some("controller")];
+    line("roles", &joined(roles.iter().flatten()));
+    let voters = server.voters.iter().map(|(id, address)| format!("{id}@{address}"));
+    let quorum = joined(voters.chain(server.bootstrap_controllers.iter().map(ToString::to_string)));
+    let has_quorum = server.uses_quorum_network() && !quorum.is_empty();
+    line("quorum", &if has_quorum { quorum.as_str() } else { "this node alone" });
+    if !check.voters.is_empty() {
+        line("last voters", &joined(check.voters.iter()));
+    }
     for listener in &server.listeners {
-        let _ = writeln!(text, "  listens on   {listener}");
+        line("listens on", listener);
+    }
+    for endpoint in &check.advertised {
+        line("advertises", &format_args!("{}://{}", endpoint.name, endpoint.address()));
     }
     for folder in &server.log_dirs {
-        let _ = writeln!(text, "  stores in    {}", absolute(folder).display());
+        line("stores in", &absolute(folder).display());
+    }
+    for warning in &check.warnings {
+        line("warning", warning);
     }
     say(&text);
+}
+
+fn joined(items: impl Iterator<Item = impl ToString>) -> String {
+    items.map(|item| item.to_string()).collect::<Vec<_>>().join(",")
 }
 
 /// Somebody may have closed our output, which is no reason to stop.

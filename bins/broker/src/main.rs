@@ -91,8 +91,7 @@ fn run(arguments: &Arguments) -> Result<Outcome, Failure> {
         tracing::warn!("{doubt}");
     }
     if arguments.check {
-        folders::check(&server).map_err(bad)?;
-        greeting::checked(&server);
+        greeting::checked(&server, &folders::check(&server).map_err(bad)?);
         return Ok(Outcome::Stopped);
     }
     open_files::raise_limit();
@@ -110,15 +109,16 @@ async fn serve(server: ServerConfig, log_level: logging::Level) -> Result<Outcom
         Failure::new(Outcome::CannotStart, format!("signals cannot be received: {error}"))
     })?;
     let node_id = server.node_id;
-    let mut options = BrokerOptions::from(server);
+    let mut options = BrokerOptions::from(server.clone());
     let log_level = Arc::new(log_level);
     let changed = Arc::clone(&log_level);
     options.set_log_level =
         Some(Arc::new(move |level| changed.set(level).map_err(|error| error.to_string())));
     options.get_log_level = Some(Arc::new(move || log_level.text()));
     let started = Broker::start_until(options, signals.next()).await;
-    let started =
-        started.map_err(|error| Failure::new(Outcome::CannotStart, advice::with_remedy(&error)))?;
+    let started = started.map_err(|error| {
+        Failure::new(Outcome::CannotStart, advice::with_remedy(&error, &server))
+    })?;
     let Some(mut broker) = started else { return Ok(Outcome::Stopped) };
     greeting::started(&broker, node_id);
     tracing::info!(

@@ -119,6 +119,10 @@ fn check_looks_at_everything_and_starts_nothing() {
     assert_eq!(code(&good), 0, "{}", stderr(&good));
     assert!(stdout(&good).contains("PLAINTEXT://:9192"), "{}", stdout(&good));
     assert!(!folder.path().join("data").exists(), "nothing is made");
+    for line in ["node id      1", "broker,controller", "this node alone", "advertises   PLAINTEXT"]
+    {
+        assert!(stdout(&good).contains(line), "{}", stdout(&good));
+    }
 
     std::fs::write(&file, "num.partition=4\n").unwrap();
     let check = ["--config", "server.properties", "--check"];

@@ -6,6 +6,8 @@
 mod library;
 #[path = "against_cluster/remedies.rs"]
 mod remedies;
+#[path = "against_cluster/start_remedies.rs"]
+mod start_remedies;
 
 use headwater_broker::testing::TestCluster;
 use serde_json::{Value, json};

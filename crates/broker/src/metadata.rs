@@ -6,6 +6,7 @@
 
 use crate::acceptor::BoundListener;
 use crate::changes;
+use crate::minimum;
 use crate::shared::Shared;
 use crate::start::{Prepared, StartError, endpoints};
 use headwater_controller::core::SnapshotEvery;
@@ -18,9 +19,9 @@ use headwater_log::{Disk, FolderError, survey_folder};
 use headwater_metadata::command::{Command, CommandError, CommandReply};
 use headwater_metadata::config::{BrokerConfig, Layers, ServerConfig};
 use headwater_metadata::image::{Endpoint, Image, Vote};
-use headwater_node::Outbox;
 use headwater_node::quorum::{QuorumReplica, QuorumSource, QuorumStatus};
 use headwater_node::start;
+use headwater_node::{Node, Outbox};
 use headwater_types::{BrokerId, DirectoryId, ErrorCode};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -157,6 +158,10 @@ fn follow(shared: &Arc<Shared>, committed: &Committed, is_news: bool) {
     if is_news {
         changes::tell(&shared.node.view().image, &committed.image, &committed.delta);
     }
+    // Before the registration the metadata may be old.
+    if shared.node.incarnation().is_some() {
+        minimum::warn(shared.node.server(), &shared.node.view().image, &committed.image);
+    }
     shared.node.apply_image(Arc::clone(&committed.image), &committed.delta, &mut out);
     shared.deliver(&mut out);
 }
@@ -234,6 +239,7 @@ fn quorum_network(
 pub(crate) async fn register(prepared: &Prepared) -> Result<(), StartError> {
     let Prepared { shared, endpoints, incarnation_id, .. } = prepared;
     let Some(controller) = shared.controller.get() else { return Err(StartError::Panicked) };
+    minimum::warn(&prepared.server, &Image::default(), &shared.node.view().image);
     let registration = start::registration(&shared.node, endpoints.clone(), *incarnation_id);
     let outcome = ask(controller, Command::RegisterBroker(registration)).await;
     outcome.map_err(StartError::Refused)?;
@@ -269,14 +275,14 @@ pub(crate) async fn join(prepared: &Prepared) -> Result<(), StartError> {
              begin a new cluster; list all controllers in controller.quorum.bootstrap.servers"
         );
     }
+    minimum::warn(server, &Image::default(), &shared.node.view().image);
     if !server.is_broker() {
         return Ok(());
     }
-    start::check_directories(&shared.node)?;
-    let is_only_broker = shared.node.view().image.brokers().all(|one| one.id == server.node_id);
-    let is_alone = is_only_broker
-        && quorum.members().count() == 1
-        && quorum.voters.iter().all(|voter| voter.node() == server.node_id);
+    let is_alone = is_alone(&shared.node, &quorum);
+    if is_alone {
+        start::check_directories(&shared.node)?;
+    }
     for folder in start::begin_run(&shared.node, *incarnation_id)?.iter().filter(|_| !is_alone) {
         tracing::warn!(
             folder = %folder.display(),
@@ -301,12 +307,22 @@ pub(crate) async fn join(prepared: &Prepared) -> Result<(), StartError> {
     while !is_registered(shared) {
         tokio::time::sleep(ASK_AGAIN).await;
     }
+    for problem in start::missing_copies(&shared.node) {
+        tracing::error!("{problem}");
+    }
     // The broker is fenced, so no replica of an empty folder can have been elected yet.
     if let Some(lost) = start::lost_directories(&shared.node).filter(|_| !is_alone) {
         insist(shared, controller, &Command::LoseDirectories(lost)).await?;
     }
     start::note_begun(&shared.node)?;
     Ok(())
+}
+
+/// Whether the cluster has no other broker and no other controller.
+pub(crate) fn is_alone(node: &Node, quorum: &headwater_controller::QuorumStatus) -> bool {
+    quorum.members().count() == 1
+        && quorum.voters.iter().all(|voter| voter.node() == node.me())
+        && node.view().image.brokers().all(|one| one.id == node.me())
 }
 
 /// Ends when a broker has tried to [`join`] for as long as its settings allow.

@@ -4,18 +4,22 @@
 //! in memory, which holds what a start reads: the names in each log folder, its small files, the identity
 //! of each partition and the metadata log. Records are not copied.
 
-use crate::metadata::controller_options;
-use crate::start::{StartError, open_folders, random_u64};
-use headwater_controller::driver::OpenError;
+use crate::acceptor::bind;
+use crate::metadata::{controller_options, is_alone};
+use crate::minimum;
+use crate::start::{StartError, endpoints, open_folders, random_u64};
+use headwater_controller::rehearsal::{self, LastKnown};
 use headwater_controller::storage::{METADATA_TOPIC, RAFT_STATE_FILE};
-use headwater_controller::{Committed, ControllerHandle, StartError as ControllerError};
+use headwater_controller::{ControllerHandle, VoterStatus};
 use headwater_log::{
     Disk, DiskError, DiskOptions, FolderError, MemoryDisk, OpenMode, RealDisk, read_whole,
 };
 use headwater_metadata::config::ServerConfig;
+use headwater_metadata::image::{Endpoint, Image, delta};
 use headwater_node::authorizer::AllowAll;
 use headwater_node::quorum::NoQuorum;
 use headwater_node::{Node, NodeStart, Outbox, start};
+use headwater_types::BrokerId;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -25,13 +29,69 @@ const SMALL_FILE_BYTES_MAX: u64 = 1024 * 1024;
 /// What says which topic a partition belongs to.
 const PARTITION_IDENTITY: &str = "partition.metadata";
 
+/// The findings of [`check_start`] about a node that can start.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct StartCheck {
+    /// The addresses that clients and other nodes will be told.
+    pub advertised: Vec<Endpoint>,
+    /// The voters as this node last knew them. Empty if it has joined no quorum.
+    pub voters: Vec<BrokerId>,
+    /// The problems that the start will report, each with its remedy.
+    pub warnings: Vec<String>,
+}
+
+/// Gives the verdict of a start, as far as this machine knows it: [`check_log_folders`], the roles, and the IP addresses of
+/// the listeners. Changes nothing on disk and asks no other node. A port may be in use, because the node may be running.
+///
+/// # Errors
+/// The reason for which a start would be refused.
+pub fn check_start(server: &ServerConfig) -> Result<StartCheck, StartError> {
+    check_hosts(server)?;
+    let (node, known) = rehearse_on_copy(server)?;
+    if !server.is_controller() && known.as_ref().is_some_and(|known| known.is_voter) {
+        let me = server.node_id;
+        return Err(StartError::CannotJoin(format!(
+            "node {me} is a voter by its own metadata, and process.roles lacks controller: keep that role until \
+             `headwater quorum remove {me}` has succeeded while this node runs"
+        )));
+    }
+    let mut warnings = start::missing_copies(&node);
+    warnings.extend(minimum::ignored(server, &node.view().image));
+    let mut advertised = server.advertised_listeners.clone();
+    advertised
+        .extend(server.advertised_controller.clone().filter(|_| server.uses_quorum_network()));
+    let voters = known.iter().flat_map(|known| &known.quorum.voters).map(VoterStatus::node);
+    Ok(StartCheck { advertised: endpoints(&advertised, &[]), voters: voters.collect(), warnings })
+}
+
+/// Checks that this machine has the addresses on which the node must listen.
+fn check_hosts(server: &ServerConfig) -> Result<(), StartError> {
+    let needs_quorum = !server.is_broker() || server.names_other_controllers();
+    let controllers = server.controller_listeners.iter().filter(|_| needs_quorum);
+    let listeners = server.listeners.iter().chain(controllers).map(|one| (&*one.name, &one.host));
+    for (name, host) in
+        listeners.chain(server.metrics_listener.iter().map(|one| ("metrics", &one.host)))
+    {
+        // A name may resolve only once the node's container runs.
+        if host.parse::<std::net::IpAddr>().is_ok() {
+            bind(name, host, 0, 1)?;
+        }
+    }
+    Ok(())
+}
+
 /// Checks that a start would accept the log folders of a configuration: whose they are, whether they belong
-/// together, and whether all are there that the metadata knows. Changes nothing on disk. A broker may be
+/// together, and whether a node without others has all that its metadata knows. Changes nothing on disk. A broker may be
 /// running on them.
 ///
 /// # Errors
 /// What a start would be refused for.
 pub fn check_log_folders(server: &ServerConfig) -> Result<(), StartError> {
+    rehearse_on_copy(server).map(drop)
+}
+
+fn rehearse_on_copy(server: &ServerConfig) -> Result<(Node, Option<LastKnown>), StartError> {
     let options = DiskOptions { threads: 1, ..DiskOptions::default() };
     let disk = RealDisk::start(options).map_err(StartError::Thread)?;
     start::check_folders(server, &disk)?;
@@ -45,41 +105,39 @@ pub fn check_log_folders(server: &ServerConfig) -> Result<(), StartError> {
 }
 
 /// Does what a start does before it opens logs.
-fn rehearse(server: Arc<ServerConfig>, disk: Arc<dyn Disk>) -> Result<(), StartError> {
+fn rehearse(
+    server: Arc<ServerConfig>,
+    disk: Arc<dyn Disk>,
+) -> Result<(Node, Option<LastKnown>), StartError> {
     let (folders, cluster_id) = open_folders(&server, &disk)?;
-    let node = Arc::new(Node::new(NodeStart {
+    let node = Node::new(NodeStart {
         me: server.node_id,
         server: Arc::clone(&server),
         folders,
         authorizer: Arc::new(AllowAll),
         quorum: Arc::new(NoQuorum),
         seed: random_u64()?,
-    }));
-    if server.names_other_controllers() {
-        // The metadata is complete only once the other voters have elected a leader.
-        return Ok(());
-    }
-    let follower = Arc::clone(&node);
-    let on_committed = Box::new(move |committed: &Committed| {
-        // Nobody carries out what the node asks for.
-        let mut out = Outbox::new();
-        follower.apply_image(Arc::clone(&committed.image), &committed.delta, &mut out);
     });
     let options = controller_options(&server, &disk, &cluster_id);
-    let (controller, thread) = match ControllerHandle::start(options, on_committed) {
-        // Other nodes have joined this one.
-        Err(ControllerError::Open(OpenError::OtherVoters { .. }))
-            if server.uses_quorum_network() =>
-        {
-            return Ok(());
-        }
-        started => started?,
+    let (image, known) = if server.uses_quorum_network() {
+        let known = rehearsal::rehearse(options)
+            .map_err(|error| StartError::CannotJoin(error.to_string()))?;
+        let Some(known) = known else { return Ok((node, None)) };
+        (Arc::clone(&known.image), Some(known))
+    } else {
+        let (controller, thread) = ControllerHandle::start(options, Box::new(|_| {}))?;
+        let image = controller.image();
+        controller.shutdown();
+        thread.join().map_err(|_| StartError::Panicked)?;
+        (image, None)
     };
-    let verdict = start::check_directories(&node)
-        .and_then(|()| start::adopt_cluster(&node, cluster_id).map(drop));
-    controller.shutdown();
-    thread.join().map_err(|_| StartError::Panicked)?;
-    Ok(verdict?)
+    // Nobody carries out what the node asks for.
+    node.apply_image(Arc::clone(&image), &delta(&Image::default(), &image), &mut Outbox::new());
+    if server.is_broker() && known.as_ref().is_none_or(|known| is_alone(&node, &known.quorum)) {
+        start::check_directories(&node)?;
+    }
+    start::adopt_cluster(&node, cluster_id)?;
+    Ok((node, known))
 }
 
 fn copy_for_start(disk: &dyn Disk, server: &ServerConfig) -> Result<MemoryDisk, DiskError> {

@@ -52,6 +52,7 @@ pub mod first_start;
 pub mod grpc;
 mod logger;
 pub mod recovery;
+pub mod rehearsal;
 mod sessions;
 #[cfg(feature = "net")]
 pub mod shell;

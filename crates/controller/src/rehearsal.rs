@@ -1,0 +1,79 @@
+//! Opens a member's metadata folder as a start would, without the other members.
+
+use crate::core::{Committed, QuorumStatus};
+use crate::driver::{ControllerOptions, Driver, OpenError, Surroundings};
+use crate::first_start::{FirstStart, FirstVoters, FolderError, Profile, Stage, VoterFolder};
+use crate::storage::SnapshotJob;
+use headwater_metadata::command::{CommandError, CommandReply};
+use headwater_metadata::image::{Image, Vote};
+use headwater_types::Uuid;
+use std::sync::Arc;
+
+/// The cluster as a member last knew it.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct LastKnown {
+    /// The committed metadata.
+    pub image: Arc<Image>,
+    /// The voters and observers.
+    pub quorum: QuorumStatus,
+    /// Whether this folder is one of the voters.
+    pub is_voter: bool,
+}
+
+/// Opens the metadata folder. This writes, so `options` should name a copy. `None` if the folder has joined no quorum.
+///
+/// # Errors
+/// A start would refuse the folder.
+pub fn rehearse(mut options: ControllerOptions) -> Result<Option<LastKnown>, RehearsalError> {
+    let new = (Uuid::from_random(Nobody.random_id()), options.initialize.cluster_id.clone());
+    let (_, record) =
+        VoterFolder::open(Arc::clone(&options.disk), &options.log_folder, options.node, new)?;
+    let Stage::Committed(set) = record.stage.clone() else { return Ok(None) };
+    options.initialize.cluster_id = set.cluster_id.clone();
+    let start = FirstStart::with_profile(
+        options.node,
+        FirstVoters::None,
+        record,
+        Profile { vote: Vote::OnRequest, ..Profile::default() },
+    );
+    let driver = Driver::open_member(options, start.membership(&set), 0, &mut Nobody)?;
+    let quorum = driver.quorum();
+    let is_voter = quorum.voters.iter().any(|voter| voter.raft_id == driver.raft_id());
+    Ok(Some(LastKnown { image: Arc::clone(driver.image()), quorum, is_voter }))
+}
+
+/// Why a start would refuse a metadata folder.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum RehearsalError {
+    /// The record of its quorum cannot be used.
+    #[error(transparent)]
+    Folder(#[from] FolderError),
+    /// Its log cannot be used.
+    #[error(transparent)]
+    Open(#[from] OpenError),
+}
+
+/// Drops all that the driver asks for.
+struct Nobody;
+
+impl Surroundings for Nobody {
+    type Ticket = ();
+
+    fn now_ms(&mut self) -> i64 {
+        0
+    }
+
+    fn random_id(&mut self) -> [u8; 16] {
+        [1; 16]
+    }
+
+    fn committed(&mut self, _: &Committed) {}
+
+    fn answer(&mut self, (): (), _: Result<CommandReply, CommandError>) {}
+
+    fn stalled(&mut self, _: Option<&str>) {}
+
+    fn write_snapshot(&mut self, _: SnapshotJob) {}
+}
