@@ -38,6 +38,7 @@ mod in_sync;
 mod log_starts;
 mod moves;
 mod node;
+mod only_copy;
 mod outbox;
 mod parked;
 mod partition;

@@ -98,7 +98,7 @@ impl View {
 pub struct Node {
     me: BrokerId,
     server: Arc<ServerConfig>,
-    folders: Folders,
+    pub(crate) folders: Folders,
     authorizer: Arc<dyn Authorizer>,
     quorum: Arc<dyn QuorumSource>,
     view: ArcSwap<View>,
@@ -220,19 +220,6 @@ impl Node {
     /// Whether one of the log folders held a partition when the broker started.
     pub(crate) fn was_found(&self, key: TopicPartition) -> bool {
         self.folders.found(key).next().is_some()
-    }
-
-    /// Whether the only copy of a partition belongs in a log folder that this broker lacks, and no other folder has it.
-    pub(crate) fn misses_only_copy(&self, topic: &TopicImage, partition: PartitionIndex) -> bool {
-        let is_missing = |told: DirectoryId| {
-            ![DirectoryId::ZERO, DirectoryId::LOST].contains(&told)
-                && self.folders().iter().all(|folder| folder.id() != told)
-        };
-        topic.partition(partition).is_some_and(|image| {
-            image.directory_of(self.me).is_some_and(is_missing)
-                && image.has_only_copy_on(self.me)
-                && !self.was_found(TopicPartition { topic: topic.id, partition })
-        })
     }
 
     /// Who may do what.
@@ -462,6 +449,13 @@ impl Node {
                 && self.misses_only_copy(topic, index)
             {
                 partitions.remove_mut(&key);
+                continue;
+            }
+            // Older metadata may choose a copy that was given up, and the newer one would be put aside.
+            if !self.is_registered(image)
+                && self.folders.found(key).nth(1).is_some()
+                && partition_image.has_only_copy_on(self.me)
+            {
                 continue;
             }
             // A replica that was assigned away while the broker was down is taken up to be discarded. Recovered metadata
@@ -756,7 +750,7 @@ fn move_rate(settings: &BrokerConfig) -> Option<u64> {
     settings.replica_alter_log_dirs_bytes_per_second
 }
 
-fn identity_of(topic: &TopicImage, partition: PartitionIndex) -> LogIdentity {
+pub(crate) fn identity_of(topic: &TopicImage, partition: PartitionIndex) -> LogIdentity {
     LogIdentity { topic: topic.name.to_string(), topic_id: topic.id, partition }
 }
 

@@ -5,7 +5,8 @@ use crate::partition::Partition;
 use headwater_log::LogIdentity;
 use headwater_metadata::config::BrokerConfig;
 use headwater_types::{DirectoryId, PartitionIndex, TopicPartition};
-use std::collections::BTreeMap;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -21,6 +22,8 @@ pub(crate) struct Folders {
     found: BTreeMap<TopicPartition, Vec<usize>>,
     /// The partitions whose topic id cannot be read, by their topic's name. A power cut may have torn that file.
     found_by_name: BTreeMap<String, BTreeMap<PartitionIndex, usize>>,
+    /// Those of `found` that the start has put aside.
+    put_aside: Mutex<BTreeSet<(TopicPartition, DirectoryId)>>,
 }
 
 /// How many partitions each folder holds, while new ones are placed.
@@ -43,7 +46,7 @@ impl Folders {
                 found.entry(key).or_default().push(place);
             }
         }
-        Self { all, configured, found, found_by_name }
+        Self { all, configured, found, found_by_name, put_aside: Mutex::default() }
     }
 
     /// All of them.
@@ -54,7 +57,13 @@ impl Folders {
     /// Those that held a partition when the broker started.
     pub fn found(&self, key: TopicPartition) -> impl Iterator<Item = &Arc<Folder>> {
         let places = self.found.get(&key).map_or(&[][..], Vec::as_slice);
-        places.iter().filter_map(|place| self.all.get(*place))
+        let folders = places.iter().filter_map(|place| self.all.get(*place));
+        folders.filter(move |folder| !self.put_aside.lock().contains(&(key, folder.id())))
+    }
+
+    /// Notes that a folder no longer holds a partition that was found in it.
+    pub fn note_put_aside(&self, key: TopicPartition, folder: &Folder) {
+        self.put_aside.lock().insert((key, folder.id()));
     }
 
     /// The folder with a partition's files. Of several it is the one to which the partition is assigned.

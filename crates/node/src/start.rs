@@ -294,6 +294,9 @@ pub fn begin_run(node: &Node, incarnation_id: Uuid) -> Result<Vec<&Path>, Folder
     let mut old = Vec::new();
     for folder in node.folders().iter().filter(|folder| !folder.has_failed()) {
         let last = view.image.broker(node.me()).filter(|last| last.log_dirs.contains(&folder.id()));
+        if last.is_none() && folder.log_folder().has_run()? {
+            node.put_given_up_aside(folder)?;
+        }
         if folder
             .log_folder()
             .begin_run(incarnation_id, last.map(|last| (last.incarnation_id, last.epoch)))?

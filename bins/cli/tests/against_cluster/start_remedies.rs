@@ -57,6 +57,36 @@ fn a_node_without_the_only_replica_serves_the_rest_until_that_is_given_up() {
 }
 
 #[test]
+fn a_disk_that_returns_serves_its_only_replicas_unless_they_were_given_up() {
+    let mut cluster = Cluster::start(1);
+    let node = cluster.0.add_broker();
+    for topic in ["kept", "renewed"] {
+        cluster.json(&format!("topic create {topic} --assignment 2"));
+        cluster.json(&format!("perf produce {topic} --records 10"));
+    }
+    let shelf = tempfile::tempdir().unwrap();
+    let [old, new] = ["old", "new"].map(|name| shelf.path().join(name));
+    let swap = |cluster: &mut Cluster, out: &Path, back: &Path| {
+        cluster.stop(node);
+        std::fs::rename(cluster.0.broker(node).folder(), out).unwrap();
+        std::fs::rename(back, cluster.0.broker(node).folder()).unwrap();
+        cluster.0.start_stopped();
+    };
+    std::fs::create_dir(&new).unwrap();
+    swap(&mut cluster, &old, &new);
+    cluster.json("partition elect renewed --unclean --execute");
+    cluster.json("perf produce renewed --records 3");
+
+    swap(&mut cluster, &new, &old);
+    assert_eq!(cluster.partition("kept")["offsets"]["latest"], 10);
+    assert!(check(&mut cluster, node, "").unwrap().warnings[0].starts_with("topic renewed"));
+    swap(&mut cluster, &old, &new);
+    assert_eq!(cluster.partition("renewed")["offsets"]["latest"], 3);
+    let mut names = std::fs::read_dir(&old).unwrap().map(|entry| entry.unwrap().file_name());
+    assert!(names.any(|name| name.to_string_lossy().ends_with("-stray")));
+}
+
+#[test]
 fn the_check_knows_whether_a_folder_votes() {
     let mut cluster = Cluster::start(3);
     let refusal = check(&mut cluster, 3, "").unwrap_err();

@@ -10,6 +10,14 @@ use headwater_types::Uuid;
 const FILE: &str = ".headwater-run";
 
 impl LogFolder {
+    /// Whether [`LogFolder::begin_run`] has ever noted a run here.
+    ///
+    /// # Errors
+    /// The file cannot be read.
+    pub fn has_run(&self) -> Result<bool, FolderError> {
+        Ok(read_whole(&*self.disk, &self.path.join(FILE), SMALL_FILE_BYTES_MAX)?.is_some())
+    }
+
     /// Notes a run that is about to register. `known` is the incarnation id and the epoch of the last registration, if it
     /// names this folder. If the folder has missed that run, it [begins anew](Self::begins_anew) and the result is true.
     ///
