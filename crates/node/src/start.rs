@@ -177,14 +177,17 @@ pub fn check_directories(node: &Node) -> Result<(), FolderError> {
 /// Describes each topic with partitions that are offline because this broker lacks the folder with their only copy.
 pub fn missing_copies(node: &Node) -> Vec<String> {
     let view = node.view();
+    let own = view.image.broker(node.me()).and_then(|own| own.endpoints.first());
+    let server = own.map(|own| format!(" -b {}", own.address())).unwrap_or_default();
     let described = view.image.topics_by_name().filter_map(|topic| {
-        let mut missing = topic.partitions().filter(|(index, _)| node.misses_only_copy(topic, *index));
-        let (name, directory) = (&topic.name, missing.next()?.1.directory_of(node.me())?);
+        let missing: Vec<_> = topic.partitions().filter(|(index, _)| node.misses_only_copy(topic, *index)).collect();
+        let (name, directory) = (&topic.name, missing.first()?.1.directory_of(node.me())?);
+        let indexes = missing.iter().map(|(index, _)| index.to_string()).collect::<Vec<_>>().join(",");
         Some(format!(
             "topic {name} has {} offline, because the log folder with the only replica is missing \
              (directory.id={directory}). If its disk is not mounted, stop this node and mount it. If it is lost, \
-             `headwater partition elect {name} --unclean --execute` gives the records up",
-            counted_partitions(missing.count() + 1)
+             `headwater partition elect {name} -p {indexes} --unclean --execute{server}` gives the records up",
+            counted_partitions(missing.len())
         ))
     });
     described.collect()
