@@ -75,6 +75,11 @@ def read_in_a_group(stop, read):
     consumer.close()
 
 
+def create(name):
+    eventually(lambda: run([CLI, "-b", AT, "topic", "create", name, "--if-not-exists", "-p", str(PARTITIONS),
+                            "--replication-factor", "3", "-c", "segment.ms=2000"]))
+
+
 def demand_stored(name, written):
     for partition in range(PARTITIONS):
         found = kcat(AT, "-C", "-t", name, "-p", str(partition), "-e", "-q", "-X", "isolation.level=read_committed")
@@ -90,8 +95,7 @@ def a_cluster_upgrades_node_by_node_under_load():
         for broker in nodes.values():
             broker.serving()
         for name in ["plain", "paid"]:
-            eventually(lambda name=name: run([CLI, "-b", AT, "topic", "create", name, "-p", str(PARTITIONS),
-                                              "--replication-factor", "3", "-c", "segment.ms=2000"]))
+            create(name)
         plain, paid, read = [], [], []
         stop_writing, stop_reading = threading.Event(), threading.Event()
         threads = running.enter_context(ThreadPoolExecutor(3))
@@ -114,6 +118,9 @@ def a_cluster_upgrades_node_by_node_under_load():
             eventually(lambda: run([CLI, "-b", AT, "cluster", "health"]))
             # The new program leads partitions that the old one follows.
             eventually(lambda: run([CLI, "-b", AT, "partition", "elect", "--execute"]))
+            create(f"after-{node}")
+            for partition in range(PARTITIONS):
+                kcat(AT, "-P", "-t", f"after-{node}", "-p", str(partition), text_in=f"{partition}\n")
             wait_for_progress()
 
         stop_writing.set()
@@ -124,6 +131,8 @@ def a_cluster_upgrades_node_by_node_under_load():
         reader.result()
         demand_stored("plain", plain)
         eventually(lambda: demand_stored("paid", paid))
+        for node in PORTS:
+            demand_stored(f"after-{node}", range(PARTITIONS))
         for broker in nodes.values():
             equal(broker.stop(), 0)
 

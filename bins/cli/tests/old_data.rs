@@ -11,6 +11,7 @@ use serde_json::{Map, Value, json};
 use std::path::Path;
 use std::process::Command;
 use std::sync::mpsc;
+use std::time::{Duration, Instant};
 
 /// Fields of the answers that say what was stored. The others say how the broker is doing.
 const STORED: [&str; 17] = [
@@ -130,6 +131,14 @@ fn open_cluster(format: u32, left_by: &str) {
             ask(&format!("partition reassign {topic} --to {order} --execute"));
         }
         ask("partition elect --execute");
+        let deadline = Instant::now() + Duration::from_secs(300);
+        while ["orders", "accounts", "payments"]
+            .iter()
+            .any(|topic| cluster.leader(topic, 0) != Some(node))
+        {
+            assert!(Instant::now() < deadline, "node {node} does not lead");
+            ask("partition elect --execute");
+        }
         for (question, answer) in &answers {
             let (mut now, mut then) = (ask(question), stored(answer));
             // Two partitions come in any order.
@@ -147,7 +156,9 @@ fn open_cluster(format: u32, left_by: &str) {
     let input = folder.path().join("input");
     std::fs::write(&input, "new").unwrap();
     let mut produce = Command::new(env!("CARGO_BIN_EXE_headwater"));
-    produce.args(["-b", &bootstrap, "produce", "payments", "--transactional-id", "forgotten"]);
+    produce
+        .args(["-b", &bootstrap, "produce", "payments", "--transactional-id", "forgotten"])
+        .args(["--timeout", "5m"]);
     let produced = produce.stdin(std::fs::File::open(input).unwrap()).output().unwrap();
     assert!(produced.status.success(), "{produced:?}");
     let read = ask("consume payments --read-committed -n 5");
