@@ -120,6 +120,10 @@ const FEATURED: [&str; 5] = [
     "headwater-simulation",
 ];
 
+/// Libraries that the command line shares with other programs, and the crates of a terminal, which they may not use.
+const WITHOUT_TERMINAL: [&str; 2] = ["headwater-operations", "headwater-offline"];
+const TERMINAL: [&str; 3] = ["anyhow", "clap", "indicatif"];
+
 const IMPURE: [&str; 17] = [
     "async-std",
     "chrono",
@@ -159,6 +163,12 @@ pub fn check(package: &Package) -> Vec<Finding> {
                 Some(_) => {}
             }
         }
+        if WITHOUT_TERMINAL.contains(&package.name.as_str())
+            && TERMINAL.contains(&dependency.name.as_str())
+        {
+            let message = format!("`{}` belongs in `headwater-commands`", dependency.name);
+            findings.push(Finding::new(&place, message));
+        }
         let impure = IMPURE.contains(&dependency.name.as_str());
         if impure && PURE.contains(&package.name.as_str()) {
             findings.push(Finding::new(
@@ -197,6 +207,12 @@ mod tests {
         assert_eq!(findings.len(), 1);
         assert!(findings[0].message.contains("may not know `headwater-node`"));
         assert_eq!(with("headwater-log", Kind::Development, false, "headwater-node"), []);
+    }
+
+    #[test]
+    fn only_the_commands_know_the_terminal() {
+        assert_eq!(with("headwater-commands", Kind::Normal, false, "clap"), []);
+        assert_eq!(with("headwater-operations", Kind::Normal, false, "clap").len(), 1);
     }
 
     #[test]
