@@ -37,10 +37,10 @@ fn remedy(error: &Error) -> Option<String> {
         Error::NothingMoves => {
             "give --throttle to `headwater partition reassign` or `headwater cluster drain`"
         }
-        Error::HoldsReplicas { broker, leaderless, .. } if !leaderless.is_empty() => &format!(
+        Error::HoldsReplicas { broker, stranded, .. } if !stranded.is_empty() => &format!(
             "some have no leader to copy from. If broker {broker} is lost for good, run \
              `headwater cluster drain {broker} --execute --no-wait`, and then give up the records that only it had: {}",
-            unclean_commands(leaderless)
+            unclean_commands(stranded)
         ),
         Error::HoldsReplicas { broker, .. } => {
             &format!("`headwater cluster drain {broker}` moves them away")

@@ -51,8 +51,8 @@ pub enum Error {
         broker: BrokerId,
         /// The number of its replicas.
         count: usize,
-        /// Its partitions that have no leader to copy from.
-        leaderless: Vec<PartitionKey>,
+        /// Its partitions that have no leader and no other replica.
+        stranded: Vec<PartitionKey>,
     },
     /// The broker must be stopped first.
     #[error("broker {0} still runs")]

@@ -119,6 +119,11 @@ impl Layout {
         keys.filter(|key| self.partitions.get(key).is_some_and(is_offline)).cloned().collect()
     }
 
+    /// Those without a leader that have a single replica. An unclean election there cuts no other broker's records.
+    pub fn stranded<'k>(&self, keys: impl Iterator<Item = &'k PartitionKey>) -> Vec<PartitionKey> {
+        self.leaderless(keys.filter(|key| self.original(key).len() == 1))
+    }
+
     /// Takes brokers that do not answer for fenced, because the controller needs a moment to notice. Gives the failed
     /// log folders of the others, each as `broker:path`.
     pub async fn probe(&mut self, admin: &AdminClient) -> Vec<String> {

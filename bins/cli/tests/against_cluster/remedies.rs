@@ -91,6 +91,8 @@ fn idle_controllers_become_voters() {
     cluster.0.add_combined();
     cluster.json("cluster health --wait");
     cluster.0.add_combined();
+    cluster.finding("few_voters");
+    assert!(kinds(&cluster.ends_with(1, "cluster health --before-stop 1")).contains(&"few_voters"));
     cluster.mend("few_voters", &["3", "4"]);
     cluster.json("cluster health --wait");
     assert_eq!(cluster.voters(), 3);
@@ -132,6 +134,21 @@ fn a_lost_node_with_an_only_replica_is_removed() {
     cluster.mend("broker_down", &["2"]);
     cluster.json("cluster remove 2 --execute");
     cluster.json("cluster health --wait");
+}
+
+#[test]
+fn no_remedy_gives_up_records_that_another_stopped_broker_has() {
+    let mut cluster = Cluster::start(1);
+    cluster.0.add_broker();
+    cluster.0.add_broker();
+    cluster.json("topic create t --assignment 2:3");
+    cluster.stop(2);
+    cluster.stop(3);
+    for line in ["cluster remove 2", "cluster drain 2"] {
+        let help = cluster.errors(line);
+        assert!(!help.contains("--execute"), "{help}");
+        cluster.follow(&help);
+    }
 }
 
 #[test]

@@ -19,8 +19,11 @@ pub const LAG_MAX_MS: i64 = 3_000;
 /// The leader's times are coarse. Only a message so much later than the first look proves that a node outlived that look.
 const LATER_MS: i64 = 1_000;
 
-/// Looks after which a node without such a message counts as down.
+/// Looks under one leader after which a node without such a message counts as down.
 const LOOKS_MAX: u32 = 10;
+
+/// Leaders after which the watch ends. Undecided nodes then count as running, so that they keep their votes.
+const LEADERS_MAX: usize = 4;
 
 /// The time of a description, by the leader's clock.
 pub fn now_ms(quorum: &QuorumDescription) -> Option<i64> {
@@ -33,22 +36,22 @@ pub async fn running(
     mut open: BTreeSet<BrokerId>,
 ) -> Result<BTreeSet<BrokerId>, AdminError> {
     let (mut running, mut first_looks) = (BTreeSet::new(), BTreeMap::new());
-    for look in 0..LOOKS_MAX {
-        if open.is_empty() {
-            break;
-        }
-        if look > 0 {
+    while !open.is_empty() && first_looks.len() < LEADERS_MAX {
+        if !first_looks.is_empty() {
             tokio::time::sleep(LOOK_EVERY).await;
         }
         let quorum = admin.describe_quorum().await?;
         // Each leader has its own clock.
-        let first_ms = *first_looks.entry(quorum.leader_epoch).or_insert(now_ms(&quorum));
+        let (first_ms, looks) =
+            first_looks.entry(quorum.leader_epoch).or_insert((now_ms(&quorum), 0));
+        *looks += 1;
         open.retain(|&id| {
-            let verdict = runs(&quorum, first_ms, id);
+            let verdict = runs(&quorum, *first_ms, id);
             running.extend((verdict == Some(true)).then_some(id));
-            verdict.is_none()
+            verdict.is_none() && *looks < LOOKS_MAX
         });
     }
+    running.extend(open);
     Ok(running)
 }
 

@@ -43,8 +43,9 @@ pub async fn plan(admin: &AdminClient, id: BrokerId) -> Result<Plan, Error> {
     layout.probe(admin).await;
     let count = layout.held_by(id).count();
     if count > 0 {
-        let leaderless = layout.leaderless(layout.held_by(id));
-        return Err(Error::HoldsReplicas { broker: id, count, leaderless });
+        let stranded =
+            layout.stranded(layout.held_by(id).filter(|key| layout.original(key) == [id]));
+        return Err(Error::HoldsReplicas { broker: id, count, stranded });
     }
     if layout.is_active(id) {
         return Err(Error::BrokerRuns(id));

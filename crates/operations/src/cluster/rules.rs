@@ -82,7 +82,11 @@ impl Survey {
                 subjects: texts(without_spare),
             },
         ];
-        let all = self.of_whole_cluster().into_iter().chain(all);
+        let all = self
+            .of_whole_cluster()
+            .into_iter()
+            .chain(breaks_quorum.then(|| self.few_voters()))
+            .chain(all);
         all.filter(|finding| !finding.subjects.is_empty()).collect()
     }
 
@@ -191,10 +195,9 @@ impl Survey {
     }
 
     fn warnings(&self) -> [Finding; 5] {
-        let (layout, voters, idle) = (&self.layout, self.voters(), self.missing_voters());
+        let (layout, voters) = (&self.layout, self.voters());
         let down: Vec<_> =
             layout.brokers.keys().copied().filter(|&id| !layout.is_active(id)).collect();
-        let add = commands(&idle, |id| format!("quorum add {id}"));
         [
             Finding {
                 severity: Severity::Warning,
@@ -203,13 +206,7 @@ impl Survey {
                 subjects: texts(&down),
                 remedy: self.down_remedy(&down),
             },
-            Finding {
-                severity: Severity::Warning,
-                kind: "few_voters",
-                message: "controllers that do not vote, although the quorum can lose no voter",
-                subjects: texts(idle),
-                remedy: format!("run {add}"),
-            },
+            self.few_voters(),
             Finding {
                 severity: Severity::Warning,
                 kind: "voter_down",
@@ -328,6 +325,18 @@ impl Survey {
             (voter.id, voter.id == quorum.leader || follows)
         });
         voters.collect()
+    }
+
+    fn few_voters(&self) -> Finding {
+        let idle = self.missing_voters();
+        let add = commands(&idle, |id| format!("quorum add {id}"));
+        Finding {
+            severity: Severity::Warning,
+            kind: "few_voters",
+            message: "controllers that do not vote, although the quorum can lose no voter",
+            subjects: texts(idle),
+            remedy: format!("run {add}"),
+        }
     }
 
     /// The observers that would make the quorum large enough to lose a voter.

@@ -90,6 +90,7 @@ impl Plan {
             partitions: rows.collect(),
             brokers_down: brokers.filter(|&id| !self.layout.is_active(id)).collect(),
             leaderless: self.layout.leaderless(open().map(|(key, _)| key)),
+            stranded: self.layout.stranded(open().map(|(key, _)| key)),
             errors: self.errors.clone(),
         }
     }
@@ -251,6 +252,9 @@ pub struct Report {
     /// The partitions that cannot move, because they have no leader to copy from.
     #[serde(skip)]
     pub leaderless: Vec<PartitionKey>,
+    /// Those of them with a single replica. If it is lost, an unclean election frees the move.
+    #[serde(skip)]
+    pub stranded: Vec<PartitionKey>,
     /// The errors of single items. The rest of the report holds in spite of them.
     #[serde(skip)]
     pub errors: Vec<Error>,

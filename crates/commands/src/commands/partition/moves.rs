@@ -88,12 +88,15 @@ fn advise(report: &Report) {
     if report.leaderless.is_empty() {
         return;
     }
-    let text = format!(
-        "{} cannot move without a leader. Start the brokers that are down. If they are lost for good, begin the \
-         moves, and then give up the records that only they had: {}",
-        counted(report.leaderless.len(), "partition"),
-        unclean_commands(&report.leaderless)
-    );
+    let count = counted(report.leaderless.len(), "partition");
+    let mut text = format!("{count} cannot move without a leader. Start the brokers that are down");
+    if report.stranded.len() < report.leaderless.len() {
+        text += ". If all replicas in sync are lost, see `headwater partition elect --unclean`";
+    }
+    if !report.stranded.is_empty() {
+        text += ". If an only replica is lost for good, begin the moves, and give its records up: ";
+        text += &unclean_commands(&report.stranded);
+    }
     // Nobody is left to tell if that fails.
     let _ = writeln!(io::stderr(), "  help: {}", printable(&text));
 }
