@@ -415,7 +415,10 @@ fn a_folder_that_takes_nothing_keeps_the_replica_where_it_is() {
         });
         broker.hold_tasks(false);
         broker.disk.plan_failures(|plan| plan.by_kind.clear());
-        let facts = broker.node.take_facts();
+        let mut facts = broker.node.take_facts();
+        if kind == OperationKind::Rename {
+            assert!(matches!(facts.remove(0), Fact::RemovalFailed { .. }), "the copy stays");
+        }
         assert!(matches!(&facts[..], [Fact::MoveFailed { .. }]), "{kind:?}: {facts:?}");
         assert_eq!(place(&broker), from);
         assert_eq!(described(&mut broker).len(), 1);
