@@ -74,6 +74,7 @@ fn plan(
     }
     let mut transition =
         Transition::new(image, partition, ElectionRules::of(image, topic, context));
+    transition.is_requested = true;
     transition.elect_preferred = election == ElectionType::Preferred;
     transition.rules.unclean = election == ElectionType::Unclean;
     if election == ElectionType::Unclean {

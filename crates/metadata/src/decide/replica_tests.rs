@@ -498,3 +498,11 @@ fn an_unclean_election_completes_the_move_from_a_lost_broker_or_disk() {
         cluster.elect(ElectionType::Unclean).unwrap().is("4 leader 4 isr 4");
     }
 }
+
+#[test]
+fn after_an_automatic_unclean_election_the_old_replica_stays_until_the_move_is_repeated() {
+    let mut cluster = Cluster::with(&[3]);
+    cluster.set("unclean.leader.election.enable", "true").reassign(&[4]);
+    cluster.fence(&[3]).is("4,3 +4 -3 leader 4 isr 4");
+    cluster.reassign(&[4]).is("4 leader 4 isr 4");
+}

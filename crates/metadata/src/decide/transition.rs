@@ -25,6 +25,8 @@ pub(super) struct Transition<'a> {
     pub(super) rules: ElectionRules,
     /// The first replica takes over if it may lead. Otherwise the leader stays while it may.
     pub(super) elect_preferred: bool,
+    /// An operator has asked for this election.
+    pub(super) is_requested: bool,
     /// The leader epoch rises even if the leader stays.
     pub(super) restart_leader: bool,
     /// The replica that may lack committed records.
@@ -42,6 +44,7 @@ impl<'a> Transition<'a> {
             new: old.clone(),
             rules,
             elect_preferred: false,
+            is_requested: false,
             restart_leader: false,
             ineligible: None,
             lost: None,
@@ -92,8 +95,11 @@ impl<'a> Transition<'a> {
         self.complete_reassignment();
         self.new.elr = self.eligible();
         self.elect();
-        // The election may have put the last new replica in sync. No later change would end that reassignment.
-        self.complete_reassignment();
+        // The election may have put the last new replica in sync. An automatic unclean one leaves the old replica
+        // assigned, because its broker may only be restarting, and would delete the records without a copy.
+        if self.is_requested || !self.rules.unclean {
+            self.complete_reassignment();
+        }
         let Self { old, mut new, .. } = self;
         if new.isr.len() >= new.min_in_sync(self.rules.min_in_sync) {
             // The leader commits again, so replicas outside the in-sync set fall behind.
