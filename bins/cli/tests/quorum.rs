@@ -185,19 +185,22 @@ fn a_node_with_newer_metadata_says_how_to_keep_it() {
         remove_metadata(&mut cluster, 3);
         if is_majority_lost {
             assert_says(&refusal, "recover this node before that start");
-            cluster.broker(2).lose_disk();
+            remove_metadata(&mut cluster, 2);
             let newer = folder(&mut cluster, 1);
             done(&cluster, &format!("quorum recover {newer} --execute"));
         }
         assert_nothing_is_lost(&mut cluster);
+        let topic = &headwater(&cluster, &["topic", "describe", "early"]).unwrap()["topics"][0];
+        let jumps = topic["partitions"][0]["leader_epoch"].as_i64().unwrap() / 1_000_000;
+        assert_eq!(jumps, if is_majority_lost { 2 } else { 0 }, "node 3 has used the first jump");
     }
 }
 
 #[test]
 fn a_node_with_older_metadata_joins_the_survivor() {
     let (mut cluster, _) = cluster_ahead_of_node_3();
-    cluster.broker(1).kill();
-    cluster.broker(2).lose_disk();
+    (1..=2).for_each(|node| cluster.broker(node).kill());
+    remove_metadata(&mut cluster, 2);
     let survivor = folder(&mut cluster, 1);
     let next = done(&cluster, &format!("quorum recover {survivor} --execute"));
     assert_says(&next, "Start it, then the other nodes as they are");

@@ -103,6 +103,9 @@ pub struct Report {
     pub topics: usize,
     /// The other voters and observers.
     pub other_members: Vec<i32>,
+    /// The addresses that [`Plan::check`] asks. A controller that cannot be reached passes for stopped.
+    #[serde(skip)]
+    pub other_controllers: Vec<String>,
     /// Partitions whose acknowledged records this node need not have.
     pub partitions_elsewhere: Vec<String>,
     /// Whether the plan was executed.
@@ -169,6 +172,11 @@ fn describe(survivor: &Stopped) -> Report {
         lost_entries: 0,
         topics: image.topic_count(),
         other_members: image.members().map(|one| one.node.0).filter(|id| *id != node.0).collect(),
+        other_controllers: image
+            .members()
+            .filter(|one| one.node != node)
+            .filter_map(|one| Some(one.endpoint.as_ref()?.address()))
+            .collect(),
         partitions_elsewhere: elsewhere.collect(),
         recovered: false,
     }

@@ -35,7 +35,7 @@ use crate::generated::controller::RaftMessage;
 use crate::sessions::{Death, Heartbeat, SessionState, Sessions, Unheard, Verdict};
 use crate::storage::{
     METADATA_TOPIC, ReceivedSnapshot, SnapshotJob, SnapshotSource, Storage, StorageError,
-    WrittenSnapshot, has_votes, note_rival_term,
+    WrittenSnapshot, has_votes, note_rival_term, rival_term,
 };
 use headwater_log::Disk;
 use headwater_metadata::command::{
@@ -268,7 +268,9 @@ impl<T> Driver<T> {
             world.committed(&Committed { image, delta });
         }
         let home = (options.disk, storage.folder().to_owned());
-        let rivals = Rivals::new(report.as_ref(), &restored.snapshot);
+        let mut rivals = Rivals::new(report.as_ref(), &restored.snapshot);
+        // After a jump past another survivor, the snapshot does not tell where the log had ended.
+        rivals.recovered_from.take_if(|_| !matches!(rival_term(&*home.0, &home.1), Ok(0)));
         let mut core = Core::with_timeouts(core_options, restored, &timeouts)?;
         if let Some(set) = report.as_ref().and_then(Report::quorum) {
             core.agree_on_cluster(set.name());

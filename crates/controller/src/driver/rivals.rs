@@ -33,7 +33,7 @@ pub(super) enum Came {
 #[derive(Debug, Default)]
 pub(super) struct Rivals {
     /// The end of this node's log before it was recovered. It is known if the node started from the recovery's snapshot.
-    recovered_from: Option<LogEnd>,
+    pub(super) recovered_from: Option<LogEnd>,
     /// The first term of the newest recovered quorum that this node has met. The driver stores it before the node stops.
     pub(super) met_term: Option<u64>,
     has_had_leader: bool,
@@ -78,7 +78,8 @@ impl Rivals {
     ) -> Option<String> {
         if let Some(reason) = refusal_of_survivor(own, other) {
             if own.view.members.len() <= 1 {
-                return Some(reason);
+                // A node without peers keeps asking, and only its own settings lead to an answer.
+                return (came == Came::AsAnswer).then_some(reason);
             }
         } else {
             let (recovered, former) = replaces(other, own)?;

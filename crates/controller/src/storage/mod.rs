@@ -18,8 +18,8 @@ pub use entry_log::{METADATA_TOPIC, METADATA_TOPIC_ID};
 pub use hard_state::RAFT_STATE_FILE;
 pub(crate) use hard_state::{begin_votes, has_votes};
 pub use lost::{LostEntries, find_lost_entries, salvage};
-#[cfg(feature = "net")]
 pub(crate) use rival::{note_rival_term, rival_term};
+#[cfg(feature = "net")]
 pub(crate) use transfer::PIECE_BYTES;
 pub(crate) use transfer::{IncomingSnapshot, Piece, PieceError, ReceivedSnapshot, SnapshotSource};
 

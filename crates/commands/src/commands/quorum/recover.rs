@@ -68,6 +68,13 @@ fn write_plan(report: &Report, out: &mut dyn Write) -> io::Result<()> {
     if report.lost_entries > 0 {
         writeln!(out, "damage         committed entries that are lost: {}", report.lost_entries)?;
     }
+    if !report.other_controllers.is_empty() {
+        let asked = joined(&report.other_controllers);
+        writeln!(
+            out,
+            "asked          {asked} (one that cannot be reached from here passes for stopped)"
+        )?;
+    }
     writeln!(out, "other members  {}\n", joined(&report.other_members))?;
     writeln!(out, "A recovery may lose:")?;
     writeln!(
