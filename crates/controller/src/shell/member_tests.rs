@@ -20,6 +20,9 @@ use std::time::Duration;
 /// What a node answers that does not lead, or no longer.
 const RETRIED: [ErrorCode; 2] = [ErrorCode::NotController, ErrorCode::RequestTimedOut];
 
+/// The only broker. It is none of the voters, because the stop of its node would fence it, and no topic could be created.
+const BROKER: BrokerId = BrokerId(9);
+
 struct Node {
     listener: TcpListener,
     disk: MemoryDisk,
@@ -130,7 +133,7 @@ fn ask(handle: &ControllerHandle, command: &Command) -> Result<CommandReply, Com
 
 fn register() -> Command {
     Command::RegisterBroker(RegisterBroker {
-        broker: BrokerId(0),
+        broker: BROKER,
         cluster_id: None,
         incarnation_id: Uuid([3; 16]),
         endpoints: Vec::new(),
@@ -187,7 +190,7 @@ fn a_node_without_room_for_metadata_leaves_the_lead_to_others() {
     assert_ne!(second, first);
 
     let beat = |quorum: &Quorum| {
-        let heartbeat = Heartbeat { broker: BrokerId(0), epoch, applied: EndOffset(0) };
+        let heartbeat = Heartbeat { broker: BROKER, epoch, applied: EndOffset(0) };
         let (sender, answer) = mpsc::channel();
         let answered = Box::new(move |state| sender.send(state).unwrap());
         quorum.nodes[&first].handle.heartbeat(heartbeat, answered);
@@ -285,7 +288,7 @@ fn heartbeats_go_on_while_the_controllers_threads_are_busy() {
     let busy: Vec<_> = followers().map(occupy).collect();
     stay_busy();
     for follower in followers() {
-        let heartbeat = Heartbeat { broker: BrokerId(0), epoch, applied: EndOffset(0) };
+        let heartbeat = Heartbeat { broker: BROKER, epoch, applied: EndOffset(0) };
         let (sender, answer) = mpsc::channel();
         follower.handle.heartbeat(heartbeat, Box::new(move |state| sender.send(state).unwrap()));
         assert_eq!(answer.recv_timeout(10 * BUSY), Ok(Ok(crate::SessionState::Active)));
