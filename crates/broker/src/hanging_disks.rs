@@ -38,18 +38,22 @@ pub(crate) async fn watch(shared: Arc<Shared>, disk: Arc<dyn Disk>) {
     let mut watch = DiskWatch::new(Duration::from_millis(limit_ms));
     let HangingDisks { probe, culprit } = &shared.disks;
     let number = |open: &Option<(u64, PathBuf)>| open.as_ref().map(|(number, _)| *number);
+    let mut last_sync = None;
     loop {
         tokio::time::sleep(DiskWatch::LOOK_EVERY).await;
         let (probe, sync) = (probe.lock().clone(), disk.oldest_sync());
         let sync = sync.filter(|(_, path)| !is_given_up(&shared, path));
         let health = watch.look(number(&probe), number(&sync));
+        // A sync that has begun since the last look may be one of a working disk.
+        let is_old = std::mem::replace(&mut last_sync, number(&sync)) == number(&sync);
+        let sync = sync.filter(|(_, path)| is_old && !path.ends_with(PROBE_FILE));
         // The log comes last, because it may lie on the same disk.
         controller.note_disk(health);
         if health.works() && culprit.lock().take().is_some() {
             tracing::info!("the disks work again");
         } else if health.hangs()
             && culprit.lock().is_none()
-            && let Some((_, path)) = sync.filter(|(_, path)| !path.ends_with(PROBE_FILE)).or(probe)
+            && let Some((_, path)) = sync.or(probe)
         {
             *culprit.lock() = Some(path.clone());
             tracing::error!(

@@ -325,41 +325,41 @@ impl Runner {
                 retry_at = Instant::now() + FULL_RETRY;
             }
             let first = tokio::select! {
-                            // A member still passes commands on to the active controller.
-                            request = requests.recv(), if !full || peers => request,
-                            () = tokio::time::sleep_until(retry_at), if full => {
-                                // An active controller that cannot write learns of no decision, not even of its own.
-                                if self.driver.hand_over() {
-                                    tracing::warn!("another controller is asked to lead: this one has no room for metadata");
-                                }
-                                self.driver.retry(&mut self.world)?;
-                                retry_at = Instant::now() + FULL_RETRY;
-                                self.tell();
-                                continue;
-                            }
-                            () = shared.stop.notified() => None,
-                            written = finished(&mut self.world.snapshot) => {
-                                self.driver.snapshot_ended(written, now_ms());
-                                self.work()?;
-                                continue;
-                            }
-                            input = next_input(&mut self.world.peers) => {
-                                self.handle(input)?;
-                                self.work()?;
-                                continue;
-                            }
-                            // Without a listener no other node can come, so no tick wakes an idle process.
-                            _ = ticks.tick(), if is_connected => {
-            self.driver.note_disk(*lock(&shared.disk));
-                                self.driver.tick();
-                                if let Some(peers) = &mut self.world.peers {
-                                    peers.tick(&self.driver);
-                                }
-                                self.look_for_leader();
-                                self.work()?;
-                                continue;
-                            }
-                        };
+                // A member still passes commands on to the active controller.
+                request = requests.recv(), if !full || peers => request,
+                () = tokio::time::sleep_until(retry_at), if full => {
+                    // An active controller that cannot write learns of no decision, not even of its own.
+                    if self.driver.hand_over() {
+                        tracing::warn!("another controller is asked to lead: this one has no room for metadata");
+                    }
+                    self.driver.retry(&mut self.world)?;
+                    retry_at = Instant::now() + FULL_RETRY;
+                    self.tell();
+                    continue;
+                }
+                () = shared.stop.notified() => None,
+                written = finished(&mut self.world.snapshot) => {
+                    self.driver.snapshot_ended(written, now_ms());
+                    self.work()?;
+                    continue;
+                }
+                input = next_input(&mut self.world.peers) => {
+                    self.handle(input)?;
+                    self.work()?;
+                    continue;
+                }
+                // Without a listener no other node can come, so no tick wakes an idle process.
+                _ = ticks.tick(), if is_connected => {
+                    self.driver.note_disk(*lock(&shared.disk));
+                    self.driver.tick();
+                    if let Some(peers) = &mut self.world.peers {
+                        peers.tick(&self.driver);
+                    }
+                    self.look_for_leader();
+                    self.work()?;
+                    continue;
+                }
+            };
             let Some(first) = first else { return self.finish(requests).await };
             self.take_any(first);
             for _ in 1..BATCH_MAX {
