@@ -79,11 +79,13 @@ fn a_disk_that_returns_serves_its_only_replicas_unless_they_were_given_up() {
 
     swap(&mut cluster, &new, &old);
     assert_eq!(cluster.partition("kept")["offsets"]["latest"], 10);
+    // A test broker takes a stray for a fault when it stops.
+    let mut entries = std::fs::read_dir(cluster.0.broker(node).folder()).unwrap().flatten();
+    let stray = entries.find(|entry| entry.file_name().to_string_lossy().ends_with("-stray"));
+    std::fs::remove_dir_all(stray.unwrap().path()).unwrap();
     assert!(check(&mut cluster, node, "").unwrap().warnings[0].starts_with("topic renewed"));
     swap(&mut cluster, &old, &new);
     assert_eq!(cluster.partition("renewed")["offsets"]["latest"], 3);
-    let mut names = std::fs::read_dir(&old).unwrap().map(|entry| entry.unwrap().file_name());
-    assert!(names.any(|name| name.to_string_lossy().ends_with("-stray")));
 }
 
 #[test]
