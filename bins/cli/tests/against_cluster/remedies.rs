@@ -230,3 +230,16 @@ fn an_internal_topic_is_deleted_only_by_force() {
     }
     cluster.json("topic delete t");
 }
+
+#[test]
+fn a_drain_ends_the_move_that_an_automatic_unclean_election_has_left() {
+    let mut cluster = Cluster::start(1);
+    cluster.0.add_broker();
+    cluster.json("topic create solo --assignment 2");
+    cluster.stop(2);
+    cluster.json("cluster drain 2 --execute --no-wait");
+    cluster.json("config alter --topic solo --set unclean.leader.election.enable=true");
+    assert_eq!(cluster.partition("solo")["replicas"], json!([1, 2]));
+    cluster.json("cluster drain 2 --execute --no-wait");
+    assert_eq!(cluster.partition("solo")["replicas"], json!([1]));
+}

@@ -148,8 +148,13 @@ impl Plan {
         {
             throttle::set(admin, &self.layout, &self.targets(), rate).await?;
         }
+        // After an automatic unclean election the controller ends a move only when it is asked again.
+        let arrived = self.with(Status::Moving).filter(|(key, one)| {
+            self.layout.partitions.get(*key).is_some_and(|partition| partition.in_sync == one.to)
+        });
         let planned = self
             .with(Status::Planned)
+            .chain(arrived)
             .map(|(key, one)| (key.clone(), Some(one.to.clone())))
             .collect();
         self.alter(admin, planned, Status::Moving).await;
