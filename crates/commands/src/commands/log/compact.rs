@@ -79,11 +79,12 @@ impl Compact {
         if answers.is_empty() {
             return Failures::check(missed.into_iter().map(|(_, failure)| failure).collect());
         }
-        // By default a broker takes orders only from its own machine, so a script runs the command on each.
+        // Missed brokers are no failure, because scripts run the command on each machine in turn.
         for (id, failure) in &missed {
-            tell(&format!(
-                "warning: broker {id} does not compact now: {failure}; run this command beside it"
-            ));
+            tell(&format!("warning: broker {id} does not compact now: {failure}"));
+        }
+        if !missed.is_empty() {
+            tell("by default a broker takes this order only from its own machine");
         }
         self.print(answers.join("\n"), missed.into_iter().map(|(id, _)| id).collect(), global)
     }
