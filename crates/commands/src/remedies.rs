@@ -57,7 +57,7 @@ fn remedy(error: &Error) -> Option<String> {
         }
         Error::GroupHasMembers { .. } => "stop its members first",
         Error::ApplicationRuns(_) => {
-            "stop all instances, and wait until their sessions have ended; `headwater group members` shows them"
+            "stop all instances, and wait until their sessions have ended; `headwater group members GROUP` shows them"
         }
         Error::AmbiguousTopic { candidates, .. } => &format!(
             "give --keep-internal-topics, or name each topic to delete with --internal-topic; the candidates are {}",
