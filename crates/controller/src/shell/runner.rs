@@ -162,6 +162,10 @@ impl Surroundings for World {
 
     fn committed(&mut self, committed: &Committed) {
         *lock(&self.shared.image) = Arc::clone(&committed.image);
+        if let Some(peers) = &self.peers {
+            // A broker that has just registered may become active and die before the next tick.
+            peers.pulse.links().probe_brokers(&committed.image);
+        }
         (self.on_committed)(committed);
         self.shared.applied.send_replace(committed.image.position().end.0);
     }
