@@ -14,7 +14,9 @@ use std::path::Path;
 pub fn demand_sound_files(folder: &Path) {
     let options = DiskOptions { threads: 1, queued_max: 1, ..DiskOptions::default() };
     let disk = must("check its files", RealDisk::start(options));
-    let findings = must("check its files", check_whole_folder(&disk, folder));
+    let mut findings = must("check its files", check_whole_folder(&disk, folder));
+    // A test may hold an unclean election. The broker keeps the cut records on purpose.
+    findings.retain(|finding| !finding.file.to_string_lossy().ends_with("-cut"));
     let text: Vec<String> = findings.iter().map(ToString::to_string).collect();
     assert!(
         findings.is_empty(),
