@@ -87,7 +87,9 @@ fn remedy(
             "a folder belongs to one running broker: stop the other one, or take another folder \
              with --set log.dirs=FOLDER",
         ),
-        _ if text.contains("newer") => Some("start the version that wrote it, or a newer one"),
+        _ if text.contains("newer than this program") || text.contains("newer version") => {
+            Some("start the version that wrote it, or a newer one")
+        }
         _ if text.contains("belongs to node") => Some(
             "start that node with --set node.id=NUMBER, or take another folder with --set \
              log.dirs=FOLDER",
@@ -151,6 +153,8 @@ mod tests {
         assert!(with_remedy(&locked).contains("stop the other one"));
         let newer = Outer("/data/meta.properties: written by a newer version", None);
         assert!(with_remedy(&newer).contains("a newer one)"));
+        let refused = Outer("This node has newer metadata", None);
+        assert_eq!(with_remedy(&refused), refused.0);
         let other = Outer("no idea\nat all", None);
         assert_eq!(with_remedy(&other), "no idea at all");
     }
