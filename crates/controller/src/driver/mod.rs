@@ -6,6 +6,7 @@
 //! goes on to send heartbeats while the disk works.
 
 mod copying;
+mod errors;
 mod health;
 mod introductions;
 mod jobs;
@@ -15,6 +16,7 @@ mod surroundings;
 #[cfg(test)]
 mod tests;
 
+pub use errors::{DriveError, OpenError};
 pub use jobs::{DiskJob, EndedJob, PieceJob};
 #[cfg(feature = "net")]
 pub(crate) use rivals::refusal_of_survivor;
@@ -30,7 +32,7 @@ use crate::core::{
     QuorumTimeouts, RaftMetrics, Restored, SnapshotEvery, SnapshotMark, node_of, not_controller,
     overloaded, raft_id_of,
 };
-use crate::first_start::{FolderRecord, RecordError, Report, Stage, list};
+use crate::first_start::{FolderRecord, Report, Stage};
 use crate::generated::controller::RaftMessage;
 use crate::sessions::{Death, Heartbeat, SessionState, Sessions, Unheard, Verdict};
 use crate::storage::{
@@ -100,45 +102,6 @@ impl Membership {
         let raft_id = raft_id_of(node);
         Self { raft_id, voters: vec![raft_id], report: None, timeouts: QuorumTimeouts::default() }
     }
-}
-
-/// A controller did not start.
-#[derive(Debug, thiserror::Error)]
-pub enum OpenError {
-    /// The folder cannot be used.
-    #[error(transparent)]
-    Storage(#[from] StorageError),
-    /// The folder's record of its voters cannot be read.
-    #[error(transparent)]
-    Record(#[from] RecordError),
-    /// The folder belongs to a larger quorum, and the node was started as the only voter.
-    #[error(
-        "the metadata folder {} belongs to a quorum with nodes {}, and this node was started without \
-         them: set controller.quorum.voters or controller.quorum.bootstrap.servers again", path.display(), list(others)
-    )]
-    OtherVoters {
-        /// The folder.
-        path: PathBuf,
-        /// The other voters.
-        others: BTreeSet<BrokerId>,
-    },
-    /// The disk is full: what says that this node leads cannot be written.
-    #[error("{0}")]
-    Full(String),
-    /// What was found cannot be used.
-    #[error(transparent)]
-    Core(#[from] CoreError),
-}
-
-/// Why a running controller cannot go on.
-#[derive(Debug, thiserror::Error)]
-pub enum DriveError {
-    /// Something could not be written.
-    #[error(transparent)]
-    Storage(#[from] StorageError),
-    /// What was committed cannot be applied.
-    #[error(transparent)]
-    Core(#[from] CoreError),
 }
 
 /// A controller with its folder. `T` names the callers who wait for answers.
