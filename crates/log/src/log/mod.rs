@@ -115,7 +115,7 @@ pub struct Log {
     /// `log_start <= log_end`.
     log_start: Offset,
     log_end: EndOffset,
-    /// Where the log ended when it was opened.
+    /// Where the log ended when it was opened, or after a later cut. It is never above `log_end`.
     end_at_open: EndOffset,
     producers: Producers,
     refused: Refused,

@@ -191,6 +191,7 @@ impl Log {
         active.aborted = old_aborted.into_iter().filter(|entry| entry.last.0 < end.0).collect();
         self.active = Some(active);
         self.log_end = end;
+        self.end_at_open = self.end_at_open.min(self.log_end);
         Ok(())
     }
 
@@ -305,6 +306,7 @@ impl Log {
     fn be_empty_at(&mut self, start: Offset) {
         self.log_start = start;
         self.log_end = start.as_end();
+        self.end_at_open = self.end_at_open.min(self.log_end);
         self.sync.durable_end = self.log_end;
         self.sync.recovery_point = self.log_end;
         self.cleaned_to = self.cleaned_to.min(start);

@@ -28,6 +28,26 @@ fn the_last_stable_offset_waits_for_the_first_open_transaction() {
 }
 
 #[test]
+fn a_log_that_was_cut_after_its_start_takes_new_transactions() {
+    for kept in [0, 2] {
+        let (disk, mut log) = new_log(small());
+        for _ in 0..3 {
+            append(&mut log, &records(2, 1)).unwrap();
+        }
+        let known = log.close_clean().unwrap();
+        let mut log = open_on(&disk, small(), OpenKind::AfterCleanStop(known)).unwrap();
+        match kept {
+            0 => log.truncate_fully_and_start_at(Offset(0), T0).unwrap(),
+            _ => log.truncate_to(EndOffset(kept), T0).unwrap(),
+        }
+        let batch = transactional(1, 0, 0, 1).valid();
+        let verified = log.begin_verification(ProducerId(1), ProducerEpoch(0));
+        assert!(log.check_verified(batch.header(), verified).is_ok(), "cut to {kept}");
+        assert!(log.check_verified(batch.header(), None).is_err());
+    }
+}
+
+#[test]
 fn aborted_transactions_survive_rolls_and_restarts() {
     let config = LogConfig { segment_bytes: 350, ..small() };
     let (disk, mut log) = new_log(config.clone());
