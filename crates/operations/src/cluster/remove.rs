@@ -3,11 +3,15 @@
 use super::identity::check_one_cluster;
 use super::quorum;
 use crate::Error;
-use crate::layout::Layout;
+use crate::layout::{LOOK_EVERY, Layout};
 use headwater_client::AdminClient;
 use headwater_client::core::admin::RemoveRaftVoter;
 use headwater_types::BrokerId;
 use serde::Serialize;
+use std::time::{Duration, Instant};
+
+/// How long the controller may need to fence a broker that has just stopped. Apache Kafka's sessions last 9 s.
+const FENCING_MAX: Duration = Duration::from_secs(20);
 
 /// The removal of one node.
 #[derive(Debug)]
@@ -57,7 +61,7 @@ pub async fn plan(admin: &AdminClient, id: BrokerId) -> Result<Plan, Error> {
     }
     // The node may be out of reach only for this client.
     let runs = quorum::running(admin, [id].into()).await?.contains(&id);
-    if runs && is_unfenced {
+    if runs && is_unfenced && !is_fenced_soon(admin, id).await? {
         return Err(Error::BrokerRuns(id));
     }
     if runs && !broker {
@@ -71,6 +75,18 @@ pub async fn plan(admin: &AdminClient, id: BrokerId) -> Result<Plan, Error> {
         voter: voter.map(|voter| RemoveRaftVoter { id, directory: voter.directory }),
         report,
     })
+}
+
+/// A node that has just restarted as a controller runs while the session of its former broker still lasts.
+async fn is_fenced_soon(admin: &AdminClient, id: BrokerId) -> Result<bool, Error> {
+    let began = Instant::now();
+    while Layout::read(admin).await?.is_active(id) {
+        if began.elapsed() > FENCING_MAX {
+            return Ok(false);
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+    Ok(true)
 }
 
 impl Plan {
