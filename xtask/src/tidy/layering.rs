@@ -5,7 +5,7 @@ use super::Finding;
 use super::packages::{Kind, Package};
 
 /// Each crate and the crates of ours that it may depend on. What a test needs is not asked about.
-const EDGES: [(&str, &[&str]); 27] = [
+const EDGES: [(&str, &[&str]); 28] = [
     ("headwater-types", &[]),
     ("headwater-history", &["types"]),
     (
@@ -20,22 +20,24 @@ const EDGES: [(&str, &[&str]); 27] = [
             "node",
             "producer",
             "protocol",
+            "security",
             "transaction",
             "types",
         ],
     ),
     ("headwater-protocol", &["types"]),
+    ("headwater-security", &["types"]),
     ("headwater-log", &["protocol", "types"]),
-    ("headwater-metadata", &["protocol", "types"]),
+    ("headwater-metadata", &["protocol", "security", "types"]),
     ("headwater-replication", &["protocol", "types"]),
     ("headwater-coordinator", &["protocol", "types"]),
     ("headwater-group", &["coordinator", "protocol", "types"]),
     ("headwater-transaction", &["coordinator", "protocol", "types"]),
-    ("headwater-client", &["protocol", "types"]),
+    ("headwater-client", &["protocol", "security", "types"]),
     ("headwater-consumer", &["client", "protocol", "types"]),
     ("headwater-producer", &["client", "protocol", "types"]),
     ("headwater-exactly-once", &["consumer", "producer"]),
-    ("headwater-controller", &["client", "log", "metadata", "protocol", "types"]),
+    ("headwater-controller", &["client", "log", "metadata", "protocol", "security", "types"]),
     (
         "headwater-node",
         &[
@@ -46,21 +48,32 @@ const EDGES: [(&str, &[&str]); 27] = [
             "metadata",
             "protocol",
             "replication",
+            "security",
             "transaction",
             "types",
         ],
     ),
     (
         "headwater-broker",
-        &["client", "controller", "log", "metadata", "node", "protocol", "replication", "types"],
+        &[
+            "client",
+            "controller",
+            "log",
+            "metadata",
+            "node",
+            "protocol",
+            "replication",
+            "security",
+            "types",
+        ],
     ),
     // Only its tests use the others.
     ("headwater-released", &[]),
     ("headwater-client-tests", &["broker", "client", "consumer", "producer", "protocol"]),
-    ("headwater-server", &["broker", "metadata", "service", "types"]),
+    ("headwater-server", &["broker", "metadata", "security", "service", "types"]),
     ("headwater-service", &[]),
-    ("headwater-operations", &["client", "metadata", "protocol", "types"]),
-    ("headwater-offline", &["controller", "log", "metadata", "protocol", "types"]),
+    ("headwater-operations", &["client", "metadata", "protocol", "security", "types"]),
+    ("headwater-offline", &["controller", "log", "metadata", "protocol", "security", "types"]),
     ("headwater-cli", &["commands"]),
     (
         "headwater-commands",
@@ -74,6 +87,7 @@ const EDGES: [(&str, &[&str]); 27] = [
             "operations",
             "producer",
             "protocol",
+            "security",
             "service",
             "types",
         ],
@@ -89,6 +103,7 @@ const EDGES: [(&str, &[&str]); 27] = [
             "node",
             "protocol",
             "replication",
+            "security",
             "types",
         ],
     ),
@@ -98,7 +113,8 @@ const EDGES: [(&str, &[&str]); 27] = [
 
 /// Crates whose time, chance and wakefulness come from outside: what they list in `Cargo.toml`
 /// cannot bring any of the three.
-const PURE: [&str; 10] = [
+const PURE: [&str; 11] = [
+    "headwater-security",
     "headwater-types",
     "headwater-history",
     "headwater-protocol",

@@ -1,0 +1,17 @@
+//! Kafka's security without I/O or clock: principals, key stores, SASL for servers and clients, and ACLs.
+//! The caller reads the files, and passes in the time and random bytes.
+//!
+//! ```
+//! use headwater_security::{Principal, Secret};
+//!
+//! assert_eq!(Principal::parse("User:alice"), Some(Principal::user("alice")));
+//! assert_eq!(format!("{:?}", Secret::from("password")), "[hidden]");
+//! ```
+
+#![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
+
+mod principal;
+mod secret;
+
+pub use principal::Principal;
+pub use secret::Secret;
