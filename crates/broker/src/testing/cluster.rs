@@ -165,8 +165,11 @@ impl TestCluster {
     pub fn wait_until_active(&self) {
         self.wait_until("agree on who is active", |image| {
             (1..).zip(&self.brokers).all(|(node, broker)| {
-                image.broker(BrokerId(node)).is_some_and(|own| !own.fenced)
-                    == broker.image().is_some()
+                let runs = broker.image().is_some();
+                // The quorum records a controller's address up to a second after its broker is active.
+                let is_known = self.brokers.len() == 1 || image.member(BrokerId(node)).is_some();
+                image.broker(BrokerId(node)).is_some_and(|own| !own.fenced) == runs
+                    && (is_known || !runs)
             })
         });
     }
