@@ -4,7 +4,7 @@
 //! from them, so all counters jump ahead. The new quorum has another name in its messages, so that no old member can
 //! mix its log with the new one.
 
-use crate::core::{CoreError, SnapshotMark, raft_id_of};
+use crate::core::{CoreError, SnapshotMark, node_of, raft_id_of};
 use crate::driver::Membership;
 use crate::first_start::{FolderRecord, RecordError, Report, Stage, Voter, VoterSet};
 use crate::storage::{
@@ -15,6 +15,7 @@ use headwater_metadata::image::{Image, ImageBuilder};
 use headwater_metadata::record::Kind;
 use headwater_metadata::version;
 use headwater_types::{BrokerId, Uuid};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -60,6 +61,7 @@ pub struct Recovery {
     term: u64,
     last_index: u64,
     committed_index: u64,
+    members: BTreeSet<BrokerId>,
     report_to_others: Option<Report>,
 }
 
@@ -112,6 +114,7 @@ impl Recovery {
             term,
             last_index,
             committed_index,
+            members: restored.members(&voters).into_iter().map(node_of).collect(),
             report_to_others: report.filter(|_| restored.members(&voters) != [raft_id].into()),
         })
     }
@@ -119,6 +122,14 @@ impl Recovery {
     /// The survivor's metadata. It includes the entries that are not known to be committed, because they may be.
     pub fn image(&self) -> &Image {
         &self.image
+    }
+
+    /// The other members of the quorum that the metadata does not describe, because they had not introduced themselves yet.
+    pub fn undescribed_members(&self) -> impl Iterator<Item = BrokerId> {
+        self.members
+            .iter()
+            .copied()
+            .filter(|&id| id != self.node && self.image.member(id).is_none())
     }
 
     /// The node's report, if its quorum has other members.

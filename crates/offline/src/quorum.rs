@@ -106,6 +106,9 @@ pub struct Report {
     /// The addresses that [`Plan::check`] asks. A controller that cannot be reached passes for stopped.
     #[serde(skip)]
     pub other_controllers: Vec<String>,
+    /// The members that [`Plan::check`] cannot ask, because the survivor has not learnt their addresses.
+    #[serde(skip)]
+    pub members_without_address: Vec<i32>,
     /// Partitions whose acknowledged records this node need not have.
     pub partitions_elsewhere: Vec<String>,
     /// Whether the plan was executed.
@@ -119,6 +122,7 @@ pub(crate) struct Stopped {
     pub image: Image,
     /// `None` if the node is the only member of its quorum.
     pub others: Option<OtherControllers>,
+    undescribed_members: Vec<i32>,
     unconfirmed_entries: u64,
 }
 
@@ -139,6 +143,7 @@ impl Stopped {
             node,
             image: opened.image().clone(),
             others: OtherControllers::of(opened),
+            undescribed_members: opened.undescribed_members().map(|id| id.0).collect(),
             unconfirmed_entries: opened.unconfirmed_entries(),
         }
     }
@@ -163,6 +168,9 @@ fn describe(survivor: &Stopped) -> Report {
             .filter(|(_, one)| !one.isr.contains(&node) && !one.elr.contains(&node));
         partitions.map(|(index, _)| format!("{}-{index}", topic.name))
     });
+    let mut other_members = survivor.undescribed_members.clone();
+    other_members.extend(image.members().map(|one| one.node.0).filter(|id| *id != node.0));
+    other_members.sort_unstable();
     Report {
         cluster_id: image.cluster_id().map(ToString::to_string).unwrap_or_default(),
         node: node.0,
@@ -171,7 +179,8 @@ fn describe(survivor: &Stopped) -> Report {
         unconfirmed_entries: survivor.unconfirmed_entries,
         lost_entries: 0,
         topics: image.topic_count(),
-        other_members: image.members().map(|one| one.node.0).filter(|id| *id != node.0).collect(),
+        other_members,
+        members_without_address: survivor.undescribed_members.clone(),
         other_controllers: image
             .members()
             .filter(|one| one.node != node)

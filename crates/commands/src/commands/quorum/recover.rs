@@ -75,6 +75,13 @@ fn write_plan(report: &Report, out: &mut dyn Write) -> io::Result<()> {
             "asked          {asked} (one that cannot be reached from here passes for stopped)"
         )?;
     }
+    if !report.members_without_address.is_empty() {
+        let unknown = joined(&report.members_without_address);
+        writeln!(
+            out,
+            "not asked      {unknown} (no address is known; make sure that each is stopped)"
+        )?;
+    }
     writeln!(out, "other members  {}\n", joined(&report.other_members))?;
     writeln!(out, "A recovery may lose:")?;
     writeln!(
