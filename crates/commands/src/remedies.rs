@@ -34,6 +34,9 @@ fn remedy(error: &Error) -> Option<String> {
             "add a broker, or see the plan for fewer replicas: `headwater partition reassign {} --replication-factor {found}`",
             partition.topic
         ),
+        Error::EmptyWinner { empty, .. } => {
+            &format!("stop broker {empty}, run the command again, and start the broker")
+        }
         Error::NothingMoves => {
             "give --throttle to `headwater partition reassign` or `headwater cluster drain`"
         }

@@ -74,7 +74,41 @@ pub async fn plan(
             error: None,
         })
     });
-    Ok(Plan { election, report: Report { partitions: rows.collect(), errors: Vec::new() } })
+    let mut report = Report { partitions: rows.collect(), errors: Vec::new() };
+    refuse_empty_winners(admin, &layout, &mut report).await;
+    Ok(Plan { election, report })
+}
+
+/// Spares each election that an empty replica would win against one with records. The controller knows no sizes.
+async fn refuse_empty_winners(admin: &AdminClient, layout: &Layout, report: &mut Report) {
+    let contested: Vec<_> =
+        report.partitions.iter_mut().filter(|row| row.candidates.len() > 1).collect();
+    if contested.is_empty() {
+        return;
+    }
+    let folders = layout.log_dirs(admin, contested.iter().map(|row| row.key()).collect()).await;
+    for row in contested {
+        let key = row.key();
+        let Some(partition) = layout.partitions.get(&key) else { continue };
+        let size = |id: &BrokerId| {
+            let folders = folders.get(id)?.as_ref().ok()?;
+            folders.iter().filter_map(|folder| Some(folder.replicas.get(&key)?.size_bytes)).max()
+        };
+        let ranked = partition.last_known_eligible.iter().flatten().chain(&partition.replicas);
+        let mut ranked = ranked.copied().filter(|id| row.candidates.contains(&id.0));
+        if let Some(empty) = ranked.next().filter(|id| size(id) == Some(0))
+            && let Some(full) = ranked.find(|id| size(id) > Some(0))
+        {
+            row.status = Status::Spared;
+            report.errors.push(Error::EmptyWinner { partition: key, empty, full });
+        }
+    }
+}
+
+impl Row {
+    fn key(&self) -> PartitionKey {
+        PartitionKey::new(&self.topic, self.partition)
+    }
 }
 
 impl Plan {
@@ -86,12 +120,12 @@ impl Plan {
     /// Holds the elections. An unclean one loses the records that the new leader lacks.
     pub async fn execute(self, admin: &AdminClient) -> Report {
         let Self { election, mut report } = self;
-        let key = |row: &Row| PartitionKey::new(&row.topic, row.partition);
-        let partitions = report.partitions.iter().map(key).collect();
+        let wanted = report.partitions.iter().filter(|row| row.status != Status::Spared);
+        let partitions = wanted.map(Row::key).collect();
         let mut outcomes =
             admin.elect_leaders(ElectLeaders { election, partitions, ..Default::default() }).await;
         for row in &mut report.partitions {
-            (row.status, row.error) = match outcomes.remove(&key(row)) {
+            (row.status, row.error) = match outcomes.remove(&row.key()) {
                 None => continue,
                 Some(Ok(())) => (Status::Elected, None),
                 Some(Err(error)) => (Status::Failed, Some(noted(&mut report.errors, error))),

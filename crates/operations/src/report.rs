@@ -53,7 +53,7 @@ pub enum Status {
     Elected,
     /// No coordinator will end the transaction.
     Hanging,
-    /// The plan leaves the transaction alone.
+    /// The plan leaves the transaction or the partition alone.
     Spared,
     /// The transaction is aborted.
     Aborted,

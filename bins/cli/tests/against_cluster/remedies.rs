@@ -243,3 +243,21 @@ fn a_drain_ends_the_move_that_an_automatic_unclean_election_has_left() {
     cluster.json("cluster drain 2 --execute --no-wait");
     assert_eq!(cluster.partition("solo")["replicas"], json!([1]));
 }
+
+#[test]
+fn an_empty_replica_does_not_win_an_unclean_election_against_a_full_one() {
+    let mut cluster = Cluster::start(1);
+    let [empty, full, last] = [(); 3].map(|()| cluster.0.add_broker());
+    cluster.json("topic create t --assignment 2:3:4 --config min.insync.replicas=1");
+    cluster.stop(empty);
+    cluster.json("perf produce t --records 10");
+    cluster.stop(full);
+    cluster.stop(last);
+    cluster.0.broker(empty).restart();
+    cluster.0.broker(full).restart();
+    cluster.0.wait_until_active();
+    cluster.refuses("partition elect t --unclean --execute", "stop broker 2");
+    cluster.stop(empty);
+    cluster.json("partition elect t --unclean --execute");
+    assert_eq!(cluster.partition("t")["offsets"]["latest"], 10);
+}
