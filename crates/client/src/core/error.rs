@@ -495,7 +495,7 @@ impl Refusal {
             ErrorCode::OffsetOutOfRange => "give an offset between the log's start and its end",
             ErrorCode::GroupIdNotFound => "`headwater group list` shows which groups exist",
             ErrorCode::NonEmptyGroup | ErrorCode::UnknownMemberId => {
-                "stop the group's members first; `headwater group members` shows them"
+                "stop the group's members first; `headwater group members GROUP` shows them"
             }
             ErrorCode::GroupSubscribedToTopic => {
                 "stop the members that are subscribed to the topic first"

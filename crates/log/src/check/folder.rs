@@ -6,7 +6,7 @@ use crate::checkpoint::{FILE_BYTES_MAX, Offsets, Topics, parse_offsets, parse_to
 use crate::disk::{Disk, DiskError, read_whole};
 use crate::folder::parts::{
     CLEAN_STOP, CLEANED, FolderName, HIGH_WATERMARKS, LOG_STARTS, META, METADATA_TOPIC,
-    MetaProperties, RECOVERY_POINTS, TOPICS, was_given_up,
+    MetaProperties, RECOVERY_POINTS, TOPICS, cut_at_ms, was_given_up,
 };
 use crate::log::METADATA;
 use headwater_types::{BrokerId, DirectoryId, EndOffset, Offset, PartitionIndex, TopicId};
@@ -173,7 +173,7 @@ pub fn check_folder(disk: &dyn Disk, folder: &Path) -> Result<FolderReport, Disk
                 let problem = "a partition that was moved aside";
                 report.findings.push(Finding::of(path, Meaning::Stray, problem));
             }
-            (None, _) if entry.name.ends_with("-cut") => {
+            (None, _) if cut_at_ms(&entry.name).is_some() => {
                 let problem =
                     "records that a replica has cut; the broker removes them after seven days";
                 report.findings.push(Finding::of(path, Meaning::Stray, problem));

@@ -506,7 +506,7 @@ pub(crate) mod parts {
     pub(crate) use super::checkpoints::{
         CLEANED, Checkpoints, HIGH_WATERMARKS, LOG_STARTS, RECOVERY_POINTS, TOPICS,
     };
-    pub(crate) use super::names::{FolderName, cut_name, was_given_up};
+    pub(crate) use super::names::{FolderName, cut_at_ms, cut_name, was_given_up};
     pub(crate) use super::properties::MetaProperties;
     pub(crate) use super::{CLEAN_STOP, META, METADATA_TOPIC};
 }
