@@ -10,6 +10,7 @@
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
+pub mod acl;
 mod principal;
 mod secret;
 

@@ -1,0 +1,271 @@
+//! One ACL, and the checks that Kafka makes before it stores one.
+
+use super::{CLUSTER, Operation, PatternType, Permission, ResourceType, WILDCARD};
+use std::fmt;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+/// The longest string of Kafka's protocol. DescribeAcls could not show a longer one.
+const TEXT_BYTES_MAX: usize = i16::MAX as usize;
+
+/// An ACL or a filter as it stands in requests and records, unchecked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::exhaustive_structs, reason = "Kafka's protocol fixes the fields")]
+pub struct Fields<T> {
+    /// The number of a [`ResourceType`].
+    pub resource_type: i8,
+    /// The name of the resource.
+    pub name: T,
+    /// The number of a [`PatternType`].
+    pub pattern: i8,
+    /// `TYPE:NAME`.
+    pub principal: T,
+    /// The address of the client.
+    pub host: T,
+    /// The number of an [`Operation`].
+    pub operation: i8,
+    /// The number of a [`Permission`].
+    pub permission: i8,
+}
+
+/// The reason why an ACL or a filter is refused.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum InvalidAcl {
+    /// The named field has a number that stands for no single value.
+    #[error("Invalid {0} {1}")]
+    Code(&'static str, i8),
+    /// The resource has no name.
+    #[error("Invalid empty resource name")]
+    EmptyName,
+    /// The cluster has another name than [`CLUSTER`].
+    #[error("The only valid name for the CLUSTER resource is {CLUSTER}")]
+    ClusterName,
+    /// The principal has no type.
+    #[error("A principal needs a type and a colon before its name, as in User:alice")]
+    Principal,
+    /// A string does not fit into Kafka's protocol.
+    #[error("A name, a principal or a host has more than {TEXT_BYTES_MAX} bytes")]
+    TooLong,
+}
+
+/// The resources that an ACL is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct Resource<'a> {
+    /// Their type.
+    pub kind: ResourceType,
+    /// Their name, or its beginning.
+    pub name: &'a str,
+    /// Which of the two `name` is.
+    pub pattern: PatternType,
+}
+
+impl<'a> Resource<'a> {
+    /// The cluster.
+    pub const CLUSTER: Resource<'static> = Resource::literal(ResourceType::Cluster, CLUSTER);
+
+    /// The resource with this name. The name `*` stands for all of the type.
+    pub const fn literal(kind: ResourceType, name: &'a str) -> Self {
+        Resource { kind, name, pattern: PatternType::Literal }
+    }
+
+    /// The resources whose names begin with `prefix`.
+    pub const fn prefixed(kind: ResourceType, prefix: &'a str) -> Self {
+        Resource { kind, name: prefix, pattern: PatternType::Prefixed }
+    }
+
+    pub(super) fn includes(&self, name: &str) -> bool {
+        match self.pattern {
+            PatternType::Literal => self.name == name || self.name == WILDCARD,
+            PatternType::Prefixed => name.starts_with(self.name),
+        }
+    }
+}
+
+/// Allows or denies one principal one operation on some resources. A clone allocates nothing.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct Acl {
+    kind: ResourceType,
+    texts: Arc<Texts>,
+    pattern: PatternType,
+    operation: Operation,
+    permission: Permission,
+    hosts: Hosts,
+}
+
+/// The parts of an ACL that a decision does not read.
+#[derive(Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+struct Texts {
+    name: Box<str>,
+    principal: Box<str>,
+    host: Box<str>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+enum Hosts {
+    All,
+    One(IpAddr),
+    /// Kafka stores a host name too, but compares only addresses.
+    None,
+}
+
+impl Acl {
+    /// An ACL that allows, from every host.
+    ///
+    /// # Errors
+    /// As for [`Acl::from_fields`].
+    pub fn allow(
+        principal: &str,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Result<Acl, InvalidAcl> {
+        Acl::from_fields(Fields {
+            resource_type: resource.kind.code(),
+            name: resource.name,
+            pattern: resource.pattern.code(),
+            principal,
+            host: WILDCARD,
+            operation: operation.code(),
+            permission: Permission::Allow.code(),
+        })
+    }
+
+    /// An ACL that denies, from every host.
+    ///
+    /// # Errors
+    /// As for [`Acl::from_fields`].
+    pub fn deny(
+        principal: &str,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Result<Acl, InvalidAcl> {
+        Ok(Acl { permission: Permission::Deny, ..Acl::allow(principal, operation, resource)? })
+    }
+
+    /// The same ACL for clients with one address only.
+    #[must_use]
+    pub fn at_host(self, host: IpAddr) -> Acl {
+        let host = host.to_canonical();
+        let (name, principal) = (self.texts.name.clone(), self.texts.principal.clone());
+        let texts = Arc::new(Texts { name, principal, host: java_address(host).into() });
+        Acl { texts, hosts: Hosts::One(host), ..self }
+    }
+
+    /// Checks an ACL from a request or a record.
+    ///
+    /// # Errors
+    /// If Kafka would not store it.
+    pub fn from_fields(fields: Fields<&str>) -> Result<Acl, InvalidAcl> {
+        let Fields { resource_type, name, pattern, principal, host, operation, permission } =
+            fields;
+        let kind = decode("resource type", resource_type, ResourceType::from_code)?;
+        if kind == ResourceType::Cluster && name != CLUSTER {
+            return Err(InvalidAcl::ClusterName);
+        }
+        if name.is_empty() {
+            return Err(InvalidAcl::EmptyName);
+        }
+        if !principal.contains(':') {
+            return Err(InvalidAcl::Principal);
+        }
+        if [name, principal, host].iter().any(|text| text.len() > TEXT_BYTES_MAX) {
+            return Err(InvalidAcl::TooLong);
+        }
+        Ok(Acl {
+            kind,
+            pattern: decode("pattern type", pattern, PatternType::from_code)?,
+            operation: decode("operation", operation, Operation::from_code)?,
+            permission: decode("permission type", permission, Permission::from_code)?,
+            hosts: match host.parse::<IpAddr>() {
+                Ok(address) => Hosts::One(address.to_canonical()),
+                Err(_) if host == WILDCARD => Hosts::All,
+                Err(_) => Hosts::None,
+            },
+            texts: Arc::new(Texts {
+                name: name.into(),
+                principal: principal.into(),
+                host: host.into(),
+            }),
+        })
+    }
+
+    /// The ACL for a request or a record.
+    pub fn fields(&self) -> Fields<&str> {
+        Fields {
+            resource_type: self.kind.code(),
+            name: &self.texts.name,
+            pattern: self.pattern.code(),
+            principal: self.principal(),
+            host: self.host(),
+            operation: self.operation.code(),
+            permission: self.permission.code(),
+        }
+    }
+
+    /// The resources that it is about.
+    pub fn resource(&self) -> Resource<'_> {
+        Resource { kind: self.kind, name: &self.texts.name, pattern: self.pattern }
+    }
+
+    /// `TYPE:NAME`, or `User:*` for everyone.
+    pub fn principal(&self) -> &str {
+        &self.texts.principal
+    }
+
+    /// The client's address, or `*` for every one.
+    pub fn host(&self) -> &str {
+        &self.texts.host
+    }
+
+    /// The operation that it allows or denies.
+    pub fn operation(&self) -> Operation {
+        self.operation
+    }
+
+    /// Whether it allows or denies.
+    pub fn permission(&self) -> Permission {
+        self.permission
+    }
+
+    /// Whether it covers an operation from a host. Only an ACL that allows implies other operations.
+    pub(super) fn covers(&self, wanted: Operation, host: IpAddr) -> bool {
+        use Operation::*;
+        let covered = match (self.operation, wanted) {
+            (All, _) => true,
+            (Read | Write | Delete | Alter, Describe) | (AlterConfigs, DescribeConfigs) => {
+                self.permission == Permission::Allow
+            }
+            (own, wanted) => own == wanted,
+        };
+        covered && (self.hosts == Hosts::All || self.hosts == Hosts::One(host))
+    }
+}
+
+impl fmt::Display for Acl {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Acl { kind, pattern, operation, permission, .. } = self;
+        let [name, principal, host] =
+            [&*self.texts.name, self.principal(), self.host()].map(str::escape_debug);
+        write!(
+            formatter,
+            "{permission} {principal} from {host} to {operation} {kind}:{pattern}:{name}"
+        )
+    }
+}
+
+pub(super) fn decode<T>(
+    field: &'static str,
+    code: i8,
+    read: fn(i8) -> Option<T>,
+) -> Result<T, InvalidAcl> {
+    read(code).ok_or(InvalidAcl::Code(field, code))
+}
+
+/// Apache Kafka compares addresses as text, and Java writes all eight groups of IPv6.
+fn java_address(address: IpAddr) -> String {
+    match address {
+        IpAddr::V4(address) => address.to_string(),
+        IpAddr::V6(address) => address.segments().map(|group| format!("{group:x}")).join(":"),
+    }
+}

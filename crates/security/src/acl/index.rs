@@ -1,0 +1,211 @@
+//! The ACLs of a cluster, indexed by resource and then by principal.
+
+use super::trie::Trie;
+use super::{
+    Access, Acl, AclFilter, Decision, EVERYONE, PatternType, Permission, Resource, ResourceType,
+    WILDCARD,
+};
+use std::fmt;
+use std::sync::Arc;
+
+/// A set of ACLs. A clone shares all memory with the original, and a change copies little of it.
+#[derive(Clone, Default)]
+pub struct Acls {
+    by_type: Arc<[Trie<Named>; ResourceType::ALL.len()]>,
+    count: usize,
+}
+
+/// The ACLs with one resource type and name.
+#[derive(Clone, Default)]
+struct Named {
+    literal: ByPrincipal,
+    prefixed: ByPrincipal,
+}
+
+/// Each list is sorted and not empty.
+type ByPrincipal = Trie<Vec<Acl>>;
+
+impl Acls {
+    /// The number of ACLs.
+    pub fn len(&self) -> usize {
+        self.count
+    }
+
+    /// Whether there is no ACL.
+    pub fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+
+    /// Whether one set is an unchanged clone of the other. It compares no ACLs.
+    pub fn is_same(&self, other: &Acls) -> bool {
+        Arc::ptr_eq(&self.by_type, &other.by_type)
+    }
+
+    /// Whether the set has this ACL.
+    pub fn contains(&self, acl: &Acl) -> bool {
+        self.applying(acl.resource())
+            .filter_map(|acls| acls.get(acl.principal()))
+            .any(|list| list.binary_search(acl).is_ok())
+    }
+
+    /// Adds an ACL, and says whether it is new.
+    pub fn insert(&mut self, acl: Acl) -> bool {
+        let is_new = !self.contains(&acl);
+        if is_new {
+            self.count += 1;
+            self.update(&acl, |list| {
+                // Most lists stay at one or two ACLs.
+                list.reserve_exact(1);
+                list.insert(list.partition_point(|other| *other < acl), acl.clone());
+            });
+        }
+        is_new
+    }
+
+    /// Removes an ACL, and says whether it was there.
+    pub fn remove(&mut self, acl: &Acl) -> bool {
+        let is_there = self.contains(acl);
+        if is_there {
+            self.count -= 1;
+            self.update(acl, |list| list.retain(|other| other != acl));
+        }
+        is_there
+    }
+
+    /// All ACLs, ordered by resource and then by principal.
+    pub fn iter(&self) -> impl Iterator<Item = &Acl> {
+        self.by_type
+            .iter()
+            .flat_map(Trie::values)
+            .flat_map(Named::both)
+            .flat_map(Trie::values)
+            .flatten()
+    }
+
+    /// The ACLs that a filter selects. Those of one resource follow each other.
+    pub fn matching<'a>(&'a self, filter: &AclFilter) -> impl Iterator<Item = &'a Acl> {
+        let mut resources = Vec::new();
+        for &kind in ResourceType::ALL {
+            match &filter.name {
+                _ if filter.resource_type.is_some_and(|wanted| wanted != kind) => {}
+                Some(name) => resources.extend(self.applying(Resource::literal(kind, name))),
+                None => resources.extend(self.of(kind).values().flat_map(Named::both)),
+            }
+        }
+        let lists = resources.into_iter().flat_map(|acls| {
+            let named = filter.principal.as_deref().and_then(|principal| acls.get(principal));
+            let all = filter.principal.is_none().then(|| acls.values());
+            all.into_iter().flatten().chain(named)
+        });
+        lists.flatten().filter(|acl| filter.matches(acl))
+    }
+
+    /// The verdict of the ACLs that apply to the whole of `resource`, or `None` if there is no such ACL.
+    pub(super) fn decide(
+        &self,
+        access: &Access<'_>,
+        resource: Resource<'_>,
+    ) -> Option<Decision<'_>> {
+        let mut decision = None;
+        for acls in self.applying(resource) {
+            decision.get_or_insert(Decision::NotAllowed);
+            for acl in covering(acls, access) {
+                decision = Some(Decision::Acl(acl));
+                if acl.permission() == Permission::Deny {
+                    return decision;
+                }
+            }
+        }
+        decision
+    }
+
+    /// An ACL that allows the access under some name, and that no other ACL overrides in full.
+    pub(super) fn allowing_some(&self, access: &Access<'_>) -> Option<Decision<'_>> {
+        let resources = self.of(access.resource_type).values().flat_map(Named::both);
+        resources
+            .filter_map(|acls| self.decide(access, covering(acls, access).next()?.resource()))
+            .find(Decision::is_allowed)
+    }
+
+    /// The groups of ACLs that apply to the whole of `resource`, broadest first. No group is empty.
+    fn applying<'a>(&'a self, resource: Resource<'_>) -> impl Iterator<Item = &'a ByPrincipal> {
+        let names = self.of(resource.kind);
+        let is_one = resource.pattern == PatternType::Literal && resource.name != WILDCARD;
+        let mut prefixes = names.prefixes(resource.name);
+        let mut literal = names.get(WILDCARD).map(|named| &named.literal);
+        std::iter::from_fn(move || {
+            literal.take().or_else(|| {
+                let (named, is_whole) = prefixes.next()?;
+                literal = (is_whole && is_one).then_some(&named.literal);
+                Some(&named.prefixed)
+            })
+        })
+        .filter(|acls| !acls.is_empty())
+    }
+
+    #[expect(clippy::indexing_slicing, reason = "each resource type has a place")]
+    fn of(&self, kind: ResourceType) -> &Trie<Named> {
+        &self.by_type[place(kind)]
+    }
+
+    /// Changes the list to which an ACL belongs, and removes the entries that become empty.
+    #[expect(clippy::indexing_slicing, reason = "each resource type has a place")]
+    fn update(&mut self, acl: &Acl, change: impl FnOnce(&mut Vec<Acl>)) {
+        let resource = acl.resource();
+        Arc::make_mut(&mut self.by_type)[place(resource.kind)].update(resource.name, |entry| {
+            let named = entry.get_or_insert_default();
+            let acls = match resource.pattern {
+                PatternType::Literal => &mut named.literal,
+                PatternType::Prefixed => &mut named.prefixed,
+            };
+            acls.update(acl.principal(), |list| {
+                change(list.get_or_insert_default());
+                list.take_if(|list| list.is_empty());
+            });
+            entry.take_if(|named| named.literal.is_empty() && named.prefixed.is_empty());
+        });
+    }
+}
+
+fn place(kind: ResourceType) -> usize {
+    kind as usize - ResourceType::Topic as usize
+}
+
+/// The ACLs of a group that cover the principal, the host and the operation of an access.
+fn covering<'a>(acls: &'a ByPrincipal, access: &Access<'_>) -> impl Iterator<Item = &'a Acl> {
+    let of = |principal| acls.get(principal).map(Vec::as_slice).unwrap_or_default();
+    of(EVERYONE)
+        .iter()
+        .chain(of(access.principal))
+        .filter(|acl| acl.covers(access.operation, access.host))
+}
+
+impl Named {
+    fn both(&self) -> [&ByPrincipal; 2] {
+        [&self.literal, &self.prefixed]
+    }
+}
+
+impl FromIterator<Acl> for Acls {
+    fn from_iter<I: IntoIterator<Item = Acl>>(acls: I) -> Acls {
+        let mut set = Acls::default();
+        for acl in acls {
+            set.insert(acl);
+        }
+        set
+    }
+}
+
+impl PartialEq for Acls {
+    fn eq(&self, other: &Acls) -> bool {
+        self.is_same(other) || (self.count == other.count && self.iter().eq(other.iter()))
+    }
+}
+
+impl Eq for Acls {}
+
+impl fmt::Debug for Acls {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_set().entries(self.iter()).finish()
+    }
+}

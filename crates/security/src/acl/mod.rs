@@ -1,0 +1,35 @@
+//! Access control lists with the rules of Kafka's `StandardAuthorizer`. [`Acls`] holds the ACLs of a
+//! cluster, and [`Policy`] decides with them.
+//!
+//! ```
+//! use headwater_security::acl::{Access, Acl, Acls, Operation, Policy, Resource, ResourceType};
+//!
+//! let orders = Resource::prefixed(ResourceType::Topic, "orders-");
+//! let acls = Acls::from_iter([Acl::allow("User:alice", Operation::Write, orders)?]);
+//! let host = [10, 0, 0, 1].into();
+//! let access = Access::new("User:alice", host, Operation::Describe, ResourceType::Topic, "orders-eu");
+//! assert!(Policy::default().decide(Some(&acls), &access).is_allowed());
+//! # Ok::<(), headwater_security::acl::InvalidAcl>(())
+//! ```
+
+mod codes;
+mod entry;
+mod filter;
+mod index;
+mod policy;
+mod trie;
+
+pub use codes::{Operation, PatternType, Permission, ResourceType};
+pub use entry::{Acl, Fields, InvalidAcl, Resource};
+pub use filter::AclFilter;
+pub use index::Acls;
+pub use policy::{Access, Decision, Policy};
+
+/// The name of the one resource of the type [`ResourceType::Cluster`].
+pub const CLUSTER: &str = "kafka-cluster";
+
+/// As a host, or as the literal name of a resource, it matches every one.
+pub const WILDCARD: &str = "*";
+
+/// The principal that matches every one.
+pub const EVERYONE: &str = "User:*";
