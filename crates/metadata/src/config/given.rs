@@ -16,6 +16,7 @@ use super::quorum::{
     check_controller_listener, check_ports, check_roles, parse_bootstrap, parse_voters,
 };
 use super::rules::{NOBODY_MAY_CONNECT, PER_IP, PER_IP_OVERRIDES, check_counts};
+use super::secrets::Hidden;
 use super::server::{
     DEFAULT_LOG_DIR, Faults, MetricsListener, Role, ServerConfig, ServerConfigError,
 };
@@ -189,7 +190,7 @@ impl Given {
         let given =
             self.settings.into_iter().map(|(name, s)| (name.into(), s.value.into())).collect();
         found.into_outcome(ServerConfig {
-            given,
+            given: Hidden(given),
             node_id: node_id.unwrap_or(DEFAULT_NODE_ID),
             roles,
             listeners: net.listeners,
@@ -289,13 +290,6 @@ impl Given {
                     .to_owned(),
             ));
         }
-        for listener in listeners.iter().chain(&controllers) {
-            if listener.security_protocol != SecurityProtocol::Plaintext {
-                let protocol = listener.security_protocol.name();
-                let name = listener.name.clone();
-                return Err(ListenerError::NotYetSupported { name, protocol }.into());
-            }
-        }
         check_controller_listener(self, node_id, voters, &listeners, &controllers)?;
         let advertised = match self.text("advertised.listeners") {
             Some(text) => {
@@ -359,7 +353,14 @@ impl Given {
             };
         }
         let protocol = self.text_or_default("security.inter.broker.protocol");
-        let of_protocol = advertised.iter().find(|l| l.name == protocol);
+        let speaks = |listener: &&Listener| listener.security_protocol.name() == protocol;
+        let is_secure = protocol != SecurityProtocol::Plaintext.name();
+        let named = advertised.iter().find(|l| l.name == protocol && (speaks(l) || !is_secure));
+        let of_protocol = named.or_else(|| advertised.iter().find(speaks));
+        if is_secure && of_protocol.is_none() {
+            let why = "no listener in advertised.listeners has this protocol";
+            return Err(self.bad("security.inter.broker.protocol", why));
+        }
         Ok(of_protocol.or(advertised.first()).map(|l| l.name.clone()).unwrap_or_default())
     }
 

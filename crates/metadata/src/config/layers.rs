@@ -4,9 +4,11 @@
 //! broker was started with, the table's default. A layer holds texts; whatever gets into one was
 //! checked against the table before, so a text that does not parse is skipped like one not set.
 
+use super::secrets::Hidden;
 use super::server::ServerConfig;
 use super::spec::{ConfigSpec, Value};
 use super::table::ConfigTable;
+use std::fmt;
 
 /// The overrides of one resource (a topic, a broker, the cluster's default, a group): name to text.
 pub type Overrides = crate::image::Configs;
@@ -15,7 +17,7 @@ pub type Overrides = crate::image::Configs;
 pub(super) static NONE: Overrides = Overrides::new();
 
 /// All the layers below a topic, as one broker sees them.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub struct Layers<'a> {
     /// What the broker was started with.
     pub server: &'a ServerConfig,
@@ -23,6 +25,16 @@ pub struct Layers<'a> {
     pub cluster_default: &'a Overrides,
     /// The dynamic configs of this broker's own resource.
     pub broker: &'a Overrides,
+}
+
+impl fmt::Debug for Layers<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Layers")
+            .field("server", self.server)
+            .field("cluster_default", &Hidden(self.cluster_default.clone()))
+            .field("broker", &Hidden(self.broker.clone()))
+            .finish()
+    }
 }
 
 impl<'a> Layers<'a> {

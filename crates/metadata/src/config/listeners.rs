@@ -41,6 +41,16 @@ impl SecurityProtocol {
         }
     }
 
+    /// Whether connections are encrypted.
+    pub const fn uses_tls(self) -> bool {
+        matches!(self, SecurityProtocol::Ssl | SecurityProtocol::SaslSsl)
+    }
+
+    /// Whether clients must log in.
+    pub const fn uses_sasl(self) -> bool {
+        matches!(self, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl)
+    }
+
     fn from_name(name: &str) -> Option<SecurityProtocol> {
         use SecurityProtocol::{Plaintext, SaslPlaintext, SaslSsl, Ssl};
         [Plaintext, Ssl, SaslPlaintext, SaslSsl]
@@ -165,7 +175,7 @@ pub enum ListenerError {
         /// The protocol's name as it was given.
         protocol: String,
     },
-    /// A protocol that is still to be built.
+    /// A protocol that is not built. All four are, so this error no longer occurs.
     #[error(
         "listener {name} uses {protocol}, which is not yet supported: only PLAINTEXT listeners \
          work so far"

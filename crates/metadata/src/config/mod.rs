@@ -19,11 +19,13 @@ mod groups;
 mod layers;
 mod listeners;
 mod notes;
+mod of_listener;
 mod problem;
 mod protections;
 mod quorum;
 mod reference;
 mod rules;
+mod secrets;
 mod server;
 mod sources;
 mod spec;
@@ -42,10 +44,13 @@ pub use doubts::Doubt;
 pub use layers::{Layers, Overrides};
 pub use listeners::{Listener, ListenerError, SecurityProtocol};
 pub use notes::Warning;
+pub use of_listener::ListenerSettings;
 pub use problem::ConfigProblem;
 pub use quorum::{QuorumSettings, VoterAddress};
 pub use reference::reference_markdown;
 pub use rules::{BrokerScope, TableRules, validate_broker_configs};
+#[doc(hidden)]
+pub use secrets::printable;
 pub use server::{
     Faults, MetricsListener, Role, ServerConfig, ServerConfigBuilder, ServerConfigError,
 };

@@ -1,5 +1,6 @@
 //! What a user should know about a setting that a broker can still be started with.
 
+use super::of_listener::row_of;
 use super::sources::Place;
 use super::spec::Status;
 use super::table::ConfigTable;
@@ -116,16 +117,13 @@ const USE_LISTENERS: &str = "write listeners=PLAINTEXT://HOST:PORT";
 const USE_ADVERTISED: &str = "write advertised.listeners=PLAINTEXT://HOST:PORT";
 const USE_QUOTAS: &str = "Kafka sets quotas with kafka-configs instead";
 
-/// Names that parts of Kafka outside its table of broker configs read.
-const ELSEWHERE: &[&str] = &["allow.everyone.if.no.acl.found", "super.users"];
-
 /// Beginnings of names whose rest the user chooses.
 const OPEN_ENDED: &[&str] = &["listener.name.", "config.providers.", "rlmm.config.", "rsm.config."];
 
 /// What to say about a setting, if anything.
 pub(super) fn note(name: &str, place: &Place) -> Option<Warning> {
     let (name, place) = (name.to_owned(), place.clone());
-    if let Some(spec) = ConfigTable::get().broker(&name) {
+    if let Some(spec) = row_of(&name) {
         return match spec.status {
             Status::Works => None,
             Status::Later => Some(Warning::NotYet { name, place }),
@@ -139,7 +137,7 @@ pub(super) fn note(name: &str, place: &Place) -> Option<Warning> {
     if let Some((_, instead)) = removed {
         return Some(Warning::Removed { name, place, instead });
     }
-    if ELSEWHERE.contains(&name.as_str()) || OPEN_ENDED.iter().any(|open| name.starts_with(open)) {
+    if OPEN_ENDED.iter().any(|open| name.starts_with(open)) {
         return Some(Warning::NotYet { name, place });
     }
     // A topic's config has another name here.

@@ -8,7 +8,6 @@ use super::sources::Setting;
 
 /// Each with what a broker without it would do.
 const PROTECTIONS: &[(&str, &str)] = &[
-    ("authorizer.class.name", "every client could read, write and change everything"),
     ("create.topic.policy.class.name", "clients could create topics against the policy"),
     ("alter.config.policy.class.name", "clients could change configs against the policy"),
     ("client.quota.callback.class", "no client would be throttled"),

@@ -11,6 +11,7 @@ use super::listeners::{Listener, ListenerError, SecurityProtocol};
 use super::notes::Warning;
 use super::problem::ConfigProblem;
 use super::quorum::{QuorumSettings, VoterAddress};
+use super::secrets::Hidden;
 use super::sources::{
     Place, Setting, SourceError, from_assignment, from_environment, from_kafka_environment,
     from_properties, from_toml, listeners_of_kafkas_images,
@@ -53,7 +54,7 @@ pub struct MetricsListener {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ServerConfig {
-    pub(super) given: Overrides,
+    pub(super) given: Hidden,
     /// `node.id`, or its older name `broker.id`.
     pub node_id: BrokerId,
     /// `process.roles`; both where it is not given.
@@ -313,7 +314,7 @@ impl Default for ServerConfig {
             port: 9092,
         };
         ServerConfig {
-            given: Overrides::new(),
+            given: Hidden::default(),
             node_id: BrokerId(1),
             roles: BTreeSet::from([Role::Broker, Role::Controller]),
             listeners: vec![listener.clone()],
@@ -359,6 +360,6 @@ impl ServerConfig {
 
     /// What was given, by Kafka's names, as texts; unknown names are in it too.
     pub fn given(&self) -> &Overrides {
-        &self.given
+        &self.given.0
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! Each source gives names and texts; which names exist and what texts they take is not known here.
 
+use super::secrets::printable;
 use headwater_types::properties;
 use std::fmt;
 
@@ -39,11 +40,17 @@ impl fmt::Display for Place {
 }
 
 /// One setting as a source gave it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub(super) struct Setting {
     pub name: String,
     pub value: String,
     pub place: Place,
+}
+
+impl fmt::Debug for Setting {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}={}", self.place, self.name, printable(&self.name, &self.value))
+    }
 }
 
 /// Why a source cannot be read.

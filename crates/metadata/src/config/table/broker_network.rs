@@ -27,7 +27,7 @@ configs! {
     String "listener.security.protocol.map" = "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT",
         Any,
         Low, PerBroker, Works:
-        "Which protocol each listener name speaks; so far only PLAINTEXT.";
+        "Which protocol each listener name speaks: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL.";
     List "listeners" = "PLAINTEXT://127.0.0.1:9092", NonEmptyList, High, PerBroker, Works:
         "Addresses to listen on, as NAME://host:port separated by commas; an empty host is every \
          interface, port 0 a free one, IPv6 stands in brackets.";

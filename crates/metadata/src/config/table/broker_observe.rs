@@ -8,9 +8,9 @@ configs! {
         "A Java class that decides on quotas; a broker that is given one does not start.";
     List "config.providers" = "", Any, Low, ClusterWide, Inapplicable:
         "Java classes that fetch values from elsewhere; a broker that is given one does not start.";
-    Int "controller.quota.window.num" = "11", AtLeast(1), Low, ReadOnly, Later:
+    Int "controller.quota.window.num" = "11", AtLeast(1), Low, ReadOnly, Works:
         "Samples over which changes of metadata are throttled.";
-    Int "controller.quota.window.size.seconds" = "1", AtLeast(1), Low, ReadOnly, Later:
+    Int "controller.quota.window.size.seconds" = "1", AtLeast(1), Low, ReadOnly, Works:
         "Length of such a sample.";
     Int "kafka.metrics.polling.interval.secs" = "10", AtLeast(1), Low, ReadOnly, Inapplicable:
         "Of Java classes for metrics; Headwater serves Prometheus text.";
@@ -25,9 +25,9 @@ configs! {
         "Of Kafka's own metrics.";
     Long "metrics.sample.window.ms" = "30000", AtLeast(1), Low, ReadOnly, Inapplicable:
         "Of Kafka's own metrics; Headwater's are counted without a window.";
-    Int "quota.window.num" = "11", AtLeast(1), Low, ReadOnly, Later:
+    Int "quota.window.num" = "11", AtLeast(1), Low, ReadOnly, Works:
         "Samples over which clients are throttled.";
-    Int "quota.window.size.seconds" = "1", AtLeast(1), Low, ReadOnly, Later:
+    Int "quota.window.size.seconds" = "1", AtLeast(1), Low, ReadOnly, Works:
         "Length of such a sample.";
     Int "telemetry.max.bytes" = "1048576", AtLeast(1), Low, ReadOnly, Later:
         "The most that a client pushes of its metrics at once.";

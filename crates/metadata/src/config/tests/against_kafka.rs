@@ -13,6 +13,9 @@ const OUR_DEFAULTS: &[(&str, &str)] = &[
     ("node.id", "1"),
 ];
 
+/// Kafka's authorizer reads these, and Kafka's table lacks them.
+const OF_THE_AUTHORIZER: [&str; 2] = ["allow.everyone.if.no.acl.found", "super.users"];
+
 fn row_of(resource: &str, spec: &ConfigSpec) -> String {
     let default = match spec.default {
         DefaultValue::Required => "<none>",
@@ -40,7 +43,7 @@ fn the_table_holds_what_kafka_has() {
     let ours: BTreeMap<(&str, &str), String> = resources
         .iter()
         .flat_map(|(resource, specs)| specs.iter().map(move |spec| (*resource, *spec)))
-        .filter(|(_, spec)| !spec.own)
+        .filter(|(_, spec)| !spec.own && !OF_THE_AUTHORIZER.contains(&spec.name))
         .map(|(resource, spec)| ((resource, spec.name), row_of(resource, spec)))
         .collect();
     let mut kafkas = 0;

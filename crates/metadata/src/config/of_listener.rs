@@ -1,0 +1,131 @@
+//! The settings in force for one listener: `listener.name.NAME.SETTING` wins over `SETTING`.
+
+use super::layers::{Layers, Overrides};
+use super::listeners::{SecurityProtocol, parse_protocol_map};
+use super::secrets::Hidden;
+use super::server::ServerConfig;
+use super::spec::{ConfigSpec, split_list};
+use super::table::ConfigTable;
+
+/// How the settings begin that a listener takes from its node.
+const INHERITED: [&str; 4] = ["ssl.", "sasl.", "connection", "max.connection"];
+
+pub(super) const CLIENT_AUTH: &str = "ssl.client.auth";
+
+/// The security settings and the limits of one listener. `Debug` hides the passwords.
+///
+/// ```
+/// use headwater_metadata::config::ServerConfig;
+///
+/// let server = ServerConfig::builder()
+///     .set("max.connections", "100")
+///     .set("listener.name.plaintext.max.connections", "10")
+///     .build()?;
+/// let settings = server.listener_settings("PLAINTEXT");
+/// assert_eq!(settings.get("max.connections").as_deref(), Some("10"));
+/// # Ok::<(), headwater_metadata::config::ServerConfigError>(())
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListenerSettings {
+    name: String,
+    protocol: SecurityProtocol,
+    /// Without their prefix.
+    own: Hidden,
+    inherited: Hidden,
+}
+
+impl ListenerSettings {
+    /// The listener's name, in capitals.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// The listener's protocol.
+    pub fn protocol(&self) -> SecurityProtocol {
+        self.protocol
+    }
+
+    /// The text of a setting, if it is set for this listener or for the node. A SASL mechanism may stand in front of
+    /// the name, as in `plain.sasl.jaas.config`.
+    pub fn get(&self, name: &str) -> Option<String> {
+        self.own(name).or_else(|| trimmed(&self.inherited.0, name))
+    }
+
+    /// The text of a setting, if it is set with this listener's prefix.
+    pub fn own(&self, name: &str) -> Option<String> {
+        trimmed(&self.own.0, name)
+    }
+}
+
+impl Layers<'_> {
+    /// The settings in force for a listener.
+    pub fn listener(&self, name: &str) -> ListenerSettings {
+        let name = name.to_ascii_uppercase();
+        let (mut own, mut inherited) = (Hidden::default(), Hidden::default());
+        let weakest_first = [self.server.given(), self.cluster_default, self.broker];
+        for (setting, text) in weakest_first.into_iter().flatten() {
+            if let Some(rest) = strip_listener(setting, &name) {
+                own.0.insert(rest.to_ascii_lowercase().into(), text.clone());
+            } else if INHERITED.iter().any(|begin| setting.starts_with(begin)) {
+                inherited.0.insert(setting.clone(), text.clone());
+            }
+        }
+        let protocol = self.server.protocol_of(&name);
+        // KIP-684: clients that log in need a certificate only if their listener itself says so.
+        if protocol == SecurityProtocol::SaslSsl {
+            inherited.0.remove(CLIENT_AUTH);
+        }
+        ListenerSettings { name, protocol, own, inherited }
+    }
+}
+
+impl ServerConfig {
+    /// The settings of a listener, without dynamic changes.
+    pub fn listener_settings(&self, name: &str) -> ListenerSettings {
+        Layers::at_start(self).listener(name)
+    }
+
+    /// The text of a setting, if the node was started with it.
+    pub fn setting(&self, name: &str) -> Option<String> {
+        trimmed(self.given(), name)
+    }
+
+    /// The names in `controller.listener.names`. A node connects to controllers as the first one says.
+    pub fn controller_listener_names(&self) -> Vec<String> {
+        let names = self.setting("controller.listener.names").unwrap_or_default();
+        split_list(&names.to_ascii_uppercase())
+    }
+
+    /// A broker has no controller listener, and finds its protocol in the map.
+    fn protocol_of(&self, name: &str) -> SecurityProtocol {
+        let mut own = self.listeners.iter().chain(&self.controller_listeners);
+        let mapped = || {
+            let map = Layers::at_start(self).text("listener.security.protocol.map")?;
+            parse_protocol_map(map).ok()?.remove(name)
+        };
+        let listened = own.find(|one| one.name == name).map(|one| one.security_protocol);
+        listened.or_else(mapped).unwrap_or(SecurityProtocol::Plaintext)
+    }
+}
+
+fn trimmed(settings: &Overrides, name: &str) -> Option<String> {
+    settings.get(name).map(|text| text.trim().to_owned())
+}
+
+/// The part of a setting's name behind `listener.name.LISTENER.`.
+pub(super) fn strip_listener<'a>(setting: &'a str, listener: &str) -> Option<&'a str> {
+    let (name, rest) = setting.strip_prefix("listener.name.")?.split_at_checked(listener.len())?;
+    rest.strip_prefix('.').filter(|_| name.eq_ignore_ascii_case(listener))
+}
+
+/// The row of a setting, also if a listener's prefix and a SASL mechanism stand in front of its name.
+pub(super) fn row_of(name: &str) -> Option<&'static ConfigSpec> {
+    let table = ConfigTable::get();
+    let Some(rest) = name.strip_prefix("listener.name.") else { return table.broker(name) };
+    let (_listener, rest) = rest.split_once('.')?;
+    table.broker(rest).or_else(|| {
+        let (_mechanism, rest) = rest.split_once('.')?;
+        let may_differ = rest.starts_with("sasl.") || rest == "connections.max.reauth.ms";
+        table.broker(rest).filter(|_| may_differ)
+    })
+}

@@ -1,0 +1,24 @@
+//! Keeps the passwords among the settings out of `Debug`.
+
+use super::layers::Overrides;
+use super::of_listener::row_of;
+use super::spec::ConfigSpec;
+use std::fmt;
+
+/// The text of a broker's setting as a log or a dump may show it. An unknown setting may be a misspelt password, so
+/// its text is hidden too.
+#[doc(hidden)]
+pub fn printable<'a>(name: &str, text: &'a str) -> &'a str {
+    if row_of(name).is_none_or(ConfigSpec::sensitive) { "[hidden]" } else { text }
+}
+
+/// Settings or environment variables whose `Debug` shows no secret.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(super) struct Hidden(pub Overrides);
+
+impl fmt::Debug for Hidden {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let entries = self.0.iter().map(|(name, text)| (name, printable(name, text)));
+        f.debug_map().entries(entries).finish()
+    }
+}
