@@ -11,7 +11,9 @@
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
 pub mod acl;
+pub mod jaas;
 mod principal;
+pub mod sasl;
 mod secret;
 
 pub use principal::Principal;
