@@ -28,6 +28,7 @@ pub mod command;
 pub mod config;
 pub mod decide;
 pub mod image;
+mod known_users;
 pub mod limits;
 pub mod record;
 pub mod version;
@@ -38,3 +39,6 @@ mod generated {
     pub mod command;
     pub mod metadata;
 }
+
+#[doc(hidden)]
+pub use known_users::KnownUsers;

@@ -2,6 +2,7 @@
 
 use crate::authorizer::{Operation, Resource, Verdict};
 use crate::context::RequestContext;
+use crate::login::Login;
 use crate::node::{Node, View};
 use crate::outbox::{Effect, Job, Outbox, Wake};
 use crate::parked::{Parked, ParkedReply, ParkedTable, Progress, Resumed};
@@ -47,6 +48,8 @@ pub struct Call<'a> {
     pub context: &'a RequestContext,
     /// In which version.
     pub api_version: i16,
+    /// The login of a connection on a SASL listener. A resumed request does not get it.
+    pub(crate) login: Option<&'a mut Login>,
     pub(crate) correlation_id: i32,
     pub(crate) out: &'a mut Outbox,
     pub(crate) tickets: &'a mut ParkedTable,
@@ -74,6 +77,7 @@ impl<'a> Call<'a> {
             now,
             context,
             api_version,
+            login: None,
             correlation_id,
             out,
             tickets,

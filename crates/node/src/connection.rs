@@ -10,10 +10,13 @@
 //! answers by order.
 
 use crate::context::RequestContext;
+use crate::login::{Login, SaslListener};
 use crate::reply::Reply;
 use headwater_protocol::ApiKey;
+use headwater_security::sasl::Random;
 use headwater_types::Ticket;
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 /// How many requests of one connection may be under way before the shell stops reading from it.
 /// Java's default of requests in flight is 5 and librdkafka's 1,000,000 bounded by its own window;
@@ -44,6 +47,8 @@ enum Slot {
 pub struct Connection {
     /// Who is at the other end.
     pub context: RequestContext,
+    /// Only on a SASL listener.
+    pub(crate) login: Option<Box<Login>>,
     slots: VecDeque<Slot>,
     /// Number of the slot at the front.
     first: u64,
@@ -54,7 +59,26 @@ pub struct Connection {
 impl Connection {
     /// A connection that has just been accepted.
     pub fn new(context: RequestContext) -> Self {
-        Self { context, slots: VecDeque::new(), first: 0, closing: false }
+        Self { context, login: None, slots: VecDeque::new(), first: 0, closing: false }
+    }
+
+    /// Makes the client log in before its first request.
+    #[doc(hidden)]
+    pub fn require_login(&mut self, listener: Arc<SaslListener>, random: Random) {
+        self.login = Some(Box::new(Login::new(listener, random)));
+    }
+
+    /// The largest frame that the client may send, as long as it has yet to log in.
+    #[doc(hidden)]
+    pub fn login_frame_bytes_max(&self) -> Option<usize> {
+        let login = self.login.as_ref().filter(|login| login.session().is_none())?;
+        Some(login.server().settings().frame_bytes_max())
+    }
+
+    /// Why the login has failed, if it has. The shell asks when the connection ends.
+    #[doc(hidden)]
+    pub fn login_failure(&mut self) -> Option<String> {
+        self.login.as_mut()?.end()
     }
 
     /// Number that the next request will get.

@@ -17,7 +17,7 @@ pub(crate) fn kept(text: &str) -> Str {
 }
 
 /// What every handler may know of the sender. Filled by the shell when the connection is made, and
-/// by `ApiVersions` and (later) authentication as they happen.
+/// by `ApiVersions` and the login as they happen.
 #[derive(Clone, Debug)]
 pub struct RequestContext {
     /// Which connection.

@@ -36,6 +36,7 @@ mod groups;
 mod housekeeping;
 mod in_sync;
 mod log_starts;
+mod login;
 mod moves;
 mod node;
 mod only_copy;
@@ -76,6 +77,8 @@ pub use groups::{GroupStatus, GroupStatuses, OffsetStatus};
 pub use headwater_group::Event as GroupEvent;
 pub use headwater_types::{Now, Ticket, WorkerId};
 pub use housekeeping::HousekeepingFailures;
+#[doc(hidden)]
+pub use login::SaslListener;
 pub use node::{HousekeepingError, Node, NodeStart, View};
 pub use outbox::{Effect, Job, JobOutcome, Outbox, Pool, Task, Wake};
 pub use partition::{

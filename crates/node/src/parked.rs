@@ -41,6 +41,8 @@ pub trait Parked: Send {
 pub(crate) enum Resumed {
     /// This is its answer.
     Ready(Reply),
+    /// This is its answer, and the connection closes behind it.
+    Last(Reply),
     /// Nothing is to be sent.
     Silent,
     /// The connection must be closed.

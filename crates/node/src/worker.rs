@@ -7,11 +7,13 @@ use crate::api;
 use crate::call::{Call, Step};
 use crate::connection::Connection;
 use crate::context::{ConnectionId, RequestContext, kept};
+use crate::login::Login;
 use crate::node::Node;
 use crate::outbox::{Outbox, Wake};
 use crate::parked::{ParkedTable, Resumed};
 use crate::reply::Reply;
 use bytes::Bytes;
+use headwater_protocol::ApiKey;
 use headwater_protocol::header::RequestHeader;
 use headwater_protocol::wire::Reader;
 use headwater_types::{Now, Ticket, WorkerId};
@@ -92,10 +94,19 @@ impl Worker {
     ) -> Result<(), FrameError> {
         let connection = self.connections.get_mut(&id).ok_or(FrameError::UnknownConnection)?;
         let mut reader = Reader::with_memory_limit(frame, REQUEST_MEMORY_BYTES_MAX);
-        let header = RequestHeader::decode(&mut reader)?;
+        let header = match connection.login.as_deref().is_some_and(Login::expects_bare_message) {
+            true => {
+                RequestHeader { api_key: ApiKey::SaslAuthenticate.code(), ..Default::default() }
+            }
+            false => RequestHeader::decode(&mut reader)?,
+        };
         let RequestHeader { api_key, api_version, correlation_id, client_id, .. } = header;
         let (row, api) = api::find(api_key, api_version)
             .ok_or(FrameError::UnsupportedApi { api_key, api_version })?;
+        if connection.login.as_mut().is_some_and(|login| !login.admit(api.key, now)) {
+            connection.close_after_answers();
+            return Err(FrameError::Refused);
+        }
         node.counts().took(row, api_version);
         connection.context.note_client(client_id.as_deref());
         let mut call = Call::new(
@@ -107,10 +118,16 @@ impl Worker {
             &mut self.parked,
             None,
         );
+        call.login = connection.login.as_deref_mut();
         let step = (api.handler)(&mut call, &mut reader);
         let (ticket, software, lets_pass) = (call.ticket, call.software.take(), call.lets_pass);
         if let Some((name, version)) = software {
             connection.context.software = Some((kept(&name), kept(&version)));
+        }
+        if api.key == ApiKey::SaslAuthenticate
+            && let Some(session) = connection.login.as_deref().and_then(Login::session)
+        {
+            connection.context.principal = session.principal.as_str().into();
         }
         match step {
             Ok(Step::Park { request, deadline_ms }) => {
@@ -196,6 +213,10 @@ impl Worker {
                 return lets_pass.map(|_| id);
             }
             Resumed::Ready(reply) => Some(reply),
+            Resumed::Last(reply) => {
+                connection.close_after_answers();
+                Some(reply)
+            }
             Resumed::Silent => None,
             Resumed::Close => {
                 connection.close_after_answers();

@@ -53,6 +53,7 @@ mod own_sync;
 mod produce;
 mod produce_bounds;
 mod produce_transaction;
+mod sasl;
 mod streams_group_describe;
 mod streams_group_heartbeat;
 mod support;
@@ -112,6 +113,12 @@ pub(crate) static TABLE: &[Api] = &[
     api!(describe_groups::DescribeGroupsRequest => describe_groups::handle),
     api!(list_groups::ListGroupsRequest => list_groups::handle),
     Api {
+        key: ApiKey::SaslHandshake,
+        advertised: (0, 1),
+        served_from: 0,
+        handler: sasl::handshake,
+    },
+    Api {
         key: ApiKey::ApiVersions,
         advertised: api_versions::VERSIONS,
         served_from: 0,
@@ -134,6 +141,12 @@ pub(crate) static TABLE: &[Api] = &[
     api!(alter_configs::AlterConfigsRequest => alter_configs::handle),
     api!(alter_replica_log_dirs::AlterReplicaLogDirsRequest => alter_replica_log_dirs::handle),
     api!(describe_log_dirs::DescribeLogDirsRequest => describe_log_dirs::handle),
+    Api {
+        key: ApiKey::SaslAuthenticate,
+        advertised: (0, 2),
+        served_from: 0,
+        handler: sasl::authenticate,
+    },
     api!(create_partitions::CreatePartitionsRequest => create_partitions::handle),
     api!(create_delegation_token::CreateDelegationTokenRequest => delegation_tokens::create),
     api!(renew_delegation_token::RenewDelegationTokenRequest => delegation_tokens::renew),

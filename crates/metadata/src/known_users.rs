@@ -1,0 +1,37 @@
+//! The users and delegation tokens of an image, as a SASL server asks for them.
+
+use crate::config::ServerConfig;
+use crate::image::Image;
+use headwater_security::Secret;
+use headwater_security::sasl::{ScramCredential, ScramHash, Users};
+
+/// The credentials that a node knows at one position of the metadata log.
+#[doc(hidden)]
+pub struct KnownUsers<'a> {
+    image: &'a Image,
+    token_key: Option<Secret>,
+}
+
+impl<'a> KnownUsers<'a> {
+    pub fn new(image: &'a Image, server: &ServerConfig) -> Self {
+        let token_key = server.setting("delegation.token.secret.key").filter(|key| !key.is_empty());
+        Self { image, token_key: token_key.map(Secret::from) }
+    }
+
+    /// Without it delegation tokens are off.
+    pub fn token_key(&self) -> Option<&Secret> {
+        self.token_key.as_ref()
+    }
+}
+
+impl Users for KnownUsers<'_> {
+    fn scram(&self, _: ScramHash, _: &str) -> Option<ScramCredential> {
+        None
+    }
+
+    /// The id of the first broker's first log folder. It is random, unlike many cluster ids, and outlasts restarts.
+    fn decoy_key(&self) -> Secret {
+        let folder = self.image.brokers().find_map(|broker| broker.log_dirs.first());
+        folder.map(ToString::to_string).unwrap_or_default().into()
+    }
+}

@@ -1,0 +1,94 @@
+//! SaslHandshake and SaslAuthenticate. [`Login`] decides; this file encodes its answers and delays its refusals.
+
+use crate::call::{Call, Step};
+use crate::login::{Exchanged, Framing, Login};
+use crate::node::Node;
+use crate::outbox::Wake;
+use crate::parked::{ParkedReply, Resumed};
+use crate::reply::Reply;
+use bytes::Bytes;
+use headwater_metadata::KnownUsers;
+use headwater_protocol::Message;
+use headwater_protocol::messages::sasl_authenticate::{
+    SaslAuthenticateRequest, SaslAuthenticateResponse,
+};
+use headwater_protocol::messages::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
+use headwater_protocol::wire::{DecodeError, Reader, Segment};
+use headwater_types::{ErrorCode, Ticket};
+
+const NO_LOGIN: &str = "SaslAuthenticate request received after successful authentication";
+
+pub(super) fn handshake(call: &mut Call<'_>, reader: &mut Reader) -> Result<Step, DecodeError> {
+    let request = SaslHandshakeRequest::decode(reader, call.api_version)?;
+    let framing = if call.api_version == 0 { Framing::Bare } else { Framing::Requests };
+    let (error, enabled) = match &mut call.login {
+        Some(login) => (
+            login.shake_hands(&request.mechanism, framing, call.now),
+            login.server().settings().mechanisms(),
+        ),
+        None => (ErrorCode::IllegalSaslState, Vec::new()),
+    };
+    let mechanisms = enabled.into_iter().map(|mechanism| mechanism.name().into()).collect();
+    let reply = call.encode::<SaslHandshakeRequest>(&SaslHandshakeResponse {
+        error_code: error.code(),
+        mechanisms,
+    });
+    Ok(send(call, reply))
+}
+
+pub(super) fn authenticate(call: &mut Call<'_>, reader: &mut Reader) -> Result<Step, DecodeError> {
+    if call.login.as_deref().is_some_and(Login::expects_bare_message) {
+        let message = std::mem::replace(reader, Reader::new(Bytes::new())).into_rest();
+        // A bare message cannot carry an error.
+        let Some(Exchanged::Accepted { answer, .. }) = exchange(call, &message) else {
+            return Ok(send(call, None));
+        };
+        let frame = [&(answer.len() as u32).to_be_bytes(), answer.as_slice()].concat();
+        return Ok(Step::Ready(Reply::in_memory(vec![Segment::Memory(frame.into())])));
+    }
+    let request = SaslAuthenticateRequest::decode(reader, call.api_version)?;
+    let refused = |error: ErrorCode, text: &str| SaslAuthenticateResponse {
+        error_code: error.code(),
+        error_message: Some(text.into()),
+        ..Default::default()
+    };
+    let response = match exchange(call, &request.auth_bytes) {
+        Some(Exchanged::Accepted { answer, lifetime_ms }) => SaslAuthenticateResponse {
+            auth_bytes: answer.into(),
+            session_lifetime_ms: lifetime_ms,
+            ..Default::default()
+        },
+        Some(Exchanged::Refused { text }) => refused(ErrorCode::SaslAuthenticationFailed, &text),
+        None => refused(ErrorCode::IllegalSaslState, NO_LOGIN),
+    };
+    let reply = call.encode::<SaslAuthenticateRequest>(&response);
+    Ok(send(call, reply))
+}
+
+fn exchange(call: &mut Call<'_>, message: &[u8]) -> Option<Exchanged> {
+    let users = KnownUsers::new(&call.view.image, call.node.server());
+    call.login.as_mut()?.exchange(message, &users, call.now)
+}
+
+/// The last answer of a failed login waits, so that a client with a wrong password does not retry in a tight loop.
+fn send(call: &Call<'_>, reply: Option<Reply>) -> Step {
+    let Some(login) = call.login.as_deref().filter(|login| login.has_failed()) else {
+        return reply.map_or(Step::Close, Step::Ready);
+    };
+    let delay_ms =
+        i64::try_from(login.server().settings().failure_delay().as_millis()).unwrap_or(i64::MAX);
+    Step::Park {
+        request: Box::new(LastAnswer(reply)),
+        deadline_ms: Some(call.now.deadline_after(delay_ms)),
+    }
+}
+
+struct LastAnswer(Option<Reply>);
+
+impl ParkedReply for LastAnswer {
+    fn resume(&mut self, _: &mut Call<'_>, _: Wake) -> Resumed {
+        self.0.take().map_or(Resumed::Close, Resumed::Last)
+    }
+
+    fn retire(&mut self, _: &Node, _: Ticket) {}
+}
