@@ -53,7 +53,9 @@ pub use headwater_client::metrics::{Metric, Metrics};
 pub use headwater_client::typed::Json;
 pub use headwater_client::typed::{Deserialize, FormatError, Part, Text};
 #[cfg(feature = "net")]
-pub use headwater_client::{AdminClient, Client, ClientConfig};
+pub use headwater_client::{
+    AdminClient, Client, ClientConfig, OAuthToken, Security, read_properties,
+};
 pub use headwater_protocol::{ApiKey, records::BatchError};
 pub use headwater_types::ErrorCode;
 #[cfg(feature = "net")]

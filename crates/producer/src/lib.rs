@@ -70,7 +70,9 @@ pub use headwater_client::{
     Offset, Refusal, SendError, Str, Subject, TopicId, Unroutable, Unsupported, VersionRange,
 };
 #[cfg(feature = "net")]
-pub use headwater_client::{ConnectFuture, Streams, TcpTransport, Transport};
+pub use headwater_client::{
+    ConnectFuture, OAuthToken, Security, Streams, TcpTransport, Transport, read_properties,
+};
 pub use headwater_protocol::records::{BatchError, Codec, Compression, RecordHeader as Header};
 pub use headwater_protocol::wire::DecodeError;
 #[cfg(feature = "net")]

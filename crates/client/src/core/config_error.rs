@@ -64,6 +64,13 @@ pub enum ConfigError {
         /// Why.
         reason: String,
     },
+    /// The settings of TLS or SASL cannot be honoured.
+    #[error("{reason}")]
+    #[non_exhaustive]
+    Security {
+        /// The setting and its fault, without any secret.
+        reason: String,
+    },
 }
 
 impl ConfigError {

@@ -102,8 +102,7 @@ pub enum Event<T> {
     Closed(ConnectionError),
 }
 
-/// Users hear of `Ready` alone. So whatever else a broker wants before it takes requests, as SASL does,
-/// is a phase in front of that, which asks its questions as `Negotiating` does.
+/// A login is no phase, because it is repeated while requests are in flight. The shell holds other requests back for it.
 #[derive(Debug)]
 enum Phase {
     Negotiating { negotiation: Negotiation, started_ms: u64 },
@@ -187,6 +186,31 @@ impl<T> Connection<T> {
             return Err(SendError::Full { in_flight: self.in_flight.len() });
         }
         self.push_request(now_ms, request, options, Some(token))
+    }
+
+    /// Takes a request of the login, also when the connection is full. The broker answers in order, so its time
+    /// begins when the time of the requests in front of it ends.
+    #[cfg(feature = "net")]
+    pub(crate) fn send_login<R: Request>(
+        &mut self,
+        now_ms: u64,
+        request: &R,
+        token: T,
+    ) -> Result<(), SendError> {
+        let version = self.version::<R>()?;
+        let turn_ms =
+            self.in_flight.iter().map(|waiting| waiting.deadline_ms).fold(now_ms, u64::max);
+        let timeout_ms = (turn_ms - now_ms).saturating_add(self.config.negotiation_timeout_ms);
+        self.push_request(now_ms, request, SendOptions { version, timeout_ms }, Some(token))
+    }
+
+    /// Why the connection is over, once it is.
+    #[cfg(feature = "net")]
+    pub(crate) fn end(&self) -> Option<&ConnectionError> {
+        match &self.phase {
+            Phase::Closed(error) => Some(error),
+            Phase::Negotiating { .. } | Phase::Ready(_) => None,
+        }
     }
 
     /// Takes a request that the broker never answers: Produce with acks=0.

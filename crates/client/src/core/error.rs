@@ -110,6 +110,24 @@ pub enum ConnectionError {
     /// This side closed the connection.
     #[error("the connection was closed by this client")]
     Closed,
+    /// One side has refused the other's certificate, or only one side speaks TLS.
+    #[error("TLS: {reason}")]
+    #[non_exhaustive]
+    Tls {
+        /// The cause.
+        reason: String,
+        /// The settings to check.
+        remedy: &'static str,
+    },
+    /// The broker or the token server has refused the credentials, or only one side speaks SASL.
+    #[error("login: {reason}")]
+    #[non_exhaustive]
+    Login {
+        /// The cause.
+        reason: String,
+        /// The settings to check.
+        remedy: &'static str,
+    },
 }
 
 impl ConnectionError {
@@ -124,6 +142,8 @@ impl ConnectionError {
             | Self::MalformedApiVersions { .. }
             | Self::NoCommonApiVersions { .. }
             | Self::NegotiationRefused { .. }
+            | Self::Tls { .. }
+            | Self::Login { .. }
             | Self::Closed => Disposition::Fatal,
         }
     }
@@ -136,6 +156,7 @@ impl ConnectionError {
                     "check that the address is a PLAINTEXT listener of a Kafka broker, not TLS, HTTP or a controller",
                 )
             }
+            Self::Tls { remedy, .. } | Self::Login { remedy, .. } => Some(remedy),
             Self::ClosedByPeer => Some(
                 "a broker closes a connection when the listener expects TLS or SASL, or when a request is too large; its log says which",
             ),
@@ -201,7 +222,7 @@ pub enum CallError {
         reasons: String,
     },
     /// The connection broke before the answer came; the broker may have acted on the request.
-    #[error("{} to {broker} failed: {cause}", .api.name())]
+    #[error("{} to {broker} failed: {cause}", failed_step(*.api, .cause))]
     Connection {
         /// The broker.
         broker: Broker,
@@ -324,6 +345,16 @@ impl CallError {
             },
             Self::Unroutable(cause) => cause.remedy(),
         }
+    }
+
+    /// Whether TLS or the login has failed. Another attempt needs other settings or credentials.
+    pub fn is_authentication(&self) -> bool {
+        let (Self::Connection { cause, .. } | Self::Send { cause: SendError::Closed(cause), .. }) =
+            self
+        else {
+            return false;
+        };
+        matches!(cause, ConnectionError::Tls { .. } | ConnectionError::Login { .. })
     }
 
     /// Whether no broker could be reached, or none answered in time.
@@ -484,6 +515,7 @@ impl Refusal {
             ErrorCode::TopicAuthorizationFailed
             | ErrorCode::ClusterAuthorizationFailed
             | ErrorCode::TransactionalIdAuthorizationFailed
+            | ErrorCode::DelegationTokenAuthorizationFailed
             | ErrorCode::GroupAuthorizationFailed => {
                 "use a principal with the permission, or grant it by an ACL"
             }
@@ -505,6 +537,12 @@ impl Refusal {
             }
             ErrorCode::InvalidTransactionTimeout => {
                 "transaction.timeout.ms must not be above the brokers' transaction.max.timeout.ms"
+            }
+            ErrorCode::DelegationTokenAuthDisabled => {
+                "set delegation.token.secret.key on all nodes"
+            }
+            ErrorCode::DelegationTokenRequestNotAllowed => {
+                "log in with SASL or a certificate, and not with a token"
             }
             ErrorCode::TopicDeletionDisabled => "set delete.topic.enable=true on the brokers",
             _ => return None,
@@ -577,6 +615,13 @@ fn code_text(code: i16) -> String {
         }
         Some(known) => known.name().to_owned(),
         None => format!("error {code}, which this client does not know"),
+    }
+}
+
+fn failed_step(api: ApiKey, cause: &ConnectionError) -> &'static str {
+    match cause {
+        ConnectionError::Tls { .. } | ConnectionError::Login { .. } => "the connection",
+        _ => api.name(),
     }
 }
 

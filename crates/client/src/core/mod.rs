@@ -44,6 +44,8 @@ pub use headwater_protocol::frame::FrameError;
 pub use inbox::Inbox;
 pub use metadata::{MetadataRequestFor, metadata_request};
 pub use operation::{Action, Answers, CallId, Operation, Run, RunPolicy};
+#[cfg(feature = "net")]
+pub(crate) use operation::{answer, controller_advice, single_key};
 pub use properties::{
     CLIENT_SETTINGS, SetClient, idle_ms, reconnects_evenly, setting_without_effect,
     warn_without_effect,

@@ -58,7 +58,8 @@ const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("send.buffer.bytes", "-1"),
 ];
 
-const PLAINTEXT: &str = "connections are PLAINTEXT";
+const PLAINTEXT: &str =
+    "this config is for PLAINTEXT connections; the client's own from_properties takes TLS and SASL";
 
 /// What becomes of a setting that every kind of client has in Java, and that sets nothing here: it is
 /// passed over with a warning, or refused where nobody must believe that he has it. `None` for all

@@ -1,6 +1,9 @@
 //! The admin client: a method for each admin call.
 
+mod security;
+
 use super::client::Client;
+use super::security::Security;
 use crate::core::admin::{
     AbortTransaction, ActiveProducer, AddRaftVoter, AlterConfigs, AlterGroupOffsets,
     AlterPartitionReassignments, AlterReplicaLogDirs, ClusterDescription, ConfigEntry,
@@ -17,8 +20,8 @@ use crate::core::admin::{
     UnregisterBroker, UpdateFeatures,
 };
 use crate::core::{
-    AdminError, BrokerVersions, CallError, ClientConfig, MetadataRequestFor, Operation, Route,
-    SendError, Subject,
+    AdminError, BrokerVersions, CallError, ClientConfig, ConfigError, MetadataRequestFor,
+    Operation, Route, SendError, Subject,
 };
 use headwater_protocol::{ApiKey, Request};
 use headwater_types::{BrokerId, ErrorCode, Offset};
@@ -59,6 +62,22 @@ impl AdminClient {
     /// An admin client over plain TCP. Nothing is connected yet.
     pub fn new(config: ClientConfig) -> Self {
         Self { client: Client::new(config) }
+    }
+
+    /// An admin client with TLS, a login or both.
+    pub fn with_security(config: ClientConfig, security: Security) -> Self {
+        Self::on(Client::with_security(config, security))
+    }
+
+    /// An admin client from the settings of a client's file, those of [`Security`] included.
+    ///
+    /// # Errors
+    /// As [`Security::with_config`].
+    pub fn from_properties<K: AsRef<str>, V: AsRef<str>>(
+        properties: impl IntoIterator<Item = (K, V)>,
+    ) -> Result<Self, ConfigError> {
+        let (security, config) = Security::with_config(properties, ClientConfig::from_properties)?;
+        Ok(Self::with_security(config, security))
     }
 
     /// An admin client on a client that exists.

@@ -2,6 +2,7 @@
 
 use super::admin::AdminClient;
 use super::own_runtime::OwnRuntime;
+use super::security::Security;
 use crate::core::{ClientConfig, ConfigError};
 use std::future::Future;
 use std::ops::Deref;
@@ -30,8 +31,27 @@ impl BlockingAdminClient {
     /// # Errors
     /// The system gives no thread.
     pub fn new(config: ClientConfig) -> Result<Self, ConfigError> {
+        Self::with_security(config, Security::default())
+    }
+
+    /// An admin client with TLS, a login or both.
+    ///
+    /// # Errors
+    /// As [`BlockingAdminClient::new`].
+    pub fn with_security(config: ClientConfig, security: Security) -> Result<Self, ConfigError> {
         let runtime = OwnRuntime::start("headwater-admin")?;
-        Ok(Self { admin: AdminClient::new(config), runtime })
+        Ok(Self { admin: AdminClient::with_security(config, security), runtime })
+    }
+
+    /// An admin client from the settings of a client's file, those of [`Security`] included.
+    ///
+    /// # Errors
+    /// As [`Security::with_config`] and [`BlockingAdminClient::new`].
+    pub fn from_properties<K: AsRef<str>, V: AsRef<str>>(
+        properties: impl IntoIterator<Item = (K, V)>,
+    ) -> Result<Self, ConfigError> {
+        let (security, config) = Security::with_config(properties, ClientConfig::from_properties)?;
+        Self::with_security(config, security)
     }
 
     /// Waits for a call, or for any other future.

@@ -6,6 +6,7 @@
 
 use super::connection::Connection;
 use super::environment;
+use super::security::Security;
 use super::transport::{TcpTransport, Transport};
 use crate::calls::{self, Brokers, Peer};
 use crate::core::{
@@ -70,6 +71,16 @@ impl Client {
     /// A client over plain TCP. Nothing is connected yet.
     pub fn new(config: ClientConfig) -> Self {
         Self::with_transport(config, Box::new(TcpTransport))
+    }
+
+    /// A client with TLS, a login or both.
+    pub fn with_security(config: ClientConfig, security: Security) -> Self {
+        Self::with_transport(config, Box::new(security))
+    }
+
+    /// The client's TLS and login, for a further client of the same cluster.
+    pub fn security(&self) -> Security {
+        self.inner.common.transport.security_settings().cloned().unwrap_or_default()
     }
 
     /// A client over connections that come about otherwise.
@@ -222,7 +233,14 @@ impl Client {
         let transport = self.inner.common.transport.as_ref();
         let connection = config.of_connection();
         let timeout = config.connect_timeout_after(opening.backoff.failures());
-        let opened = Connection::open(transport, address, id, connection, timeout).await;
+        let mut opened = Connection::open(transport, address, id, connection, timeout).await;
+        if let Ok(connection) = &opened
+            && slot.may_lack_login()
+            && !transport.security_settings().is_some_and(Security::has_sasl)
+            && let Err(error) = connection.check_needs_no_login().await
+        {
+            opened = Err(error);
+        }
         if let Some(id) = id {
             let mut unreachable = self.inner.common.unreachable.lock();
             match &opened {
@@ -332,6 +350,15 @@ impl Slot {
         let state = self.state.lock();
         let (to, connection) = state.current.as_ref()?;
         (leads_there(to) && !connection.is_closed()).then(|| connection.clone())
+    }
+
+    /// Whether the last connection ended as it does on a listener with SASL.
+    fn may_lack_login(&self) -> bool {
+        let state = self.state.lock();
+        match &state.current {
+            Some((_, connection)) => connection.was_closed_unserved(),
+            None => state.last.as_ref().is_some_and(CallError::is_authentication),
+        }
     }
 
     fn failed(&self, error: CallError) {

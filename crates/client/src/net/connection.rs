@@ -5,6 +5,9 @@
 //! come together. No lock is held across an await. Bounds: requests in flight and bytes that wait for
 //! the socket; a caller that meets one waits.
 
+mod login;
+
+use super::security::{self, Security};
 use super::transport::{Streams, Transport};
 use crate::calls::Link;
 use crate::core::limits::OUTBOX_BYTES_MAX;
@@ -16,7 +19,7 @@ use bytes::{Buf, Bytes};
 use headwater_protocol::wire::Reader;
 use headwater_protocol::{Message, Request};
 use headwater_types::BrokerId;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
 use std::io::{self, IoSlice};
@@ -40,13 +43,18 @@ type Reply = oneshot::Sender<Result<Answer, ConnectionError>>;
 /// Finds the caller of an answer, and frees its place in the queue when dropped.
 struct Waiter {
     reply: Reply,
-    _place: OwnedSemaphorePermit,
+    /// `None` for a request of the login.
+    _place: Option<OwnedSemaphorePermit>,
 }
 
 struct State {
     core: core::Connection<Waiter>,
     /// When the timer of the task goes off.
     timer_ms: u64,
+    /// From this time on requests wait for a login. It is `u64::MAX` without SASL.
+    login_due_ms: u64,
+    /// Whether the broker has answered a request after ApiVersions.
+    has_served: bool,
 }
 
 /// The way out, for one writer at a time.
@@ -67,6 +75,10 @@ struct Shared {
     drained: Notify,
     /// The timer must go off earlier.
     timer: Notify,
+    /// A caller waits for a login.
+    login_wanted: Notify,
+    /// A login has ended, or the connection has.
+    login_ended: Notify,
     places: Arc<Semaphore>,
     started: Instant,
     broker: Broker,
@@ -91,13 +103,14 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Opens a connection and asks the broker for its versions. Must be called within a tokio
-    /// runtime.
+    /// Opens a connection and asks the broker for its versions. Over a [`Security`] with SASL it also logs in, now and
+    /// whenever the session is about to end. Must be called within a tokio runtime.
     ///
     /// Cancel-safe: dropped before it ends, the socket is closed.
     ///
     /// # Errors
-    /// [`CallError::Connect`] with the reason for each address.
+    /// [`CallError::Connect`] with the reason for each address, or an error that
+    /// [`is_authentication`](CallError::is_authentication).
     pub async fn open(
         transport: &dyn Transport,
         address: &Address,
@@ -106,17 +119,28 @@ impl Connection {
         connect_timeout: Duration,
     ) -> Result<Self, CallError> {
         let broker = Broker { id, address: address.to_string() };
-        let failed = |reason: String| CallError::Connect { broker: broker.clone(), reason };
-        let streams = transport
-            .connect(address, connect_timeout)
-            .await
-            .map_err(|error| failed(error.to_string()))?;
+        let streams = transport.connect(address, connect_timeout).await.map_err(|error| {
+            match security::refusal_in(&error) {
+                Some(cause) => refused(broker.clone(), cause),
+                None => CallError::Connect { broker: broker.clone(), reason: error.to_string() },
+            }
+        })?;
+        let security =
+            transport.security_settings().filter(|security| security.has_sasl()).cloned();
+        let logs_in = security.is_some();
         let Streams { reader, writer } = streams;
         let started = Instant::now();
         let shared = Arc::new(Shared {
             outlet: Mutex::new(Outlet { writer: Some(writer), rest: VecDeque::new() }),
             places: Arc::new(Semaphore::new(config.in_flight_max)),
-            state: Mutex::new(State { core: core::Connection::new(config, 0), timer_ms: 0 }),
+            state: Mutex::new(State {
+                core: core::Connection::new(config, 0),
+                timer_ms: 0,
+                login_due_ms: if logs_in { 0 } else { u64::MAX },
+                has_served: false,
+            }),
+            login_wanted: Notify::new(),
+            login_ended: Notify::new(),
             written: Notify::new(),
             drained: Notify::new(),
             timer: Notify::new(),
@@ -124,13 +148,16 @@ impl Connection {
             broker: broker.clone(),
         });
         let (ready, negotiated) = oneshot::channel();
-        let task = tokio::spawn(carry(Arc::clone(&shared), reader, ready));
+        let task = tokio::spawn(carry(Arc::clone(&shared), reader, ready, security));
         let task = Arc::new(Task(task));
         let versions = match negotiated.await {
             Ok(Ok(versions)) => versions,
             Ok(Err(error)) => return Err(refused(broker, error)),
             Err(_) => return Err(refused(broker, ConnectionError::Closed)),
         };
+        if logs_in && let Some(error) = shared.logged_in().await.core.end() {
+            return Err(refused(broker, error.clone()));
+        }
         Ok(Self { shared, versions, task })
     }
 
@@ -168,7 +195,10 @@ impl Connection {
         self.shared.room().await;
         let (reply, answer) = oneshot::channel();
         let options = SendOptions { version, timeout_ms: millis(timeout) };
-        self.shared.put(request, options, Waiter { reply, _place: place }).map_err(failed)?;
+        let state = self.shared.logged_in().await;
+        self.shared
+            .put(state, request, options, Waiter { reply, _place: Some(place) })
+            .map_err(failed)?;
         Ok(Pending { connection: self.clone(), answer, version, request: PhantomData })
     }
 
@@ -186,7 +216,7 @@ impl Connection {
     ) -> Result<(), CallError> {
         self.shared.quiet().await;
         self.shared.room().await;
-        let sent = self.shared.state.lock().core.send_unanswered(request, version);
+        let sent = self.shared.logged_in().await.core.send_unanswered(request, version);
         sent.map_err(|cause| CallError::Send {
             broker: self.shared.broker.clone(),
             api: R::KEY,
@@ -275,7 +305,7 @@ impl Link for Connection {
 
 /// The broker's first answer was none: for the caller it could not be reached.
 fn refused(broker: Broker, error: ConnectionError) -> CallError {
-    match error {
+    match security::explained(error) {
         // Retriable ways to fail are those of a broker that is down or starting.
         ConnectionError::Io { message } => CallError::Connect { broker, reason: message },
         cause => {
@@ -301,16 +331,18 @@ impl<R: Request> Future for Pending<R> {
         let answer = answer.unwrap_or(Err(ConnectionError::Closed));
         let version = self.version;
         Poll::Ready(match answer {
-            Ok(answer) => {
-                R::Response::decode(&mut Reader::new(answer.body), version).map_err(|error| {
-                    CallError::Decode {
-                        broker: broker(),
-                        api: R::KEY,
-                        version,
-                        reason: error.to_string(),
+            Ok(answer) => R::Response::decode(&mut Reader::new(answer.body), version)
+                .inspect(|response| {
+                    if let Ok(ms @ 1..) = u64::try_from(response.throttle_time_ms()) {
+                        self.connection.throttled(Duration::from_millis(ms));
                     }
                 })
-            }
+                .map_err(|error| CallError::Decode {
+                    broker: broker(),
+                    api: R::KEY,
+                    version,
+                    reason: error.to_string(),
+                }),
             Err(cause) => Err(CallError::Connection { broker: broker(), api: R::KEY, cause }),
         })
     }
@@ -323,12 +355,12 @@ impl Shared {
 
     fn put<R: Request>(
         &self,
+        mut state: MutexGuard<'_, State>,
         request: &R,
         options: SendOptions,
         waiter: Waiter,
     ) -> Result<(), SendError> {
         let now_ms = self.now_ms();
-        let mut state = self.state.lock();
         state.core.send(now_ms, request, options, waiter)?;
         let due_ms = now_ms.saturating_add(options.timeout_ms);
         let earlier = due_ms < state.timer_ms;
@@ -386,7 +418,12 @@ impl Shared {
 type Ready = oneshot::Sender<Result<Arc<BrokerVersions>, ConnectionError>>;
 
 /// The connection's task: it ends when the connection is over.
-async fn carry(shared: Arc<Shared>, mut reader: Box<dyn AsyncRead + Send + Unpin>, ready: Ready) {
+async fn carry(
+    shared: Arc<Shared>,
+    mut reader: Box<dyn AsyncRead + Send + Unpin>,
+    ready: Ready,
+    security: Option<Security>,
+) {
     let mut last = LastRites { shared, ready: Some(ready) };
     let shared = Arc::clone(&last.shared);
     let error = tokio::select! {
@@ -395,6 +432,7 @@ async fn carry(shared: Arc<Shared>, mut reader: Box<dyn AsyncRead + Send + Unpin
         error = read(&shared, &mut reader, &mut last.ready) => error,
         error = write(&shared) => error,
         error = watch_time(&shared) => error,
+        error = login::serve(&shared, security) => error,
     };
     shared.state.lock().core.close(error);
 }
@@ -412,6 +450,7 @@ impl Drop for LastRites {
         *self.shared.outlet.lock() = Outlet { writer: None, rest: VecDeque::new() };
         hand_out(&self.shared, &mut self.ready);
         self.shared.drained.notify_waiters();
+        self.shared.login_ended.notify_waiters();
     }
 }
 
@@ -452,7 +491,10 @@ async fn read(
 /// Gives answers to their callers; says why the connection is over, if it is.
 fn hand_out(shared: &Shared, ready: &mut Option<Ready>) -> Option<ConnectionError> {
     loop {
-        let event = shared.state.lock().core.poll_event()?;
+        let mut state = shared.state.lock();
+        let event = state.core.poll_event()?;
+        state.has_served |= matches!(event, Event::Answered { .. });
+        drop(state);
         // A caller that has gone does not mind.
         match event {
             Event::Ready(versions) => {
@@ -563,7 +605,8 @@ fn from_io(error: &io::Error) -> ConnectionError {
         ErrorKind::ConnectionReset | ErrorKind::BrokenPipe | ErrorKind::UnexpectedEof => {
             ConnectionError::ClosedByPeer
         }
-        _ => ConnectionError::Io { message: error.to_string() },
+        _ => security::refusal_in(error)
+            .unwrap_or_else(|| ConnectionError::Io { message: error.to_string() }),
     }
 }
 

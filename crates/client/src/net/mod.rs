@@ -7,12 +7,16 @@ mod admin;
 mod blocking;
 mod client;
 mod connection;
-// Only the other crates of Headwater use these two.
+// Only the other crates of Headwater use these three.
 #[doc(hidden)]
 pub mod environment;
+#[cfg(feature = "tls")]
+#[doc(hidden)]
+pub mod http;
 #[doc(hidden)]
 pub mod names;
 mod own_runtime;
+mod security;
 mod transport;
 
 pub use crate::core::{CLIENT_SETTINGS, SetClient};
@@ -21,4 +25,5 @@ pub use blocking::BlockingAdminClient;
 pub use client::Client;
 pub use connection::{Connection, Pending};
 pub use own_runtime::OwnRuntime;
+pub use security::{OAuthToken, Security, read_properties};
 pub use transport::{ConnectFuture, Streams, TcpTransport, Transport};

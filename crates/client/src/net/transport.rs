@@ -2,6 +2,7 @@
 
 use super::environment;
 use super::names::{Fallback, look_up};
+use super::security::Security;
 use crate::core::Address;
 use socket2::{SockRef, TcpKeepalive};
 use std::future::Future;
@@ -32,6 +33,11 @@ pub type ConnectFuture<'a> = Pin<Box<dyn Future<Output = io::Result<Streams>> + 
 pub trait Transport: Send + Sync + 'static {
     /// Opens a connection; `timeout` is for each address that the name stands for.
     fn connect<'a>(&'a self, address: &'a Address, timeout: Duration) -> ConnectFuture<'a>;
+
+    /// The settings with which a new connection logs in. A transport that wraps a [`Security`] must pass it on here.
+    fn security_settings(&self) -> Option<&Security> {
+        None
+    }
 }
 
 /// Plain TCP. In a program that `headwater-simulation` runs, it leads to the simulated brokers.

@@ -3,7 +3,7 @@
 use super::engine::Callbacks;
 use super::{Consumer, ConsumerConfig};
 use crate::core::{Batch, ConsumerError, Record};
-use headwater_client::{ConfigError, OwnRuntime};
+use headwater_client::{ConfigError, OwnRuntime, Security};
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 use tokio::time::timeout;
@@ -48,12 +48,32 @@ impl BlockingConsumer {
     /// # Errors
     /// Settings that cannot work, or a system that gives no thread.
     pub fn new(config: ConsumerConfig) -> Result<Self, ConfigError> {
+        Self::with_security(config, Security::default())
+    }
+
+    /// A consumer with TLS, a login or both.
+    ///
+    /// # Errors
+    /// As [`BlockingConsumer::new`].
+    pub fn with_security(config: ConsumerConfig, security: Security) -> Result<Self, ConfigError> {
         let runtime = OwnRuntime::start("headwater-consumer")?;
         let consumer = {
             let _inside = runtime.enter();
-            Consumer::start(config, Callbacks::MayBlock)?
+            Consumer::start(config, security, Callbacks::MayBlock)?
         };
         Ok(Self { consumer, runtime })
+    }
+
+    /// A consumer from the settings of a client's file, those of [`Security`] included.
+    ///
+    /// # Errors
+    /// As [`Security::with_config`] and [`BlockingConsumer::new`].
+    pub fn from_properties<K: AsRef<str>, V: AsRef<str>>(
+        properties: impl IntoIterator<Item = (K, V)>,
+    ) -> Result<Self, ConfigError> {
+        let (security, config) =
+            Security::with_config(properties, ConsumerConfig::from_properties)?;
+        Self::with_security(config, security)
     }
 
     /// The next records, see [`Consumer::poll_batch`]; `None` where none came in time.

@@ -12,7 +12,7 @@ use crate::core::{
     StartAt, TopicPartition, Topics,
 };
 use headwater_client::core::GroupMember;
-use headwater_client::{Client, ConfigError, environment};
+use headwater_client::{Client, ConfigError, Security, environment};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -64,13 +64,37 @@ impl Consumer {
     /// # Errors
     /// Settings that cannot work, or no runtime.
     pub fn new(config: ConsumerConfig) -> Result<Self, ConfigError> {
-        Self::start(config, Callbacks::AreQuick)
+        Self::with_security(config, Security::default())
     }
 
-    pub(super) fn start(config: ConsumerConfig, callbacks: Callbacks) -> Result<Self, ConfigError> {
+    /// A consumer with TLS, a login or both.
+    ///
+    /// # Errors
+    /// As [`Consumer::new`].
+    pub fn with_security(config: ConsumerConfig, security: Security) -> Result<Self, ConfigError> {
+        Self::start(config, security, Callbacks::AreQuick)
+    }
+
+    /// A consumer from the settings of a client's file, those of [`Security`] included.
+    ///
+    /// # Errors
+    /// As [`Security::with_config`] and [`Consumer::new`].
+    pub fn from_properties<K: AsRef<str>, V: AsRef<str>>(
+        properties: impl IntoIterator<Item = (K, V)>,
+    ) -> Result<Self, ConfigError> {
+        let (security, config) =
+            Security::with_config(properties, ConsumerConfig::from_properties)?;
+        Self::with_security(config, security)
+    }
+
+    pub(super) fn start(
+        config: ConsumerConfig,
+        security: Security,
+        callbacks: Callbacks,
+    ) -> Result<Self, ConfigError> {
         config.check()?;
         Handle::try_current().map_err(|_| ConfigError::NoRuntime)?;
-        let client = Client::new(config.client);
+        let client = Client::with_security(config.client, security);
         Ok(Self::start_on(client, config.settings, callbacks))
     }
 

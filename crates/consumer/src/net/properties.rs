@@ -287,7 +287,10 @@ mod tests {
     #[test]
     fn secrets_are_not_repeated() {
         let error = read([("sasl.jaas.config", "password=x")]).unwrap_err().to_string();
-        assert_eq!(error, "sasl.jaas.config is not supported: connections are PLAINTEXT");
+        assert_eq!(
+            error,
+            "sasl.jaas.config is not supported: this config is for PLAINTEXT connections; the client's own from_properties takes TLS and SASL"
+        );
     }
 
     #[test]
@@ -329,7 +332,7 @@ mod tests {
         );
         assert_eq!(
             error("security.protocol", "SSL"),
-            "security.protocol is not supported: connections are PLAINTEXT"
+            "security.protocol is not supported: this config is for PLAINTEXT connections; the client's own from_properties takes TLS and SASL"
         );
         assert_eq!(error("session.timeout.ms", "x"), "session.timeout.ms=x: a number is expected");
     }

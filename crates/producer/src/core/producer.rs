@@ -422,6 +422,12 @@ impl<T: Clone> Producer<T> {
         }
     }
 
+    /// How often the cluster has answered a request for metadata.
+    #[cfg(feature = "net")]
+    pub(crate) fn answers(&self) -> u64 {
+        self.answers
+    }
+
     /// More is known of the cluster.
     pub fn learned(&mut self, now_ms: u64, cluster: &Cluster) {
         self.topics.learn(cluster, self.config.backoff, &mut self.random);

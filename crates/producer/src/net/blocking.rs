@@ -4,7 +4,7 @@ use super::shared::Threads;
 use super::{CloseError, Delivery, Producer, Transaction, TransactionalProducer};
 use crate::core::{ProduceError, ProducerConfig, Record, TransactionalConfig};
 use headwater_client::core::ConfigError;
-use headwater_client::{OwnRuntime, TcpTransport};
+use headwater_client::{OwnRuntime, Security};
 use std::ops::Deref;
 use std::time::Duration;
 
@@ -38,12 +38,32 @@ impl BlockingProducer {
     /// # Errors
     /// Settings that cannot work, or a system that gives no thread.
     pub fn new(config: ProducerConfig) -> Result<Self, ConfigError> {
+        Self::with_security(config, Security::default())
+    }
+
+    /// A producer with TLS, a login or both.
+    ///
+    /// # Errors
+    /// As [`BlockingProducer::new`].
+    pub fn with_security(config: ProducerConfig, security: Security) -> Result<Self, ConfigError> {
         let runtime = OwnRuntime::start("headwater-producer")?;
         let producer = {
             let _inside = runtime.enter();
-            Producer::start(config, Box::new(TcpTransport), Threads::Own)?
+            Producer::start(config, Box::new(security), Threads::Own)?
         };
         Ok(Self { producer, runtime })
+    }
+
+    /// A producer from the settings of a client's file, those of [`Security`] included.
+    ///
+    /// # Errors
+    /// As [`Security::with_config`] and [`BlockingProducer::new`].
+    pub fn from_properties<K: AsRef<str>, V: AsRef<str>>(
+        properties: impl IntoIterator<Item = (K, V)>,
+    ) -> Result<Self, ConfigError> {
+        let (security, config) =
+            Security::with_config(properties, ProducerConfig::from_properties)?;
+        Self::with_security(config, security)
     }
 
     /// Hands a record over, see [`Producer::send`].
@@ -120,13 +140,33 @@ impl BlockingTransactionalProducer {
     /// # Errors
     /// As [`BlockingTransactionalProducer::new`].
     pub fn with_config(config: TransactionalConfig) -> Result<Self, ConfigError> {
+        Self::with_security(config, Security::default())
+    }
+
+    /// A producer with TLS, a login or both.
+    ///
+    /// # Errors
+    /// As [`BlockingTransactionalProducer::new`].
+    pub fn with_security(
+        config: TransactionalConfig,
+        security: Security,
+    ) -> Result<Self, ConfigError> {
         let runtime = OwnRuntime::start("headwater-producer")?;
-        let producer = runtime.wait(TransactionalProducer::start(
-            config,
-            Box::new(TcpTransport),
-            Threads::Own,
-        ))?;
+        let producer =
+            runtime.wait(TransactionalProducer::start(config, Box::new(security), Threads::Own))?;
         Ok(Self { producer, runtime })
+    }
+
+    /// A producer from the settings of a client's file, those of [`Security`] included.
+    ///
+    /// # Errors
+    /// As [`Security::with_config`] and [`BlockingTransactionalProducer::new`].
+    pub fn from_properties<K: AsRef<str>, V: AsRef<str>>(
+        properties: impl IntoIterator<Item = (K, V)>,
+    ) -> Result<Self, ConfigError> {
+        let (security, config) =
+            Security::with_config(properties, TransactionalConfig::from_properties)?;
+        Self::with_security(config, security)
     }
 
     /// Begins a transaction. Use its methods that begin with `blocking`.

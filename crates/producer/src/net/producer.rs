@@ -7,7 +7,7 @@ use crate::core::{self, Draft, ProduceError, ProducerConfig, Record, Refused};
 use headwater_client::core::{ConfigError, ConnectionConfig};
 use headwater_client::metrics::Metrics;
 use headwater_client::{
-    Client, ClientConfig, TcpTransport, Transport, environment, parse_bootstrap,
+    Client, ClientConfig, Security, TcpTransport, Transport, environment, parse_bootstrap,
 };
 use headwater_protocol::wire::Str;
 use std::pin::pin;
@@ -71,6 +71,26 @@ impl Producer {
     /// Settings that cannot work, or no runtime.
     pub fn new(config: ProducerConfig) -> Result<Self, ConfigError> {
         Self::with_transport(config, Box::new(TcpTransport))
+    }
+
+    /// A producer with TLS, a login or both.
+    ///
+    /// # Errors
+    /// As [`Producer::new`].
+    pub fn with_security(config: ProducerConfig, security: Security) -> Result<Self, ConfigError> {
+        Self::with_transport(config, Box::new(security))
+    }
+
+    /// A producer from the settings of a client's file, those of [`Security`] included.
+    ///
+    /// # Errors
+    /// As [`Security::with_config`] and [`Producer::new`].
+    pub fn from_properties<K: AsRef<str>, V: AsRef<str>>(
+        properties: impl IntoIterator<Item = (K, V)>,
+    ) -> Result<Self, ConfigError> {
+        let (security, config) =
+            Security::with_config(properties, ProducerConfig::from_properties)?;
+        Self::with_security(config, security)
     }
 
     /// A producer over connections that come about otherwise.
@@ -200,6 +220,7 @@ impl Producer {
             Refused::Full => TrySendError::NotNow,
             Refused::NotKnown { problem, .. } => {
                 let problem = self.inner.shared.topic_problem(record.topic, problem);
+                let problem = problem.or_else(|| self.check_admitted(None).err());
                 problem.map_or(TrySendError::NotNow, TrySendError::Failed)
             }
             Refused::Error(error) => TrySendError::Failed(error),
@@ -255,16 +276,25 @@ impl Producer {
     /// Cancel-safe: it changes nothing.
     ///
     /// # Errors
-    /// The cluster does not say so within `max.block.ms`.
+    /// The cluster refuses the producer or the topic, or does not answer within `max.block.ms`.
     pub async fn partitions(&self, topic: &str) -> Result<usize, ProduceError> {
         let shared = &self.inner.shared;
         let started = Instant::now();
         let block_max = shared.look(|core| core.config().block_max);
+        let (trouble_before, answers_before) =
+            (self.trouble(), shared.look(core::Producer::answers));
         loop {
             let mut news = pin!(shared.news.notified());
             news.as_mut().enable();
             if let Some(partitions) = shared.with(|core, _| core.partitions(topic)) {
                 return Ok(partitions);
+            }
+            self.check_admitted(trouble_before.as_ref())?;
+            if shared.look(core::Producer::answers) > answers_before
+                && let Some(error) =
+                    shared.topic_problem(topic, shared.client.cluster().topic_error(topic))
+            {
+                return Err(error);
             }
             if timeout(block_max.saturating_sub(started.elapsed()), news).await.is_err() {
                 return Err(self.unknown(topic, started));
@@ -308,6 +338,7 @@ impl Producer {
         let (block_max, limit_bytes) =
             shared.look(|core| (core.config().block_max, core.config().buffer_bytes));
         let mut answers_before = None;
+        let trouble_before = self.trouble();
         let mut place: Option<Place> = None;
         loop {
             // Before the attempt, so that no news is missed in between.
@@ -324,6 +355,7 @@ impl Producer {
                 Err(Refused::NotKnown { problem, answers }) => {
                     // Others need not wait for its topic.
                     place = None;
+                    self.check_admitted(trouble_before.as_ref())?;
                     // An old answer does not count: the topic may have been created since.
                     let is_new = *answers_before.get_or_insert(answers) < answers;
                     let problem = shared.topic_problem(record.topic, problem);
@@ -346,11 +378,27 @@ impl Producer {
         }
     }
 
+    fn trouble(&self) -> Option<Arc<ProduceError>> {
+        self.inner.shared.look(|core| core.trouble().cloned())
+    }
+
+    /// Fails if TLS or the login has failed since the trouble `before`. An older failure may have been mended.
+    fn check_admitted(&self, before: Option<&Arc<ProduceError>>) -> Result<(), ProduceError> {
+        let new =
+            self.trouble().filter(|now| before.is_none_or(|before| !Arc::ptr_eq(before, now)));
+        match new.as_deref() {
+            Some(
+                error @ (ProduceError::NoMetadata { cause } | ProduceError::NoProducerId { cause }),
+            ) if cause.is_authentication() => Err(error.clone()),
+            _ => Ok(()),
+        }
+    }
+
     fn unknown(&self, topic: &str, since: Instant) -> ProduceError {
         ProduceError::UnknownTopic {
             topic: topic.to_owned(),
             waited_ms: millis(since.elapsed()),
-            last: self.inner.shared.look(|core| core.trouble().cloned()),
+            last: self.trouble(),
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::core::{self, ProduceError, ProducerConfig, Record, TransactionalConfi
 use headwater_client::core::admin::PartitionKey;
 use headwater_client::core::{AdminError, ConfigError, GroupMember};
 use headwater_client::metrics::Metrics;
-use headwater_client::{Client, TcpTransport, Transport};
+use headwater_client::{Client, Security, TcpTransport, Transport};
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use tokio::runtime::Handle;
@@ -75,7 +75,30 @@ impl TransactionalProducer {
         Self::with_transport(config, Box::new(TcpTransport)).await
     }
 
-    /// The same over connections that come about otherwise.
+    /// A producer with TLS, a login or both.
+    ///
+    /// # Errors
+    /// As [`TransactionalProducer::new`].
+    pub async fn with_security(
+        config: TransactionalConfig,
+        security: Security,
+    ) -> Result<Self, ConfigError> {
+        Self::with_transport(config, Box::new(security)).await
+    }
+
+    /// A producer from the settings of a client's file, those of [`Security`] included.
+    ///
+    /// # Errors
+    /// As [`Security::with_config`] and [`TransactionalProducer::new`].
+    pub async fn from_properties<K: AsRef<str>, V: AsRef<str>>(
+        properties: impl IntoIterator<Item = (K, V)>,
+    ) -> Result<Self, ConfigError> {
+        let (security, config) =
+            Security::with_config(properties, TransactionalConfig::from_properties)?;
+        Self::with_security(config, security).await
+    }
+
+    /// A producer over connections that come about otherwise.
     ///
     /// # Errors
     /// As [`TransactionalProducer::new`].

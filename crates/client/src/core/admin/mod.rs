@@ -21,6 +21,7 @@ mod list_topics;
 mod members;
 mod reassignments;
 mod resource;
+mod security;
 mod transactions;
 
 pub use alter_configs::{AlterConfigs, ConfigChange, ConfigOperation};
@@ -48,6 +49,8 @@ pub use groups::{
     RemoveGroupMembers,
 };
 pub use headwater_protocol::extension::Compaction;
+pub use headwater_security::sasl::ScramHash;
+pub use headwater_security::{Principal, Secret};
 pub use list_config_resources::ListConfigResources;
 pub use list_offsets::{ListOffsets, ListedOffset, OffsetSpec};
 pub use list_topics::{ListTopics, TopicListing};
@@ -56,6 +59,7 @@ pub use members::{
 };
 pub use reassignments::{AlterPartitionReassignments, ListPartitionReassignments, Reassignment};
 pub use resource::{ConfigResource, ConfigResourceKind};
+pub use security::{DelegationToken, NewDelegationToken, QuotaEntity};
 pub use transactions::{
     AbortTransaction, DescribeTransactions, FindTransactionCoordinators, ListTransactions,
     TransactionDescription, TransactionListing,

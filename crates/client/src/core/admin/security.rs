@@ -1,0 +1,101 @@
+//! SCRAM users, quotas and delegation tokens, as the admin client takes and gives them.
+
+use headwater_security::{Principal, Secret};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+/// The clients that a quota applies to: a user, a client id, both, or an address.
+///
+/// ```
+/// use headwater_client::admin::QuotaEntity;
+///
+/// let each_program_of_alice = QuotaEntity::default().user(Some("alice")).client_id(None);
+/// assert_eq!(each_program_of_alice.to_string(), "user=alice, client-id=<default>");
+/// ```
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct QuotaEntity(BTreeMap<String, Option<String>>);
+
+impl QuotaEntity {
+    /// Adds a user. `None` stands for each user without a quota of its own.
+    #[must_use]
+    pub fn user(self, name: Option<&str>) -> Self {
+        self.with("user", name)
+    }
+
+    /// Adds a client id. `None` stands for each one without a quota of its own.
+    #[must_use]
+    pub fn client_id(self, id: Option<&str>) -> Self {
+        self.with("client-id", id)
+    }
+
+    /// Adds an IP address. `None` stands for each one without a quota of its own.
+    #[must_use]
+    pub fn ip(self, address: Option<&str>) -> Self {
+        self.with("ip", address)
+    }
+
+    /// Kafka's type of each part, with its name.
+    pub fn parts(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
+        self.0.iter().rev().map(|(kind, name)| (kind.as_str(), name.as_deref()))
+    }
+
+    pub(crate) fn with(mut self, kind: &str, name: Option<&str>) -> Self {
+        self.0.insert(kind.to_owned(), name.map(str::to_owned));
+        self
+    }
+}
+
+impl fmt::Display for QuotaEntity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let parts =
+            self.parts().map(|(kind, name)| format!("{kind}={}", name.unwrap_or("<default>")));
+        f.write_str(&parts.collect::<Vec<_>>().join(", "))
+    }
+}
+
+/// The wishes for a delegation token. By default the caller owns it, and it may live as long as the cluster allows.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct NewDelegationToken {
+    /// Another owner than the caller (KIP-373).
+    pub owner: Option<Principal>,
+    /// Principals that may renew it besides the owner.
+    pub renewers: Vec<Principal>,
+    /// No renewal makes it live longer.
+    pub lifetime_max: Option<Duration>,
+}
+
+/// A secret with which a program logs in as the token's owner, by SCRAM (KIP-48).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DelegationToken {
+    /// The user name of the login.
+    pub id: String,
+    /// In base64 it is the password of the login.
+    pub hmac: Secret,
+    /// The principal of the login.
+    pub owner: Principal,
+    /// The principal that has created it. Brokers before Kafka 3.3 name none.
+    pub requester: Option<Principal>,
+    /// Principals that may renew it besides the owner.
+    pub renewers: Vec<Principal>,
+    /// When it was created, in milliseconds since 1970.
+    pub issued_ms: i64,
+    /// When it ends unless it is renewed.
+    pub expires_ms: i64,
+    /// When it ends at the latest.
+    pub expires_ms_max: i64,
+}
+
+impl DelegationToken {
+    /// The `sasl.jaas.config` that logs in with the token. It holds the secret.
+    pub fn jaas_config(&self) -> String {
+        use base64::Engine as _;
+        let (id, password) =
+            (&self.id, base64::prelude::BASE64_STANDARD.encode(self.hmac.expose()));
+        format!(
+            "org.apache.kafka.common.security.scram.ScramLoginModule required username={id:?} password={password:?} tokenauth=\"true\";"
+        )
+    }
+}

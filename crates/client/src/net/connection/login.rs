@@ -1,0 +1,176 @@
+//! The SASL login of a connection: the first one, and those that renew its session (KIP-368).
+//!
+//! The connection's task logs in, so a caller that is dropped leaves no half login behind. No other request may come
+//! between the steps. Callers therefore wait from `login_due_ms` on, and only a finished login moves that time.
+
+use super::{Connection, Shared, State, Waiter, refused};
+use crate::core::{CallError, ConnectionError, SendError};
+use crate::net::security::Security;
+use bytes::Bytes;
+use headwater_protocol::messages::sasl_authenticate::SaslAuthenticateRequest;
+use headwater_protocol::messages::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
+use headwater_protocol::wire::{Reader, Str};
+use headwater_protocol::{Message, Request};
+use headwater_security::sasl::Mechanism;
+use headwater_types::ErrorCode;
+use parking_lot::MutexGuard;
+use tokio::sync::oneshot;
+
+/// The part of a session that is used, in percent. The rest is for requests that are on their way.
+const SESSION_PERCENT: u64 = 85;
+/// Kafka refuses a second renewal within a second.
+const SESSION_MS_MIN: u64 = 1_001;
+
+/// Logs in whenever a caller needs it, until a login fails. An idle connection renews nothing.
+pub(super) async fn serve(shared: &Shared, security: Option<Security>) -> ConnectionError {
+    let Some(security) = security else { return std::future::pending().await };
+    loop {
+        shared.login_wanted.notified().await;
+        if shared.state.lock().login_due_ms > shared.now_ms() {
+            continue;
+        }
+        // In a box, so that connections without SASL do not carry its room.
+        match Box::pin(log_in(shared, &security)).await {
+            Ok(lifetime_ms) => {
+                shared.state.lock().login_due_ms = due_ms(shared.now_ms(), lifetime_ms)
+            }
+            Err(error) => return error,
+        }
+        shared.login_ended.notify_waiters();
+    }
+}
+
+fn due_ms(now_ms: u64, lifetime_ms: i64) -> u64 {
+    match u64::try_from(lifetime_ms) {
+        Ok(ms @ 1..) => now_ms.saturating_add((ms / 100 * SESSION_PERCENT).max(SESSION_MS_MIN)),
+        _ => u64::MAX,
+    }
+}
+
+/// Gives the lifetime of the session, or 0 if it has no end.
+async fn log_in(shared: &Shared, security: &Security) -> Result<i64, ConnectionError> {
+    let Some(mut login) = security.begin_login().await? else { return Ok(0) };
+    let mechanism = login.mechanism();
+    let greeting = shared.handshake(mechanism.name()).await?;
+    match ErrorCode::from_code(greeting.error_code) {
+        Some(ErrorCode::None) => {}
+        Some(ErrorCode::UnsupportedSaslMechanism) => {
+            let reason =
+                format!("the listener offers {}, not {}", offered(&greeting), mechanism.name());
+            return Err(ConnectionError::Login {
+                reason,
+                remedy: "set sasl.mechanism to one that it offers",
+            });
+        }
+        _ => return Err(without_sasl()),
+    }
+    let remedy = match mechanism {
+        Mechanism::OAuthBearer => {
+            "check the token's issuer, audience and expiry; the broker's log names the fault"
+        }
+        _ => "check the user, the password and sasl.mechanism",
+    };
+    let denied = |reason| {
+        security.login_refused();
+        ConnectionError::Login { reason, remedy }
+    };
+    let (mut challenge, mut lifetime_ms) = (Bytes::new(), 0);
+    while let Some(message) = login.step(&challenge).map_err(|error| denied(error.to_string()))? {
+        let request = SaslAuthenticateRequest {
+            auth_bytes: Bytes::copy_from_slice(message.expose()),
+            ..Default::default()
+        };
+        let answer = shared.ask(&request).await?;
+        if answer.error_code != ErrorCode::None.code() {
+            let words = answer.error_message.as_deref().filter(|words| !words.is_empty());
+            return Err(denied(
+                words.unwrap_or("the broker has refused the credentials").to_owned(),
+            ));
+        }
+        (challenge, lifetime_ms) = (answer.auth_bytes, answer.session_lifetime_ms);
+    }
+    Ok(lifetime_ms)
+}
+
+fn without_sasl() -> ConnectionError {
+    ConnectionError::Login {
+        reason: "the listener does not use SASL".to_owned(),
+        remedy: "name the port of a listener with SASL, or set security.protocol to SSL or PLAINTEXT",
+    }
+}
+
+fn offered(greeting: &SaslHandshakeResponse) -> String {
+    greeting.mechanisms.iter().map(|name| &**name).collect::<Vec<&str>>().join(", ")
+}
+
+impl Shared {
+    /// Locks the state, once the session takes requests or the connection is over.
+    pub(super) async fn logged_in(&self) -> MutexGuard<'_, State> {
+        loop {
+            let ended = {
+                let state = self.state.lock();
+                if state.login_due_ms == u64::MAX
+                    || self.now_ms() < state.login_due_ms
+                    || state.core.is_closed()
+                {
+                    return state;
+                }
+                self.login_ended.notified()
+            };
+            self.login_wanted.notify_one();
+            ended.await;
+        }
+    }
+
+    async fn handshake(&self, mechanism: &str) -> Result<SaslHandshakeResponse, ConnectionError> {
+        self.ask(&SaslHandshakeRequest { mechanism: Str::from(mechanism) }).await
+    }
+
+    async fn ask<R: Request>(&self, request: &R) -> Result<R::Response, ConnectionError> {
+        let (reply, answer) = oneshot::channel();
+        let sent = self.state.lock().core.send_login(
+            self.now_ms(),
+            request,
+            Waiter { reply, _place: None },
+        );
+        sent.map_err(|error| match error {
+            SendError::Closed(cause) => cause,
+            _ => without_sasl(),
+        })?;
+        self.written.notify_one();
+        self.timer.notify_one();
+        let answer = answer.await.unwrap_or(Err(ConnectionError::Closed))?;
+        R::Response::decode(&mut Reader::new(answer.body), answer.version).map_err(|error| {
+            ConnectionError::Login {
+                reason: format!("the answer to {} cannot be read: {error}", R::KEY.name()),
+                remedy: "check that the address is a listener of a Kafka broker",
+            }
+        })
+    }
+}
+
+impl Connection {
+    /// Whether the broker has closed the connection without an answer after ApiVersions.
+    pub(in crate::net) fn was_closed_unserved(&self) -> bool {
+        let state = self.shared.state.lock();
+        !state.has_served && state.core.end() == Some(&ConnectionError::ClosedByPeer)
+    }
+
+    /// Asks whether the listener wants a login. Such a listener closes at any other request, as a stopping broker does.
+    pub(in crate::net) async fn check_needs_no_login(&self) -> Result<(), CallError> {
+        if self.version::<SaslHandshakeRequest>().is_err() {
+            return Ok(());
+        }
+        let failed = |cause| refused(self.broker().clone(), cause);
+        let greeting = self.shared.handshake("NONE").await.map_err(failed)?;
+        if greeting.mechanisms.is_empty()
+            || greeting.error_code != ErrorCode::UnsupportedSaslMechanism.code()
+        {
+            return Ok(());
+        }
+        Err(failed(ConnectionError::Login {
+            reason: format!("the listener demands SASL, and offers {}", offered(&greeting)),
+            remedy: "set security.protocol to SASL_SSL or SASL_PLAINTEXT, with sasl.mechanism, sasl.username and sasl.password",
+        }))
+    }
+}

@@ -1,0 +1,170 @@
+//! One HTTP/1.1 call with a limit on its time and on the size of its answer.
+//!
+//! It follows no redirect and uses no proxy, so credentials reach only the host that the URL names.
+
+use super::security::Security;
+use super::transport::{Streams, TcpTransport, Transport, late};
+use crate::core::Address;
+use bytes::Bytes;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::{Request, Uri};
+use hyper_util::rt::TokioIo;
+use std::io;
+use std::time::Duration;
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+const ANSWER_BYTES_MAX: usize = 1 << 20;
+
+/// A request. It has no `Debug`, because its headers may hold a secret.
+pub struct Call<'a> {
+    /// `GET` or `POST`.
+    pub method: &'a str,
+    /// It begins with `http://` or `https://`.
+    pub url: &'a str,
+    /// Headers besides `Host` and `Content-Length`.
+    pub headers: Vec<(&'static str, String)>,
+    /// The body.
+    pub body: Vec<u8>,
+    /// Its TLS settings serve `https`. Without any the call trusts the system's certificates.
+    pub tls: Option<&'a Security>,
+    /// The time for the whole call.
+    pub timeout: Duration,
+    /// The longest body of an answer.
+    pub bytes_max: usize,
+}
+
+/// A whole answer.
+pub struct Response {
+    /// The status code.
+    pub status: u16,
+    /// The body.
+    pub body: Bytes,
+}
+
+impl<'a> Call<'a> {
+    /// A `GET` with the default limits.
+    pub fn get(url: &'a str) -> Self {
+        Self {
+            method: "GET",
+            url,
+            headers: Vec::new(),
+            body: Vec::new(),
+            tls: None,
+            timeout: TIMEOUT,
+            bytes_max: ANSWER_BYTES_MAX,
+        }
+    }
+
+    /// A `POST` with the default limits.
+    pub fn post(url: &'a str) -> Self {
+        Self { method: "POST", ..Self::get(url) }
+    }
+
+    /// Sends the request on a connection of its own.
+    ///
+    /// # Errors
+    /// The URL is malformed, or no whole answer came within the limits. No status code is an error.
+    pub async fn send(self) -> io::Result<Response> {
+        let timeout = self.timeout;
+        tokio::time::timeout(timeout, self.exchange())
+            .await
+            .map_err(|_| late("no answer", timeout))?
+    }
+
+    async fn exchange(self) -> io::Result<Response> {
+        let Target { address, is_tls, host, path } = Target::parse(self.url)?;
+        let mut request = Request::builder()
+            .method(self.method)
+            .uri(path)
+            .header("host", host)
+            .header("user-agent", "headwater");
+        for (name, value) in self.headers {
+            request = request.header(name, value);
+        }
+        let request = request.body(Full::new(Bytes::from(self.body))).map_err(io::Error::other)?;
+        let mut streams = TcpTransport.connect(&address, self.timeout).await?;
+        if is_tls {
+            streams = Security::https(self.tls)?.handshake(streams, &address).await?;
+        }
+        let Streams { reader, writer } = streams;
+        let stream = TokioIo::new(tokio::io::join(reader, writer));
+        let (mut sender, connection) =
+            hyper::client::conn::http1::handshake(stream).await.map_err(with_cause)?;
+        let answer = async move {
+            let (head, body) = sender.send_request(request).await.map_err(with_cause)?.into_parts();
+            let body =
+                Limited::new(body, self.bytes_max).collect().await.map_err(io::Error::other)?;
+            Ok(Response { status: head.status.as_u16(), body: body.to_bytes() })
+        };
+        // The connection may end well before its answer was taken.
+        tokio::select! {
+            biased;
+            Err(error) = connection => Err(with_cause(error)),
+            answer = answer => answer,
+        }
+    }
+}
+
+/// The text of hyper's error leaves its cause out.
+fn with_cause(error: hyper::Error) -> io::Error {
+    match std::error::Error::source(&error) {
+        Some(cause) => io::Error::other(format!("{error}: {cause}")),
+        None => io::Error::other(error),
+    }
+}
+
+/// The parts of a URL.
+pub(super) struct Target {
+    pub address: Address,
+    pub is_tls: bool,
+    host: String,
+    path: String,
+}
+
+impl Target {
+    pub fn parse(url: &str) -> io::Result<Self> {
+        let parts = || {
+            let uri: Uri = url.parse().ok()?;
+            let (is_tls, usual_port) = match uri.scheme_str()? {
+                "http" => (false, 80),
+                "https" => (true, 443),
+                _ => return None,
+            };
+            let (host, name) = (uri.authority()?.as_str(), uri.host()?);
+            let port = match host.strip_prefix(name)? {
+                "" => usual_port,
+                port => port.strip_prefix(':')?.parse().ok()?,
+            };
+            let address = Address { host: name.trim_matches(['[', ']']).to_owned(), port };
+            Some(Self {
+                address,
+                is_tls,
+                host: host.to_owned(),
+                path: uri.path_and_query()?.to_string(),
+            })
+        };
+        let expected = "a URL like https://HOST:PORT/PATH is expected, without user and password";
+        parts().ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, expected))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_url_names_one_address() {
+        let parts = |url| Target::parse(url).ok().map(|to| format!("{} {}", to.address, to.path));
+        assert_eq!(parts("https://localhost").unwrap(), "localhost:443 /");
+        assert_eq!(parts("http://[::1]:81/a?b=c").unwrap(), "[::1]:81 /a?b=c");
+        for url in [
+            "",
+            "localhost:80",
+            "ftp://localhost",
+            "http://localhost:99999",
+            "http://a:b@localhost",
+        ] {
+            assert_eq!(parts(url), None, "{url}");
+        }
+    }
+}

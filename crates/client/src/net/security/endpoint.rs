@@ -1,0 +1,142 @@
+//! Gets tokens from an OAuth server with a client's id and secret (RFC 6749, section 4.4; KIP-768).
+
+use super::sasl::TOKEN_URL;
+use super::tls::Tls;
+use super::token::{OAuthToken, no_token};
+use super::{Lookup, Security, refusal_in, unusable};
+use crate::core::{ConfigError, ConnectionError};
+use crate::net::http::{Call, Target};
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use headwater_security::Secret;
+use headwater_security::jaas::Module;
+use serde_json::Value;
+use std::time::Duration;
+
+/// The default of the time to connect, and of the time to read.
+const TIMEOUT_MS: u32 = 5_000;
+/// How long a token is used whose server names no lifetime.
+const UNKNOWN_LIFETIME: Duration = Duration::from_secs(30);
+/// Characters of the server's error code that are shown.
+const CODE_CHARS_MAX: usize = 64;
+
+pub(super) struct Endpoint {
+    url: String,
+    /// Its name in errors. The rest of the URL may hold a secret.
+    server: String,
+    id_and_secret: Secret,
+    form: String,
+    https: Security,
+    timeout: Duration,
+}
+
+impl Endpoint {
+    pub fn new(
+        url: String,
+        lookup: Lookup<'_>,
+        module: Option<&Module>,
+    ) -> Result<Self, ConfigError> {
+        let target =
+            Target::parse(&url).map_err(|error| unusable(format!("{TOKEN_URL}: {error}")))?;
+        let option = |name: &str| module?.option(name).map(str::to_owned);
+        let encodes = lookup("sasl.oauthbearer.header.urlencode")
+            .is_some_and(|value| value.eq_ignore_ascii_case("true"));
+        let needed =
+            |setting: &str, of_jaas: &str| match lookup(setting).or_else(|| option(of_jaas)) {
+                Some(value) => Ok(if encodes { url_encoded(&value) } else { value }),
+                None => Err(unusable(format!(
+                    "{TOKEN_URL} needs {setting}, or {of_jaas} in sasl.jaas.config"
+                ))),
+            };
+        let id = needed("sasl.oauthbearer.client.credentials.client.id", "clientId")?;
+        let secret = needed("sasl.oauthbearer.client.credentials.client.secret", "clientSecret")?;
+        let scope = lookup("sasl.oauthbearer.scope")
+            .or_else(|| option("scope"))
+            .filter(|scope| !scope.is_empty());
+        let scope =
+            scope.map(|scope| format!("&scope={}", url_encoded(&scope))).unwrap_or_default();
+        let time = |name| {
+            let ms = lookup(name).map(|value| {
+                value.parse().map_err(|_| ConfigError::value(name, &value, "a number"))
+            });
+            ms.unwrap_or(Ok(TIMEOUT_MS)).map(|ms| Duration::from_millis(ms.into()))
+        };
+        // The brokers' stores do not count here. Java has the server's among the JAAS options.
+        let of_https = |name: &str| match name {
+            "ssl.ca.location" => lookup("https.ca.location"),
+            "ssl.truststore.certificates" => lookup("https.ca.pem").or_else(|| option(name)),
+            _ => option(name),
+        };
+        let tls = target.is_tls.then(|| Tls::new(&of_https)).transpose();
+        let tls = tls.map_err(|error| unusable(format!("TLS to the token server: {error}")))?;
+        Ok(Self {
+            url,
+            server: target.address.to_string(),
+            id_and_secret: format!("{id}:{secret}").into(),
+            form: format!("grant_type=client_credentials{scope}"),
+            https: Security { tls, ..Security::default() },
+            timeout: time("sasl.login.connect.timeout.ms")? + time("sasl.login.read.timeout.ms")?,
+        })
+    }
+
+    pub async fn fetch(&self) -> Result<OAuthToken, ConnectionError> {
+        let Self { server, .. } = self;
+        let headers = vec![
+            ("accept", "application/json".to_owned()),
+            (
+                "authorization",
+                format!("Basic {}", BASE64_STANDARD.encode(self.id_and_secret.expose())),
+            ),
+            ("content-type", "application/x-www-form-urlencoded".to_owned()),
+        ];
+        let call = Call {
+            headers,
+            body: self.form.clone().into(),
+            tls: Some(&self.https),
+            timeout: self.timeout,
+            ..Call::post(&self.url)
+        };
+        let answer = call.send().await.map_err(|error| match refusal_in(&error) {
+            Some(_) => ConnectionError::Login {
+                reason: format!("TLS to the token server {server} has failed: {error}"),
+                remedy: "name its issuer in https.ca.location, or in the option ssl.truststore.location of sasl.jaas.config",
+            },
+            None => no_token(server, error),
+        })?;
+        let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+        let text = |name| body.get(name).and_then(Value::as_str);
+        match (answer.status, text("access_token").or_else(|| text("id_token"))) {
+            (200 | 201, Some(token)) => {
+                // Some servers send the number as text.
+                let seconds = body
+                    .get("expires_in")
+                    .and_then(Value::as_u64)
+                    .or_else(|| text("expires_in")?.parse().ok());
+                Ok(OAuthToken::new(token, seconds.map_or(UNKNOWN_LIFETIME, Duration::from_secs)))
+            }
+            (status @ (408 | 429 | 500..), _) => Err(no_token(server, format!("status {status}"))),
+            (status, _) => {
+                // Only the code is shown, because a description may repeat the secret.
+                let code: String = text("error")
+                    .unwrap_or("no access_token")
+                    .escape_debug()
+                    .take(CODE_CHARS_MAX)
+                    .collect();
+                Err(ConnectionError::Login {
+                    reason: format!(
+                        "the token server {server} answers with status {status} ({code})"
+                    ),
+                    remedy: "check the client's id, secret and scope, and sasl.oauthbearer.token.endpoint.url",
+                })
+            }
+        }
+    }
+}
+
+fn url_encoded(text: &str) -> String {
+    let encoded = |byte: u8| match byte.is_ascii_alphanumeric() || b"-._*".contains(&byte) {
+        true => char::from(byte).to_string(),
+        false => format!("%{byte:02X}"),
+    };
+    text.bytes().map(encoded).collect()
+}

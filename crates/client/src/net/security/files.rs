@@ -1,0 +1,48 @@
+//! Reads the small files that settings stand in or name.
+
+use super::unusable;
+use crate::core::ConfigError;
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
+
+/// A store with all public authorities has about 250 KiB.
+const FILE_BYTES_MAX: u64 = 16 << 20;
+
+/// Reads a `.properties` file, for the `from_properties` of any client.
+///
+/// ```no_run
+/// use headwater_client::{AdminClient, read_properties};
+///
+/// let admin = AdminClient::from_properties(read_properties("client.properties")?)?;
+/// # Ok::<(), headwater_client::ConfigError>(())
+/// ```
+///
+/// # Errors
+/// The file cannot be read, or is neither in UTF-8 nor in Latin-1.
+pub fn read_properties(path: impl AsRef<Path>) -> Result<Vec<(String, String)>, ConfigError> {
+    let path = path.as_ref();
+    pairs(&read_text(path).map_err(|error| unusable(format!("{}: {error}", path.display())))?)
+}
+
+pub(super) fn pairs(text: &str) -> Result<Vec<(String, String)>, ConfigError> {
+    let entries = headwater_types::properties::parse(text)?;
+    Ok(entries.into_iter().map(|entry| (entry.key, entry.value)).collect())
+}
+
+pub(super) fn read(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
+    let (mut file, mut bytes) = (File::open(path)?.take(FILE_BYTES_MAX), Vec::new());
+    file.read_to_end(&mut bytes)?;
+    if file.limit() == 0 { Err(io::ErrorKind::FileTooLarge.into()) } else { Ok(bytes) }
+}
+
+pub(super) fn read_text(path: impl AsRef<Path>) -> io::Result<String> {
+    let bytes = read(path)?;
+    if bytes.contains(&0) {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "the file is no text in UTF-8"));
+    }
+    Ok(match str::from_utf8(&bytes) {
+        Ok(text) => text.trim_start_matches('\u{feff}').to_owned(),
+        Err(_) => bytes.into_iter().map(char::from).collect(),
+    })
+}

@@ -1,0 +1,290 @@
+//! TLS and the login of a client. Start with [`Security`].
+//!
+//! `settings` knows the names, `tls` encrypts, `sasl` holds the credentials, and `token` and `endpoint` get OAuth tokens.
+//! No error and no `Debug` here may show a password, a key or a token.
+
+#[cfg(feature = "tls")]
+mod endpoint;
+mod files;
+mod sasl;
+mod settings;
+#[cfg(test)]
+mod tests;
+#[cfg(feature = "tls")]
+mod tls;
+mod token;
+
+pub use files::read_properties;
+pub use token::OAuthToken;
+
+use super::transport::{ConnectFuture, TcpTransport, Transport};
+use crate::core::{Address, ConfigError, ConnectionError, FrameError, warn_without_effect};
+use headwater_security::sasl::ClientLogin;
+use sasl::Sasl;
+use settings::Settings;
+use std::str::FromStr;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fmt, io};
+
+/// Gives the value of a setting by its name in Java's client.
+type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+/// How a client protects its connections: with TLS, with a SASL login, with both, or by default with neither.
+///
+/// It reads `security.protocol`, `ssl.*` and `sasl.*` under the names of Java's client and of librdkafka. Without a trust
+/// store it trusts the system's certificates. TLS and OAuth servers need the Cargo feature `tls`. Clones share their tokens.
+///
+/// ```
+/// use headwater_client::{AdminClient, ClientConfig, Security, parse_bootstrap};
+///
+/// let security = Security::from_properties([
+///     ("security.protocol", "SASL_PLAINTEXT"),
+///     ("sasl.mechanism", "SCRAM-SHA-512"),
+///     ("sasl.username", "alice"),
+///     ("sasl.password", "her-password"),
+/// ])?;
+/// let admin = AdminClient::with_security(ClientConfig::new(parse_bootstrap("localhost:9092")?), security);
+/// # Ok::<(), headwater_client::ConfigError>(())
+/// ```
+///
+/// Each kind of client also starts from a whole file: see [`read_properties`].
+#[derive(Clone, Default)]
+pub struct Security {
+    /// `None` is TCP.
+    beneath: Option<Arc<dyn Transport>>,
+    #[cfg(feature = "tls")]
+    tls: Option<tls::Tls>,
+    sasl: Option<Arc<Sasl>>,
+}
+
+impl Security {
+    /// Reads the settings of TLS and SASL, and the files that they name. It passes over all other settings.
+    ///
+    /// # Errors
+    /// A setting is unknown or cannot be honoured, or a file cannot be used.
+    pub fn from_properties<K: AsRef<str>, V: AsRef<str>>(
+        properties: impl IntoIterator<Item = (K, V)>,
+    ) -> Result<Self, ConfigError> {
+        Ok(Self::split(properties)?.0)
+    }
+
+    /// The same, and gives the other settings back.
+    ///
+    /// # Errors
+    /// As [`Security::from_properties`].
+    pub fn split<K: AsRef<str>, V: AsRef<str>>(
+        properties: impl IntoIterator<Item = (K, V)>,
+    ) -> Result<(Self, Vec<(String, String)>), ConfigError> {
+        let pairs = properties
+            .into_iter()
+            .map(|(name, value)| (name.as_ref().to_owned(), value.as_ref().to_owned()));
+        let (own, others): (Vec<_>, Vec<_>) = pairs.partition(|(name, _)| Self::reads(name));
+        Ok((Self::of(&Settings::new(&own)?)?, others))
+    }
+
+    /// Reads a file that several kinds of clients share, as cloud providers give it out. `config` gets the other settings.
+    /// A name that it does not know is ignored with a warning, unless the name looks misspelt or asks for protection.
+    ///
+    /// ```
+    /// use headwater_client::{ClientConfig, Security};
+    ///
+    /// let file = [("bootstrap.servers", "localhost:9092"), ("security.protocol", "PLAINTEXT"), ("acks", "all")];
+    /// let (security, config) = Security::with_config(file, ClientConfig::from_properties)?;
+    /// # Ok::<(), headwater_client::ConfigError>(())
+    /// ```
+    ///
+    /// # Errors
+    /// As [`Security::from_properties`], and the other errors of `config`.
+    pub fn with_config<K: AsRef<str>, V: AsRef<str>, C>(
+        properties: impl IntoIterator<Item = (K, V)>,
+        config: impl Fn(Vec<(String, String)>) -> Result<C, ConfigError>,
+    ) -> Result<(Self, C), ConfigError> {
+        let (security, mut others) = Self::split(properties)?;
+        for (name, _) in others.iter_mut().filter(|(name, _)| name == "metadata.broker.list") {
+            "bootstrap.servers".clone_into(name);
+        }
+        loop {
+            match config(others.clone()) {
+                Err(ConfigError::Unknown { name, nearest })
+                    if settings::may_be_ignored(&name, nearest)
+                        && others.iter().any(|(given, _)| *given == name) =>
+                {
+                    warn_without_effect(&name);
+                    others.retain(|(given, _)| *given != name);
+                }
+                outcome => return Ok((security, outcome?)),
+            }
+        }
+    }
+
+    /// Whether a setting of this name belongs to `Security`, and not to a client's config.
+    pub fn reads(name: &str) -> bool {
+        name == "security.protocol"
+            || ["ssl.", "sasl.", "enable.ssl.", "enable.sasl.", "https.ca."]
+                .iter()
+                .any(|prefix| name.starts_with(prefix))
+    }
+
+    /// Logs in by OAUTHBEARER with the tokens of a function, in place of any other login. The client calls it again when
+    /// four fifths of a token's lifetime are over. After an error it uses the last token until that expires, and retries.
+    ///
+    /// ```
+    /// use headwater_client::{OAuthToken, Security};
+    /// use std::time::Duration;
+    ///
+    /// # fn example(tls: Security) {
+    /// let security = tls.with_tokens(|| async {
+    ///     let token = std::env::var("ACCESS_TOKEN")?;
+    ///     Ok(OAuthToken::new(token, Duration::from_secs(900)))
+    /// });
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn with_tokens<F>(mut self, next: impl Fn() -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<OAuthToken, Box<dyn std::error::Error + Send + Sync>>>
+            + Send
+            + 'static,
+    {
+        let source = token::Source::Function(Box::new(move || Box::pin(next())));
+        let extensions = self.tokens().map(|tokens| tokens.extensions.clone()).unwrap_or_default();
+        self.sasl = Some(Arc::new(Sasl::Tokens(token::Tokens::new(source, extensions))));
+        self
+    }
+
+    /// Uses the connections of another transport in place of TCP.
+    #[must_use]
+    pub fn over(self, transport: impl Transport) -> Self {
+        Self { beneath: Some(Arc::new(transport)), ..self }
+    }
+
+    /// The value of `security.protocol`.
+    pub fn protocol(&self) -> &'static str {
+        #[cfg(feature = "tls")]
+        if self.tls.is_some() {
+            return if self.has_sasl() { "SASL_SSL" } else { "SSL" };
+        }
+        if self.has_sasl() { "SASL_PLAINTEXT" } else { "PLAINTEXT" }
+    }
+
+    /// Logs in as `sasl.mechanism` and the other settings of SASL say. Only the other crates of Headwater use it.
+    #[doc(hidden)]
+    pub fn with_sasl(
+        mut self,
+        lookup: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<Self, ConfigError> {
+        self.sasl = Some(Arc::new(Sasl::new(lookup)?));
+        match self.tokens().is_some_and(token::Tokens::lacks_source) {
+            true => Err(unusable("OAUTHBEARER needs sasl.oauthbearer.token.endpoint.url")),
+            false => Ok(self),
+        }
+    }
+
+    /// A login with a new nonce or a current token; `None` without SASL. Only the other crates of Headwater use it.
+    #[doc(hidden)]
+    pub async fn begin_login(&self) -> Result<Option<ClientLogin>, ConnectionError> {
+        match &self.sasl {
+            Some(sasl) => sasl.begin().await.map(Some),
+            None => Ok(None),
+        }
+    }
+
+    pub(super) fn has_sasl(&self) -> bool {
+        self.sasl.is_some()
+    }
+
+    pub(super) fn login_refused(&self) {
+        if let Some(tokens) = self.tokens() {
+            tokens.refused();
+        }
+    }
+
+    fn tokens(&self) -> Option<&token::Tokens> {
+        match self.sasl.as_deref()? {
+            Sasl::Tokens(tokens) => Some(tokens),
+            Sasl::Password(_) => None,
+        }
+    }
+
+    fn of(settings: &Settings) -> Result<Self, ConfigError> {
+        let lookup = |name: &str| settings.get(name).map(str::to_owned);
+        let protocol = settings.protocol()?;
+        if protocol.has_tls && cfg!(not(feature = "tls")) {
+            return Err(without_feature("security.protocol with SSL"));
+        }
+        Ok(Self {
+            beneath: None,
+            sasl: protocol.has_sasl.then(|| Sasl::new(&lookup).map(Arc::new)).transpose()?,
+            #[cfg(feature = "tls")]
+            tls: protocol.has_tls.then(|| tls::Tls::new(&lookup)).transpose()?,
+        })
+    }
+}
+
+impl Transport for Security {
+    fn connect<'a>(&'a self, address: &'a Address, timeout: Duration) -> ConnectFuture<'a> {
+        let beneath = self.beneath.as_deref().unwrap_or(&TcpTransport);
+        #[cfg(feature = "tls")]
+        if let Some(tls) = &self.tls {
+            return Box::pin(tls.connect(beneath, address, timeout));
+        }
+        beneath.connect(address, timeout)
+    }
+
+    fn security_settings(&self) -> Option<&Security> {
+        Some(self)
+    }
+}
+
+/// Reads the text of a `.properties` file, as [`Security::from_properties`].
+impl FromStr for Security {
+    type Err = ConfigError;
+
+    fn from_str(text: &str) -> Result<Self, ConfigError> {
+        Self::from_properties(files::pairs(text)?)
+    }
+}
+
+impl fmt::Debug for Security {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Security").field("protocol", &self.protocol()).finish_non_exhaustive()
+    }
+}
+
+/// The refusal of TLS in a transport's error. All other errors may pass.
+pub(super) fn refusal_in(error: &io::Error) -> Option<ConnectionError> {
+    let cause = error.get_ref()?;
+    #[cfg(feature = "tls")]
+    if let Some(cause) = cause.downcast_ref() {
+        return tls::refusal(cause);
+    }
+    cause.downcast_ref().filter(|cause| matches!(cause, ConnectionError::Tls { .. })).cloned()
+}
+
+/// Recognises a TLS alert that was read as the length of a frame.
+pub(super) fn explained(error: ConnectionError) -> ConnectionError {
+    const ALERT: usize = 0x1503;
+    match error {
+        ConnectionError::Frame(FrameError::TooLarge { claimed_bytes, .. })
+            if claimed_bytes >> 16 == ALERT =>
+        {
+            ConnectionError::Tls {
+                reason: "the listener demands TLS".to_owned(),
+                remedy: "set security.protocol to SSL or SASL_SSL",
+            }
+        }
+        other => other,
+    }
+}
+
+fn unusable(reason: impl fmt::Display) -> ConfigError {
+    ConfigError::Security { reason: reason.to_string() }
+}
+
+fn without_feature(name: &str) -> ConfigError {
+    ConfigError::not_supported(
+        name,
+        "this program was built without the client's Cargo feature `tls`",
+    )
+}

@@ -1,0 +1,191 @@
+//! TLS around the connections of another transport. It tells a refusal from a failure that may pass.
+
+use super::{Lookup, Security, files, unusable};
+use crate::core::{Address, ConfigError, ConnectionConfig, ConnectionError};
+use crate::net::connection::Connection;
+use crate::net::transport::{Streams, Transport, late};
+use std::io::{self, ErrorKind};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
+use tokio_rustls::rustls::{self, AlertDescription, CertificateError, ClientConfig};
+
+/// Files of librdkafka, each with the setting that takes its content in Java.
+const PEM_FILES: [(&str, &str); 3] = [
+    ("ssl.ca.location", "ssl.truststore.certificates"),
+    ("ssl.certificate.location", "ssl.keystore.certificate.chain"),
+    ("ssl.key.location", "ssl.keystore.key"),
+];
+
+/// Gives the settings for each new connection.
+#[derive(Clone)]
+pub(in crate::net) struct Tls(Arc<dyn Fn() -> Arc<ClientConfig> + Send + Sync>);
+
+impl Security {
+    /// Uses TLS, and asks `current` for each new connection. Only the other crates of Headwater use it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_tls_config(
+        self,
+        current: impl Fn() -> Arc<ClientConfig> + Send + Sync + 'static,
+    ) -> Self {
+        Self { tls: Some(Tls(Arc::new(current))), ..self }
+    }
+
+    /// The TLS of `security`, else one that trusts the system's certificates.
+    pub(in crate::net) fn https(security: Option<&Self>) -> io::Result<Tls> {
+        let own = security.and_then(|security| security.tls.clone());
+        own.map_or_else(|| Tls::new(&|_| None).map_err(io::Error::other), Ok)
+    }
+}
+
+impl Tls {
+    pub(super) fn new(lookup: Lookup<'_>) -> Result<Self, ConfigError> {
+        let folder = lookup("ssl.ca.location").filter(|path| Path::new(path).is_dir());
+        let mut inlined = Vec::new();
+        for (name, of_java) in PEM_FILES {
+            // With `probe` librdkafka looks for the system's certificates.
+            let is_file =
+                |path: &String| name != "ssl.ca.location" || (path != "probe" && folder.is_none());
+            if let Some(path) = lookup(name).filter(is_file) {
+                let text = files::read_text(&path)
+                    .map_err(|error| unusable(format!("{name}={path}: {error}")))?;
+                // An empty file must not count as no setting, which trusts the system's certificates.
+                if !text.contains("-----BEGIN") {
+                    return Err(unusable(format!(
+                        "{name}={path}: the file is not in the PEM format"
+                    )));
+                }
+                inlined.push((of_java, format!("{name}={path}"), text));
+            }
+        }
+        let lookup = |name: &str| {
+            let found = inlined.iter().find(|(of_java, ..)| *of_java == name);
+            found.map(|(.., text)| text.clone()).or_else(|| lookup(name))
+        };
+        let roots = || match &folder {
+            Some(folder) => {
+                rustls_native_certs::load_certs_from_paths(None, Some(Path::new(folder))).certs
+            }
+            None => rustls_native_certs::load_native_certs().certs,
+        };
+        let config = client_config(&lookup, &roots).map_err(|reason| {
+            unusable(
+                inlined
+                    .iter()
+                    .fold(reason, |reason, (of_java, given, _)| reason.replace(of_java, given)),
+            )
+        })?;
+        Ok(Self(Arc::new(move || Arc::clone(&config))))
+    }
+
+    /// Connects to a broker.
+    pub(super) async fn connect(
+        &self,
+        beneath: &dyn Transport,
+        address: &Address,
+        timeout: Duration,
+    ) -> io::Result<Streams> {
+        let streams = beneath.connect(address, timeout).await?;
+        let secured = async {
+            match self.handshake(streams, address).await {
+                Err(error)
+                    if matches!(
+                        error.kind(),
+                        ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset
+                    ) && answers_plainly(beneath, address, timeout).await =>
+                {
+                    Err(io::Error::other(without_tls()))
+                }
+                outcome => outcome,
+            }
+        };
+        tokio::time::timeout(timeout, secured)
+            .await
+            .map_err(|_| late("no TLS handshake", timeout))?
+    }
+
+    pub(in crate::net) async fn handshake(
+        &self,
+        streams: Streams,
+        address: &Address,
+    ) -> io::Result<Streams> {
+        let name = ServerName::try_from(address.host.clone()).map_err(io::Error::other)?;
+        let plain = tokio::io::join(streams.reader, streams.writer);
+        let (reader, writer) =
+            tokio::io::split(TlsConnector::from((self.0)()).connect(name, plain).await?);
+        Ok(Streams { reader: Box::new(reader), writer: Box::new(writer) })
+    }
+}
+
+/// A listener without TLS closes in the handshake, as a stopping broker does. One ApiVersions request tells them apart.
+/// It carries nothing of the user's, and its connection serves nothing else.
+async fn answers_plainly(beneath: &dyn Transport, address: &Address, timeout: Duration) -> bool {
+    !beneath.security_settings().is_some_and(Security::has_sasl)
+        && Connection::open(beneath, address, None, ConnectionConfig::default(), timeout)
+            .await
+            .is_ok()
+}
+
+fn without_tls() -> ConnectionError {
+    ConnectionError::Tls {
+        reason: "the listener does not use TLS".to_owned(),
+        remedy: "name the port of a listener with TLS, or set security.protocol to the listener's",
+    }
+}
+
+/// The error for a failure that each new connection would meet too.
+pub(super) fn refusal(error: &rustls::Error) -> Option<ConnectionError> {
+    use AlertDescription as Alert;
+    use rustls::Error::{AlertReceived, InvalidCertificate, PeerIncompatible};
+    let (reason, remedy) = match error {
+        InvalidCertificate(cause) => {
+            let remedy = match cause {
+                CertificateError::NotValidForName
+                | CertificateError::NotValidForNameContext { .. } => {
+                    "connect by a name that the certificate has; an empty ssl.endpoint.identification.algorithm turns the check off"
+                }
+                CertificateError::Expired
+                | CertificateError::ExpiredContext { .. }
+                | CertificateError::NotValidYet
+                | CertificateError::NotValidYetContext { .. } => {
+                    "renew the broker's certificate, or correct this machine's clock"
+                }
+                _ => "name its issuer's certificate in ssl.truststore.location or ssl.ca.location",
+            };
+            (format!("the broker's certificate is not trusted: {cause}"), remedy)
+        }
+        AlertReceived(
+            alert @ (Alert::AccessDenied
+            | Alert::BadCertificate
+            | Alert::CertificateExpired
+            | Alert::CertificateRequired
+            | Alert::CertificateRevoked
+            | Alert::CertificateUnknown
+            | Alert::DecryptError
+            | Alert::UnknownCA
+            | Alert::UnsupportedCertificate),
+        ) => (
+            format!("the broker demands a client certificate that it trusts ({alert:?})"),
+            "name one in ssl.keystore.location, or in ssl.certificate.location and ssl.key.location",
+        ),
+        AlertReceived(
+            Alert::HandshakeFailure | Alert::InsufficientSecurity | Alert::ProtocolVersion,
+        )
+        | PeerIncompatible(_) => (
+            error.to_string(),
+            "compare ssl.enabled.protocols and ssl.cipher.suites with the broker's, and check its ssl.client.auth",
+        ),
+        _ => return None,
+    };
+    Some(ConnectionError::Tls { reason, remedy })
+}
+
+fn client_config(
+    _: Lookup<'_>,
+    _: &dyn Fn() -> Vec<CertificateDer<'static>>,
+) -> Result<Arc<ClientConfig>, String> {
+    Err("key stores cannot be read yet".to_owned())
+}
