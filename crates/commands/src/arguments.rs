@@ -2,12 +2,13 @@
 
 use crate::commands::{
     cluster, completions, config, consume, dev, generate, group, log, manual, node, partition,
-    perf, produce, profile, quorum, streams, topic, transaction,
+    perf, produce, profile, quorum, quota, streams, topic, transaction, user,
 };
 use crate::exit::Failures;
 use crate::options::Given;
 use clap::error::{ContextKind, ContextValue};
-use clap::{Arg, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{Arg, ArgAction, ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
+use headwater_client::Security;
 
 /// Topics, configs, records, groups, cluster and log files of any Kafka cluster.
 #[derive(Debug, Parser)]
@@ -54,6 +55,12 @@ pub enum Command {
     /// Ask one node whether it is alive or ready, as a health check does
     #[command(subcommand)]
     Node(node::Command),
+    /// List users with a SCRAM password, set passwords, and delete users
+    #[command(subcommand)]
+    User(user::Command),
+    /// List and set the quotas of users, client ids and addresses
+    #[command(subcommand)]
+    Quota(quota::Command),
     /// Write records: lines, JSON lines or whole files
     Produce(produce::Produce),
     /// Read records and print them
@@ -96,7 +103,10 @@ pub fn run(arguments: Arguments) -> Result<(), Failures> {
         Command::Transaction(command) => transaction::run(&global()?, command),
         Command::Cluster(command) => cluster::run(&global()?, command),
         Command::Quorum(command) => quorum::run(&given, command),
+        Command::Node(command) if given.command_config.is_some() => command.run(&global()?),
         Command::Node(command) => command.run(&profile::resolve_offline(&given)?),
+        Command::User(command) => command.run(&global()?),
+        Command::Quota(command) => command.run(&global()?),
         Command::Produce(command) => command.run(&global()?),
         Command::Consume(command) => command.run(&global()?),
         Command::Perf(command) => perf::run(&global()?, command),
@@ -123,11 +133,13 @@ const NOT_OFFERED: &[(&[&str], &[&str])] = &[
     (&["log", "repair"], &["bootstrap_server", "command_config", "timeout"]),
     (&["log", "verify"], &["bootstrap_server", "command_config", "timeout"]),
     (&["manual"], &["bootstrap_server", "profile", "command_config", "output", "timeout"]),
-    (&["node"], &["bootstrap_server", "profile", "command_config"]),
-    (&["profile"], &["command_config"]),
-    (&["profile", "delete"], &["bootstrap_server", "profile", "output", "timeout"]),
-    (&["profile", "list"], &["bootstrap_server", "profile", "timeout"]),
-    (&["profile", "use"], &["bootstrap_server", "profile", "output", "timeout"]),
+    (&["node"], &["bootstrap_server"]),
+    (
+        &["profile", "delete"],
+        &["bootstrap_server", "profile", "command_config", "output", "timeout"],
+    ),
+    (&["profile", "list"], &["bootstrap_server", "profile", "command_config", "timeout"]),
+    (&["profile", "use"], &["bootstrap_server", "profile", "command_config", "output", "timeout"]),
 ];
 
 impl Arguments {
@@ -136,7 +148,11 @@ impl Arguments {
     /// # Errors
     /// It makes no sense, or asks for help.
     pub fn read() -> Result<Self, clap::Error> {
-        Self::from_arg_matches(&Self::shape().try_get_matches().map_err(with_tip)?)
+        let mut shape = Self::shape();
+        let matches = shape.try_get_matches_from_mut(std::env::args_os()).map_err(with_tip)?;
+        let mut arguments = Self::from_arg_matches(&matches)?;
+        arguments.given.settings.0 = settings_in(&shape, &matches);
+        Ok(arguments)
     }
 
     /// The command line's shape.
@@ -148,8 +164,49 @@ impl Arguments {
             let hidden: Vec<Arg> = options.map(|option| option.clone().hide(true)).collect();
             command = with_options(command, path, hidden);
         }
-        command
+        with_settings(command, false)
     }
+}
+
+/// The id of `-X`, except in the commands that have it for their producer.
+const SETTING: &str = "client_setting";
+
+fn setting_option(command: &clap::Command) -> Option<&Arg> {
+    command.get_arguments().find(|option| option.get_short() == Some('X'))
+}
+
+/// Gives each command `-X`. A global option would lose the values in front of a subcommand that has some too.
+fn with_settings(mut command: clap::Command, is_hidden: bool) -> clap::Command {
+    let is_hidden = is_hidden
+        || command
+            .get_arguments()
+            .any(|option| option.get_id() == "command_config" && option.is_hide_set());
+    if setting_option(&command).is_none() {
+        let option = Arg::new(SETTING)
+            .short('X')
+            .value_name("NAME=VALUE")
+            .value_parser(config::parse_pair)
+            .action(ArgAction::Append)
+            .help("One setting of a client.properties, e.g. security.protocol=SSL; may be repeated")
+            .help_heading("For every command")
+            .hide(is_hidden);
+        command = command.arg(option);
+    }
+    command.mut_subcommands(|command| with_settings(command, is_hidden))
+}
+
+/// The values of `-X` at all levels. A command that produces keeps all but those of TLS and SASL for its producer.
+fn settings_in(command: &clap::Command, matches: &ArgMatches) -> Vec<(String, String)> {
+    let id = setting_option(command).map_or(SETTING, |option| option.get_id().as_str());
+    let given = matches.try_get_many::<(String, String)>(id).ok().flatten().into_iter().flatten();
+    let below = matches
+        .subcommand()
+        .and_then(|(name, matches)| Some(settings_in(command.find_subcommand(name)?, matches)));
+    given
+        .filter(|(name, _)| id == SETTING || Security::reads(name))
+        .cloned()
+        .chain(below.unwrap_or_default())
+        .collect()
 }
 
 /// Names `--from` to users of kcat and rpk, where `-o` is the offset.
@@ -184,6 +241,22 @@ mod tests {
     #[test]
     fn the_command_line_is_consistent() {
         Arguments::shape().debug_assert();
+    }
+
+    #[test]
+    fn settings_count_wherever_they_stand() {
+        for (line, names) in [
+            ("headwater -X a=1 topic -X b=2 list -X c=3", "a b c"),
+            ("headwater -X a=1 produce t -X acks=1 --set sasl.username=u", "a sasl.username"),
+            ("headwater config alter --topic t --set ssl.key.password=p", ""),
+        ] {
+            let matches = Arguments::shape().try_get_matches_from(line.split(' ')).unwrap();
+            let found: Vec<_> = settings_in(&Arguments::shape(), &matches)
+                .into_iter()
+                .map(|(name, _)| name)
+                .collect();
+            assert_eq!(found.join(" "), names);
+        }
     }
 
     /// Scripts written for an earlier release go on working.

@@ -1,11 +1,11 @@
-//! The file of `--command-config`: settings of a Kafka client, as Kafka's own tools take them.
+//! The settings of a Kafka client from `--command-config`, `-X` and the profile, as Kafka's own tools take them.
 //!
 //! One file serves every command. So a setting of producers is passed over where nothing is produced. A setting
-//! of an application is ignored with a warning. A misspelt one is refused, and so is one that asks for protection.
+//! of an application is ignored with a warning. A misspelt one is refused, and so is a protection that cannot be honoured.
 
 use crate::exit::Failure;
 use crate::outages::tell;
-use headwater_client::{CLIENT_SETTINGS, ClientConfig, ConfigError};
+use headwater_client::{CLIENT_SETTINGS, ClientConfig, ConfigError, Security};
 use headwater_consumer::ConsumerConfig;
 use headwater_producer::ProducerConfig;
 use std::path::Path;
@@ -18,37 +18,79 @@ const DECIDED_BY_CONSUME: &[&str] =
 /// Settings that can contradict each other.
 const TIMEOUTS: [&str; 2] = ["default.api.timeout.ms", "request.timeout.ms"];
 
-/// Settings of TLS that have a default in Java. They do not show that the file's author expects protection.
-const TLS_DEFAULTS: &[&str] = &[
-    "ssl.enabled.protocols",
-    "ssl.endpoint.identification.algorithm",
-    "ssl.keymanager.algorithm",
-    "ssl.keystore.type",
-    "ssl.protocol",
-    "ssl.trustmanager.algorithm",
-    "ssl.truststore.type",
-];
+/// The name of `bootstrap.servers` in older files of librdkafka.
+const BROKER_LIST: &str = "metadata.broker.list";
 
-/// Names and values, in the order of the file.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ClientSettings(Vec<(String, String)>);
+/// Names and values as they were given. A later one counts more. `Debug` hides the values, because some are passwords.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Pairs(pub Vec<(String, String)>);
 
-impl ClientSettings {
-    /// Reads a `.properties` file.
+impl Pairs {
+    /// The settings of a `.properties` file, then `more`.
     ///
     /// # Errors
-    /// It cannot be read, or has a misspelt setting, or one that this program cannot honour.
-    pub fn read(path: &Path) -> Result<Self, Failure> {
+    /// The file cannot be read.
+    pub fn of(
+        file: Option<&Path>,
+        more: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<Self, Failure> {
+        let mut pairs = file.map(Self::read).transpose()?.unwrap_or_default();
+        pairs.0.extend(more);
+        Ok(pairs)
+    }
+
+    fn read(path: &Path) -> Result<Self, Failure> {
         let text = crate::text_file::read(path)
             .map_err(|error| Failure::usage(format!("{}: {error}", path.display())))?;
         Self::parse(&text).map_err(|error| Failure::usage(format!("{}: {error}", path.display())))
     }
 
-    pub fn parse(text: &str) -> Result<Self, ConfigError> {
+    fn parse(text: &str) -> Result<Self, ConfigError> {
         let entries = headwater_types::properties::parse(text)?;
-        let (ignored, settings): (Vec<_>, Vec<_>) = entries
+        Ok(Self(entries.into_iter().map(|entry| (entry.key, entry.value)).collect()))
+    }
+
+    /// The value of a setting; of several the last.
+    pub fn get(&self, wanted: &str) -> Option<&str> {
+        self.0.iter().rfind(|(name, _)| name == wanted).map(|(_, value)| value.trim())
+    }
+
+    /// The cluster's address, under Java's name or librdkafka's.
+    pub fn bootstrap(&self) -> Option<String> {
+        self.get("bootstrap.servers").or_else(|| self.get(BROKER_LIST)).map(str::to_owned)
+    }
+}
+
+impl std::fmt::Debug for Pairs {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_list().entries(self.0.iter().map(|(name, _)| name)).finish()
+    }
+}
+
+/// Settings that were checked.
+#[derive(Clone, Debug, Default)]
+pub struct ClientSettings {
+    /// TLS and the login.
+    pub security: Security,
+    others: Pairs,
+}
+
+impl ClientSettings {
+    #[cfg(test)]
+    pub fn parse(text: &str) -> Result<Self, ConfigError> {
+        Self::new(Pairs::parse(text)?)
+    }
+
+    /// Checks the settings, and reads the stores that they name.
+    ///
+    /// # Errors
+    /// A setting is misspelt, or this program cannot honour it.
+    pub fn new(given: Pairs) -> Result<Self, ConfigError> {
+        let (security, others) = Security::split(given.0)?;
+        let (ignored, settings): (Vec<_>, Vec<_>) = others
             .into_iter()
-            .map(|entry| (entry.key, entry.value.trim().to_owned()))
+            .filter(|(name, _)| name != BROKER_LIST)
+            .map(|(name, value)| (name, value.trim().to_owned()))
             .partition(|(name, value)| is_harmless(name, value));
         for (name, value) in &settings {
             match ClientConfig::from_properties([(name, value)]) {
@@ -59,21 +101,20 @@ impl ClientSettings {
                 outcome => drop(outcome?),
             }
         }
-        let settings = Self(settings);
+        let settings = Self { security, others: Pairs(settings) };
         let timeouts = TIMEOUTS.map(|name| Some((name, settings.get(name)?)));
         if let [Some(of_call), Some(of_request)] = timeouts {
             ClientConfig::from_properties([of_call, of_request])?;
         }
         for (name, _) in ignored {
-            tell(&format!("warning: the setting {name} of --command-config is ignored"));
+            tell(&format!("warning: the setting {name} is ignored"));
         }
         Ok(settings)
     }
 
     /// The value of a setting that the file has; of several the last.
     pub fn get(&self, wanted: &str) -> Option<&str> {
-        let found = self.0.iter().rfind(|(name, _)| name == wanted);
-        found.map(|(_, value)| value.as_str())
+        self.others.get(wanted)
     }
 
     /// How long a command may take, if the file says so.
@@ -89,7 +130,7 @@ impl ClientSettings {
     /// Sets up connections. The command's own time stays the limit.
     pub fn apply(&self, config: &mut ClientConfig) {
         let (bootstrap, limit) = (std::mem::take(&mut config.bootstrap), config.call_timeout);
-        for (name, value) in &self.0 {
+        for (name, value) in &self.others.0 {
             if let Some((_, set)) =
                 CLIENT_SETTINGS.iter().find(|(known, _)| *known == name.as_str())
             {
@@ -97,7 +138,7 @@ impl ClientSettings {
                 let _ = set(config, value);
             }
         }
-        if headwater_client::core::reconnects_evenly(&self.0) {
+        if headwater_client::core::reconnects_evenly(&self.others.0) {
             config.reconnect_backoff.max_ms = config.reconnect_backoff.initial_ms;
         }
         config.bootstrap = bootstrap;
@@ -109,7 +150,8 @@ impl ClientSettings {
     /// file also has the time for a delivery, which must be longer.
     pub fn of_producer(&self) -> impl Iterator<Item = (&str, &str)> {
         let has_delivery = self.get("delivery.timeout.ms").is_some();
-        self.0
+        self.others
+            .0
             .iter()
             .map(|(name, value)| (name.as_str(), value.as_str()))
             .filter(|(name, value)| is_of_producers(name, value))
@@ -119,7 +161,8 @@ impl ClientSettings {
 
     /// Those that a consumer takes, but for what `headwater consume` has options for.
     pub fn of_consumer(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0
+        self.others
+            .0
             .iter()
             .map(|(name, value)| (name.as_str(), value.as_str()))
             .filter(|(name, value)| is_of_consumers(name, value))
@@ -129,7 +172,7 @@ impl ClientSettings {
 
 /// Whether no client takes a setting, and the user loses nothing by that.
 fn is_harmless(name: &str, value: &str) -> bool {
-    if TLS_DEFAULTS.contains(&name) || name.starts_with("schema.registry.") {
+    if name.starts_with("schema.registry.") {
         return true;
     }
     // Frameworks put a prefix before Kafka's names, as in `producer.security.protocol`.
@@ -214,7 +257,7 @@ mod tests {
     fn what_nobody_takes_or_honours_is_refused() {
         let refused = |text| ClientSettings::parse(text).unwrap_err().to_string();
         assert!(refused("bootstrap.server=a:1").ends_with("did you mean bootstrap.servers?"));
-        assert!(refused("security.protocol=SSL").contains("PLAINTEXT"));
+        assert!(refused("sasl.username=alice").contains("PLAINTEXT"));
         assert!(refused("request.timeout.ms=soon").contains("a number is expected"));
         assert!(
             ClientSettings::parse("transactional.id=t").is_ok(),
@@ -226,10 +269,7 @@ mod tests {
     fn settings_of_an_application_are_ignored_unless_they_protect_or_are_misspelt() {
         let file = "security.protocol=PLAINTEXT\nssl.endpoint.identification.algorithm=https\n\
                     schema.registry.url=http://registry\napplication.id=billing\n";
-        assert_eq!(
-            ClientSettings::parse(file),
-            ClientSettings::parse("security.protocol=PLAINTEXT")
-        );
+        assert_eq!(ClientSettings::parse(file).unwrap().others, Pairs::default());
         for line in [
             "security.protocol=SASL_SSL",
             "securty.protocol=SSL",

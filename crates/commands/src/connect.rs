@@ -72,7 +72,7 @@ where
         ..ClientConfig::new(bootstrap)
     };
     global.client.apply(&mut config);
-    block_on(async { command(Client::new(config)).await })
+    block_on(async { command(Client::with_security(config, global.client.security.clone())).await })
 }
 
 /// Runs a command in a runtime of its own.

@@ -19,6 +19,7 @@ mod http;
 mod options;
 mod outages;
 mod output;
+mod password;
 mod producing;
 mod progress;
 mod remedies;

@@ -1,6 +1,6 @@
 //! The options that every command takes.
 
-use crate::client_settings::ClientSettings;
+use crate::client_settings::{ClientSettings, Pairs};
 use crate::time::parse_duration;
 use clap::{Args, ValueEnum};
 use serde::{Deserialize, Serialize};
@@ -20,9 +20,13 @@ pub struct Given {
     #[arg(long, global = true, value_name = "NAME")]
     pub profile: Option<String>,
 
-    /// A client.properties, as Kafka's tools take it
+    /// A client.properties, as Kafka's tools or kcat take it, also for TLS and SASL
     #[arg(long, global = true, value_name = "FILE")]
     pub command_config: Option<PathBuf>,
+
+    /// The settings of `-X`. `arguments` collects them.
+    #[arg(skip)]
+    pub settings: Pairs,
 
     /// How results are printed [default: table]
     #[arg(long, short, global = true, value_enum, value_name = "FORMAT")]
@@ -35,7 +39,7 @@ pub struct Given {
 
 /// What holds for every command: the options that were given, else those of the profile, else the
 /// defaults.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Global {
     /// `HOST:PORT` of any broker, several with commas.
     pub bootstrap_server: String,
@@ -43,7 +47,7 @@ pub struct Global {
     pub output: Format,
     /// How long the command may take.
     pub timeout: Duration,
-    /// The settings in the file of `--command-config`.
+    /// The settings of `--command-config`, `-X` and the profile.
     pub client: ClientSettings,
 }
 

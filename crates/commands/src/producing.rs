@@ -6,8 +6,8 @@ use crate::exit::{Failure, Failures};
 use crate::options::Global;
 use crate::output::counted;
 use clap::Args;
-use headwater_client::AdminClient;
 use headwater_client::core::{AdminError, MetadataRequestFor};
+use headwater_client::{AdminClient, Security};
 use headwater_producer::{
     ConfigError, ProduceError, Producer, ProducerConfig, TransactionalConfig, TransactionalProducer,
 };
@@ -60,7 +60,9 @@ impl ProducerSettings {
         settings.extend(global.client.of_producer().map(|(name, value)| (name, value.to_owned())));
         settings.extend(self.acks.clone().map(|acks| ("acks", acks)));
         settings.extend(self.compression.clone().map(|codec| ("compression.type", codec)));
-        settings.extend(self.set.iter().map(|(name, value)| (name.as_str(), value.clone())));
+        // The global options have taken those of TLS and SASL.
+        let own = self.set.iter().filter(|(name, _)| !Security::reads(name));
+        settings.extend(own.map(|(name, value)| (name.as_str(), value.clone())));
         settings
     }
 }
@@ -72,7 +74,8 @@ impl ProducerSettings {
 /// No broker can be reached, or the settings do not make sense.
 pub async fn start(admin: &AdminClient, config: ProducerConfig) -> Result<Producer, Failures> {
     admin.client().refresh(&MetadataRequestFor::NoTopics).await.map_err(AdminError::from)?;
-    let producer = Producer::new(config).map_err(Failure::usage)?;
+    let producer =
+        Producer::with_security(config, admin.client().security()).map_err(Failure::usage)?;
     // A client reports outages only of brokers that it knows, and the first record may come much later.
     producer.client().refresh(&MetadataRequestFor::NoTopics).await.map_err(AdminError::from)?;
     Ok(producer)
@@ -87,9 +90,11 @@ pub async fn start_transactional(
     config: TransactionalConfig,
 ) -> Result<TransactionalProducer, Failure> {
     admin.client().refresh(&MetadataRequestFor::NoTopics).await.map_err(AdminError::from)?;
-    TransactionalProducer::with_config(config).await.map_err(|error| match error {
-        ConfigError::NotStarted(cause) => Failure::from(*cause),
-        other => Failure::usage(other),
+    TransactionalProducer::with_security(config, admin.client().security()).await.map_err(|error| {
+        match error {
+            ConfigError::NotStarted(cause) => Failure::from(*cause),
+            other => Failure::usage(other),
+        }
     })
 }
 

@@ -15,6 +15,8 @@ pub mod perf;
 pub mod produce;
 pub mod profile;
 pub mod quorum;
+pub mod quota;
 pub mod streams;
 pub mod topic;
 pub mod transaction;
+pub mod user;

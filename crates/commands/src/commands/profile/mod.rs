@@ -3,10 +3,10 @@
 
 mod store;
 
-use crate::client_settings::ClientSettings;
+use crate::client_settings::{ClientSettings, Pairs};
 use crate::exit::{Failure, Failures};
 use crate::options::{Format, Given, Global};
-use crate::output::{Table, print};
+use crate::output::{Table, joined, print};
 use clap::Subcommand;
 use serde::Serialize;
 use store::{Profile, Profiles};
@@ -14,10 +14,13 @@ use store::{Profile, Profiles};
 /// What to do with profiles.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Save the given --bootstrap-server, --timeout and --output under a name; others keep their value
+    /// Save the given --bootstrap-server, --command-config, -X, --timeout and --output under a name; others keep their value
     Set {
         /// The profile's name
         name: String,
+        /// Forget a saved -X setting, or `command-config`; may be repeated
+        #[arg(long, value_name = "NAME")]
+        unset: Vec<String>,
     },
     /// Use a profile by default; without a name, none
     Use {
@@ -48,6 +51,9 @@ struct Row {
     bootstrap_server_of_0_1: Option<String>,
     timeout: Option<String>,
     output: Option<Format>,
+    command_config: Option<String>,
+    /// The names of its `-X` settings. Their values may be passwords.
+    settings: Vec<String>,
 }
 
 impl Command {
@@ -59,7 +65,14 @@ impl Command {
         let path = store::path()?;
         let mut profiles = Profiles::read(&path)?;
         match self {
-            Self::Set { name } => profiles.entries.entry(name).or_default().take_over(given),
+            Self::Set { name, unset } => {
+                let profile = profiles.entries.entry(name).or_default();
+                profile.settings.retain(|name, _| !unset.contains(name));
+                profile
+                    .command_config
+                    .take_if(|_| unset.iter().any(|name| name == "command-config"));
+                profile.take_over(given);
+            }
             Self::Use { name } => {
                 if let Some(name) = &name {
                     profiles.named(name)?;
@@ -86,10 +99,13 @@ fn list(profiles: Profiles, format: Format) -> Result<(), Failures> {
         bootstrap_server_of_0_1: profile.bootstrap_server,
         timeout: profile.timeout,
         output: profile.output,
+        command_config: profile.command_config.map(|path| path.display().to_string()),
+        settings: profile.settings.into_keys().collect(),
     };
     let report = Report { profiles: entries.into_iter().map(row).collect() };
     print(format, &report, |report, out| {
-        let mut table = Table::new(["NAME", "CURRENT", "BOOTSTRAP SERVER", "TIMEOUT", "OUTPUT"]);
+        let mut table =
+            Table::new(["NAME", "CURRENT", "BOOTSTRAP SERVER", "TIMEOUT", "OUTPUT", "SETTINGS"]);
         for row in &report.profiles {
             let output = row.output.map(|output| format!("{output:?}").to_lowercase());
             table.row([
@@ -98,6 +114,7 @@ fn list(profiles: Profiles, format: Format) -> Result<(), Failures> {
                 row.bootstrap_server.clone().unwrap_or_default(),
                 row.timeout.clone().unwrap_or_default(),
                 output.unwrap_or_default(),
+                joined(row.command_config.iter().chain(&row.settings)),
             ]);
         }
         table.write(out)
@@ -122,30 +139,9 @@ pub fn resolve(given: &Given) -> Result<Global, Failures> {
         Err(failure) if given.profile.is_some() => return Err(failure),
         Err(_) => Profiles::default(),
     };
-    let client = given.command_config.as_deref().map(ClientSettings::read).transpose()?;
     let variable = |name| std::env::var(name).ok().filter(|text| !text.is_empty());
     let address = variable("HEADWATER_BOOTSTRAP_SERVER");
-    let mut global = chosen(given, &profiles, address, variable("HEADWATER_PROFILE"))?;
-    if let Some(client) = client {
-        global = with_file(given, global, client);
-    }
-    Ok(global)
-}
-
-/// A file that the command line names counts more than what stands elsewhere, and less than the command
-/// line's own options.
-fn with_file(given: &Given, global: Global, client: ClientSettings) -> Global {
-    let address = client.get("bootstrap.servers").map(str::to_owned);
-    Global {
-        bootstrap_server: given
-            .bootstrap_server
-            .clone()
-            .or(address)
-            .unwrap_or(global.bootstrap_server),
-        timeout: given.timeout.or(client.timeout()).unwrap_or(global.timeout),
-        output: global.output,
-        client,
-    }
+    Ok(chosen(given, &profiles, address, variable("HEADWATER_PROFILE"))?)
 }
 
 /// The same for a command that needs no broker: a file of profiles that cannot be read does not stop it,
@@ -155,7 +151,12 @@ fn with_file(given: &Given, global: Global, client: ClientSettings) -> Global {
 /// As [`resolve`], for a profile that is named.
 pub fn resolve_offline(given: &Given) -> Result<Global, Failures> {
     match resolve(given) {
-        Err(_) if given.profile.is_none() => Ok(chosen(given, &Profiles::default(), None, None)?),
+        Err(_) if given.profile.is_none() && given.settings.0.is_empty() => Ok(chosen(
+            &Given { command_config: None, ..given.clone() },
+            &Profiles::default(),
+            None,
+            None,
+        )?),
         resolved => resolved,
     }
 }
@@ -168,22 +169,38 @@ fn chosen(
 ) -> Result<Global, Failure> {
     let name = given.profile.as_ref().or(profile_variable.as_ref()).or(profiles.current.as_ref());
     let profile = name.map(|name| profiles.named(name)).transpose()?.cloned().unwrap_or_default();
+    let told = Pairs::of(given.command_config.as_deref(), given.settings.0.clone())?;
+    let mut saved = profile.client_settings()?;
+    let saved_address = profile.bootstrap_server.clone().or(saved.bootstrap());
     // A variable that says where counts more than one profile among others, less than this very one.
     let (first, second) = match given.profile {
-        Some(_) => (profile.bootstrap_server.clone(), address_variable),
-        None => (address_variable, profile.bootstrap_server.clone()),
+        Some(_) => (saved_address.clone(), address_variable),
+        None => (address_variable, saved_address.clone()),
     };
+    let address = given.bootstrap_server.clone().or(told.bootstrap()).or(first).or(second);
+    // A profile's password must not reach another cluster unasked, nor mix with another login.
+    let is_elsewhere =
+        given.profile.is_none() && saved_address.is_some() && saved_address != address;
+    let mut files = [&profile.command_config, &given.command_config].map(Option::as_deref);
+    if is_elsewhere || told.get("security.protocol").is_some() {
+        (saved, files[0]) = (Pairs::default(), None);
+    }
+    if told.get("sasl.jaas.config").is_some() {
+        saved.0.retain(|(name, _)| name != "sasl.username" && name != "sasl.password");
+    }
+    let is_time_told = told.get("default.api.timeout.ms").is_some();
+    saved.0.extend(told.0);
+    let client = ClientSettings::new(saved).map_err(|error| {
+        let files = files.iter().flatten().map(|path| format!("{}: ", path.display()));
+        Failure::usage(format!("{}{error}", files.collect::<String>()))
+    })?;
+    let saved_timeout = profile.timeout()?.filter(|_| !is_time_told);
     let default = Global::default();
     Ok(Global {
-        bootstrap_server: given
-            .bootstrap_server
-            .clone()
-            .or(first)
-            .or(second)
-            .unwrap_or(default.bootstrap_server),
+        bootstrap_server: address.unwrap_or(default.bootstrap_server),
         output: given.output.or(profile.output).unwrap_or(default.output),
-        timeout: given.timeout.or(profile.timeout()?).unwrap_or(default.timeout),
-        client: default.client,
+        timeout: given.timeout.or(saved_timeout).or(client.timeout()).unwrap_or(default.timeout),
+        client,
     })
 }
 
@@ -199,6 +216,11 @@ mod tests {
             [profiles.home]
             bootstrap-server = "home:1"
             output = "json"
+            [profiles.home.settings]
+            "security.protocol" = "SASL_PLAINTEXT"
+            "sasl.mechanism" = "PLAIN"
+            "sasl.username" = "alice"
+            "sasl.password" = "hunter2"
             [profiles.prod]
             bootstrap-server = "prod:1"
             timeout = "2m"
@@ -223,10 +245,24 @@ mod tests {
         assert_eq!(address(&nothing, None, Some("prod")), "prod:1");
         assert_eq!(address(&nothing, None, None), "home:1");
         assert_eq!(
-            chosen(&nothing, &Profiles::default(), None, None).unwrap(),
-            Global::default(),
+            format!("{:?}", chosen(&nothing, &Profiles::default(), None, None).unwrap()),
+            format!("{:?}", Global::default()),
             "without profiles all is as ever"
         );
+    }
+
+    #[test]
+    fn a_password_reaches_another_address_only_if_its_profile_is_named() {
+        let protocol =
+            |given| chosen(&given, &profiles(), None, None).unwrap().client.security.protocol();
+        let elsewhere = Given { bootstrap_server: Some("told:1".to_owned()), ..Default::default() };
+        assert_eq!(protocol(Given::default()), "SASL_PLAINTEXT");
+        assert_eq!(protocol(elsewhere.clone()), "PLAINTEXT");
+        assert_eq!(
+            protocol(Given { profile: Some("home".to_owned()), ..elsewhere }),
+            "SASL_PLAINTEXT"
+        );
+        assert!(!format!("{:?}", profiles()).contains("hunter2"));
     }
 
     #[test]

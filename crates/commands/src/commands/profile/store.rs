@@ -1,5 +1,6 @@
-//! The file in which profiles are kept: TOML that people may edit.
+//! The file in which profiles are kept: TOML that people may edit. Only its owner may read it, because it may hold passwords.
 
+use crate::client_settings::Pairs;
 use crate::exit::{Failure, Failures};
 use crate::options::{Format, Given};
 use crate::time::parse_duration;
@@ -31,6 +32,21 @@ pub struct Profile {
     pub timeout: Option<String>,
     /// As in `--output`.
     pub output: Option<Format>,
+    /// As in `--command-config`.
+    pub command_config: Option<PathBuf>,
+    /// As in `-X`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub settings: BTreeMap<String, Hidden>,
+}
+
+/// A value that `Debug` does not show.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Hidden(String);
+
+impl std::fmt::Debug for Hidden {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("[hidden]")
+    }
 }
 
 impl Profile {
@@ -43,6 +59,28 @@ impl Profile {
         self.bootstrap_server = given.bootstrap_server.clone().or(self.bootstrap_server.take());
         self.timeout = given.timeout.map(shown).or(self.timeout.take());
         self.output = given.output.or(self.output);
+        // Later commands run in other folders.
+        let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+        self.command_config =
+            given.command_config.as_deref().map(absolute).or(self.command_config.take());
+        for (name, value) in &given.settings.0 {
+            let is_path = name.ends_with(".location") && Path::new(value).exists();
+            let value = if is_path {
+                absolute(Path::new(value)).display().to_string()
+            } else {
+                value.clone()
+            };
+            self.settings.insert(name.clone(), Hidden(value));
+        }
+    }
+
+    /// The settings of its file, then its own.
+    ///
+    /// # Errors
+    /// The file cannot be read.
+    pub fn client_settings(&self) -> Result<Pairs, Failure> {
+        let own = self.settings.iter().map(|(name, value)| (name.clone(), value.0.clone()));
+        Pairs::of(self.command_config.as_deref(), own)
     }
 
     /// How long a command may take.
@@ -71,8 +109,18 @@ impl Profiles {
     ///
     /// # Errors
     /// It is not what it should be; says where.
-    pub fn parse(text: &str) -> Result<Self, toml::de::Error> {
-        toml::from_str(text)
+    pub fn parse(text: &str) -> Result<Self, String> {
+        // The parser's own text repeats the line, which may hold a password.
+        toml::from_str(text).map_err(|error| {
+            let before = text.get(..error.span().map_or(0, |span| span.start)).unwrap_or_default();
+            let fault = match error.message() {
+                fault if fault.starts_with("invalid type") => {
+                    "a value, and a name with dots, need quotes"
+                }
+                fault => fault,
+            };
+            format!("line {}: {fault}", before.matches('\n').count() + 1)
+        })
     }
 
     /// Reads the file; one that is not there holds nothing.
@@ -153,6 +201,11 @@ mod tests {
     #[test]
     fn a_word_that_nobody_knows_is_told_with_its_line() {
         let error = Profiles::parse("[profiles.a]\nbootstrap.servers = \"x\"").unwrap_err();
-        assert!(error.to_string().contains("line 2"), "{error}");
+        assert!(error.contains("line 2"), "{error}");
+        for line in ["'sasl.password' = 4711", "'sasl.password' = '4711", "sasl.password = '4711'"]
+        {
+            let error = Profiles::parse(&format!("[profiles.a.settings]\n{line}")).unwrap_err();
+            assert!(error.contains("line 2") && !error.contains("4711"), "{error}");
+        }
     }
 }
