@@ -33,7 +33,8 @@ fn gather(arguments: &Arguments) -> Result<ServerConfigBuilder, String> {
     let is_kafkas = arguments.env == Some(ForeignEnvironment::Kafka);
     let prefixes = if is_kafkas { &PREFIXES[..] } else { &PREFIXES[..1] };
     let variables = environment(std::env::vars_os(), prefixes)?;
-    let mut builder = ServerConfig::builder().environment(variables.clone());
+    let mut builder =
+        ServerConfig::builder().files(|path| fs::read(path)).environment(variables.clone());
     let mut config = arguments.config.as_deref();
     if is_kafkas {
         builder = builder.kafka_environment(variables);

@@ -91,10 +91,10 @@ fn a_mounted_file_is_not_overruled_by_the_image() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("server.properties");
     let file_variable = [("HEADWATER_CONFIG", "server.properties")];
-    std::fs::write(&file, "listeners=SSL://0.0.0.0:9093\nssl.client.auth=required\n").unwrap();
+    std::fs::write(&file, "listeners=SSL://:9093\nssl.client.auth=required\n").unwrap();
     let output = check_in_image(folder.path(), &file_variable, &[]);
     assert_eq!(output.status.code(), Some(2), "{}", stdout(&output));
-    assert!(stderr(&output).contains("listener SSL uses SSL"), "{}", stderr(&output));
+    assert!(stderr(&output).contains("ssl.keystore"), "{}", stderr(&output));
 
     std::fs::write(
         &file,

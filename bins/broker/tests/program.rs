@@ -139,7 +139,7 @@ fn check_looks_at_everything_and_starts_nothing() {
 #[test]
 fn check_names_all_that_is_wrong() {
     let folder = tempfile::tempdir().unwrap();
-    let settings = ["--check", "--set", "num.partitions=0", "--set", "listeners=SSL://h:1"];
+    let settings = ["--check", "--set", "num.partitions=0", "--set", "listeners=TLS://h:1"];
     let said = stderr(&run(folder.path(), &settings));
     assert_eq!(said.lines().count(), 2, "{said}");
     assert!(said.lines().all(|line| line.starts_with("headwater-broker: ")), "{said}");
@@ -242,11 +242,11 @@ fn a_wrong_configuration_is_said_in_one_line() {
         (["--config", ""], "--config or HEADWATER_CONFIG is empty"),
         (["--set", "nonsense"], "--set nonsense: expected KEY=VALUE"),
         (["--set", "num.partitions=x"], "--set: Invalid value x for configuration num.partitions"),
-        (["--set", "listeners=SSL://h:1"], "SSL, which is not yet supported"),
+        (["--set", "listeners=SSL://h:1"], "ssl.keystore"),
         (["--log-level", "a=loud"], "is no log level"),
         (["--log-level", "inof"], "is no log level"),
         (["--default", "nonsense"], "--default nonsense: expected KEY=VALUE"),
-        (["--set", "authorizer.class.name=a"], "authorizer.class.name is not yet supported"),
+        (["--set", "authorizer.class.name=a"], "Headwater runs no Java classes"),
     ] {
         let output = run(folder.path(), &arguments);
         assert_eq!(code(&output), 2, "{arguments:?}");

@@ -155,11 +155,23 @@ pub(super) fn replaced_security(
     let default = || ConfigTable::get().broker("listener.security.protocol.map")?.default_text();
     let protocols = protocols.map(|map| map.value.as_str()).or_else(default);
     let protocols = parse_protocol_map(protocols.unwrap_or_default()).unwrap_or_default();
+    let [listeners_now, protocols_now] = names.map(|name| Some(in_force.get(name)?.value.as_str()));
+    let protocols_now =
+        parse_protocol_map(protocols_now.or_else(default).unwrap_or_default()).unwrap_or_default();
+    let name_of =
+        |listener: &str| listener.split("://").next().unwrap_or_default().to_ascii_uppercase();
+    let is_kept = |old: &str, protocol| {
+        protocols_now.get(&name_of(old)) == Some(&protocol)
+            && split_list(listeners_now.unwrap_or_default())
+                .iter()
+                .any(|new| name_of(new) == name_of(old))
+    };
     let secured = split_list(&old.value).into_iter().filter_map(|listener| {
         let protocol = *protocols.get(&listener.split_once("://")?.0.to_ascii_uppercase())?;
         let text =
             format!("this replaces the {} listener {listener} of {}", protocol.name(), old.place);
-        (protocol != SecurityProtocol::Plaintext).then(|| Doubt { place: new.place.clone(), text })
+        let is_lost = protocol != SecurityProtocol::Plaintext && !is_kept(&listener, protocol);
+        is_lost.then(|| Doubt { place: new.place.clone(), text })
     });
     secured.collect()
 }

@@ -57,11 +57,7 @@ impl Found {
     }
 
     fn into_outcome(self, config: ServerConfig) -> Result<ServerConfig, Faults> {
-        let mut faults = self.0.into_iter();
-        match faults.next() {
-            Some(first) => Err(Faults { first, others: faults.collect() }),
-            None => Ok(config),
-        }
+        Faults::check(self.0).map(|()| config)
     }
 }
 
@@ -191,6 +187,8 @@ impl Given {
             self.settings.into_iter().map(|(name, s)| (name.into(), s.value.into())).collect();
         found.into_outcome(ServerConfig {
             given: Hidden(given),
+            jaas: Default::default(),
+            first_users: BTreeMap::new(),
             node_id: node_id.unwrap_or(DEFAULT_NODE_ID),
             roles,
             listeners: net.listeners,

@@ -118,7 +118,7 @@ const USE_ADVERTISED: &str = "write advertised.listeners=PLAINTEXT://HOST:PORT";
 const USE_QUOTAS: &str = "Kafka sets quotas with kafka-configs instead";
 
 /// Beginnings of names whose rest the user chooses.
-const OPEN_ENDED: &[&str] = &["listener.name.", "config.providers.", "rlmm.config.", "rsm.config."];
+const OPEN_ENDED: &[&str] = &["listener.name.", "rlmm.config.", "rsm.config."];
 
 /// What to say about a setting, if anything.
 pub(super) fn note(name: &str, place: &Place) -> Option<Warning> {
@@ -129,6 +129,9 @@ pub(super) fn note(name: &str, place: &Place) -> Option<Warning> {
             Status::Later => Some(Warning::NotYet { name, place }),
             Status::Inapplicable => Some(Warning::Inapplicable { name, place }),
         };
+    }
+    if name.starts_with("config.providers.") {
+        return None;
     }
     let removed = REMOVED.iter().find(|(old, _)| match old.strip_suffix('.') {
         Some(_) => name.starts_with(old),

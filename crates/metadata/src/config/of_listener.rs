@@ -2,6 +2,7 @@
 
 use super::layers::{Layers, Overrides};
 use super::listeners::{SecurityProtocol, parse_protocol_map};
+use super::rules::PER_LISTENER_ONLY;
 use super::secrets::Hidden;
 use super::server::ServerConfig;
 use super::spec::{ConfigSpec, split_list};
@@ -62,8 +63,10 @@ impl Layers<'_> {
     pub fn listener(&self, name: &str) -> ListenerSettings {
         let name = name.to_ascii_uppercase();
         let (mut own, mut inherited) = (Hidden::default(), Hidden::default());
-        let weakest_first = [self.server.given(), self.cluster_default, self.broker];
-        for (setting, text) in weakest_first.into_iter().flatten() {
+        // An earlier release has stored any dynamic setting, and none of those may weaken the listener.
+        let dynamic =
+            self.cluster_default.iter().chain(self.broker).filter(|(name, _)| is_dynamic(name));
+        for (setting, text) in self.server.given().iter().chain(dynamic) {
             if let Some(rest) = strip_listener(setting, &name) {
                 own.0.insert(rest.to_ascii_lowercase().into(), text.clone());
             } else if INHERITED.iter().any(|begin| setting.starts_with(begin)) {
@@ -96,6 +99,14 @@ impl ServerConfig {
         split_list(&names.to_ascii_uppercase())
     }
 
+    /// The settings of all listeners that this node opens or connects to.
+    pub fn listeners_in_use(&self) -> Vec<ListenerSettings> {
+        let own = self.listeners.iter().map(|one| one.name.clone());
+        let of_controllers =
+            self.controller_listener_names().into_iter().filter(|_| self.uses_quorum_network());
+        own.chain(of_controllers).map(|name| self.listener_settings(&name)).collect()
+    }
+
     /// A broker has no controller listener, and finds its protocol in the map.
     fn protocol_of(&self, name: &str) -> SecurityProtocol {
         let mut own = self.listeners.iter().chain(&self.controller_listeners);
@@ -106,6 +117,13 @@ impl ServerConfig {
         let listened = own.find(|one| one.name == name).map(|one| one.security_protocol);
         listened.or_else(mapped).unwrap_or(SecurityProtocol::Plaintext)
     }
+}
+
+/// Whether a running broker applies a change of a listener's setting.
+fn is_dynamic(name: &str) -> bool {
+    row_of(name).is_some_and(|row| {
+        PER_LISTENER_ONLY.contains(&row.name) || row.name.starts_with("max.connection")
+    })
 }
 
 fn trimmed(settings: &Overrides, name: &str) -> Option<String> {

@@ -1,18 +1,48 @@
-//! Settings that protect a cluster, and that no part of Headwater honours yet.
+//! Settings that protect a cluster, and that Headwater cannot honour.
 //!
 //! A broker that passed over one of them would be open where its user has closed it, so it does not
-//! start.
+//! start. The broker checks key stores and login modules when it reads them.
 
-use super::server::ServerConfigError;
-use super::sources::Setting;
+use super::doubts::Doubt;
+use super::listeners::{SecurityProtocol, parse_protocol_map};
+use super::of_listener::{CLIENT_AUTH, row_of, strip_listener};
+use super::providers::{PROVIDERS, has_reference};
+use super::rules::PER_LISTENER_ONLY;
+use super::server::{ServerConfig, ServerConfigError};
+use super::sources::{Place, Setting};
+use super::spec::ConfigType;
+use headwater_security::acl::Policy;
+use std::collections::BTreeMap;
+
+const AUTHORIZER: &str = "authorizer.class.name";
+const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 
 /// Each with what a broker without it would do.
 const PROTECTIONS: &[(&str, &str)] = &[
     ("create.topic.policy.class.name", "clients could create topics against the policy"),
     ("alter.config.policy.class.name", "clients could change configs against the policy"),
-    ("client.quota.callback.class", "no client would be throttled"),
-    ("config.providers", "values like ${file:...} would be taken as they stand"),
+    ("client.quota.callback.class", "only the quotas of kafka-configs would apply"),
 ];
+
+/// Parts of Java that a closed node cannot replace: the setting, the values that change nothing, and the remedy.
+const JAVA_PARTS: &[(&str, &[&str], &str)] = &[
+    (
+        "principal.builder.class",
+        &["org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"],
+        "name the users with ssl.principal.mapping.rules or sasl.oauthbearer.sub.claim.name",
+    ),
+    (
+        "ssl.engine.factory.class",
+        &["org.apache.kafka.common.security.ssl.DefaultSslEngineFactory"],
+        USE_STORES,
+    ),
+    ("ssl.provider", &["SunJSSE"], USE_STORES),
+    ("ssl.keymanager.algorithm", &["SunX509", "NewSunX509", "PKIX"], USE_STORES),
+    ("ssl.trustmanager.algorithm", &["SunX509", "SunPKIX", "PKIX", "X509", "X.509"], USE_STORES),
+    ("security.providers", &[], USE_STORES),
+];
+
+const USE_STORES: &str = "use stores of the type JKS, PKCS12 or PEM";
 
 /// Refuses a protection that was asked for; one without a value is none.
 pub(super) fn check(setting: &Setting) -> Result<(), ServerConfigError> {
@@ -22,11 +52,110 @@ pub(super) fn check(setting: &Setting) -> Result<(), ServerConfigError> {
     }
 }
 
-/// Why this setting cannot be taken, if it asks for a protection.
-pub(super) fn missing(name: &str, value: &str) -> Option<String> {
+fn missing(name: &str, value: &str) -> Option<String> {
     let (_, without) = PROTECTIONS.iter().find(|(protection, _)| *protection == name)?;
     let why = format!(
         "{name} is not yet supported, and without it {without}: remove it if that is acceptable"
     );
     (!value.trim().is_empty()).then_some(why)
+}
+
+/// Why a running broker cannot take a setting, if it asks for a protection.
+pub(super) fn needs_restart(name: &str, value: &str) -> Option<String> {
+    let row = row_of(name).filter(|_| !value.trim().is_empty())?;
+    let is_refused = match row.name {
+        store if PER_LISTENER_ONLY.contains(&store) => has_reference(value),
+        "listeners" | PROTOCOL_MAP => value.contains("SSL") || value.contains("SASL"),
+        PROVIDERS | AUTHORIZER | "principal.builder.class" | "connections.max.reauth.ms" => true,
+        other => other.starts_with("ssl.") || other.starts_with("sasl."),
+    };
+    let why = format!(
+        "A running broker cannot apply this {name}: put it into the broker's settings, and restart it."
+    );
+    is_refused.then_some(why)
+}
+
+/// Checks the settings against the listeners and the authorizer. Adds doubts to `server`, and returns the faults.
+pub(super) fn check_node(
+    server: &mut ServerConfig,
+    settings: &BTreeMap<String, Setting>,
+) -> Vec<ServerConfigError> {
+    let policy = Policy::from_settings(&|name| server.setting(name));
+    let refusal = policy.as_ref().err().zip(settings.get(AUTHORIZER));
+    let mut faults = Vec::from_iter(refusal.map(|(why, setting)| setting.fault(why)));
+    let listeners = server.listeners_in_use();
+    let is_open = listeners.iter().all(|one| one.protocol() == SecurityProtocol::Plaintext);
+    let mut doubt = |place: &Place, text| server.doubts.push(Doubt { place: place.clone(), text });
+    if matches!(policy, Ok(None)) {
+        for setting in ["super.users", "allow.everyone.if.no.acl.found"]
+            .iter()
+            .filter_map(|name| settings.get(*name))
+        {
+            let name = &setting.name;
+            doubt(
+                &setting.place,
+                format!(
+                    "{name} has no effect without {AUTHORIZER}: every client may do everything"
+                ),
+            );
+        }
+        if is_open {
+            return faults;
+        }
+    }
+    if let Some(setting) = settings.get(CLIENT_AUTH).filter(|one| one.value.trim() == "required") {
+        let with_login = listeners.iter().filter(|one| one.protocol() == SecurityProtocol::SaslSsl);
+        for listener in with_login.filter(|one| one.own(CLIENT_AUTH).is_none()) {
+            let name = listener.name().to_ascii_lowercase();
+            let text = format!(
+                "as in Kafka, {CLIENT_AUTH} does not count on a SASL_SSL listener: set listener.name.{name}.{CLIENT_AUTH}"
+            );
+            doubt(&setting.place, text);
+        }
+    }
+    // The nodes of a cluster may share one file, so the map may name listeners of other nodes.
+    let mapped = settings.get(PROTOCOL_MAP).and_then(|map| parse_protocol_map(&map.value).ok());
+    let mapped = mapped.unwrap_or_default();
+    for setting in settings.values().filter(|one| !one.value.trim().is_empty()) {
+        let name = &setting.name;
+        let is_for = |listener: &str| strip_listener(name, listener).is_some();
+        if !name.starts_with("listener.name.") || listeners.iter().any(|one| is_for(one.name())) {
+            faults.extend(check_value(setting).err().map(|why| setting.fault(why)));
+        } else if !mapped.keys().any(|one| is_for(one)) {
+            let text = format!("{name} names no listener: correct the name, or remove the setting");
+            match name.ends_with(CLIENT_AUTH) && setting.value.trim() == "required" {
+                true => faults.push(setting.fault(text)),
+                false => doubt(&setting.place, text),
+            }
+        }
+    }
+    faults
+}
+
+/// Checks one setting of a closed node.
+fn check_value(Setting { name, value, .. }: &Setting) -> Result<(), String> {
+    let (Some(row), value) = (row_of(name), value.trim()) else {
+        // Confluent's images know `ssl.client.authentication`, for example.
+        return match name.contains("client.auth")
+            && name.contains("ssl.")
+            && !name.starts_with("confluent.")
+        {
+            true => Err(format!(
+                "{name} is unknown, so clients would need no certificate: write {CLIENT_AUTH}"
+            )),
+            false => Ok(()),
+        };
+    };
+    row.parse(value).map_err(|problem| problem.message)?;
+    if row.kind == ConfigType::Password && has_reference(value) {
+        return Err(format!("{name} refers to a provider that {PROVIDERS} does not list"));
+    }
+    match JAVA_PARTS.iter().find(|(part, ..)| *part == row.name) {
+        Some((_, usual, remedy)) if !usual.iter().any(|one| one.eq_ignore_ascii_case(value)) => {
+            Err(format!(
+                "{name}={value} needs Java, which Headwater does not run: remove it, and {remedy}"
+            ))
+        }
+        _ => Ok(()),
+    }
 }

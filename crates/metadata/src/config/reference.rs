@@ -45,8 +45,9 @@ broker does not start.
 An unknown name gets a warning with the name that was probably meant; with `--strict` it is an error.
 `--check` looks at everything, names all that is wrong, and exits. If it passes, a start accepts the settings too.
 
-A setting that protects the cluster and is not built yet (an authorizer, a policy, a listener with TLS
-or SASL) is refused, never passed over.
+`listener.name.NAME.SETTING` gives one listener its own `ssl.*`, `sasl.*` and limits of connections.
+If Headwater cannot honour a setting that protects the cluster (Kerberos, a policy, a vendor's Java
+class), the broker does not start. Of `ssl.*` and `sasl.*`, only the key and trust stores change while it runs.
 
 Configs of topics, groups and client-metrics subscriptions, and the broker configs marked *while
 running*, are changed with `kafka-configs`, `headwater config alter` or any other admin client.

@@ -162,7 +162,7 @@ fn topic_spec(name: &str) -> Result<&'static ConfigSpec, ConfigProblem> {
 }
 
 /// Security settings that may only change under a listener's name.
-const PER_LISTENER_ONLY: &[&str] = &[
+pub(super) const PER_LISTENER_ONLY: &[&str] = &[
     "ssl.key.password",
     "ssl.keystore.certificate.chain",
     "ssl.keystore.key",
@@ -274,11 +274,11 @@ fn validate_broker_value(name: &str, text: &str) -> Result<(), ConfigProblem> {
     }
 }
 
-/// Refuses a new setting that protects the cluster and is not built yet, as a start does. One that an
+/// Refuses a new setting that protects the cluster and would have no effect. One that an
 /// earlier release stored does not stand in the way of other changes.
 fn check_protections(wanted: &Overrides, existing: &Overrides) -> Result<(), ConfigProblem> {
     let mut changed = wanted.iter().filter(|(name, value)| existing.get(*name) != Some(*value));
-    match changed.find_map(|(name, value)| protections::missing(name, value)) {
+    match changed.find_map(|(name, value)| protections::needs_restart(name, value)) {
         Some(why) => Err(ConfigProblem::request(why)),
         None => Ok(()),
     }

@@ -6,9 +6,11 @@
 
 use super::doubts::{self, Doubt};
 use super::given::Given;
+use super::images::Images;
 use super::layers::Overrides;
 use super::listeners::{Listener, ListenerError, SecurityProtocol};
 use super::notes::Warning;
+use super::outside::Outside;
 use super::problem::ConfigProblem;
 use super::quorum::{QuorumSettings, VoterAddress};
 use super::secrets::Hidden;
@@ -16,6 +18,9 @@ use super::sources::{
     Place, Setting, SourceError, from_assignment, from_environment, from_kafka_environment,
     from_properties, from_toml, listeners_of_kafkas_images,
 };
+use super::{protections, providers};
+use headwater_security::sasl::ScramHash;
+use headwater_security::{Secret, jaas};
 use headwater_types::BrokerId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -55,6 +60,9 @@ pub struct MetricsListener {
 #[non_exhaustive]
 pub struct ServerConfig {
     pub(super) given: Hidden,
+    pub(super) jaas: jaas::File,
+    /// The passwords of the SCRAM users that a new cluster begins with.
+    pub(super) first_users: BTreeMap<(ScramHash, String), Secret>,
     /// `node.id`, or its older name `broker.id`.
     pub node_id: BrokerId,
     /// `process.roles`; both where it is not given.
@@ -137,6 +145,12 @@ pub struct Faults {
 }
 
 impl Faults {
+    /// Fails if the list has a fault.
+    pub(super) fn check(faults: Vec<ServerConfigError>) -> Result<(), Faults> {
+        let mut faults = faults.into_iter();
+        faults.next().map_or(Ok(()), |first| Err(Faults { first, others: faults.collect() }))
+    }
+
     /// Every fault.
     pub fn all(&self) -> impl Iterator<Item = &ServerConfigError> {
         std::iter::once(&self.first).chain(&self.others)
@@ -153,6 +167,7 @@ pub struct ServerConfigBuilder {
     assignments: Vec<Setting>,
     /// Settings of Apache Kafka's images that nobody asked to read.
     unread: Vec<Setting>,
+    outside: Outside,
     strict: bool,
 }
 
@@ -205,12 +220,13 @@ impl ServerConfigBuilder {
     }
 
     /// Takes the settings among environment variables: `HEADWATER_LOG_DIRS` is `log.dirs`. One
-    /// underscore is a dot, two are an underscore, three are a hyphen.
+    /// underscore is a dot, two are an underscore, three are a hyphen. `KAFKA_OPTS` may name a JAAS file.
     pub fn environment(
         mut self,
         variables: impl IntoIterator<Item = (String, String)>,
     ) -> ServerConfigBuilder {
         let variables: Vec<_> = variables.into_iter().collect();
+        self.outside.add_variables(&variables);
         self.unread.extend(from_kafka_environment(&variables));
         self.environment.extend(from_environment(variables));
         self
@@ -224,7 +240,15 @@ impl ServerConfigBuilder {
         variables: impl IntoIterator<Item = (String, String)>,
     ) -> ServerConfigBuilder {
         let variables: Vec<_> = variables.into_iter().collect();
+        self.outside.add_variables(&variables);
         self.kafka_environment.extend(from_kafka_environment(&variables));
+        self
+    }
+
+    /// Lets the settings refer to files: those of `config.providers`, the JAAS file, and the password files of
+    /// Kafka's images. The usual argument is `|path| std::fs::read(path)`.
+    pub fn files(mut self, read: fn(&str) -> std::io::Result<Vec<u8>>) -> ServerConfigBuilder {
+        self.outside.files = Some(read);
         self
     }
 
@@ -279,12 +303,20 @@ impl ServerConfigBuilder {
             settings.entry(setting.name.clone()).or_insert(setting);
         }
         let replaced = doubts::replaced_security(&self.file, &settings);
-        let mut config = Given::new(settings).resolve(self.strict).map_err(|mut faults| {
-            // The file's other settings may not fit the new listeners.
-            let causes = replaced.iter().map(ToString::to_string).map(ServerConfigError::Demand);
-            faults.others.extend(causes);
-            faults
-        })?;
+        Faults::check(providers::resolve(&mut settings, &self.outside))?;
+        let images = Images::take(&mut settings, &self.outside);
+        let mut config =
+            Given::new(settings.clone()).resolve(self.strict).map_err(|mut faults| {
+                // The file's other settings may not fit the new listeners.
+                let causes =
+                    replaced.iter().map(ToString::to_string).map(ServerConfigError::Demand);
+                faults.others.extend(causes);
+                faults
+            })?;
+        let mut faults =
+            Vec::from_iter(images.apply(&mut config).err().map(ServerConfigError::Demand));
+        faults.extend(protections::check_node(&mut config, &settings));
+        Faults::check(faults)?;
         config.doubts.extend(replaced);
         if !reads_kafka {
             config.doubts.extend(doubts::unread(&self.unread));
@@ -315,6 +347,8 @@ impl Default for ServerConfig {
         };
         ServerConfig {
             given: Hidden::default(),
+            jaas: jaas::File::default(),
+            first_users: BTreeMap::new(),
             node_id: BrokerId(1),
             roles: BTreeSet::from([Role::Broker, Role::Controller]),
             listeners: vec![listener.clone()],

@@ -3,6 +3,7 @@
 //! Each source gives names and texts; which names exist and what texts they take is not known here.
 
 use super::secrets::printable;
+use super::server::ServerConfigError;
 use headwater_types::properties;
 use std::fmt;
 
@@ -45,6 +46,13 @@ pub(super) struct Setting {
     pub name: String,
     pub value: String,
     pub place: Place,
+}
+
+impl Setting {
+    /// The reason why a broker cannot start with this setting.
+    pub fn fault(&self, why: impl fmt::Display) -> ServerConfigError {
+        ServerConfigError::Demand(format!("{}: {why}", self.place))
+    }
 }
 
 impl fmt::Debug for Setting {
@@ -164,7 +172,7 @@ pub(super) const ENVIRONMENT_PREFIX: &str = "HEADWATER_";
 
 /// What variables of Apache Kafka's container images begin with; Bitnami's have `KAFKA_CFG_`.
 pub(super) const KAFKA_PREFIX: &str = "KAFKA_";
-const KAFKA_PREFIX_OF_BITNAMI: &str = "KAFKA_CFG_";
+pub(super) const KAFKA_PREFIX_OF_BITNAMI: &str = "KAFKA_CFG_";
 const CLUSTER_ID_OF_BITNAMI: &str = "KAFKA_KRAFT_CLUSTER_ID";
 
 /// Variables with that prefix that are no settings there either.
@@ -229,9 +237,14 @@ pub(super) fn from_kafka_environment(variables: &[(String, String)]) -> Vec<Sett
             if variable == CLUSTER_ID_OF_BITNAMI {
                 return Some(of(variable, "cluster.id".to_owned(), value));
             }
-            let rest = variable.strip_prefix(KAFKA_PREFIX_OF_BITNAMI);
-            let rest = rest.or_else(|| variable.strip_prefix(KAFKA_PREFIX))?;
-            Some(of(variable, name_of_variable(rest), value))
+            let name = match variable.strip_prefix(KAFKA_PREFIX_OF_BITNAMI) {
+                // Bitnami's image keeps the underscore in the names of these two listeners.
+                Some(rest) => name_of_variable(rest)
+                    .replace("name.sasl.ssl.", "name.sasl_ssl.")
+                    .replace("name.sasl.plaintext.", "name.sasl_plaintext."),
+                None => name_of_variable(variable.strip_prefix(KAFKA_PREFIX)?),
+            };
+            Some(of(variable, name, value))
         })
         .collect();
     if let Some((variable, id)) = variables.iter().find(|(variable, _)| variable == "CLUSTER_ID") {

@@ -6,8 +6,9 @@ configs! {
     ROWS =
     Class "client.quota.callback.class" = null, Any, Low, ReadOnly, Inapplicable:
         "A Java class that decides on quotas; a broker that is given one does not start.";
-    List "config.providers" = "", Any, Low, ClusterWide, Inapplicable:
-        "Java classes that fetch values from elsewhere; a broker that is given one does not start.";
+    List "config.providers" = "", Any, Low, ClusterWide, Works:
+        "The names of providers that replace `${NAME:PATH:KEY}` in the settings at the start. \
+         `config.providers.NAME.class` is Kafka's provider for files, directories or the environment.";
     Int "controller.quota.window.num" = "11", AtLeast(1), Low, ReadOnly, Works:
         "Samples over which changes of metadata are throttled.";
     Int "controller.quota.window.size.seconds" = "1", AtLeast(1), Low, ReadOnly, Works:

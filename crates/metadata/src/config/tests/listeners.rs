@@ -1,5 +1,5 @@
-//! Listeners, good and bad; what is refused, Apache Kafka 4.3.1 refuses too (but for TLS and SASL,
-//! which are still to come, and ports out of range).
+//! Listeners, good and bad; what is refused, Apache Kafka 4.3.1 refuses too (but for ports
+//! out of range).
 
 use crate::config::{ServerConfig, ServerConfigError};
 
@@ -56,7 +56,6 @@ fn bad_listeners() {
         ("A://h:1,B://h:1", "Each listener must have a different port"),
         ("A://127.0.0.1:1,B://127.0.0.2:1", "Each listener must have a different port"),
         ("A://127.0.0.1:1,B://[::1]:1,C://h:1", "Each listener must have a different port"),
-        ("SSL://h:1", "listener SSL uses SSL, which is not yet supported"),
         ("PLAINTEXT://0.0.0.0:9092", "cannot use the nonroutable meta-address 0.0.0.0"),
     ] {
         let error = build(&[("listeners", given)]).expect_err(given).to_string();

@@ -7,6 +7,7 @@ mod listeners;
 mod quorum;
 mod resolve;
 mod rules;
+mod security;
 mod server;
 
 use super::{Layers, Overrides, ServerConfig};

@@ -99,7 +99,7 @@ fn a_protection_that_is_not_built_is_refused_while_running() {
     let refused = ask(&[providers], &[]).unwrap_err();
     assert_eq!(refused.code, ErrorCode::InvalidRequest);
     let why = refused.message.unwrap();
-    assert!(why.starts_with("config.providers is not yet supported, and without it "), "{why}");
+    assert!(why.starts_with("A running broker cannot apply this config.providers"), "{why}");
     assert!(ask(&[("config.providers", "")], &[]).is_ok(), "asks for nothing");
     let with_another = [providers, ("log.cleaner.threads", "2")];
     assert!(ask(&with_another, &[providers]).is_ok(), "it was stored before");
@@ -182,7 +182,6 @@ fn broker_configs_are_judged_as_kafka_does() {
         ("1", "log.cleanup.policy", "delete,delete"),
         ("", "min.insync.replicas", "2"),
         ("", "leader.replication.throttled.rate", "5"),
-        ("1", "sasl.jaas.config", "foo"),
         ("1", "max.connections.per.ip.overrides", "127.0.0.1:5"),
         ("1", "log.retention.ms", "-1"),
         // Kafka takes any negative number as -1.

@@ -98,8 +98,8 @@ fn unknown_names_get_the_nearest_and_are_errors_under_strict() {
 
 #[test]
 fn what_has_no_effect_is_said_but_passes_under_strict() {
-    let text = "num.io.threads=8\nzookeeper.connect=z\nsuper.users=User:a\n\
-                listener.name.plaintext.ssl.key.password=x\nshare.coordinator.append.linger.ms=5\n";
+    let text = "num.io.threads=8\nzookeeper.connect=z\nrsm.config.a=b\n\
+                listener.name.plaintext.of.a.plugin=x\nshare.coordinator.append.linger.ms=5\n";
     let config = file(text).strict(true).build().unwrap();
     let said = warnings(&config);
     assert_eq!(said.len(), 5, "{said:?}");
@@ -156,11 +156,9 @@ fn bad_values_say_where_and_why() {
 #[test]
 fn a_protection_that_is_not_built_is_refused() {
     for name in [
-        "authorizer.class.name",
         "create.topic.policy.class.name",
         "alter.config.policy.class.name",
         "client.quota.callback.class",
-        "config.providers",
     ] {
         let error = refused(file(&format!("\n{name}=a")));
         let expected = format!("server.properties:2: {name} is not yet supported, and without it ");
@@ -174,7 +172,7 @@ fn a_protection_that_is_not_built_is_refused() {
 
 #[test]
 fn all_faults_are_found_at_once() {
-    let text = "node.id=x\ncontroller.quorum.voters=1@h:1\nlisteners=SSL://h:1\nnum.partitions=0\n\
+    let text = "node.id=x\ncontroller.quorum.voters=1@h:1\nlisteners=TLS://h:1\nnum.partitions=0\n\
                 metrics.listener=9404\nqueued.max.request.bytes=5\nnope=1\n";
     let faults = file(text).strict(true).build_or_faults().unwrap_err();
     let all: Vec<String> = faults.all().map(ToString::to_string).collect();
@@ -182,7 +180,7 @@ fn all_faults_are_found_at_once() {
         "configuration node.id: Not a number",
         "configuration num.partitions: Value must be at least 1",
         "unknown configuration key nope",
-        "listener SSL uses SSL, which is not yet supported",
+        "No security protocol defined for listener TLS",
         "expected host:port, e.g. 127.0.0.1:9404",
         "queued.max.request.bytes must be larger or equal to socket.request.max.bytes",
     ];
@@ -444,7 +442,7 @@ fn an_advertised_address_does_not_replace_the_listeners_of_a_file() {
     let plain = of_a_file("listeners=PLAINTEXT://127.0.0.1:9093").build().unwrap();
     assert_eq!(plain.listeners[0].to_string(), "PLAINTEXT://127.0.0.1:9093");
     let secured = refused(of_a_file("listeners=SSL://0.0.0.0:9093"));
-    assert!(secured.contains("listener SSL uses SSL"), "{secured}");
+    assert!(secured.ends_with("the current configuration are SSL"), "{secured}");
 }
 
 #[test]
@@ -562,6 +560,7 @@ fn a_variable_does_not_replace_a_secured_listener_in_silence() {
         );
     }
     assert_eq!(said_about("listeners=PLAINTEXT://h:2", &plain), "");
+    assert_eq!(said_about("listeners=SSL://h:2", &[("HEADWATER_LISTENERS", "SSL://h:3")]), "");
 }
 
 #[test]

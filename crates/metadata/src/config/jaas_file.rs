@@ -1,0 +1,45 @@
+//! Finds and reads the JAAS file that the options of a Java process name.
+
+use super::outside::Outside;
+use super::server::ServerConfig;
+use headwater_security::jaas;
+use std::collections::BTreeMap;
+
+/// The variables whose options reach Kafka's Java process, the weakest first.
+const VARIABLES: [&str; 3] = ["JAVA_TOOL_OPTIONS", "EXTRA_ARGS", "KAFKA_OPTS"];
+
+impl ServerConfig {
+    /// A listener's login modules in the JAAS file: the section `LISTENER.KafkaServer`, else `KafkaServer`.
+    pub fn jaas_modules(&self, listener: &str) -> &[jaas::Module] {
+        self.jaas.of_listener(listener)
+    }
+}
+
+/// The options `-DNAME=VALUE`.
+fn properties(outside: &Outside) -> BTreeMap<&str, &str> {
+    let quotes = ['"', '\''];
+    let options = VARIABLES.iter().filter_map(|name| outside.variable(name));
+    let pairs = options.flat_map(str::split_whitespace).filter_map(|option| {
+        let (name, value) =
+            option.trim_start_matches(quotes).strip_prefix("-D")?.split_once('=')?;
+        Some((name, value.trim_matches(quotes)))
+    });
+    pairs.collect()
+}
+
+/// The path of the file. Java also takes a URL, and a second `=`.
+pub(super) fn named(outside: &Outside) -> Option<String> {
+    let path = properties(outside).remove("java.security.auth.login.config")?;
+    Some(path.trim_start_matches('=').trim_start_matches("file:").to_owned())
+}
+
+/// Reads the file. As in Java, `${NAME}` in it stands for the option `-DNAME`. A listener refuses any other `${NAME}`.
+pub(super) fn read(path: &str, outside: &Outside) -> Result<jaas::File, String> {
+    let mut text =
+        outside.text(path).map_err(|why| format!("java.security.auth.login.config: {why}"))?;
+    for (name, value) in properties(outside) {
+        text = text
+            .replace(&format!("${{{name}}}"), &value.replace('\\', "\\\\").replace('"', "\\\""));
+    }
+    jaas::File::parse(&text).map_err(|error| format!("the JAAS file {path}: {error}"))
+}

@@ -1,0 +1,42 @@
+//! The files and environment variables that settings refer to. The program hands both in.
+
+use super::secrets::Hidden;
+use std::io;
+
+/// Reads the file at a path.
+pub(super) type ReadFile = fn(&str) -> io::Result<Vec<u8>>;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Outside {
+    pub files: Option<ReadFile>,
+    variables: Hidden,
+}
+
+impl Outside {
+    pub fn add_variables(&mut self, variables: &[(String, String)]) {
+        let copies =
+            variables.iter().map(|(name, text)| (name.as_str().into(), text.as_str().into()));
+        self.variables.0.extend(copies);
+    }
+
+    pub fn variable(&self, name: &str) -> Option<&str> {
+        self.variables.0.get(name).map(AsRef::as_ref)
+    }
+
+    /// A file that cannot be read counts too, so that its reader reports the reason.
+    pub fn has_file(&self, path: &str) -> bool {
+        let is_missing = |error: io::Error| error.kind() == io::ErrorKind::NotFound;
+        self.files.is_some_and(|read| !read(path).is_err_and(is_missing))
+    }
+
+    /// The text of a file, without a byte order mark and final line ends.
+    pub fn text(&self, path: &str) -> Result<String, String> {
+        let no_reader =
+            || io::Error::other("the program has not called ServerConfigBuilder::files");
+        let bytes = self.files.ok_or_else(no_reader).and_then(|read| read(path));
+        let bytes = bytes.map_err(|error| format!("the file {path} cannot be read: {error}"))?;
+        let text = String::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
+        let text = text.ok_or_else(|| format!("the file {path} is not UTF-8: save it as UTF-8"))?;
+        Ok(text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).to_owned())
+    }
+}
