@@ -5,6 +5,7 @@
 
 use crate::frame_budget::{FrameClock, SMALL_FRAME_MAX};
 use crate::latency::Taken;
+use crate::logins::LOGIN_TIME_MAX_MS;
 use crate::receive::{ReceiveError, Received, Receiver};
 use crate::shared::Complaint;
 use crate::socket::{Flushed, SendQueue};
@@ -53,6 +54,8 @@ enum End {
     Unanswered,
     #[error("a frame took too long to arrive")]
     TooSlow,
+    #[error("the client did not log in in time")]
+    NoLogin,
     #[error("{0}")]
     Receive(#[from] ReceiveError),
     #[error("{0}")]
@@ -79,7 +82,7 @@ impl End {
                 FrameError::TooManyWaiting | FrameError::Refused | FrameError::UnknownConnection,
             )
             | End::Unanswered => "unanswered requests",
-            End::TooSlow | End::NotTaken => "slow clients",
+            End::TooSlow | End::NotTaken | End::NoLogin => "slow clients",
             End::PeerClosed
             | End::Idle
             | End::Cut
@@ -127,13 +130,16 @@ pub(crate) async fn serve(
         answered: 0,
         end: None,
         active_us: shell.elapsed_us(),
+        login_due_ms: shell
+            .login_frame_bytes_max(id)
+            .map(|_| shell.elapsed_ms() + LOGIN_TIME_MAX_MS),
         answered_ms: 0,
         frame_clock: FrameClock::default(),
         stalled_since_ms: None,
     };
     let end = connection.run().await;
     tracing::debug!(connection = id.0, reason = %end, "connection ended");
-    if let Some(complaint) = end.complaint() {
+    if let Some(complaint) = shell.login_complaint(id).or_else(|| end.complaint()) {
         shell.tell_refused(peer, &complaint);
     }
 }
@@ -180,6 +186,8 @@ struct Connection<'a> {
     /// When the last answer was with the kernel, by [`WorkerShell::elapsed_ms`]. A request may wait for
     /// minutes, and its client is not idle then.
     answered_ms: u64,
+    /// When the client of a SASL listener must have logged in, by [`WorkerShell::elapsed_ms`].
+    login_due_ms: Option<u64>,
     /// How long the rest of the frame under way is waited for.
     frame_clock: FrameClock,
     /// Since when the peer has taken nothing of what waits for it, by [`WorkerShell::elapsed_ms`].
@@ -377,7 +385,7 @@ impl Connection<'_> {
                 }
             }
         }
-        match self.shell.read(&mut self.receiver, &self.stream, &mut self.read) {
+        match self.shell.read(self.id, &mut self.receiver, &self.stream, &mut self.read) {
             Ok(Received::Blocked) => return Some(Next::Wait),
             Ok(Received::Some) => self.note_activity(),
             Ok(Received::End) => self.end = Some(End::PeerClosed),
@@ -476,6 +484,11 @@ impl Connection<'_> {
 
     fn deadline_passed(&self) -> Option<End> {
         let now_ms = self.shell.elapsed_ms();
+        if self.login_due_ms.is_some_and(|due_ms| now_ms > due_ms)
+            && self.shell.login_frame_bytes_max(self.id).is_some()
+        {
+            return Some(End::NoLogin);
+        }
         if let Some(since_ms) = self.stalled_since_ms {
             let time_max_ms = self.shell.idle_max_ms().min(SEND_STALL_MAX_MS);
             if now_ms.saturating_sub(since_ms) > time_max_ms {

@@ -168,6 +168,7 @@ impl Running {
             self.timers.spawn_local(serving);
         }
         let (shared, disk) = (&prepared.shared, &prepared.disk);
+        shared.logins.start(&mut self.timers).await.map_err(StartError::CannotJoin)?;
         let watch = hanging_disks::watch(Arc::clone(shared), Arc::clone(disk));
         self.run_apart("headwater-watch", Box::pin(watch))?;
         if is_member {

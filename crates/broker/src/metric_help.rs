@@ -286,6 +286,26 @@ const HELP: &[(&str, &str)] = &[
         "Partitions led here with a replica that is not in sync.",
     ),
     ("kafka_server_socketservermetrics_connection_count", "Open connections."),
+    (
+        "kafka_server_socketservermetrics_expired_connections_killed_count",
+        "Connections that were closed because their SASL session had expired.",
+    ),
+    (
+        "kafka_server_socketservermetrics_failed_authentication_total",
+        "SASL logins that have failed.",
+    ),
+    (
+        "kafka_server_socketservermetrics_failed_reauthentication_total",
+        "Renewals of SASL sessions that have failed.",
+    ),
+    (
+        "kafka_server_socketservermetrics_successful_authentication_total",
+        "SASL logins that have succeeded.",
+    ),
+    (
+        "kafka_server_socketservermetrics_successful_reauthentication_total",
+        "Renewals of SASL sessions that have succeeded.",
+    ),
     ("process_cpu_seconds_total", "Processor time of this process in seconds."),
     ("process_max_fds", "Files and connections that this process may have open."),
     ("process_open_fds", "Files and connections that this process has open."),

@@ -1,6 +1,7 @@
 //! Metrics in Prometheus' text format, under the names that dashboards for Kafka use: those of the
 //! JMX beans in the spelling of the usual exporter.
 
+mod logins;
 mod raft;
 mod replicas;
 mod transactions;
@@ -72,6 +73,7 @@ pub(crate) fn render(shared: &Arc<Shared>) -> String {
     partitions(&mut page, &statuses);
     cluster(&mut page, shared, &statuses);
     replicas::render(&mut page, shared);
+    logins::render(&mut page, shared);
     raft::render(&mut page, shared);
     transactions::render(&mut page, shared);
     cleaning(&mut page, shared);

@@ -9,6 +9,7 @@ use crate::idleness::Idleness;
 use crate::interference::Interference;
 use crate::jobs::Jobs;
 use crate::latency::Latencies;
+use crate::logins::Logins;
 use crate::mailbox::{Mailbox, Message};
 use crate::peers::Peers;
 use crate::places::Places;
@@ -55,6 +56,7 @@ pub(crate) struct Shared {
     pub moving: Jobs,
     /// Compacts logs.
     pub cleaning: Jobs,
+    pub logins: Logins,
     pub budget: FrameBudget,
     pub places: Places,
     pub appointments: Appointments,

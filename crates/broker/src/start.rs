@@ -9,6 +9,7 @@ use crate::hanging_disks::HangingDisks;
 use crate::idleness::Idleness;
 use crate::jobs::{JobOptions, Jobs};
 use crate::latency::Latencies;
+use crate::logins::Logins;
 use crate::mailbox::Mailbox;
 use crate::options::BrokerOptions;
 use crate::peers::Peers;
@@ -138,6 +139,7 @@ pub(crate) fn prepare(
         server.metadata_log_dir = folder.path().to_owned();
     }
     let server = Arc::new(server);
+    let logins = Logins::new(&server).map_err(StartError::CannotJoin)?;
     // Ports first: nothing is written where the broker could not serve anyway.
     let backlog = BrokerConfig::resolve(Layers::at_start(&server)).socket_listen_backlog_size;
     let listeners = server
@@ -201,6 +203,7 @@ pub(crate) fn prepare(
         moving,
         cleaning,
         opening,
+        logins,
         budget: FrameBudget::new(),
         places: Places::default(),
         appointments: Appointments::default(),

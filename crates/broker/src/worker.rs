@@ -4,6 +4,7 @@ use crate::connection::serve;
 use crate::frame_budget::FrameBudget;
 use crate::interference::Interference;
 use crate::latency::Taken;
+use crate::logins::LOGIN_FRAME_BYTES_MAX;
 use crate::mailbox::{Mailbox, Message};
 use crate::places::Place;
 use crate::receive::{ReceiveError, Received, Receiver};
@@ -169,6 +170,12 @@ impl WorkerShell {
             .worker
             .borrow_mut()
             .connect(|id| RequestContext::anonymous(id, listener, peer.ip()));
+        let guarded =
+            self.worker.borrow_mut().connection(id).map(|new| self.shared.logins.guard(new));
+        if let Some(Err(error)) = guarded {
+            tracing::warn!(%error, "the system gives no random numbers for a login");
+            return self.forget(id);
+        }
         self.bells.borrow_mut().insert(id, Rc::new(Notify::new()));
         let shell = Rc::clone(self);
         tokio::task::spawn_local(async move {
@@ -281,6 +288,23 @@ impl WorkerShell {
         self.worker.borrow_mut().connection(id).is_some_and(|connection| connection.is_closing())
     }
 
+    /// The largest frame of a connection that has yet to log in.
+    pub fn login_frame_bytes_max(&self, id: ConnectionId) -> Option<usize> {
+        Some(
+            self.worker
+                .borrow_mut()
+                .connection(id)?
+                .login_frame_bytes_max()?
+                .min(LOGIN_FRAME_BYTES_MAX),
+        )
+    }
+
+    /// Why the login of a connection that ends has failed, if it has.
+    pub fn login_complaint(&self, id: ConnectionId) -> Option<Complaint> {
+        let reason = self.worker.borrow_mut().connection(id)?.login_failure()?;
+        Some(Complaint { kind: "failed logins", reason })
+    }
+
     pub fn in_flight(&self, id: ConnectionId) -> usize {
         self.worker.borrow_mut().connection(id).map_or(0, |connection| connection.in_flight())
     }
@@ -288,11 +312,13 @@ impl WorkerShell {
     /// Reads once from a socket into the buffer that all share.
     pub fn read(
         &self,
+        id: ConnectionId,
         receiver: &mut Receiver,
         stream: &TcpStream,
         frames: &mut Vec<Bytes>,
     ) -> Result<Received, ReceiveError> {
-        receiver.read(stream, &mut self.buffer.borrow_mut(), self.frame_bytes_max, frames)
+        let frame_bytes_max = self.login_frame_bytes_max(id).unwrap_or(self.frame_bytes_max);
+        receiver.read(stream, &mut self.buffer.borrow_mut(), frame_bytes_max, frames)
     }
 
     pub fn budget(&self) -> &FrameBudget {

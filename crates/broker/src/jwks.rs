@@ -1,0 +1,128 @@
+//! Fetches the keys that verify OAuth tokens (KIP-768), from a file or by HTTP.
+//!
+//! No login waits for a fetch, and only the settings say where it goes. If a fetch fails, the old keys stay in use.
+
+use headwater_client::{Security, http};
+use headwater_security::jaas::Module;
+use headwater_security::sasl::{Mechanism, Server};
+use std::fs::File;
+use std::io::{self, Read};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// The largest key set.
+const BYTES_MAX: usize = 1 << 20;
+
+/// How often the broker reads a file again, or looks whether a fetch is due.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// The least time between two fetches for unknown keys. Any stranger can cause those.
+const EXTRA_FETCH_PAUSE: Duration = Duration::from_secs(10);
+
+/// The first wait after a failure, if the settings ask for less.
+const BACKOFF_LEAST: Duration = Duration::from_millis(10);
+
+/// Gives the server its first keys, if they are in a file.
+pub(crate) fn read_file(server: &Server) -> Result<(), String> {
+    let Some(path) = server.settings().jwks().and_then(|source| path_of(&source.url)) else {
+        return Ok(());
+    };
+    install(server, read(&path))
+}
+
+/// Gives the server its first keys. As in Kafka, the retries end after `retry.backoff.max.ms`.
+pub(crate) async fn fetch_first(server: &Server) -> Result<(), String> {
+    let Some(source) = server.settings().jwks() else { return Ok(()) };
+    let (begun, mut backoff) = (Instant::now(), source.retry_backoff.max(BACKOFF_LEAST));
+    loop {
+        match install(server, fetch(server, &source.url).await) {
+            Err(_) if begun.elapsed() + backoff < source.retry_backoff_max => sleep(backoff).await,
+            outcome => return outcome,
+        }
+        backoff *= 2;
+    }
+}
+
+/// Fetches the keys again when they are old, or when a token has named an unknown one.
+pub(crate) async fn keep_fresh(listener: String, server: Arc<Server>) {
+    let Some(source) = server.settings().jwks() else { return };
+    let is_file = path_of(&source.url).is_some();
+    let (mut fetched, mut extra_pause, mut is_failing) = (Instant::now(), Duration::ZERO, false);
+    loop {
+        sleep(LOOK_EVERY).await;
+        let pause =
+            if is_failing { source.retry_backoff_max.min(source.refresh) } else { source.refresh };
+        let pause = if server.misses_a_key() { pause.min(extra_pause) } else { pause };
+        if !is_file && fetched.elapsed() < pause {
+            continue;
+        }
+        let outcome = install(&server, fetch(&server, &source.url).await);
+        match (&outcome, is_failing) {
+            (Err(error), false) => {
+                tracing::warn!(listener, error, "the OAuth keys could not be refreshed")
+            }
+            (Ok(()), true) => tracing::info!(listener, "the OAuth keys were refreshed again"),
+            (Ok(()), false) | (Err(_), true) => {}
+        }
+        (fetched, extra_pause, is_failing) = (Instant::now(), EXTRA_FETCH_PAUSE, outcome.is_err());
+    }
+}
+
+/// A set without usable keys replaces the old one too, because the provider has withdrawn those.
+fn install(server: &Server, jwks: io::Result<Vec<u8>>) -> Result<(), String> {
+    let problem = match jwks.and_then(|jwks| server.set_keys(&jwks).map_err(io::Error::other)) {
+        Ok(0) => "it has no signing key of RSA with 2048 bits or more, P-256, P-384 or Ed25519"
+            .to_owned(),
+        Ok(_) => return Ok(()),
+        Err(error) => error.to_string(),
+    };
+    let url =
+        server.settings().jwks().map(|source| without_secrets(&source.url)).unwrap_or_default();
+    Err(format!(
+        "the key set of sasl.oauthbearer.jwks.endpoint.url ({url}) cannot be used: {problem}"
+    ))
+}
+
+async fn fetch(server: &Server, url: &str) -> io::Result<Vec<u8>> {
+    if let Some(path) = path_of(url) {
+        return tokio::task::spawn_blocking(move || read(&path)).await?;
+    }
+    // As in Kafka, the TLS settings for the provider are options of the login module.
+    let options =
+        server.settings().modules(Mechanism::OAuthBearer).iter().flat_map(Module::options);
+    let settings =
+        options.filter(|(name, _)| name.starts_with("ssl.")).chain([("security.protocol", "SSL")]);
+    let tls = url.starts_with("https:").then(|| Security::from_properties(settings));
+    let tls = tls.transpose().map_err(io::Error::other)?;
+    let mut call = http::Call::get(url);
+    (call.tls, call.bytes_max) = (tls.as_ref(), BYTES_MAX);
+    let response = call.send().await?;
+    match response.status {
+        200 => Ok(response.body.into()),
+        status => Err(io::Error::other(format!("the server has answered with status {status}"))),
+    }
+}
+
+fn read(path: &str) -> io::Result<Vec<u8>> {
+    // Opening a pipe would wait for a writer.
+    let metadata = std::fs::metadata(path)?;
+    if !metadata.is_file() || metadata.len() > BYTES_MAX as u64 {
+        return Err(io::Error::other(format!("it is not a file of at most {BYTES_MAX} bytes")));
+    }
+    let mut bytes = Vec::new();
+    File::open(path)?.take(BYTES_MAX as u64).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+/// The path in `file:/PATH` or `file:///PATH`.
+fn path_of(url: &str) -> Option<String> {
+    let path = url.strip_prefix("file:")?;
+    Some(path.strip_prefix("//").unwrap_or(path).replace("%20", " "))
+}
+
+/// A URL may hold a password before its host, or a key in its query.
+fn without_secrets(url: &str) -> &str {
+    let url = url.split_once('?').map_or(url, |(before, _)| before);
+    url.rsplit_once('@').map_or(url, |(_, behind)| behind)
+}

@@ -1,0 +1,79 @@
+//! The SASL listeners of a node. The node runs the logins; the broker gives them settings, keys and random bytes.
+
+use crate::frame_budget::SMALL_FRAME_MAX;
+use crate::jwks;
+use headwater_metadata::config::ServerConfig;
+use headwater_node::{Connection, SaslListener};
+use headwater_protocol::frame::PREFIX_BYTES;
+use headwater_security::sasl::{Random, Server, ServerSettings};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tokio::task::JoinSet;
+
+/// How long a connection may stay without a login, in ms.
+pub(crate) const LOGIN_TIME_MAX_MS: u64 = 60_000;
+
+/// The largest frame before a login, whatever `sasl.server.max.receive.size` allows. With larger ones strangers could
+/// claim all the room that producers need. Only Kerberos has such messages.
+pub(crate) const LOGIN_FRAME_BYTES_MAX: usize = SMALL_FRAME_MAX - PREFIX_BYTES;
+
+/// The listeners that need a login, by name. Those of the controller are among them.
+pub(crate) struct Logins(BTreeMap<String, Arc<SaslListener>>);
+
+impl Logins {
+    /// Checks the settings, and reads the key sets that are files. An error is a sentence for the operator.
+    pub fn new(config: &ServerConfig) -> Result<Logins, String> {
+        let of_controller =
+            config.controller_listeners.iter().filter(|_| config.uses_quorum_network());
+        let listeners = config.listeners.iter().chain(of_controller);
+        let open = |name: &str| {
+            let given = config.listener_settings(name);
+            let settings =
+                ServerSettings::parse(&|setting| given.get(setting), config.jaas_modules(name));
+            let server = Server::new(settings.map_err(|error| error.to_string())?);
+            jwks::read_file(&server)?;
+            Ok::<_, String>((name.to_owned(), Arc::new(SaslListener::new(server))))
+        };
+        listeners
+            .filter(|listener| listener.security_protocol.uses_sasl())
+            .map(|listener| {
+                open(&listener.name).map_err(|error| of_listener(&listener.name, &error))
+            })
+            .collect::<Result<_, _>>()
+            .map(Logins)
+    }
+
+    /// Fetches the key sets, and starts the timers that keep them fresh.
+    pub async fn start(&self, timers: &mut JoinSet<()>) -> Result<(), String> {
+        for (name, listener) in self.all() {
+            for warning in listener.server.settings().warnings() {
+                tracing::warn!(listener = name, "{warning}");
+            }
+            jwks::fetch_first(&listener.server).await.map_err(|error| of_listener(name, &error))?;
+            timers.spawn_local(jwks::keep_fresh(name.to_owned(), Arc::clone(&listener.server)));
+        }
+        Ok(())
+    }
+
+    pub fn all(&self) -> impl Iterator<Item = (&str, &SaslListener)> {
+        self.0.iter().map(|(name, listener)| (name.as_str(), &**listener))
+    }
+
+    pub fn of(&self, listener: &str) -> Option<&Arc<SaslListener>> {
+        self.0.get(listener)
+    }
+
+    /// Makes a new connection log in, if its listener asks for that. After an error the caller must close it.
+    pub fn guard(&self, connection: &mut Connection) -> Result<(), getrandom::Error> {
+        if let Some(listener) = self.of(&connection.context.listener) {
+            let mut random = Random::default();
+            getrandom::fill(&mut random)?;
+            connection.require_login(Arc::clone(listener), random);
+        }
+        Ok(())
+    }
+}
+
+fn of_listener(name: &str, error: &str) -> String {
+    format!("listener {name}: {error}")
+}
