@@ -4,9 +4,11 @@
 //! first asks for the controller's report, and no caller gets a connection to the wrong node. Each attempt looks the
 //! name up again, and tries all its addresses. A channel never connects again by itself, because that would skip the check.
 
+use super::caller::{Credentials, enter};
 use super::client::{Peer, endpoint, url};
-use super::listener::Connection;
+use super::connection::Connection;
 use crate::first_start::{Report, VoterSet};
+use headwater_client::Security;
 use headwater_client::names::{Fallback, look_up};
 use headwater_types::BrokerId;
 use hyper_util::rt::TokioIo;
@@ -32,6 +34,9 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a connection for introductions is used. Then the name may lead to a better controller.
 const INTRODUCTIONS_LAST: Duration = Duration::from_secs(2);
 
+/// The pause after a rejected handshake or login. Each attempt costs both sides CPU.
+const REJECTED_PAUSE: Duration = Duration::from_millis(500);
+
 /// The controller that a line must reach.
 #[derive(Clone, Debug)]
 pub(crate) struct Target {
@@ -44,6 +49,7 @@ pub(crate) struct Target {
     pub purpose: Purpose,
     /// For the lookup, and for each address.
     pub connect_timeout: Duration,
+    pub credentials: Arc<Credentials>,
 }
 
 /// The calls that a line carries.
@@ -76,6 +82,8 @@ pub(crate) enum Unreached {
     OtherQuorum { wanted: String, found: String },
     #[error("the controller there has not joined a quorum yet")]
     NoQuorum,
+    #[error("TLS, the login or the authorization has failed ({0})")]
+    Rejected(String),
 }
 
 /// One connection to a controller, opened whenever a caller needs it. Clones share it.
@@ -99,6 +107,8 @@ struct Open {
     peer: Peer,
     /// The socket holds the only permit until it is closed.
     socket: Arc<Semaphore>,
+    /// The controller closes the connection so long after the login.
+    session: Option<Duration>,
 }
 
 impl Line {
@@ -130,16 +140,23 @@ impl Line {
     }
 
     async fn open(self) {
+        if matches!(self.problem(), Some(Unreached::Rejected(_))) {
+            tokio::time::sleep(REJECTED_PAUSE).await;
+        }
         let outcome = self.target.dial().await;
         let problem = outcome.as_ref().err().cloned();
         if let Some(news) = problem.as_ref().filter(|_| problem != self.problem()) {
             self.target.tell(news);
         }
-        let expires = outcome.is_ok() && self.target.purpose == Purpose::Introductions;
+        let lasts = outcome.as_ref().ok().and_then(|open| match self.target.purpose {
+            Purpose::Introductions => Some(INTRODUCTIONS_LAST),
+            // Calls move to a new connection early, so that the end of the session cuts off no command.
+            Purpose::Members => open.session.map(|session| session / 5 * 4),
+        });
         let attempts = self.state.borrow().attempts + 1;
         self.state.send_replace(State { open: outcome.ok(), is_opening: false, attempts, problem });
-        if expires {
-            tokio::time::sleep(INTRODUCTIONS_LAST).await;
+        if let Some(lasts) = lasts {
+            tokio::time::sleep(lasts).await;
             self.state
                 .send_modify(|state| drop(state.open.take_if(|_| state.attempts == attempts)));
         }
@@ -147,14 +164,21 @@ impl Line {
 }
 
 impl Target {
+    /// One connection for a caller that has no line. The lookup may take as long as `patience`.
+    pub async fn visit(&self, patience: Duration) -> Result<(Peer, Report), Unreached> {
+        let found = addresses_of(&self.address, patience).await;
+        let found = found.map_err(|error| Unreached::Lookup(error.to_string()))?;
+        self.dial_any(found).await.map(|(open, report)| (open.peer, report))
+    }
+
     async fn dial(&self) -> Result<Open, Unreached> {
         let found = addresses_of(&self.address, self.connect_timeout).await;
-        self.dial_any(found.map_err(|error| Unreached::Lookup(error.to_string()))?).await
+        Ok(self.dial_any(found.map_err(|error| Unreached::Lookup(error.to_string()))?).await?.0)
     }
 
     /// Tries all addresses at once. Without a member of this node's quorum among them, introductions go to the
     /// largest quorum. So a new node does not keep asking itself by a name of all controllers.
-    async fn dial_any(&self, addresses: Vec<SocketAddr>) -> Result<Open, Unreached> {
+    async fn dial_any(&self, addresses: Vec<SocketAddr>) -> Result<(Open, Report), Unreached> {
         let attempt = |(place, at)| {
             let target = self.clone();
             async move { (place, target.dial_at(at).await) }
@@ -164,9 +188,9 @@ impl Target {
         let (mut others, mut problem) = (Vec::new(), None);
         while let Some(Ok((place, outcome))) = attempts.join_next().await {
             match outcome {
-                Ok((open, report)) if self.is_best(&report) => return Ok(open),
+                Ok((open, report)) if self.is_best(&report) => return Ok((open, report)),
                 Ok((open, report)) => {
-                    others.push(((Reverse(report.view.members.len()), place), open))
+                    others.push(((Reverse(report.view.members.len()), place), (open, report)))
                 }
                 Err(error) => problem = problem.max(Some(error)),
             }
@@ -183,9 +207,7 @@ impl Target {
     }
 
     async fn dial_at(&self, at: SocketAddr) -> Result<(Open, Report), Unreached> {
-        let stream = connect(at, self.connect_timeout).await?;
-        let greeted = timeout(REPORT_TIMEOUT, self.greet(stream)).await;
-        let (open, report) = greeted.ok().flatten().ok_or(Unreached::NoController)?;
+        let (open, report) = self.reach(at).await?;
         if let Some(wanted) = self.node.filter(|node| *node != report.node) {
             return Err(Unreached::OtherNode { wanted, found: report.node });
         }
@@ -198,16 +220,42 @@ impl Target {
         Ok((open, report))
     }
 
-    /// Begins HTTP/2 on a socket, and asks for the controller's report.
-    async fn greet(&self, stream: TcpStream) -> Option<(Open, Report)> {
-        stream.set_nodelay(true).ok()?;
+    /// Connects with the settings of each listener that may have this address.
+    async fn reach(&self, at: SocketAddr) -> Result<(Open, Report), Unreached> {
+        let mut problem = Unreached::NoController;
+        for security in self.credentials.for_address(&self.address) {
+            let stream = connect(at, self.connect_timeout).await?;
+            match timeout(REPORT_TIMEOUT, self.greet(stream, &security)).await {
+                Ok(Ok(greeted)) => return Ok(greeted),
+                Ok(Err(error)) => problem = problem.max(error),
+                Err(_) => {}
+            }
+        }
+        Err(problem)
+    }
+
+    /// Logs in, begins HTTP/2, and asks for the controller's report.
+    async fn greet(
+        &self,
+        stream: TcpStream,
+        security: &Security,
+    ) -> Result<(Open, Report), Unreached> {
+        let (streams, session) = enter(stream, &self.address, security, REPORT_TIMEOUT).await?;
         let socket = Arc::new(Semaphore::new(1));
-        let connection = Connection::new(stream, Arc::clone(&socket).try_acquire_owned().ok()?);
-        let channel =
-            endpoint(url(&self.address)).ok()?.connect_with_connector_lazy(Once(Some(connection)));
+        let place = Arc::clone(&socket).try_acquire_owned().map_err(|_| Unreached::NoController)?;
+        let connection = Connection::new(streams, place);
+        let refusal = Arc::clone(&connection.refusal);
+        let endpoint = endpoint(url(&self.address)).map_err(|_| Unreached::NoController)?;
+        let channel = endpoint.connect_with_connector_lazy(Once(Some(connection)));
         let peer = Peer::over(channel.clone(), channel);
-        let report = Report::from_wire(peer.introduce(Report::anonymous().to_wire()).await.ok()?)?;
-        Some((Open { peer, socket }, report))
+        match peer.introduce(Report::anonymous().to_wire()).await.ok().and_then(Report::from_wire) {
+            Some(report) => Ok((Open { peer, socket, session }, report)),
+            None => Err(refusal
+                .get()
+                .cloned()
+                .flatten()
+                .map_or(Unreached::NoController, Unreached::Rejected)),
+        }
     }
 
     /// Logs the problems that an operator may have to mend. The first start reports its own.
@@ -218,6 +266,10 @@ impl Target {
                 address, %problem,
                 "a connection for a controller has reached another node and was closed; if that lasts, check the \
                  name server, node.id and controller.quorum.*"
+            ),
+            Unreached::Rejected(_) => tracing::warn!(
+                address, %problem,
+                "this node and a controller do not accept each other; compare the settings of their controller listeners"
             ),
             Unreached::Lookup(_) | Unreached::NoController if !self.quorum_name.is_empty() => {
                 tracing::info!(address, %problem, "a controller cannot be reached");
@@ -283,6 +335,7 @@ mod tests {
             quorum_name: quorum_name("ours"),
             purpose: Purpose::Members,
             connect_timeout: Duration::from_secs(300),
+            credentials: Arc::default(),
         }
     }
 
@@ -327,7 +380,7 @@ mod tests {
         ];
         let addresses = reports.clone().map(|report| StandIn::start(report).1);
         let reached = async |target: Target, count: usize| {
-            let open = target.dial_any(addresses[..count].to_vec()).await.unwrap();
+            let (open, _) = target.dial_any(addresses[..count].to_vec()).await.unwrap();
             let answer = open.peer.introduce(Report::anonymous().to_wire()).await.unwrap();
             reports.iter().position(|report| report.to_wire() == answer).unwrap()
         };

@@ -1,92 +1,203 @@
-//! The connections of the controller listener, with a bound on their number.
+//! Accepts the connections of a controller listener. Callers that have not passed its guard have a bound of their own, so
+//! they cannot take the places of members.
 
+use super::connection::Connection;
+use super::login::refuse;
+use headwater_client::Streams;
+use headwater_metadata::image::Image;
+use std::collections::VecDeque;
 use std::io;
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tonic::codegen::tokio_stream::{Stream, StreamExt};
-use tonic::transport::server::{Connected, TcpIncoming};
+use tokio::sync::{Semaphore, mpsc};
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+use tonic::codegen::tokio_stream::wrappers::UnboundedReceiverStream;
 
-/// Accepts connections. While `most` are open, it closes each further one and calls `refused`.
-pub(crate) fn connections(
-    listener: TcpListener,
-    most: usize,
-    refused: impl Fn(),
-) -> impl Stream<Item = io::Result<Connection>> {
-    let places = Arc::new(Semaphore::new(most));
-    TcpIncoming::from(listener).with_nodelay(Some(true)).filter_map(move |accepted| {
-        let place = Arc::clone(&places).try_acquire_owned().inspect_err(|_| refused()).ok()?;
-        Some(accepted.map(|stream| Connection::new(stream, place)))
-    })
+/// Callers in their handshake or login. A further one closes the oldest.
+const STRANGERS_MAX: usize = 256;
+
+/// How long the handshake and the login may take.
+const ADMISSION_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The pause after a failed accept, for example without file handles.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+/// Gives the newest committed metadata.
+pub(crate) type Metadata = Arc<dyn Fn() -> Arc<Image> + Send + Sync>;
+
+/// Says whether a known caller may use its connection under this metadata, or why not.
+pub type Rights = Box<dyn Fn(&Image) -> Result<(), String> + Send + Sync>;
+
+/// A handshake and a login under way. An error of the kind `InvalidData` counts as a refusal.
+pub type Admission<'a> = Pin<Box<dyn Future<Output = io::Result<(Streams, Rights)>> + Send + 'a>>;
+
+/// Protects one controller listener.
+pub trait Guard: std::fmt::Debug + Send + Sync {
+    /// Finds out who calls.
+    fn admit(&self, stream: TcpStream, peer: IpAddr, image: Arc<Image>) -> Admission<'_>;
 }
 
-/// A connection that holds a permit until it is closed.
-pub(crate) struct Connection {
-    stream: TcpStream,
-    _place: OwnedSemaphorePermit,
+/// The two directions of a socket.
+pub fn plain(stream: TcpStream) -> Streams {
+    let (reader, writer) = stream.into_split();
+    Streams { reader: Box::new(reader), writer: Box::new(writer) }
 }
 
-impl Connection {
-    pub(super) fn new(stream: TcpStream, place: OwnedSemaphorePermit) -> Self {
-        Self { stream, _place: place }
-    }
+/// The rules of one listener.
+pub(crate) struct Entrance<F> {
+    /// Without one, every caller may do everything.
+    pub guard: Option<Arc<dyn Guard>>,
+    pub metadata: Metadata,
+    /// A permit for each admitted connection. Without one the connection is closed.
+    pub places: Arc<Semaphore>,
+    /// Gets the kind and the detail of each refusal.
+    pub refused: F,
 }
 
-impl Connected for Connection {
-    type ConnectInfo = ();
-
-    fn connect_info(&self) {}
-}
-
-impl AsyncRead for Connection {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(context, buffer)
-    }
-}
-
-impl AsyncWrite for Connection {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(context, bytes)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
+impl<F: Fn(&'static str, &str) + Send + Sync + 'static> Entrance<F> {
+    /// Accepts connections until the runtime ends. The places bound the queue.
+    pub fn open(self, listener: TcpListener) -> UnboundedReceiverStream<io::Result<Connection>> {
+        let (admitted, connections) = mpsc::unbounded_channel();
+        tokio::spawn(Arc::new(self).accept(listener, admitted));
+        connections.into()
     }
 
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
+    async fn accept(
+        self: Arc<Self>,
+        listener: TcpListener,
+        admitted: mpsc::UnboundedSender<io::Result<Connection>>,
+    ) {
+        let mut strangers = VecDeque::<JoinHandle<_>>::new();
+        loop {
+            let Ok((stream, peer)) = listener.accept().await else {
+                sleep(ACCEPT_PAUSE).await;
+                continue;
+            };
+            strangers.retain(|task| !task.is_finished());
+            if strangers.len() >= STRANGERS_MAX
+                && let Some(oldest) = strangers.pop_front()
+            {
+                (self.refused)("flood", "too many unfinished handshakes and logins");
+                oldest.abort();
+            }
+            let (admission, admitted) =
+                (Arc::clone(&self).admit(stream, peer.ip().to_canonical()), admitted.clone());
+            strangers
+                .push_back(tokio::spawn(async move { admitted.send(Ok(admission.await?)).ok() }));
+            // The new task may end at once, and must not count as a stranger then.
+            tokio::task::yield_now().await;
+        }
+    }
+
+    async fn admit(self: Arc<Self>, stream: TcpStream, peer: IpAddr) -> Option<Connection> {
+        stream.set_nodelay(true).ok()?;
+        let Some(guard) = &self.guard else { return self.place(plain(stream)) };
+        let outcome =
+            timeout(ADMISSION_TIMEOUT, guard.admit(stream, peer, (self.metadata)())).await;
+        let (streams, rights) = match outcome.unwrap_or_else(|late| Err(late.into())) {
+            Ok(admitted) => admitted,
+            Err(error) => {
+                // A health check only opens the port and leaves.
+                if matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::TimedOut) {
+                    (self.refused)("authentication", &format!("{peer}: {error}"));
+                }
+                return None;
+            }
+        };
+        if let Err(why) = rights(&(self.metadata)()) {
+            (self.refused)("authorization", &format!("{peer}: {why}"));
+            refuse(streams, &why).await;
+            return None;
+        }
+        let mut connection = self.place(streams)?;
+        connection.is_allowed = Box::new(move || rights(&(self.metadata)()).is_ok());
+        Some(connection)
+    }
+
+    fn place(&self, streams: Streams) -> Option<Connection> {
+        let place = Arc::clone(&self.places).try_acquire_owned();
+        let place = place.inspect_err(|_| (self.refused)("flood", "too many connections")).ok()?;
+        Some(Connection::new(streams, place))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::net::SocketAddr;
+    use std::sync::atomic::{AtomicBool, Ordering};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tonic::codegen::tokio_stream::StreamExt;
+
+    /// Admits a caller that sends one byte, until the right is revoked.
+    #[derive(Debug, Default)]
+    struct OneByte(Arc<AtomicBool>);
+
+    impl Guard for OneByte {
+        fn admit(&self, mut stream: TcpStream, _: IpAddr, _: Arc<Image>) -> Admission<'_> {
+            let is_revoked = Arc::clone(&self.0);
+            let rights: Rights = Box::new(move |_| {
+                if is_revoked.load(Ordering::SeqCst) { Err("no".to_owned()) } else { Ok(()) }
+            });
+            Box::pin(async move { stream.read_u8().await.map(|_| (plain(stream), rights)) })
+        }
+    }
+
+    type Accepted = UnboundedReceiverStream<io::Result<Connection>>;
+
+    /// A listener with one place.
+    async fn open(
+        guard: Option<Arc<dyn Guard>>,
+    ) -> (SocketAddr, Accepted, mpsc::UnboundedReceiver<&'static str>) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (tell, refusals) = mpsc::unbounded_channel();
+        let refused = move |kind, _: &str| tell.send(kind).unwrap_or_default();
+        let entrance = Entrance {
+            guard,
+            metadata: Arc::new(Arc::default),
+            places: Semaphore::new(1).into(),
+            refused,
+        };
+        (listener.local_addr().unwrap(), entrance.open(listener), refusals)
+    }
+
+    async fn call(address: SocketAddr, bytes: &[u8]) -> TcpStream {
+        let mut stream = TcpStream::connect(address).await.unwrap();
+        stream.write_all(bytes).await.unwrap();
+        stream
+    }
 
     #[tokio::test]
     async fn a_connection_beyond_the_bound_is_refused_until_another_one_ends() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (address, refused) = (listener.local_addr().unwrap(), tokio::sync::Notify::new());
-        let mut accepted = connections(listener, 1, || refused.notify_one());
-        let connect = || std::net::TcpStream::connect(address).unwrap();
-        let _clients = [connect(), connect()];
+        let (address, mut accepted, mut refusals) = open(None).await;
+        let _clients = [call(address, b"").await, call(address, b"").await];
         let first = accepted.next().await.unwrap().unwrap();
-        tokio::select! {
-            _ = accepted.next() => panic!("two are open"),
-            () = refused.notified() => drop(first),
+        assert_eq!(refusals.recv().await, Some("flood"));
+        drop(first);
+        let _third = call(address, b"3").await;
+        assert_eq!(accepted.next().await.unwrap().unwrap().read_u8().await.unwrap(), b'3');
+    }
+
+    #[tokio::test]
+    async fn silent_strangers_keep_no_member_out_and_a_revoked_right_ends_its_connection() {
+        let guard = Arc::new(OneByte::default());
+        let (address, mut accepted, _refusals) = open(Some(guard.clone())).await;
+        let mut strangers = Vec::new();
+        for _ in 0..STRANGERS_MAX {
+            strangers.push(call(address, b"").await);
         }
-        let third = connect();
-        let next = accepted.next().await.unwrap().unwrap();
-        assert_eq!(next.stream.peer_addr().unwrap(), third.local_addr().unwrap());
+        let _member = call(address, b"123").await;
+        let mut connection = accepted.next().await.unwrap().unwrap();
+        assert!(strangers[0].read_u8().await.is_err());
+        assert_eq!(connection.read_u8().await.unwrap(), b'2');
+        guard.0.store(true, Ordering::SeqCst);
+        assert!(connection.read_u8().await.is_err() && connection.write_u8(0).await.is_err());
+        let mut answer = Vec::new();
+        call(address, b"1").await.read_to_end(&mut answer).await.unwrap();
+        assert_eq!(answer, b"R\0\0\0\x02no");
     }
 }

@@ -3,9 +3,12 @@
 //! This layer moves messages; what they mean is the core's to say. Everything has a bound: sizes
 //! of messages here, queues at the [`Service`] that takes them. A quorum of one starts none of it.
 
+mod caller;
 mod client;
+mod connection;
 pub(crate) mod line;
 mod listener;
+mod login;
 mod server;
 #[cfg(test)]
 pub(crate) mod stand_in;
@@ -17,10 +20,16 @@ pub use crate::generated::controller::{
     MetadataChunk, MetadataRequest, RaftEntry, RaftMessage, SnapshotChunk, SnapshotMark,
     SnapshotRequest, VoterReport,
 };
+pub(crate) use caller::Credentials;
 pub use client::Peer;
 pub(crate) use client::{CONNECT_TIMEOUT, url};
-pub(crate) use listener::connections;
+pub(crate) use listener::{Entrance, Metadata};
 pub use server::{Reply, Service, router};
+#[doc(hidden)]
+pub use {
+    listener::{Admission, Guard, Rights, plain},
+    login::{Frame, refuse},
+};
 
 use crate::core::PROPOSED_BYTES_MAX;
 use crate::storage::PIECE_BYTES;

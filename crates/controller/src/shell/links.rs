@@ -8,7 +8,7 @@ use crate::core::{MEMBERS_MAX, QuorumTimeouts, TICK, node_of, overloaded, unknow
 use crate::first_start::Report;
 use crate::grpc::line::{Line, Purpose, Target, Unreached, is_unsent};
 use crate::grpc::{
-    CONNECT_TIMEOUT, CommandRequest, CommandResponse, FollowRequest, HeartbeatRequest,
+    CONNECT_TIMEOUT, CommandRequest, CommandResponse, Credentials, FollowRequest, HeartbeatRequest,
     HeartbeatResponse, RaftMessage, STREAM_QUEUE_MAX, Service, SnapshotRequest,
 };
 use crate::sessions::{Heartbeat, SessionState};
@@ -56,6 +56,7 @@ pub(super) struct Configured {
     pub(super) bootstrap: BTreeSet<String>,
     pub(super) connect_timeout: Option<Duration>,
     pub(super) broker_listener: String,
+    pub(super) credentials: Arc<Credentials>,
 }
 
 /// The other members.
@@ -177,6 +178,7 @@ impl Links {
             quorum_name: self.quorum_name.clone(),
             purpose,
             connect_timeout: self.configured.connect_timeout.unwrap_or(CONNECT_TIMEOUT),
+            credentials: Arc::clone(&self.configured.credentials),
         })
     }
 

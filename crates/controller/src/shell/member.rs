@@ -10,7 +10,8 @@ use crate::driver::{ControllerOptions, Membership, OpenError};
 use crate::first_start::{
     FirstStart, FirstVoters, FolderError, Next, Profile, Stage, VoterFolder, VoterSet,
 };
-use crate::grpc::{Peer, connections, router, url};
+use crate::grpc::{Credentials, Entrance, Guard, Metadata, Peer, router, url};
+use headwater_client::Security;
 use headwater_metadata::command::CommandError;
 use headwater_metadata::image::Endpoint;
 use headwater_types::{BrokerId, ErrorCode, Uuid};
@@ -19,7 +20,7 @@ use std::net::{TcpListener, ToSocketAddrs, UdpSocket};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 
 /// Connections to the controller listener. Each member has up to three, and one of an earlier process may linger.
 const CONNECTIONS_MAX: usize = 4 * MEMBERS_MAX;
@@ -53,6 +54,12 @@ pub struct QuorumNetwork {
     pub connect_timeout: Option<Duration>,
     /// The name of the listener that brokers use between themselves.
     pub broker_listener: String,
+    /// How this node connects to each of `controller.listener.names`, in their order. Without any it uses plain TCP.
+    #[doc(hidden)]
+    pub credentials: Vec<(String, Security)>,
+    /// The guard of [`QuorumOptions::listener`], then those of the further listeners. Without any, all are open.
+    #[doc(hidden)]
+    pub guards: Vec<Arc<dyn Guard>>,
 }
 
 impl QuorumOptions {
@@ -211,12 +218,23 @@ impl Member {
         let is_only_local =
             bootstrap.len() == 1 && bootstrap.iter().all(|address| is_local(address));
         let (gate, mut inputs) = Gate::open(Arc::clone(&shared));
-        let QuorumNetwork { more_listeners, connect_timeout, broker_listener } = network;
-        let configured = Configured { voters, bootstrap, connect_timeout, broker_listener };
+        let QuorumNetwork { more_listeners, connect_timeout, broker_listener, credentials, guards } =
+            network;
+        let metadata = Some(newest_image(&shared));
+        let credentials =
+            Arc::new(Credentials { listeners: credentials, configured: addresses, metadata });
+        let configured = Configured {
+            voters,
+            bootstrap,
+            connect_timeout,
+            broker_listener,
+            credentials: Arc::clone(&credentials),
+        };
         let mut links = Links::open(configured, timeouts, gate.clone());
         let listens = listener.is_some();
+        let mut guards = guards.into_iter();
         for listener in listener.into_iter().chain(more_listeners) {
-            serve(listener, gate.clone(), Arc::clone(&shared))?;
+            serve(listener, guards.next(), gate.clone(), Arc::clone(&shared))?;
         }
         let new = (Uuid::from_random(random_id()), options.initialize.cluster_id.clone());
         let (folder, record) =
@@ -229,7 +247,7 @@ impl Member {
         let Some(set) = agreed.await? else { return Ok(None) };
         if folder.is_newly_recovered(&set)?
             && let Some(reason) =
-                check_survivor(&first_start.report(), addresses, timeouts.request).await
+                check_survivor(&first_start.report(), &credentials, timeouts.request).await
         {
             return Err(FirstStartError::Refused(reason));
         }
@@ -251,11 +269,22 @@ fn is_local(address: &str) -> bool {
     })
 }
 
+fn newest_image(shared: &Arc<Shared>) -> Metadata {
+    let shared = Arc::clone(shared);
+    Arc::new(move || Arc::clone(&lock(&shared.image)))
+}
+
 /// Serves the other nodes until the runtime ends.
-fn serve(listener: TcpListener, gate: Gate, shared: Arc<Shared>) -> Result<(), std::io::Error> {
-    let refused = move || shared.refused.note("flood", "too many connections");
-    let incoming =
-        connections(tokio::net::TcpListener::from_std(listener)?, CONNECTIONS_MAX, refused);
+fn serve(
+    listener: TcpListener,
+    guard: Option<Arc<dyn Guard>>,
+    gate: Gate,
+    shared: Arc<Shared>,
+) -> Result<(), std::io::Error> {
+    let (metadata, places) = (newest_image(&shared), Arc::new(Semaphore::new(CONNECTIONS_MAX)));
+    let refused = move |reason, detail: &str| shared.refused.note(reason, detail);
+    let incoming = Entrance { guard, metadata, places, refused }
+        .open(tokio::net::TcpListener::from_std(listener)?);
     let server = router(Arc::new(gate)).serve_with_incoming(incoming);
     tokio::spawn(async move {
         if let Err(error) = server.await {

@@ -6,12 +6,16 @@ use super::links::no_leader;
 use crate::core::MEMBERS_MAX;
 use crate::driver::refusal_of_survivor;
 use crate::first_start::Report;
-use crate::grpc::{CommandRequest, Peer, url};
+use crate::grpc::line::{Purpose, Target, Unreached};
+use crate::grpc::{CONNECT_TIMEOUT, CommandRequest, Credentials, Peer};
 use crate::recovery::Recovery;
+use headwater_client::Security;
 use headwater_metadata::command::{Command, CommandError, CommandReply, decode_outcome};
+use headwater_metadata::image::{Endpoint, SecurityProtocol};
 use headwater_types::{BrokerId, ErrorCode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -29,6 +33,8 @@ const SEARCH_PAUSE: Duration = Duration::from_millis(200);
 #[derive(Debug)]
 pub struct OtherControllers {
     own: Report,
+    recorded: BTreeMap<BrokerId, Endpoint>,
+    credentials: Arc<Credentials>,
     addresses: BTreeSet<String>,
     /// The address of the controller that has taken the last command.
     active: Option<String>,
@@ -39,23 +45,48 @@ impl OtherControllers {
     pub fn of(stopped: &Recovery) -> Option<Self> {
         let own = stopped.report_to_others()?.clone();
         let others = stopped.image().members().filter(|member| member.node != own.node);
-        let addresses = others.filter_map(|one| Some(one.endpoint.as_ref()?.address())).collect();
-        Some(Self { own, addresses, active: None })
+        let recorded: BTreeMap<_, _> =
+            others.filter_map(|one| Some((one.node, one.endpoint.clone()?))).collect();
+        let addresses = recorded.values().map(Endpoint::address).collect();
+        Some(Self { own, recorded, credentials: Arc::default(), addresses, active: None })
     }
 
-    /// The controllers that run with metadata of this cluster, and their addresses.
+    /// Connects with the TLS and the login that the controller listener demands. If the metadata knows only PLAINTEXT
+    /// listeners, it changes nothing, because a tool's settings may be meant for the brokers.
+    #[must_use]
+    pub fn with_security(self, security: Security) -> Self {
+        let is_closed =
+            self.recorded.values().any(|one| one.security_protocol != SecurityProtocol::Plaintext);
+        let listeners = Vec::from_iter(is_closed.then(|| (String::new(), security)));
+        Self { credentials: Arc::new(Credentials { listeners, ..Credentials::default() }), ..self }
+    }
+
+    /// The controllers that run with metadata of this cluster, and their addresses. A controller that rejects the
+    /// caller counts too, and so does any open port of a listener with TLS or SASL.
     ///
     /// # Errors
     /// The system refuses a thread or a file handle.
     pub fn running(&self) -> io::Result<BTreeMap<BrokerId, String>> {
-        let answers = block_on(ask(&self.own, &self.addresses, ANSWER_TIMEOUT))?;
-        Ok(answers.into_iter().map(|(address, report)| (report.node, address)).collect())
+        let answers = block_on(ask(&self.own, &self.addresses, &self.credentials, ANSWER_TIMEOUT))?;
+        let closed = self.recorded.iter().filter(|(_, endpoint)| {
+            match answers.problems.get(&endpoint.address()) {
+                Some(Unreached::Rejected(_)) => true,
+                Some(Unreached::NoController) => {
+                    endpoint.security_protocol != SecurityProtocol::Plaintext
+                }
+                _ => false,
+            }
+        });
+        let open =
+            answers.reports.iter().map(|(address, _, report)| (report.node, address.clone()));
+        Ok(closed.map(|(node, endpoint)| (*node, endpoint.address())).chain(open).collect())
     }
 
     /// Has the active controller of the node's quorum decide a command.
     ///
     /// # Errors
     /// The controller's refusal. `NotController` if none is active, and `RequestTimedOut` if the outcome is unknown.
+    /// `ClusterAuthorizationFailed` if the controllers reject the caller.
     pub fn submit(&mut self, command: &Command) -> Result<CommandReply, CommandError> {
         let request = CommandRequest {
             cluster_id: self.own.quorum().ok_or_else(no_leader)?.name(),
@@ -65,8 +96,8 @@ impl OtherControllers {
         let outcome = block_on(async {
             let deadline = Instant::now() + ELECTION_TIMEOUT;
             while Instant::now() < deadline && !self.addresses.is_empty() {
-                if let Some(address) = self.find_active().await {
-                    match submit_at(&address, request.clone()).await {
+                if let Some((address, peer)) = self.find_active().await? {
+                    match submit_at(&address, &peer, request.clone()).await {
                         Err(error) if error.code == ErrorCode::NotController => {}
                         outcome => return outcome,
                     }
@@ -79,20 +110,25 @@ impl OtherControllers {
             .map_err(|error| CommandError::new(ErrorCode::UnknownServerError, error.to_string()))?
     }
 
-    async fn find_active(&mut self) -> Option<String> {
+    async fn find_active(&mut self) -> Result<Option<(String, Peer)>, CommandError> {
         let asked = self.active.take().map_or_else(|| self.addresses.clone(), |last| [last].into());
-        for (address, report) in ask(&self.own, &asked, ANSWER_TIMEOUT).await {
+        let answers = ask(&self.own, &asked, &self.credentials, ANSWER_TIMEOUT).await;
+        if let Some(why) = answers.rejection().filter(|_| answers.reports.is_empty()) {
+            return Err(CommandError::new(ErrorCode::ClusterAuthorizationFailed, why));
+        }
+        let mut active = None;
+        for (address, peer, report) in answers.reports {
             if report.quorum() != self.own.quorum() {
                 continue;
             }
             if report.leads() {
-                self.active = Some(address);
+                (self.active, active) = (Some(address.clone()), Some((address, peer)));
             }
             // A controller that has joined since the node stopped may lead.
             let room = MEMBERS_MAX.saturating_sub(self.addresses.len());
             self.addresses.extend(report.view.controllers.into_values().take(room));
         }
-        self.active.clone()
+        Ok(active)
     }
 }
 
@@ -100,40 +136,76 @@ impl OtherControllers {
 /// keep its epochs, and because members of release 0.1.0 stop when they see its own record.
 pub(super) async fn check_survivor(
     own: &Report,
-    mut addresses: BTreeSet<String>,
+    credentials: &Arc<Credentials>,
     patience: Duration,
 ) -> Option<String> {
+    let mut addresses = credentials.configured.clone();
     if let Some(endpoint) = &own.profile.endpoint {
         addresses.remove(&endpoint.address());
     }
-    let answers = ask(own, &addresses, patience).await;
-    answers.iter().find_map(|(_, other)| refusal_of_survivor(own, other))
+    let answers = ask(own, &addresses, credentials, patience).await;
+    let unknown = answers.rejection().map(|why| {
+        format!("{why}. It may belong to the quorum before the recovery: stop it, or correct the settings")
+    });
+    answers.reports.iter().find_map(|(.., other)| refusal_of_survivor(own, other)).or(unknown)
 }
 
-/// The reports of the controllers at these addresses that have metadata of the node's cluster.
+/// The outcome of a question to several addresses.
+#[derive(Default)]
+struct Answers {
+    /// Of the controllers that have metadata of the node's cluster.
+    reports: Vec<(String, Peer, Report)>,
+    problems: BTreeMap<String, Unreached>,
+}
+
+impl Answers {
+    fn rejection(&self) -> Option<String> {
+        let (address, why) =
+            self.problems.iter().find(|(_, why)| matches!(why, Unreached::Rejected(_)))?;
+        Some(format!("the controller at {address} cannot be asked: {why}"))
+    }
+}
+
 async fn ask(
     own: &Report,
     addresses: &BTreeSet<String>,
+    credentials: &Arc<Credentials>,
     patience: Duration,
-) -> Vec<(String, Report)> {
-    let Some(set) = own.quorum() else { return Vec::new() };
-    let question = Report::anonymous().to_wire();
+) -> Answers {
+    let mut answers = Answers::default();
+    let Some(set) = own.quorum() else { return answers };
     let mut calls = JoinSet::new();
     for address in addresses {
-        let (address, question) = (address.clone(), question.clone());
+        let target = Target {
+            address: address.clone(),
+            node: None,
+            quorum_name: set.name(),
+            purpose: Purpose::Introductions,
+            connect_timeout: CONNECT_TIMEOUT,
+            credentials: Arc::clone(credentials),
+        };
         calls.spawn(async move {
-            let peer = Peer::new(url(&address)).ok()?;
-            let answer = timeout(patience, peer.introduce(question)).await.ok()?.ok()?;
-            Some((address, Report::from_wire(answer)?))
+            let outcome = timeout(patience, target.visit(patience)).await;
+            (target.address, outcome.unwrap_or(Err(Unreached::Silent)))
         });
     }
     let is_ours =
         |report: &Report| report.quorum().is_some_and(|one| one.cluster_id == set.cluster_id);
-    calls.join_all().await.into_iter().flatten().filter(|(_, report)| is_ours(report)).collect()
+    for (address, outcome) in calls.join_all().await {
+        match outcome {
+            Ok((peer, report)) if is_ours(&report) => answers.reports.push((address, peer, report)),
+            Ok(_) => {}
+            Err(problem) => drop(answers.problems.insert(address, problem)),
+        }
+    }
+    answers
 }
 
-async fn submit_at(address: &str, request: CommandRequest) -> Result<CommandReply, CommandError> {
-    let peer = Peer::new(url(address)).map_err(|_| no_leader())?;
+async fn submit_at(
+    address: &str,
+    peer: &Peer,
+    request: CommandRequest,
+) -> Result<CommandReply, CommandError> {
     let response = timeout(ANSWER_TIMEOUT, peer.submit(request)).await.ok().and_then(Result::ok);
     response.and_then(|response| decode_outcome(&response.reply).ok()).unwrap_or_else(|| {
         let text =

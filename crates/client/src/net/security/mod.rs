@@ -194,7 +194,9 @@ impl Security {
         self.sasl.is_some()
     }
 
-    pub(super) fn login_refused(&self) {
+    /// Asks for a new token for the next login. Only the other crates of Headwater use it.
+    #[doc(hidden)]
+    pub fn login_refused(&self) {
         if let Some(tokens) = self.tokens() {
             tokens.refused();
         }

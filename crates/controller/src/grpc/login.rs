@@ -1,0 +1,120 @@
+//! The SASL login on a controller listener. It comes after TLS and before HTTP/2.
+//!
+//! A frame is one byte for its kind, four bytes for its length, and its content. The caller names its mechanism, and gets
+//! an empty message. Then both sides exchange the mechanism's messages, and the controller ends with [`Frame::Accepted`].
+//! Any listener may send [`Frame::Refused`] in place of a frame or of HTTP/2. A later version needs a new kind of first frame.
+
+use headwater_client::Streams;
+use headwater_security::Secret;
+use std::io::{self, ErrorKind};
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+/// The largest content of a frame.
+const CONTENT_BYTES_MAX: u32 = 64 * 1024;
+
+/// Characters of a refusal that the caller keeps.
+const REASON_CHARS_MAX: usize = 300;
+
+/// How long a refused caller may take to leave.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The kinds of frames. None of them begins TLS, HTTP/2 or a request of Kafka.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+#[repr(u8)]
+pub enum Frame {
+    /// The name of the mechanism.
+    Mechanism = b'1',
+    /// A message of the mechanism.
+    Message = b'M',
+    /// The session's lifetime in ms, in eight bytes. It is empty if there is no limit.
+    Accepted = b'A',
+    /// A reason for the caller's log.
+    Refused = b'R',
+}
+
+impl Frame {
+    /// Sends a frame of this kind.
+    ///
+    /// # Errors
+    /// The connection has ended.
+    pub async fn write(self, streams: &mut Streams, content: &[u8]) -> io::Result<()> {
+        let length = u32::try_from(content.len()).map_err(io::Error::other)?;
+        let frame = Secret::from([&[self as u8][..], &length.to_be_bytes(), content].concat());
+        streams.writer.write_all(frame.expose()).await?;
+        streams.writer.flush().await
+    }
+
+    /// Receives a frame of this kind.
+    ///
+    /// # Errors
+    /// `InvalidData` for a refusal, another kind or too long a frame.
+    pub async fn read(self, streams: &mut Streams) -> io::Result<Secret> {
+        let invalid = |why: &str| Err(io::Error::new(ErrorKind::InvalidData, why));
+        let kind = streams.reader.read_u8().await?;
+        let is_refusal = kind == Frame::Refused as u8;
+        if kind != self as u8 && !is_refusal {
+            return invalid("only one side uses SASL");
+        }
+        let length = streams.reader.read_u32().await?;
+        if length > CONTENT_BYTES_MAX {
+            return invalid("a message of the login is too long");
+        }
+        let mut content = vec![0; length as usize];
+        streams.reader.read_exact(&mut content).await?;
+        if is_refusal { invalid(&reason(&content)) } else { Ok(content.into()) }
+    }
+}
+
+/// Tells a caller why it is refused, and waits until it leaves. An earlier close could discard the reason.
+pub async fn refuse(mut streams: Streams, why: &str) {
+    let told = async {
+        Frame::Refused.write(&mut streams, why.as_bytes()).await?;
+        streams.writer.shutdown().await?;
+        tokio::io::copy(&mut streams.reader.take(CONTENT_BYTES_MAX.into()), &mut tokio::io::sink())
+            .await
+    };
+    // The caller is refused in any case.
+    let _ = tokio::time::timeout(LEAVE_TIMEOUT, told).await;
+}
+
+/// The reason, if the first bytes from a controller are a refusal.
+pub(super) fn refusal_in(first: &[u8]) -> Option<String> {
+    let rest = first.strip_prefix(&[Frame::Refused as u8])?;
+    Some(reason(rest.get(size_of::<u32>()..).unwrap_or_default()))
+}
+
+fn reason(content: &[u8]) -> String {
+    let text: String = String::from_utf8_lossy(content).chars().take(REASON_CHARS_MAX).collect();
+    format!("it says {text:?}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    async fn read(bytes: &[u8]) -> io::Result<Secret> {
+        let (reader, writer) =
+            (Box::new(io::Cursor::new(bytes.to_vec())), Box::new(tokio::io::sink()));
+        Frame::Message.read(&mut Streams { reader, writer }).await
+    }
+
+    #[tokio::test]
+    async fn only_a_whole_frame_of_the_expected_kind_and_a_bounded_length_is_read() {
+        let frame = b"M\0\0\0\x02hi";
+        assert_eq!(read(frame).await.unwrap().expose(), b"hi");
+        for cut in 0..frame.len() {
+            assert_eq!(read(&frame[..cut]).await.unwrap_err().kind(), ErrorKind::UnexpectedEof);
+        }
+        assert!(read(&[&b"M\0\x01\0\0"[..], &vec![0; 1 << 16]].concat()).await.is_ok());
+        for (bytes, expected) in [
+            (&b"M\0\x01\0\x01"[..], "too long"),
+            (b"M\xff\xff\xff\xff", "too long"),
+            (b"PRI * HTTP/2.0", "uses SASL"),
+            (b"R\0\0\0\x03no\n", r#"it says "no\n""#),
+        ] {
+            assert!(read(bytes).await.unwrap_err().to_string().ends_with(expected), "{expected}");
+        }
+    }
+}
