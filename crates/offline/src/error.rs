@@ -86,6 +86,9 @@ pub enum Error {
     /// The cluster of this node decides nothing while the node is stopped.
     #[error("node {0} belongs to a cluster, and no active controller answers")]
     NoActiveController(BrokerId),
+    /// The controllers do not let the caller in, for this reason.
+    #[error("{0}")]
+    Rejected(String),
     /// The controller did not confirm the topic of this name.
     #[error("topic {0}: {1}")]
     NotAdopted(String, #[source] CommandError),
@@ -136,6 +139,9 @@ impl Error {
             Self::NoActiveController(_) => {
                 "stop only this node, and start the others; most voters must run without it, so a quorum of one or \
                  two needs more voters first"
+            }
+            Self::Rejected(_) => {
+                "give --command-config with the TLS and SASL settings of the controller listener, for a user with CLUSTER_ACTION"
             }
             Self::ControllersRun(_) => {
                 "if most voters still have their folders, start this node as it is; only if they are lost for good, \

@@ -73,7 +73,10 @@ const EDGES: [(&str, &[&str]); 28] = [
     ("headwater-server", &["broker", "metadata", "security", "service", "types"]),
     ("headwater-service", &[]),
     ("headwater-operations", &["client", "metadata", "protocol", "security", "types"]),
-    ("headwater-offline", &["controller", "log", "metadata", "protocol", "security", "types"]),
+    (
+        "headwater-offline",
+        &["client", "controller", "log", "metadata", "protocol", "security", "types"],
+    ),
     ("headwater-cli", &["commands"]),
     (
         "headwater-commands",

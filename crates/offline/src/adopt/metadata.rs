@@ -102,6 +102,9 @@ fn decide_in(
         Err(error) if error.code == ErrorCode::NotController => {
             Err(Error::NoActiveController(place.identity.node))
         }
+        Err(error) if error.code == ErrorCode::ClusterAuthorizationFailed => {
+            Err(Error::Rejected(error.message.unwrap_or_default()))
+        }
         reply => Ok(reply.and_then(outcome_of)),
     };
     commands.map(decide).collect()

@@ -18,6 +18,7 @@ use crate::folder::Offline;
 use crate::locks::{LOCK, lock, lock_for_reading};
 use crate::quorum::Stopped;
 use crate::{Error, Progress, system};
+use headwater_client::Security;
 use headwater_controller::shell::OtherControllers;
 use headwater_log::LockGuard;
 use headwater_log::check::{check_journal, find_damaged_files, folder_identity};
@@ -46,6 +47,8 @@ pub struct Options {
     pub fill_missing: bool,
     /// Abort open transactions.
     pub abort_transactions: bool,
+    /// TLS and the login for the controller listener of the other nodes. The user needs CLUSTER_ACTION.
+    pub security: Security,
 }
 
 impl Options {
@@ -85,8 +88,9 @@ pub fn plan(options: &Options) -> Result<Plan, Error> {
         own_locks.extend(lock_for_reading(&*place.disk, metadata)?);
     }
     refuse_journaled_sources(&place, &topics)?;
-    let Stopped { node, image, others: mut cluster, .. } =
+    let Stopped { node, image, others, .. } =
         Stopped::read(&place.disk, &place.metadata, place.identity.node)?;
+    let mut cluster = others.map(|others| others.with_security(options.security.clone()));
     image.broker(node).ok_or(Error::NotRegistered(node))?;
     let has_other_brokers = image.brokers().any(|broker| broker.id != node);
     let has_coordinator = topics.iter().any(|topic| topic.name == TRANSACTIONS_TOPIC);

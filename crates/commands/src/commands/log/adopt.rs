@@ -3,7 +3,7 @@
 use super::watcher::Watcher;
 use crate::commands::config::parse_pair;
 use crate::exit::{Failure, Failures};
-use crate::options::Format;
+use crate::options::Global;
 use crate::output::{conclude, printable};
 use crate::progress::shown_bytes;
 use clap::Args;
@@ -17,6 +17,7 @@ use std::path::PathBuf;
 /// wrote (also one that crashed), or a partition that was moved aside. The folders are copied; the
 /// topic keeps its id. Without --execute it only says what it would do. The broker must be stopped.
 /// In a cluster the other nodes must run, and the topic gets a new id and one replica.
+/// If their controller listener has TLS or SASL, --command-config gives the settings for it.
 #[derive(Debug, Args)]
 pub struct Adopt {
     /// Folders of partitions, or log folders
@@ -61,7 +62,7 @@ pub struct Adopt {
 }
 
 impl Adopt {
-    pub fn run(self, format: Format) -> Result<(), Failures> {
+    pub fn run(self, global: &Global) -> Result<(), Failures> {
         let mut options = Options::new(self.sources, self.data);
         options.metadata_dir = self.metadata_dir;
         options.topics = self.topic;
@@ -70,6 +71,7 @@ impl Adopt {
         options.transactions = self.transactions;
         options.fill_missing = self.fill_missing;
         options.abort_transactions = self.abort_transactions;
+        options.security = global.client.security.clone();
         let plan = adopt::plan(&options)?;
         let report = match self.execute {
             true => plan.execute(&mut Watcher::new("adopting"))?,
@@ -77,7 +79,7 @@ impl Adopt {
         };
         let refusal = report.is_refused().then(|| Failure::failed("nothing was adopted"));
         conclude(
-            format,
+            global.output,
             report.error.iter().map(Failure::from).chain(refusal).collect(),
             &report,
             table,

@@ -53,6 +53,6 @@ pub fn run(global: &Global, command: Command) -> Result<(), Failures> {
         Command::Recover(command) => command.run(global.output),
         Command::Format(command) => command.run(global.output),
         Command::Compact(command) => command.run(global),
-        Command::Adopt(command) => command.run(global.output),
+        Command::Adopt(command) => command.run(global),
     }
 }
