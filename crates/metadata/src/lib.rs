@@ -27,6 +27,8 @@
 pub mod command;
 pub mod config;
 pub mod decide;
+#[doc(hidden)]
+pub mod extension;
 pub mod image;
 mod known_users;
 pub mod limits;

@@ -53,6 +53,12 @@ pub const BROKERS_MAX: usize = 10_000;
 /// Listeners, log folders and features of one broker, each.
 pub const BROKER_LIST_MAX: usize = 1_000;
 
+/// ACLs, SCRAM users, entities with quotas and delegation tokens of a cluster, each.
+pub const SECURITY_ENTRIES_MAX: usize = 1_000_000;
+
+/// Delegation tokens that one principal has requested and that have not expired. Each user may create tokens.
+pub const TOKENS_PER_REQUESTER_MAX: usize = 10_000;
+
 const _: () = assert!(PARTITIONS_PER_TOPIC_MAX <= RECORDS_PER_COMMAND_MAX);
 const _: () = assert!(PARTITIONS_PER_TOPIC_MAX <= PARTITIONS_PER_CLUSTER_MAX);
 const _: () = assert!(RECORDS_PER_COMMAND_MAX <= ITEMS_PER_COMMAND_MAX);

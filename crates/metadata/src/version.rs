@@ -5,11 +5,14 @@ use crate::image::FeatureRange;
 /// The feature's name.
 pub const FEATURE: &str = "headwater.version";
 
-/// The level at which a cluster begins. A single node stays there, so that the first release can open its folders.
+/// The level at which a cluster begins. A single node stays there until it needs another, so that the first release can open its folders.
 pub const FIRST: i16 = 1;
 
 /// The level that allows records about the members of the quorum.
 pub const MEMBERS: i16 = 2;
 
+/// The level that allows ACLs, SCRAM users, client quotas and delegation tokens. The first of them raises the level.
+pub const SECURITY: i16 = 3;
+
 /// The levels that this program supports.
-pub const SUPPORTED: FeatureRange = FeatureRange { min_level: FIRST, max_level: MEMBERS };
+pub const SUPPORTED: FeatureRange = FeatureRange { min_level: FIRST, max_level: SECURITY };

@@ -67,6 +67,8 @@ fn generate(root: &Path, target: &Target) -> Result<String> {
     config.btree_map(["."]);
     // Ids are compared, ordered and copied all over the place.
     config.type_attribute(".headwater.metadata.Id", "#[derive(PartialOrd, Ord)]");
+    // It may hold a secret, so it has a `Debug` of its own.
+    config.skip_debug([".headwater.metadata.ConfigRecord"]);
     if target.services {
         config.bytes(["."]);
         config.service_generator(

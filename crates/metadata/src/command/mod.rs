@@ -9,7 +9,7 @@ mod configs;
 mod partitions;
 mod quorum;
 mod topics;
-mod wire;
+pub(crate) mod wire;
 
 pub use brokers::{
     AllocateProducerIds, BrokerStateChange, ChangeBrokerState, FeatureUpdate, LoseDirectories,
@@ -35,6 +35,8 @@ use headwater_types::{BrokerId, ErrorCode, ProducerId, TopicPartition};
 #[derive(Clone, Debug, PartialEq)]
 pub enum Command {
     /// Fixes the cluster's id and its features: the first leader's first command.
+    ///
+    /// It also carries the commands that are newer than this enum. Pass it on unchanged.
     InitializeCluster(InitializeCluster),
     /// Makes a broker's incarnation known.
     RegisterBroker(RegisterBroker),
@@ -91,7 +93,7 @@ pub enum Command {
 }
 
 /// Fixes the cluster's id.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct InitializeCluster {
     /// The id that the cluster gets unless it has one.
     pub cluster_id: String,

@@ -59,19 +59,8 @@ fn check(
     if let Some(reason) = unsupported(&who, supported.map(|(_, range)| *range), update.level) {
         return refuse(reason);
     }
-    for broker in image.brokers() {
-        let range = broker.features.get(update.name.as_str()).copied();
-        let who = format!("Broker {}", broker.id);
-        if let Some(reason) = unsupported(&who, range, update.level) {
-            return refuse(reason);
-        }
-    }
-    for member in image.members().filter(|_| update.name == version::FEATURE) {
-        let range = FeatureRange { min_level: version::FIRST, max_level: member.version_max };
-        let who = format!("Node {}", member.node);
-        if let Some(reason) = unsupported(&who, Some(range), update.level) {
-            return refuse(reason);
-        }
+    if let Some(reason) = unsupported_by_node(image, &update.name, update.level) {
+        return refuse(reason);
     }
     let current = image.feature_level(&update.name);
     if update.level < current && update.upgrade_type == UpgradeType::Upgrade {
@@ -94,6 +83,51 @@ fn check(
         ));
     }
     Ok(())
+}
+
+/// Raises `headwater.version` before the first record that needs the level.
+pub(super) fn require(out: &mut Emitter, level: i16) -> Result<(), CommandError> {
+    if is_below(out.image(), level) {
+        check_nodes_support(out.image(), level)?;
+        let record = FeatureLevelRecord { name: version::FEATURE.to_owned(), level: level.into() };
+        out.emit(Kind::FeatureLevel(record))?;
+    }
+    Ok(())
+}
+
+/// A program that embeds the controller may run it without the feature.
+fn is_below(image: &Image, level: i16) -> bool {
+    (version::FIRST..level).contains(&image.feature_level(version::FEATURE))
+}
+
+/// Checks that the cluster has a level of `headwater.version`, or can rise to it.
+///
+/// # Errors
+///
+/// A node is too old. The text names it.
+#[doc(hidden)]
+pub fn check_nodes_support(image: &Image, level: i16) -> Result<(), CommandError> {
+    match unsupported_by_node(image, version::FEATURE, level).filter(|_| is_below(image, level)) {
+        None => Ok(()),
+        Some(reason) => {
+            let reason = reason.trim_end_matches('.');
+            let text = format!(
+                "This change needs headwater.version {level}. {reason}. Upgrade that node, or remove it."
+            );
+            Err(CommandError::new(ErrorCode::UnsupportedVersion, text))
+        }
+    }
+}
+
+fn unsupported_by_node(image: &Image, name: &str, level: i16) -> Option<String> {
+    let brokers = image
+        .brokers()
+        .map(|broker| (format!("Broker {}", broker.id), broker.features.get(name).copied()));
+    let members = image.members().filter(|_| name == version::FEATURE).map(|member| {
+        let range = FeatureRange { min_level: version::FIRST, max_level: member.version_max };
+        (format!("Node {}", member.node), Some(range))
+    });
+    brokers.chain(members).find_map(|(who, range)| unsupported(&who, range, level))
 }
 
 /// Why a node cannot live with a level, if it cannot. One that does not know a feature lives with

@@ -8,6 +8,7 @@ mod adopt;
 mod brokers;
 mod configs;
 mod elections;
+mod extensions;
 mod features;
 mod folders;
 mod partitions;
@@ -23,11 +24,14 @@ mod topic_changes;
 mod topics;
 mod transition;
 
+#[doc(hidden)]
+pub use features::check_nodes_support;
 pub use placement::Placer;
 pub use topic_changes::{INTERNAL_TOPICS, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 pub use topics::{DEFAULT_REPLICATION_FACTOR_MAX, check_assignment, check_topic_name};
 
 use crate::command::{Command, CommandError, CommandReply, InitializeCluster};
+use crate::extension::Extension;
 use crate::image::{ConfigResource, Configs, FeatureRange, Image, ImageBuilder};
 use crate::limits;
 use crate::record::{ClusterRecord, FeatureLevelRecord, Kind, MetadataRecord};
@@ -186,7 +190,13 @@ pub fn decide(
     let mut emitter = Emitter::new(image);
     let out = &mut emitter;
     let reply = match command {
-        Command::InitializeCluster(command) => initialize_cluster(out, command)?,
+        Command::InitializeCluster(command) => match Extension::inside(command) {
+            None => initialize_cluster(out, command)?,
+            Some(Ok(extension)) => extensions::decide(out, extension, context)?.into(),
+            Some(Err(error)) => {
+                return Err(CommandError::new(ErrorCode::UnsupportedVersion, error.to_string()));
+            }
+        },
         Command::RegisterBroker(command) => brokers::register(out, command, context)?,
         Command::RegisterBrokerAfter { registration, replaced_epoch } => {
             brokers::check_replaced(out.image(), registration, *replaced_epoch)?;

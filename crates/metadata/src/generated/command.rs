@@ -6,7 +6,7 @@
 pub struct Command {
     #[prost(
         oneof = "command::Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 30, 31, 32"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 30, 31, 32, 40"
     )]
     pub kind: ::core::option::Option<command::Kind>,
 }
@@ -60,6 +60,9 @@ pub mod command {
         RemoveVoter(super::VoterKey),
         #[prost(message, tag = "32")]
         DescribeQuorum(super::Done),
+        /// An encoded Extension.
+        #[prost(bytes, tag = "40")]
+        Extension(::prost::alloc::vec::Vec<u8>),
     }
 }
 /// A node and its metadata folder.
@@ -420,7 +423,7 @@ pub struct Partitions {
 /// What became of a command.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Outcome {
-    #[prost(oneof = "outcome::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 30")]
+    #[prost(oneof = "outcome::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 30, 40")]
     pub kind: ::core::option::Option<outcome::Kind>,
 }
 /// Nested message and enum types in `Outcome`.
@@ -456,6 +459,9 @@ pub mod outcome {
         PartitionsReassigned(super::Items),
         #[prost(message, tag = "30")]
         Quorum(super::QuorumProgress),
+        /// An encoded ExtensionReply.
+        #[prost(bytes, tag = "40")]
+        Extension(::prost::alloc::vec::Vec<u8>),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -565,4 +571,195 @@ pub struct PartitionItem {
     pub partition: ::core::option::Option<Partition>,
     #[prost(message, optional, tag = "2")]
     pub error: ::core::option::Option<Error>,
+}
+/// A command from `headwater.version` 3 on.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Extension {
+    #[prost(oneof = "extension::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
+    pub kind: ::core::option::Option<extension::Kind>,
+}
+/// Nested message and enum types in `Extension`.
+pub mod extension {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Kind {
+        #[prost(message, tag = "1")]
+        CreateAcls(super::Acls),
+        #[prost(message, tag = "2")]
+        DeleteAcls(super::Acls),
+        #[prost(message, tag = "3")]
+        AlterScram(super::AlterScram),
+        #[prost(message, tag = "4")]
+        AlterQuotas(super::AlterQuotas),
+        #[prost(message, tag = "5")]
+        CreateToken(super::CreateToken),
+        #[prost(message, tag = "6")]
+        RenewToken(super::ChangeToken),
+        #[prost(message, tag = "7")]
+        ExpireToken(super::ChangeToken),
+        #[prost(message, tag = "8")]
+        RemoveExpiredTokens(super::Done),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExtensionReply {
+    #[prost(oneof = "extension_reply::Kind", tags = "1, 2, 3")]
+    pub kind: ::core::option::Option<extension_reply::Kind>,
+}
+/// Nested message and enum types in `ExtensionReply`.
+pub mod extension_reply {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Kind {
+        #[prost(message, tag = "1")]
+        Items(super::Items),
+        #[prost(message, tag = "2")]
+        Acls(super::AclLists),
+        #[prost(message, tag = "3")]
+        Token(super::Token),
+    }
+}
+/// A record from `headwater.version` 3 on. The metadata log stores it in a ConfigRecord.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExtensionRecord {
+    #[prost(oneof = "extension_record::Kind", tags = "1, 2, 3, 4, 5, 6")]
+    pub kind: ::core::option::Option<extension_record::Kind>,
+}
+/// Nested message and enum types in `ExtensionRecord`.
+pub mod extension_record {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Kind {
+        #[prost(message, tag = "1")]
+        Acl(super::Acl),
+        #[prost(message, tag = "2")]
+        RemoveAcl(super::Acl),
+        #[prost(message, tag = "3")]
+        Scram(super::ScramChange),
+        #[prost(message, tag = "4")]
+        Quota(super::QuotaChange),
+        #[prost(message, tag = "5")]
+        Token(super::Token),
+        #[prost(string, tag = "6")]
+        RemoveToken(::prost::alloc::string::String),
+    }
+}
+/// An ACL or a filter, with Kafka's numbers. Only a filter may lack a text.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Acl {
+    #[prost(int32, tag = "1")]
+    pub resource_type: i32,
+    #[prost(string, optional, tag = "2")]
+    pub name: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(int32, tag = "3")]
+    pub pattern: i32,
+    #[prost(string, optional, tag = "4")]
+    pub principal: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "5")]
+    pub host: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(int32, tag = "6")]
+    pub operation: i32,
+    #[prost(int32, tag = "7")]
+    pub permission: i32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Acls {
+    #[prost(message, repeated, tag = "1")]
+    pub acls: ::prost::alloc::vec::Vec<Acl>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AclLists {
+    #[prost(message, repeated, tag = "1")]
+    pub lists: ::prost::alloc::vec::Vec<Acls>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AlterScram {
+    #[prost(message, repeated, tag = "1")]
+    pub changes: ::prost::alloc::vec::Vec<ScramChange>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScramChange {
+    #[prost(string, tag = "1")]
+    pub user: ::prost::alloc::string::String,
+    /// 1: SCRAM-SHA-256, 2: SCRAM-SHA-512.
+    #[prost(int32, tag = "2")]
+    pub mechanism: i32,
+    /// Absent to delete it.
+    #[prost(message, optional, tag = "3")]
+    pub credential: ::core::option::Option<ScramCredential>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScramCredential {
+    #[prost(bytes = "vec", tag = "1")]
+    pub salt: ::prost::alloc::vec::Vec<u8>,
+    #[prost(bytes = "vec", tag = "2")]
+    pub stored_key: ::prost::alloc::vec::Vec<u8>,
+    #[prost(bytes = "vec", tag = "3")]
+    pub server_key: ::prost::alloc::vec::Vec<u8>,
+    #[prost(uint32, tag = "4")]
+    pub iterations: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AlterQuotas {
+    #[prost(message, repeated, tag = "1")]
+    pub changes: ::prost::alloc::vec::Vec<QuotaChange>,
+    #[prost(bool, tag = "2")]
+    pub validate_only: bool,
+}
+/// The empty name is the default entity.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QuotaChange {
+    #[prost(string, optional, tag = "1")]
+    pub user: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "2")]
+    pub client_id: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "3")]
+    pub ip: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "4")]
+    pub values: ::prost::alloc::vec::Vec<QuotaValue>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QuotaValue {
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    /// Absent to remove it.
+    #[prost(double, optional, tag = "2")]
+    pub value: ::core::option::Option<f64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateToken {
+    #[prost(string, tag = "1")]
+    pub owner: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub requester: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "3")]
+    pub renewers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(int64, tag = "4")]
+    pub lifetime_ms: i64,
+    #[prost(int64, tag = "5")]
+    pub period_ms: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeToken {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub by: ::prost::alloc::string::String,
+    #[prost(int64, tag = "3")]
+    pub period_ms: i64,
+}
+/// A delegation token. Its secret is computed from the id, and never stored.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Token {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub owner: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub requester: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "4")]
+    pub renewers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(int64, tag = "5")]
+    pub issued_ms: i64,
+    #[prost(int64, tag = "6")]
+    pub expiry_ms: i64,
+    #[prost(int64, tag = "7")]
+    pub max_ms: i64,
 }

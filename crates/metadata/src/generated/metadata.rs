@@ -213,6 +213,7 @@ pub struct PartitionRecord {
 }
 /// Sets or clears one config.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
 pub struct ConfigRecord {
     /// Kafka's number of the resource's type: 2 topic, 4 broker, 16 client metrics, 32 group.
     #[prost(int32, tag = "1")]

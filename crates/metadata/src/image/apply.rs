@@ -9,9 +9,11 @@ use super::{
     FeatureRange, Image, MemberImage, PartitionImage, Position, TopicImage, has_collision_chars,
     unified,
 };
+use crate::extension::Record;
 use crate::record::{
     BrokerRecord, ConfigRecord, Kind, MetadataRecord, PartitionRecord, TopicRecord, uuid,
 };
+use crate::version;
 use headwater_types::{BrokerId, DirectoryId, LeaderEpoch, TopicId};
 use rpds::VectorSync;
 use std::collections::BTreeSet;
@@ -142,7 +144,15 @@ impl ImageBuilder {
             Kind::Topic(record) => self.topic(record)?,
             Kind::RemoveTopic(record) => self.remove_topic(uuid(record.topic_id)),
             Kind::Partition(record) => self.partition(record)?,
-            Kind::Config(record) => self.config(record)?,
+            Kind::Config(record) => match Record::inside(record) {
+                None => self.config(record)?,
+                Some(Ok(record)) => self.image.extensions.apply(record),
+                // The controller refuses such an image and names its level. An error here would look like damage.
+                Some(Err(_))
+                    if self.image.feature_level(version::FEATURE)
+                        > version::SUPPORTED.max_level => {}
+                Some(Err(_)) => return Err(ApplyError::UnknownKind),
+            },
             Kind::ProducerIds(record) => {
                 self.image.next_producer_id =
                     self.image.next_producer_id.max(record.next_producer_id);

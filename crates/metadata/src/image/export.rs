@@ -68,6 +68,7 @@ impl Image {
             .chain(configs)
             .chain(topics)
             .chain(deleted)
+            .chain(self.extensions.to_records().map(|record| Kind::Config(record.wrap())))
             .map(MetadataRecord::from)
     }
 }

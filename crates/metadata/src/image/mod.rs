@@ -10,6 +10,7 @@ mod configs;
 mod deleted;
 mod delta;
 mod export;
+mod extensions;
 mod member;
 mod topic;
 
@@ -63,6 +64,7 @@ pub struct Image {
     partition_count: usize,
     next_producer_id: i64,
     last_broker_epoch: i64,
+    extensions: extensions::Extensions,
 }
 
 impl Image {

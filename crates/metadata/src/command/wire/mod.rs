@@ -4,6 +4,7 @@
 //! reads it; a test sends every command and every reply through both.
 
 mod commands;
+mod extensions;
 mod outcomes;
 mod quorum;
 #[cfg(test)]
@@ -56,7 +57,7 @@ pub fn decode_outcome(bytes: &[u8]) -> Result<Result<CommandReply, CommandError>
 }
 
 /// A type and the message that carries it.
-trait Wire: Sized {
+pub(crate) trait Wire: Sized {
     type Message;
 
     fn write(&self) -> Self::Message;

@@ -4,6 +4,7 @@ use super::{Wire, WireError, message, narrow, read_all, required, write_all};
 use crate::command::{
     AlteredPartition, CommandError, CommandReply, CreatedTopic, DeletedTopic, ItemResult,
 };
+use crate::extension::envelope;
 use crate::image::ConfigResource;
 use headwater_types::{BrokerId, ErrorCode, LeaderEpoch, ProducerId, TopicPartition, Uuid};
 use message::outcome::Kind;
@@ -15,9 +16,8 @@ impl Wire for Result<CommandReply, CommandError> {
         let kind = match self {
             Err(error) => Kind::Error(error.write()),
             Ok(CommandReply::Done) => Kind::Done(message::Done {}),
-            Ok(CommandReply::ClusterInitialized { cluster_id }) => {
-                Kind::ClusterInitialized(cluster_id.clone())
-            }
+            Ok(CommandReply::ClusterInitialized { cluster_id }) => envelope::open(cluster_id)
+                .map_or_else(|| Kind::ClusterInitialized(cluster_id.clone()), Kind::Extension),
             Ok(CommandReply::Quorum(quorum)) => Kind::Quorum(quorum.write()),
             Ok(CommandReply::BrokerRegistered { epoch }) => Kind::BrokerRegistered(*epoch),
             Ok(CommandReply::TopicsCreated(topics)) => {
@@ -57,6 +57,7 @@ impl Wire for Result<CommandReply, CommandError> {
             Kind::Error(error) => return Ok(Err(CommandError::read(error)?)),
             Kind::Done(_) => CommandReply::Done,
             Kind::ClusterInitialized(cluster_id) => CommandReply::ClusterInitialized { cluster_id },
+            Kind::Extension(bytes) => envelope::reply(&bytes),
             Kind::Quorum(quorum) => CommandReply::Quorum(Wire::read(quorum)?),
             Kind::BrokerRegistered(epoch) => CommandReply::BrokerRegistered { epoch },
             Kind::TopicsCreated(all) => CommandReply::TopicsCreated(read_all(all.topics)?),

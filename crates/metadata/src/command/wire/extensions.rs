@@ -1,0 +1,262 @@
+//! Extensions, their replies and their records.
+
+use super::{Wire, WireError, message, narrow, read_all, write_all};
+use crate::extension::{
+    DelegationToken, Extension, QuotaChange, QuotaEntity, QuotaKey, Record, Reply, ScramChange,
+};
+use headwater_security::acl::{Acl, AclFilter, Fields};
+use headwater_security::sasl::{ScramCredential, ScramHash};
+use message::extension::Kind;
+use message::extension_record::Kind as RecordKind;
+use message::extension_reply::Kind as ReplyKind;
+
+impl Wire for Extension {
+    type Message = message::Extension;
+
+    fn write(&self) -> Self::Message {
+        let kind = match self.clone() {
+            Self::CreateAcls(acls) => Kind::CreateAcls(acls.write()),
+            Self::DeleteAcls(filters) => Kind::DeleteAcls(filters.write()),
+            Self::AlterScram(changes) => {
+                Kind::AlterScram(message::AlterScram { changes: write_all(&changes) })
+            }
+            Self::AlterQuotas { changes, validate_only } => {
+                Kind::AlterQuotas(message::AlterQuotas {
+                    changes: write_all(&changes),
+                    validate_only,
+                })
+            }
+            Self::CreateToken { owner, requester, renewers, lifetime_ms, period_ms } => {
+                Kind::CreateToken(message::CreateToken {
+                    owner,
+                    requester,
+                    renewers,
+                    lifetime_ms,
+                    period_ms,
+                })
+            }
+            Self::RenewToken { id, by, period_ms } => {
+                Kind::RenewToken(message::ChangeToken { id, by, period_ms })
+            }
+            Self::ExpireToken { id, by, period_ms } => {
+                Kind::ExpireToken(message::ChangeToken { id, by, period_ms })
+            }
+            Self::RemoveExpiredTokens => Kind::RemoveExpiredTokens(message::Done {}),
+        };
+        message::Extension { kind: Some(kind) }
+    }
+
+    fn read(message: Self::Message) -> Result<Self, WireError> {
+        Ok(match message.kind.ok_or(WireError::Invalid("kind"))? {
+            Kind::CreateAcls(acls) => Self::CreateAcls(Wire::read(acls)?),
+            Kind::DeleteAcls(filters) => Self::DeleteAcls(Wire::read(filters)?),
+            Kind::AlterScram(all) => Self::AlterScram(read_all(all.changes)?),
+            Kind::AlterQuotas(message::AlterQuotas { changes, validate_only }) => {
+                Self::AlterQuotas { changes: read_all(changes)?, validate_only }
+            }
+            Kind::CreateToken(message::CreateToken {
+                owner,
+                requester,
+                renewers,
+                lifetime_ms,
+                period_ms,
+            }) => Self::CreateToken { owner, requester, renewers, lifetime_ms, period_ms },
+            Kind::RenewToken(message::ChangeToken { id, by, period_ms }) => {
+                Self::RenewToken { id, by, period_ms }
+            }
+            Kind::ExpireToken(message::ChangeToken { id, by, period_ms }) => {
+                Self::ExpireToken { id, by, period_ms }
+            }
+            Kind::RemoveExpiredTokens(_) => Self::RemoveExpiredTokens,
+        })
+    }
+}
+
+impl Wire for Reply {
+    type Message = message::ExtensionReply;
+
+    fn write(&self) -> Self::Message {
+        let kind = match self {
+            Self::Items(items) => ReplyKind::Items(message::Items { items: write_all(items) }),
+            Self::Acls(lists) => ReplyKind::Acls(message::AclLists { lists: write_all(lists) }),
+            Self::Token(token) => ReplyKind::Token(token.write()),
+        };
+        message::ExtensionReply { kind: Some(kind) }
+    }
+
+    fn read(message: Self::Message) -> Result<Self, WireError> {
+        Ok(match message.kind.ok_or(WireError::Invalid("kind"))? {
+            ReplyKind::Items(all) => Self::Items(read_all(all.items)?),
+            ReplyKind::Acls(all) => Self::Acls(read_all(all.lists)?),
+            ReplyKind::Token(token) => Self::Token(Wire::read(token)?),
+        })
+    }
+}
+
+impl Wire for Record {
+    type Message = message::ExtensionRecord;
+
+    fn write(&self) -> Self::Message {
+        let kind = match self {
+            Self::Acl(acl) => RecordKind::Acl(acl.write()),
+            Self::RemoveAcl(acl) => RecordKind::RemoveAcl(acl.write()),
+            Self::Scram(change) => RecordKind::Scram(change.write()),
+            Self::Quota(change) => RecordKind::Quota(change.write()),
+            Self::Token(token) => RecordKind::Token(token.write()),
+            Self::RemoveToken(id) => RecordKind::RemoveToken(id.clone()),
+        };
+        message::ExtensionRecord { kind: Some(kind) }
+    }
+
+    fn read(message: Self::Message) -> Result<Self, WireError> {
+        Ok(match message.kind.ok_or(WireError::Invalid("kind"))? {
+            RecordKind::Acl(acl) => Self::Acl(Wire::read(acl)?),
+            RecordKind::RemoveAcl(acl) => Self::RemoveAcl(Wire::read(acl)?),
+            RecordKind::Scram(change) => Self::Scram(Wire::read(change)?),
+            RecordKind::Quota(change) => Self::Quota(Wire::read(change)?),
+            RecordKind::Token(token) => Self::Token(Wire::read(token)?),
+            RecordKind::RemoveToken(id) => Self::RemoveToken(id),
+        })
+    }
+}
+
+fn write_fields<'a>(fields: Fields<impl Into<Option<&'a str>>>) -> message::Acl {
+    message::Acl {
+        resource_type: fields.resource_type.into(),
+        name: fields.name.into().map(Into::into),
+        pattern: fields.pattern.into(),
+        principal: fields.principal.into().map(Into::into),
+        host: fields.host.into().map(Into::into),
+        operation: fields.operation.into(),
+        permission: fields.permission.into(),
+    }
+}
+
+fn read_fields<'a, T>(
+    message: &'a message::Acl,
+    text: fn(Option<&'a str>) -> T,
+) -> Result<Fields<T>, WireError> {
+    Ok(Fields {
+        resource_type: narrow(message.resource_type, "resource type")?,
+        name: text(message.name.as_deref()),
+        pattern: narrow(message.pattern, "pattern type")?,
+        principal: text(message.principal.as_deref()),
+        host: text(message.host.as_deref()),
+        operation: narrow(message.operation, "operation")?,
+        permission: narrow(message.permission, "permission")?,
+    })
+}
+
+impl Wire for Acl {
+    type Message = message::Acl;
+
+    fn write(&self) -> Self::Message {
+        write_fields(self.fields())
+    }
+
+    fn read(message: Self::Message) -> Result<Self, WireError> {
+        Self::from_fields(read_fields(&message, Option::unwrap_or_default)?)
+            .map_err(|_| WireError::Invalid("ACL"))
+    }
+}
+
+impl Wire for AclFilter {
+    type Message = message::Acl;
+
+    fn write(&self) -> Self::Message {
+        write_fields(self.fields())
+    }
+
+    fn read(message: Self::Message) -> Result<Self, WireError> {
+        Self::from_fields(read_fields(&message, |text| text)?)
+            .map_err(|_| WireError::Invalid("ACL filter"))
+    }
+}
+
+impl<T: Wire<Message = message::Acl>> Wire for Vec<T> {
+    type Message = message::Acls;
+
+    fn write(&self) -> Self::Message {
+        message::Acls { acls: write_all(self) }
+    }
+
+    fn read(message: Self::Message) -> Result<Self, WireError> {
+        read_all(message.acls)
+    }
+}
+
+impl Wire for ScramChange {
+    type Message = message::ScramChange;
+
+    fn write(&self) -> Self::Message {
+        let credential = self.credential.as_ref().map(|one| message::ScramCredential {
+            salt: one.salt.clone(),
+            stored_key: one.stored_key.expose().to_vec(),
+            server_key: one.server_key.expose().to_vec(),
+            iterations: one.iterations,
+        });
+        message::ScramChange {
+            user: self.user.clone(),
+            mechanism: self.hash.code().into(),
+            credential,
+        }
+    }
+
+    fn read(message: Self::Message) -> Result<Self, WireError> {
+        let hash = ScramHash::from_code(narrow(message.mechanism, "mechanism")?)
+            .ok_or(WireError::Invalid("mechanism"))?;
+        let credential = message.credential.map(|one| {
+            ScramCredential::new(
+                one.salt,
+                one.stored_key.into(),
+                one.server_key.into(),
+                one.iterations,
+            )
+        });
+        Ok(Self { user: message.user, hash, credential })
+    }
+}
+
+impl Wire for QuotaChange {
+    type Message = message::QuotaChange;
+
+    fn write(&self) -> Self::Message {
+        let QuotaEntity { user, client_id, ip } = &self.entity;
+        let [user, client_id, ip] =
+            [user, client_id, ip].map(|name| name.as_deref().map(Into::into));
+        message::QuotaChange { user, client_id, ip, values: write_all(&self.values) }
+    }
+
+    fn read(message: Self::Message) -> Result<Self, WireError> {
+        let message::QuotaChange { user, client_id, ip, values } = message;
+        let [user, client_id, ip] = [user, client_id, ip].map(|name| name.map(Into::into));
+        Ok(Self { entity: QuotaEntity { user, client_id, ip }, values: read_all(values)? })
+    }
+}
+
+impl Wire for (QuotaKey, Option<f64>) {
+    type Message = message::QuotaValue;
+
+    fn write(&self) -> Self::Message {
+        message::QuotaValue { key: self.0.name().to_owned(), value: self.1 }
+    }
+
+    fn read(message: Self::Message) -> Result<Self, WireError> {
+        Ok((QuotaKey::from_name(&message.key).ok_or(WireError::Invalid("quota"))?, message.value))
+    }
+}
+
+impl Wire for DelegationToken {
+    type Message = message::Token;
+
+    fn write(&self) -> Self::Message {
+        let Self { id, owner, requester, renewers, issued_ms, expiry_ms, max_ms } = self.clone();
+        message::Token { id, owner, requester, renewers, issued_ms, expiry_ms, max_ms }
+    }
+
+    fn read(message: Self::Message) -> Result<Self, WireError> {
+        let message::Token { id, owner, requester, renewers, issued_ms, expiry_ms, max_ms } =
+            message;
+        Ok(Self { id, owner, requester, renewers, issued_ms, expiry_ms, max_ms })
+    }
+}

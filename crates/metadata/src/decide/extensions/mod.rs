@@ -1,0 +1,171 @@
+//! The decisions about ACLs, SCRAM users, quotas and delegation tokens, with Kafka's codes.
+
+mod quotas;
+mod tokens;
+
+use super::topics::duplicates;
+use super::{DecideContext, Emitter, check_item_count, features};
+use crate::command::{CommandError, ItemResult};
+use crate::extension::{DelegationToken, Extension, Record, Reply, ScramChange};
+use crate::image::Image;
+use crate::limits::{CONFIG_VALUE_BYTES_MAX, RECORDS_PER_COMMAND_MAX, SECURITY_ENTRIES_MAX};
+use crate::record::Kind;
+use headwater_security::acl::{Acl, AclFilter};
+use headwater_security::sasl::SCRAM_ITERATIONS;
+use headwater_types::{ErrorCode, Uuid};
+
+/// Comparisons of a filter with an ACL in one command. The controller sends no heartbeats meanwhile.
+const COMPARISONS_MAX: usize = 100_000_000;
+
+pub(super) fn decide(
+    out: &mut Emitter,
+    extension: Extension,
+    context: &mut DecideContext<'_>,
+) -> Result<Reply, CommandError> {
+    let now_ms = context.now_ms;
+    match extension {
+        Extension::CreateAcls(acls) => each(out, &acls, create_acl),
+        Extension::DeleteAcls(filters) => delete_acls(out, &filters),
+        Extension::AlterScram(changes) => {
+            let twice = duplicates(changes.iter().map(|change| &change.user));
+            each(out, &changes, |image, change| {
+                if twice.contains(&change.user) {
+                    let text = "A user credential cannot be altered twice in the same request";
+                    return Err(CommandError::new(ErrorCode::DuplicateResource, text));
+                }
+                alter_scram(image, change)
+            })
+        }
+        Extension::AlterQuotas { changes, validate_only } => {
+            let reply = quotas::alter(out, &changes)?;
+            if validate_only {
+                out.discard();
+            }
+            Ok(reply)
+        }
+        Extension::CreateToken { owner, requester, renewers, lifetime_ms, period_ms } => {
+            let id = Uuid::from_random((context.ids)()).to_string();
+            let max_ms = now_ms.saturating_add(lifetime_ms);
+            let expiry_ms = now_ms.saturating_add(period_ms).min(max_ms);
+            tokens::create(
+                out,
+                DelegationToken {
+                    id,
+                    owner,
+                    requester,
+                    renewers,
+                    issued_ms: now_ms,
+                    expiry_ms,
+                    max_ms,
+                },
+            )
+        }
+        Extension::RenewToken { id, by, period_ms } => {
+            tokens::Change { id, by, period_ms, now_ms }.renew(out)
+        }
+        Extension::ExpireToken { id, by, period_ms } => {
+            tokens::Change { id, by, period_ms, now_ms }.expire(out)
+        }
+        Extension::RemoveExpiredTokens => {
+            tokens::remove_expired(out, now_ms).map(|()| Reply::Items(Vec::new()))
+        }
+    }
+}
+
+pub(super) fn emit(out: &mut Emitter, record: &Record) -> Result<(), CommandError> {
+    features::require(out, record.level())?;
+    out.emit(Kind::Config(record.wrap()))
+}
+
+/// Decides each item on its own. An item that changes nothing has no record.
+fn each<T>(
+    out: &mut Emitter,
+    items: &[T],
+    decide: impl Fn(&Image, &T) -> ItemResult<Option<Record>>,
+) -> Result<Reply, CommandError> {
+    check_item_count(items.len())?;
+    let mut results = Vec::with_capacity(items.len());
+    for item in items {
+        let decided = decide(out.image(), item).and_then(|record| record.map(bounded).transpose());
+        if let Ok(Some(record)) = &decided {
+            emit(out, record)?;
+        }
+        results.push(decided.map(drop));
+    }
+    Ok(Reply::Items(results))
+}
+
+/// A record must be no larger than a config, because a piece of a snapshot holds a fixed number of records.
+fn bounded(record: Record) -> ItemResult<Record> {
+    match record.wrap().value.map_or(0, |value| value.len()) {
+        ..=CONFIG_VALUE_BYTES_MAX => Ok(record),
+        bytes => Err(invalid(format!(
+            "The entry would take {bytes} bytes; {CONFIG_VALUE_BYTES_MAX} are allowed."
+        ))),
+    }
+}
+
+fn invalid(text: impl Into<String>) -> CommandError {
+    CommandError::new(ErrorCode::InvalidRequest, text)
+}
+
+fn check_room(count: usize, limit: usize, things: &str) -> ItemResult<()> {
+    if count >= limit {
+        let text = format!("There are {limit} {things}, which is the limit.");
+        return Err(CommandError::new(ErrorCode::PolicyViolation, text));
+    }
+    Ok(())
+}
+
+fn create_acl(image: &Image, acl: &Acl) -> ItemResult<Option<Record>> {
+    if image.acls().contains(acl) {
+        return Ok(None);
+    }
+    check_room(image.acls().len(), SECURITY_ENTRIES_MAX, "ACLs")?;
+    Ok(Some(Record::Acl(acl.clone())))
+}
+
+/// As in Kafka, each filter lists all that it matches, also where an earlier filter has matched the same.
+fn delete_acls(out: &mut Emitter, filters: &[AclFilter]) -> Result<Reply, CommandError> {
+    check_item_count(filters.len())?;
+    let before = out.image().acls().clone();
+    if filters.len().saturating_mul(before.len()) > COMPARISONS_MAX {
+        return Err(invalid("The request has too many filters for the ACLs of this cluster."));
+    }
+    let mut lists = Vec::with_capacity(filters.len());
+    let mut room = RECORDS_PER_COMMAND_MAX;
+    for filter in filters {
+        let matched: Vec<Acl> = before.matching(filter).take(room + 1).cloned().collect();
+        room = room.checked_sub(matched.len()).ok_or_else(|| {
+            invalid(format!("One request can delete at most {RECORDS_PER_COMMAND_MAX} ACLs."))
+        })?;
+        for acl in &matched {
+            if out.image().acls().contains(acl) {
+                emit(out, &Record::RemoveAcl(acl.clone()))?;
+            }
+        }
+        lists.push(matched);
+    }
+    Ok(Reply::Acls(lists))
+}
+
+fn alter_scram(image: &Image, change: &ScramChange) -> ItemResult<Option<Record>> {
+    let unacceptable = |text| Err(CommandError::new(ErrorCode::UnacceptableCredential, text));
+    let exists = image.scram(change.hash, &change.user).is_some();
+    match change.credential.as_ref().map(|credential| credential.iterations) {
+        _ if change.user.is_empty() => return unacceptable("Username must not be empty"),
+        Some(count) if count < *SCRAM_ITERATIONS.start() => {
+            return unacceptable("Too few iterations");
+        }
+        Some(count) if count > *SCRAM_ITERATIONS.end() => {
+            return unacceptable("Too many iterations");
+        }
+        _ if exists => {}
+        Some(_) => check_room(image.scram_users().len(), SECURITY_ENTRIES_MAX, "users")?,
+        None => {
+            let text = "Attempt to delete a user credential that does not exist";
+            return Err(CommandError::new(ErrorCode::ResourceNotFound, text));
+        }
+    }
+    Ok(Some(Record::Scram(change.clone())))
+}

@@ -1,0 +1,71 @@
+//! Creates, renews and expires delegation tokens (KIP-48).
+
+use super::{Emitter, bounded, check_room, emit};
+use crate::command::CommandError;
+use crate::extension::{DelegationToken, Record, Reply};
+use crate::limits::{RECORDS_PER_COMMAND_MAX, SECURITY_ENTRIES_MAX, TOKENS_PER_REQUESTER_MAX};
+use headwater_types::ErrorCode;
+
+pub(super) fn create(out: &mut Emitter, token: DelegationToken) -> Result<Reply, CommandError> {
+    let check = |out: &Emitter| {
+        let all = out.image().delegation_tokens();
+        check_room(all.len(), SECURITY_ENTRIES_MAX, "delegation tokens")?;
+        let own = all.filter(|other| other.requester == token.requester).count();
+        check_room(own, TOKENS_PER_REQUESTER_MAX, "delegation tokens of this requester")
+    };
+    if check(out).is_err() {
+        remove_expired(out, token.issued_ms)?;
+        check(out)?;
+    }
+    emit(out, &bounded(Record::Token(token.clone()))?)?;
+    Ok(Reply::Token(token))
+}
+
+/// Leaves room for one more record.
+pub(super) fn remove_expired(out: &mut Emitter, now_ms: i64) -> Result<(), CommandError> {
+    let image = out.image().clone();
+    let expired = image.delegation_tokens().filter(|token| token.expiry_ms < now_ms);
+    expired
+        .take(RECORDS_PER_COMMAND_MAX - 1)
+        .try_for_each(|token| emit(out, &Record::RemoveToken(token.id.clone())))
+}
+
+/// A new end for a token. Renewal and expiry check the same things, each in Kafka's order.
+pub(super) struct Change {
+    pub id: String,
+    pub by: String,
+    pub period_ms: i64,
+    pub now_ms: i64,
+}
+
+impl Change {
+    pub fn renew(&self, out: &mut Emitter) -> Result<Reply, CommandError> {
+        let mut token = self.find(out)?;
+        if token.expiry_ms < self.now_ms {
+            return Err(ErrorCode::DelegationTokenExpired.into());
+        }
+        self.check_sender(&token)?;
+        token.expiry_ms = self.now_ms.saturating_add(self.period_ms).min(token.max_ms);
+        emit(out, &Record::Token(token.clone()))?;
+        Ok(Reply::Token(token))
+    }
+
+    pub fn expire(&self, out: &mut Emitter) -> Result<Reply, CommandError> {
+        let token = self.find(out)?;
+        self.check_sender(&token)?;
+        if self.period_ms >= 0 {
+            return self.renew(out);
+        }
+        emit(out, &Record::RemoveToken(token.id.clone()))?;
+        Ok(Reply::Token(DelegationToken { expiry_ms: self.now_ms, ..token }))
+    }
+
+    fn find(&self, out: &Emitter) -> Result<DelegationToken, ErrorCode> {
+        out.image().delegation_token(&self.id).cloned().ok_or(ErrorCode::DelegationTokenNotFound)
+    }
+
+    fn check_sender(&self, token: &DelegationToken) -> Result<(), ErrorCode> {
+        let is_allowed = token.owner == self.by || token.renewers.contains(&self.by);
+        is_allowed.then_some(()).ok_or(ErrorCode::DelegationTokenOwnerMismatch)
+    }
+}

@@ -1,0 +1,125 @@
+//! Carries extensions inside the released types, in places that no client's request can fill.
+//!
+//! In memory a command and its reply stand in the place of the cluster's id. Between nodes they have fields of their own.
+//!
+//! A record is stored as a config of client metrics that has a topic id. An older Headwater can read that far enough to
+//! say that `headwater.version` is too new. It would report an unknown kind of record as damage.
+
+use super::{Extension, Record, Reply};
+use crate::command::wire::Wire;
+use crate::command::{Command, CommandReply, InitializeCluster, WireError};
+use crate::config::printable;
+use crate::image::ConfigResourceKind;
+use crate::record::{ConfigRecord, Id};
+use base64::prelude::{BASE64_STANDARD_NO_PAD as BASE64, Engine as _};
+use prost::Message;
+use std::fmt;
+
+/// No cluster's id begins with it.
+const MARK: &str = "\0extension:";
+
+const RECORD_TYPE: i32 = ConfigResourceKind::ClientMetrics as i32;
+const RECORD_NAME: &str = "extension";
+
+fn seal(bytes: &[u8]) -> String {
+    MARK.to_owned() + &BASE64.encode(bytes)
+}
+
+/// The encoded extension or reply that stands in the place of a cluster's id.
+pub(crate) fn open(cluster_id: &str) -> Option<Vec<u8>> {
+    Some(BASE64.decode(cluster_id.strip_prefix(MARK)?).unwrap_or_default())
+}
+
+pub(crate) fn command(bytes: &[u8]) -> Command {
+    Command::InitializeCluster(InitializeCluster { cluster_id: seal(bytes), features: Vec::new() })
+}
+
+pub(crate) fn reply(bytes: &[u8]) -> CommandReply {
+    CommandReply::ClusterInitialized { cluster_id: seal(bytes) }
+}
+
+fn decode<T: Wire<Message: Message + Default>>(bytes: &[u8]) -> Result<T, WireError> {
+    T::read(Message::decode(bytes)?)
+}
+
+impl From<Extension> for Command {
+    fn from(extension: Extension) -> Self {
+        command(&extension.write().encode_to_vec())
+    }
+}
+
+impl From<Reply> for CommandReply {
+    fn from(inner: Reply) -> Self {
+        reply(&inner.write().encode_to_vec())
+    }
+}
+
+impl Extension {
+    /// Whether a command carries an extension.
+    pub fn is_inside(command: &Command) -> bool {
+        matches!(command, Command::InitializeCluster(outer) if outer.cluster_id.starts_with(MARK))
+    }
+
+    pub(crate) fn inside(outer: &InitializeCluster) -> Option<Result<Self, WireError>> {
+        Some(decode(&open(&outer.cluster_id)?))
+    }
+}
+
+impl Reply {
+    pub(super) fn inside(outer: &CommandReply) -> Option<Self> {
+        let CommandReply::ClusterInitialized { cluster_id } = outer else { return None };
+        decode(&open(cluster_id)?).ok()
+    }
+}
+
+impl Record {
+    pub fn wrap(&self) -> ConfigRecord {
+        ConfigRecord {
+            resource_type: RECORD_TYPE,
+            topic_id: Some(Id::default()),
+            resource_name: String::new(),
+            name: RECORD_NAME.to_owned(),
+            value: Some(BASE64.encode(self.write().encode_to_vec())),
+        }
+    }
+
+    pub fn inside(outer: &ConfigRecord) -> Option<Result<Self, WireError>> {
+        (outer.resource_type == RECORD_TYPE && outer.topic_id.is_some()).then(|| {
+            let bytes = outer.value.as_ref().and_then(|text| BASE64.decode(text).ok());
+            decode(&bytes.ok_or(WireError::Invalid("value"))?)
+        })
+    }
+}
+
+impl fmt::Debug for InitializeCluster {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(extension) = Extension::inside(self) {
+            return extension.fmt(f);
+        }
+        f.debug_struct("InitializeCluster")
+            .field("cluster_id", &self.cluster_id)
+            .field("features", &self.features)
+            .finish()
+    }
+}
+
+impl fmt::Debug for ConfigRecord {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(Ok(record)) = Record::inside(self) {
+            return record.fmt(f);
+        }
+        let may_be_secret =
+            self.resource_type == ConfigResourceKind::Broker as i32 || self.name == RECORD_NAME;
+        let value = self
+            .value
+            .as_deref()
+            .map(|text| if may_be_secret { printable(&self.name, text) } else { text });
+        f.debug_struct("ConfigRecord")
+            .field("resource_type", &self.resource_type)
+            .field("topic_id", &self.topic_id)
+            .field("resource_name", &self.resource_name)
+            .field("name", &self.name)
+            .field("value", &value)
+            .finish()
+    }
+}

@@ -1,0 +1,120 @@
+//! Commands, replies and records from `headwater.version` 3 on: ACLs, SCRAM users, quotas and delegation tokens.
+//!
+//! `Command`, `CommandReply` and `record::Kind` are released and cannot get variants. The enums here can, and `envelope`
+//! carries them inside the released ones. So no shell knows them. A new feature adds variants here, messages in
+//! `command.proto`, and arms in `command/wire/extensions.rs`, `decide/extensions` and `image/extensions.rs`.
+
+pub(crate) mod envelope;
+mod quota;
+
+pub use quota::{QuotaChange, QuotaEntity, QuotaKey, Quotas};
+
+use crate::command::{CommandReply, ItemResult};
+use crate::version;
+use headwater_security::acl::{Acl, AclFilter};
+use headwater_security::sasl::{ScramCredential, ScramHash};
+
+/// A command. Principals have their type in front: `User:alice`.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub enum Extension {
+    /// Gets [`Reply::Items`]. An ACL that exists is no error.
+    CreateAcls(Vec<Acl>),
+    /// Gets [`Reply::Acls`].
+    DeleteAcls(Vec<AclFilter>),
+    /// Gets [`Reply::Items`].
+    AlterScram(Vec<ScramChange>),
+    /// Gets [`Reply::Items`].
+    AlterQuotas { changes: Vec<QuotaChange>, validate_only: bool },
+    /// Gets [`Reply::Token`]. The token expires after `period_ms`, and can be renewed within `lifetime_ms`.
+    CreateToken {
+        owner: String,
+        requester: String,
+        renewers: Vec<String>,
+        lifetime_ms: i64,
+        period_ms: i64,
+    },
+    /// Gets [`Reply::Token`].
+    RenewToken { id: String, by: String, period_ms: i64 },
+    /// Gets [`Reply::Token`]. A negative period removes the token.
+    ExpireToken { id: String, by: String, period_ms: i64 },
+    /// Gets an empty [`Reply::Items`].
+    RemoveExpiredTokens,
+}
+
+/// The answer to an [`Extension`].
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub enum Reply {
+    /// For each item of the command in order.
+    Items(Vec<ItemResult<()>>),
+    /// The ACLs that each filter has matched.
+    Acls(Vec<Vec<Acl>>),
+    /// The token after the change.
+    Token(DelegationToken),
+}
+
+impl Reply {
+    pub fn items(reply: CommandReply) -> Option<Vec<ItemResult<()>>> {
+        let Self::Items(items) = Self::inside(&reply)? else { return None };
+        Some(items)
+    }
+
+    pub fn acls(reply: CommandReply) -> Option<Vec<Vec<Acl>>> {
+        let Self::Acls(acls) = Self::inside(&reply)? else { return None };
+        Some(acls)
+    }
+
+    pub fn token(reply: CommandReply) -> Option<DelegationToken> {
+        let Self::Token(token) = Self::inside(&reply)? else { return None };
+        Some(token)
+    }
+}
+
+/// One change of the image.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Record {
+    Acl(Acl),
+    RemoveAcl(Acl),
+    Scram(ScramChange),
+    Quota(QuotaChange),
+    Token(DelegationToken),
+    RemoveToken(String),
+}
+
+impl Record {
+    /// The level of `headwater.version` from which the log may hold it.
+    pub fn level(&self) -> i16 {
+        match self {
+            Self::Acl(_)
+            | Self::RemoveAcl(_)
+            | Self::Scram(_)
+            | Self::Quota(_)
+            | Self::Token(_)
+            | Self::RemoveToken(_) => version::SECURITY,
+        }
+    }
+}
+
+/// Sets or deletes a user's credential for one mechanism.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ScramChange {
+    pub user: String,
+    pub hash: ScramHash,
+    /// `None` deletes it.
+    pub credential: Option<ScramCredential>,
+}
+
+/// A delegation token without its secret (KIP-48). Times are those of the controller's wall clock.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DelegationToken {
+    pub id: String,
+    pub owner: String,
+    pub requester: String,
+    pub renewers: Vec<String>,
+    pub issued_ms: i64,
+    /// At most `max_ms`.
+    pub expiry_ms: i64,
+    /// No renewal reaches beyond it.
+    pub max_ms: i64,
+}

@@ -1,0 +1,90 @@
+//! The part of the image that the records of [`extension`](crate::extension) make. A `Delta` does not tell of it.
+
+use super::Image;
+use crate::extension::{DelegationToken, QuotaChange, Quotas, Record, ScramChange};
+use headwater_security::acl::Acls;
+use headwater_security::sasl::{ScramCredential, ScramHash};
+use rpds::RedBlackTreeMapSync;
+use std::collections::BTreeMap;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Extensions {
+    acls: Acls,
+    /// Each user has at least one credential.
+    users: RedBlackTreeMapSync<String, BTreeMap<ScramHash, ScramCredential>>,
+    quotas: Quotas,
+    tokens: RedBlackTreeMapSync<String, DelegationToken>,
+}
+
+impl Extensions {
+    pub fn apply(&mut self, record: Record) {
+        match record {
+            Record::Acl(acl) => _ = self.acls.insert(acl),
+            Record::RemoveAcl(acl) => _ = self.acls.remove(&acl),
+            Record::Scram(ScramChange { user, hash, credential }) => {
+                let mut credentials = self.users.get(&user).cloned().unwrap_or_default();
+                match credential {
+                    Some(credential) => credentials.insert(hash, credential),
+                    None => credentials.remove(&hash),
+                };
+                if credentials.is_empty() {
+                    self.users.remove_mut(&user);
+                } else {
+                    self.users.insert_mut(user, credentials);
+                }
+            }
+            Record::Quota(change) => self.quotas.apply(change),
+            Record::Token(token) => self.tokens.insert_mut(token.id.clone(), token),
+            Record::RemoveToken(id) => _ = self.tokens.remove_mut(&id),
+        }
+    }
+
+    pub fn to_records(&self) -> impl Iterator<Item = Record> {
+        let Self { acls, users, quotas, tokens } = self;
+        let users = users.iter().flat_map(|(user, credentials)| {
+            credentials.iter().map(|(&hash, one)| {
+                Record::Scram(ScramChange {
+                    user: user.clone(),
+                    hash,
+                    credential: Some(one.clone()),
+                })
+            })
+        });
+        let quotas = quotas.iter().map(|(entity, values)| {
+            let values = values.iter().map(|(&key, &value)| (key, Some(value))).collect();
+            Record::Quota(QuotaChange { entity: entity.clone(), values })
+        });
+        let tokens = tokens.values().cloned().map(Record::Token);
+        acls.iter().cloned().map(Record::Acl).chain(users).chain(quotas).chain(tokens)
+    }
+}
+
+#[doc(hidden)]
+impl Image {
+    pub fn acls(&self) -> &Acls {
+        &self.extensions.acls
+    }
+
+    pub fn scram(&self, hash: ScramHash, user: &str) -> Option<&ScramCredential> {
+        self.extensions.users.get(user)?.get(&hash)
+    }
+
+    /// Sorted by name.
+    pub fn scram_users(&self) -> impl ExactSizeIterator<Item = &str> {
+        self.extensions.users.keys().map(String::as_str)
+    }
+
+    pub fn quotas(&self) -> &Quotas {
+        &self.extensions.quotas
+    }
+
+    /// The token may have expired.
+    pub fn delegation_token(&self, id: &str) -> Option<&DelegationToken> {
+        self.extensions.tokens.get(id)
+    }
+
+    /// Sorted by id. Tokens may have expired.
+    pub fn delegation_tokens(&self) -> impl ExactSizeIterator<Item = &DelegationToken> {
+        self.extensions.tokens.values()
+    }
+}
