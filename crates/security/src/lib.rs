@@ -11,10 +11,15 @@
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
 pub mod acl;
+#[cfg(feature = "issue")]
+pub mod issue;
 pub mod jaas;
 mod principal;
 pub mod sasl;
 mod secret;
+#[cfg(feature = "tls")]
+#[doc(hidden)]
+pub mod tls;
 
 pub use principal::Principal;
 pub use secret::Secret;

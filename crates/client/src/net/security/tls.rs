@@ -4,12 +4,13 @@ use super::{Lookup, Security, files, unusable};
 use crate::core::{Address, ConfigError, ConnectionConfig, ConnectionError};
 use crate::net::connection::Connection;
 use crate::net::transport::{Streams, Transport, late};
+use headwater_security::tls::{Sources, client_config};
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
+use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{self, AlertDescription, CertificateError, ClientConfig};
 
 /// Files of librdkafka, each with the setting that takes its content in Java.
@@ -71,12 +72,12 @@ impl Tls {
             }
             None => rustls_native_certs::load_native_certs().certs,
         };
-        let config = client_config(&lookup, &roots).map_err(|reason| {
-            unusable(
-                inlined
-                    .iter()
-                    .fold(reason, |reason, (of_java, given, _)| reason.replace(of_java, given)),
-            )
+        let sources =
+            Sources { lookup: &lookup, read: &|path| files::read(path), system_roots: &roots };
+        let config = client_config(sources).map_err(|error| {
+            unusable(inlined.iter().fold(error.to_string(), |reason, (of_java, given, _)| {
+                reason.replace(of_java, given)
+            }))
         })?;
         Ok(Self(Arc::new(move || Arc::clone(&config))))
     }
@@ -181,11 +182,4 @@ pub(super) fn refusal(error: &rustls::Error) -> Option<ConnectionError> {
         _ => return None,
     };
     Some(ConnectionError::Tls { reason, remedy })
-}
-
-fn client_config(
-    _: Lookup<'_>,
-    _: &dyn Fn() -> Vec<CertificateDer<'static>>,
-) -> Result<Arc<ClientConfig>, String> {
-    Err("key stores cannot be read yet".to_owned())
 }
