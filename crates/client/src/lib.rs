@@ -43,6 +43,7 @@ pub use headwater_protocol as protocol;
 pub use headwater_protocol::records::CompressionError;
 pub use headwater_protocol::wire::Str;
 pub use headwater_protocol::{ApiKey, Request};
+pub use headwater_security::acl;
 pub use headwater_types::properties::BadEscape;
 pub use headwater_types::{
     BrokerId, EndOffset, ErrorCode, LeaderEpoch, Offset, ProducerId, TopicId, Uuid,

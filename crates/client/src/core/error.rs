@@ -512,6 +512,9 @@ impl Refusal {
                 "a topic's name has 1 to 249 letters, digits, dots, underscores and hyphens"
             }
             ErrorCode::InvalidConfig => "`headwater config list` shows the names and defaults",
+            ErrorCode::SecurityDisabled => {
+                "set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer on every node"
+            }
             ErrorCode::TopicAuthorizationFailed
             | ErrorCode::ClusterAuthorizationFailed
             | ErrorCode::TransactionalIdAuthorizationFailed

@@ -518,7 +518,7 @@ impl AdminClient {
 }
 
 /// The outcome of a call that is about one thing.
-fn only<V>(outcomes: Outcomes<(), V>) -> Result<V, AdminError> {
+pub(super) fn only<V>(outcomes: Outcomes<(), V>) -> Result<V, AdminError> {
     let none = || AdminError::NotAnswered {
         api: <headwater_protocol::messages::metadata::MetadataRequest as Request>::KEY,
         subject: Subject::Request,

@@ -3,6 +3,7 @@
 //! [`Client`] holds the connections to a cluster's brokers and what is known of it;
 //! [`AdminClient`] has a method for each admin call. One [`Connection`] may also be used alone.
 
+mod acls;
 mod admin;
 mod blocking;
 mod client;

@@ -1,6 +1,7 @@
 //! Admin calls as plain values: each file holds one call, what it is about, what comes back, and
 //! how both look on the wire. [`Run`](super::Run) carries them out.
 
+mod acls;
 mod alter_configs;
 mod alter_replica_log_dirs;
 mod create_partitions;
@@ -24,6 +25,7 @@ mod resource;
 mod security;
 mod transactions;
 
+pub use acls::{CreateAcls, DeleteAcls, DescribeAcls};
 pub use alter_configs::{AlterConfigs, ConfigChange, ConfigOperation};
 pub use alter_replica_log_dirs::AlterReplicaLogDirs;
 pub use create_partitions::{CreatePartitions, MorePartitions};

@@ -1,0 +1,44 @@
+//! The admin client's methods for ACLs.
+
+use super::admin::{AdminClient, only};
+use crate::core::AdminError;
+use crate::core::admin::{CreateAcls, DeleteAcls, DescribeAcls};
+use headwater_security::acl::{Acl, AclFilter};
+
+impl AdminClient {
+    /// Lists the ACLs that a filter selects, sorted by resource.
+    ///
+    /// Cancel-safe: it changes nothing.
+    ///
+    /// # Errors
+    /// The cluster has no authorizer, or the caller lacks DESCRIBE on the cluster.
+    pub async fn describe_acls(&self, filter: AclFilter) -> Result<Vec<Acl>, AdminError> {
+        only(self.client().run(DescribeAcls::from(filter)).await)
+    }
+
+    /// Creates ACLs, and gives an outcome for each, in their order. One that exists already is no error.
+    ///
+    /// If the future is dropped, the change may still take effect.
+    ///
+    /// ```no_run
+    /// # async fn example(admin: headwater_client::AdminClient) -> Result<(), Box<dyn std::error::Error>> {
+    /// use headwater_client::acl::{Acl, Operation, Resource, ResourceType};
+    ///
+    /// let orders = Resource::literal(ResourceType::Topic, "orders");
+    /// for outcome in admin.create_acls(vec![Acl::allow("User:alice", Operation::Write, orders)?]).await {
+    ///     outcome?;
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn create_acls(&self, acls: Vec<Acl>) -> Vec<Result<(), AdminError>> {
+        self.client().run(CreateAcls::from(acls)).await.into_values().collect()
+    }
+
+    /// Deletes the ACLs that filters select, and gives those of each filter, in the filters' order.
+    ///
+    /// If the future is dropped, the change may still take effect.
+    pub async fn delete_acls(&self, filters: Vec<AclFilter>) -> Vec<Result<Vec<Acl>, AdminError>> {
+        self.client().run(DeleteAcls::from(filters)).await.into_values().collect()
+    }
+}
