@@ -33,3 +33,6 @@ pub const WILDCARD: &str = "*";
 
 /// The principal that matches every one.
 pub const EVERYONE: &str = "User:*";
+
+#[cfg(test)]
+mod tests;

@@ -30,7 +30,7 @@ pub struct Access<'a> {
 }
 
 /// The reason why an access is allowed or denied.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Decision<'a> {
     /// Allowed: `super.users` names the principal.
