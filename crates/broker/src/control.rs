@@ -143,6 +143,7 @@ fn end_jobs(shared: &Shared) {
     shared.opening.stop();
     shared.jobs.stop();
     facts::tell_news(&shared.node);
+    crate::audit::write_due(&shared.node, u64::MAX);
 }
 
 impl Running {
@@ -292,6 +293,7 @@ async fn tick(shared: Arc<Shared>) {
         shared.node.tick(shared.clock.now(), &mut out);
         shared.deliver(&mut out);
         facts::tell_news(&shared.node);
+        crate::audit::write_due(&shared.node, shared.clock.monotonic_ms());
         shared.tell_repeats();
         for folder in shared.node.folders() {
             if let Some(error) = folder.failure()

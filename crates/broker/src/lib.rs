@@ -21,6 +21,7 @@ mod acceptor;
 mod admin;
 mod applier;
 mod appointments;
+mod audit;
 mod broker;
 mod changes;
 mod clock;

@@ -7,6 +7,8 @@ pub(crate) fn help(name: &str) -> Option<&'static str> {
 }
 
 const HELP: &[(&str, &str)] = &[
+    ("headwater_acl_denials_total", "Checks of a right that the authorizer has denied."),
+    ("headwater_acls", "ACLs of the cluster."),
     ("headwater_build_info", "Always 1; the label has the version."),
     ("headwater_consumergroup_info", "Always 1; the labels have the group's type and state."),
     ("headwater_controller_refused_inputs_total", "Input of peers that the controller refused."),

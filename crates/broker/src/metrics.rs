@@ -1,6 +1,7 @@
 //! Metrics in Prometheus' text format, under the names that dashboards for Kafka use: those of the
 //! JMX beans in the spelling of the usual exporter.
 
+mod acls;
 mod logins;
 mod raft;
 mod replicas;
@@ -76,6 +77,7 @@ pub(crate) fn render(shared: &Arc<Shared>) -> String {
     logins::render(&mut page, shared);
     raft::render(&mut page, shared);
     transactions::render(&mut page, shared);
+    acls::render(&mut page, shared);
     cleaning(&mut page, shared);
     let mut out = Outbox::new();
     groups(&mut page, &shared.node.group_statuses(shared.clock.now(), &mut out));

@@ -1,4 +1,4 @@
-//! Who may do what: asked by every handler, even while the answer is always yes.
+//! The rules of a program that embeds the broker. They apply in addition to the cluster's ACLs.
 
 use crate::context::RequestContext;
 

@@ -3,7 +3,6 @@
 //! As in Kafka with KRaft, the request that asks is answered "unknown topic" and the client asks
 //! again; by then the controller has created it.
 
-use crate::authorizer::{Operation, Resource};
 use crate::call::Call;
 use crate::coordinators::internal_topic;
 use crate::topic_name::awaits_coordinator;
@@ -13,10 +12,10 @@ use headwater_protocol::wire::Str;
 /// Topics that one request may bring into being; the rest is left to the client's next try.
 const CREATED_AT_ONCE_MAX: usize = 1000;
 
-/// Asks the controller for topics that were asked for by name and are missing, where the broker's
-/// configuration allows it. Names are known to be valid.
+/// Asks the controller for topics that were asked for by name and are missing. The caller has checked
+/// the names, the broker's settings and the sender's rights.
 pub(crate) fn create(call: &mut Call<'_>, missing: Vec<Str>) {
-    if missing.is_empty() || !call.view.settings.auto_create_topics_enable {
+    if missing.is_empty() {
         return;
     }
     // As in Kafka, the broker's own settings win over the controller's.
@@ -30,10 +29,6 @@ pub(crate) fn create(call: &mut Call<'_>, missing: Vec<Str>) {
     let topics: Vec<_> = missing
         .into_iter()
         .filter(|name| !awaits_coordinator(name))
-        .filter(|name| {
-            call.allows(Operation::Create, Resource::Cluster)
-                || call.allows(Operation::Create, Resource::Topic(name))
-        })
         .take(CREATED_AT_ONCE_MAX)
         .map(|name| {
             // The first client that looks at an internal topic must not make it other than its coordinator needs it.

@@ -1,6 +1,5 @@
 //! One request on its way: what a handler may look at and ask for.
 
-use crate::authorizer::{Operation, Resource, Verdict};
 use crate::context::RequestContext;
 use crate::login::Login;
 use crate::node::{Node, View};
@@ -104,11 +103,6 @@ impl<'a> Call<'a> {
     /// before this request is answered.
     pub fn let_pass(&mut self, api: ApiKey) {
         self.lets_pass = Some(api);
-    }
-
-    /// Whether the sender may do `operation` to `resource`.
-    pub fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        self.node.authorizer().authorize(self.context, operation, resource) == Verdict::Allowed
     }
 
     /// The partition of a topic by name, if it is held here.

@@ -1,8 +1,8 @@
 //! Incremental fetch sessions (KIP-227): a consumer names its partitions once and then only what
 //! changed; it is answered only about partitions that have news.
 //!
-//! Sessions are named by a number that any connection may use, so they live here and not with a
-//! connection. The cache has a fixed number of places. Where none is free, a reader may take that of a
+//! Sessions are named by a number that any connection of the same principal may use, so they live here.
+//! The cache has a fixed number of places. Where none is free, a reader may take that of a
 //! session which was idle for long, or of an old one with fewer partitions. Else it gets no session and
 //! asks in full each time, which always works.
 
@@ -73,6 +73,8 @@ struct Cached {
 
 #[derive(Debug)]
 struct Session {
+    /// Another principal can neither see the session's topics nor end it.
+    principal: Box<str>,
     /// What the next request must say.
     next_epoch: i32,
     by_id: bool,
@@ -121,7 +123,9 @@ impl Session {
 
 /// What a fetch request says about its session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SessionRequest {
+pub struct SessionRequest<'a> {
+    /// The sender.
+    pub principal: &'a str,
     /// The session, or 0.
     pub id: i32,
     /// Its epoch: -1, 0, or what follows the last one.
@@ -184,13 +188,16 @@ impl FetchSessions {
     /// `FETCH_SESSION_TOPIC_ID_ERROR`, upon which the client asks in full.
     pub fn begin(
         &self,
-        request: SessionRequest,
+        mut request: SessionRequest<'_>,
         named: Vec<Wanted>,
         forgotten: &[FetchKey],
         now_ms: u64,
     ) -> Result<SessionPlan, ErrorCode> {
         let mut state = self.state.lock();
         let cached = state.partitions_count();
+        if state.sessions.get(&request.id).is_some_and(|one| *one.principal != *request.principal) {
+            request.id = NO_SESSION;
+        }
         match request.epoch {
             FINAL_EPOCH => {
                 state.sessions.remove(&request.id);
@@ -198,7 +205,7 @@ impl FetchSessions {
             }
             INITIAL_EPOCH => {
                 state.sessions.remove(&request.id);
-                Ok(state.create(self.places_max, request.by_id, named, now_ms))
+                Ok(state.create(self.places_max, request, named, now_ms))
             }
             epoch => {
                 let session =
@@ -263,7 +270,7 @@ impl State {
     fn create(
         &mut self,
         places_max: usize,
-        by_id: bool,
+        request: SessionRequest<'_>,
         wanted: Vec<Wanted>,
         now_ms: u64,
     ) -> SessionPlan {
@@ -282,7 +289,8 @@ impl State {
         let id = self.draw_id();
         let mut session = Session {
             next_epoch: next_epoch(INITIAL_EPOCH),
-            by_id,
+            principal: request.principal.into(),
+            by_id: request.by_id,
             created_ms: now_ms,
             used_ms: now_ms,
             places: BTreeMap::new(),
@@ -351,8 +359,8 @@ mod tests {
         }
     }
 
-    fn request(id: i32, epoch: i32) -> SessionRequest {
-        SessionRequest { id, epoch, by_id: false }
+    fn request(id: i32, epoch: i32) -> SessionRequest<'static> {
+        SessionRequest { principal: "User:a", id, epoch, by_id: false }
     }
 
     fn created(sessions: &FetchSessions, named: Vec<Wanted>, now_ms: u64) -> i32 {

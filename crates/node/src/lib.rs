@@ -54,6 +54,7 @@ mod replica_session;
 mod replication_throttle;
 mod reply;
 mod request_counts;
+mod rights;
 mod scrubbing;
 mod settings;
 mod shell;
@@ -87,6 +88,8 @@ pub use partition::{
 };
 pub use peer_identity::PeerIdentity;
 pub use reply::{Reply, ReplyPart};
+#[doc(hidden)]
+pub use rights::{Audit, AuditEntry};
 pub use settings::NetworkSettings;
 pub use shell::{Asker, Due, Shell};
 pub use transactions::{Timed, TransactionFigures};

@@ -25,6 +25,7 @@ use crate::refused_batches::RefusedBatches;
 use crate::replica_session::ReplicaSessions;
 use crate::replication_throttle::ReplicationThrottle;
 use crate::request_counts::RequestCounts;
+use crate::rights::Rights;
 use crate::scrubbing::Scrubber;
 use crate::settings::{NetworkSettings, layers, topic_config};
 use crate::transactions::{BlockedPartitions, MarkerQueue, TransactionCounters, Verifications};
@@ -85,6 +86,8 @@ pub struct View {
     pub settings: Arc<BrokerConfig>,
     /// What of them groups run by.
     pub(crate) group_settings: headwater_group::Settings,
+    /// Whether the metadata has all that was decided before this run of the broker.
+    pub(crate) has_caught_up: bool,
 }
 
 impl View {
@@ -99,7 +102,7 @@ pub struct Node {
     me: BrokerId,
     server: Arc<ServerConfig>,
     pub(crate) folders: Folders,
-    authorizer: Arc<dyn Authorizer>,
+    pub(crate) rights: Arc<Rights>,
     quorum: Arc<dyn QuorumSource>,
     view: ArcSwap<View>,
     /// Held while a new view is made, so that images are applied one after the other.
@@ -164,16 +167,17 @@ impl Node {
         let facts = Arc::<Facts>::default();
         Self {
             me: start.me,
+            rights: Arc::new(Rights::new(&start.server, start.authorizer)),
             server: start.server,
             unsynced: UnsyncedTopics::new(folders.all()),
             folders,
-            authorizer: start.authorizer,
             quorum: start.quorum,
             sessions: FetchSessions::new(settings.fetch_session_slots, start.seed),
             view: ArcSwap::from_pointee(View {
                 image,
                 partitions: RedBlackTreeMapSync::new_sync(),
                 group_settings: groups::settings(&settings),
+                has_caught_up: false,
                 settings,
             }),
             applying: Mutex::new(()),
@@ -222,14 +226,9 @@ impl Node {
         self.folders.found(key).next().is_some()
     }
 
-    /// Who may do what.
+    /// The authorizer of [`NodeStart`]. It does not know the ACLs.
     pub fn authorizer(&self) -> &dyn Authorizer {
-        &*self.authorizer
-    }
-
-    /// The same, to be kept.
-    pub(crate) fn shared_authorizer(&self) -> Arc<dyn Authorizer> {
-        Arc::clone(&self.authorizer)
+        &*self.rights.embedded
     }
 
     /// How the metadata quorum stands.
@@ -405,12 +404,14 @@ impl Node {
             }
         }
         let group_settings = groups::settings(&settings);
-        let view = Arc::new(View { image, partitions, settings, group_settings });
+        let has_caught_up = old.has_caught_up || self.is_registered(&image);
+        let view = Arc::new(View { image, partitions, settings, group_settings, has_caught_up });
         self.view.store(Arc::clone(&view));
         // Old metadata may name this broker as a leader that it no longer is. Coordinators would write in its name.
         if self.is_registered(&view.image) {
             self.groups.follow(self.me, &view, delta, out);
             self.groups.tell_of_topics(delta, out);
+            self.groups.tell_of_acls(old.image.acls(), view.image.acls(), out);
             self.transactions.follow(self.me, &view, delta, out);
         }
         self.fetchers.follow(self.me, &view, delta, out);

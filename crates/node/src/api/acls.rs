@@ -1,49 +1,192 @@
-//! DescribeAcls, CreateAcls and DeleteAcls: the broker has no access control lists. It answers like
-//! Apache Kafka without an authorizer, because MirrorMaker 2 and others ask at regular intervals.
+//! DescribeAcls, CreateAcls and DeleteAcls. Without an authorizer the broker answers like Apache Kafka,
+//! because MirrorMaker 2 and others ask at regular intervals.
 
-use super::support::{ANSWERED_MAX, CLUSTER_NOT_ALLOWED, Refusal};
+use super::support::{
+    ANSWERED_MAX, CLUSTER_NOT_ALLOWED, Refusal, controller_deadline, outcome, refusal_of_size, told,
+};
 use crate::authorizer::Operation;
-use crate::call::{Answer, Call};
+use crate::call::{Answer, AwaitCommand, Call};
+use headwater_metadata::command::{CommandError, CommandReply, ItemResult};
+use headwater_metadata::extension::{Extension, Reply};
 use headwater_protocol::Refuse;
-use headwater_protocol::messages::create_acls::{CreateAclsRequest, CreateAclsResponse};
-use headwater_protocol::messages::delete_acls::{DeleteAclsRequest, DeleteAclsResponse};
-use headwater_protocol::messages::describe_acls::{DescribeAclsRequest, DescribeAclsResponse};
+use headwater_protocol::messages::create_acls::{
+    AclCreationResult, CreateAclsRequest, CreateAclsResponse,
+};
+use headwater_protocol::messages::delete_acls::{
+    DeleteAclsFilterResult, DeleteAclsMatchingAcl, DeleteAclsRequest, DeleteAclsResponse,
+};
+use headwater_protocol::messages::describe_acls::{
+    AclDescription, DescribeAclsRequest, DescribeAclsResource, DescribeAclsResponse,
+};
 use headwater_protocol::wire::Str;
+use headwater_security::acl::{Acl, AclFilter, Fields, InvalidAcl};
 use headwater_types::ErrorCode;
 
 pub(super) fn describe(
     call: &mut Call<'_>,
     request: DescribeAclsRequest,
 ) -> Answer<DescribeAclsResponse> {
-    let (error, message) =
-        refusal(call, Operation::Describe, "No Authorizer is configured on the broker");
-    Answer::Now(request.refused(error, message))
+    if let Some((error, message)) =
+        refusal(call, Operation::Describe, "No Authorizer is configured on the broker")
+    {
+        return Answer::Now(request.refused(error, message));
+    }
+    let filter = AclFilter::from_fields(Fields {
+        resource_type: request.resource_type_filter,
+        name: request.resource_name_filter.as_deref(),
+        pattern: request.pattern_type_filter,
+        principal: request.principal_filter.as_deref(),
+        host: request.host_filter.as_deref(),
+        operation: request.operation,
+        permission: request.permission_type,
+    });
+    let acls: Vec<_> = match filter {
+        Ok(filter) => call.view.image.acls().matching(&filter).collect(),
+        Err(error) => {
+            return Answer::Now(
+                request.refused(ErrorCode::InvalidRequest, Some(error.to_string().into())),
+            );
+        }
+    };
+    let resources =
+        acls.chunk_by(|one, other| one.resource() == other.resource()).filter_map(described);
+    Answer::Now(DescribeAclsResponse { resources: resources.collect(), ..Default::default() })
+}
+
+/// The ACLs of one resource.
+fn described(acls: &[&Acl]) -> Option<DescribeAclsResource> {
+    let first = acls.first()?.fields();
+    let acls = acls.iter().map(|acl| acl.fields()).map(|acl| AclDescription {
+        principal: acl.principal.into(),
+        host: acl.host.into(),
+        operation: acl.operation,
+        permission_type: acl.permission,
+        ..Default::default()
+    });
+    Some(DescribeAclsResource {
+        resource_type: first.resource_type,
+        resource_name: first.name.into(),
+        pattern_type: first.pattern,
+        acls: acls.collect(),
+        ..Default::default()
+    })
 }
 
 pub(super) fn create(
     call: &mut Call<'_>,
     mut request: CreateAclsRequest,
 ) -> Answer<CreateAclsResponse> {
-    let (error, message) = refusal(call, Operation::Alter, NO_AUTHORIZER);
-    request.creations.truncate(ANSWERED_MAX);
-    Answer::Now(request.refused(error, message))
+    if let Some((error, message)) = refusal_of_change(call, request.creations.len()) {
+        request.creations.truncate(ANSWERED_MAX);
+        return Answer::Now(request.refused(error, message));
+    }
+    let acls = request.creations.iter().map(|acl| {
+        Acl::from_fields(Fields {
+            resource_type: acl.resource_type,
+            name: &acl.resource_name,
+            pattern: acl.resource_pattern_type,
+            principal: &acl.principal,
+            host: &acl.host,
+            operation: acl.operation,
+            permission: acl.permission_type,
+        })
+    });
+    submit(call, acls, Extension::CreateAcls, Reply::items, |outcomes| {
+        let results =
+            outcomes.into_iter().map(|one| told(one.flatten())).map(|(error, error_message)| {
+                AclCreationResult { error_code: error.code(), error_message, ..Default::default() }
+            });
+        CreateAclsResponse { results: results.collect(), ..Default::default() }
+    })
 }
 
 pub(super) fn delete(
     call: &mut Call<'_>,
     mut request: DeleteAclsRequest,
 ) -> Answer<DeleteAclsResponse> {
-    let (error, message) = refusal(call, Operation::Alter, NO_AUTHORIZER);
-    request.filters.truncate(ANSWERED_MAX);
-    Answer::Now(request.refused(error, message))
+    if let Some((error, message)) = refusal_of_change(call, request.filters.len()) {
+        request.filters.truncate(ANSWERED_MAX);
+        return Answer::Now(request.refused(error, message));
+    }
+    let filters = request.filters.iter().map(|filter| {
+        AclFilter::from_fields(Fields {
+            resource_type: filter.resource_type_filter,
+            name: filter.resource_name_filter.as_deref(),
+            pattern: filter.pattern_type_filter,
+            principal: filter.principal_filter.as_deref(),
+            host: filter.host_filter.as_deref(),
+            operation: filter.operation,
+            permission: filter.permission_type,
+        })
+    });
+    submit(call, filters, Extension::DeleteAcls, Reply::acls, |outcomes| DeleteAclsResponse {
+        filter_results: outcomes.into_iter().map(deleted).collect(),
+        ..Default::default()
+    })
 }
 
-/// Kafka's text where ACLs are to be changed.
-const NO_AUTHORIZER: &str = "No Authorizer is configured.";
-
-fn refusal(call: &Call<'_>, operation: Operation, text: &'static str) -> Refusal {
-    match call.allows_on_cluster(operation) {
-        true => (ErrorCode::SecurityDisabled, Some(Str::from_static(text))),
-        false => (ErrorCode::ClusterAuthorizationFailed, Some(CLUSTER_NOT_ALLOWED)),
+fn deleted(outcome: ItemResult<Vec<Acl>>) -> DeleteAclsFilterResult {
+    let acls = outcome.iter().flatten().map(Acl::fields).map(|acl| DeleteAclsMatchingAcl {
+        error_message: None,
+        resource_type: acl.resource_type,
+        resource_name: acl.name.into(),
+        pattern_type: acl.pattern,
+        principal: acl.principal.into(),
+        host: acl.host.into(),
+        operation: acl.operation,
+        permission_type: acl.permission,
+        ..Default::default()
+    });
+    let matching_acls = acls.collect();
+    let (error, error_message) = told(outcome);
+    DeleteAclsFilterResult {
+        error_code: error.code(),
+        error_message,
+        matching_acls,
+        ..Default::default()
     }
+}
+
+/// Sends the valid items to the controller. `respond` gets an outcome for each item, in the request's order.
+fn submit<I, O: 'static, T: 'static>(
+    call: &mut Call<'_>,
+    items: impl Iterator<Item = Result<I, InvalidAcl>>,
+    command: fn(Vec<I>) -> Extension,
+    pick: fn(CommandReply) -> Option<Vec<O>>,
+    respond: fn(Vec<ItemResult<O>>) -> T,
+) -> Answer<T> {
+    let mut valid = Vec::new();
+    let checks: Vec<_> = items.map(|item| item.map(|item| valid.push(item))).collect();
+    let finish = move |decided: ItemResult<Vec<O>>| {
+        let mut decided = decided.map(Vec::into_iter);
+        let outcomes = checks.iter().map(|check| match (check, &mut decided) {
+            (Err(invalid), _) => {
+                Err(CommandError::new(ErrorCode::InvalidRequest, invalid.to_string()))
+            }
+            (Ok(()), Err(error)) => Err(error.clone()),
+            (Ok(()), Ok(each)) => {
+                each.next().ok_or(CommandError::bare(ErrorCode::UnknownServerError))
+            }
+        });
+        respond(outcomes.collect())
+    };
+    if valid.is_empty() {
+        return Answer::Now(finish(Ok(Vec::new())));
+    }
+    call.command(command(valid).into());
+    AwaitCommand::park(controller_deadline(call), move |_, wake| finish(outcome(wake, pick)))
+}
+
+fn refusal_of_change(call: &Call<'_>, items: usize) -> Option<Refusal> {
+    refusal(call, Operation::Alter, "No Authorizer is configured.")
+        .or_else(|| refusal_of_size(items))
+}
+
+/// `disabled` is Kafka's text for a broker without an authorizer.
+fn refusal(call: &Call<'_>, operation: Operation, disabled: &'static str) -> Option<Refusal> {
+    if !call.allows_on_cluster(operation) {
+        return Some((ErrorCode::ClusterAuthorizationFailed, Some(CLUSTER_NOT_ALLOWED)));
+    }
+    (!call.node.rights.has_acls())
+        .then(|| (ErrorCode::SecurityDisabled, Some(Str::from_static(disabled))))
 }

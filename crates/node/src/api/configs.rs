@@ -111,12 +111,13 @@ fn to_metadata(call: &Call<'_>, altered: &AlteredResource) -> Result<ResourceCha
         let text = format!("Unknown resource type {}", altered.resource_type);
         (ErrorCode::InvalidRequest, Some(Str::from(text)))
     })?;
+    // This comes first, because the other checks tell of the broker's files (CVE-2026-112375).
+    check_allowed(call, Operation::AlterConfigs, Some(kind), &altered.name)?;
     let changes = altered.changes.clone()?;
     if kind == ConfigResourceKind::Broker && !altered.name.is_empty() {
         check_is_me(call, &altered.name)?;
         check_folders(call, &changes)?;
     }
-    check_allowed(call, Operation::AlterConfigs, Some(kind), &altered.name)?;
     let resource = ConfigResource { kind, name: Arc::from(&*altered.name) };
     Ok(ResourceChanges { resource, changes })
 }

@@ -1,6 +1,6 @@
 //! ConsumerGroupDescribe: groups whose coordinator assigns (KIP-848), with their members.
 
-use crate::authorizer::{Operation, Resource, authorized_operations};
+use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, Call};
 use crate::groups::{answer_to, ask_about};
 use headwater_group::{Api, Response};
@@ -38,8 +38,7 @@ pub(super) fn handle(
                 };
             } else if says_operations {
                 let resource = Resource::Group(&group.group_id);
-                group.authorized_operations =
-                    authorized_operations(call.node.authorizer(), call.context, resource);
+                group.authorized_operations = call.authorized_operations(resource);
             }
         }
         ConsumerGroupDescribeResponse { groups, ..ConsumerGroupDescribeResponse::default() }

@@ -16,7 +16,7 @@ pub(super) fn handle(
     request: ConsumerGroupHeartbeatRequest,
 ) -> Answer<ConsumerGroupHeartbeatResponse> {
     let topics = request.subscribed_topic_names.as_deref().unwrap_or_default();
-    let may_read_group = call.allows(Operation::Read, Resource::Group(&request.group_id));
+    let may_read_group = call.would_allow(Operation::Read, Resource::Group(&request.group_id));
     let mut hidden =
         topics.iter().filter(|topic| !call.allows(Operation::Describe, Resource::Topic(topic)));
     if may_read_group && hidden.next().is_some() {

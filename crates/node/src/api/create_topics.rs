@@ -5,7 +5,7 @@
 
 use super::configs::overrides_of;
 use super::support::{ANSWERED_MAX, Refusal, outcome, refusal_at_once, refusal_of, repeated};
-use crate::authorizer::Operation;
+use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, AwaitCommand, Call};
 use crate::coordinators::internal_topic;
 use crate::outbox::Wake;
@@ -44,11 +44,15 @@ pub(super) fn handle(
                 let text = Str::from_static("Duplicate topic name.");
                 waiting.results.push(refused(topic.name, (ErrorCode::InvalidRequest, Some(text))));
             }
+        } else if !may_create(call, &topic.name) {
+            let text = Str::from_static("Authorization failed.");
+            let refusal = (ErrorCode::TopicAuthorizationFailed, Some(text));
+            waiting.results.push(refused(topic.name, refusal));
         } else if awaits_coordinator(&topic.name) {
             let text = "The topic belongs to a coordinator that this broker does not have.";
             let refusal = (ErrorCode::InvalidTopicException, Some(Str::from_static(text)));
             waiting.results.push(refused(topic.name, refusal));
-        } else if may_create(call, &topic.name) {
+        } else {
             if let Some(defaults) =
                 internal_topic(&topic.name, call.node.server(), &call.view.image)
             {
@@ -62,10 +66,6 @@ pub(super) fn handle(
             let unknown = (ErrorCode::UnknownServerError, None);
             waiting.results.push(refused(topic.name.clone(), unknown));
             command.topics.push(new_topic(topic));
-        } else {
-            let text = Str::from_static("Authorization failed.");
-            let refusal = (ErrorCode::TopicAuthorizationFailed, Some(text));
-            waiting.results.push(refused(topic.name, refusal));
         }
     }
     if command.topics.is_empty() {
@@ -85,7 +85,7 @@ fn widest(topics: &[CreatableTopic]) -> usize {
 }
 
 pub(super) fn may_create(call: &Call<'_>, name: &str) -> bool {
-    call.allows_on_cluster(Operation::Create) || call.allows_on_topic(Operation::Create, name)
+    call.has_cluster_right(Operation::Create) || call.allows_on_topic(Operation::Create, name)
 }
 
 /// Takes all that the request leaves open from `defaults`. With the defaults of ordinary topics, retention
@@ -187,7 +187,7 @@ fn settle(
     if call.api_version < DESCRIBES_FROM {
         return;
     }
-    if !call.allows_on_topic(Operation::DescribeConfigs, &result.name) {
+    if !call.would_allow(Operation::DescribeConfigs, Resource::Topic(&result.name)) {
         result.topic_config_error_code = ErrorCode::TopicAuthorizationFailed.code();
         return;
     }

@@ -9,7 +9,7 @@
 use super::opening::once_open;
 use super::own_sync::{OWN_SYNC_WAIT_MAX_MS, after_own_sync};
 use super::support::{ANSWERED_MAX, refusal_of_size};
-use crate::authorizer::Operation;
+use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, Call};
 use crate::error::code_of;
 use crate::log_starts;
@@ -53,13 +53,15 @@ pub(super) fn handle(
             room = room.saturating_sub(1);
         }
     }
-    let unopened =
-        match refusal {
-            Some(_) => Vec::new(),
-            None => call.unopened(topics.iter().flat_map(|(name, partitions)| {
+    let unopened = match refusal {
+        Some(_) => Vec::new(),
+        None => call.unopened(
+            Some(Operation::Delete),
+            topics.iter().flat_map(|(name, partitions)| {
                 partitions.keys().map(move |&index| (&**name, index))
-            })),
-        };
+            }),
+        ),
+    };
     once_open(call, unopened, move |call| once_synced(call, topics, refusal, timeout_ms))
 }
 
@@ -88,7 +90,7 @@ fn add_lagging(
     partitions: &BTreeMap<i32, i64>,
     lagging: &mut Vec<(Arc<Partition>, EndOffset)>,
 ) {
-    if !call.allows_on_topic(Operation::Delete, topic) {
+    if !call.would_allow(Operation::Delete, Resource::Topic(topic)) {
         return;
     }
     for (&index, &offset) in partitions {

@@ -7,7 +7,7 @@ use super::support::{
     ANSWERED_MAX, ID_NOT_HOSTED, NOT_HOSTED, Refusal, TOPIC_NOT_ALLOWED, outcome, refusal_at_once,
     refusal_of, repeated,
 };
-use crate::authorizer::Operation;
+use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, AwaitCommand, Call};
 use crate::outbox::Wake;
 use headwater_metadata::command::{Command, CommandReply, DeleteTopics, TopicRef};
@@ -97,7 +97,7 @@ fn sort_out(
                 None => Err((ErrorCode::UnknownTopicId, Some(ID_NOT_HOSTED))),
                 Some(topic) if may_delete(call, &topic.name) => Ok(TopicRef::Id(*id)),
                 Some(topic) => {
-                    let seen = call.allows_on_topic(Operation::Describe, &topic.name);
+                    let seen = call.would_allow(Operation::Describe, Resource::Topic(&topic.name));
                     let name = seen.then(|| Str::from(&*topic.name));
                     let refusal = (ErrorCode::TopicAuthorizationFailed, Some(TOPIC_NOT_ALLOWED));
                     results.push(result((name, *id), refusal));
@@ -123,7 +123,7 @@ fn is_one_name((name, id): &Given) -> bool {
 }
 
 fn may_delete(call: &Call<'_>, name: &str) -> bool {
-    call.allows_on_cluster(Operation::Delete) || call.allows_on_topic(Operation::Delete, name)
+    call.has_cluster_right(Operation::Delete) || call.allows_on_topic(Operation::Delete, name)
 }
 
 fn may_delete_id(call: &Call<'_>, id: TopicId) -> bool {
@@ -131,10 +131,14 @@ fn may_delete_id(call: &Call<'_>, id: TopicId) -> bool {
 }
 
 fn may_delete_by_name(call: &Call<'_>, name: &str, known: bool) -> Result<(), Refusal> {
-    if may_delete(call, name) {
+    let may = |operation| call.allows_on_topic(operation, name);
+    // DELETE implies DESCRIBE, but another ACL may deny that.
+    if call.has_cluster_right(Operation::Delete)
+        || (may(Operation::Delete) && may(Operation::Describe))
+    {
         return Ok(());
     }
-    if !known && call.allows_on_topic(Operation::Describe, name) {
+    if !known && call.would_allow(Operation::Describe, Resource::Topic(name)) {
         return Err((ErrorCode::UnknownTopicOrPartition, Some(NOT_HOSTED)));
     }
     Err((ErrorCode::TopicAuthorizationFailed, Some(TOPIC_NOT_ALLOWED)))

@@ -1,7 +1,7 @@
 //! DescribeCluster: the cluster's id and its brokers or controllers (KIP-700, KIP-919, KIP-1073).
 
 use super::metadata::controller_of;
-use crate::authorizer::{Resource, authorized_operations};
+use crate::authorizer::Resource;
 use crate::call::{Answer, Call};
 use crate::peer_identity::PeerIdentity;
 use headwater_protocol::Refuse;
@@ -58,7 +58,7 @@ pub(super) fn handle(
         controller_id: if is_listed { controller } else { -1 },
         brokers,
         cluster_authorized_operations: if request.include_cluster_authorized_operations {
-            authorized_operations(call.node.authorizer(), call.context, Resource::Cluster)
+            call.authorized_operations(Resource::Cluster)
         } else {
             i32::MIN
         },

@@ -1,6 +1,6 @@
 //! DescribeGroups: classic groups with their members.
 
-use crate::authorizer::{Operation, Resource, authorized_operations};
+use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, Call};
 use crate::groups::{answer_to, ask_about};
 use headwater_group::{Api, Response};
@@ -21,7 +21,7 @@ pub(super) fn handle(
         let known = groups.iter_mut().filter(|group| group.error_code == ErrorCode::None.code());
         for group in known.filter(|_| says_operations) {
             let resource = Resource::Group(&group.group_id);
-            let operations = authorized_operations(call.node.authorizer(), call.context, resource);
+            let operations = call.authorized_operations(resource);
             group.authorized_operations = operations;
         }
         DescribeGroupsResponse { groups, ..DescribeGroupsResponse::default() }

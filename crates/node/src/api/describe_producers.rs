@@ -27,7 +27,7 @@ pub(super) fn handle(
         .topics
         .iter()
         .flat_map(|topic| topic.partition_indexes.iter().map(move |&index| (&*topic.name, index)));
-    let unopened = call.unopened(asked.take(ANSWERED_MAX));
+    let unopened = call.unopened(Some(Operation::Read), asked.take(ANSWERED_MAX));
     once_open(call, unopened, move |call| answer(call, request))
 }
 

@@ -3,7 +3,7 @@
 //! An answer holds a bounded number of partitions; where more are asked for, its cursor says where
 //! the next one is to begin.
 
-use crate::authorizer::{Operation, Resource, authorized_operations};
+use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, Call};
 use crate::topic_name::{is_internal, is_valid_topic_name};
 use headwater_metadata::image::{PartitionImage, TopicImage};
@@ -42,7 +42,9 @@ pub(super) fn handle(
     }
     if request.topics.is_empty() {
         let topics = image.topics_by_name_from(&first_topic);
-        for topic in topics.filter(|topic| may_describe(call, &topic.name)) {
+        for topic in topics
+            .filter(|topic| call.would_allow(Operation::Describe, Resource::Topic(&topic.name)))
+        {
             let from = if *topic.name == *first_topic { first_partition } else { 0 };
             if !page.add(call, topic, from) {
                 break;
@@ -52,7 +54,7 @@ pub(super) fn handle(
     }
     let named: BTreeSet<Str> = request.topics.into_iter().map(|topic| topic.name).collect();
     for name in named.range(first_topic.clone()..) {
-        let more = if !may_describe(call, name) {
+        let more = if !call.allows_on_topic(Operation::Describe, name) {
             page.add_error(call, name, ErrorCode::TopicAuthorizationFailed)
         } else if let Some(topic) = image.topic_named(name) {
             page.add(call, topic, if *name == first_topic { first_partition } else { 0 })
@@ -66,10 +68,6 @@ pub(super) fn handle(
         }
     }
     Answer::Now(page.response())
-}
-
-fn may_describe(call: &Call<'_>, name: &str) -> bool {
-    call.allows_on_topic(Operation::Describe, name)
 }
 
 /// The answer as it fills up.
@@ -106,11 +104,7 @@ impl Page {
             topic_id: topic.id,
             is_internal: is_internal(&topic.name),
             partitions,
-            topic_authorized_operations: authorized_operations(
-                call.node.authorizer(),
-                call.context,
-                Resource::Topic(&topic.name),
-            ),
+            topic_authorized_operations: call.authorized_operations(Resource::Topic(&topic.name)),
             ..DescribeTopicPartitionsResponseTopic::default()
         });
         complete
@@ -131,7 +125,7 @@ impl Page {
                 ErrorCode::TopicAuthorizationFailed => OPERATIONS_NOT_ASKED,
                 _ => {
                     let resource = Resource::Topic(name);
-                    authorized_operations(call.node.authorizer(), call.context, resource)
+                    call.authorized_operations(resource)
                 }
             },
             ..DescribeTopicPartitionsResponseTopic::default()

@@ -51,6 +51,7 @@ pub(super) fn handle(call: &mut Call<'_>, request: FetchRequest) -> Answer<Fetch
         return replica::handle(call, &request);
     }
     let session = SessionRequest {
+        principal: &call.context.principal,
         id: request.session_id,
         epoch: request.session_epoch,
         by_id: call.api_version >= BY_ID_FROM,

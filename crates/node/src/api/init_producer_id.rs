@@ -43,10 +43,10 @@ pub(super) fn handle(
 
 fn refusal(call: &Call<'_>, id: Option<&str>, named: Producer) -> Option<ErrorCode> {
     match id {
-        Some("") => Some(ErrorCode::InvalidRequest),
         Some(id) if !call.allows(Operation::Write, Resource::TransactionalId(id)) => {
             Some(ErrorCode::TransactionalIdAuthorizationFailed)
         }
+        Some("") => Some(ErrorCode::InvalidRequest),
         None if !may_be_idempotent(call) => Some(ErrorCode::ClusterAuthorizationFailed),
         _ => ((named.id == ProducerId::NONE) != (named.epoch == ProducerEpoch::NONE))
             .then_some(ErrorCode::InvalidRequest),
@@ -102,12 +102,7 @@ fn with_id<T: 'static>(
 
 /// A sender that may write to any topic may do so idempotently (KIP-679).
 fn may_be_idempotent(call: &Call<'_>) -> bool {
-    call.allows(Operation::IdempotentWrite, Resource::Cluster)
-        || call
-            .view
-            .image
-            .topics_by_name()
-            .any(|topic| call.allows(Operation::Write, Resource::Topic(&topic.name)))
+    call.has_cluster_right(Operation::IdempotentWrite) || call.may_write_some_topic()
 }
 
 /// Draws an id. If there is none, this request is woken when there are some.

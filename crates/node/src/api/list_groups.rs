@@ -31,9 +31,10 @@ fn listed(call: &Call<'_>, responses: Vec<Response>) -> ListGroupsResponse {
             }
         }
     }
-    if !call.allows(Operation::Describe, Resource::Cluster) {
-        all.groups
-            .retain(|group| call.allows(Operation::Describe, Resource::Group(&group.group_id)));
+    if !call.has_cluster_right(Operation::Describe) {
+        all.groups.retain(|group| {
+            call.would_allow(Operation::Describe, Resource::Group(&group.group_id))
+        });
     }
     all
 }

@@ -93,7 +93,7 @@ pub(super) fn handle(
     let asked = request.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(move |one| (&*topic.name, one.partition_index))
     });
-    let unopened = call.unopened(asked);
+    let unopened = call.unopened(Some(Operation::Describe), asked);
     once_open(call, unopened, move |call| once_warm(call, request))
 }
 
@@ -131,6 +131,9 @@ fn to_wait_for<T>(
 ) -> Vec<(Arc<Partition>, T)> {
     let mut pending = Vec::new();
     for topic in &request.topics {
+        if !call.would_allow(Operation::Describe, Resource::Topic(&topic.name)) {
+            continue;
+        }
         let Some(id) = call.view.image.topic_id(&topic.name) else { continue };
         for asked in &topic.partitions {
             if let Some(target) = Target::parse(asked.timestamp, call.api_version)
@@ -141,10 +144,6 @@ fn to_wait_for<T>(
             }
         }
     }
-    // One that the sender may not ask about is not worth a wait.
-    pending.retain(|(partition, _)| {
-        call.allows(Operation::Describe, Resource::Topic(partition.name()))
-    });
     pending
 }
 

@@ -1,7 +1,8 @@
 //! Metadata: brokers, topics, partitions and who leads them.
 
+use super::create_topics::may_create;
 use super::support::ANSWERED_MAX;
-use crate::authorizer::{Operation, Resource, authorized_operations};
+use crate::authorizer::{Operation, Resource};
 use crate::auto_create;
 use crate::call::{Answer, Call};
 use crate::topic_name::{is_internal, is_valid_topic_name};
@@ -49,11 +50,7 @@ pub(super) fn handle(call: &mut Call<'_>, request: MetadataRequest) -> Answer<Me
                 .filter(|topic| seen.insert((topic.name.clone(), topic.topic_id)))
                 .map(|topic| requested_topic(call, &request, topic, &mut missing))
                 .collect();
-            let may_create =
-                call.api_version < SAYS_AUTO_CREATE_FROM || request.allow_auto_topic_creation;
-            if may_create {
-                auto_create::create(call, missing);
-            }
+            auto_create::create(call, missing);
             topics
         }
     };
@@ -62,7 +59,7 @@ pub(super) fn handle(call: &mut Call<'_>, request: MetadataRequest) -> Answer<Me
     response.cluster_authorized_operations = if request.include_cluster_authorized_operations
         && CLUSTER_OPERATIONS.contains(&call.api_version)
     {
-        authorized_operations(call.node.authorizer(), call.context, Resource::Cluster)
+        call.authorized_operations(Resource::Cluster)
     } else {
         OPERATIONS_NOT_ASKED
     };
@@ -134,7 +131,7 @@ fn all_topics(call: &Call<'_>, request: &MetadataRequest) -> Vec<MetadataRespons
     call.view
         .image
         .topics_by_name()
-        .filter(|topic| call.allows(Operation::Describe, Resource::Topic(&topic.name)))
+        .filter(|topic| call.would_allow(Operation::Describe, Resource::Topic(&topic.name)))
         .map(|topic| described(call, request, topic))
         .collect()
 }
@@ -160,18 +157,24 @@ fn requested_topic(
             Some(topic) if call.allows(Operation::Describe, Resource::Topic(&topic.name)) => {
                 described(call, request, topic)
             }
-            // Whether it exists is not for everybody to know.
-            _ => MetadataResponseTopic { name: None, ..refused(ErrorCode::UnknownTopicId) },
+            // As in Kafka, the name is a secret and the id is not.
+            Some(_) => {
+                MetadataResponseTopic { name: None, ..refused(ErrorCode::TopicAuthorizationFailed) }
+            }
+            None => MetadataResponseTopic { name: None, ..refused(ErrorCode::UnknownTopicId) },
         };
     };
     if !call.allows(Operation::Describe, Resource::Topic(name)) {
         return refused(ErrorCode::TopicAuthorizationFailed);
     }
+    let creates = call.view.settings.auto_create_topics_enable
+        && (call.api_version < SAYS_AUTO_CREATE_FROM || request.allow_auto_topic_creation);
     match call.view.image.topic_named(name) {
         Some(topic) => described(call, request, topic),
+        None if creates && !may_create(call, name) => refused(ErrorCode::TopicAuthorizationFailed),
         None if !is_valid_topic_name(name) => refused(ErrorCode::InvalidTopicException),
         None => {
-            missing.push(name.clone());
+            missing.extend(creates.then(|| name.clone()));
             refused(ErrorCode::UnknownTopicOrPartition)
         }
     }
@@ -193,7 +196,7 @@ fn described(
             .collect(),
         topic_authorized_operations: if request.include_topic_authorized_operations {
             let resource = Resource::Topic(&topic.name);
-            authorized_operations(call.node.authorizer(), call.context, resource)
+            call.authorized_operations(resource)
         } else {
             OPERATIONS_NOT_ASKED
         },

@@ -2,7 +2,7 @@
 
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, Call};
-use crate::groups::{answer_to, ask, ask_until};
+use crate::groups::{answer_to, ask_until};
 use headwater_group::Api;
 use headwater_protocol::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestTopic, OffsetCommitResponse, OffsetCommitResponseTopic,
@@ -19,9 +19,7 @@ pub(super) fn handle(
     mut request: OffsetCommitRequest,
 ) -> Answer<OffsetCommitResponse> {
     if !call.allows(Operation::Read, Resource::Group(&request.group_id)) {
-        let group = request.group_id.clone();
-        let api = Api::OffsetCommit(request);
-        return ask(call, Operation::Read, &group, api, answer_to!(OffsetCommit));
+        return Answer::Now(request.refused(ErrorCode::GroupAuthorizationFailed, None));
     }
     let mut refused = Vec::new();
     let topics = std::mem::take(&mut request.topics);

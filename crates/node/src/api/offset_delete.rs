@@ -2,8 +2,9 @@
 
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, Call};
-use crate::groups::{answer_to, ask, ask_each};
+use crate::groups::{answer_to, ask_each};
 use headwater_group::Api;
+use headwater_protocol::Refuse;
 use headwater_protocol::messages::offset_delete::{
     OffsetDeleteRequest, OffsetDeleteRequestTopic, OffsetDeleteResponse,
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
@@ -15,9 +16,7 @@ pub(super) fn handle(
     mut request: OffsetDeleteRequest,
 ) -> Answer<OffsetDeleteResponse> {
     if !call.allows(Operation::Delete, Resource::Group(&request.group_id)) {
-        let group = request.group_id.clone();
-        let api = Api::OffsetDelete(request);
-        return ask(call, Operation::Delete, &group, api, answer_to!(OffsetDelete));
+        return Answer::Now(request.refused(ErrorCode::GroupAuthorizationFailed, None));
     }
     let mut refused = Vec::new();
     request.topics.retain(|topic| match refusal_of(call, topic) {

@@ -87,7 +87,7 @@ pub(super) fn handle(
                     let is_told = |id: TopicId| call.api_version < BY_ID_FROM || !id.is_zero();
                     group.topics.retain(|topic| {
                         is_told(topic.topic_id)
-                            && call.allows(Operation::Describe, Resource::Topic(&topic.name))
+                            && call.would_allow(Operation::Describe, Resource::Topic(&topic.name))
                     });
                     group.topics.extend(refused.remove(&group.group_id).unwrap_or_default());
                 }

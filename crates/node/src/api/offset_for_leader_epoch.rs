@@ -2,7 +2,7 @@
 //! whether their log has left the leader's (KIP-101, KIP-320).
 
 use super::opening::once_open;
-use crate::authorizer::Operation;
+use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, Call};
 use crate::error::code_of;
 use crate::partition::LogView;
@@ -25,7 +25,9 @@ pub(super) fn handle(
         .topics
         .iter()
         .flat_map(|topic| topic.partitions.iter().map(move |one| (&*topic.topic, one.partition)));
-    let unopened = call.unopened(asked.take(PARTITIONS_ANSWERED_MAX));
+    let is_broker = call.would_allow(Operation::ClusterAction, Resource::Cluster);
+    let needed = (!is_broker).then_some(Operation::Describe);
+    let unopened = call.unopened(needed, asked.take(PARTITIONS_ANSWERED_MAX));
     once_open(call, unopened, move |call| answer(call, request))
 }
 
@@ -37,7 +39,7 @@ fn answer(
     let too_many = asked > PARTITIONS_ANSWERED_MAX;
     let mut room = PARTITIONS_ANSWERED_MAX;
     // Followers ask as part of the cluster, consumers as readers.
-    let is_broker = call.allows_on_cluster(Operation::ClusterAction);
+    let is_broker = call.has_cluster_right(Operation::ClusterAction);
     let topics = request.topics.into_iter().take(PARTITIONS_ANSWERED_MAX).map(|topic| {
         let allowed = is_broker || call.allows_on_topic(Operation::Describe, &topic.topic);
         let partitions = topic.partitions.iter().take(room).map(|asked| {

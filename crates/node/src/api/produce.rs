@@ -99,7 +99,17 @@ pub(super) fn handle(call: &mut Call<'_>, request: ProduceRequest) -> Answer<Pro
         (terms, None) => append(call, request, terms),
         (terms, Some(producer)) => {
             produce_transaction::verify(call, request, producer, move |call, request, verified| {
-                append(call, request, Terms { verified, ..terms })
+                // The ACLs may have changed while the coordinator was asked.
+                let again = call
+                    .node
+                    .rights
+                    .has_acls()
+                    .then(|| produce_transaction::producer(call, &request));
+                append(
+                    call,
+                    request,
+                    Terms { verified, refusal: again.and_then(Result::err), ..terms },
+                )
             })
         }
     })
@@ -109,7 +119,7 @@ pub(super) fn handle(call: &mut Call<'_>, request: ProduceRequest) -> Answer<Pro
 fn unopened(call: &Call<'_>, request: &ProduceRequest) -> Vec<Arc<Partition>> {
     let by_id = call.api_version >= BY_ID_FROM;
     let image = &call.view.image;
-    let mut unopened = Vec::new();
+    let mut unopened: Vec<Arc<Partition>> = Vec::new();
     for topic in &request.topic_data {
         let named = || image.topic_id(&topic.name);
         let Some(id) = (if by_id { Some(topic.topic_id) } else { named() }) else { continue };
@@ -117,6 +127,7 @@ fn unopened(call: &Call<'_>, request: &ProduceRequest) -> Vec<Arc<Partition>> {
         let held = held.filter_map(|data| call.view.partition(id, data.index));
         unopened.extend(held.filter(|partition| partition.needs_opening()).map(Arc::clone));
     }
+    unopened.retain(|one| call.would_allow(Operation::Write, Resource::Topic(one.name())));
     unopened
 }
 
@@ -199,6 +210,9 @@ fn refusal_of_topic(
     name: &str,
     topic: Option<&Arc<TopicImage>>,
 ) -> Option<ErrorCode> {
+    if terms.refusal == Some(ErrorCode::TransactionalIdAuthorizationFailed) {
+        return terms.refusal;
+    }
     let Some(topic) = topic else {
         return Some(match by_id {
             true => ErrorCode::UnknownTopicId,

@@ -110,7 +110,8 @@ pub(super) fn verify(
         } else {
             image.topic_named(&data.name)
         };
-        let Some(topic) = topic.filter(|topic| call.allows_on_topic(Operation::Write, &topic.name))
+        let Some(topic) =
+            topic.filter(|topic| call.would_allow(Operation::Write, Resource::Topic(&topic.name)))
         else {
             continue;
         };

@@ -1,7 +1,7 @@
 //! StreamsGroupDescribe: streams groups with their topologies, members and tasks (KIP-1071).
 
 use super::consumer_group_describe::TOPICS_HIDDEN;
-use crate::authorizer::{Operation, Resource, authorized_operations};
+use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, Call};
 use crate::groups::{answer_to, ask_about};
 use headwater_group::Api;
@@ -48,11 +48,7 @@ fn as_allowed(call: &Call<'_>, mut group: DescribedGroup, says_operations: bool)
         };
     }
     if says_operations && group.error_code == ErrorCode::None.code() {
-        group.authorized_operations = authorized_operations(
-            call.node.authorizer(),
-            call.context,
-            Resource::Group(&group.group_id),
-        );
+        group.authorized_operations = call.authorized_operations(Resource::Group(&group.group_id));
     }
     group
 }

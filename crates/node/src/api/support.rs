@@ -97,15 +97,20 @@ pub(super) fn controller_deadline(call: &Call<'_>) -> Option<u64> {
 }
 
 impl Call<'_> {
-    /// Those of the named partitions that are held here and whose log is still to be opened.
+    /// Those of the named partitions that are held here and whose log is still to be opened. If the
+    /// request needs a right on each topic, no log is opened for a sender without it.
     pub(super) fn unopened<'n>(
         &self,
+        needed: Option<Operation>,
         named: impl Iterator<Item = (&'n str, i32)>,
     ) -> Vec<Arc<Partition>> {
         let image = &self.view.image;
         named
             .filter_map(|(topic, index)| self.view.partition(image.topic_id(topic)?, index))
             .filter(|partition| partition.needs_opening())
+            .filter(|one| {
+                needed.is_none_or(|right| self.would_allow(right, Resource::Topic(one.name())))
+            })
             .map(Arc::clone)
             .collect()
     }

@@ -33,6 +33,9 @@ pub(super) fn list(
         unknown_state_filters: Filter::unknown_states(&request),
         ..Default::default()
     };
+    // A leader asks for the ids of the producers that block its partitions, and has only CLUSTER_ACTION.
+    let is_broker =
+        !request.producer_id_filters.is_empty() && call.has_cluster_right(Operation::ClusterAction);
     let hosted = call.node.transactions.all();
     let asked = hosted.iter().map(|one| (one.index(), Request::List(Arc::clone(&filter))));
     ask_each(call, asked.collect(), move |call, responses| {
@@ -46,7 +49,9 @@ pub(super) fn list(
                 }
                 Err(error) => return refuse(error),
             };
-            let allowed = listed.into_iter().filter(|(id, ..)| may_describe(call, id));
+            let allowed = listed.into_iter().filter(|(id, ..)| {
+                is_broker || call.would_allow(Operation::Describe, Resource::TransactionalId(id))
+            });
             answer.transaction_states.extend(allowed.map(|(id, producer, state)| {
                 list_transactions::TransactionState {
                     transactional_id: id,
@@ -68,7 +73,7 @@ pub(super) fn describe(
     let (mut seen, mut refused, mut asked) = (BTreeSet::new(), Vec::new(), Vec::new());
     let ids = request.transactional_ids.into_iter().take(ANSWERED_MAX);
     for id in ids.filter(|id| seen.insert(id.clone())) {
-        let error = if !may_describe(call, &id) {
+        let error = if !call.allows(Operation::Describe, Resource::TransactionalId(&id)) {
             ErrorCode::TransactionalIdAuthorizationFailed
         } else if id.is_empty() {
             ErrorCode::InvalidRequest
@@ -92,10 +97,6 @@ pub(super) fn describe(
     })
 }
 
-fn may_describe(call: &Call<'_>, id: &str) -> bool {
-    call.allows(Operation::Describe, Resource::TransactionalId(id))
-}
-
 fn described(
     call: &Call<'_>,
     Response { id, outcome }: Response,
@@ -112,7 +113,7 @@ fn described(
     let allowed = known
         .partitions
         .iter()
-        .filter(|(topic, _)| call.allows_on_topic(Operation::Describe, topic));
+        .filter(|(topic, _)| call.would_allow(Operation::Describe, Resource::Topic(topic)));
     let topics = allowed.map(|(topic, indexes)| TopicData {
         topic: topic.clone(),
         partitions: indexes.iter().copied().collect(),

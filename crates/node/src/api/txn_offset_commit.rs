@@ -57,7 +57,9 @@ pub(super) fn handle(
     if is_verified && proof.is_ok_and(|proof| proof.needs_coordinator()) {
         partitions.insert(Str::from_static(OFFSETS_TOPIC), [partition].into());
     }
-    verify(call, &id, (producer, protocol), partitions, move |call, verdict| {
+    verify(call, &id.clone(), (producer, protocol), partitions, move |call, verdict| {
+        // The ACLs may have changed while the coordinator was asked.
+        let verdict = refusal(call, &id, producer, &request.group_id).map_or(verdict, Err);
         let proof = match verdict.map_err(|error| told_for(error, call.api_version)).and(proof) {
             Ok(proof) => is_verified.then_some(proof),
             Err(error) => {

@@ -33,16 +33,19 @@ pub(super) fn handle(
     call: &mut Call<'_>,
     request: WriteTxnMarkersRequest,
 ) -> Answer<WriteTxnMarkersResponse> {
-    if !call.allows_on_cluster(Operation::ClusterAction)
-        && !call.allows_on_cluster(Operation::Alter)
-    {
+    if !may_write_markers(call) {
         return answer(&request, || ErrorCode::ClusterAuthorizationFailed);
     }
     if partitions(&request).count() > MARKERS_MAX {
         return answer(&request, || ErrorCode::InvalidRequest);
     }
-    let unopened = call.unopened(partitions(&request).map(|(_, topic, index)| (topic, index)));
+    let unopened =
+        call.unopened(None, partitions(&request).map(|(_, topic, index)| (topic, index)));
+    let waits = !unopened.is_empty();
     once_open(call, unopened, move |call| {
+        if waits && !may_write_markers(call) {
+            return answer(&request, || ErrorCode::ClusterAuthorizationFailed);
+        }
         let coordinators = call
             .view
             .image
@@ -63,6 +66,10 @@ pub(super) fn handle(
             answer(&request, || outcomes.next().unwrap_or(ErrorCode::UnknownServerError))
         })
     })
+}
+
+fn may_write_markers(call: &Call<'_>) -> bool {
+    call.has_cluster_right(Operation::Alter) || call.allows_on_cluster(Operation::ClusterAction)
 }
 
 fn partitions(

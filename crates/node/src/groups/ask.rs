@@ -33,8 +33,13 @@ pub(crate) fn ask<T: 'static>(
         return answered(pick(api.refuse(ErrorCode::GroupAuthorizationFailed)));
     }
     let partition = call.group_partition(group);
-    ask_each(call, [(partition, api)].into(), move |_, responses| {
-        responses.into_iter().next().and_then(pick)
+    // A rebalance may take minutes, and the member may lose its right meanwhile.
+    let may_wait_long = matches!(api, Api::JoinGroup(_) | Api::SyncGroup(_));
+    let refusal = (may_wait_long && call.node.rights.has_acls())
+        .then(|| (group.to_owned(), api.refuse(ErrorCode::GroupAuthorizationFailed)));
+    ask_each(call, [(partition, api)].into(), move |call, responses| match refusal {
+        Some((group, refusal)) if !call.allows(operation, Resource::Group(&group)) => pick(refusal),
+        _ => responses.into_iter().next().and_then(pick),
     })
 }
 

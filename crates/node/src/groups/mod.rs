@@ -23,6 +23,7 @@ use headwater_group::{Event, Groups, News, Response};
 use headwater_metadata::image::{Delta, TopicImage};
 use headwater_protocol::records::Codec;
 use headwater_protocol::wire::Str;
+use headwater_security::acl::Acls;
 use headwater_types::{SplitMix64, Uuid};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -42,9 +43,7 @@ impl Kind for Groups {
     fn world(node: &Node, sender: Option<&RequestContext>) -> Arc<Self::World> {
         let view = node.view();
         match sender.cloned() {
-            Some(context) => {
-                Arc::new(SeenBy { view, authorizer: node.shared_authorizer(), context })
-            }
+            Some(context) => Arc::new(SeenBy { view, rights: Arc::clone(&node.rights), context }),
             None => view,
         }
     }
@@ -62,6 +61,13 @@ impl Kind for Groups {
 }
 
 impl Coordinator<Groups> {
+    /// If the ACLs have changed, a regular expression may find other topics for its member.
+    pub fn tell_of_acls(&self, old: &Acls, new: &Acls, out: &mut Outbox) {
+        if old != new {
+            self.all().iter().for_each(|hosted| hosted.tell(&[News::TopicsChanged], out));
+        }
+    }
+
     /// Tells the groups how topics have changed.
     pub fn tell_of_topics(&self, delta: &Delta, out: &mut Outbox) {
         let news = news(delta);

@@ -1,8 +1,9 @@
 //! The cluster as groups see it.
 
-use crate::authorizer::{Authorizer, Operation, Resource, Verdict};
+use crate::authorizer::{Operation, Resource};
 use crate::context::RequestContext;
 use crate::node::View;
+use crate::rights::{Check, Rights};
 use headwater_group::{GroupSettings, MigrationPolicy, Settings, StreamsSettings, Topic, World};
 use headwater_metadata::config::BrokerConfig;
 use headwater_metadata::image::{ConfigResource, ConfigResourceKind};
@@ -84,7 +85,7 @@ impl World for View {
 /// in Kafka it counts for the whole group who has it held against the topics.
 pub(super) struct SeenBy {
     pub view: Arc<View>,
-    pub authorizer: Arc<dyn Authorizer>,
+    pub rights: Arc<Rights>,
     pub context: RequestContext,
 }
 
@@ -114,10 +115,9 @@ impl World for SeenBy {
     }
 
     fn each_topic(&self, visit: &mut dyn FnMut(&Str)) {
+        let check = Check::silent(&self.rights, &self.view);
         self.view.each_topic(&mut |name| {
-            let topic = Resource::Topic(name);
-            let verdict = self.authorizer.authorize(&self.context, Operation::Describe, topic);
-            if verdict == Verdict::Allowed {
+            if check.allows(&self.context, Operation::Describe, Resource::Topic(name)) {
                 visit(name);
             }
         });

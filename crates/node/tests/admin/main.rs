@@ -9,6 +9,7 @@
 )]
 
 mod absent;
+mod acls;
 mod alter_configs;
 mod configs;
 mod folders;

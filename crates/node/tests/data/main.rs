@@ -22,6 +22,7 @@ mod opening;
 mod ordering;
 mod own_sync;
 mod produce;
+mod rights;
 mod roles;
 mod sessions;
 mod throttles;

@@ -7,7 +7,9 @@ use headwater_node::authorizer::{Authorizer, Operation, Resource, Verdict};
 use headwater_protocol::messages::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use headwater_protocol::messages::delete_groups::DeleteGroupsRequest;
 use headwater_protocol::messages::describe_groups::DescribeGroupsRequest;
+use headwater_protocol::messages::join_group::JoinGroupRequest;
 use headwater_protocol::messages::list_groups::ListGroupsRequest;
+use headwater_security::acl;
 use headwater_types::ErrorCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -97,4 +99,52 @@ fn an_expression_finds_what_its_member_may_see() {
     let assigned = answer.assignment.expect("told").topic_partitions;
     let assigned: Vec<_> = assigned.iter().map(|topic| topic.topic_id).collect();
     assert_eq!(assigned, [broker.image.topic_named("t").expect("there").id]);
+}
+
+const GROUP: acl::Resource = acl::Resource::literal(acl::ResourceType::Group, "g");
+
+#[test]
+fn an_expression_follows_the_acls() {
+    let mut broker = coordinator_with(Options::with_acls());
+    broker.grant("User:*", acl::Operation::Read, GROUP);
+    let alice = broker.connect_as("User:alice");
+    let mut request = ConsumerGroupHeartbeatRequest {
+        group_id: "g".into(),
+        member_id: "m".into(),
+        rebalance_timeout_ms: 60_000,
+        subscribed_topic_regex: Some(".*".into()),
+        topic_partitions: Some(Vec::new()),
+        ..Default::default()
+    };
+    let mut assigned = |broker: &mut Broker| {
+        // A group evaluates its expressions at most this often.
+        broker.pass(10_000);
+        let answer = broker.ask_on(alice, 1, &request);
+        request.member_epoch = answer.member_epoch;
+        answer.assignment.expect("changed").topic_partitions.len()
+    };
+    assert_eq!(assigned(&mut broker), 0);
+    broker.grant(
+        "User:alice",
+        acl::Operation::Read,
+        acl::Resource::literal(acl::ResourceType::Topic, "t"),
+    );
+    assert_eq!(assigned(&mut broker), 1);
+    broker.revoke_all("User:alice");
+    assert_eq!(assigned(&mut broker), 0);
+}
+
+#[test]
+fn a_member_that_loses_its_right_during_a_rebalance_learns_nothing() {
+    let mut broker = coordinator_with(Options::with_acls());
+    broker.grant("User:alice", acl::Operation::Read, GROUP);
+    let (first, alice) = (super::member_of(&mut broker, "g"), broker.connect_as("User:alice"));
+    broker.send_on(alice, 3, &joining("g", ""));
+    broker.revoke_all("User:alice");
+    broker.ask(5, &joining("g", &first.member_id));
+    let answer = broker.answer_on::<JoinGroupRequest>(alice, 3).expect("all have joined");
+    assert_eq!(
+        (code(answer.error_code), &*answer.leader),
+        (ErrorCode::GroupAuthorizationFailed, "")
+    );
 }

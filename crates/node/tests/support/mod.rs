@@ -3,6 +3,8 @@
 
 #![allow(dead_code, reason = "each test program uses a part of it")]
 
+pub mod acls;
+
 use bytes::{Buf, Bytes, BytesMut};
 use headwater_log::{Disk, Fate, FolderOptions, LogFolder, MemoryDisk, OperationKind};
 use headwater_metadata::command::{AlterPartition, InitializeCluster, RegisterBroker};

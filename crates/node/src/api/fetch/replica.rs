@@ -26,7 +26,10 @@ use std::sync::Arc;
 
 pub(super) fn handle(call: &mut Call<'_>, request: &FetchRequest) -> Answer<FetchResponse> {
     if !call.allows(Operation::ClusterAction, Resource::Cluster) {
-        return refuse_all(call, request, |_| ErrorCode::TopicAuthorizationFailed);
+        return match request.session_epoch > 0 {
+            true => Answer::Now(session_refused()),
+            false => refuse_all(call, request, |_| ErrorCode::TopicAuthorizationFailed),
+        };
     }
     let Some(run) = sender(call, request) else { return refuse_all(call, request, not_a_replica) };
     let sessions = &call.node.replica_sessions;
@@ -76,6 +79,14 @@ fn not_a_replica(named: &FetchPartition) -> ErrorCode {
     match LeaderEpoch(named.current_leader_epoch) {
         LeaderEpoch::NONE => ErrorCode::NotLeaderOrFollower,
         _ => ErrorCode::UnknownLeaderEpoch,
+    }
+}
+
+/// After this answer a follower names all its partitions again, and learns the error of each.
+fn session_refused() -> FetchResponse {
+    FetchResponse {
+        error_code: ErrorCode::FetchSessionIdNotFound.code(),
+        ..FetchResponse::default()
     }
 }
 
@@ -224,6 +235,9 @@ impl Parked for Fetch {
     type Response = FetchResponse;
 
     fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<FetchResponse> {
+        if !call.allows(Operation::ClusterAction, Resource::Cluster) {
+            return Progress::Done(session_refused());
+        }
         match matches!(wake, Wake::Deadline) || !self.park(call) {
             true => Progress::Done(self.answer(call)),
             false => Progress::Waits,

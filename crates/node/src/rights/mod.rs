@@ -1,0 +1,211 @@
+//! The rights of a request's sender: the cluster's ACLs, and the [`Authorizer`] of a program that embeds
+//! the broker. Both must allow an operation.
+//!
+//! No verdict is kept. Each one comes from the metadata of the moment, so a changed ACL also applies to
+//! open connections, to fetch sessions and to requests that are resumed.
+
+mod audit;
+
+pub use audit::{Audit, AuditEntry};
+
+use crate::authorizer::{self, Authorizer, Operation, Resource, Verdict};
+use crate::call::Call;
+use crate::context::RequestContext;
+use crate::node::{Node, View};
+use headwater_metadata::config::ServerConfig;
+use headwater_security::acl::{self, Access, Acls, CLUSTER, Policy, ResourceType, WILDCARD};
+use std::sync::Arc;
+
+pub(crate) struct Rights {
+    pub embedded: Arc<dyn Authorizer>,
+    /// `None` if `authorizer.class.name` is not set.
+    policy: Option<Policy>,
+    denied: Audit,
+    allowed: Audit,
+}
+
+/// Which verdicts of a check go into the audit log.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Audited {
+    Both,
+    IfAllowed,
+    Neither,
+}
+
+impl Rights {
+    pub fn new(server: &ServerConfig, embedded: Arc<dyn Authorizer>) -> Self {
+        let policy = Policy::from_settings(&|name| server.setting(name));
+        // Wrong settings refuse the start. If some get here all the same, they must not open the broker.
+        let policy = policy.unwrap_or(Some(Policy::default()));
+        let denied = Audit::default();
+        denied.enable(true);
+        Self { embedded, policy, denied, allowed: Audit::default() }
+    }
+
+    /// Whether ACLs are in force.
+    pub fn has_acls(&self) -> bool {
+        self.policy.is_some()
+    }
+}
+
+impl Node {
+    /// The accesses that the ACLs have denied.
+    #[doc(hidden)]
+    pub fn denied_accesses(&self) -> &Audit {
+        &self.rights.denied
+    }
+
+    /// The accesses that the ACLs have allowed. The node notes none until the shell enables that.
+    #[doc(hidden)]
+    pub fn allowed_accesses(&self) -> &Audit {
+        &self.rights.allowed
+    }
+}
+
+/// The rights at one position of the metadata log.
+pub(crate) struct Check<'a> {
+    rights: &'a Rights,
+    view: &'a View,
+    audited: Audited,
+}
+
+impl<'a> Check<'a> {
+    /// A check that leaves no trace in the audit log.
+    pub fn silent(rights: &'a Rights, view: &'a View) -> Self {
+        Self { rights, view, audited: Audited::Neither }
+    }
+
+    #[inline]
+    pub fn allows(
+        &self,
+        context: &RequestContext,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> bool {
+        (!self.rights.has_acls()
+            || self.acls_allow(&access(context, in_acls(operation), named(resource))))
+            && self.rights.embedded.authorize(context, operation, resource) == Verdict::Allowed
+    }
+
+    fn acls_allow(&self, access: &Access<'_>) -> bool {
+        let Some(policy) = &self.rights.policy else { return true };
+        self.conclude(access, policy.decide(self.acls(), access))
+    }
+
+    /// Metadata from before the broker's start may lack an ACL that denies.
+    fn acls(&self) -> Option<&Acls> {
+        self.view.has_caught_up.then(|| self.view.image.acls())
+    }
+
+    fn conclude(&self, access: &Access<'_>, decision: acl::Decision<'_>) -> bool {
+        match (decision.is_allowed(), self.audited) {
+            (true, Audited::Both | Audited::IfAllowed) => {
+                self.rights.allowed.note(access, decision)
+            }
+            (false, Audited::Both) => self.rights.denied.note(access, decision),
+            _ => {}
+        }
+        decision.is_allowed()
+    }
+}
+
+impl Authorizer for Check<'_> {
+    fn authorize(
+        &self,
+        context: &RequestContext,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Verdict {
+        if self.allows(context, operation, resource) { Verdict::Allowed } else { Verdict::Denied }
+    }
+}
+
+impl Call<'_> {
+    /// Whether the sender may do `operation` to `resource`. The verdict goes into the audit log.
+    pub fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        self.check(Audited::Both).allows(self.context, operation, resource)
+    }
+
+    /// The same without the audit log: to filter a list, or where the handler asks again later.
+    pub(crate) fn would_allow(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        self.check(Audited::Neither).allows(self.context, operation, resource)
+    }
+
+    /// Whether the sender has a right on the cluster that makes another right unnecessary. If it has
+    /// not, nothing is denied yet.
+    pub(crate) fn has_cluster_right(&self, operation: Operation) -> bool {
+        self.check(Audited::IfAllowed).allows(self.context, operation, Resource::Cluster)
+    }
+
+    /// [`Call::allows`] for users and delegation tokens, which only ACLs know.
+    pub fn allows_acl(&self, operation: acl::Operation, kind: ResourceType, name: &str) -> bool {
+        self.check(Audited::Both).acls_allow(&access(self.context, operation, (kind, name)))
+    }
+
+    /// The same without the audit log.
+    pub fn shows_acl(&self, operation: acl::Operation, kind: ResourceType, name: &str) -> bool {
+        self.check(Audited::Neither).acls_allow(&access(self.context, operation, (kind, name)))
+    }
+
+    /// Whether the sender may write to at least one topic. With ACLs, that topic need not exist yet.
+    pub(crate) fn may_write_some_topic(&self) -> bool {
+        let check = self.check(Audited::Both);
+        let by_acls = check.rights.policy.as_ref().is_none_or(|policy| {
+            let access =
+                access(self.context, acl::Operation::Write, (ResourceType::Topic, WILDCARD));
+            check.conclude(&access, policy.decide_for_some(check.acls(), &access))
+        });
+        let embedded = |operation, resource| {
+            check.rights.embedded.authorize(self.context, operation, resource) == Verdict::Allowed
+        };
+        let mut topics = self.view.image.topics_by_name();
+        by_acls
+            && (embedded(Operation::IdempotentWrite, Resource::Cluster)
+                || topics.any(|topic| embedded(Operation::Write, Resource::Topic(&topic.name))))
+    }
+
+    /// The bit field of the sender's rights on a resource (KIP-430). It is empty for a cluster that the
+    /// sender may not describe.
+    pub(crate) fn authorized_operations(&self, resource: Resource<'_>) -> i32 {
+        if resource == Resource::Cluster && !self.would_allow(Operation::Describe, resource) {
+            return 0;
+        }
+        authorizer::authorized_operations(&self.check(Audited::Neither), self.context, resource)
+    }
+
+    fn check(&self, audited: Audited) -> Check<'_> {
+        Check { rights: &self.node.rights, view: &self.view, audited }
+    }
+}
+
+fn access<'a>(
+    context: &'a RequestContext,
+    operation: acl::Operation,
+    (kind, name): (ResourceType, &'a str),
+) -> Access<'a> {
+    Access::new(&context.principal, context.peer, operation, kind, name)
+}
+
+fn named(resource: Resource<'_>) -> (ResourceType, &str) {
+    match resource {
+        Resource::Cluster => (ResourceType::Cluster, CLUSTER),
+        Resource::Topic(name) => (ResourceType::Topic, name),
+        Resource::TransactionalId(id) => (ResourceType::TransactionalId, id),
+        Resource::Group(id) => (ResourceType::Group, id),
+    }
+}
+
+fn in_acls(operation: Operation) -> acl::Operation {
+    match operation {
+        Operation::Read => acl::Operation::Read,
+        Operation::Write => acl::Operation::Write,
+        Operation::Create => acl::Operation::Create,
+        Operation::Delete => acl::Operation::Delete,
+        Operation::Alter => acl::Operation::Alter,
+        Operation::Describe => acl::Operation::Describe,
+        Operation::ClusterAction => acl::Operation::ClusterAction,
+        Operation::DescribeConfigs => acl::Operation::DescribeConfigs,
+        Operation::AlterConfigs => acl::Operation::AlterConfigs,
+        Operation::IdempotentWrite => acl::Operation::IdempotentWrite,
+    }
+}
