@@ -1,7 +1,7 @@
 //! The command line's shape: its table of contents.
 
 use crate::commands::{
-    cluster, completions, config, consume, dev, generate, group, log, manual, node, partition,
+    acl, cluster, completions, config, consume, dev, generate, group, log, manual, node, partition,
     perf, produce, profile, quorum, quota, streams, topic, transaction, user,
 };
 use crate::exit::Failures;
@@ -37,6 +37,9 @@ pub enum Command {
     /// Describe and alter configs of topics, brokers, the cluster and groups
     #[command(subcommand)]
     Config(config::Command),
+    /// List, add, remove and explain the rights of principals
+    #[command(subcommand)]
+    Acl(acl::Command),
     /// Show consumer groups, their lag and members, and change their offsets
     #[command(subcommand)]
     Group(group::Command),
@@ -98,6 +101,7 @@ pub fn run(arguments: Arguments) -> Result<(), Failures> {
         Command::Topic(command) => topic::run(&global()?, command),
         Command::Partition(command) => partition::run(&global()?, command),
         Command::Config(command) => config::run(&global()?, command),
+        Command::Acl(command) => acl::run(&global()?, command),
         Command::Group(command) => group::run(&global()?, command),
         Command::Streams(command) => streams::run(&global()?, command),
         Command::Transaction(command) => transaction::run(&global()?, command),

@@ -1,5 +1,6 @@
 //! One folder a noun, one file a command.
 
+pub mod acl;
 pub mod cluster;
 pub mod completions;
 pub mod config;

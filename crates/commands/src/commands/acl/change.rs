@@ -1,0 +1,157 @@
+//! `headwater acl add` and `headwater acl remove`. Both print the ACLs that they have changed.
+
+use super::list::show;
+use super::words::{self, choices, word};
+use crate::exit::{Failure, Failures};
+use crate::options::Format;
+use clap::Args;
+use headwater_client::AdminClient;
+use headwater_client::acl::{
+    Acl, AclFilter, Operation, PatternType, Resource, ResourceType, WILDCARD,
+};
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+/// Adds ACLs.
+#[derive(Debug, Args)]
+#[command(mut_arg("operations", |it| it.required(true)), mut_arg("kind", |it| it.required(true)))]
+pub struct Add {
+    #[command(flatten)]
+    named: Named,
+}
+
+/// Removes ACLs.
+#[derive(Debug, Args)]
+pub struct Remove {
+    #[command(flatten)]
+    named: Named,
+
+    /// Every ACL that names the principal, also those that deny
+    #[arg(long, conflicts_with_all = ["operations", "prefix", "deny", "host"])]
+    all: bool,
+}
+
+#[derive(Debug, Args)]
+struct Named {
+    /// For example User:alice; 'User:*' is everyone
+    #[arg(index = 1, value_parser = words::principal)]
+    principal: String,
+
+    /// With commas: read, write, create, delete, alter, describe, describe-configs, alter-configs, all, ...
+    #[arg(index = 2, value_parser = words::operations)]
+    operations: Option<Box<[Operation]>>,
+
+    /// topic, group, cluster, transactional-id, delegation-token or user
+    #[arg(index = 3, value_name = "TYPE", value_parser = words::resource_type)]
+    kind: Option<ResourceType>,
+
+    /// The name of the resource, or '*' for all; the cluster has none
+    #[arg(index = 4)]
+    name: Option<String>,
+
+    /// The ACL is for all names that begin with NAME
+    #[arg(long, requires = "name")]
+    prefix: bool,
+
+    /// The ACL denies; it wins over every ACL that allows
+    #[arg(long)]
+    deny: bool,
+
+    /// The ACL is only for clients with this IP address; may be given several times
+    #[arg(long, value_name = "ADDRESS")]
+    host: Vec<IpAddr>,
+}
+
+impl Add {
+    pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
+        let acls = self.named.acls()?;
+        acls.iter().try_for_each(check_effect)?;
+        let (mut failures, mut added) = (Vec::new(), Vec::new());
+        for (outcome, acl) in admin.create_acls(acls.clone()).await.into_iter().zip(acls) {
+            match outcome {
+                Ok(()) => added.push(acl),
+                Err(error) => failures.push(error.into()),
+            }
+        }
+        show(format, failures, &added)
+    }
+}
+
+impl Remove {
+    pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
+        let (filters, absences): (_, Vec<_>) = if self.all {
+            let mut filter = AclFilter::default();
+            filter.principal = Some(self.named.principal.clone());
+            (vec![filter], vec![format!("no ACL names {}", self.named.principal)])
+        } else {
+            self.named
+                .acls()?
+                .iter()
+                .map(|acl| (AclFilter::from(acl), format!("no ACL says {acl}")))
+                .unzip()
+        };
+        let (mut failures, mut removed) = (Vec::new(), Vec::new());
+        for (outcome, absence) in admin.delete_acls(filters).await.into_iter().zip(absences) {
+            match outcome {
+                // After a typing error the right is still there, so this must not look like success.
+                Ok(acls) if acls.is_empty() => {
+                    failures.push(
+                        Failure::failed(absence).with_remedy("`headwater acl list` shows the ACLs"),
+                    );
+                }
+                Ok(acls) => removed.extend(acls),
+                Err(error) => failures.push(error.into()),
+            }
+        }
+        show(format, failures, &removed)
+    }
+}
+
+impl Named {
+    fn acls(&self) -> Result<Vec<Acl>, Failure> {
+        let (Some(operations), Some(kind)) = (&self.operations, self.kind) else {
+            return Err(Failure::usage("name the operations and the resource, or give --all"));
+        };
+        let name = words::resource_name(kind, self.name.as_deref())?;
+        let resource = if self.prefix {
+            Resource::prefixed(kind, name)
+        } else {
+            Resource::literal(kind, name)
+        };
+        let make = if self.deny { Acl::deny } else { Acl::allow };
+        let mut acls = BTreeSet::new();
+        for operation in operations {
+            let acl = make(&self.principal, *operation, resource).map_err(Failure::usage)?;
+            acls.extend(self.host.iter().map(|host| acl.clone().at_host(*host)));
+            acls.extend(self.host.is_empty().then_some(acl));
+        }
+        Ok(acls.into_iter().collect())
+    }
+}
+
+/// Refuses an ACL that a broker would store, and that would never apply.
+fn check_effect(acl: &Acl) -> Result<(), Failure> {
+    let (Resource { kind, name, pattern, .. }, operation) = (acl.resource(), acl.operation());
+    // Kafka's list lacks DELETE on the cluster, but DeleteTopics asks for it.
+    let is_unlisted = operation == Operation::All
+        || (kind, operation) == (ResourceType::Cluster, Operation::Delete);
+    if !is_unlisted && !kind.operations().contains(&operation) {
+        let text = format!("a {} has no operation {}", word(kind), word(operation));
+        return Err(
+            Failure::usage(text).with_remedy(format!("it has {}", choices(kind.operations())))
+        );
+    }
+    if kind == ResourceType::Topic
+        && name.contains(WILDCARD)
+        && (name, pattern) != (WILDCARD, PatternType::Literal)
+    {
+        let remedy = "give '*' alone for all topics, or the beginning of the names with --prefix";
+        return Err(Failure::usage(format!("{name} would match no topic")).with_remedy(remedy));
+    }
+    match acl.principal().split_once(':') {
+        Some((kind, name)) if kind != "User" && kind.eq_ignore_ascii_case("User") => {
+            Err(Failure::usage(format!("case matters in a principal: write User:{name}")))
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,117 @@
+//! `headwater acl explain`: runs the broker's own decision on the cluster's ACLs and settings.
+
+use super::list::Row;
+use super::words;
+use crate::exit::{FAILED, Failure, Failures};
+use crate::options::Format;
+use crate::output::print;
+use clap::Args;
+use headwater_client::acl::{Access, AclFilter, Acls, Decision, Operation, Policy, ResourceType};
+use headwater_client::core::admin::{ConfigResource, DescribeConfigs};
+use headwater_client::{AdminClient, ErrorCode};
+use serde::Serialize;
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
+
+const SETTINGS_UNKNOWN: &str = "The answer counts only ACLs, because the broker does not show whether \
+                                super.users or allow.everyone.if.no.acl.found allow it.";
+
+/// Explains a decision.
+#[derive(Debug, Args)]
+pub struct Explain {
+    /// For example User:alice
+    #[arg(value_parser = words::principal)]
+    principal: String,
+
+    /// read, write, create, delete, alter, describe, describe-configs, alter-configs, ...
+    #[arg(value_parser = words::operation)]
+    operation: Operation,
+
+    /// topic, group, cluster, transactional-id, delegation-token or user
+    #[arg(value_name = "TYPE", value_parser = words::resource_type)]
+    kind: ResourceType,
+
+    /// The name of the resource; the cluster has none
+    name: Option<String>,
+
+    /// The client's IP address; without it, one that no ACL names
+    #[arg(long, value_name = "ADDRESS")]
+    host: Option<IpAddr>,
+}
+
+#[derive(Debug, Default, Serialize)]
+struct Report {
+    allowed: bool,
+    reason: String,
+    acl: Option<Row>,
+    notes: Vec<String>,
+}
+
+impl Explain {
+    pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
+        let name = words::resource_name(self.kind, self.name.as_deref())?;
+        if self.operation == Operation::All {
+            return Err(Failure::usage("ask about one operation at a time").into());
+        }
+        let report = match admin.describe_acls(AclFilter::applying_to(self.kind, name)).await {
+            Err(error) if error.error_code() == Some(ErrorCode::SecurityDisabled) => Report {
+                allowed: true,
+                reason: "the cluster has no authorizer".to_owned(),
+                ..Report::default()
+            },
+            acls => self.decide(name, &Acls::from_iter(acls?), policy_of(admin).await),
+        };
+        let printed = print(format, &report, |report, out| {
+            writeln!(out, "{}: {}", yes_or_no(report.allowed), report.reason)?;
+            report.notes.iter().try_for_each(|note| writeln!(out, "{note}"))
+        });
+        if report.allowed { printed } else { Err(Failures::Told(FAILED)) }
+    }
+
+    fn decide(&self, name: &str, acls: &Acls, policy: Option<Policy>) -> Report {
+        let (is_known, policy) = (policy.is_some(), policy.unwrap_or_default());
+        let from = |host| {
+            policy.decide(
+                Some(acls),
+                &Access::new(&self.principal, host, self.operation, self.kind, name),
+            )
+        };
+        let decision = from(self.host.unwrap_or(Ipv4Addr::UNSPECIFIED.into()));
+        let allowed = decision.is_allowed();
+        let hosts: BTreeSet<IpAddr> =
+            acls.iter().filter_map(|acl| acl.host().parse().ok()).collect();
+        let exceptions = hosts
+            .into_iter()
+            .filter(|host| self.host.is_none() && from(*host).is_allowed() != allowed);
+        let notes = exceptions
+            .map(|host| format!("But {} from {host}: {}", yes_or_no(!allowed), from(host)));
+        Report {
+            allowed,
+            reason: decision.to_string(),
+            acl: if let Decision::Acl(acl) = decision { Some(acl.into()) } else { None },
+            notes: notes
+                .chain((!allowed && !is_known).then(|| SETTINGS_UNKNOWN.to_owned()))
+                .collect(),
+        }
+    }
+}
+
+/// The settings of one broker, if the caller may read them. Apache Kafka hides their values.
+async fn policy_of(admin: &AdminClient) -> Option<Policy> {
+    let broker = admin.describe_cluster(Default::default()).await.ok()?.brokers.first()?.id;
+    let call = DescribeConfigs {
+        resources: [(ConfigResource::broker(broker), None)].into(),
+        ..Default::default()
+    };
+    let configs = admin.describe_configs(call).await.into_values().next()?.ok()?;
+    let entry = |name: &str| configs.iter().find(|entry| entry.name == name);
+    let is_hidden = |name| entry(name).is_some_and(|entry| entry.sensitive);
+    if is_hidden("super.users") || is_hidden("allow.everyone.if.no.acl.found") {
+        return None;
+    }
+    Policy::from_settings(&|name| entry(name)?.value.clone()).ok()?
+}
+
+fn yes_or_no(allowed: bool) -> &'static str {
+    if allowed { "yes" } else { "no" }
+}
