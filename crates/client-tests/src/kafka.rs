@@ -46,6 +46,11 @@ impl Kafka {
     /// # Panics
     /// Kafka does not start.
     pub fn start(nodes: usize) -> Self {
+        Self::start_with(nodes, &[])
+    }
+
+    /// The same with further settings.
+    pub fn start_with(nodes: usize, settings: &[(&str, String)]) -> Self {
         let tool = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../xtask/tools/apache-kafka");
         let turn = TURNS.lock().unwrap_or_else(PoisonError::into_inner);
         let folder = tempfile::tempdir().unwrap();
@@ -61,6 +66,7 @@ impl Kafka {
             // A busy machine must not leave acknowledged records on one node alone.
             .arg(format!("min.insync.replicas={}", nodes.min(2)))
             .args(["broker.session.timeout.ms=6000", "broker.heartbeat.interval.ms=500"])
+            .args(settings.iter().map(|(name, value)| format!("{name}={value}")))
             .env("HEAP", "512m")
             .stdin(Stdio::null())
             .stdout(Stdio::null())

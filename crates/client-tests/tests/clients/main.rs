@@ -8,5 +8,6 @@ mod exactly_once;
 mod given_up;
 mod leaders;
 mod outages;
+mod rights;
 mod three_nodes;
 mod transactions;
