@@ -1,4 +1,4 @@
-"""Kafka Streams joins and counts with `exactly_once_v2` while it and a node are killed, and across an adoption."""
+"""Kafka Streams joins and counts with `exactly_once_v2` while it and a node are killed, with ACLs, and across an adoption."""
 import time
 from collections import Counter
 from contextlib import ExitStack
@@ -6,8 +6,9 @@ from pathlib import Path
 from types import SimpleNamespace
 
 from brokers import Broker, Folder
+from closed import acl, alice, closed_broker
 from folders import Kafka, command_line
-from harness import case, equal, main
+from harness import case, contains, equal, eventually, main
 from java_tools import SCRATCH
 from systems import Input, System, committed, java, new_topic, producer
 from under_fire import PATIENCE_S, three_nodes
@@ -23,8 +24,9 @@ class Orders:
     def __init__(self, topics):
         self.topics, self.began_ms = topics, int(time.time() * 1000)
 
-    def start(self, cluster, words, protocol):
-        return System(cluster, [*words, "PaidOrders", cluster.at, protocol, *self.topics], lambda: committed(cluster, *self.topics[2:]))
+    def start(self, cluster, words, protocol, *settings_file):
+        return System(cluster, [*words, "PaidOrders", cluster.at, protocol, *self.topics, *settings_file],
+                      lambda: committed(cluster, *self.topics[2:]))
 
     def time_ms(self, number):
         return self.began_ms + 10 * number
@@ -73,6 +75,40 @@ def streams_in_a_classic_group_survives_kills():
 @case
 def streams_in_a_streams_group_survives_kills():
     join_and_count_through_kills("streams")
+
+
+def join_and_count_with_the_least_rights(protocol):
+    with Folder() as folder, closed_broker(folder) as broker, ExitStack() as at_end:
+        node = SimpleNamespace(folder=Path(folder), at_end=at_end, at=broker.at)
+        words = java(node, "streams")
+        orders, writer = Orders([new_topic(node, replicas=1) for _ in range(4)]), producer(node)
+        for operation, name in zip(["read", "read", "write", "write"], orders.topics, strict=True):
+            acl(broker, f"add User:alice {operation} topic {name}")
+        acl(broker, "add User:alice read group paid-orders")
+        acl(broker, "add User:alice write transactional-id paid-orders- --prefix")
+        acl(broker, "add User:alice create,read,write,delete topic paid-orders- --prefix")
+        source = Input(node, lambda number: orders.write(writer, number), pause_s=0.05)
+        streams = orders.start(node, words, protocol, alice(folder))
+        streams.wait_for_progress()
+        streams.kill_in_a_transaction()
+        numbers = source.end()
+        equal(writer.flush(PATIENCE_S), 0, "unsent records")
+        streams.start()
+        streams.must_give(orders.output(numbers))
+        equal([line for line in broker.said().splitlines() if "access denied" in line], [])
+        # This shows that the application has run as alice.
+        acl(broker, "remove User:alice --all")
+        eventually(lambda: contains(streams.said(), "AuthorizationException"))
+
+
+@case
+def streams_in_a_classic_group_runs_over_sasl_ssl_with_the_least_rights():
+    join_and_count_with_the_least_rights("classic")
+
+
+@case
+def streams_in_a_streams_group_runs_over_sasl_ssl_with_the_least_rights():
+    join_and_count_with_the_least_rights("streams")
 
 
 @case

@@ -1,7 +1,6 @@
 //! The rounds: which foreign client, with which words, against which settings.
 //!
-//! Everything named here passes against Apache Kafka 4.3.1 whose APIs for access
-//! lists are hidden. What needs those is left out by name, and comes in with them.
+//! Everything named here passes against Apache Kafka 4.3.1.
 
 use crate::brokers::Setting;
 
@@ -57,6 +56,14 @@ pub enum Program {
 const AT_ONCE: Setting<'static> = ("group.initial.rebalance.delay.ms", "0");
 
 const FOUR: &[Setting<'static>] = &[("num.partitions", "4"), AT_ONCE];
+
+/// An authorizer that allows all on resources without ACLs.
+const OPEN_ACLS: &[Setting<'static>] = &[
+    ("num.partitions", "4"),
+    AT_ONCE,
+    ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+    ("allow.everyone.if.no.acl.found", "true"),
+];
 
 pub(super) const BASE: Round = Round {
     name: "",
@@ -213,6 +220,12 @@ pub const ROUNDS: &[Round] = &[
         ..BASE
     },
     Round { name: "kafkajs", program: Program::Node { script: "round_kafkajs.mjs" }, ..BASE },
+    Round {
+        name: "acls",
+        program: Program::Folders { script: "round_acls.py" },
+        limit_s: 600,
+        ..BASE
+    },
     Round {
         name: "kafka-tools",
         program: Program::KafkaTools { script: "round_java_tools.py" },
@@ -413,6 +426,15 @@ pub const ROUNDS: &[Round] = &[
             ],
         )),
         limit_s: 200,
+        ..BASE
+    },
+    // Too long for the gate: 0081 takes minutes, and the others start a dozen of Kafka's tools.
+    Round {
+        name: "librdkafka-acls",
+        bounded: false,
+        settings: OPEN_ACLS,
+        program: Program::Librdkafka("0081,0109,0115,0119"),
+        limit_s: 1_800,
         ..BASE
     },
     RDKAFKA_ROUND,

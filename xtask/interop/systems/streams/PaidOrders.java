@@ -1,3 +1,5 @@
+import java.io.FileReader;
+import java.io.IOException;
 import java.time.Duration;
 import java.util.Properties;
 import org.apache.kafka.common.serialization.Serdes;
@@ -10,13 +12,13 @@ import org.apache.kafka.streams.kstream.TimeWindows;
 /**
  * Joins orders with their payments, and counts each customer's paid orders in windows.
  *
- * <p>Arguments: BOOTSTRAP GROUP_PROTOCOL ORDERS PAYMENTS PAID COUNTS
+ * <p>Arguments: BOOTSTRAP GROUP_PROTOCOL ORDERS PAYMENTS PAID COUNTS [SETTINGS_FILE]
  */
 public class PaidOrders {
     /** No record is late, so the output does not depend on the order in which partitions are read. */
     static final Duration GRACE = Duration.ofHours(1);
 
-    public static void main(String[] words) {
+    public static void main(String[] words) throws IOException {
         var builder = new StreamsBuilder();
         KStream<String, String> orders = builder.stream(words[2]);
         KStream<String, String> payments = builder.stream(words[3]);
@@ -44,6 +46,11 @@ public class PaidOrders {
         if (words[1].equals("classic")) {
             // The group waits this long for a killed member. A streams group takes the broker's setting.
             settings.put("session.timeout.ms", 10_000);
+        }
+        if (words.length > 6) {
+            try (var file = new FileReader(words[6])) {
+                settings.load(file);
+            }
         }
         new KafkaStreams(builder.build(), settings).start();
     }
