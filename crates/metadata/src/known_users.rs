@@ -2,8 +2,11 @@
 
 use crate::config::ServerConfig;
 use crate::image::Image;
-use headwater_security::Secret;
-use headwater_security::sasl::{ScramCredential, ScramHash, Users};
+use headwater_security::sasl::{ScramCredential, ScramHash, TokenCredential, Users, token_hmac};
+use headwater_security::{Principal, Secret};
+
+/// Users among whom each login looks for one with its mechanism.
+const MODELS_TRIED_MAX: usize = 32;
 
 /// The credentials that a node knows at one position of the metadata log.
 #[doc(hidden)]
@@ -25,8 +28,18 @@ impl<'a> KnownUsers<'a> {
 }
 
 impl Users for KnownUsers<'_> {
-    fn scram(&self, _: ScramHash, _: &str) -> Option<ScramCredential> {
-        None
+    fn scram(&self, hash: ScramHash, user: &str) -> Option<ScramCredential> {
+        self.image.scram(hash, user).cloned()
+    }
+
+    fn delegation_token(&self, id: &str) -> Option<TokenCredential> {
+        let token = self.image.delegation_token(id)?;
+        let hmac = token_hmac(self.token_key()?, id);
+        Some(TokenCredential::new(Principal::parse(&token.owner)?, hmac, token.expiry_ms))
+    }
+
+    fn decoy_model(&self, hash: ScramHash) -> Option<ScramCredential> {
+        self.image.scram_users().take(MODELS_TRIED_MAX).find_map(|user| self.scram(hash, user))
     }
 
     /// The id of the first broker's first log folder. It is random, unlike many cluster ids, and outlasts restarts.

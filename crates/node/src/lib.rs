@@ -59,6 +59,7 @@ mod scrubbing;
 mod settings;
 mod shell;
 pub mod start;
+mod token_expiry;
 pub mod topic_name;
 mod transactions;
 mod unsynced;

@@ -28,6 +28,7 @@ use crate::request_counts::RequestCounts;
 use crate::rights::Rights;
 use crate::scrubbing::Scrubber;
 use crate::settings::{NetworkSettings, layers, topic_config};
+use crate::token_expiry::TokenExpiry;
 use crate::transactions::{BlockedPartitions, MarkerQueue, TransactionCounters, Verifications};
 use crate::unsynced::UnsyncedTopics;
 use arc_swap::ArcSwap;
@@ -126,6 +127,7 @@ pub struct Node {
     pub(crate) moves: Arc<Moves>,
     pub(crate) chores: Chores,
     pub(crate) unsynced: UnsyncedTopics,
+    token_expiry: TokenExpiry,
     scrubber: Arc<Scrubber>,
     cleaners: Arc<Cleaners>,
     requests: RequestCounts,
@@ -199,6 +201,7 @@ impl Node {
             in_sync: InSyncReviews::default(),
             leadership: LeadershipReviews::default(),
             chores: Chores::default(),
+            token_expiry: TokenExpiry::default(),
             scrubber: Arc::default(),
             requests: RequestCounts::default(),
             incarnation: OnceLock::new(),
@@ -519,6 +522,7 @@ impl Node {
         self.refused_batches.tick(now);
         self.markers.review(out);
         self.blocked.tick(self, &view, now, out);
+        self.token_expiry.tick(&self.server, &view, now, out);
         self.scrubber.tick(&view, now, out);
         self.cleaners.tick(&view, now, out);
         self.replicate_all(now, out);

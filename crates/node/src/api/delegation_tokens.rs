@@ -1,13 +1,23 @@
-//! The four APIs of delegation tokens. Only an authenticated connection may have tokens, and there are
-//! none so far: this is Apache Kafka's answer on a PLAINTEXT listener.
+//! The four APIs of delegation tokens (KIP-48, KIP-373).
+//!
+//! The metadata holds no token's secret. A broker computes it from the token's id and `delegation.token.secret.key`.
 
-use crate::call::{Answer, Call};
+use super::support::{controller_deadline, outcome};
+use crate::call::{Answer, AwaitCommand, Call};
+use crate::login::Login;
+use crate::outbox::Wake;
+use crate::parked::{Parked, Progress};
+use bytes::Bytes;
+use headwater_metadata::KnownUsers;
+use headwater_metadata::config::Layers;
+use headwater_metadata::extension::{DelegationToken, Extension, Reply};
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::create_delegation_token::{
     CreateDelegationTokenRequest, CreateDelegationTokenResponse,
 };
 use headwater_protocol::messages::describe_delegation_token::{
-    DescribeDelegationTokenRequest, DescribeDelegationTokenResponse,
+    DescribeDelegationTokenRequest, DescribeDelegationTokenResponse, DescribedDelegationToken,
+    DescribedDelegationTokenRenewer,
 };
 use headwater_protocol::messages::expire_delegation_token::{
     ExpireDelegationTokenRequest, ExpireDelegationTokenResponse,
@@ -16,42 +26,267 @@ use headwater_protocol::messages::renew_delegation_token::{
     RenewDelegationTokenRequest, RenewDelegationTokenResponse,
 };
 use headwater_protocol::wire::Str;
+use headwater_security::acl::{Operation, ResourceType};
+use headwater_security::sasl::token_hmac;
+use headwater_security::{Principal, Secret};
 use headwater_types::ErrorCode;
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
-const NOT_ALLOWED: ErrorCode = ErrorCode::DelegationTokenRequestNotAllowed;
+const LIFETIME: &str = "delegation.token.max.lifetime.ms";
+const PERIOD: &str = "delegation.token.expiry.time.ms";
+
+/// The first version that names the requester of a token.
+const REQUESTER_FROM: i16 = 3;
 
 pub(super) fn create(
     call: &mut Call<'_>,
     request: CreateDelegationTokenRequest,
 ) -> Answer<CreateDelegationTokenResponse> {
-    let (kind, name) = call.context.principal.split_once(':').unwrap_or_default();
-    let (kind, name) = (Str::from(kind), Str::from(name));
-    Answer::Now(CreateDelegationTokenResponse {
-        principal_type: kind.clone(),
-        principal_name: name.clone(),
-        token_requester_principal_type: kind,
-        token_requester_principal_name: name,
-        ..request.refused(NOT_ALLOWED, None)
+    let requester = call.context.principal.to_string();
+    let owner = match request.owner_principal_name.as_deref() {
+        None | Some("") => requester.clone(),
+        Some(name) => {
+            format!("{}:{name}", request.owner_principal_type.as_deref().unwrap_or_default())
+        }
+    };
+    let mut response = request.refused(ErrorCode::None, None);
+    (response.principal_type, response.principal_name) = split(&owner);
+    (response.token_requester_principal_type, response.token_requester_principal_name) =
+        split_requester(call, &requester);
+    let with_code = move |error: ErrorCode| CreateDelegationTokenResponse {
+        error_code: error.code(),
+        ..response.clone()
+    };
+
+    let renewers =
+        request.renewers.iter().map(|one| format!("{}:{}", one.principal_type, one.principal_name));
+    let renewers: Vec<String> = renewers.collect();
+    let key = match check_creation(call, &owner, &renewers) {
+        Ok(key) => key,
+        Err(error) => return Answer::Now(with_code(error)),
+    };
+    let (lifetime_ms, period_ms) =
+        (at_most(call, LIFETIME, request.max_lifetime_ms), at_most(call, PERIOD, -1));
+    call.command(
+        Extension::CreateToken { owner, requester, renewers, lifetime_ms, period_ms }.into(),
+    );
+    AwaitCommand::park(controller_deadline(call), move |_, wake| {
+        match outcome(wake, Reply::token) {
+            Err(error) => with_code(error.code),
+            Ok(token) => CreateDelegationTokenResponse {
+                issue_timestamp_ms: token.issued_ms,
+                expiry_timestamp_ms: token.expiry_ms,
+                max_timestamp_ms: token.max_ms,
+                hmac: Bytes::copy_from_slice(token_hmac(&key, &token.id).expose()),
+                token_id: token.id.into(),
+                ..with_code(ErrorCode::None)
+            },
+        }
     })
 }
 
+/// Gives the secret key.
+fn check_creation(call: &Call<'_>, owner: &str, renewers: &[String]) -> Result<Secret, ErrorCode> {
+    check_connection(call)?;
+    if owner != &*call.context.principal
+        && !call.allows_acl(Operation::CreateTokens, ResourceType::User, owner)
+    {
+        return Err(ErrorCode::DelegationTokenAuthorizationFailed);
+    }
+    if !renewers
+        .iter()
+        .map(String::as_str)
+        .chain([owner])
+        .all(|principal| principal.starts_with("User:"))
+    {
+        return Err(ErrorCode::InvalidPrincipalType);
+    }
+    secret_key(call)
+}
+
 pub(super) fn renew(
-    _: &mut Call<'_>,
+    call: &mut Call<'_>,
     request: RenewDelegationTokenRequest,
 ) -> Answer<RenewDelegationTokenResponse> {
-    Answer::Now(request.refused(NOT_ALLOWED, None))
+    let change = ExpiryChange {
+        hmac: request.hmac.into(),
+        has_caught_up: false,
+        period_ms: at_most(call, PERIOD, request.renew_period_ms),
+        command: |id, by, period_ms| Extension::RenewToken { id, by, period_ms },
+        response: |error, expiry_timestamp_ms| RenewDelegationTokenResponse {
+            error_code: error.code(),
+            expiry_timestamp_ms,
+            ..Default::default()
+        },
+    };
+    change.begin(call)
 }
 
 pub(super) fn expire(
-    _: &mut Call<'_>,
+    call: &mut Call<'_>,
     request: ExpireDelegationTokenRequest,
 ) -> Answer<ExpireDelegationTokenResponse> {
-    Answer::Now(request.refused(NOT_ALLOWED, None))
+    let change = ExpiryChange {
+        hmac: request.hmac.into(),
+        has_caught_up: false,
+        period_ms: request.expiry_time_period_ms,
+        command: |id, by, period_ms| Extension::ExpireToken { id, by, period_ms },
+        response: |error, expiry_timestamp_ms| ExpireDelegationTokenResponse {
+            error_code: error.code(),
+            expiry_timestamp_ms,
+            ..Default::default()
+        },
+    };
+    change.begin(call)
+}
+
+/// A request that names a token by its secret, and moves the token's end.
+struct ExpiryChange<T> {
+    hmac: Secret,
+    /// Whether the broker knows all tokens that were created before the request.
+    has_caught_up: bool,
+    period_ms: i64,
+    command: fn(String, String, i64) -> Extension,
+    response: fn(ErrorCode, i64) -> T,
+}
+
+impl<T: 'static> ExpiryChange<T> {
+    fn begin(self, call: &mut Call<'_>) -> Answer<T> {
+        match check_connection(call).and_then(|()| self.search(call)) {
+            Ok(()) => {
+                Answer::Later { parked: Box::new(self), deadline_ms: controller_deadline(call) }
+            }
+            Err(error) => Answer::Now((self.response)(error, -1)),
+        }
+    }
+
+    /// A job finds the token's id, because that takes one HMAC for each token.
+    fn search(&self, call: &mut Call<'_>) -> Result<(), ErrorCode> {
+        let (key, image, hmac) =
+            (secret_key(call)?, Arc::clone(&call.view.image), self.hmac.clone());
+        call.job(Box::new(move || {
+            let mut ids = image.delegation_tokens().map(|token| &token.id);
+            Box::new(ids.find(|id| token_hmac(&key, id) == hmac).cloned())
+        }));
+        Ok(())
+    }
+
+    fn submit(&self, call: &mut Call<'_>, id: String) -> Answer<T> {
+        call.command((self.command)(id, call.context.principal.to_string(), self.period_ms).into());
+        let response = self.response;
+        AwaitCommand::park(controller_deadline(call), move |_, wake| {
+            match outcome(wake, Reply::token) {
+                Ok(token) => response(ErrorCode::None, token.expiry_ms),
+                Err(error) => response(error.code, -1),
+            }
+        })
+    }
+}
+
+impl<T: 'static> Parked for ExpiryChange<T> {
+    type Response = T;
+
+    fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<T> {
+        let goes_on = match wake {
+            Wake::Job(found) => match found.downcast::<Option<String>>().map(|id| *id) {
+                Ok(Some(id)) => return Progress::Handled(self.submit(call, id)),
+                Ok(None) if self.has_caught_up => Err(ErrorCode::DelegationTokenNotFound),
+                // Another broker may just have created the token. After any command this broker has caught up.
+                Ok(None) => {
+                    call.command(Extension::RemoveExpiredTokens.into());
+                    Ok(())
+                }
+                Err(_) => Err(ErrorCode::UnknownServerError),
+            },
+            wake => {
+                self.has_caught_up = true;
+                outcome(wake, Some).map_err(|error| error.code).and_then(|_| self.search(call))
+            }
+        };
+        goes_on
+            .map_or_else(|error| Progress::Done((self.response)(error, -1)), |()| Progress::Waits)
+    }
 }
 
 pub(super) fn describe(
-    _: &mut Call<'_>,
+    call: &mut Call<'_>,
     request: DescribeDelegationTokenRequest,
 ) -> Answer<DescribeDelegationTokenResponse> {
-    Answer::Now(request.refused(NOT_ALLOWED, None))
+    let key = match check_connection(call).and_then(|()| secret_key(call)) {
+        Ok(key) => key,
+        Err(error) => return Answer::Now(request.refused(error, None)),
+    };
+    let named: Option<BTreeSet<String>> = request.owners.map(|owners| {
+        owners.iter().map(|one| format!("{}:{}", one.principal_type, one.principal_name)).collect()
+    });
+    let tokens = call.view.image.delegation_tokens();
+    let tokens = tokens
+        .filter(|token| {
+            named.as_ref().is_none_or(|named| parties(token).any(|party| named.contains(party)))
+        })
+        .filter(|token| {
+            parties(token).any(|party| **party == *call.context.principal)
+                || call.shows_acl(Operation::Describe, ResourceType::DelegationToken, &token.id)
+                || call.shows_acl(Operation::DescribeTokens, ResourceType::User, &token.owner)
+        })
+        .map(|token| described(call, token, &key));
+    Answer::Now(DescribeDelegationTokenResponse { tokens: tokens.collect(), ..Default::default() })
+}
+
+fn parties(token: &DelegationToken) -> impl Iterator<Item = &String> {
+    [&token.owner, &token.requester].into_iter().chain(&token.renewers)
+}
+
+fn described(call: &Call<'_>, token: &DelegationToken, key: &Secret) -> DescribedDelegationToken {
+    let (principal_type, principal_name) = split(&token.owner);
+    let (token_requester_principal_type, token_requester_principal_name) =
+        split_requester(call, &token.requester);
+    let renewers = token.renewers.iter().map(|renewer| {
+        let (principal_type, principal_name) = split(renewer);
+        DescribedDelegationTokenRenewer { principal_type, principal_name, ..Default::default() }
+    });
+    DescribedDelegationToken {
+        principal_type,
+        principal_name,
+        token_requester_principal_type,
+        token_requester_principal_name,
+        issue_timestamp: token.issued_ms,
+        expiry_timestamp: token.expiry_ms,
+        max_timestamp: token.max_ms,
+        token_id: token.id.as_str().into(),
+        hmac: Bytes::copy_from_slice(token_hmac(key, &token.id).expose()),
+        renewers: renewers.collect(),
+        ..Default::default()
+    }
+}
+
+/// The client needs a login or a certificate. A token does not count, or it could live on in its successors.
+fn check_connection(call: &Call<'_>) -> Result<(), ErrorCode> {
+    let is_allowed = match call.login.as_deref().and_then(Login::session) {
+        Some(session) => !session.by_delegation_token,
+        None => &*call.context.principal != Principal::anonymous().as_str(),
+    };
+    if is_allowed { Ok(()) } else { Err(ErrorCode::DelegationTokenRequestNotAllowed) }
+}
+
+fn secret_key(call: &Call<'_>) -> Result<Secret, ErrorCode> {
+    let users = KnownUsers::new(&call.view.image, call.node.server());
+    users.token_key().cloned().ok_or(ErrorCode::DelegationTokenAuthDisabled)
+}
+
+/// A setting is the limit of a time, and its default if the client asks for none.
+fn at_most(call: &Call<'_>, setting: &str, asked_ms: i64) -> i64 {
+    let limit_ms = Layers::at_start(call.node.server()).int(setting).unwrap_or(0);
+    if asked_ms > 0 { asked_ms.min(limit_ms) } else { limit_ms }
+}
+
+/// The type and the name of a principal.
+fn split(principal: &str) -> (Str, Str) {
+    let (kind, name) = principal.split_once(':').unwrap_or_default();
+    (kind.into(), name.into())
+}
+
+fn split_requester(call: &Call<'_>, requester: &str) -> (Str, Str) {
+    split(if call.api_version >= REQUESTER_FROM { requester } else { "" })
 }

@@ -1,13 +1,15 @@
-//! DescribeUserScramCredentials: there are no SCRAM users.
+//! DescribeUserScramCredentials (KIP-554): the mechanisms and iterations of users, never their keys.
 
 use super::support::{ANSWERED_MAX, CLUSTER_NOT_ALLOWED, repeated};
 use crate::authorizer::Operation;
 use crate::call::{Answer, Call};
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::describe_user_scram_credentials::{
-    DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
+    CredentialInfo, DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
     DescribeUserScramCredentialsResult,
 };
+use headwater_protocol::wire::Str;
+use headwater_security::sasl::ScramHash;
 use headwater_types::ErrorCode;
 use std::collections::BTreeSet;
 
@@ -22,17 +24,33 @@ pub(super) fn handle(
     let users = request.users.unwrap_or_default();
     let names = || users.iter().take(ANSWERED_MAX).map(|user| user.name.clone());
     let twice = repeated(names());
-    let each: BTreeSet<_> = names().collect();
+    let image = &call.view.image;
+    let each: BTreeSet<Str> = match users.is_empty() {
+        true => image.scram_users().map(Str::from).collect(),
+        false => names().collect(),
+    };
     let results = each.into_iter().map(|user| {
-        let (error, text) = match twice.contains(&user) {
-            true => (
+        let info = |hash: ScramHash| {
+            let iterations = i32::try_from(image.scram(hash, &user)?.iterations).ok()?;
+            Some(CredentialInfo { mechanism: hash.code(), iterations, ..Default::default() })
+        };
+        let credential_infos: Vec<_> = ScramHash::ALL.into_iter().filter_map(info).collect();
+        let (error, text) = if twice.contains(&user) {
+            (
                 ErrorCode::DuplicateResource,
                 "Cannot describe SCRAM credentials for the same user twice in a single request",
-            ),
-            false => (
+            )
+        } else if credential_infos.is_empty() {
+            (
                 ErrorCode::ResourceNotFound,
                 "Attempt to describe a user credential that does not exist",
-            ),
+            )
+        } else {
+            return DescribeUserScramCredentialsResult {
+                user,
+                credential_infos,
+                ..Default::default()
+            };
         };
         DescribeUserScramCredentialsResult {
             error_code: error.code(),

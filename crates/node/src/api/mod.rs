@@ -9,6 +9,7 @@ mod add_partitions_to_txn;
 mod alter_configs;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
+mod alter_user_scram_credentials;
 mod api_versions;
 mod configs;
 mod consumer_group_describe;
@@ -164,6 +165,8 @@ pub(crate) static TABLE: &[Api] = &[
     api!(describe_client_quotas::DescribeClientQuotasRequest => describe_client_quotas::handle),
     api!(describe_user_scram_credentials::DescribeUserScramCredentialsRequest =>
         describe_user_scram_credentials::handle),
+    api!(alter_user_scram_credentials::AlterUserScramCredentialsRequest =>
+        alter_user_scram_credentials::handle),
     api!(describe_quorum::DescribeQuorumRequest => describe_quorum::handle),
     api!(update_features::UpdateFeaturesRequest => update_features::handle),
     api!(describe_cluster::DescribeClusterRequest => describe_cluster::handle),

@@ -13,12 +13,14 @@ mod acls;
 mod alter_configs;
 mod configs;
 mod folders;
+mod logins;
 mod partitions;
 mod quorum;
 mod records;
 mod rights;
 #[path = "../support/mod.rs"]
 mod support;
+mod tokens;
 mod topics;
 mod versions;
 

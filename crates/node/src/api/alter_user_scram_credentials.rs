@@ -1,0 +1,114 @@
+//! AlterUserScramCredentials (KIP-554). The broker derives the keys, so the salted password goes no further.
+
+use super::support::{
+    ANSWERED_MAX, CLUSTER_NOT_ALLOWED, Refusal, controller_deadline, outcome, refusal_of,
+    refusal_of_size, repeated, told,
+};
+use crate::authorizer::Operation;
+use crate::call::{Answer, AwaitCommand, Call};
+use headwater_metadata::extension::{Extension, Reply, ScramChange};
+use headwater_protocol::messages::alter_user_scram_credentials::{
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
+    AlterUserScramCredentialsResult, ScramCredentialUpsertion,
+};
+use headwater_protocol::wire::Str;
+use headwater_security::sasl::{SCRAM_ITERATIONS, ScramCredential, ScramHash};
+use headwater_types::ErrorCode;
+use std::collections::BTreeMap;
+
+const TWICE: Str =
+    Str::from_static("A user credential cannot be altered twice in the same request");
+
+pub(super) fn handle(
+    call: &mut Call<'_>,
+    request: AlterUserScramCredentialsRequest,
+) -> Answer<AlterUserScramCredentialsResponse> {
+    let AlterUserScramCredentialsRequest { deletions, upsertions, .. } = &request;
+    let users =
+        || deletions.iter().map(|one| &one.name).chain(upsertions.iter().map(|one| &one.name));
+    let refusal = match call.allows_on_cluster(Operation::Alter) {
+        true => refusal_of_size(users().count()),
+        false => Some((ErrorCode::ClusterAuthorizationFailed, Some(CLUSTER_NOT_ALLOWED))),
+    };
+    if let Some(refusal) = refusal {
+        return Answer::Now(response(
+            users().take(ANSWERED_MAX).map(|user| (user.clone(), refusal.clone())).collect(),
+        ));
+    }
+
+    let twice = repeated(users());
+    let parsed = deletions
+        .iter()
+        .map(|one| deletion(&one.name, one.mechanism))
+        .chain(upsertions.iter().map(upsertion));
+    let (mut results, mut asked, mut changes) = (BTreeMap::new(), Vec::new(), Vec::new());
+    for (user, change) in users().zip(parsed) {
+        match if twice.contains(user) {
+            Err((ErrorCode::DuplicateResource, Some(TWICE)))
+        } else {
+            change
+        } {
+            Ok(change) => {
+                asked.push(user.clone());
+                changes.push(change);
+            }
+            Err(refusal) => {
+                results.insert(user.clone(), refusal);
+            }
+        }
+    }
+    if changes.is_empty() {
+        return Answer::Now(response(results));
+    }
+    call.command(Extension::AlterScram(changes).into());
+    AwaitCommand::park(controller_deadline(call), move |_, wake| {
+        let decided = match outcome(wake, Reply::items) {
+            Ok(items) => items.into_iter().map(told).collect(),
+            Err(error) => vec![refusal_of(error); asked.len()],
+        };
+        results.extend(asked.drain(..).zip(decided));
+        response(std::mem::take(&mut results))
+    })
+}
+
+fn deletion(user: &str, mechanism: i8) -> Result<ScramChange, Refusal> {
+    if user.is_empty() {
+        return Err(unacceptable("Username must not be empty"));
+    }
+    let unknown = || (ErrorCode::UnsupportedSaslMechanism, Some("Unknown SCRAM mechanism".into()));
+    let hash = ScramHash::from_code(mechanism).ok_or_else(unknown)?;
+    Ok(ScramChange { user: user.to_owned(), hash, credential: None })
+}
+
+fn upsertion(asked: &ScramCredentialUpsertion) -> Result<ScramChange, Refusal> {
+    let change = deletion(&asked.name, asked.mechanism)?;
+    let iterations = u32::try_from(asked.iterations).unwrap_or(0);
+    if iterations < *SCRAM_ITERATIONS.start() {
+        return Err(unacceptable("Too few iterations"));
+    }
+    if iterations > *SCRAM_ITERATIONS.end() {
+        return Err(unacceptable("Too many iterations"));
+    }
+    // Anyone could derive the keys from an empty one.
+    if asked.salted_password.is_empty() {
+        return Err(unacceptable("Salted password must not be empty"));
+    }
+    let credential =
+        ScramCredential::from_salted(change.hash, &asked.salted_password, &asked.salt, iterations);
+    Ok(ScramChange { credential: Some(credential), ..change })
+}
+
+fn unacceptable(text: &str) -> Refusal {
+    (ErrorCode::UnacceptableCredential, Some(text.into()))
+}
+
+fn response(results: BTreeMap<Str, Refusal>) -> AlterUserScramCredentialsResponse {
+    let results =
+        results.into_iter().map(|(user, (error, error_message))| AlterUserScramCredentialsResult {
+            user,
+            error_code: error.code(),
+            error_message,
+            ..Default::default()
+        });
+    AlterUserScramCredentialsResponse { results: results.collect(), ..Default::default() }
+}

@@ -1,0 +1,31 @@
+//! Has the controller remove expired delegation tokens. A login refuses them before that too.
+
+use crate::node::View;
+use crate::outbox::{Effect, Outbox};
+use headwater_metadata::config::{Layers, ServerConfig};
+use headwater_metadata::extension::Extension;
+use headwater_types::Now;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// The timer of `delegation.token.expiry.check.interval.ms`.
+#[derive(Default)]
+pub(crate) struct TokenExpiry {
+    /// On the monotonic clock.
+    due_ms: AtomicU64,
+}
+
+impl TokenExpiry {
+    pub fn tick(&self, server: &ServerConfig, view: &View, now: Now, out: &mut Outbox) {
+        if now.monotonic_ms < self.due_ms.load(Ordering::Relaxed) {
+            return;
+        }
+        let interval_ms = Layers::at_start(server).int("delegation.token.expiry.check.interval.ms");
+        self.due_ms.store(now.deadline_after(interval_ms.unwrap_or(0)), Ordering::Relaxed);
+        if view.image.delegation_tokens().any(|token| token.expiry_ms < now.wall_ms) {
+            out.push(Effect::Command {
+                reply_to: None,
+                command: Extension::RemoveExpiredTokens.into(),
+            });
+        }
+    }
+}
