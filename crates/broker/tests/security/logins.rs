@@ -1,0 +1,117 @@
+//! The bytes that a SASL listener takes before a login, and the key sets that a start refuses.
+
+use headwater_broker::testing::TestBroker;
+use headwater_broker::{Broker, BrokerOptions};
+use headwater_metadata::config::ServerConfig;
+use std::io::{ErrorKind, Read, Write};
+use std::net::TcpStream;
+use std::time::Duration;
+
+/// Long enough for a loaded machine, and shorter than the time after which the broker ends an unfinished frame.
+const PATIENCE: Duration = Duration::from_secs(25);
+
+const USERS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required \
+                     username=alice password=secret user_alice=secret;";
+
+const SETTINGS: [(&str, &str); 5] = [
+    ("listener.security.protocol.map", "PLAINTEXT:SASL_PLAINTEXT"),
+    ("inter.broker.listener.name", "PLAINTEXT"),
+    ("sasl.mechanism.inter.broker.protocol", "PLAIN"),
+    ("sasl.enabled.mechanisms", "PLAIN"),
+    ("listener.name.plaintext.plain.sasl.jaas.config", USERS),
+];
+
+/// Version 0 of each, with correlation id 7.
+const HANDSHAKE: &[u8] = b"\0\x11\0\0\0\0\0\x07\0\0\0\x05PLAIN";
+const LIST_GROUPS: &[u8] = b"\0\x10\0\0\0\0\0\x07\0\0";
+
+/// Sends all frames in one piece.
+fn send(mut stream: &TcpStream, frames: &[&[u8]]) {
+    let framed =
+        frames.iter().flat_map(|frame| [&(frame.len() as u32).to_be_bytes(), *frame].concat());
+    stream.write_all(&framed.collect::<Vec<u8>>()).expect("sent");
+}
+
+fn connect(broker: &TestBroker) -> TcpStream {
+    let stream = TcpStream::connect(broker.bootstrap()).expect("the broker listens");
+    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    stream
+}
+
+/// Gives `None` if the broker has closed the connection.
+fn receive(mut stream: &TcpStream) -> Option<Vec<u8>> {
+    let mut length = [0; 4];
+    if let Err(error) = stream.read_exact(&mut length) {
+        assert!(
+            matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset),
+            "{error}"
+        );
+        return None;
+    }
+    let mut frame = vec![0; u32::from_be_bytes(length) as usize];
+    stream.read_exact(&mut frame).expect("the whole frame");
+    Some(frame)
+}
+
+#[test]
+fn a_request_behind_a_bare_password_is_answered_only_if_the_password_is_right() {
+    let broker = TestBroker::start_with(SETTINGS);
+    for (message, is_right) in [(b"\0alice\0secret", true), (b"\0alice\0guess!", false)] {
+        let stream = connect(&broker);
+        send(&stream, &[HANDSHAKE, message, LIST_GROUPS]);
+        assert_eq!(
+            receive(&stream).expect("the mechanisms"),
+            b"\0\0\0\x07\0\0\0\0\0\x01\0\x05PLAIN"
+        );
+        assert_eq!(receive(&stream), is_right.then(Vec::new));
+        assert_eq!(receive(&stream).is_some(), is_right);
+    }
+}
+
+/// Also CVE-2026-111108 and CVE-2026-111115.
+#[test]
+fn cve_2022_34917_only_a_client_that_has_logged_in_may_claim_memory() {
+    let broker = TestBroker::start_with(SETTINGS);
+    for claimed in [i32::MAX, 1 << 20, 1 << 16, -1] {
+        let mut stream = connect(&broker);
+        stream.write_all(&claimed.to_be_bytes()).expect("sent");
+        assert_eq!(receive(&stream), None, "{claimed}");
+    }
+    let stream = connect(&broker);
+    send(&stream, &[b"\0\x12\0\x03\0\0\0\x07\0\0\x01\0\xff\xff\xff\xff\x07"]);
+    assert_eq!(receive(&stream), None, "a tagged field of ApiVersions claims 2 GB");
+
+    let stream = connect(&broker);
+    send(&stream, &[HANDSHAKE, b"\0alice\0secret"]);
+    assert_eq!(receive(&stream).and(receive(&stream)), Some(Vec::new()));
+    send(&stream, &[&[LIST_GROUPS, &vec![0; 1 << 20]].concat()]);
+    assert!(receive(&stream).is_some());
+}
+
+#[tokio::test]
+async fn a_key_set_that_cannot_be_used_refuses_the_start() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("jwks");
+    let url = format!("file:{}", file.display());
+    for (content, problem) in [
+        (None, "No such file"),
+        (Some("<html>"), "not JSON"),
+        (Some(r#"{"keys":[]}"#), "no signing key"),
+    ] {
+        if let Some(content) = content {
+            std::fs::write(&file, content).expect("written");
+        }
+        let config = SETTINGS
+            .iter()
+            .fold(ServerConfig::embedded(), |config, (name, value)| config.set(name, value));
+        let config = config
+            .set("log.dirs", &folder.path().join("data").to_string_lossy())
+            .set("sasl.enabled.mechanisms", "PLAIN,OAUTHBEARER")
+            .set("sasl.oauthbearer.jwks.endpoint.url", &url)
+            .set("sasl.oauthbearer.expected.issuer", "us")
+            .set("sasl.oauthbearer.expected.audience", "kafka");
+        let started = Broker::start(BrokerOptions::from(config.build().expect("settings"))).await;
+        let error = started.map(drop).expect_err("a refusal").to_string();
+        assert!(error.contains(&url) && error.contains(problem), "{error}");
+    }
+}
