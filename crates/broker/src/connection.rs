@@ -7,17 +7,20 @@ use crate::frame_budget::{FrameClock, SMALL_FRAME_MAX};
 use crate::latency::Taken;
 use crate::logins::LOGIN_TIME_MAX_MS;
 use crate::receive::{ReceiveError, Received, Receiver};
+use crate::security::Session;
 use crate::shared::Complaint;
 use crate::socket::{Flushed, SendQueue};
 use crate::worker::WorkerShell;
 use bytes::Bytes;
 use headwater_node::{ConnectionId, FrameError};
 use headwater_protocol::frame;
+use headwater_security::tls::ListenerTls;
 use std::collections::VecDeque;
 use std::io;
 use std::net::IpAddr;
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
@@ -76,6 +79,9 @@ impl End {
                 }
                 None => "wrong lengths",
             },
+            End::Receive(ReceiveError::Io(error)) if error.kind() == io::ErrorKind::InvalidData => {
+                "broken TLS records"
+            }
             End::Frame(FrameError::Malformed(_)) => "malformed requests",
             End::Frame(FrameError::UnsupportedApi { .. }) => "unsupported requests",
             End::Frame(
@@ -110,15 +116,26 @@ pub(crate) async fn serve(
     shell: Rc<WorkerShell>,
     id: ConnectionId,
     stream: TcpStream,
+    tls: Option<Arc<ListenerTls>>,
     peer: IpAddr,
 ) {
     let _forgotten = ForgetAtEnd { shell: &shell, id };
     let Some(bell) = shell.bell(id) else { return };
+    let cuts = shell.interference().cuts();
+    let (stream, tls) = match tls {
+        None => (stream, None),
+        // The box keeps the handshake's state out of the task of every other connection.
+        Some(tls) => match Box::pin(shell.secure(id, stream, tls, peer)).await {
+            Some((stream, session)) => (stream, Some(session)),
+            None => return,
+        },
+    };
     let mut connection = Connection {
         shell: &shell,
         id,
         bell,
-        cuts: shell.interference().cuts(),
+        cuts,
+        tls,
         stream,
         receiver: Receiver::default(),
         room: Room::NotAsked,
@@ -141,6 +158,11 @@ pub(crate) async fn serve(
     tracing::debug!(connection = id.0, reason = %end, "connection ended");
     if let Some(complaint) = shell.login_complaint(id).or_else(|| end.complaint()) {
         shell.tell_refused(peer, &complaint);
+    }
+    if let Some(tls) = &mut connection.tls
+        && !matches!(end, End::Cut)
+    {
+        tls.close(&connection.stream);
     }
 }
 
@@ -165,6 +187,7 @@ struct Connection<'a> {
     /// How often all connections had been cut when this one began.
     cuts: u64,
     stream: TcpStream,
+    tls: Option<Box<Session>>,
     receiver: Receiver,
     /// Memory set aside for the frame under way.
     room: Room,
@@ -350,7 +373,10 @@ impl Connection<'_> {
 
     fn flush(&mut self) -> io::Result<Flushed> {
         let before = self.sending.bytes();
-        let flushed = self.sending.flush(&self.stream)?;
+        let flushed = match &mut self.tls {
+            None => self.sending.flush(&self.stream)?,
+            Some(tls) => self.sending.flush_encrypted(&self.stream, tls)?,
+        };
         match flushed {
             Flushed::All => {
                 self.stalled_since_ms = None;
@@ -385,7 +411,13 @@ impl Connection<'_> {
                 }
             }
         }
-        match self.shell.read(self.id, &mut self.receiver, &self.stream, &mut self.read) {
+        match self.shell.read(
+            self.id,
+            &mut self.receiver,
+            &self.stream,
+            self.tls.as_deref_mut(),
+            &mut self.read,
+        ) {
             Ok(Received::Blocked) => return Some(Next::Wait),
             Ok(Received::Some) => self.note_activity(),
             Ok(Received::End) => self.end = Some(End::PeerClosed),

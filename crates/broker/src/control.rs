@@ -4,7 +4,7 @@
 //! timers that do have a thread of their own.
 
 use crate::acceptor::accept;
-use crate::admin::{Changes, LogLevel};
+use crate::admin::LogLevel;
 use crate::broker::StopError;
 use crate::facts;
 use crate::failed_folders;
@@ -16,6 +16,7 @@ use crate::metadata::{
     QuorumView, join, register, request_snapshots, start_controller, time_to_join,
 };
 use crate::options::BrokerOptions;
+use crate::security::reload;
 use crate::shared::Shared;
 use crate::start::{Prepared, StartError, Started, prepare};
 use crate::worker;
@@ -160,16 +161,14 @@ impl Running {
         if let Some(listener) = prepared.admin.take() {
             let log_level =
                 LogLevel { get: options.get_log_level.clone(), set: options.set_log_level.clone() };
-            let changes = match prepared.server.metrics_remote_changes {
-                true => Changes::FromAnywhere,
-                false => Changes::FromThisMachine,
-            };
-            let serving =
-                crate::admin::serve(Arc::clone(&prepared.shared), listener, log_level, changes);
+            let serving = crate::admin::serve(Arc::clone(&prepared.shared), listener, log_level);
             self.timers.spawn_local(serving);
         }
         let (shared, disk) = (&prepared.shared, &prepared.disk);
         shared.logins.start(&mut self.timers).await.map_err(StartError::CannotJoin)?;
+        if !shared.certificates.listeners.is_empty() {
+            self.run_apart("headwater-tls", Box::pin(reload::watch(Arc::clone(shared))))?;
+        }
         let watch = hanging_disks::watch(Arc::clone(shared), Arc::clone(disk));
         self.run_apart("headwater-watch", Box::pin(watch))?;
         if is_member {
@@ -191,6 +190,8 @@ impl Running {
         let Prepared { shared, listeners, cluster_id, server, temporary, .. } = prepared;
         let has_session = is_member && server.is_broker();
         let cluster_id = headwater_node::start::adopt_cluster(&shared.node, cluster_id)?;
+        // The metadata may name other stores than the settings.
+        reload::refresh(&shared);
         for index in 0..shared.mailboxes.len() {
             let index = u16::try_from(index).unwrap_or(u16::MAX);
             let shared = Arc::clone(&shared);

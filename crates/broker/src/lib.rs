@@ -56,6 +56,7 @@ mod receive;
 mod rehearsal;
 mod repeats;
 mod replica_changes;
+mod security;
 mod shared;
 mod socket;
 mod start;
@@ -69,5 +70,7 @@ pub use headwater_metadata::config::{ServerConfig, ServerConfigError};
 pub use headwater_node::{RequestContext, authorizer};
 pub use options::{BrokerOptions, GetLogLevel, SetLogLevel};
 pub use rehearsal::{StartCheck, check_log_folders, check_start};
+#[doc(hidden)]
+pub use security::check_certificates;
 pub use start::StartError;
 pub use volumes::use_kafka_volume;

@@ -4,8 +4,10 @@
 //! them, and looks at the `client.id` of their first request. A false id gains only one of a few reserved places.
 
 use crate::dial::CLIENT_ID_PREFIXES;
+use headwater_security::tls::NODE_MARK;
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::task::{AbortHandle, JoinSet};
@@ -16,8 +18,14 @@ const WAITING_MAX: usize = 256;
 /// Bytes of a frame before the text of its client id: length, API, version, correlation id, and the text's length.
 const CLIENT_ID_AT: usize = 14;
 
-/// Bytes that hold the longest beginning of a broker's client id.
-const PEEKED_BYTES: usize = 64;
+/// Bytes that hold the longest beginning of a broker's client id, or its first message of TLS.
+const PEEKED_BYTES: usize = 2048;
+
+/// The first byte of a TLS handshake.
+const TLS_HANDSHAKE: u8 = 0x16;
+
+/// How long the rest of a first message of TLS is waited for.
+const SECOND_PACKET_TIME: Duration = Duration::from_millis(200);
 
 /// A task for each waiting connection. All of them end when the lobby is dropped.
 #[derive(Default)]
@@ -51,9 +59,20 @@ impl Lobby {
 }
 
 /// Whether the first request has the client id of a broker. A broker writes that small request in one piece.
+/// TLS hides the request, so a broker marks its handshake.
 pub(crate) async fn is_from_broker(stream: &TcpStream) -> bool {
     let mut bytes = [0; PEEKED_BYTES];
-    let length = stream.peek(&mut bytes).await.unwrap_or(0);
+    let mut length = stream.peek(&mut bytes).await.unwrap_or(0);
+    if bytes.starts_with(&[TLS_HANDSHAKE]) {
+        // The message spans two packets. A peek cannot wait for the second, because the first stays readable.
+        let is_marked =
+            |bytes: &[u8]| bytes.windows(NODE_MARK.len()).any(|window| window == NODE_MARK);
+        if !is_marked(&bytes) {
+            tokio::time::sleep(SECOND_PACKET_TIME).await;
+            length = stream.peek(&mut bytes).await.unwrap_or(0);
+        }
+        return is_marked(bytes.get(..length).unwrap_or_default());
+    }
     let id = bytes.get(CLIENT_ID_AT..length).unwrap_or_default();
     CLIENT_ID_PREFIXES.iter().any(|prefix| id.starts_with(prefix.as_bytes()))
 }

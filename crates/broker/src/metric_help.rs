@@ -20,6 +20,11 @@ const HELP: &[(&str, &str)] = &[
         "headwater_network_refused_connections_total",
         "Connections that were refused, or closed because of what came over them.",
     ),
+    ("headwater_tls_certificate_days_left", "Days until a listener's certificate expires."),
+    (
+        "headwater_tls_reload_failed",
+        "1 while a listener keeps its old stores, because the new ones are unusable.",
+    ),
     (
         "headwater_topic_auto_creation_failures_total",
         "Automatic creations of topics that the controller has refused.",

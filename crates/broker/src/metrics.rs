@@ -2,6 +2,7 @@
 //! JMX beans in the spelling of the usual exporter.
 
 mod acls;
+mod certificates;
 mod logins;
 mod raft;
 mod replicas;
@@ -74,6 +75,7 @@ pub(crate) fn render(shared: &Arc<Shared>) -> String {
     partitions(&mut page, &statuses);
     cluster(&mut page, shared, &statuses);
     replicas::render(&mut page, shared);
+    certificates::render(&mut page, shared);
     logins::render(&mut page, shared);
     raft::render(&mut page, shared);
     transactions::render(&mut page, shared);

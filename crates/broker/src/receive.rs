@@ -4,6 +4,7 @@
 //! it. Only what is left of an unfinished frame moves into a buffer of the connection's own, sized
 //! for exactly that frame. An idle connection holds no buffer.
 
+use crate::security::Session;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use headwater_protocol::frame::{FrameError, FrameLen, PREFIX_BYTES};
 use std::io;
@@ -65,6 +66,7 @@ impl Receiver {
     pub fn read(
         &mut self,
         stream: &TcpStream,
+        tls: Option<&mut Session>,
         shared: &mut BytesMut,
         frame_bytes_max: usize,
         frames: &mut Vec<Bytes>,
@@ -72,7 +74,7 @@ impl Receiver {
         if self.wanted > 0 {
             let missing = self.wanted.saturating_sub(self.partial.len());
             self.partial.reserve(missing);
-            return match read_once(stream, &mut self.partial, missing) {
+            return match read_once(stream, tls, &mut self.partial, missing) {
                 Ok(0) => Ok(Received::End),
                 Ok(_) => {
                     if self.partial.len() == self.wanted {
@@ -90,7 +92,7 @@ impl Receiver {
         shared.reserve(READ_BYTES);
         shared.extend_from_slice(&self.partial);
         let room = READ_BYTES.saturating_sub(shared.len());
-        match read_once(stream, shared, room) {
+        match read_once(stream, tls, shared, room) {
             Ok(0) => return Ok(Received::End),
             Ok(_) => {}
             Err(error) => return blocked_or(error),
@@ -129,12 +131,28 @@ impl Receiver {
     }
 }
 
+fn read_once(
+    stream: &TcpStream,
+    tls: Option<&mut Session>,
+    buffer: &mut BytesMut,
+    room: usize,
+) -> io::Result<usize> {
+    match tls {
+        None => read_socket(stream, buffer, room),
+        Some(tls) => tls.read(stream, buffer, room),
+    }
+}
+
 /// Reads up to `room` bytes, for which `buffer` has place.
 ///
 /// What brings fewer has emptied the socket. That is noted, or the next look would cost a system call
 /// that finds nothing: for a small request a fourth one. Only the thread that reads hears of new bytes,
 /// so none can come unnoticed in between.
-fn read_once(stream: &TcpStream, buffer: &mut BytesMut, room: usize) -> io::Result<usize> {
+pub(crate) fn read_socket(
+    stream: &TcpStream,
+    buffer: &mut BytesMut,
+    room: usize,
+) -> io::Result<usize> {
     let count = stream.try_read_buf(&mut buffer.limit(room))?;
     if (1..room).contains(&count) {
         let emptied = || Err::<(), _>(io::ErrorKind::WouldBlock.into());
@@ -144,10 +162,10 @@ fn read_once(stream: &TcpStream, buffer: &mut BytesMut, room: usize) -> io::Resu
 }
 
 fn blocked_or(error: io::Error) -> Result<Received, ReceiveError> {
-    if error.kind() == io::ErrorKind::WouldBlock {
-        Ok(Received::Blocked)
-    } else {
-        Err(error.into())
+    match error.kind() {
+        io::ErrorKind::WouldBlock => Ok(Received::Blocked),
+        io::ErrorKind::Interrupted => Ok(Received::Some),
+        _ => Err(error.into()),
     }
 }
 

@@ -14,6 +14,7 @@ use crate::mailbox::{Mailbox, Message};
 use crate::peers::Peers;
 use crate::places::Places;
 use crate::repeats::Repeats;
+use crate::security::{Certificates, reload};
 use headwater_controller::ControllerHandle;
 use headwater_metadata::command::{Command, CommandError, CommandReply};
 use headwater_node::{Ask, Asker, Due, Node, Outbox, Pool, Shell, Task, Ticket, Wake};
@@ -56,6 +57,7 @@ pub(crate) struct Shared {
     pub moving: Jobs,
     /// Compacts logs.
     pub cleaning: Jobs,
+    pub certificates: Certificates,
     pub logins: Logins,
     pub budget: FrameBudget,
     pub places: Places,
@@ -163,7 +165,9 @@ impl Shell for Round<'_> {
             }),
             None => shared.tell_uncreated(&asked_about, outcome),
         };
-        if let Some(controller) = self.shared.controller.get() {
+        if reload::is_concerned(self.shared, &command) {
+            reload::submit(self.shared, command, reply);
+        } else if let Some(controller) = self.shared.controller.get() {
             controller.submit_to_leader(command, Box::new(reply));
         }
     }

@@ -3,6 +3,7 @@
 //! What only Linux has (sendfile to a socket, `MSG_MORE`) stands behind this module; elsewhere a
 //! range is read into memory and written.
 
+use crate::security::Session;
 use bytes::{Buf, Bytes};
 use headwater_log::FileSlice;
 use headwater_node::ReplyPart;
@@ -12,7 +13,7 @@ use tokio::io::Interest;
 use tokio::net::TcpStream;
 
 /// Pieces given to one writev.
-const WRITE_PIECES_MAX: usize = 64;
+pub(crate) const WRITE_PIECES_MAX: usize = 64;
 /// Bytes read into memory at once where sendfile cannot be used.
 const COPY_CHUNK_BYTES: usize = 256 * 1024;
 
@@ -20,6 +21,8 @@ const COPY_CHUNK_BYTES: usize = 256 * 1024;
 #[derive(Default)]
 pub(crate) struct SendQueue {
     parts: VecDeque<ReplyPart>,
+    /// Roughly the bytes that wait in the TLS session. It is 0 only if none do.
+    encrypted_bytes: usize,
 }
 
 /// How far [`SendQueue::flush`] got.
@@ -37,7 +40,7 @@ impl SendQueue {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.parts.is_empty()
+        self.parts.is_empty() && self.encrypted_bytes == 0
     }
 
     /// How much is waiting, in memory and in files.
@@ -46,7 +49,7 @@ impl SendQueue {
             ReplyPart::Memory(bytes) => bytes.len() as u64,
             ReplyPart::File(slice) => u64::from(slice.length),
         };
-        self.parts.iter().map(bytes).sum()
+        self.parts.iter().map(bytes).sum::<u64>() + self.encrypted_bytes as u64
     }
 
     /// Hands as much to the kernel as it takes.
@@ -82,6 +85,32 @@ impl SendQueue {
         Ok(Flushed::All)
     }
 
+    /// The same through TLS. Only one batch is encrypted ahead of the socket.
+    pub fn flush_encrypted(
+        &mut self,
+        stream: &TcpStream,
+        tls: &mut Session,
+    ) -> io::Result<Flushed> {
+        loop {
+            while tls.has_unsent() {
+                match tls.send(stream) {
+                    Ok(sent) => self.encrypted_bytes = self.encrypted_bytes.saturating_sub(sent),
+                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                        self.encrypted_bytes = self.encrypted_bytes.max(1);
+                        return Ok(Flushed::Blocked);
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+            if self.parts.is_empty() {
+                self.encrypted_bytes = 0;
+                return Ok(Flushed::All);
+            }
+            self.encrypted_bytes = tls.encrypt(&self.parts)?;
+            self.advance(self.encrypted_bytes);
+        }
+    }
+
     fn send_memory(&mut self, stream: &TcpStream) -> io::Result<()> {
         let mut pieces = [IoSlice::new(&[]); WRITE_PIECES_MAX];
         let mut count = 0;
@@ -107,12 +136,15 @@ impl SendQueue {
     }
 
     fn advance(&mut self, mut sent: usize) {
-        while let Some(ReplyPart::Memory(bytes)) = self.parts.front_mut() {
-            if sent < bytes.len() {
-                bytes.advance(sent);
-                return;
-            }
-            sent -= bytes.len();
+        while let Some(part) = self.parts.front_mut() {
+            sent -= match part {
+                ReplyPart::Memory(bytes) if sent < bytes.len() => return bytes.advance(sent),
+                ReplyPart::File(slice) if sent < slice.length as usize => {
+                    return slice.consume(sent);
+                }
+                ReplyPart::Memory(bytes) => bytes.len(),
+                ReplyPart::File(slice) => slice.length as usize,
+            };
             self.parts.pop_front();
         }
     }
@@ -163,6 +195,6 @@ fn send_file(stream: &TcpStream, slice: &mut FileSlice) -> io::Result<FileSent> 
 }
 
 /// The length of a response has been announced; without its bytes the connection is of no use.
-fn shorter_than_promised() -> io::Error {
+pub(crate) fn shorter_than_promised() -> io::Error {
     io::Error::new(io::ErrorKind::UnexpectedEof, "a log file is shorter than it was")
 }

@@ -15,6 +15,7 @@ use crate::options::BrokerOptions;
 use crate::peers::Peers;
 use crate::places::Places;
 use crate::repeats::Repeats;
+use crate::security::Certificates;
 use crate::shared::Shared;
 use headwater_log::{
     Completion, Disk, DiskOptions, FolderError, FolderOptions, LogFolder, RealDisk,
@@ -139,6 +140,8 @@ pub(crate) fn prepare(
         server.metadata_log_dir = folder.path().to_owned();
     }
     let server = Arc::new(server);
+    let certificates = Certificates::load(&server).map_err(StartError::CannotJoin)?;
+    certificates.warnings(&server).iter().for_each(|text| tracing::warn!("{text}"));
     let logins = Logins::new(&server).map_err(StartError::CannotJoin)?;
     // Ports first: nothing is written where the broker could not serve anyway.
     let backlog = BrokerConfig::resolve(Layers::at_start(&server)).socket_listen_backlog_size;
@@ -203,6 +206,7 @@ pub(crate) fn prepare(
         moving,
         cleaning,
         opening,
+        certificates,
         logins,
         budget: FrameBudget::new(),
         places: Places::default(),

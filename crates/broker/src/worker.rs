@@ -8,11 +8,13 @@ use crate::logins::LOGIN_FRAME_BYTES_MAX;
 use crate::mailbox::{Mailbox, Message};
 use crate::places::Place;
 use crate::receive::{ReceiveError, Received, Receiver};
+use crate::security::{Session, handshake};
 use crate::shared::{Complaint, Shared};
 use bytes::{Bytes, BytesMut};
 use headwater_node::{
     ConnectionId, FrameError, Outbox, Reply, RequestContext, Ticket, Wake, Worker, WorkerId,
 };
+use headwater_security::tls::ListenerTls;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -31,6 +33,8 @@ const SWEEP_EVERY: Duration = Duration::from_secs(5);
 const SWEEP_LEAST: Duration = Duration::from_millis(100);
 /// How long answers that are ready may take to leave once the broker stops.
 const STOP_TIME_MAX: Duration = Duration::from_secs(5);
+/// How long a TLS handshake may take, unless `connections.max.idle.ms` is less.
+const HANDSHAKE_TIME_MAX_MS: u64 = 30_000;
 
 /// What the tasks of one worker thread share.
 pub(crate) struct WorkerShell {
@@ -166,6 +170,7 @@ impl WorkerShell {
                 return;
             }
         };
+        let tls = self.shared.certificates.of(&listener).map(|current| current.get());
         let id = self
             .worker
             .borrow_mut()
@@ -179,9 +184,42 @@ impl WorkerShell {
         self.bells.borrow_mut().insert(id, Rc::new(Notify::new()));
         let shell = Rc::clone(self);
         tokio::task::spawn_local(async move {
-            serve(shell, id, stream, peer.ip()).await;
+            serve(shell, id, stream, tls, peer.ip()).await;
             drop(place);
         });
+    }
+
+    /// Completes the TLS handshake of a new connection, and gives it the principal of its certificate.
+    pub async fn secure(
+        &self,
+        id: ConnectionId,
+        stream: TcpStream,
+        tls: Arc<ListenerTls>,
+        peer: IpAddr,
+    ) -> Option<(TcpStream, Box<Session>)> {
+        let bell = self.bell(id)?;
+        let stop = async {
+            while !self.is_stopping() {
+                bell.notified().await;
+            }
+        };
+        let time_max = Duration::from_millis(self.idle_max_ms.min(HANDSHAKE_TIME_MAX_MS));
+        let (stream, session) = tokio::select! {
+            secured = handshake(&self.shared, &tls, stream, peer, time_max) => secured?.into_inner(),
+            () = stop => return None,
+        };
+        // On SASL_SSL only the login gives the principal.
+        if self.login_frame_bytes_max(id).is_none() {
+            let principal = tls.principal(session.peer_certificates()).inspect_err(|error| {
+                self.tell_refused(
+                    peer,
+                    &Complaint { kind: "certificates without a user", reason: error.to_string() },
+                );
+            });
+            self.worker.borrow_mut().connection(id)?.context.principal =
+                principal.ok()?.as_str().into();
+        }
+        Some((stream, Box::new(Session::new(session))))
     }
 
     /// Hands one frame to the node.
@@ -315,10 +353,11 @@ impl WorkerShell {
         id: ConnectionId,
         receiver: &mut Receiver,
         stream: &TcpStream,
+        tls: Option<&mut Session>,
         frames: &mut Vec<Bytes>,
     ) -> Result<Received, ReceiveError> {
         let frame_bytes_max = self.login_frame_bytes_max(id).unwrap_or(self.frame_bytes_max);
-        receiver.read(stream, &mut self.buffer.borrow_mut(), frame_bytes_max, frames)
+        receiver.read(stream, tls, &mut self.buffer.borrow_mut(), frame_bytes_max, frames)
     }
 
     pub fn budget(&self) -> &FrameBudget {

@@ -27,6 +27,7 @@ mod disk;
 mod files;
 mod port;
 mod refusal;
+mod security;
 mod wait;
 
 pub use cluster::TestCluster;
@@ -35,6 +36,7 @@ pub use files::demand_sound_files;
 pub use headwater_types::ErrorCode;
 pub use refusal::Api;
 pub(crate) use refusal::refuse;
+pub use security::TestSecurity;
 
 use crate::interference::Interference;
 use crate::mailbox::Message;

@@ -83,8 +83,13 @@ pub(super) fn check_node(
     let policy = Policy::from_settings(&|name| server.setting(name));
     let refusal = policy.as_ref().err().zip(settings.get(AUTHORIZER));
     let mut faults = Vec::from_iter(refusal.map(|(why, setting)| setting.fault(why)));
-    let listeners = server.listeners_in_use();
-    let is_open = listeners.iter().all(|one| one.protocol() == SecurityProtocol::Plaintext);
+    let mut listeners = server.listeners_in_use();
+    let has_https = server
+        .setting("metrics.ssl.enable")
+        .is_some_and(|text| !text.eq_ignore_ascii_case("false"));
+    listeners.extend(has_https.then(|| server.listener_settings("metrics")));
+    let is_open =
+        !has_https && listeners.iter().all(|one| one.protocol() == SecurityProtocol::Plaintext);
     let mut doubt = |place: &Place, text| server.doubts.push(Doubt { place: place.clone(), text });
     if matches!(policy, Ok(None)) {
         for setting in ["super.users", "allow.everyone.if.no.acl.found"]

@@ -21,6 +21,9 @@ use x509_parser::prelude::X509Certificate;
 /// A server names its authorities only up to this size, because Java refuses a handshake message above 32 KiB.
 const HINT_BYTES_MAX: usize = 16 << 10;
 
+/// Nodes offer this protocol (ALPN), so that a full listener can tell them from clients. No server selects it.
+pub const NODE_MARK: &[u8] = b"headwater-node";
+
 /// The newest TLS of a listener. All clones see a change.
 #[derive(Clone, Debug)]
 pub struct CurrentTls(Arc<RwLock<Arc<ListenerTls>>>);
@@ -90,9 +93,11 @@ impl ListenerTls {
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
         server.ignore_client_order = true;
+        let mut client = parts.client_config()?;
+        client.alpn_protocols = vec![NODE_MARK.to_vec()];
         Ok(ListenerTls {
             server: Arc::new(server),
-            client: parts.client_config()?,
+            client: Arc::new(client),
             parts,
             rules,
             client_auth,

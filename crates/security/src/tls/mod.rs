@@ -15,7 +15,7 @@ mod stores;
 mod trust;
 
 #[cfg(feature = "server")]
-pub use listener::{CurrentTls, ListenerTls};
+pub use listener::{CurrentTls, ListenerTls, NODE_MARK};
 
 use protocols::Protocols;
 use rustls::ClientConfig;
@@ -61,7 +61,7 @@ pub fn client_config(sources: Sources<'_>) -> Result<Arc<ClientConfig>, TlsError
             "the system has no trusted certificates: set ssl.truststore.location".to_owned(),
         ));
     }
-    parts.client_config()
+    parts.client_config().map(Arc::new)
 }
 
 /// The parts that clients and servers have in common.
@@ -96,7 +96,7 @@ impl Parts {
         Ok(Parts { protocols, key, trust: Arc::new(trust), checks_host })
     }
 
-    fn client_config(&self) -> Result<Arc<ClientConfig>, TlsError> {
+    fn client_config(&self) -> Result<ClientConfig, TlsError> {
         let verifier = Verifier { trust: Arc::clone(&self.trust), checks_host: self.checks_host };
         let builder = ClientConfig::builder_with_provider(Arc::clone(&self.protocols.provider))
             .with_protocol_versions(&self.protocols.versions)
@@ -109,6 +109,6 @@ impl Parts {
         };
         // A resumed session skips the check of the certificates.
         config.resumption = Resumption::disabled();
-        Ok(Arc::new(config))
+        Ok(config)
     }
 }

@@ -31,12 +31,20 @@ configs! {
         "How much of the closed segments is read again each second, and every batch checked, to \
          find data that has rotted while nobody read it; 0 turns it off. It reads through the page \
          cache: cached data is not read from the disk.";
+    String "metrics.changes.principals" = null, Any, Low, ReadOnly, Works, own:
+        "Owners of client certificates who may change something at `metrics.listener`, separated by \
+         semicolons: `User:CN=operator`. Other clients then need `metrics.changes.token`.";
+    Password "metrics.changes.token" = null, Any, Medium, ReadOnly, Works, own:
+        "If set, a change at `metrics.listener` needs the header `Authorization: Bearer TOKEN`.";
     String "metrics.listener" = "127.0.0.1:9404", Any, Medium, ReadOnly, Works, own:
         "Where `/metrics`, `/healthz` and `/readyz` answer, as host:port; empty turns them off.";
     Boolean "metrics.remote.changes" = "true", Any, Medium, ReadOnly, Works, own:
         "Whether clients on other machines may change something at `metrics.listener`: the log level, \
          and when a topic is compacted. The container image sets it to `false`, unless \
          `metrics.listener` is given.";
+    Boolean "metrics.ssl.enable" = "false", Any, Medium, ReadOnly, Works, own:
+        "Whether `metrics.listener` speaks HTTPS. It takes the node's `ssl.*`, and \
+         `listener.name.metrics.ssl.*` overrides them.";
     Int "worker.threads" = "0", Between(0, 1024), Medium, ReadOnly, Works, own:
         "Threads that serve connections; 0 takes one a processor core.";
 }

@@ -1,0 +1,154 @@
+//! The paths of the admin port and their answers.
+
+use super::LogLevel;
+use crate::shared::Shared;
+use crate::{metrics, readiness};
+use axum::Router;
+use axum::body::{Body, to_bytes};
+use axum::extract::State;
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::response::IntoResponse;
+use axum::routing::{get, post};
+use headwater_node::{CompactError, Outbox};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use tokio::sync::Semaphore;
+
+/// Longest body taken: the name of a topic or a level, or a list of `target=level`.
+const BODY_BYTES_MAX: usize = 4096;
+/// An order may name its node in this header, as `CLUSTER_ID/NODE_ID`. Other nodes refuse it then.
+const MEANT_NODE: &str = "headwater-node";
+/// The content type of Prometheus' text format.
+const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+const NOT_JOINED: &str = "the node has not joined its cluster yet\n";
+
+type Answer = (StatusCode, String);
+
+/// Each kind of answer that walks the partitions has one permit. So a disk that hangs holds one thread at most.
+#[derive(Clone)]
+struct Port {
+    shared: Arc<Shared>,
+    log_level: LogLevel,
+    /// For answers that take the partitions' locks.
+    locking: Arc<Semaphore>,
+    readiness: Arc<Semaphore>,
+}
+
+pub(super) fn router(shared: Arc<Shared>, log_level: LogLevel) -> Router {
+    let methods = "GET, also PUT for /log-level, and only POST for /compact\n";
+    let paths = "try /metrics, /healthz, /readyz, /log-level (GET, PUT) or POST /compact\n";
+    let turn = || Arc::new(Semaphore::new(1));
+    Router::new()
+        .route("/metrics", get(all_metrics))
+        .route("/healthz", get("ok\n"))
+        .route("/readyz", get(ready))
+        .route("/log-level", get(level).put(change_level))
+        .route("/compact", post(order_compaction))
+        .method_not_allowed_fallback((StatusCode::METHOD_NOT_ALLOWED, methods))
+        .fallback((StatusCode::NOT_FOUND, paths))
+        .with_state(Port { shared, log_level, locking: turn(), readiness: turn() })
+}
+
+async fn all_metrics(State(Port { shared, locking, .. }): State<Port>) -> impl IntoResponse {
+    let page = aside(&locking, move || text(StatusCode::OK, metrics::render(&shared))).await;
+    ([(header::CONTENT_TYPE, METRICS_TYPE)], page)
+}
+
+async fn ready(State(Port { shared, readiness, .. }): State<Port>) -> Answer {
+    if !shared.has_started.load(Ordering::Acquire) {
+        return text(StatusCode::SERVICE_UNAVAILABLE, NOT_JOINED);
+    }
+    let judge = move || match readiness::obstacle(&shared) {
+        Some(obstacle) => text(StatusCode::SERVICE_UNAVAILABLE, obstacle + "\n"),
+        None => text(StatusCode::OK, "ready\n"),
+    };
+    aside(&readiness, judge).await
+}
+
+async fn level(State(port): State<Port>) -> Answer {
+    match port.log_level.get {
+        Some(get) => text(StatusCode::OK, format!("{}\n", get())),
+        None => text(StatusCode::NOT_IMPLEMENTED, "this program does not tell its level\n"),
+    }
+}
+
+async fn change_level(State(port): State<Port>, body: Body) -> Answer {
+    let Some(set) = port.log_level.set else {
+        return text(
+            StatusCode::NOT_IMPLEMENTED,
+            "this program does not let its level be changed\n",
+        );
+    };
+    let Some(level) = body_of(body).await else {
+        return text(StatusCode::BAD_REQUEST, "the body must be a level, e.g. debug\n");
+    };
+    match set(level.trim()) {
+        Ok(()) => {
+            tracing::info!(level = level.trim(), "the log level was changed");
+            text(StatusCode::OK, "changed\n")
+        }
+        Err(problem) => text(StatusCode::BAD_REQUEST, format!("{problem}\n")),
+    }
+}
+
+async fn order_compaction(
+    State(Port { shared, locking, .. }): State<Port>,
+    headers: HeaderMap,
+    body: Body,
+) -> Answer {
+    if !shared.has_started.load(Ordering::Acquire) {
+        return text(StatusCode::SERVICE_UNAVAILABLE, NOT_JOINED);
+    }
+    let (meant, topic) = (headers.get(MEANT_NODE).cloned(), body_of(body).await);
+    aside(&locking, move || compact(&shared, meant, topic)).await
+}
+
+/// Has the topic named by the body compacted now.
+fn compact(shared: &Arc<Shared>, meant: Option<HeaderValue>, topic: Option<String>) -> Answer {
+    let Some(topic) = topic else {
+        return text(StatusCode::BAD_REQUEST, "the body must be a topic's name\n");
+    };
+    let cluster = shared.node.view().image.cluster_id().cloned().unwrap_or_default();
+    let me = shared.node.me();
+    if meant.is_some_and(|meant| meant != format!("{cluster}/{me}")) {
+        let told =
+            format!("its metrics.listener leads to node {me} of cluster {cluster} from here\n");
+        return text(StatusCode::MISDIRECTED_REQUEST, told);
+    }
+    let mut out = Outbox::new();
+    let asked = shared.node.compact_now(topic.trim(), shared.clock.now(), &mut out);
+    shared.deliver(&mut out);
+    match asked {
+        Ok(partitions) => {
+            let subject = if partitions == 1 { "partition is" } else { "partitions are" };
+            let told = format!("{partitions} {subject} compacted as soon as a cleaner is free");
+            text(StatusCode::OK, format!("{told}\n"))
+        }
+        Err(error @ CompactError::UnknownTopic) => {
+            text(StatusCode::NOT_FOUND, format!("{error}\n"))
+        }
+        Err(error @ (CompactError::NotCompacted | CompactError::Disabled)) => {
+            text(StatusCode::CONFLICT, format!("{error}\n"))
+        }
+    }
+}
+
+/// Makes an answer on another thread, because this one sends the broker's heartbeats.
+async fn aside(turn: &Arc<Semaphore>, make: impl FnOnce() -> Answer + Send + 'static) -> Answer {
+    let permit = Arc::clone(turn).acquire_owned().await;
+    let made = tokio::task::spawn_blocking(move || {
+        let _permit = permit;
+        make()
+    });
+    made.await.unwrap_or_else(|error| text(StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")))
+}
+
+/// The text that came with a request, unless it is none, too long or too slow.
+async fn body_of(body: Body) -> Option<String> {
+    let bytes = tokio::time::timeout(super::STEP_TIME_MAX, to_bytes(body, BODY_BYTES_MAX)).await;
+    String::from_utf8(bytes.ok()?.ok()?.into()).ok()
+}
+
+fn text(status: StatusCode, body: impl Into<String>) -> Answer {
+    (status, body.into())
+}

@@ -1,0 +1,221 @@
+//! Reads the stores of each listener with TLS, and replaces them when their settings or files change.
+
+use crate::admin::access;
+use headwater_metadata::config::{Layers, ServerConfig};
+use headwater_security::Secret;
+use headwater_security::tls::{CurrentTls, ListenerTls, Sources, TlsError};
+use parking_lot::Mutex;
+use rustls::pki_types::UnixTime;
+use std::cell::RefCell;
+use std::io::{self, Read};
+use std::time::{Duration, Instant};
+
+/// A store with all public authorities has about 250 KiB.
+const STORE_BYTES_MAX: u64 = 16 << 20;
+/// Refused stores get another try after this time, because a certificate may have become valid.
+const RETRY_AFTER: Duration = Duration::from_secs(60);
+/// The broker warns of a certificate with fewer days left.
+const WARNING_DAYS: f64 = 14.0;
+
+/// The TLS of all listeners.
+pub(crate) struct Certificates {
+    pub listeners: Vec<Stores>,
+    pub(super) refreshing: Mutex<()>,
+}
+
+/// The TLS of one listener.
+pub(crate) struct Stores {
+    pub name: String,
+    pub current: CurrentTls,
+    /// Whether nodes connect to each other with these stores.
+    joins_nodes: bool,
+    reading: Mutex<Reading>,
+}
+
+/// The inputs and the outcome of the last attempt to load the stores.
+struct Reading {
+    settings: Vec<(String, Option<Secret>)>,
+    files: Vec<(String, Option<Secret>)>,
+    refused_at: Option<Instant>,
+}
+
+/// Reads the stores as a start does, and returns the warnings.
+///
+/// # Errors
+/// The node would not start, for this reason.
+#[doc(hidden)]
+pub fn check_certificates(server: &ServerConfig) -> Result<Vec<String>, String> {
+    Ok(Certificates::load(server)?.warnings(server))
+}
+
+impl Certificates {
+    /// An error is a sentence for the operator.
+    pub fn load(server: &ServerConfig) -> Result<Certificates, String> {
+        access::check(server)?;
+        let in_use = server.listeners_in_use();
+        let names = in_use.iter().filter(|one| one.protocol().uses_tls()).map(|one| one.name());
+        let mut listeners = Vec::new();
+        for name in names.chain(access::uses_tls(server).then_some(access::LISTENER)) {
+            let (tls, reading) = load(name, Layers::at_start(server));
+            let tls = tls.map_err(|error| format!("listener {name}: {error}"))?;
+            let of_controllers = server.controller_listener_names().iter().any(|one| one == name);
+            if !tls.has_key() && (server.is_controller() || !of_controllers) {
+                return Err(format!(
+                    "listener {name}: TLS needs a key and a certificate: set ssl.keystore.location"
+                ));
+            }
+            listeners.push(Stores {
+                name: name.to_owned(),
+                current: CurrentTls::new(tls),
+                joins_nodes: of_controllers || name == server.inter_broker_listener,
+                reading: Mutex::new(reading),
+            });
+        }
+        Ok(Certificates { listeners, refreshing: Mutex::new(()) })
+    }
+
+    /// `None` for a listener without TLS.
+    pub fn of(&self, listener: &str) -> Option<CurrentTls> {
+        self.listeners.iter().find(|one| one.name == listener).map(|one| one.current.clone())
+    }
+
+    pub fn warnings(&self, server: &ServerConfig) -> Vec<String> {
+        let mut all = Vec::from_iter(access::warning(server));
+        for stores in &self.listeners {
+            let tls = stores.current.get();
+            let mut warnings = tls.warnings();
+            match stores.days_left() {
+                Some(..0.0) => warnings.push("the certificate has expired".to_owned()),
+                Some(days @ ..WARNING_DAYS) => {
+                    warnings.push(format!("the certificate expires in {days:.1} days"))
+                }
+                _ => {}
+            }
+            if stores.joins_nodes && server.names_other_controllers() {
+                warnings.extend(
+                    tls.check_peer(&tls, UnixTime::now()).err().map(|error| error.to_string()),
+                );
+            }
+            all.extend(warnings.iter().map(|text| format!("listener {}: {text}", stores.name)));
+        }
+        all
+    }
+}
+
+impl Stores {
+    /// Negative once the certificate has expired.
+    pub fn days_left(&self) -> Option<f64> {
+        Some((self.current.get().expires_s()? as f64 - UnixTime::now().as_secs() as f64) / 86_400.0)
+    }
+
+    /// Whether newer stores exist that the broker has refused.
+    pub fn is_outdated(&self) -> bool {
+        self.reading.lock().refused_at.is_some()
+    }
+
+    /// Loads the stores again if their settings or files have changed. Bad ones leave the old ones in use.
+    pub(super) fn refresh(&self, layers: Layers<'_>) {
+        let mut last = self.reading.lock();
+        let has_new_settings = self.differ(&last, layers);
+        let is_news = has_new_settings
+            || last.files.iter().any(|(path, seen)| read(path).ok().map(Secret::from) != *seen);
+        if !is_news && last.refused_at.is_none_or(|at| at.elapsed() < RETRY_AFTER) {
+            return;
+        }
+        let (next, reading) = load(&self.name, layers);
+        *last = reading;
+        // New settings have passed `check`. After a restart they may be several rotations ahead of the broker's file.
+        let checked = next.and_then(|next| match has_new_settings && next.has_key() {
+            true => Ok(next),
+            false => self.check_next(&next, false).map(|()| next),
+        });
+        let listener = self.name.as_str();
+        match checked {
+            Ok(next) => {
+                next.warnings()
+                    .iter()
+                    .for_each(|text| tracing::warn!("listener {listener}: {text}"));
+                self.current.set(next);
+                tracing::info!(listener, "the broker has loaded new TLS stores");
+            }
+            Err(error) => {
+                last.refused_at = Some(Instant::now());
+                if is_news {
+                    tracing::error!(listener, %error, "the new TLS stores are unusable, so the old ones stay in use");
+                }
+            }
+        }
+    }
+
+    /// Checks settings before they enter the metadata. An operator names unchanged settings to have the files read again.
+    pub(super) fn check(&self, proposed: Layers<'_>, is_named: bool) -> Result<(), TlsError> {
+        if is_named || self.differ(&self.reading.lock(), proposed) {
+            self.check_next(&load(&self.name, proposed).0?, true)?;
+        }
+        Ok(())
+    }
+
+    /// With `is_gradual` the other nodes keep their stores for a while. Files may change on all nodes at once.
+    fn check_next(&self, next: &ListenerTls, is_gradual: bool) -> Result<(), TlsError> {
+        let (old, now) = (self.current.get(), UnixTime::now());
+        old.check_successor(next, now)?;
+        // Stores that do not work between nodes must not prevent their own repair.
+        if self.joins_nodes && old.check_peer(&old, now).is_ok() {
+            next.check_peer(next, now)?;
+            if is_gradual {
+                old.check_peer(next, now)?;
+                next.check_peer(&old, now)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn differ(&self, last: &Reading, layers: Layers<'_>) -> bool {
+        let lookup = lookup(&self.name, layers);
+        last.settings.iter().any(|(name, seen)| lookup(name).map(Secret::from) != *seen)
+    }
+}
+
+fn lookup(listener: &str, layers: Layers<'_>) -> impl Fn(&str) -> Option<String> {
+    let settings = layers.listener(listener);
+    move |name| match (listener, name) {
+        (access::LISTENER, "ssl.client.auth") => access::client_auth(layers.server),
+        _ => settings.get(name),
+    }
+}
+
+fn load(listener: &str, layers: Layers<'_>) -> (Result<ListenerTls, TlsError>, Reading) {
+    let lookup = lookup(listener, layers);
+    let reading =
+        RefCell::new(Reading { settings: Vec::new(), files: Vec::new(), refused_at: None });
+    let tls = ListenerTls::load(Sources {
+        lookup: &|name| {
+            let text = lookup(name);
+            reading
+                .borrow_mut()
+                .settings
+                .push((name.to_owned(), text.as_deref().map(Secret::from)));
+            text
+        },
+        read: &|path| {
+            let bytes = read(path);
+            reading
+                .borrow_mut()
+                .files
+                .push((path.to_owned(), bytes.as_deref().ok().map(Secret::from)));
+            bytes
+        },
+        system_roots: &|| rustls_native_certs::load_native_certs().certs,
+    });
+    (tls, reading.into_inner())
+}
+
+fn read(path: &str) -> io::Result<Vec<u8>> {
+    // Opening a pipe could block for ever.
+    if !std::fs::metadata(path)?.is_file() {
+        return Err(io::Error::other("this is not a regular file"));
+    }
+    let (mut file, mut bytes) = (std::fs::File::open(path)?.take(STORE_BYTES_MAX), Vec::new());
+    file.read_to_end(&mut bytes)?;
+    if file.limit() == 0 { Err(io::ErrorKind::FileTooLarge.into()) } else { Ok(bytes) }
+}

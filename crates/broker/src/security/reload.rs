@@ -1,0 +1,107 @@
+//! The two occasions for new stores: a file has changed, or an operator alters the broker's configs.
+//! Both read files, so neither runs on a worker.
+
+use crate::shared::Shared;
+use headwater_metadata::command::{Command, CommandError, CommandReply, ConfigChange, ConfigOp};
+use headwater_metadata::config::{Layers, Overrides};
+use headwater_metadata::image::ConfigResource;
+use headwater_types::ErrorCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How often the broker compares the content of the files. Times and events miss the swap of a link, as in Kubernetes.
+const WATCH_EVERY: Duration = Duration::from_secs(1);
+
+pub(crate) async fn watch(shared: Arc<Shared>) {
+    loop {
+        tokio::time::sleep(WATCH_EVERY).await;
+        refresh(&shared);
+    }
+}
+
+/// Brings all listeners up to the metadata and the files.
+pub(crate) fn refresh(shared: &Shared) {
+    // Otherwise a thread with older metadata could finish last.
+    let _turn = shared.certificates.refreshing.lock();
+    let own = own_overrides(shared);
+    shared.certificates.listeners.iter().for_each(|stores| stores.refresh(layers(shared, &own)));
+}
+
+/// Whether a command must go through [`submit`].
+pub(crate) fn is_concerned(shared: &Shared, command: &Command) -> bool {
+    !shared.certificates.listeners.is_empty() && own_changes(shared, command).is_some()
+}
+
+/// Sends an authorized change of configs to the controller if its stores work. They are in use before the reply.
+pub(crate) fn submit(
+    shared: &Arc<Shared>,
+    command: Command,
+    reply: impl FnOnce(Result<CommandReply, CommandError>) + Send + 'static,
+) {
+    aside(shared, move |shared| {
+        if let Err(reason) = check(&shared, &command) {
+            return reply(Err(CommandError::new(ErrorCode::InvalidRequest, reason)));
+        }
+        let Some(controller) = shared.controller.get() else { return };
+        let shared = Arc::clone(&shared);
+        let decided = move |outcome| {
+            let finish = move |shared: Arc<Shared>| {
+                refresh(&shared);
+                reply(outcome);
+            };
+            Arc::clone(&shared).applier.then(move || aside(&shared, finish));
+        };
+        controller.submit_to_leader(command, Box::new(decided));
+    });
+}
+
+fn aside(shared: &Arc<Shared>, work: impl FnOnce(Arc<Shared>) + Send + 'static) {
+    let for_work = Arc::clone(shared);
+    shared.jobs.run_task(Box::new(move |_| work(for_work)), |_| ());
+}
+
+fn check(shared: &Shared, command: &Command) -> Result<(), String> {
+    let changes = own_changes(shared, command).unwrap_or_default();
+    let mut proposed = match command {
+        Command::AlterConfigs(_) => Overrides::new(),
+        _ => own_overrides(shared),
+    };
+    for ConfigChange { name, op, value } in changes {
+        match (op, value) {
+            (ConfigOp::Set, Some(value)) => {
+                proposed.insert(name.as_str().into(), value.as_str().into())
+            }
+            // No setting of a store is a list, and the controller refuses these operations for others.
+            (ConfigOp::Append | ConfigOp::Subtract, _) => None,
+            _ => proposed.remove(name.as_str()),
+        };
+    }
+    shared.certificates.listeners.iter().try_for_each(|stores| {
+        let prefix = format!("listener.name.{}.ssl.", stores.name.to_ascii_lowercase());
+        let is_named =
+            changes.iter().any(|change| change.name.to_ascii_lowercase().starts_with(&prefix));
+        stores
+            .check(layers(shared, &proposed), is_named)
+            .map_err(|error| format!("listener {}: {error}", stores.name))
+    })
+}
+
+fn own_changes<'a>(shared: &Shared, command: &'a Command) -> Option<&'a [ConfigChange]> {
+    let resources = match command {
+        Command::AlterConfigs(command) => &command.resources,
+        Command::IncrementalAlterConfigs(command) => &command.resources,
+        _ => return None,
+    };
+    let me = ConfigResource::broker(shared.node.me());
+    Some(&resources.iter().find(|one| one.resource == me)?.changes)
+}
+
+fn own_overrides(shared: &Shared) -> Overrides {
+    let me = ConfigResource::broker(shared.node.me());
+    shared.node.view().image.configs(&me).map(|own| Overrides::clone(own)).unwrap_or_default()
+}
+
+/// Stores have no default for the whole cluster.
+fn layers<'a>(shared: &'a Shared, broker: &'a Overrides) -> Layers<'a> {
+    Layers { broker, ..Layers::at_start(shared.node.server()) }
+}
