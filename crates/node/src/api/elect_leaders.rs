@@ -21,7 +21,7 @@ pub(super) fn handle(
     let named = request.topic_partitions.as_deref().unwrap_or_default();
     let election = match parse(call, &request, named) {
         Ok(election) => election,
-        Err(refusal) => return Answer::Now(refused(named, &refusal)),
+        Err(refusal) => return Answer::Now(refused(call, named, &refusal)),
     };
     let mut results: Vec<_> = named.iter().map(|topic| of_topic(call, topic)).collect();
     let known = named.iter().flat_map(|topic| known(call, topic));
@@ -38,7 +38,7 @@ pub(super) fn handle(
             _ => None,
         });
         let elected = elected.map_err(refusal_of);
-        let error_code = elected.as_ref().err().map_or(0, |(error, _)| error.code());
+        let error_code = elected.as_ref().err().map_or(0, |(error, _)| code_of_whole(call, *error));
         let results = match elected {
             Ok(elected) if !are_named => of_all(call, elected),
             elected => {
@@ -53,6 +53,11 @@ pub(super) fn handle(
 
 fn response(replica_election_results: Vec<ReplicaElectionResult>) -> ElectLeadersResponse {
     ElectLeadersResponse { replica_election_results, ..ElectLeadersResponse::default() }
+}
+
+/// Version 0 has errors only for partitions.
+fn code_of_whole(call: &Call<'_>, error: ErrorCode) -> i16 {
+    if call.api_version == 0 { 0 } else { error.code() }
 }
 
 fn parse(
@@ -81,7 +86,7 @@ fn parse(
 }
 
 /// The same refusal for all that was named.
-fn refused(named: &[TopicPartitions], refusal: &Refusal) -> ElectLeadersResponse {
+fn refused(call: &Call<'_>, named: &[TopicPartitions], refusal: &Refusal) -> ElectLeadersResponse {
     let topics = named.iter().take(ANSWERED_MAX).map(|topic| ReplicaElectionResult {
         topic: topic.topic.clone(),
         partition_result: topic
@@ -93,7 +98,7 @@ fn refused(named: &[TopicPartitions], refusal: &Refusal) -> ElectLeadersResponse
         ..ReplicaElectionResult::default()
     });
     ElectLeadersResponse {
-        error_code: refusal.0.code(),
+        error_code: code_of_whole(call, refusal.0),
         replica_election_results: topics.collect(),
         ..ElectLeadersResponse::default()
     }
