@@ -14,6 +14,7 @@ use headwater_client::{
 };
 use headwater_client_tests::{Kafka, PATIENCE, until};
 use headwater_protocol::header::encode_response;
+use headwater_protocol::messages::api_versions::ApiVersionsRequest;
 use headwater_protocol::messages::sasl_authenticate::SaslAuthenticateRequest;
 use headwater_protocol::messages::sasl_handshake::SaslHandshakeRequest;
 use headwater_protocol::wire::Writer;
@@ -41,7 +42,7 @@ async fn each_api_needs_its_rights() {
         TestBroker::start_with(settings().iter().map(|(name, value)| (*name, value.as_str())));
     let covered = check(broker.bootstrap()).await;
     let connection = log_in(broker.bootstrap(), "admin").await;
-    let offered = ask(&connection, 0, &table::api_versions()).await.api_keys;
+    let offered = ask(&connection, 0, &ApiVersionsRequest::default()).await.api_keys;
     for api in offered.iter().filter_map(|api| ApiKey::from_code(api.api_key)) {
         assert!(covered.contains(&api) || FREE.contains(&api), "the table has no row for {api:?}");
     }
@@ -73,6 +74,7 @@ fn settings() -> Vec<(&'static str, String)> {
         // The members that the table describes send no further heartbeat.
         ("group.consumer.session.timeout.ms", "3600000"),
         ("group.consumer.max.session.timeout.ms", "3600000"),
+        ("broker.session.timeout.ms", "600000"),
         ("offsets.topic.num.partitions", "1"),
         ("transaction.state.log.num.partitions", "1"),
     ];

@@ -74,10 +74,6 @@ fn text(text: &str) -> Str {
     text.into()
 }
 
-pub fn api_versions() -> api_versions::ApiVersionsRequest {
-    Default::default()
-}
-
 /// Creates the topics, groups and transactions that the rows name, and returns the rows.
 pub async fn prepare(admin: &Connection) -> Vec<Case> {
     let id = create_topic(admin, "orders").await;
@@ -159,7 +155,7 @@ fn topics(id: Uuid, doomed: Uuid) -> Vec<Case> {
         row!([0], describe_topic_partitions::DescribeTopicPartitionsRequest).shows("orders").needs(Describe, TOPIC, HIDDEN),
         case(&[2, 4], create.clone()).needs(Create, TOPIC, NO_TOPIC),
         case(&[2, 4], create.clone()).needs(Create, CLUSTER, NO_TOPIC),
-        case(&[5, 7], create).shows("retention.ms").needs(Create, TOPIC, NO_TOPIC).needs(DescribeConfigs, TOPIC, NO_TOPIC),
+        case(&[5, 7], create).shows("retention.ms").needs(Create, TOPIC, NO_TOPIC).needs(DescribeConfigs, TOPIC, HIDDEN),
         row!([0, 3], create_partitions::CreatePartitionsRequest, timeout_ms = TIMEOUT_MS, validate_only = true,
             topics[name: "orders", count = 2, assignments = None])
             .needs(Alter, TOPIC, NO_TOPIC),
@@ -180,7 +176,7 @@ async fn groups(admin: &Connection, id: Uuid) -> Vec<Case> {
     let consumer = message!(consumer_group_heartbeat::ConsumerGroupHeartbeatRequest, group_id: "readers-new", member_id: "m",
         rebalance_timeout_ms = TIMEOUT_MS, subscribed_topic_names: vec![text("orders")], topic_partitions: Vec::new());
     until(async || succeed(admin, 1, &consumer).await.assignment.is_some_and(|it| !it.topic_partitions.is_empty())).await;
-    let streams = |group: &str| message!(streams_group_heartbeat::StreamsGroupHeartbeatRequest, group_id: group, member_id: "m",
+    let streams = message!(streams_group_heartbeat::StreamsGroupHeartbeatRequest, group_id: "readers-streams", member_id: "m",
         rebalance_timeout_ms = TIMEOUT_MS, process_id: text("p"), active_tasks: Vec::new(), standby_tasks: Vec::new(),
         warmup_tasks: Vec::new(), topology?{subtopologies[subtopology_id: "0", source_topics: [text("orders")]]});
     let stranger = |case: Case| case.needs(Read, GROUP, NO_GROUP).then(ErrorCode::UnknownMemberId);
@@ -209,7 +205,7 @@ async fn groups(admin: &Connection, id: Uuid) -> Vec<Case> {
         row!([0, 1], consumer_group_describe::ConsumerGroupDescribeRequest, group_ids: [text("readers-new")])
             .needs(Describe, GROUP, NO_GROUP).needs(Describe, TOPIC, NO_TOPIC),
         case(&[0, 1], consumer).needs(Read, GROUP, NO_GROUP).needs(Describe, TOPIC, NO_TOPIC),
-        case(&[0], streams("readers-streams")).needs(Read, GROUP, NO_GROUP).needs(Describe, TOPIC, NO_TOPIC),
+        case(&[0], streams).needs(Read, GROUP, NO_GROUP).needs(Describe, TOPIC, NO_TOPIC),
         row!([0], streams_group_describe::StreamsGroupDescribeRequest, group_ids: [text("readers-streams")])
             .needs(Describe, GROUP, NO_GROUP).needs(Describe, TOPIC, NO_TOPIC),
         row!([0], offset_delete::OffsetDeleteRequest, group_id: "readers", topics[name: "orders", partitions[]])
@@ -322,7 +318,7 @@ fn cluster() -> Vec<Case> {
 async fn security(admin: &Connection) -> Vec<Case> {
     let token = message!(create_delegation_token::CreateDelegationTokenRequest, max_lifetime_ms = -1,
         owner_principal_type: text("User"), owner_principal_name: text("owner"));
-    ask(admin, 3, &token).await;
+    succeed(admin, 3, &token).await;
     let tokens = || row!([1, 3], describe_delegation_token::DescribeDelegationTokenRequest, owners = None).shows("\"owner\"");
     let create = |kind, name: &str, pattern, principal: &str, operation| row!([1, 3], create_acls::CreateAclsRequest,
         creations[resource_type = kind, resource_name: name, resource_pattern_type = pattern, principal: principal, host: "*",
