@@ -34,8 +34,7 @@ const PORTS: std::ops::Range<u16> = 25_000..26_000;
 fn free_ports(nodes: usize) -> Vec<u16> {
     let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
     let firsts = PORTS.step_by(10 * nodes + 10).map(|first| ports(first, nodes));
-    let mut free =
-        firsts.filter(|ports| ports.iter().all(|&port| is_free(port) && is_free(port + 1)));
+    let mut free = firsts.filter(|ports| ports.iter().all(|&port| (port..port + 10).all(is_free)));
     free.next().expect("free ports")
 }
 
@@ -51,6 +50,14 @@ impl Kafka {
 
     /// The same with further settings.
     pub fn start_with(nodes: usize, settings: &[(&str, String)]) -> Self {
+        Self::start_adjusted(nodes, |command, _| {
+            command.args(settings.iter().map(|(name, value)| format!("{name}={value}")));
+        })
+    }
+
+    /// The same, and `more` adds settings to the tool's command. It gets the first node's port. The next port is the
+    /// controller's, and the eight behind that are free.
+    pub fn start_adjusted(nodes: usize, more: impl FnOnce(&mut Command, u16)) -> Self {
         let tool = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../xtask/tools/apache-kafka");
         let turn = TURNS.lock().unwrap_or_else(PoisonError::into_inner);
         let folder = tempfile::tempdir().unwrap();
@@ -58,7 +65,8 @@ impl Kafka {
         let bootstrap: Vec<_> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
         let bootstrap = bootstrap.join(",");
         let kafka = Self { tool, folder, bootstrap, ports, again: BTreeMap::new(), _turn: turn };
-        let started = Command::new(&kafka.tool)
+        let mut command = Command::new(&kafka.tool);
+        command
             .args(["start", "--port", &kafka.ports[0].to_string(), "--nodes", &nodes.to_string()])
             .arg("--dir")
             .arg(kafka.folder.path())
@@ -66,12 +74,12 @@ impl Kafka {
             // A busy machine must not leave acknowledged records on one node alone.
             .arg(format!("min.insync.replicas={}", nodes.min(2)))
             .args(["broker.session.timeout.ms=6000", "broker.heartbeat.interval.ms=500"])
-            .args(settings.iter().map(|(name, value)| format!("{name}={value}")))
             .env("HEAP", "512m")
             .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .status()
-            .unwrap_or_else(|error| panic!("{}: {error}", kafka.tool.display()));
+            .stdout(Stdio::null());
+        more(&mut command, kafka.ports[0]);
+        let started =
+            command.status().unwrap_or_else(|error| panic!("{}: {error}", kafka.tool.display()));
         // What did start is stopped when it is dropped.
         assert!(started.success(), "Apache Kafka does not start");
         kafka

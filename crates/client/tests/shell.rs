@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)]
 
 mod fake;
+mod sessions;
 
 use fake::{Asked, Handler, Memory, Reply, api_versions, handler, metadata};
 use headwater_client::core::admin::{

@@ -9,5 +9,6 @@ mod given_up;
 mod leaders;
 mod outages;
 mod rights;
+mod secured;
 mod three_nodes;
 mod transactions;

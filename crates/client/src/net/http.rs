@@ -96,11 +96,15 @@ impl<'a> Call<'a> {
                 Limited::new(body, self.bytes_max).collect().await.map_err(io::Error::other)?;
             Ok(Response { status: head.status.as_u16(), body: body.to_bytes() })
         };
-        // The connection may end well before its answer was taken.
+        // The connection gives its errors to the request. One behind a whole answer does not count.
+        let carried = async {
+            drop(connection.await);
+            std::future::pending().await
+        };
         tokio::select! {
             biased;
-            Err(error) = connection => Err(with_cause(error)),
             answer = answer => answer,
+            never = carried => never,
         }
     }
 }

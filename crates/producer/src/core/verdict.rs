@@ -212,6 +212,7 @@ pub(super) fn without_answer(sent: &Outgoing, cause: &CallError, attempt: Attemp
 pub(super) fn may_help_to_try_again(error: &CallError) -> bool {
     match error {
         CallError::Unroutable(_) | CallError::Connection { .. } => true,
-        other => other.disposition() == Disposition::Retriable,
+        // As in Java, records that were taken outlast a change of passwords or certificates.
+        other => other.is_authentication() || other.disposition() == Disposition::Retriable,
     }
 }

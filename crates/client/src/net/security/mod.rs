@@ -101,8 +101,10 @@ impl Security {
         config: impl Fn(Vec<(String, String)>) -> Result<C, ConfigError>,
     ) -> Result<(Self, C), ConfigError> {
         let (security, mut others) = Self::split(properties)?;
-        for (name, _) in others.iter_mut().filter(|(name, _)| name == "metadata.broker.list") {
-            "bootstrap.servers".clone_into(name);
+        for (name, value) in &mut others {
+            if name == "bootstrap.servers" || name == "metadata.broker.list" {
+                (*name, *value) = ("bootstrap.servers".to_owned(), security.without_scheme(value));
+            }
         }
         loop {
             match config(others.clone()) {
@@ -166,6 +168,16 @@ impl Security {
             return if self.has_sasl() { "SASL_SSL" } else { "SSL" };
         }
         if self.has_sasl() { "SASL_PLAINTEXT" } else { "PLAINTEXT" }
+    }
+
+    /// Takes the protocol off addresses like `SASL_SSL://host:9092`. Another protocol stays, and is refused later.
+    #[doc(hidden)]
+    pub fn without_scheme(&self, addresses: &str) -> String {
+        let bare = addresses.split(',').map(|address| match address.trim().split_once("://") {
+            Some((scheme, rest)) if scheme.eq_ignore_ascii_case(self.protocol()) => rest,
+            _ => address,
+        });
+        bare.collect::<Vec<_>>().join(",")
     }
 
     /// Logs in as `sasl.mechanism` and the other settings of SASL say. Only the other crates of Headwater use it.
