@@ -6,6 +6,7 @@
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
+use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
 
@@ -87,6 +88,16 @@ impl Cluster {
     }
 }
 
+impl Drop for Cluster {
+    /// A failed test must leave no broker behind.
+    fn drop(&mut self) {
+        if let Ok(None) = self.process.try_wait() {
+            let _ = kill_process(Pid::from_child(&self.process), Signal::INT);
+            let _ = self.process.wait();
+        }
+    }
+}
+
 #[test]
 fn a_cluster_survives_a_killed_broker_and_a_restart() {
     let folder = tempfile::tempdir().unwrap();
@@ -120,4 +131,55 @@ fn each_broker_of_a_cluster_is_asked_to_compact() {
     let told = cluster.run("log compact t", "");
     cluster.stop();
     assert!((1..=3).all(|id| told.contains(&format!("broker {id}: 1 partition is"))), "{told}");
+}
+
+#[test]
+fn a_secure_cluster_admits_only_its_users() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path().to_str().unwrap();
+    let secure = format!("{folder} --secure --timeout 10m");
+    let cluster = Cluster::start(&secure);
+    let said = |line: &str| {
+        let output = headwater(line)
+            .env("HEADWATER_PROFILES", format!("{folder}/profiles"))
+            .output()
+            .unwrap();
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    };
+    // Changes reach the brokers at different times.
+    let will_say = |line: &str, words| {
+        assert!((0..1_000).any(|_| said(line).contains(words)), "{}", said(line))
+    };
+    let admin = format!("--timeout 5m --command-config {folder}/client.properties");
+    cluster.run(&format!("produce t {admin}"), "one\n");
+    will_say(&format!("topic list -b {}", cluster.address), "demands TLS");
+
+    cluster.run(&format!("user set bob --password-file - {admin}"), "hunter2\n");
+    will_say(&format!("user list {admin}"), "bob");
+    assert_eq!(
+        said(&format!("profile set bob {admin} -X sasl.username=bob -X sasl.password=hunter2")),
+        ""
+    );
+    assert!(!said("profile list -o json").contains("hunter2"));
+    will_say("topic describe t --profile bob", "TOPIC_AUTHORIZATION_FAILED");
+    cluster.run(&format!("user delete bob {admin}"), "");
+    will_say("topic list --profile bob", "check the user, the password");
+    cluster.run(&format!("quota set --user bob producer_byte_rate=1MiB {admin}"), "");
+    will_say(&format!("quota list {admin}"), "1048576");
+    cluster.stop();
+
+    for name in ["profiles", "client.properties", "librdkafka.properties", "secrets"] {
+        let mode = std::fs::metadata(format!("{folder}/{name}")).unwrap().permissions().mode();
+        assert_eq!(mode & 0o077, 0, "{name}");
+    }
+    assert!(
+        said(&format!("dev cluster --port {} --folder {folder}", free_port()))
+            .contains("add --secure")
+    );
+    let cluster = Cluster::start(&secure);
+    let consume = format!(
+        "consume t --until-end --timeout 5m --command-config {folder}/librdkafka.properties"
+    );
+    assert_eq!(cluster.run(&consume, ""), "one\n");
+    cluster.stop();
 }

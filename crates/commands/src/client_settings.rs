@@ -89,7 +89,8 @@ impl ClientSettings {
         let (security, others) = Security::split(given.0)?;
         let (ignored, settings): (Vec<_>, Vec<_>) = others
             .into_iter()
-            .filter(|(name, _)| name != BROKER_LIST)
+            // The global options have taken the address.
+            .filter(|(name, _)| name != BROKER_LIST && name != "bootstrap.servers")
             .map(|(name, value)| (name, value.trim().to_owned()))
             .partition(|(name, value)| is_harmless(name, value));
         for (name, value) in &settings {
@@ -155,7 +156,6 @@ impl ClientSettings {
             .iter()
             .map(|(name, value)| (name.as_str(), value.as_str()))
             .filter(|(name, value)| is_of_producers(name, value))
-            .filter(|(name, _)| *name != "bootstrap.servers")
             .filter(move |(name, _)| has_delivery || *name != "request.timeout.ms")
     }
 

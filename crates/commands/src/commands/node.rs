@@ -6,7 +6,7 @@ use crate::http;
 use crate::options::Global;
 use crate::output::{print, printable};
 use clap::{Args, Subcommand};
-use hyper::Request;
+use headwater_client::http::Call;
 use serde::Serialize;
 
 /// The question for the node.
@@ -21,7 +21,7 @@ pub enum Command {
 /// The node to ask.
 #[derive(Debug, Args)]
 pub struct Node {
-    /// The node's port for operators, its `metrics.listener`
+    /// The node's port for operators, its `metrics.listener`; with TLS, put `https://` in front
     #[arg(long, value_name = "HOST:PORT", default_value = http::DEFAULT_ADDRESS)]
     metrics: String,
 }
@@ -38,7 +38,7 @@ impl Command {
             Self::Ready(node) => (node, "/readyz"),
         };
         block_on(async {
-            let answer = http::ask(&node.metrics, Request::get(path), "", global.timeout).await;
+            let answer = http::ask(&node.metrics, Call::get(path), global).await;
             // Docker defines only the exit codes 0 and 1 for a health check.
             let report = Report { answer: answer.map_err(|failure| failure.with_code(FAILED))? };
             print(global.output, &report, |report, out| {

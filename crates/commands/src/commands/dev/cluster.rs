@@ -1,6 +1,7 @@
 //! `headwater dev cluster`.
 
 use super::member::{Member, Place, data_folder};
+use super::secure::Secure;
 use crate::connect::with_admin;
 use crate::exit::{Failure, Failures};
 use crate::options::Global;
@@ -39,6 +40,10 @@ pub struct Cluster {
     #[arg(long, value_name = "FOLDER", default_value = "headwater-cluster")]
     folder: PathBuf,
 
+    /// Close the cluster with TLS, SASL and ACLs: make certificates and a user, and write the client's settings
+    #[arg(long)]
+    secure: bool,
+
     /// Set one configuration key of every broker; may be repeated
     #[arg(long = "set", value_name = "KEY=VALUE")]
     set: Vec<String>,
@@ -49,20 +54,26 @@ impl Cluster {
         let places: Vec<Place> = (1..=self.brokers).map(|id| Place::new(id, self.port)).collect();
         self.check(&places)?;
         let bootstrap_server = joined(places.iter().map(Place::address));
-        let global = Global { bootstrap_server, ..global.clone() };
+        let secure =
+            self.secure.then(|| Secure::prepare(&self.folder, &bootstrap_server)).transpose()?;
+        let secure = secure.as_ref();
+        // The login of a profile belongs to another cluster.
+        let client = secure.map(|secure| secure.of_node.clone()).unwrap_or_default();
+        let global = Global { bootstrap_server, client, ..global.clone() };
         with_admin(&global, |admin| async move {
             let mut signals = Signals::for_command().map_err(Failure::without_signals)?;
-            let start = |place: &Place| Member::start(place, &places, &self.folder, &self.set);
+            let start =
+                |place: &Place| Member::start(place, &places, &self.folder, &self.set, secure);
             let mut members = places.iter().map(start).collect::<Result<Vec<_>, _>>()?;
             tokio::select! {
-                complete = timeout(global.timeout, completion(&admin, places.len())) => {
+                complete = timeout(global.timeout, completion(&admin, places.len(), secure)) => {
                     complete.map_err(|_| incomplete(&self.folder))?;
                 }
                 failure = first_end(&mut members) => return Err(failure.into()),
                 () = signals.next() => return stop(&mut members, &mut signals).await,
             }
             // The cluster goes on if nobody reads the greeting to its end, as with `| head`.
-            let _ = greet(&members, &mut io::stdout());
+            let _ = greet(&members, secure, &mut io::stdout());
             tokio::select! {
                 failure = restart_ended(&mut members) => return Err(failure.into()),
                 () = signals.next() => {}
@@ -73,13 +84,17 @@ impl Cluster {
 }
 
 impl Cluster {
-    /// A cluster keeps the number of its brokers, and needs all its ports.
+    /// A cluster keeps the number of its brokers, stays closed, and needs all its ports.
     fn check(&self, places: &[Place]) -> Result<(), Failure> {
         let before = (1..).take_while(|id| data_folder(&self.folder, *id).is_dir()).count();
         if before > 0 && before != places.len() {
             let (folder, before) = (self.folder.display(), counted(before, "broker"));
             return Err(Failure::failed(format!("{folder} has a cluster of {before}"))
                 .with_remedy("start that number with --brokers, or name another --folder"));
+        }
+        if !self.secure && Secure::folder_in(&self.folder).exists() {
+            return Err(Failure::failed(format!("{} has a closed cluster", self.folder.display()))
+                .with_remedy("add --secure, or name another --folder"));
         }
         let mut ports = places.iter().flat_map(Place::ports);
         match ports.find(|port| TcpListener::bind(("127.0.0.1", *port)).is_err()) {
@@ -90,13 +105,20 @@ impl Cluster {
     }
 }
 
-/// Waits until clients see all brokers.
-async fn completion(admin: &AdminClient, brokers: usize) {
+/// Waits until clients see all brokers, and can log in at each.
+async fn completion(admin: &AdminClient, brokers: usize, secure: Option<&Secure>) {
     loop {
         let cluster = admin.describe_cluster(DescribeCluster::default()).await;
         if cluster.is_ok_and(|cluster| cluster.brokers.len() == brokers) {
-            return;
+            break;
         }
+        sleep(LOOK_EVERY).await;
+    }
+    let Some(secure) = secure else { return };
+    while !secure.create_user(admin).await {
+        sleep(LOOK_EVERY).await;
+    }
+    while !secure.admits_user(admin).await {
         sleep(LOOK_EVERY).await;
     }
 }
@@ -160,7 +182,7 @@ async fn stop(members: &mut [Member], signals: &mut Signals) -> Result<(), Failu
     }
 }
 
-fn greet(members: &[Member], out: &mut dyn Write) -> io::Result<()> {
+fn greet(members: &[Member], secure: Option<&Secure>, out: &mut dyn Write) -> io::Result<()> {
     let mut table = Table::new([">BROKER", "ADDRESS", ">PID", "LOG"]);
     for member in members {
         table.row(member.cells());
@@ -168,5 +190,8 @@ fn greet(members: &[Member], out: &mut dyn Write) -> io::Result<()> {
     table.write(out)?;
     let addresses = joined(members.iter().map(|member| member.place().address()));
     writeln!(out, "\nbootstrap.servers={addresses}")?;
+    if let Some(secure) = secure {
+        secure.greet(out)?;
+    }
     writeln!(out, "Ctrl-C stops the cluster. A broker that you kill starts again after 5 seconds.")
 }

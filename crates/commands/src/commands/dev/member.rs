@@ -1,5 +1,6 @@
 //! One broker of `headwater dev cluster`: a process of `headwater-broker`.
 
+use super::secure::Secure;
 use crate::exit::Failure;
 use crate::output::{joined, printable};
 use rustix::process::{Pid, Signal, kill_process};
@@ -61,6 +62,7 @@ impl Member {
         places: &[Place],
         folder: &Path,
         set: &[String],
+        secure: Option<&Secure>,
     ) -> Result<Self, Failure> {
         let cannot_write = |error| {
             Failure::failed(format!("the folder {} cannot be used: {error}", folder.display()))
@@ -71,7 +73,11 @@ impl Member {
         let output = File::options().create(true).append(true).open(&log).map_err(cannot_write)?;
         let errors = output.try_clone().map_err(cannot_write)?;
         let mut command = Command::new(program());
-        for setting in settings(place, places, folder) {
+        if let Some(secure) = secure {
+            command.arg("--config").arg(secure.broker_file());
+        }
+        let protocol = if secure.is_some() { "SASL_SSL" } else { "PLAINTEXT" };
+        for setting in settings(place, places, folder, protocol) {
             command.args(["--set", &setting]);
         }
         for setting in set {
@@ -148,7 +154,7 @@ pub fn data_folder(cluster: &Path, id: u16) -> PathBuf {
 }
 
 /// The settings that make a cluster of the brokers at `places`.
-fn settings(place: &Place, places: &[Place], folder: &Path) -> Vec<String> {
+fn settings(place: &Place, places: &[Place], folder: &Path, protocol: &str) -> Vec<String> {
     let voters = joined(places.iter().map(|one| format!("{}@{}", one.id, one.controller())));
     let replicas = places.len().min(3);
     let (client, controller) = (place.address(), place.controller());
@@ -158,8 +164,8 @@ fn settings(place: &Place, places: &[Place], folder: &Path) -> Vec<String> {
         format!("node.id={}", place.id),
         format!("controller.quorum.voters={voters}"),
         "controller.listener.names=CONTROLLER".to_owned(),
-        "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT".to_owned(),
-        format!("listeners=PLAINTEXT://{client},CONTROLLER://{controller}"),
+        format!("listener.security.protocol.map={protocol}:{protocol},CONTROLLER:{protocol}"),
+        format!("listeners={protocol}://{client},CONTROLLER://{controller}"),
         format!("metrics.listener=127.0.0.1:{metrics}"),
         format!("log.dirs={}", data_folder(folder, place.id).display()),
         format!("default.replication.factor={replicas}"),

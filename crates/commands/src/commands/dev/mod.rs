@@ -2,6 +2,7 @@
 
 mod cluster;
 mod member;
+mod secure;
 
 use crate::exit::Failures;
 use crate::options::Global;

@@ -15,11 +15,13 @@ use headwater_client::core::Address;
 use headwater_client::core::admin::{
     ClusterDescription, ConfigResource, DescribeCluster, DescribeConfigs,
 };
+use headwater_client::http::Call;
+use headwater_security::Secret;
 use headwater_types::BrokerId;
-use hyper::Request;
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::path::Path;
 
 /// Has the running brokers compact a topic now.
 #[derive(Debug, Args)]
@@ -28,9 +30,13 @@ pub struct Compact {
     #[arg(value_name = "TOPIC")]
     topic: String,
 
-    /// Ask only the broker with this `metrics.listener` [default: each broker that has a replica]
+    /// Ask only the broker with this `metrics.listener`; with TLS, put `https://` in front [default: each broker that has a replica]
     #[arg(long, value_name = "HOST:PORT")]
     metrics: Option<String>,
+
+    /// A file with the brokers' `metrics.changes.token`; - is standard input
+    #[arg(long = "token-file", value_name = "FILE", value_parser = read_token)]
+    token: Option<Secret>,
 }
 
 #[derive(Debug, Serialize)]
@@ -51,8 +57,7 @@ impl Compact {
     }
 
     async fn ask_one(&self, address: &str, global: &Global) -> Result<(), Failures> {
-        let answer =
-            http::ask(address, Request::post("/compact"), &self.topic, global.timeout).await?;
+        let answer = http::ask(address, self.order(), global).await?;
         self.print(answer, Vec::new(), global)
     }
 
@@ -104,14 +109,18 @@ impl Compact {
             ..Default::default()
         };
         let settings = admin.describe_configs(call).await.into_values().next().transpose()?;
-        let listener = settings.into_iter().flatten().find(|one| one.name == "metrics.listener");
-        let listener = listener.and_then(|one| one.value).unwrap_or_default();
+        let setting = |name| settings.iter().flatten().find(|one| one.name == name)?.value.clone();
+        let listener = setting("metrics.listener").unwrap_or_default();
+        let has_tls =
+            setting("metrics.ssl.enable").is_some_and(|value| value.eq_ignore_ascii_case("true"));
+        let scheme = if has_tls { "https://" } else { "" };
         // An address such as 127.0.0.1:9404 may lead to another node, which then refuses.
         let meant = format!("{}/{id}", cluster.cluster_id.as_deref().unwrap_or_default());
         let mut first_failure = None;
         for address in addresses(&listener, &broker.host) {
-            let request = Request::post("/compact").header("headwater-node", &meant);
-            match http::ask(&address, request, &self.topic, global.timeout).await {
+            let mut order = self.order();
+            order.headers.push(("headwater-node", meant.clone()));
+            match http::ask(&format!("{scheme}{address}"), order, global).await {
                 Ok(answer) => return Ok(answer),
                 Err(failure) => first_failure = first_failure.or(Some(failure)),
             }
@@ -121,11 +130,22 @@ impl Compact {
         }))
     }
 
+    fn order(&self) -> Call<'static> {
+        let token = self.token.as_ref().and_then(Secret::expose_text);
+        let headers =
+            Vec::from_iter(token.map(|token| ("authorization", format!("Bearer {token}"))));
+        Call { headers, body: self.topic.clone().into(), ..Call::post("/compact") }
+    }
+
     fn print(&self, answer: String, missed: Vec<i32>, global: &Global) -> Result<(), Failures> {
         print(global.output, &Report { topic: &self.topic, answer, missed }, |report, out| {
             report.answer.lines().try_for_each(|line| writeln!(out, "{}", printable(line)))
         })
     }
+}
+
+fn read_token(path: &str) -> Result<Secret, String> {
+    crate::password::read(Path::new(path)).map(Secret::from).map_err(|failure| failure.to_string())
 }
 
 /// The addresses that may lead to a broker's `metrics.listener`.

@@ -197,7 +197,9 @@ fn chosen(
     let saved_timeout = profile.timeout()?.filter(|_| !is_time_told);
     let default = Global::default();
     Ok(Global {
-        bootstrap_server: address.unwrap_or(default.bootstrap_server),
+        bootstrap_server: client
+            .security
+            .without_scheme(&address.unwrap_or(default.bootstrap_server)),
         output: given.output.or(profile.output).unwrap_or(default.output),
         timeout: given.timeout.or(saved_timeout).or(client.timeout()).unwrap_or(default.timeout),
         client,
