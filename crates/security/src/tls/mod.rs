@@ -12,6 +12,8 @@ mod mapping;
 mod names;
 mod protocols;
 mod stores;
+#[cfg(all(test, feature = "server", feature = "issue"))]
+mod tests;
 mod trust;
 
 #[cfg(feature = "server")]
