@@ -50,6 +50,11 @@ pub struct Arguments {
     #[arg(long, value_name = "WHOSE")]
     pub env: Option<ForeignEnvironment>,
 
+    /// A user that a new cluster begins with: 'SCRAM-SHA-256=[name=NAME,password=PASSWORD]'. Give all controllers the same
+    /// users; may be repeated
+    #[arg(long, value_name = "USER")]
+    pub add_scram: Vec<String>,
+
     /// Refuse unknown configuration keys instead of warning of them
     #[arg(long, env = "HEADWATER_STRICT", value_parser = FalseyValueParser::new())]
     pub strict: bool,

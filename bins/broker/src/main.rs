@@ -83,7 +83,8 @@ impl Failure {
 fn run(arguments: &Arguments) -> Result<Outcome, Failure> {
     let bad = |text: String| Failure::new(Outcome::BadConfiguration, text);
     let log_level = logging::start(&arguments.log_level).map_err(|error| bad(error.to_string()))?;
-    let server = configuration::load(arguments).map_err(bad)?;
+    let mut server = configuration::load(arguments).map_err(bad)?;
+    arguments.add_scram.iter().try_for_each(|user| server.add_scram(user)).map_err(bad)?;
     for warning in configuration::summarize(&server.warnings) {
         tracing::warn!("{warning}");
     }

@@ -30,6 +30,7 @@ mod control;
 mod dial;
 mod facts;
 mod failed_folders;
+mod first_users;
 mod frame_budget;
 mod hand_over;
 mod hanging_disks;

@@ -6,6 +6,7 @@
 
 use crate::acceptor::BoundListener;
 use crate::changes;
+use crate::first_users;
 use crate::minimum;
 use crate::shared::Shared;
 use crate::start::{Prepared, StartError, endpoints};
@@ -243,6 +244,7 @@ pub(crate) async fn register(prepared: &Prepared) -> Result<(), StartError> {
     let registration = start::registration(&shared.node, endpoints.clone(), *incarnation_id);
     let outcome = ask(controller, Command::RegisterBroker(registration)).await;
     outcome.map_err(StartError::Refused)?;
+    first_users::warn_of_missing(&shared.node);
     // There are no other replicas that could have the records.
     start::note_begun(&shared.node)?;
     Ok(())
@@ -276,6 +278,7 @@ pub(crate) async fn join(prepared: &Prepared) -> Result<(), StartError> {
         );
     }
     minimum::warn(server, &Image::default(), &shared.node.view().image);
+    first_users::warn_of_missing(&shared.node);
     if !server.is_broker() {
         return Ok(());
     }

@@ -139,6 +139,7 @@ pub(crate) fn prepare(
         server.log_dirs = vec![folder.path().to_owned()];
         server.metadata_log_dir = folder.path().to_owned();
     }
+    server.first_credentials = crate::first_users::gather(&server)?;
     let server = Arc::new(server);
     let certificates = Certificates::load(&server).map_err(StartError::CannotJoin)?;
     certificates.warnings(&server).iter().for_each(|text| tracing::warn!("{text}"));

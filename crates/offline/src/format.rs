@@ -3,7 +3,8 @@
 use crate::locks::{LOCK, lock};
 use crate::{Error, system};
 use headwater_log::check::folder_identity;
-use headwater_log::{Disk, DiskTask, FolderOptions, LogFolder};
+use headwater_log::{Disk, DiskTask, FolderOptions, LogFolder, write_whole_durably};
+use headwater_metadata::config::FirstUser;
 use headwater_types::{BrokerId, DirectoryId};
 use serde::Serialize;
 use std::path::Path;
@@ -21,6 +22,18 @@ pub struct Options {
     pub node: Option<BrokerId>,
     /// The id of a lost folder that this one replaces. Its partitions start empty.
     pub directory_id: Option<DirectoryId>,
+    users: Vec<FirstUser>,
+}
+
+impl Options {
+    /// Adds a user that a new cluster begins with: `SCRAM-SHA-256=[name=alice,password=secret]`.
+    ///
+    /// # Errors
+    /// The text does not have the syntax of `kafka-storage --add-scram`.
+    pub fn add_scram(&mut self, text: &str) -> Result<(), &'static str> {
+        self.users.push(text.parse()?);
+        Ok(())
+    }
 }
 
 /// Formats a folder that is missing, or holds no log.
@@ -37,6 +50,11 @@ pub fn run(folder: &Path, options: &Options) -> Result<Report, Error> {
     }
     let id = options.directory_id.map_or_else(system::random_id, Ok)?;
     LogFolder::format(&*disk, folder, FolderOptions::new(node, None, id))?;
+    if !options.users.is_empty() {
+        let users = options.users.iter().map(|user| Ok(user.derive(&system::random_id()?.0)));
+        let bytes = FirstUser::to_file(users.collect::<Result<_, Error>>()?);
+        write_whole_durably(&*disk, &folder.join(FirstUser::FILE), &bytes)?;
+    }
     Ok(Report {
         folder: folder.display().to_string(),
         node_id: node.0,
@@ -63,7 +81,9 @@ pub struct Report {
 /// Removes the identity of a folder that was only formatted, so that a wrong node can be corrected.
 fn undo_format(disk: &dyn Disk, folder: &Path) -> Result<(), Error> {
     let _lock = lock(disk, folder)?;
-    let is_of_format = |name: &str| name.starts_with(LOCK) || [META, "lost+found"].contains(&name);
+    let is_of_format = |name: &str| {
+        name.starts_with(LOCK) || [META, FirstUser::FILE, "lost+found"].contains(&name)
+    };
     let has_cluster = folder_identity(disk, folder)?.is_some_and(|own| own.cluster_id.is_some());
     if !has_cluster && disk.list(folder)?.iter().all(|entry| is_of_format(&entry.name)) {
         disk.run(&DiskTask::Unlink(folder.join(META)))?;

@@ -189,6 +189,8 @@ impl Given {
             given: Hidden(given),
             jaas: Default::default(),
             first_users: BTreeMap::new(),
+            added_users: Vec::new(),
+            first_credentials: Vec::new(),
             node_id: node_id.unwrap_or(DEFAULT_NODE_ID),
             roles,
             listeners: net.listeners,

@@ -14,6 +14,7 @@ mod broker;
 mod demands;
 mod describe;
 mod doubts;
+mod first_users;
 mod given;
 mod groups;
 mod images;
@@ -45,6 +46,8 @@ pub use describe::{
     describe_cluster_default, describe_group, describe_topic,
 };
 pub use doubts::Doubt;
+#[doc(hidden)]
+pub use first_users::FirstUser;
 pub use layers::{Layers, Overrides};
 pub use listeners::{Listener, ListenerError, SecurityProtocol};
 pub use notes::Warning;

@@ -12,6 +12,7 @@ use super::spec::{ConfigSpec, ConfigType, UpdateMode, Value};
 use super::table::ConfigTable;
 use crate::command::CommandError;
 use crate::decide::ConfigRules;
+use crate::extension::ScramChange;
 use crate::image::{ConfigResource, ConfigResourceKind, Configs};
 use std::collections::BTreeMap;
 
@@ -68,6 +69,10 @@ impl ConfigRules for TableRules {
 
     fn default_value(&self, resource: &ConfigResource, name: &str) -> Option<String> {
         altered(resource, name)?.default_text().map(str::to_owned)
+    }
+
+    fn first_users(&self) -> &[ScramChange] {
+        &self.server.first_credentials
     }
 
     fn set_at_start(&self, name: &str) -> Option<String> {

@@ -63,6 +63,11 @@ pub struct ServerConfig {
     pub(super) jaas: jaas::File,
     /// The passwords of the SCRAM users that a new cluster begins with.
     pub(super) first_users: BTreeMap<(ScramHash, String), Secret>,
+    /// Further ones, from `--add-scram`.
+    pub(super) added_users: Vec<super::FirstUser>,
+    /// The keys of all first users. The shell derives them, because salts are random.
+    #[doc(hidden)]
+    pub first_credentials: Vec<crate::extension::ScramChange>,
     /// `node.id`, or its older name `broker.id`.
     pub node_id: BrokerId,
     /// `process.roles`; both where it is not given.
@@ -349,6 +354,8 @@ impl Default for ServerConfig {
             given: Hidden::default(),
             jaas: jaas::File::default(),
             first_users: BTreeMap::new(),
+            added_users: Vec::new(),
+            first_credentials: Vec::new(),
             node_id: BrokerId(1),
             roles: BTreeSet::from([Role::Broker, Role::Controller]),
             listeners: vec![listener.clone()],

@@ -31,7 +31,7 @@ pub use topic_changes::{INTERNAL_TOPICS, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 pub use topics::{DEFAULT_REPLICATION_FACTOR_MAX, check_assignment, check_topic_name};
 
 use crate::command::{Command, CommandError, CommandReply, InitializeCluster};
-use crate::extension::Extension;
+use crate::extension::{Extension, Record, ScramChange};
 use crate::image::{ConfigResource, Configs, FeatureRange, Image, ImageBuilder};
 use crate::limits;
 use crate::record::{ClusterRecord, FeatureLevelRecord, Kind, MetadataRecord};
@@ -133,6 +133,12 @@ pub trait ConfigRules: Send + Sync {
     fn set_at_start(&self, _name: &str) -> Option<String> {
         None
     }
+
+    /// The SCRAM users that a new cluster begins with.
+    #[doc(hidden)]
+    fn first_users(&self) -> &[ScramChange] {
+        &[]
+    }
 }
 
 impl<R: ConfigRules + ?Sized> ConfigRules for &R {
@@ -155,6 +161,10 @@ impl<R: ConfigRules + ?Sized> ConfigRules for &R {
 
     fn set_at_start(&self, name: &str) -> Option<String> {
         (**self).set_at_start(name)
+    }
+
+    fn first_users(&self) -> &[ScramChange] {
+        (**self).first_users()
     }
 }
 
@@ -191,7 +201,7 @@ pub fn decide(
     let out = &mut emitter;
     let reply = match command {
         Command::InitializeCluster(command) => match Extension::inside(command) {
-            None => initialize_cluster(out, command)?,
+            None => initialize_cluster(out, command, context.policy)?,
             Some(Ok(extension)) => extensions::decide(out, extension, context)?.into(),
             Some(Err(error)) => {
                 return Err(CommandError::new(ErrorCode::UnsupportedVersion, error.to_string()));
@@ -307,6 +317,7 @@ fn check_item_count(count: usize) -> Result<(), CommandError> {
 fn initialize_cluster(
     out: &mut Emitter,
     command: &InitializeCluster,
+    policy: &Policy,
 ) -> Result<CommandReply, CommandError> {
     if let Some(known) = out.image().cluster_id() {
         return Ok(CommandReply::ClusterInitialized { cluster_id: known.to_string() });
@@ -316,6 +327,10 @@ fn initialize_cluster(
     for (name, level) in &command.features {
         let record = FeatureLevelRecord { name: name.clone(), level: (*level).into() };
         out.emit(Kind::FeatureLevel(record))?;
+    }
+    out.lift_limit();
+    for user in policy.configs.first_users() {
+        extensions::emit(out, &Record::Scram(user.clone()))?;
     }
     Ok(CommandReply::ClusterInitialized { cluster_id })
 }

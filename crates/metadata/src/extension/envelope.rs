@@ -10,7 +10,7 @@ use crate::command::wire::Wire;
 use crate::command::{Command, CommandReply, InitializeCluster, WireError};
 use crate::config::printable;
 use crate::image::ConfigResourceKind;
-use crate::record::{ConfigRecord, Id};
+use crate::record::{ConfigRecord, Id, Kind, MetadataEntry};
 use base64::prelude::{BASE64_STANDARD_NO_PAD as BASE64, Engine as _};
 use prost::Message;
 use std::fmt;
@@ -91,6 +91,20 @@ impl Record {
     }
 }
 
+/// If the bytes are an entry of the metadata log that may hold a secret, gives its records as text without secrets.
+pub fn describe_if_secret(bytes: &[u8]) -> Option<String> {
+    let entry = MetadataEntry::decode(bytes).ok()?;
+    let kinds: Vec<_> = entry.records.into_iter().filter_map(|record| record.kind).collect();
+    kinds
+        .iter()
+        .any(|kind| matches!(kind, Kind::Config(record) if may_be_secret(record)))
+        .then(|| format!("{kinds:?}"))
+}
+
+fn may_be_secret(record: &ConfigRecord) -> bool {
+    record.resource_type == ConfigResourceKind::Broker as i32 || record.name == RECORD_NAME
+}
+
 impl fmt::Debug for InitializeCluster {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(extension) = Extension::inside(self) {
@@ -108,12 +122,10 @@ impl fmt::Debug for ConfigRecord {
         if let Some(Ok(record)) = Record::inside(self) {
             return record.fmt(f);
         }
-        let may_be_secret =
-            self.resource_type == ConfigResourceKind::Broker as i32 || self.name == RECORD_NAME;
         let value = self
             .value
             .as_deref()
-            .map(|text| if may_be_secret { printable(&self.name, text) } else { text });
+            .map(|text| if may_be_secret(self) { printable(&self.name, text) } else { text });
         f.debug_struct("ConfigRecord")
             .field("resource_type", &self.resource_type)
             .field("topic_id", &self.topic_id)

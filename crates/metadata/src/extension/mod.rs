@@ -7,6 +7,7 @@
 pub(crate) mod envelope;
 mod quota;
 
+pub use envelope::describe_if_secret;
 pub use quota::{QuotaChange, QuotaEntity, QuotaKey, Quotas};
 
 use crate::command::{CommandReply, ItemResult};

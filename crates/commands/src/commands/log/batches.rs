@@ -5,6 +5,7 @@ use crate::blob::Blob;
 use bytes::Bytes;
 use headwater_log::Disk;
 use headwater_log::dump::{BatchRow, BrokenRow, ControlRow, DumpError, LogDump, LogRow, RecordRow};
+use headwater_metadata::extension::describe_if_secret;
 use headwater_protocol::records::LENGTH_OVERHEAD_BYTES;
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
@@ -105,7 +106,10 @@ fn record(row: &RecordRow) -> Record {
         offset: row.offset,
         timestamp: row.timestamp,
         key: row.key.as_ref().map(blob),
-        value: row.value.as_ref().map(blob),
+        value: row.value.as_ref().map(|bytes| {
+            describe_if_secret(bytes)
+                .map_or_else(|| blob(bytes), |text| Blob::from(text.as_bytes()))
+        }),
         headers: row
             .headers
             .iter()

@@ -1,6 +1,6 @@
 //! `headwater log format`.
 
-use crate::exit::Failures;
+use crate::exit::{Failure, Failures};
 use crate::options::Format;
 use crate::output::print;
 use clap::Args;
@@ -22,6 +22,11 @@ pub struct FormatFolder {
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
     node_id: Option<i32>,
 
+    /// A user that a new cluster begins with: 'SCRAM-SHA-256=[name=NAME,password=PASSWORD]'. Give all controllers the same
+    /// users; may be repeated
+    #[arg(long, value_name = "USER")]
+    add_scram: Vec<String>,
+
     /// Take the place of a log folder that is lost: its partitions start empty
     #[arg(long, value_name = "ID")]
     directory_id: Option<DirectoryId>,
@@ -32,6 +37,11 @@ impl FormatFolder {
         let mut options = Options::default();
         options.node = self.node_id.map(BrokerId);
         options.directory_id = self.directory_id;
+        for user in &self.add_scram {
+            options
+                .add_scram(user)
+                .map_err(|error| Failure::usage(format!("--add-scram: {error}")))?;
+        }
         let report = format::run(&self.folder, &options)?;
         if report.is_node_assumed {
             // The folder is formatted even if nobody reads this.
