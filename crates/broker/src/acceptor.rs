@@ -13,13 +13,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use thiserror::Error;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 
 /// How long to wait while file handles, memory or places for connections are lacking.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Places beyond `max.connections` for each broker: its six connections, and as many that it is replacing.
 const PLACES_PER_BROKER: usize = 12;
+
+/// Connections of a listener that are above their address's quota and wait to be closed. Further ones are closed at once.
+const DELAYED_CLOSES_MAX: usize = 256;
 
 /// A listener could not be opened.
 #[derive(Debug, Error)]
@@ -102,9 +105,18 @@ pub(crate) async fn accept(shared: Arc<Shared>, listener: BoundListener, stop: A
     };
     let mut named_hosts = NamedHosts::default();
     let (mut lobby, reserved) = (Lobby::default(), Arc::new(Places::default()));
+    let (own_pace, delayed) = (Places::default(), Arc::new(Semaphore::new(DELAYED_CLOSES_MAX)));
     loop {
         let settings = settings_of(&shared, &name);
         let wait = shared.places.wait_to_accept(settings.connection_creation_rate);
+        let own_rate = shared
+            .node
+            .view()
+            .settings
+            .max_connection_creation_rate_by_listener
+            .get(&*name)
+            .copied();
+        let wait = own_rate.map_or(wait, |rate| wait.max(own_pace.wait_to_accept(rate)));
         if !wait.is_zero() {
             tokio::time::sleep(wait).await;
         }
@@ -117,6 +129,12 @@ pub(crate) async fn accept(shared: Arc<Shared>, listener: BoundListener, stop: A
             Ok((stream, peer)) => {
                 // A socket for both families names an IPv4 client by an IPv6 address.
                 let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
+                if let Err(delay) = shared.node.admit_connection(peer.ip(), shared.clock.now()) {
+                    let reason = "its address is above its connection_creation_rate".to_owned();
+                    shared.tell_refused(peer.ip(), &Complaint { kind: "too frequent", reason });
+                    close_after(delay, stream, &delayed);
+                    continue;
+                }
                 let view = shared.node.view();
                 named_hosts.look_up(&view.settings.max_connections_per_ip_overrides).await;
                 let arrival = Arrival {
@@ -145,6 +163,16 @@ pub(crate) async fn accept(shared: Arc<Shared>, listener: BoundListener, stop: A
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }
+    }
+}
+
+/// A client that is closed at once would connect again at once (KIP-612).
+fn close_after(delay: Duration, stream: tokio::net::TcpStream, room: &Arc<Semaphore>) {
+    if let Ok(permit) = Arc::clone(room).try_acquire_owned() {
+        tokio::spawn(async move {
+            tokio::time::sleep(delay).await;
+            drop((stream, permit));
+        });
     }
 }
 
@@ -199,6 +227,11 @@ fn settings_of(shared: &Shared, listener: &str) -> NetworkSettings {
         settings.connections_max = usize::MAX;
         settings.connection_creation_rate = usize::MAX;
     }
+    let own_max = shared.node.view().settings.max_connections_by_listener.get(listener).copied();
+    if let Some(max) = own_max.filter(|max| shared.places.taken_on(listener) >= *max) {
+        // The broker has at least as many, so it counts as full for this listener.
+        settings.connections_max = max;
+    }
     settings
 }
 
@@ -207,7 +240,10 @@ async fn wait_for_place(shared: &Shared, listener: &str) {
     let is_full = || shared.places.is_full(&settings_of(shared, listener));
     let kind = "connections that waited for max.connections";
     if is_full() && shared.repeats.is_news(kind, shared.clock.monotonic_ms()) {
-        tracing::warn!("max.connections are open, so new connections wait until others close");
+        tracing::warn!(
+            listener,
+            "max.connections are open, so new connections wait until others close"
+        );
     }
     while is_full() {
         tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -222,7 +258,7 @@ fn deal(
     places: &Places,
     settings: &NetworkSettings,
 ) {
-    let place = match places.take(peer.ip(), settings) {
+    let place = match places.take(name, peer.ip(), settings) {
         Ok(place) => place,
         Err(refusal) => {
             let complaint = Complaint { kind: "too many", reason: refusal.to_string() };

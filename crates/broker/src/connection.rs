@@ -298,6 +298,10 @@ impl Connection<'_> {
                     Ok(_) => {}
                 },
             }
+            if wanted == Interest::ERROR {
+                // A client is not idle while the broker does not read from it, for example because of a quota.
+                self.answered_ms = self.shell.elapsed_ms();
+            }
             if let Some(end) = self.deadline_passed() {
                 return end;
             }

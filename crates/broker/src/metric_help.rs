@@ -219,8 +219,21 @@ const HELP: &[(&str, &str)] = &[
     ("kafka_server_brokertopicmetrics_totalfetchrequests_total", "Fetches."),
     ("kafka_server_brokertopicmetrics_totalproducerequests_total", "Produce requests."),
     (
+        "kafka_server_controllermutation_mutation_rate",
+        "Partitions a second that clients with a quota create or delete.",
+    ),
+    (
+        "kafka_server_controllermutation_throttle_time",
+        "Mean delay of recent changes of topics by this quota, in ms.",
+    ),
+    (
         "kafka_server_delayedoperationpurgatory_purgatorysize",
         "Requests that wait: a produce for its records to be committed, a fetch for records.",
+    ),
+    ("kafka_server_fetch_byte_rate", "Bytes a second that clients with a quota fetch."),
+    (
+        "kafka_server_fetch_throttle_time",
+        "Mean delay of recent Fetch requests by this quota, in ms.",
     ),
     (
         "kafka_server_fetchsessioncache_numincrementalfetchpartitionscached",
@@ -233,6 +246,11 @@ const HELP: &[(&str, &str)] = &[
         "Share of their time that workers wait for work, from 0 to 1.",
     ),
     ("kafka_server_kafkaserver_brokerstate", "3 while the broker serves."),
+    ("kafka_server_produce_byte_rate", "Bytes a second that clients with a quota produce."),
+    (
+        "kafka_server_produce_throttle_time",
+        "Mean delay of recent Produce requests by this quota, in ms.",
+    ),
     (
         "kafka_server_raftmetrics_append_records_rate",
         "Metadata entries a second that this leader appends.",
@@ -292,6 +310,12 @@ const HELP: &[(&str, &str)] = &[
         "kafka_server_replicamanager_underreplicatedpartitions",
         "Partitions led here with a replica that is not in sync.",
     ),
+    ("kafka_server_request_request_time", "Percent of a thread that clients with a quota use."),
+    ("kafka_server_request_throttle_time", "Mean delay of recent requests by this quota, in ms."),
+    (
+        "kafka_server_socketservermetrics_connection_accept_rate",
+        "Connections a second from an address with a quota.",
+    ),
     ("kafka_server_socketservermetrics_connection_count", "Open connections."),
     (
         "kafka_server_socketservermetrics_expired_connections_killed_count",
@@ -304,6 +328,10 @@ const HELP: &[(&str, &str)] = &[
     (
         "kafka_server_socketservermetrics_failed_reauthentication_total",
         "Renewals of SASL sessions that have failed.",
+    ),
+    (
+        "kafka_server_socketservermetrics_ip_connection_accept_throttle_time",
+        "Mean delay of recent new connections by this quota, in ms.",
     ),
     (
         "kafka_server_socketservermetrics_successful_authentication_total",

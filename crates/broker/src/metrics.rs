@@ -4,6 +4,7 @@
 mod acls;
 mod certificates;
 mod logins;
+mod quotas;
 mod raft;
 mod replicas;
 mod transactions;
@@ -80,6 +81,7 @@ pub(crate) fn render(shared: &Arc<Shared>) -> String {
     raft::render(&mut page, shared);
     transactions::render(&mut page, shared);
     acls::render(&mut page, shared);
+    quotas::render(&mut page, shared);
     cleaning(&mut page, shared);
     let mut out = Outbox::new();
     groups(&mut page, &shared.node.group_statuses(shared.clock.now(), &mut out));

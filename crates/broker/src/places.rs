@@ -1,4 +1,4 @@
-//! How many connections there may be, in all and from one address.
+//! How many connections there may be, in all, on one listener and from one address.
 
 use headwater_node::NetworkSettings;
 use parking_lot::Mutex;
@@ -29,6 +29,7 @@ pub(crate) struct Places {
 struct Counts {
     all: usize,
     by_address: BTreeMap<IpAddr, usize>,
+    by_listener: BTreeMap<Arc<str>, usize>,
     /// When the next connection may be accepted, where there is a rate to keep.
     next_accept: Option<Instant>,
 }
@@ -38,6 +39,7 @@ struct Counts {
 pub(crate) struct Place {
     counts: Arc<Mutex<Counts>>,
     address: IpAddr,
+    listener: Arc<str>,
 }
 
 impl Places {
@@ -64,8 +66,18 @@ impl Places {
         self.counts.lock().all >= settings.connections_max
     }
 
+    /// How many connections a listener has.
+    pub fn taken_on(&self, listener: &str) -> usize {
+        self.counts.lock().by_listener.get(listener).copied().unwrap_or(0)
+    }
+
     /// Takes a place for a connection from `address`.
-    pub fn take(&self, address: IpAddr, settings: &NetworkSettings) -> Result<Place, Refusal> {
+    pub fn take(
+        &self,
+        listener: &Arc<str>,
+        address: IpAddr,
+        settings: &NetworkSettings,
+    ) -> Result<Place, Refusal> {
         let mut counts = self.counts.lock();
         if counts.all >= settings.connections_max {
             return Err(Refusal::TooMany { max: settings.connections_max });
@@ -80,8 +92,9 @@ impl Places {
             return Err(Refusal::TooManyFromAddress { max });
         }
         counts.all += 1;
+        *counts.by_listener.entry(Arc::clone(listener)).or_default() += 1;
         counts.by_address.insert(address, from_address + 1);
-        Ok(Place { counts: Arc::clone(&self.counts), address })
+        Ok(Place { counts: Arc::clone(&self.counts), address, listener: Arc::clone(listener) })
     }
 }
 
@@ -89,6 +102,9 @@ impl Drop for Place {
     fn drop(&mut self) {
         let mut counts = self.counts.lock();
         counts.all = counts.all.saturating_sub(1);
+        if let Some(count) = counts.by_listener.get_mut(&self.listener) {
+            *count -= 1;
+        }
         if let Some(count) = counts.by_address.get_mut(&self.address) {
             *count -= 1;
             if *count == 0 {
@@ -117,15 +133,16 @@ mod tests {
         let one = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 1));
         let other = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2));
         let settings = settings(3, 2);
-        let first = places.take(one, &settings).expect("the first");
-        let _second = places.take(one, &settings).expect("the second");
-        let refused = places.take(one, &settings).expect_err("two an address");
+        let first = places.take(&"A".into(), one, &settings).expect("the first");
+        let _second = places.take(&"A".into(), one, &settings).expect("the second");
+        let refused = places.take(&"A".into(), one, &settings).expect_err("two an address");
         assert_eq!(refused, Refusal::TooManyFromAddress { max: 2 });
-        let _third = places.take(other, &settings).expect("another address");
-        let refused = places.take(other, &settings).expect_err("three in all");
+        let _third = places.take(&"A".into(), other, &settings).expect("another address");
+        let refused = places.take(&"A".into(), other, &settings).expect_err("three in all");
         assert_eq!(refused, Refusal::TooMany { max: 3 });
         drop(first);
-        places.take(one, &settings).expect("a place was given back");
+        assert_eq!((places.taken_on("A"), places.taken_on("B")), (2, 0));
+        places.take(&"A".into(), one, &settings).expect("a place was given back");
     }
 
     #[test]
@@ -136,8 +153,8 @@ mod tests {
             connections_per_ip_overrides: BTreeMap::from([(one, 1)]),
             ..settings(10, 10)
         };
-        let _first = places.take(one, &settings).expect("the first");
-        assert!(places.take(one, &settings).is_err());
+        let _first = places.take(&"A".into(), one, &settings).expect("the first");
+        assert!(places.take(&"A".into(), one, &settings).is_err());
     }
 
     #[test]

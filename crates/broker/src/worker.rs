@@ -22,7 +22,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 use tokio::runtime::LocalOptions;
 use tokio::sync::Notify;
@@ -230,8 +230,12 @@ impl WorkerShell {
             return worker.answer(id, refusal);
         }
         let before = worker.next_deadline();
+        let begun = worker.has_quotas().then(Instant::now);
         let handled =
             worker.handle_frame(&self.shared.node, id, frame, now, &mut self.out.borrow_mut());
+        if let Some(begun) = begun {
+            worker.charge_time(id, begun.elapsed(), now);
+        }
         if worker.next_deadline() != before {
             self.deadline_changed.notify_one();
         }
@@ -255,6 +259,7 @@ impl WorkerShell {
     fn resume(&self, ticket: Ticket, wake: Wake) {
         let now = self.shared.clock.now();
         let waits = self.worker.borrow().connection_of(ticket);
+        let begun = self.worker.borrow().has_quotas().then(Instant::now);
         let resumed = catch_unwind(AssertUnwindSafe(|| {
             self.worker.borrow_mut().resume(
                 &self.shared.node,
@@ -264,6 +269,9 @@ impl WorkerShell {
                 &mut self.out.borrow_mut(),
             )
         }));
+        if let Some((begun, id)) = begun.zip(waits) {
+            self.worker.borrow().charge_time(id, begun.elapsed(), now);
+        }
         match (resumed, waits) {
             (Ok(ready), _) => {
                 if let Some(id) = ready {

@@ -5,6 +5,7 @@
 
 use crate::call::Call;
 use crate::coordinators::internal_topic;
+use crate::quotas::Excess;
 use crate::topic_name::awaits_coordinator;
 use headwater_metadata::command::{Command, CreateTopics, NewTopic};
 use headwater_protocol::wire::Str;
@@ -26,7 +27,7 @@ pub(crate) fn create(call: &mut Call<'_>, missing: Vec<Str>) {
         replication_factor: settings.default_replication_factor.unwrap_or(unset.replication_factor),
         ..unset
     };
-    let topics: Vec<_> = missing
+    let mut topics: Vec<_> = missing
         .into_iter()
         .filter(|name| !awaits_coordinator(name))
         .take(CREATED_AT_ONCE_MAX)
@@ -36,6 +37,7 @@ pub(crate) fn create(call: &mut Call<'_>, missing: Vec<Str>) {
             internal.unwrap_or_else(|| NewTopic { name: name.to_string(), ..usual.clone() })
         })
         .collect();
+    topics.retain(|topic| call.charge_mutation(call.partitions_of(topic), Excess::Skip).is_ok());
     if !topics.is_empty() {
         call.command_and_forget(Command::CreateTopics(CreateTopics {
             topics,

@@ -6,10 +6,14 @@ use crate::node::{Node, View};
 use crate::outbox::{Effect, Job, Outbox, Wake};
 use crate::parked::{Parked, ParkedReply, ParkedTable, Progress, Resumed};
 use crate::partition::Partition;
+use crate::quotas::Throttle;
 use crate::reply::Reply;
 use headwater_log::FileSlice;
 use headwater_metadata::command::Command;
 use headwater_metadata::command::CommandError;
+use headwater_metadata::decide::check_nodes_support;
+use headwater_metadata::extension::Extension;
+use headwater_metadata::version;
 use headwater_protocol::header::encode_response;
 use headwater_protocol::wire::{DecodeError, Reader, Writer};
 use headwater_protocol::wire::{RecordsPart, Str};
@@ -49,6 +53,8 @@ pub struct Call<'a> {
     pub api_version: i16,
     /// The login of a connection on a SASL listener. A resumed request does not get it.
     pub(crate) login: Option<&'a mut Login>,
+    /// Only in a cluster with quotas.
+    pub(crate) throttle: Option<&'a mut Throttle>,
     pub(crate) correlation_id: i32,
     pub(crate) out: &'a mut Outbox,
     pub(crate) tickets: &'a mut ParkedTable,
@@ -77,6 +83,7 @@ impl<'a> Call<'a> {
             context,
             api_version,
             login: None,
+            throttle: None,
             correlation_id,
             out,
             tickets,
@@ -123,6 +130,13 @@ impl<'a> Call<'a> {
     /// Hands a command to the controller; this request is resumed with the answer.
     pub fn command(&mut self, command: Command) {
         let reply_to = self.ticket();
+        // An older controller could not read the command, and so could not name the remedy.
+        if Extension::is_inside(&command)
+            && let Some(ticket) = reply_to
+            && let Err(error) = check_nodes_support(&self.view.image, version::SECURITY)
+        {
+            return self.out.push(Effect::Wake(ticket, Wake::Command(Err(error))));
+        }
         self.out.push(Effect::Command { reply_to, command });
     }
 
@@ -143,6 +157,21 @@ impl<'a> Call<'a> {
         let token = u32::try_from(self.files.len()).unwrap_or(u32::MAX);
         self.files.push(slice);
         RecordsPart::External { token, length }
+    }
+
+    /// Encodes a response with the delay that quotas ask of the client.
+    fn respond<R: Request>(
+        &mut self,
+        mut response: R::Response,
+        set_delay: SetDelay<R>,
+    ) -> Option<Reply> {
+        if let Some(throttle) = &self.throttle {
+            set_delay(
+                &mut response,
+                i32::try_from(throttle.delay_ms(self.now)).unwrap_or(i32::MAX),
+            );
+        }
+        self.encode::<R>(&response)
     }
 
     /// Encodes a response to this request; `None` if it cannot be said in the request's version,
@@ -170,19 +199,25 @@ pub(crate) enum Step {
     Park { request: Box<dyn ParkedReply>, deadline_ms: Option<u64> },
 }
 
+/// Sets the `throttle_time_ms` of a response.
+type SetDelay<R> = fn(&mut <R as Request>::Response, i32);
+
 /// Decodes a request, runs its handler and encodes what it says.
 pub(crate) fn run<R: Request + 'static>(
     call: &mut Call<'_>,
     reader: &mut Reader,
     handler: fn(&mut Call<'_>, R) -> Answer<R::Response>,
+    set_delay: SetDelay<R>,
 ) -> Result<Step, DecodeError> {
     let request = R::decode(reader, call.api_version)?;
     Ok(match handler(call, request) {
-        Answer::Now(response) => call.encode::<R>(&response).map_or(Step::Close, Step::Ready),
+        Answer::Now(response) => {
+            call.respond::<R>(response, set_delay).map_or(Step::Close, Step::Ready)
+        }
         Answer::Silent => Step::Silent,
         Answer::Close => Step::Close,
         Answer::Later { parked, deadline_ms } => {
-            Step::Park { request: Box::new(Typed::<R> { parked, api: PhantomData }), deadline_ms }
+            Step::Park { request: Box::new(Typed::<R> { parked, set_delay }), deadline_ms }
         }
     })
 }
@@ -190,7 +225,7 @@ pub(crate) fn run<R: Request + 'static>(
 /// A parked request that knows its API.
 struct Typed<R: Request> {
     parked: Box<dyn Parked<Response = R::Response>>,
-    api: PhantomData<fn() -> R>,
+    set_delay: SetDelay<R>,
 }
 
 impl<R: Request> ParkedReply for Typed<R> {
@@ -206,7 +241,7 @@ impl<R: Request> ParkedReply for Typed<R> {
         };
         match answer {
             Answer::Now(response) => {
-                call.encode::<R>(&response).map_or(Resumed::Close, Resumed::Ready)
+                call.respond::<R>(response, self.set_delay).map_or(Resumed::Close, Resumed::Ready)
             }
             Answer::Silent => Resumed::Silent,
             Answer::Close => Resumed::Close,

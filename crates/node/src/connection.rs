@@ -11,6 +11,7 @@
 
 use crate::context::RequestContext;
 use crate::login::{Login, SaslListener};
+use crate::quotas::Throttle;
 use crate::reply::Reply;
 use headwater_protocol::ApiKey;
 use headwater_security::sasl::Random;
@@ -49,6 +50,10 @@ pub struct Connection {
     pub context: RequestContext,
     /// Only on a SASL listener.
     pub(crate) login: Option<Box<Login>>,
+    /// Only in a cluster with quotas.
+    pub(crate) throttle: Option<Box<Throttle>>,
+    /// No request is read until this ticket expires.
+    pub(crate) muted: Option<Ticket>,
     slots: VecDeque<Slot>,
     /// Number of the slot at the front.
     first: u64,
@@ -59,7 +64,15 @@ pub struct Connection {
 impl Connection {
     /// A connection that has just been accepted.
     pub fn new(context: RequestContext) -> Self {
-        Self { context, login: None, slots: VecDeque::new(), first: 0, closing: false }
+        Self {
+            context,
+            login: None,
+            throttle: None,
+            muted: None,
+            slots: VecDeque::new(),
+            first: 0,
+            closing: false,
+        }
     }
 
     /// Makes the client log in before its first request.
@@ -142,7 +155,7 @@ impl Connection {
     /// Whether the shell should read another request. It asks [`Connection::may_begin`] before it hands
     /// the request in.
     pub fn has_room(&self) -> bool {
-        !self.closing && self.slots.len() < IN_FLIGHT_MAX
+        !self.closing && self.muted.is_none() && self.slots.len() < IN_FLIGHT_MAX
     }
 
     /// Whether the shell may hand in this request now: the bytes of its frame without the length.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 pub struct ConnectionId(pub u64);
 
 /// Characters of a client's words about itself that are kept with its connection.
-const KEPT_CHARS_MAX: usize = 255;
+pub(crate) const KEPT_CHARS_MAX: usize = 255;
 
 /// A short copy of a client's words, which does not keep the frame they came in.
 pub(crate) fn kept(text: &str) -> Str {

@@ -48,6 +48,7 @@ mod placement;
 mod preferred_leaders;
 mod producer_ids;
 pub mod quorum;
+mod quotas;
 mod refused_batches;
 pub mod replica_fetch;
 mod replica_session;
@@ -88,6 +89,8 @@ pub use partition::{
     PartitionStatus, Promise, ReadRequest, ReplicationCounters,
 };
 pub use peer_identity::PeerIdentity;
+#[doc(hidden)]
+pub use quotas::QuotaUsage;
 pub use reply::{Reply, ReplyPart};
 #[doc(hidden)]
 pub use rights::{Audit, AuditEntry};

@@ -21,6 +21,7 @@ use crate::placement::{Folders, Held};
 use crate::preferred_leaders::LeadershipReviews;
 use crate::producer_ids::ProducerIds;
 use crate::quorum::{QuorumSource, QuorumStatus};
+use crate::quotas::Meters;
 use crate::refused_batches::RefusedBatches;
 use crate::replica_session::ReplicaSessions;
 use crate::replication_throttle::ReplicationThrottle;
@@ -111,6 +112,7 @@ pub struct Node {
     pub(crate) sessions: FetchSessions,
     pub(crate) replica_sessions: ReplicaSessions,
     pub(crate) leader_throttle: ReplicationThrottle,
+    pub(crate) meters: Mutex<Meters>,
     pub(crate) producer_ids: Arc<ProducerIds>,
     pub(crate) refused_batches: RefusedBatches,
     pub(crate) groups: Coordinator<Groups>,
@@ -183,6 +185,7 @@ impl Node {
                 settings,
             }),
             applying: Mutex::new(()),
+            meters: Mutex::default(),
             leader_throttle: ReplicationThrottle::default(),
             replica_sessions: ReplicaSessions::default(),
             producer_ids: Arc::default(),

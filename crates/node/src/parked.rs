@@ -45,6 +45,8 @@ pub(crate) enum Resumed {
     Last(Reply),
     /// Nothing is to be sent.
     Silent,
+    /// It was no request, but the delay of a quota.
+    Unmuted,
     /// The connection must be closed.
     Close,
     /// It goes on waiting.

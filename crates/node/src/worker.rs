@@ -11,6 +11,7 @@ use crate::login::Login;
 use crate::node::Node;
 use crate::outbox::{Outbox, Wake};
 use crate::parked::{ParkedTable, Resumed};
+use crate::quotas::Throttle;
 use crate::reply::Reply;
 use bytes::Bytes;
 use headwater_protocol::ApiKey;
@@ -18,6 +19,7 @@ use headwater_protocol::header::RequestHeader;
 use headwater_protocol::wire::Reader;
 use headwater_types::{Now, Ticket, WorkerId};
 use std::collections::BTreeMap;
+use std::time::Duration;
 use thiserror::Error;
 
 /// What one request may cost in memory while it is decoded, its record bytes apart, which stay
@@ -45,12 +47,19 @@ pub struct Worker {
     connections: BTreeMap<ConnectionId, Connection>,
     next_connection: u64,
     parked: ParkedTable,
+    /// As the newest request has seen the cluster.
+    has_quotas: bool,
 }
 
 impl Worker {
     /// A worker without connections.
     pub fn new(id: WorkerId) -> Self {
-        Self { connections: BTreeMap::new(), next_connection: 0, parked: ParkedTable::new(id) }
+        Self {
+            connections: BTreeMap::new(),
+            next_connection: 0,
+            parked: ParkedTable::new(id),
+            has_quotas: false,
+        }
     }
 
     /// Takes in a new connection.
@@ -93,6 +102,7 @@ impl Worker {
         out: &mut Outbox,
     ) -> Result<(), FrameError> {
         let connection = self.connections.get_mut(&id).ok_or(FrameError::UnknownConnection)?;
+        let frame_bytes = frame.len();
         let mut reader = Reader::with_memory_limit(frame, REQUEST_MEMORY_BYTES_MAX);
         let header = match connection.login.as_deref().is_some_and(Login::expects_bare_message) {
             true => {
@@ -119,6 +129,13 @@ impl Worker {
             None,
         );
         call.login = connection.login.as_deref_mut();
+        self.has_quotas = !call.view.image.quotas().is_empty();
+        if self.has_quotas {
+            call.throttle =
+                Some(Throttle::begin(&mut connection.throttle, &call, api.key, frame_bytes));
+        } else {
+            connection.throttle = None;
+        }
         let step = (api.handler)(&mut call, &mut reader);
         let (ticket, software, lets_pass) = (call.ticket, call.software.take(), call.lets_pass);
         if let Some((name, version)) = software {
@@ -128,6 +145,13 @@ impl Worker {
             && let Some(session) = connection.login.as_deref().and_then(Login::session)
         {
             connection.context.principal = session.principal.as_str().into();
+        }
+        if let Some(throttle) = connection.throttle.as_ref().filter(|_| connection.muted.is_none())
+        {
+            match throttle.mute(id, &mut self.parked, now) {
+                Ok(muted) => connection.muted = muted,
+                Err(_) => connection.close_after_answers(),
+            }
         }
         match step {
             Ok(Step::Park { request, deadline_ms }) => {
@@ -200,6 +224,7 @@ impl Worker {
             &mut self.parked,
             Some(ticket),
         );
+        call.throttle = connection.throttle.as_deref_mut();
         let resumed = entry.request.resume(&mut call, wake);
         let lets_pass = call.lets_pass;
         let reply = match resumed {
@@ -211,6 +236,11 @@ impl Worker {
                 connection.set_lets_pass(entry.slot, lets_pass);
                 self.parked.put_back_until(ticket, entry, deadline_ms);
                 return lets_pass.map(|_| id);
+            }
+            Resumed::Unmuted => {
+                connection.muted = None;
+                self.parked.finish(ticket, &entry);
+                return Some(id);
             }
             Resumed::Ready(reply) => Some(reply),
             Resumed::Last(reply) => {
@@ -227,6 +257,20 @@ impl Worker {
         self.parked.finish(ticket, &entry);
         connection.fill(entry.slot, reply);
         Some(id)
+    }
+
+    /// Whether the shell should measure its calls for [`Worker::charge_time`].
+    #[doc(hidden)]
+    pub fn has_quotas(&self) -> bool {
+        self.has_quotas
+    }
+
+    /// Counts the time that a request of this connection has taken, for `request_percentage`.
+    #[doc(hidden)]
+    pub fn charge_time(&self, id: ConnectionId, spent: Duration, now: Now) {
+        if let Some(throttle) = self.connections.get(&id).and_then(|one| one.throttle.as_ref()) {
+            throttle.charge_time(spent, now);
+        }
     }
 
     /// A request whose deadline has passed: it is to be resumed with [`Wake::Deadline`].
@@ -256,7 +300,7 @@ impl Worker {
     /// Forgets a connection and what of its requests still waits.
     pub fn disconnect(&mut self, node: &Node, id: ConnectionId) {
         let Some(connection) = self.connections.remove(&id) else { return };
-        for ticket in connection.waiting() {
+        for ticket in connection.waiting().chain(connection.muted) {
             if let Some(mut entry) = self.parked.take(ticket) {
                 entry.request.retire(node, ticket);
                 self.parked.finish(ticket, &entry);

@@ -47,6 +47,14 @@ typed_config! {
             |from, name| parse_counts(from.text(name).unwrap_or_default());
         /// Connections a second.
         max_connection_creation_rate: usize = "max.connection.creation.rate";
+        /// Of the listeners that have their own, by name.
+        max_connections_by_listener: BTreeMap<String, usize> = "max.connections", by_listener;
+        /// Of the listeners that have their own, by name.
+        max_connection_creation_rate_by_listener: BTreeMap<String, usize> = "max.connection.creation.rate", by_listener;
+        quota_window_num: u64 = "quota.window.num";
+        quota_window_size_seconds: u64 = "quota.window.size.seconds";
+        controller_quota_window_num: u64 = "controller.quota.window.num";
+        controller_quota_window_size_seconds: u64 = "controller.quota.window.size.seconds";
         /// `None` means never.
         connections_max_idle_ms: Option<u64> = "connections.max.idle.ms",
             |from, name| from.get::<i64>(name).try_into().ok();
@@ -201,5 +209,14 @@ fn parse_counts(text: &str) -> BTreeMap<String, usize> {
             let (host, count) = pair.trim().rsplit_once(':')?;
             Some((host.trim().to_owned(), count.trim().parse().ok()?))
         })
+        .collect()
+}
+
+fn by_listener(from: Layers<'_>, name: &str) -> BTreeMap<String, usize> {
+    let own = |listener: &str| from.listener(listener).own(name)?.parse().ok();
+    from.server
+        .listeners
+        .iter()
+        .filter_map(|one| Some((one.name.clone(), own(&one.name)?)))
         .collect()
 }

@@ -2,7 +2,6 @@
 
 use rpds::RedBlackTreeMapSync;
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 /// The rate that a quota limits.
@@ -45,7 +44,7 @@ impl QuotaKey {
 pub struct QuotaEntity {
     pub user: Option<Arc<str>>,
     pub client_id: Option<Arc<str>>,
-    /// As [`IpAddr`] prints it. It excludes the other two.
+    /// As `IpAddr` prints it. It excludes the other two.
     pub ip: Option<Arc<str>>,
 }
 
@@ -85,31 +84,24 @@ impl Quotas {
         self.0.get(entity)?.get(&key).copied()
     }
 
-    /// The quota of a client by Kafka's precedence, and the clients that share it.
-    pub fn of_client(
-        &self,
-        key: QuotaKey,
-        user: &Arc<str>,
-        client_id: &Arc<str>,
-    ) -> Option<(f64, QuotaEntity)> {
-        let choices = |name: &Arc<str>| [Some(Arc::clone(name)), Some(Arc::default()), None];
-        choices(user).into_iter().find_map(|set_user| {
-            choices(client_id).into_iter().find_map(|set_id| {
-                let set = QuotaEntity { user: set_user.clone(), client_id: set_id, ip: None };
-                let limit = self.get(&set, key)?;
-                let user = set.user.map(|_| Arc::clone(user));
-                let client_id = set.client_id.map(|_| Arc::clone(client_id));
-                Some((limit, QuotaEntity { user, client_id, ip: None }))
-            })
-        })
-    }
-
-    /// The rate at which an address may connect, and the address as an entity.
-    pub fn of_address(&self, address: IpAddr) -> Option<(f64, QuotaEntity)> {
-        let entity = |ip| QuotaEntity { ip: Some(ip), ..QuotaEntity::default() };
-        let own = entity(address.to_canonical().to_string().into());
-        let limit = |entity: &QuotaEntity| self.get(entity, QuotaKey::Connection);
-        Some((limit(&own).or_else(|| limit(&entity(Arc::default())))?, own))
+    /// The quota of a client by Kafka's precedence, and the entity for which it is set. `client` has a user and a
+    /// client id, or an address.
+    pub fn find(&self, client: &QuotaEntity, key: QuotaKey) -> Option<(f64, QuotaEntity)> {
+        let choices = |name: &Option<Arc<str>>| {
+            let set = name.clone().map(|name| [Some(name), Some(Arc::default())]);
+            set.into_iter().flatten().chain([None])
+        };
+        for user in choices(&client.user) {
+            for client_id in choices(&client.client_id) {
+                for ip in choices(&client.ip) {
+                    let set = QuotaEntity { user: user.clone(), client_id: client_id.clone(), ip };
+                    if let Some(limit) = self.get(&set, key) {
+                        return Some((limit, set));
+                    }
+                }
+            }
+        }
+        None
     }
 
     pub(crate) fn apply(&mut self, change: QuotaChange) {

@@ -68,6 +68,7 @@ fn for_broker(
         let error_code = ErrorCode::ClusterAuthorizationFailed.code();
         return Answer::Now(AddPartitionsToTxnResponse { error_code, ..Default::default() });
     }
+    call.exempt_from_time_quota();
     let result = |transactional_id, topic_results| AddPartitionsToTxnResult {
         transactional_id,
         topic_results,

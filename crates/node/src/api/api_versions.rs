@@ -27,7 +27,9 @@ pub(super) fn handle_any_version(
     reader: &mut Reader,
 ) -> Result<Step, DecodeError> {
     if (VERSIONS.0..=VERSIONS.1).contains(&call.api_version) {
-        return run::<ApiVersionsRequest>(call, reader, handle);
+        return run::<ApiVersionsRequest>(call, reader, handle, |response, ms| {
+            response.throttle_time_ms = ms
+        });
     }
     let response = ApiVersionsResponse {
         error_code: ErrorCode::UnsupportedVersion.code(),

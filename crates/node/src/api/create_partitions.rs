@@ -3,6 +3,7 @@
 use super::support::{ANSWERED_MAX, Refusal, outcome, refusal_at_once, refusal_of, repeated, told};
 use crate::authorizer::Operation;
 use crate::call::{Answer, AwaitCommand, Call};
+use crate::quotas::Excess;
 use headwater_metadata::command::{Command, CommandReply, CreatePartitions, MorePartitions};
 use headwater_protocol::messages::create_partitions::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopic,
@@ -11,6 +12,9 @@ use headwater_protocol::messages::create_partitions::{
 use headwater_protocol::wire::Str;
 use headwater_types::{BrokerId, ErrorCode};
 use std::collections::BTreeSet;
+
+/// First version whose clients know THROTTLING_QUOTA_EXCEEDED (KIP-599).
+const KNOWS_QUOTA_FROM: i16 = 3;
 
 pub(super) fn handle(
     call: &mut Call<'_>,
@@ -32,6 +36,15 @@ pub(super) fn handle(
                 results.push(result(topic.name, (ErrorCode::InvalidRequest, Some(text))));
             }
         } else if call.allows_on_topic(Operation::Alter, &topic.name) {
+            let known = call.view.image.topic_named(&topic.name).filter(|_| !request.validate_only);
+            let wanted = usize::try_from(topic.count).unwrap_or(0);
+            let added = known.map_or(0, |known| wanted.saturating_sub(known.partition_count()));
+            if let Err(refusal) =
+                call.charge_mutation(added, Excess::refused_from(KNOWS_QUOTA_FROM, call))
+            {
+                results.push(result(topic.name, refusal));
+                continue;
+            }
             places.push(results.len());
             results.push(result(topic.name.clone(), (ErrorCode::UnknownServerError, None)));
             command.topics.push(more_partitions(topic));

@@ -9,6 +9,7 @@ use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, AwaitCommand, Call};
 use crate::coordinators::internal_topic;
 use crate::outbox::Wake;
+use crate::quotas::Excess;
 use crate::settings::{described_topic, layers};
 use crate::topic_name::awaits_coordinator;
 use headwater_metadata::command::{
@@ -25,6 +26,9 @@ use std::collections::BTreeSet;
 
 /// First version whose answer describes the topic that was created.
 const DESCRIBES_FROM: i16 = 5;
+
+/// First version whose clients know THROTTLING_QUOTA_EXCEEDED (KIP-599).
+const KNOWS_QUOTA_FROM: i16 = 6;
 
 pub(super) fn handle(
     call: &mut Call<'_>,
@@ -58,14 +62,20 @@ pub(super) fn handle(
             {
                 fill_in(&mut topic, defaults);
             }
-            waiting.asked.push(Asked {
-                place: waiting.results.len(),
-                configs: overrides_of(topic.configs.iter().map(|set| (&set.name, &set.value))),
-            });
+            let configs = overrides_of(topic.configs.iter().map(|set| (&set.name, &set.value)));
+            let (name, topic) = (topic.name.clone(), new_topic(topic));
+            let added = if request.validate_only { 0 } else { call.partitions_of(&topic) };
+            if let Err(refusal) =
+                call.charge_mutation(added, Excess::refused_from(KNOWS_QUOTA_FROM, call))
+            {
+                waiting.results.push(refused(name, refusal));
+                continue;
+            }
+            waiting.asked.push(Asked { place: waiting.results.len(), configs });
             // Until the controller says otherwise.
             let unknown = (ErrorCode::UnknownServerError, None);
-            waiting.results.push(refused(topic.name.clone(), unknown));
-            command.topics.push(new_topic(topic));
+            waiting.results.push(refused(name, unknown));
+            command.topics.push(topic);
         }
     }
     if command.topics.is_empty() {

@@ -10,6 +10,7 @@ use super::support::{
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, AwaitCommand, Call};
 use crate::outbox::Wake;
+use crate::quotas::Excess;
 use headwater_metadata::command::{Command, CommandReply, DeleteTopics, TopicRef};
 use headwater_protocol::messages::delete_topics::{
     DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse,
@@ -17,12 +18,16 @@ use headwater_protocol::messages::delete_topics::{
 use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, TopicId};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// First version that knows an error of its own for "no topic is ever deleted here".
 const DELETION_DISABLED_FROM: i16 = 3;
 
 /// A topic as the request gives it.
 type Given = (Option<Str>, TopicId);
+
+/// First version whose clients know THROTTLING_QUOTA_EXCEEDED (KIP-599).
+const KNOWS_QUOTA_FROM: i16 = 5;
 
 pub(super) fn handle(
     call: &mut Call<'_>,
@@ -49,11 +54,11 @@ pub(super) fn handle(
 /// Answers what can be answered here; the rest goes into the command, with its places among the
 /// results.
 fn sort_out(
-    call: &Call<'_>,
+    call: &mut Call<'_>,
     topics: Vec<Given>,
 ) -> (Vec<DeletableTopicResult>, Vec<usize>, DeleteTopics) {
     let twice = repeated(topics.iter().filter(|given| is_one_name(given)).cloned());
-    let image = &call.view.image;
+    let image = Arc::clone(&call.view.image);
     let named: BTreeSet<TopicId> = topics
         .iter()
         .filter(|(name, id)| name.is_some() && id.is_zero())
@@ -105,7 +110,7 @@ fn sort_out(
                 }
             },
         };
-        match checked {
+        match checked.and_then(|topic| charge(call, &topic).map(|()| topic)) {
             Err(refusal) => results.push(result(given, refusal)),
             Ok(topic) => {
                 places.push(results.len());
@@ -115,6 +120,15 @@ fn sort_out(
         }
     }
     (results, places, command)
+}
+
+fn charge(call: &mut Call<'_>, topic: &TopicRef) -> Result<(), Refusal> {
+    let known = match topic {
+        TopicRef::Name(name) => call.view.image.topic_named(name),
+        TopicRef::Id(id) => call.view.image.topic(*id),
+    };
+    let partitions = known.map_or(0, |known| known.partition_count());
+    call.charge_mutation(partitions, Excess::refused_from(KNOWS_QUOTA_FROM, call))
 }
 
 /// Whether it is given by its name alone or its id alone.

@@ -50,10 +50,16 @@ pub(super) fn handle(call: &mut Call<'_>, request: FetchRequest) -> Answer<Fetch
     if request.replica_id >= 0 || request.replica_state.replica_id >= 0 {
         return replica::handle(call, &request);
     }
+    let quota_bytes = call.fetch_quota();
     let session = SessionRequest {
         principal: &call.context.principal,
         id: request.session_id,
-        epoch: request.session_epoch,
+        // An empty response cannot begin a session.
+        epoch: if quota_bytes.is_none() && request.session_epoch == 0 {
+            -1
+        } else {
+            request.session_epoch
+        },
         by_id: call.api_version >= BY_ID_FROM,
     };
     let forgotten: Vec<_> = request
@@ -83,10 +89,17 @@ pub(super) fn handle(call: &mut Call<'_>, request: FetchRequest) -> Answer<Fetch
             });
         }
     };
+    let Some(quota_bytes) = quota_bytes else {
+        return Answer::Now(FetchResponse {
+            session_id: session_id(&plan),
+            ..FetchResponse::default()
+        });
+    };
     let limits = Limits {
         bytes_min: usize::try_from(request.min_bytes).unwrap_or(0),
         bytes_max: usize::try_from(request.max_bytes)
             .unwrap_or(0)
+            .min(quota_bytes)
             .min(usize::try_from(call.view.settings.fetch_max_bytes).unwrap_or(0)),
         isolation: if request.isolation_level == READ_COMMITTED {
             Isolation::ReadCommitted
@@ -99,6 +112,13 @@ pub(super) fn handle(call: &mut Call<'_>, request: FetchRequest) -> Answer<Fetch
     let waiting = Waiting { plan, limits, rack, registered: Vec::new() };
     let wait_ms = i64::from(request.max_wait_ms).clamp(0, WAIT_MAX_MS);
     once_readable(call, waiting, wait_ms, DISK_WAITS_MAX)
+}
+
+fn session_id(plan: &SessionPlan) -> i32 {
+    match *plan {
+        SessionPlan::Full { .. } => NO_SESSION,
+        SessionPlan::Created { id, .. } | SessionPlan::Incremental { id, .. } => id,
+    }
 }
 
 /// Lets tasks open logs and read cold data, so many times at most, and then goes on with the fetch.
@@ -319,6 +339,7 @@ impl Waiting {
     }
 
     fn answer(&self, call: &mut Call<'_>, reading: Reading) -> FetchResponse {
+        call.charge_fetch(reading.bytes);
         let mut topics: Vec<FetchableTopicResponse> = Vec::new();
         let mut hints = LeaderHints::default();
         for (wanted, PartitionResult { partition, result, nearer }) in
@@ -343,10 +364,7 @@ impl Waiting {
             }
         }
         FetchResponse {
-            session_id: match self.plan {
-                SessionPlan::Full { .. } => NO_SESSION,
-                SessionPlan::Created { id, .. } | SessionPlan::Incremental { id, .. } => id,
-            },
+            session_id: session_id(&self.plan),
             responses: topics,
             node_endpoints: endpoints(call, &hints),
             ..FetchResponse::default()

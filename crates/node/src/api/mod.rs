@@ -11,6 +11,7 @@ mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
 mod alter_user_scram_credentials;
 mod api_versions;
+mod client_quotas;
 mod configs;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
@@ -20,7 +21,6 @@ mod delegation_tokens;
 mod delete_groups;
 mod delete_records;
 mod delete_topics;
-mod describe_client_quotas;
 mod describe_cluster;
 mod describe_configs;
 mod describe_groups;
@@ -89,11 +89,17 @@ macro_rules! api {
         api!($module::$request, advertised from *messages::$module::$request::VERSIONS.start() => $handler)
     };
     ($module:ident :: $request:ident, advertised from $first:expr => $handler:path) => {
+        api!($module::$request, $first, $handler, |response, ms| response.throttle_time_ms = ms)
+    };
+    ($module:ident :: $request:ident, without throttle time => $handler:path) => {
+        api!($module::$request, *messages::$module::$request::VERSIONS.start(), $handler, |_, _| {})
+    };
+    ($module:ident :: $request:ident, $first:expr, $handler:path, $set_delay:expr) => {
         Api {
             key: <messages::$module::$request as Request>::KEY,
             advertised: ($first, *messages::$module::$request::VERSIONS.end()),
             served_from: *messages::$module::$request::VERSIONS.start(),
-            handler: |call, reader| run::<messages::$module::$request>(call, reader, $handler),
+            handler: |call, reader| run::<messages::$module::$request>(call, reader, $handler, $set_delay),
         }
     };
 }
@@ -133,7 +139,7 @@ pub(crate) static TABLE: &[Api] = &[
     api!(add_partitions_to_txn::AddPartitionsToTxnRequest => add_partitions_to_txn::handle),
     api!(add_offsets_to_txn::AddOffsetsToTxnRequest => add_partitions_to_txn::add_offsets),
     api!(end_txn::EndTxnRequest => end_txn::handle),
-    api!(write_txn_markers::WriteTxnMarkersRequest => write_txn_markers::handle),
+    api!(write_txn_markers::WriteTxnMarkersRequest, without throttle time => write_txn_markers::handle),
     api!(txn_offset_commit::TxnOffsetCommitRequest => txn_offset_commit::handle),
     api!(describe_acls::DescribeAclsRequest => acls::describe),
     api!(create_acls::CreateAclsRequest => acls::create),
@@ -162,12 +168,13 @@ pub(crate) static TABLE: &[Api] = &[
     api!(list_partition_reassignments::ListPartitionReassignmentsRequest =>
         list_partition_reassignments::handle),
     api!(offset_delete::OffsetDeleteRequest => offset_delete::handle),
-    api!(describe_client_quotas::DescribeClientQuotasRequest => describe_client_quotas::handle),
+    api!(describe_client_quotas::DescribeClientQuotasRequest => client_quotas::describe),
+    api!(alter_client_quotas::AlterClientQuotasRequest => client_quotas::alter),
     api!(describe_user_scram_credentials::DescribeUserScramCredentialsRequest =>
         describe_user_scram_credentials::handle),
     api!(alter_user_scram_credentials::AlterUserScramCredentialsRequest =>
         alter_user_scram_credentials::handle),
-    api!(describe_quorum::DescribeQuorumRequest => describe_quorum::handle),
+    api!(describe_quorum::DescribeQuorumRequest, without throttle time => describe_quorum::handle),
     api!(update_features::UpdateFeaturesRequest => update_features::handle),
     api!(describe_cluster::DescribeClusterRequest => describe_cluster::handle),
     api!(describe_producers::DescribeProducersRequest => describe_producers::handle),

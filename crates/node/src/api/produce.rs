@@ -94,6 +94,9 @@ pub(super) fn header_of(data: &PartitionProduceData) -> Option<BatchHeader> {
 }
 
 pub(super) fn handle(call: &mut Call<'_>, request: ProduceRequest) -> Answer<ProduceResponse> {
+    if Acks::parse(request.acks) == Some(Acks::None) {
+        call.exempt_from_time_quota();
+    }
     let unopened = unopened(call, &request);
     once_open(call, unopened, move |call| match Terms::of(call, &request) {
         (terms, None) => append(call, request, terms),

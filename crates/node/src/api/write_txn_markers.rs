@@ -93,6 +93,7 @@ fn write(
     if marker.producer_id < 0 || marker.producer_epoch < 0 {
         return Err(ErrorCode::InvalidRequest);
     }
+    call.exempt_from_time_quota();
     let partition = call.held_partition(topic, index)?;
     // A marker from the future would fence the real coordinator. This broker's metadata may be late, so the error is retriable.
     if marker.coordinator_epoch > newest_epoch {

@@ -31,6 +31,7 @@ pub(super) fn handle(call: &mut Call<'_>, request: &FetchRequest) -> Answer<Fetc
             false => refuse_all(call, request, |_| ErrorCode::TopicAuthorizationFailed),
         };
     }
+    call.exempt_from_time_quota();
     let Some(run) = sender(call, request) else { return refuse_all(call, request, not_a_replica) };
     let sessions = &call.node.replica_sessions;
     let session = match sessions.begin(run, request.session_id, request.session_epoch, call.now) {

@@ -1,0 +1,207 @@
+//! DescribeClientQuotas and AlterClientQuotas (KIP-546).
+
+use super::support::{
+    ANSWERED_MAX, CLUSTER_NOT_ALLOWED, Refusal, controller_deadline, outcome, refusal_of_size, told,
+};
+use crate::authorizer::Operation;
+use crate::call::{Answer, AwaitCommand, Call};
+use crate::context::KEPT_CHARS_MAX;
+use headwater_metadata::command::{CommandError, ItemResult};
+use headwater_metadata::extension::{Extension, QuotaChange, QuotaEntity, QuotaKey, Reply};
+use headwater_protocol::Refuse;
+use headwater_protocol::messages::alter_client_quotas::{
+    self, AlterClientQuotasRequest, AlterClientQuotasResponse, ResponseEntryData,
+};
+use headwater_protocol::messages::describe_client_quotas::{
+    ComponentData, DescribeClientQuotasRequest, DescribeClientQuotasResponse, EntityData,
+    EntryData, ValueData,
+};
+use headwater_types::ErrorCode;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+const USER: &str = "user";
+const CLIENT_ID: &str = "client-id";
+const IP: &str = "ip";
+/// The ways to match a part of an entity.
+const MATCH_NAME: i8 = 0;
+const MATCH_DEFAULT: i8 = 1;
+const MATCH_ANY: i8 = 2;
+
+pub(super) fn describe(
+    call: &mut Call<'_>,
+    request: DescribeClientQuotasRequest,
+) -> Answer<DescribeClientQuotasResponse> {
+    let refusal = match call.allows_on_cluster(Operation::DescribeConfigs) {
+        true => refusal_of_filter(&request.components),
+        false => Some((ErrorCode::ClusterAuthorizationFailed, Some(CLUSTER_NOT_ALLOWED))),
+    };
+    Answer::Now(match refusal {
+        Some((error, message)) => request.refused(error, message),
+        None => {
+            let found =
+                call.view.image.quotas().iter().filter(|(entity, _)| matches(&request, entity));
+            DescribeClientQuotasResponse {
+                entries: Some(found.map(entry).collect()),
+                ..Default::default()
+            }
+        }
+    })
+}
+
+/// The types and names that an entity has.
+fn parts(entity: &QuotaEntity) -> impl Iterator<Item = (&'static str, &str)> {
+    let all = [(USER, &entity.user), (CLIENT_ID, &entity.client_id), (IP, &entity.ip)];
+    all.into_iter().filter_map(|(kind, name)| Some((kind, name.as_deref()?)))
+}
+
+fn matches(request: &DescribeClientQuotasRequest, entity: &QuotaEntity) -> bool {
+    let has = |component: &ComponentData| {
+        let part = parts(entity).find(|(kind, _)| **kind == *component.entity_type);
+        part.is_some_and(|(kind, name)| {
+            match component.match_.as_deref().filter(|_| component.match_type == MATCH_NAME) {
+                Some(wanted) if kind == IP => address(wanted).as_deref() == Some(name),
+                Some(wanted) => !name.is_empty() && name == wanted,
+                None => name.is_empty() || component.match_type == MATCH_ANY,
+            }
+        })
+    };
+    request.components.iter().all(has)
+        && (!request.strict || parts(entity).count() == request.components.len())
+}
+
+fn entry((entity, values): (&QuotaEntity, &BTreeMap<QuotaKey, f64>)) -> EntryData {
+    let entity = parts(entity).map(|(kind, name)| EntityData {
+        entity_type: kind.into(),
+        entity_name: (!name.is_empty()).then(|| name.into()),
+        ..Default::default()
+    });
+    let values = values.iter().map(|(key, &value)| ValueData {
+        key: key.name().into(),
+        value,
+        ..Default::default()
+    });
+    EntryData { entity: entity.collect(), values: values.collect(), ..Default::default() }
+}
+
+/// The one spelling of an address.
+fn address(text: &str) -> Option<String> {
+    Some(text.parse::<IpAddr>().ok()?.to_canonical().to_string())
+}
+
+fn refusal_of_filter(components: &[ComponentData]) -> Option<Refusal> {
+    let invalid = |text: String| Some((ErrorCode::InvalidRequest, Some(text.into())));
+    let names = |wanted: &str| components.iter().filter(|one| &*one.entity_type == wanted).count();
+    for ComponentData { entity_type, match_type, match_, .. } in components {
+        match (*match_type, match_.as_deref()) {
+            (MATCH_NAME, Some(_)) | (MATCH_DEFAULT | MATCH_ANY, None | Some("")) => {}
+            (MATCH_NAME..=MATCH_ANY, _) => {
+                return invalid(
+                    "An exact match needs a name, and no other match may have one.".to_owned(),
+                );
+            }
+            _ => return invalid(format!("Unknown match type {match_type}")),
+        }
+        match &**entity_type {
+            "" => return invalid("Invalid empty entity type.".to_owned()),
+            USER | CLIENT_ID | IP => {}
+            other => {
+                let text = format!("Unsupported entity type {other:.255}");
+                return Some((ErrorCode::UnsupportedVersion, Some(text.into())));
+            }
+        }
+        if names(entity_type) > 1 {
+            return invalid(format!(
+                "Entity type {entity_type} cannot appear more than once in the filter."
+            ));
+        }
+    }
+    if names(IP) > 0 && names(USER) + names(CLIENT_ID) > 0 {
+        return invalid(
+            "Invalid entity filter component combination. IP filter component should not be used \
+             with user or clientId filter component."
+                .to_owned(),
+        );
+    }
+    None
+}
+
+pub(super) fn alter(
+    call: &mut Call<'_>,
+    mut request: AlterClientQuotasRequest,
+) -> Answer<AlterClientQuotasResponse> {
+    let refusal = match call.allows_on_cluster(Operation::AlterConfigs) {
+        true => refusal_of_size(request.entries.len()),
+        false => Some((ErrorCode::ClusterAuthorizationFailed, Some(CLUSTER_NOT_ALLOWED))),
+    };
+    if let Some(refusal) = refusal {
+        request.entries.truncate(ANSWERED_MAX);
+        return Answer::Now(respond(&request, std::iter::repeat(refusal)));
+    }
+    let parsed: Vec<_> = request.entries.iter().map(parse).collect();
+    let changes = parsed.iter().flatten().cloned().collect();
+    call.command(Extension::AlterQuotas { changes, validate_only: request.validate_only }.into());
+    AwaitCommand::park(controller_deadline(call), move |_, wake| {
+        let mut decided = outcome(wake, Reply::items).map(Vec::into_iter);
+        let outcomes = parsed.iter().map(|parsed| {
+            parsed.as_ref().map_err(Clone::clone)?;
+            let next = decided.as_mut().map_err(|error| error.clone())?.next();
+            next.ok_or(ErrorCode::UnknownServerError)?
+        });
+        respond(&request, outcomes.map(told))
+    })
+}
+
+fn respond(
+    request: &AlterClientQuotasRequest,
+    outcomes: impl Iterator<Item = Refusal>,
+) -> AlterClientQuotasResponse {
+    let entries = request.entries.iter().zip(outcomes).map(|(entry, (error, error_message))| {
+        ResponseEntryData {
+            error_code: error.code(),
+            error_message,
+            entity: entry.entity.clone(),
+            ..Default::default()
+        }
+    });
+    AlterClientQuotasResponse { entries: entries.collect(), ..Default::default() }
+}
+
+/// An error quotes only the beginning of a text, because the response must hold it.
+fn parse(entry: &alter_client_quotas::EntryData) -> ItemResult<QuotaChange> {
+    let invalid = |text: String| CommandError::new(ErrorCode::InvalidRequest, text);
+    let mut entity = QuotaEntity::default();
+    for part in &entry.entity {
+        let kind = &*part.entity_type;
+        let place = match kind {
+            USER => &mut entity.user,
+            CLIENT_ID => &mut entity.client_id,
+            IP => &mut entity.ip,
+            _ => return Err(invalid(format!("Unhandled client quota entity type: {kind:.255}"))),
+        };
+        let name = match (kind, part.entity_name.as_deref()) {
+            (_, Some("")) => Err(format!("Empty {kind} not supported")),
+            (IP, Some(name)) => {
+                address(name).ok_or_else(|| format!("{name:.255} is not a valid IP address."))
+            }
+            (CLIENT_ID, Some(name)) if name.chars().count() > KEPT_CHARS_MAX => {
+                Err(format!("Give only the first {KEPT_CHARS_MAX} characters of a client id."))
+            }
+            (_, name) => Ok(name.unwrap_or_default().to_owned()),
+        };
+        if place.replace(name.map_err(invalid)?.into()).is_some() {
+            return Err(invalid(format!(
+                "Invalid client quota entity, duplicate entity entry {kind}"
+            )));
+        }
+    }
+    let mut values = Vec::new();
+    for op in &entry.ops {
+        match QuotaKey::from_name(&op.key) {
+            Some(key) => values.push((key, (!op.remove).then_some(op.value))),
+            None if op.remove => {}
+            None => return Err(invalid(format!("Invalid configuration key {:.255}", &*op.key))),
+        }
+    }
+    Ok(QuotaChange { entity, values })
+}

@@ -1,0 +1,140 @@
+//! Client quotas (KIP-13, KIP-124, KIP-219, KIP-599, KIP-612). Each broker measures on its own.
+//!
+//! Clients that share a quota share a [`Meter`]. Each connection keeps its meters in a [`Throttle`], so a request takes no
+//! lock of the whole broker. In a cluster without quotas no connection has a throttle.
+
+mod bucket;
+mod throttle;
+
+pub use bucket::QuotaUsage;
+pub(crate) use throttle::{Excess, Throttle};
+
+use crate::node::Node;
+use bucket::{Bucket, Limit};
+use headwater_metadata::config::BrokerConfig;
+use headwater_metadata::extension::{QuotaEntity, QuotaKey};
+use headwater_types::Now;
+use parking_lot::{Mutex, MutexGuard};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Meters of a broker. Beyond it, the new clients of each default quota share one meter.
+const METERS_MAX: usize = 50_000;
+/// How often unused meters are removed at most.
+const SWEEP_EVERY_MS: u64 = 10_000;
+/// Meters of one kind in the metrics.
+const LISTED_MAX: usize = 2_000;
+
+#[derive(Clone, Debug, Default)]
+struct Meter(Arc<Mutex<Bucket>>);
+
+impl Meter {
+    fn at(&self, now: Now) -> MutexGuard<'_, Bucket> {
+        let mut bucket = self.0.lock();
+        bucket.drain(now.monotonic_ms);
+        bucket
+    }
+}
+
+/// The meters of a broker.
+#[derive(Default)]
+pub(crate) struct Meters {
+    all: BTreeMap<(QuotaKey, QuotaEntity), Meter>,
+    swept_ms: u64,
+}
+
+impl Meters {
+    /// The meter of a client for a quota that is `set` for it, or for a default.
+    fn get(
+        &mut self,
+        key: QuotaKey,
+        client: &QuotaEntity,
+        (rate, set): (f64, QuotaEntity),
+        settings: &BrokerConfig,
+        now: Now,
+    ) -> Meter {
+        self.sweep(now);
+        let own = QuotaEntity {
+            user: set.user.as_ref().and(client.user.clone()),
+            client_id: set.client_id.as_ref().and(client.client_id.clone()),
+            ip: client.ip.clone(),
+        };
+        let mut name = (key, own);
+        if self.all.len() >= METERS_MAX && !self.all.contains_key(&name) {
+            name = (key, set);
+        }
+        let meter = self.all.entry(name).or_default();
+        meter.at(now).set_limit(Limit::new(key, rate, settings));
+        meter.clone()
+    }
+
+    /// A meter outlives its connections until it is empty, so a client gains nothing by connecting again.
+    fn sweep(&mut self, now: Now) {
+        if now.monotonic_ms.saturating_sub(self.swept_ms) >= SWEEP_EVERY_MS {
+            self.swept_ms = now.monotonic_ms;
+            self.all
+                .retain(|_, meter| Arc::strong_count(&meter.0) > 1 || !meter.at(now).is_empty());
+        }
+    }
+}
+
+#[doc(hidden)]
+impl Node {
+    /// Counts a new connection.
+    ///
+    /// # Errors
+    /// Its address is above its `connection_creation_rate`. The shell closes the connection after this time.
+    pub fn admit_connection(&self, peer: IpAddr, now: Now) -> Result<(), Duration> {
+        let (view, key) = (self.view(), QuotaKey::Connection);
+        if view.image.quotas().is_empty() {
+            return Ok(());
+        }
+        let client = QuotaEntity {
+            ip: Some(peer.to_canonical().to_string().into()),
+            ..QuotaEntity::default()
+        };
+        let Some(quota) = view.image.quotas().find(&client, key) else { return Ok(()) };
+        let meter = self.meters.lock().get(key, &client, quota, &view.settings, now);
+        meter.at(now).try_add(1.0).map_err(Duration::from_millis)
+    }
+
+    /// The clients that use most of one kind of quota.
+    pub fn quota_usages(&self, key: QuotaKey, now: Now) -> Vec<(QuotaEntity, QuotaUsage)> {
+        let mut meters = self.meters.lock();
+        meters.sweep(now);
+        let of_key = meters.all.iter().filter(|((kind, _), _)| *kind == key);
+        let mut usages: Vec<_> =
+            of_key.map(|((_, entity), meter)| (entity.clone(), meter.at(now).usage())).collect();
+        drop(meters);
+        usages.sort_by(|(_, one), (_, other)| other.rate.total_cmp(&one.rate));
+        usages.truncate(LISTED_MAX);
+        usages
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use headwater_metadata::config::{Layers, ServerConfig};
+
+    #[test]
+    fn many_client_ids_take_bounded_memory_and_spare_named_clients() {
+        let settings = BrokerConfig::resolve(Layers::at_start(&ServerConfig::default()));
+        let entity = |id: &str| QuotaEntity { client_id: Some(id.into()), ..Default::default() };
+        let mut meters = Meters::default();
+        let mut produce = |id: &str, set: &str, monotonic_ms| {
+            let now = Now { wall_ms: 0, monotonic_ms };
+            let meter =
+                meters.get(QuotaKey::Produce, &entity(id), (1.0, entity(set)), &settings, now);
+            (meter.at(now).try_add(11.0), meters.all.len())
+        };
+        for id in 0..=METERS_MAX {
+            assert_eq!(produce(&id.to_string(), "", 0), (Ok(()), id + 1));
+        }
+        assert_eq!(produce("late", "", 0), (Err(1000), METERS_MAX + 1));
+        assert_eq!(produce("named", "named", 0), (Ok(()), METERS_MAX + 2));
+        assert_eq!(produce("late", "", 2 * SWEEP_EVERY_MS), (Ok(()), 1));
+    }
+}
