@@ -81,10 +81,20 @@ pub(crate) async fn is_from_broker(stream: &TcpStream) -> bool {
 mod tests {
     use super::*;
     use crate::dial::Target;
-    use crate::testing::TestCluster;
+    use crate::testing::{TestCluster, TestSecurity};
     use headwater_node::PeerConnection;
     use headwater_types::BrokerId;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    #[tokio::test]
+    async fn brokers_pass_a_full_listener_with_tls() {
+        let security = TestSecurity::new().tls().user("alice", "secret");
+        let mut cluster =
+            TestCluster::start_with(1, security.settings().chain([("max.connections", "1")]));
+        let target = Target::of(&cluster.broker(1).shared(), BrokerId(1)).unwrap();
+        let _has_the_place = target.dial(PeerConnection::Records, 1 << 20).await.unwrap();
+        target.dial(PeerConnection::Markers, 1 << 20).await.unwrap();
+    }
 
     #[tokio::test]
     async fn brokers_pass_the_clients_that_wait_at_a_single_listener() {

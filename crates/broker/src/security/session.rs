@@ -49,6 +49,8 @@ pub(crate) async fn handshake(
         stream.peek(&mut [0]).await.ok().filter(|count| *count > 0)?;
         Some(TlsAcceptor::from(tls.server_config()).accept(stream).into_fallible().await)
     };
+    // The socket stays open until its failure is counted.
+    let attempt = std::pin::pin!(attempt);
     let Ok(outcome) = timeout(time_max, attempt).await else {
         refuse("slow clients", "the TLS handshake took too long".to_owned());
         return None;

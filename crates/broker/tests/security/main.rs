@@ -2,4 +2,7 @@
 
 #![allow(clippy::expect_used, clippy::indexing_slicing, reason = "helpers of tests")]
 
+mod admin_port;
 mod logins;
+mod reload;
+mod tls;

@@ -12,7 +12,8 @@ mod mapping;
 mod names;
 mod protocols;
 mod stores;
-#[cfg(all(test, feature = "server", feature = "issue"))]
+#[cfg(test)]
+#[cfg(all(feature = "server", feature = "issue"))]
 mod tests;
 mod trust;
 

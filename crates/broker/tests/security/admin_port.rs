@@ -1,0 +1,55 @@
+//! HTTPS on the admin port, and the proof that a change needs.
+
+use crate::tls::{METRICS, PATIENCE};
+use headwater_broker::testing::{TestBroker, TestSecurity};
+use headwater_broker::{ServerConfig, check_certificates};
+use headwater_client::Security;
+use headwater_client::http::Call;
+
+#[tokio::test]
+async fn a_change_needs_the_token_or_a_listed_certificate() {
+    /// The order has reached its handler, which does not know the topic.
+    const PASSED: u16 = 404;
+    let security = TestSecurity::new().mutual_tls();
+    let broker = TestBroker::start_with(security.settings().chain([
+        METRICS,
+        ("ssl.client.auth", "required"),
+        ("metrics.ssl.enable", "true"),
+        ("metrics.changes.token", "sesame"),
+        ("metrics.changes.principals", "User:carol; User:alice"),
+    ]));
+    let address = broker.metrics_address().unwrap();
+    for (method, path, user, header, status) in [
+        ("GET", "healthz", "", "", 200),
+        ("POST", "compact", "", "", 401),
+        ("PUT", "log-level", "", "Bearer ", 401),
+        ("POST", "compact", "bob", "Bearer sesam", 401),
+        ("POST", "compact", "", "bearer sesame", PASSED),
+        ("POST", "compact", "alice", "", PASSED),
+    ] {
+        let mut properties = security.client_properties(user);
+        properties.retain(|(name, _)| {
+            !user.is_empty() || !["ssl.key.pem", "ssl.certificate.pem"].contains(&name.as_str())
+        });
+        let (tls, url) =
+            (Security::from_properties(properties).unwrap(), format!("https://{address}/{path}"));
+        let headers = vec![("authorization", header.to_owned())];
+        let call = Call { method, headers, tls: Some(&tls), timeout: PATIENCE, ..Call::get(&url) };
+        assert_eq!(call.send().await.unwrap().status, status, "{path} {user} {header}");
+    }
+    assert!(Call::get(&format!("http://{address}/healthz")).send().await.is_err());
+}
+
+#[test]
+fn a_protection_that_cannot_work_refuses_the_start() {
+    for (name, value, reason) in [
+        ("metrics.changes.token", " ", "is empty"),
+        ("metrics.changes.principals", "CN=a", "User:CN=a"),
+        ("metrics.changes.principals", "User:a", "needs metrics.ssl.enable"),
+        ("metrics.ssl.enable", "true", "set ssl.keystore.location"),
+    ] {
+        let error = check_certificates(&ServerConfig::builder().set(name, value).build().unwrap())
+            .unwrap_err();
+        assert!(error.contains(reason), "{error}");
+    }
+}
