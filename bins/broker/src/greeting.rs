@@ -8,12 +8,16 @@ use std::path::{Path, PathBuf};
 
 /// After the start: where it listens, where it stores. A person at a terminal also hears what to try next;
 /// a journal or a file gets the facts alone.
-pub fn started(broker: &Broker, node_id: impl std::fmt::Display) {
+pub fn started(broker: &Broker, server: &ServerConfig) {
+    let has_tls =
+        server.setting("metrics.ssl.enable").is_some_and(|text| text.eq_ignore_ascii_case("true"));
     let facts = Facts {
-        node_id: node_id.to_string(),
+        node_id: server.node_id.to_string(),
         cluster_id: broker.cluster_id(),
         addresses: broker.addresses(),
-        metrics: broker.metrics_address(),
+        metrics: broker
+            .metrics_address()
+            .map(|address| (if has_tls { "https" } else { "http" }, address)),
         folders: broker.log_dirs(),
     };
     let mut text = facts.text();
@@ -76,7 +80,7 @@ struct Facts<'a> {
     node_id: String,
     cluster_id: &'a str,
     addresses: &'a [(String, SocketAddr)],
-    metrics: Option<SocketAddr>,
+    metrics: Option<(&'a str, SocketAddr)>,
     folders: &'a [PathBuf],
 }
 
@@ -91,8 +95,8 @@ impl Facts<'_> {
         for folder in self.folders {
             let _ = writeln!(text, "  stores in    {}", absolute(folder).display());
         }
-        if let Some(address) = self.metrics {
-            let _ = writeln!(text, "  metrics at   http://{}/metrics", reachable(address));
+        if let Some((scheme, address)) = self.metrics {
+            let _ = writeln!(text, "  metrics at   {scheme}://{}/metrics", reachable(address));
         }
         text
     }
@@ -138,7 +142,7 @@ mod tests {
             node_id: "1".to_owned(),
             cluster_id: "abc",
             addresses: &addresses,
-            metrics: Some("127.0.0.1:9404".parse().unwrap()),
+            metrics: Some(("http", "127.0.0.1:9404".parse().unwrap())),
             folders: &[PathBuf::from("/data/a"), PathBuf::from("/data/b")],
         };
         let text = facts.text();

@@ -121,7 +121,7 @@ async fn serve(server: ServerConfig, log_level: logging::Level) -> Result<Outcom
         Failure::new(Outcome::CannotStart, advice::with_remedy(&error, &server))
     })?;
     let Some(mut broker) = started else { return Ok(Outcome::Stopped) };
-    greeting::started(&broker, node_id);
+    greeting::started(&broker, &server);
     tracing::info!(
         node = %node_id,
         cluster = broker.cluster_id(),
