@@ -56,6 +56,7 @@ pub use problem::ConfigProblem;
 pub use quorum::{QuorumSettings, VoterAddress};
 pub use reference::reference_markdown;
 pub use rules::{BrokerScope, TableRules, validate_broker_configs};
+pub(crate) use secrets::Hidden;
 #[doc(hidden)]
 pub use secrets::printable;
 pub use server::{

@@ -88,9 +88,21 @@ pub(super) fn check_node(
         .setting("metrics.ssl.enable")
         .is_some_and(|text| !text.eq_ignore_ascii_case("false"));
     listeners.extend(has_https.then(|| server.listener_settings("metrics")));
-    let is_open =
-        !has_https && listeners.iter().all(|one| one.protocol() == SecurityProtocol::Plaintext);
     let mut doubt = |place: &Place, text| server.doubts.push(Doubt { place: place.clone(), text });
+    let has_tls = has_https || listeners.iter().any(|one| one.protocol().uses_tls());
+    let has_sasl = listeners.iter().any(|one| one.protocol().uses_sasl());
+    for (name, protocol, is_used) in
+        [("ssl.keystore.location", "TLS", has_tls), ("sasl.enabled.mechanisms", "SASL", has_sasl)]
+    {
+        if let Some(setting) = settings.get(name).filter(|_| !is_used) {
+            doubt(
+                &setting.place,
+                format!(
+                    "{name} is set, but none of the listeners uses {protocol}: see {PROTOCOL_MAP}"
+                ),
+            );
+        }
+    }
     if matches!(policy, Ok(None)) {
         for setting in ["super.users", "allow.everyone.if.no.acl.found"]
             .iter()
@@ -104,7 +116,7 @@ pub(super) fn check_node(
                 ),
             );
         }
-        if is_open {
+        if !has_tls && !has_sasl {
             return faults;
         }
     }
@@ -140,7 +152,7 @@ pub(super) fn check_node(
 /// Checks one setting of a closed node.
 fn check_value(Setting { name, value, .. }: &Setting) -> Result<(), String> {
     let (Some(row), value) = (row_of(name), value.trim()) else {
-        // Confluent's images know `ssl.client.authentication`, for example.
+        // A prefix that lacks its listener, for example. Confluent's settings are for its HTTP ports.
         return match name.contains("client.auth")
             && name.contains("ssl.")
             && !name.starts_with("confluent.")

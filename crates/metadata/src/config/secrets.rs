@@ -14,7 +14,7 @@ pub fn printable<'a>(name: &str, text: &'a str) -> &'a str {
 
 /// Settings or environment variables whose `Debug` shows no secret.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub(super) struct Hidden(pub Overrides);
+pub(crate) struct Hidden(pub Overrides);
 
 impl fmt::Debug for Hidden {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

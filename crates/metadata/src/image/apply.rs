@@ -278,12 +278,12 @@ impl ImageBuilder {
             return Ok(());
         }
         let resource = ConfigResource { kind, name: record.resource_name.as_str().into() };
-        let mut configs = self.image.configs.get(&resource).map(Arc::clone).unwrap_or_default();
+        let mut configs = self.image.configs.0.get(&resource).map(Arc::clone).unwrap_or_default();
         set_config(Arc::make_mut(&mut configs), record);
         if configs.is_empty() {
-            self.image.configs.remove_mut(&resource);
+            self.image.configs.0.remove_mut(&resource);
         } else {
-            self.image.configs.insert_mut(resource.clone(), configs);
+            self.image.configs.0.insert_mut(resource.clone(), configs);
         }
         self.changes.configs.insert(resource);
         Ok(())

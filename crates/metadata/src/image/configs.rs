@@ -1,10 +1,30 @@
 //! What was set for a resource, and which resources there are.
 
+use crate::config::Hidden;
+use rpds::RedBlackTreeMapSync;
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 
 /// The configs that were set for one resource, by name.
 pub type Configs = BTreeMap<Arc<str>, Arc<str>>;
+
+/// The configs of several resources. `Debug` hides the passwords of brokers.
+#[derive(Clone, Default, PartialEq)]
+pub(super) struct ByResource(pub RedBlackTreeMapSync<ConfigResource, Arc<Configs>>);
+
+impl fmt::Debug for ByResource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut map = f.debug_map();
+        for (resource, configs) in &self.0 {
+            match resource.kind {
+                ConfigResourceKind::Broker => map.entry(resource, &Hidden(Configs::clone(configs))),
+                _ => map.entry(resource, configs),
+            };
+        }
+        map.finish()
+    }
+}
 
 /// The kinds of resources whose configs are kept in the metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

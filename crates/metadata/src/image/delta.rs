@@ -68,7 +68,7 @@ pub fn delta(old: &Image, new: &Image) -> Delta {
     };
     for image in [old, new] {
         changes.brokers.extend(image.brokers.keys().copied());
-        changes.configs.extend(image.configs.keys().cloned());
+        changes.configs.extend(image.configs.0.keys().cloned());
     }
     for topic in old.topics() {
         if !new.topic(topic.id).is_some_and(|now| Arc::ptr_eq(now, topic)) {
@@ -94,7 +94,7 @@ impl Changes {
         delta.brokers = self.brokers.into_iter().collect();
         delta.brokers.retain(|&id| old.broker(id) != new.broker(id));
         delta.configs = self.configs.into_iter().collect();
-        delta.configs.retain(|resource| old.configs.get(resource) != new.configs.get(resource));
+        delta.configs.retain(|resource| old.configs.0.get(resource) != new.configs.0.get(resource));
         for id in self.topics {
             match (old.topic(id), new.topic(id)) {
                 (None, None) => {}

@@ -39,7 +39,7 @@ impl Image {
             Kind::FeatureLevel(record)
         });
         let brokers = self.brokers().map(|broker| Kind::Broker(broker.to_record()));
-        let configs = self.configs.iter().flat_map(|(resource, configs)| {
+        let configs = self.configs.0.iter().flat_map(|(resource, configs)| {
             config_records(resource.kind, None, &resource.name, configs)
         });
         let topics = self.topics.values().flat_map(|topic| {

@@ -59,7 +59,7 @@ pub struct Image {
     /// their metrics would collide. Two such topics may only come into being together.
     unified_names: RedBlackTreeMapSync<Arc<str>, Arc<BTreeSet<Arc<str>>>>,
     /// Of everything but topics, whose configs are in [`TopicImage::configs`].
-    configs: RedBlackTreeMapSync<ConfigResource, Arc<Configs>>,
+    configs: configs::ByResource,
     /// `0 <= partition_count`, the sum over all topics.
     partition_count: usize,
     next_producer_id: i64,
@@ -176,13 +176,13 @@ impl Image {
                 let configs = &self.topic_named(&resource.name)?.configs;
                 (!configs.is_empty()).then_some(configs)
             }
-            _ => self.configs.get(resource),
+            _ => self.configs.0.get(resource),
         }
     }
 
     /// Every resource but topics for which something is set, with what.
     pub fn config_resources(&self) -> impl Iterator<Item = (&ConfigResource, &Arc<Configs>)> {
-        self.configs.iter()
+        self.configs.0.iter()
     }
 
     /// The first producer id that no broker was given.

@@ -27,13 +27,14 @@ configs! {
     Class "principal.builder.class" = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder",
         Any,
         Medium, PerBroker, Inapplicable:
-        "A Java class that names who connected.";
-    Class "sasl.client.callback.handler.class" = null, Any, Medium, ReadOnly, Inapplicable:
-        "A Java class for logins to other nodes.";
+        "A Java class that names who connected. A broker with TLS, SASL or ACLs refuses any but the default.";
+    Class "sasl.client.callback.handler.class" = null, Any, Medium, ReadOnly, Works:
+        "A Java class for logins to other nodes. Kafka's own are built in, and others are refused.";
     List "sasl.enabled.mechanisms" = "GSSAPI", Any, Medium, PerBroker, Works:
-        "Ways to log in.";
+        "Some of PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER. A SASL listener refuses GSSAPI.";
     Password "sasl.jaas.config" = null, Any, Medium, PerBroker, Works:
-        "Logins in the JAAS format.";
+        "A login module in the JAAS format, with `listener.name.NAME.MECHANISM.` in front. Without it \
+         the JAAS file of `KAFKA_OPTS` counts.";
     String "sasl.kerberos.kinit.cmd" = "/usr/bin/kinit", Any, Medium, PerBroker, Inapplicable:
         "Where `kinit` is found.";
     Long "sasl.kerberos.min.time.before.relogin" = "60000", Any, Medium, PerBroker, Inapplicable:
@@ -46,30 +47,30 @@ configs! {
         "Chance part of the Kerberos renewal time.";
     Double "sasl.kerberos.ticket.renew.window.factor" = "0.8", Any, Medium, PerBroker, Inapplicable:
         "Renew a Kerberos ticket after this part of its life.";
-    Class "sasl.login.callback.handler.class" = null, Any, Medium, ReadOnly, Inapplicable:
-        "A Java class for logins.";
-    Class "sasl.login.class" = null, Any, Medium, ReadOnly, Inapplicable:
-        "A Java class for logins.";
+    Class "sasl.login.callback.handler.class" = null, Any, Medium, ReadOnly, Works:
+        "A Java class for logins. Kafka's own are built in, and others are refused.";
+    Class "sasl.login.class" = null, Any, Medium, ReadOnly, Works:
+        "A Java class for logins. Kafka's own are built in, and others are refused.";
     Int "sasl.login.connect.timeout.ms" = null, Any, Low, ReadOnly, Works:
         "How long to wait for a connection to the token provider.";
     Int "sasl.login.read.timeout.ms" = null, Any, Low, ReadOnly, Works:
         "How long to wait for an answer of the token provider.";
-    Short "sasl.login.refresh.buffer.seconds" = "300", Any, Medium, PerBroker, Works:
+    Short "sasl.login.refresh.buffer.seconds" = "300", Any, Medium, PerBroker, Inapplicable:
         "Renew a token at the latest this long before it ends.";
-    Short "sasl.login.refresh.min.period.seconds" = "60", Any, Medium, PerBroker, Works:
+    Short "sasl.login.refresh.min.period.seconds" = "60", Any, Medium, PerBroker, Inapplicable:
         "The least time between two renewals of a token.";
-    Double "sasl.login.refresh.window.factor" = "0.8", Any, Medium, PerBroker, Works:
+    Double "sasl.login.refresh.window.factor" = "0.8", Any, Medium, PerBroker, Inapplicable:
         "Renew a token after this part of its life.";
-    Double "sasl.login.refresh.window.jitter" = "0.05", Any, Medium, PerBroker, Works:
+    Double "sasl.login.refresh.window.jitter" = "0.05", Any, Medium, PerBroker, Inapplicable:
         "Chance part of the token's renewal time.";
-    Long "sasl.login.retry.backoff.max.ms" = "10000", Any, Low, ReadOnly, Works:
+    Long "sasl.login.retry.backoff.max.ms" = "10000", Any, Low, ReadOnly, Inapplicable:
         "The longest pause before the token provider is asked again.";
-    Long "sasl.login.retry.backoff.ms" = "100", Any, Low, ReadOnly, Works:
+    Long "sasl.login.retry.backoff.ms" = "100", Any, Low, ReadOnly, Inapplicable:
         "The first such pause.";
     String "sasl.mechanism.controller.protocol" = "GSSAPI", Any, High, ReadOnly, Works:
-        "How to log in to controllers.";
+        "How to log in to controllers; the listener's first mechanism if this is not set.";
     String "sasl.mechanism.inter.broker.protocol" = "GSSAPI", Any, Medium, PerBroker, Works:
-        "How brokers log in to each other.";
+        "How brokers log in to each other; the listener's first mechanism if this is not set.";
     String "sasl.oauthbearer.assertion.algorithm" = "RS256", OneOfAnyCase(&["ES256", "RS256"]),
         Medium, ReadOnly, Later:
         "How assertions to the token provider are signed.";
@@ -117,13 +118,13 @@ configs! {
         "Where the provider's keys are.";
     Class "sasl.oauthbearer.jwt.retriever.class" = "org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever",
         Any,
-        Medium, ReadOnly, Inapplicable:
-        "A Java class that fetches tokens.";
+        Medium, ReadOnly, Works:
+        "A Java class that fetches tokens. Kafka's own are built in, and others are refused.";
     Class "sasl.oauthbearer.jwt.validator.class" = "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator",
         Any,
-        Medium, ReadOnly, Inapplicable:
-        "A Java class that checks tokens.";
-    String "sasl.oauthbearer.scope.claim.name" = "scope", Any, Low, ReadOnly, Works:
+        Medium, ReadOnly, Works:
+        "A Java class that checks tokens. Kafka's own are built in, and others are refused.";
+    String "sasl.oauthbearer.scope.claim.name" = "scope", Any, Low, ReadOnly, Inapplicable:
         "The name of the scope claim in tokens.";
     String "sasl.oauthbearer.scope" = null, Any, Medium, ReadOnly, Works:
         "The scope to ask the token provider for.";
@@ -131,8 +132,8 @@ configs! {
         "The name of the subject claim in tokens.";
     String "sasl.oauthbearer.token.endpoint.url" = null, Any, Medium, ReadOnly, Works:
         "Where tokens are fetched.";
-    Class "sasl.server.callback.handler.class" = null, Any, Medium, ReadOnly, Inapplicable:
-        "A Java class that checks logins.";
+    Class "sasl.server.callback.handler.class" = null, Any, Medium, ReadOnly, Works:
+        "A Java class that checks logins. Kafka's own are built in, and others are refused.";
     Int "sasl.server.max.receive.size" = "524288", Any, Medium, ReadOnly, Works:
         "The largest message of a login.";
     String "security.inter.broker.protocol" = "PLAINTEXT",

@@ -126,6 +126,9 @@ fn an_open_node_starts_with_leftovers_of_a_closed_one() {
     let variables =
         "KAFKA_OPTS=-Djava.security.auth.login.config=/none\nKAFKA_SSL_KEY_CREDENTIALS=none";
     build("ssl.provider=other\nssl.key.password=${file:/a:b}", variables).unwrap();
+    let doubts = build("ssl.keystore.location=/a\nsuper.users=User:a", "").unwrap().doubts;
+    assert!(doubts[0].text.contains("none of the listeners uses TLS"));
+    assert!(doubts[1].text.ends_with("every client may do everything"));
 }
 
 #[test]
