@@ -29,6 +29,10 @@ const PARTS: &[(&str, &str)] = &[
     ("chaos", "cargo xtask chaos --single --rounds 200 --dump"),
     ("chaos-3", "cargo xtask chaos --brokers 3 --rounds 1000 --load 25"),
     ("chaos-5", "cargo xtask chaos --brokers 5 --rounds 300 --load 25"),
+    (
+        "chaos-secure",
+        "cargo xtask chaos --brokers 3 --minutes 10 --load 10 --transactions --secure",
+    ),
     ("chaos-transactions", "cargo xtask chaos --brokers 3 --rounds 200 --load 10 --transactions"),
     (
         "history",

@@ -9,9 +9,9 @@ mod chaos_member;
 use chaos_common::{Load, Pace, say, stop_signal, value};
 use chaos_member::{COMMIT_EVERY, Positions, report, settings};
 use headwater_consumer::{
-    CommittedOffset, Consumer, ConsumerConfig, ConsumerHandle, RebalanceListener, TopicPartition,
+    CommittedOffset, Consumer, ConsumerHandle, RebalanceListener, TopicPartition,
 };
-use headwater_producer::{Delivery, Producer, ProducerConfig, Record};
+use headwater_producer::{Delivery, Producer, Record};
 use std::process::ExitCode;
 use std::sync::atomic::Ordering;
 use tokio::task::JoinSet;
@@ -64,10 +64,22 @@ async fn run(words: &[String]) -> Outcome {
     }
 }
 
+/// Adds the way to the brokers. In a secure run a file has it.
+fn properties<'a>(
+    bootstrap: &str,
+    own: impl IntoIterator<Item = (&'a str, &'a str)>,
+) -> Result<Vec<(String, String)>, headwater_client::ConfigError> {
+    let mut all = match std::env::var("CHAOS_CLIENT_FILE") {
+        Ok(file) => headwater_client::read_properties(file)?,
+        Err(_) => vec![("bootstrap.servers".to_owned(), bootstrap.to_owned())],
+    };
+    all.extend(own.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())));
+    Ok(all)
+}
+
 async fn load(load: Load) -> Outcome {
     let stop = stop_signal();
-    let settings = [("bootstrap.servers", load.bootstrap.as_str())].into_iter().chain(WRITER);
-    let producer = Producer::new(ProducerConfig::from_properties(settings)?)?;
+    let producer = Producer::from_properties(properties(&load.bootstrap, WRITER)?)?;
     let (mut pace, mut deliveries) = (Pace::new(load.per_second), JoinSet::new());
     let turns = (0..).flat_map(|sequence| (0..load.partitions).map(move |one| (one, sequence)));
     for ((partition, sequence), step) in turns.zip((0..AT_ONCE).cycle()) {
@@ -113,8 +125,8 @@ impl RebalanceListener for Positions {
 
 async fn member(bootstrap: &str, topic: &str, group: &str, protocol: &str) -> Outcome {
     let (stop, positions) = (stop_signal(), Positions::default());
-    let settings = settings(group, protocol).into_iter().chain([("bootstrap.servers", bootstrap)]);
-    let mut consumer = Consumer::new(ConsumerConfig::from_properties(settings)?)?;
+    let mut consumer =
+        Consumer::from_properties(properties(bootstrap, settings(group, protocol))?)?;
     consumer.on_rebalance(positions.clone());
     consumer.subscribe([topic])?;
     while !stop.load(Ordering::SeqCst) {

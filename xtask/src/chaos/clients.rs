@@ -2,6 +2,7 @@
 //! process of its own (`crates/broker/examples/chaos_*.rs`).
 
 use super::book::Name;
+use super::certificates::CLIENT_FILE;
 use super::group::Report;
 use crate::commands;
 use anyhow::{Context, Result, bail};
@@ -61,9 +62,9 @@ impl Client {
 
 /// Where the programs are.
 pub struct Programs {
-    folder: PathBuf,
+    pub(super) folder: PathBuf,
     /// What they complain of goes here.
-    log: PathBuf,
+    pub(super) log: PathBuf,
 }
 
 /// What a reader found in a partition.
@@ -183,6 +184,8 @@ impl Programs {
         let log = OpenOptions::new().create(true).append(true).open(&self.log)?;
         let mut command = Command::new(self.folder.join(name));
         command.args(words).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log);
+        let secure = Some(self.beside_log(CLIENT_FILE)).filter(|file| file.exists());
+        command.envs(secure.map(|file| ("CHAOS_CLIENT_FILE", file)));
         Ok(command)
     }
 

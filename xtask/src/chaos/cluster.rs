@@ -1,9 +1,10 @@
 //! The brokers under load: one alone, or several that are a cluster.
 
+use super::Plan;
+use super::certificates::{Certificates, open_address};
 use super::disk::Disk;
 use super::network::{self, CONTROLLER_PORT, Cut, DATA_PORT, Network};
 use super::proxy::{Proxy, Route};
-use super::sandbox::Sandbox;
 use super::victim::{SETTINGS, Victim};
 use crate::brokers;
 use anyhow::{Context, Result, bail};
@@ -12,6 +13,7 @@ use std::io::{Read, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// How long a broker that is silent stays a leader. Kafka's 9 s would make long rounds.
@@ -47,6 +49,8 @@ pub struct Cluster {
     links: Links,
     /// The last member's disk; only in a sandbox.
     disk: Option<Disk>,
+    /// Only in the secure mode.
+    certificates: Option<Arc<Certificates>>,
 }
 
 /// How the members reach each other.
@@ -123,17 +127,21 @@ impl Cluster {
         let port = brokers::free_port(port)?;
         let command = brokers::headwater_command(binary, port, folder, &SETTINGS);
         let victim = Victim::new(command, loopback(port), folder, folder.join("data"));
-        Ok(Self { members: vec![victim], metrics: Vec::new(), links: Links::None, disk: None })
+        Ok(Self {
+            members: vec![victim],
+            metrics: Vec::new(),
+            links: Links::None,
+            disk: None,
+            certificates: None,
+        })
     }
 
     /// So many brokers, each controller too, with the files that a cluster of Apache Kafka would have.
-    pub fn of(
-        count: usize,
-        binary: &Path,
-        port: u16,
-        folder: &Path,
-        sandbox: Option<&Sandbox>,
-    ) -> Result<Self> {
+    pub fn of(plan: &Plan, folder: &Path) -> Result<Self> {
+        let (count, binary, port, sandbox) =
+            (plan.brokers, &plan.binary, plan.port, plan.sandbox.as_ref());
+        let certificates =
+            plan.is_secure.then(|| Certificates::start(folder, count)).transpose()?;
         let links = match sandbox {
             Some(sandbox) => Links::Routed(Network::build(sandbox, count)?),
             None => Links::Proxied(Proxy::default()),
@@ -152,18 +160,23 @@ impl Cluster {
                 _ => Ports { first: (network::address(id), DATA_PORT).into(), is_proxied: false },
             });
         }
-        let mut cluster = Self { members: Vec::new(), metrics: Vec::new(), links, disk: None };
+        let mut cluster =
+            Self { members: Vec::new(), metrics: Vec::new(), links, disk: None, certificates };
         for (own, id) in ports.iter().zip(1..) {
             let home = folder.join(format!("broker-{id}"));
             let (disk, config) = (home.join("disk"), home.join("server.properties"));
             std::fs::create_dir_all(&disk)?;
-            std::fs::write(&config, properties(id, own, &ports, &disk))?;
+            let (address, security) = match &cluster.certificates {
+                Some(certificates) => (open_address(id), certificates.properties(id)),
+                None => (own.advertised(), String::new()),
+            };
+            std::fs::write(&config, properties(id, own, &ports, &disk) + &security)?;
             let mut command = match &cluster.links {
                 Links::Routed(network) => network.command(id, binary),
                 _ => Command::new(binary),
             };
             brokers::remove_variables(command.arg("--config").arg(config));
-            cluster.members.push(Victim::new(command, own.advertised(), &home, disk.join("data")));
+            cluster.members.push(Victim::new(command, address, &home, disk.join("data")));
             cluster.metrics.push(own.metrics());
             if cluster.len() == count {
                 cluster.disk = sandbox.map(|sandbox| Disk::mount(sandbox, &disk)).transpose()?;
@@ -265,6 +278,7 @@ impl Cluster {
 
     /// Stops all, and has the command line `cli` verify their log folders.
     pub fn stop_and_verify(&mut self, cli: &Path) -> Result<()> {
+        self.certificates.iter().try_for_each(|all| all.check_served())?;
         self.stop()?;
         self.data().iter().try_for_each(|data| crate::verify::log_folder(cli, data))
     }

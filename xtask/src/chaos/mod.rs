@@ -6,6 +6,7 @@
 
 mod blows;
 mod book;
+mod certificates;
 mod chapters;
 pub(crate) mod clients;
 mod cluster;
@@ -45,6 +46,8 @@ cargo xtask chaos --brokers 3 [OPTIONS]
                    fills up, and partitions move
   --blows A,B      only these faults of a cluster, like CutOff or Kill:Leader; docs/contributing/testing.md lists them
   --transactions   transactional writers and copiers work too, and are killed, frozen and fenced
+  --secure         nodes and our writer and reader use SASL_SSL, while all certificates are replaced every 5 s;
+                   it needs namespaces and OpenSSL 3
   --in-sync        strikes only when all replicas are in sync, so that each outage is that of one fault
   --proxy          cuts links in a proxy, even if the machine allows namespaces
   --rounds 20      faults
@@ -55,6 +58,7 @@ cargo xtask chaos --brokers 3 [OPTIONS]
   --load PERCENT   of the usual number of records a second
   --dump           Apache Kafka's own kafka-dump-log over the folder at the end
   --broker PATH    our broker's binary, with `headwater` beside it (default: built in release mode)
+  --clients DIR    the folder with the examples chaos_* (default: built in debug mode)
   --port N         first port to try (default 19860)
 ";
 
@@ -89,9 +93,14 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
         arguments.value("--blows")?.map_or(Ok(Blows::all()), |list| Blows::named(&list))?;
     let with_dump = arguments.flag("--dump");
     let with_transactions = arguments.flag("--transactions");
+    let is_secure = arguments.flag("--secure");
+    if is_secure && brokers == 1 {
+        bail!("--secure needs --brokers");
+    }
     let wants_proxy = arguments.flag("--proxy");
     let awaits_sync = arguments.flag("--in-sync");
     let binary = arguments.value("--broker")?;
+    let clients = arguments.value("--clients")?.map(PathBuf::from);
     let port = arguments.value("--port")?.map_or(Ok(19860), |port| port.parse())?;
     arguments.finish()?;
     let cli = verify::command_line(binary.as_deref())?;
@@ -108,9 +117,16 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     let sandbox = Sandbox::current()?;
     // A build may need the network, so it comes before the sandbox.
     if sandbox.is_none() {
-        Programs::build(Client::writers(brokers), with_transactions)?;
+        if clients.is_none() {
+            Programs::build(Client::writers(brokers), with_transactions)?;
+        }
         if brokers > 1 {
             let reason = if wants_proxy { anyhow!("--proxy") } else { Sandbox::enter() };
+            if is_secure {
+                // The proxy knows a follower by its client id.
+                return Err(reason
+                    .context("--secure needs namespaces, because a proxy cannot look into TLS"));
+            }
             println!("SKIPPED: full disks need namespaces, and a proxy cuts the links: {reason:#}");
             blows = blows.without_sandbox()?;
         }
@@ -119,6 +135,7 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
         Plan {
             binary,
             cli,
+            clients,
             brokers,
             port,
             seed,
@@ -128,6 +145,7 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
             with_dump,
             with_transactions,
             awaits_sync,
+            is_secure,
         },
         length,
     )
@@ -140,6 +158,8 @@ struct Plan {
     binary: PathBuf,
     /// The command line, which verifies the log folders and moves partitions.
     cli: PathBuf,
+    /// The folder of clients that were built before.
+    clients: Option<PathBuf>,
     brokers: usize,
     port: u16,
     seed: u64,
@@ -150,6 +170,7 @@ struct Plan {
     with_transactions: bool,
     /// Whether every blow waits until all replicas are in sync.
     awaits_sync: bool,
+    is_secure: bool,
 }
 
 /// What the gate draws the moments and the kinds of topics with, the same on every run.
@@ -164,6 +185,7 @@ pub fn bounded(binary: &Path, cli: &Path, port: u16) -> Result<()> {
     let plan = Plan {
         binary: binary.to_owned(),
         cli: cli.to_owned(),
+        clients: None,
         brokers: 1,
         port,
         seed: GATE_SEED,
@@ -173,6 +195,7 @@ pub fn bounded(binary: &Path, cli: &Path, port: u16) -> Result<()> {
         with_dump: false,
         with_transactions: false,
         awaits_sync: false,
+        is_secure: false,
     };
     Programs::build(Client::writers(plan.brokers), plan.with_transactions)?;
     play(plan, |_| Length::Rounds(10))
@@ -180,10 +203,14 @@ pub fn bounded(binary: &Path, cli: &Path, port: u16) -> Result<()> {
 
 fn play(plan: Plan, length: impl FnOnce(Instant) -> Length) -> Result<()> {
     let folder = tempfile::Builder::new().prefix("headwater-chaos-").tempdir()?;
-    let programs = Programs::new(&clients::complaints(folder.path())?)?;
+    let log = clients::complaints(folder.path())?;
+    let programs = match plan.clients.clone() {
+        Some(folder) => Programs { folder, log },
+        None => Programs::new(&log)?,
+    };
     let cluster = match plan.brokers {
         1 => Cluster::alone(&plan.binary, plan.port, folder.path())?,
-        count => Cluster::of(count, &plan.binary, plan.port, folder.path(), plan.sandbox.as_ref())?,
+        _ => Cluster::of(&plan, folder.path())?,
     };
     let (seed, began) = (plan.seed, Instant::now());
     println!("seed {seed}, in {}", folder.path().display());
