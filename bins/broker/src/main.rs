@@ -91,7 +91,10 @@ fn run(arguments: &Arguments) -> Result<Outcome, Failure> {
     for doubt in &server.doubts {
         tracing::warn!("{doubt}");
     }
+    // A bad store or login module is a fault of the configuration. A start logs the warnings itself.
+    let warnings = headwater_broker::check_security(&server).map_err(bad)?;
     if arguments.check {
+        warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         greeting::checked(&server, &folders::check(&server).map_err(bad)?);
         return Ok(Outcome::Stopped);
     }

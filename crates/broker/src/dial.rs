@@ -7,7 +7,7 @@
 use crate::shared::Shared;
 use headwater_client::core::{Address, CallError, ConnectionConfig};
 use headwater_client::names::{Fallback, look_up};
-use headwater_client::{Connection, TcpTransport};
+use headwater_client::{Connection, Security, TcpTransport};
 use headwater_node::{PeerConnection, PeerIdentity};
 use headwater_protocol::Request;
 use headwater_protocol::messages::describe_configs::{
@@ -88,6 +88,7 @@ pub(crate) struct Target {
     pub folders: Vec<DirectoryId>,
     pub connect_timeout: Duration,
     pub receive_buffer_bytes: Option<usize>,
+    pub security: Security,
 }
 
 impl Target {
@@ -102,6 +103,7 @@ impl Target {
             folders: view.image.broker(broker)?.log_dirs.clone(),
             connect_timeout: timeout_ms.map_or(CONNECT_TIMEOUT, Duration::from_millis),
             receive_buffer_bytes: view.settings.replica_socket_receive_buffer_bytes,
+            security: shared.trust.brokers.clone(),
         })
     }
 
@@ -147,7 +149,8 @@ impl Target {
         at: SocketAddr,
         config: ConnectionConfig,
     ) -> Result<Connection, PeerError> {
-        let transport = TcpTransport::pinned(at, self.receive_buffer_bytes);
+        let transport =
+            self.security.clone().over(TcpTransport::pinned(at, self.receive_buffer_bytes));
         let connection = Connection::open(
             &transport,
             &self.address,
@@ -212,6 +215,7 @@ pub(crate) mod tests {
             folders: Vec::new(),
             connect_timeout: Duration::from_secs(300),
             receive_buffer_bytes: None,
+            security: Security::default(),
         }
     }
 

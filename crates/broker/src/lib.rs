@@ -62,6 +62,7 @@ mod shared;
 mod socket;
 mod start;
 pub mod testing;
+mod trust;
 mod volumes;
 mod worker;
 
@@ -74,4 +75,6 @@ pub use rehearsal::{StartCheck, check_log_folders, check_start};
 #[doc(hidden)]
 pub use security::check_certificates;
 pub use start::StartError;
+#[doc(hidden)]
+pub use trust::check_security;
 pub use volumes::use_kafka_volume;

@@ -10,6 +10,7 @@ use crate::first_users;
 use crate::minimum;
 use crate::shared::Shared;
 use crate::start::{Prepared, StartError, endpoints};
+use crate::trust::guards;
 use headwater_controller::core::SnapshotEvery;
 use headwater_controller::first_start::Profile;
 use headwater_controller::{
@@ -130,15 +131,13 @@ pub(crate) fn start_controller(
                 let is_news = is_registered(shared);
                 follow(shared, committed, is_news);
             };
+            let mut network = quorum_network(server, listeners);
+            (network.credentials, network.guards) =
+                (shared.trust.controllers.clone(), guards(shared)?);
             shared.applier.start(shared, apply).map_err(StartError::Thread)?;
             let on_committed =
                 Box::new(move |committed: &Committed| follower.applier.apply(committed.clone()));
-            ControllerHandle::start_member_with(
-                options,
-                member,
-                quorum_network(server, listeners),
-                on_committed,
-            )?
+            ControllerHandle::start_member_with(options, member, network, on_committed)?
         }
     };
     let directory = shared.node.folders().first().map_or(DirectoryId::ZERO, |one| one.id());

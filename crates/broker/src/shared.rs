@@ -15,6 +15,7 @@ use crate::peers::Peers;
 use crate::places::Places;
 use crate::repeats::Repeats;
 use crate::security::{Certificates, reload};
+use crate::trust::Trust;
 use headwater_controller::ControllerHandle;
 use headwater_metadata::command::{Command, CommandError, CommandReply};
 use headwater_node::{Ask, Asker, Due, Node, Outbox, Pool, Shell, Task, Ticket, Wake};
@@ -64,6 +65,7 @@ pub(crate) struct Shared {
     pub appointments: Appointments,
     /// Reaches other brokers.
     pub peers: Peers,
+    pub trust: Trust,
     /// Connections that were refused, or closed because of what came over them.
     pub refused: AtomicU64,
     /// Automatic creations of topics that the controller has refused.

@@ -17,6 +17,7 @@ use crate::places::Places;
 use crate::repeats::Repeats;
 use crate::security::Certificates;
 use crate::shared::Shared;
+use crate::trust::Trust;
 use headwater_log::{
     Completion, Disk, DiskOptions, FolderError, FolderOptions, LogFolder, RealDisk,
 };
@@ -144,6 +145,8 @@ pub(crate) fn prepare(
     let certificates = Certificates::load(&server).map_err(StartError::CannotJoin)?;
     certificates.warnings(&server).iter().for_each(|text| tracing::warn!("{text}"));
     let logins = Logins::new(&server).map_err(StartError::CannotJoin)?;
+    let trust = Trust::new(&server, &certificates, &logins).map_err(StartError::CannotJoin)?;
+    trust.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     // Ports first: nothing is written where the broker could not serve anyway.
     let backlog = BrokerConfig::resolve(Layers::at_start(&server)).socket_listen_backlog_size;
     let listeners = server
@@ -213,6 +216,7 @@ pub(crate) fn prepare(
         places: Places::default(),
         appointments: Appointments::default(),
         peers: Peers::default(),
+        trust,
         refused: AtomicU64::new(0),
         uncreated: AtomicU64::new(0),
         repeats: Repeats::default(),

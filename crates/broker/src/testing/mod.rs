@@ -25,7 +25,7 @@
 mod cluster;
 mod disk;
 mod files;
-mod port;
+pub(crate) mod port;
 mod refusal;
 mod security;
 mod wait;

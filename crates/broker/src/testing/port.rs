@@ -9,7 +9,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 /// A socket that is bound and does not listen keeps the system from giving the port to anybody who
 /// asks for a free one, and lets the broker, which binds it by name, listen there.
 #[derive(Debug)]
-pub(super) struct Port {
+pub(crate) struct Port {
     pub number: u16,
     /// Elsewhere than on Linux it would keep the broker out as well.
     #[cfg(target_os = "linux")]

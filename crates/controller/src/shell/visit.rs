@@ -186,7 +186,7 @@ async fn ask(
         };
         calls.spawn(async move {
             let outcome = timeout(patience, target.visit(patience)).await;
-            (target.address, outcome.unwrap_or(Err(Unreached::Silent)))
+            (target.address, outcome.unwrap_or(Err(Unreached::NoController)))
         });
     }
     let is_ours =

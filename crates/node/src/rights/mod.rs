@@ -13,7 +13,9 @@ use crate::call::Call;
 use crate::context::RequestContext;
 use crate::node::{Node, View};
 use headwater_metadata::config::ServerConfig;
+use headwater_metadata::image::Image;
 use headwater_security::acl::{self, Access, Acls, CLUSTER, Policy, ResourceType, WILDCARD};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 pub(crate) struct Rights {
@@ -49,6 +51,25 @@ impl Rights {
 }
 
 impl Node {
+    /// Whether the ACLs let a caller use the controller listener. It takes the controller's own metadata, because the
+    /// node catches up through that listener.
+    #[doc(hidden)]
+    pub fn allows_member(&self, principal: &str, peer: IpAddr, image: &Image) -> bool {
+        let Some(policy) = &self.rights.policy else { return true };
+        let access = Access::new(
+            principal,
+            peer,
+            acl::Operation::ClusterAction,
+            ResourceType::Cluster,
+            CLUSTER,
+        );
+        let decision = policy.decide(image.cluster_id().map(|_| image.acls()), &access);
+        if !decision.is_allowed() {
+            self.rights.denied.note(&access, decision);
+        }
+        decision.is_allowed()
+    }
+
     /// The accesses that the ACLs have denied.
     #[doc(hidden)]
     pub fn denied_accesses(&self) -> &Audit {

@@ -1,0 +1,230 @@
+//! Real clusters whose nodes use TLS and log in to each other.
+
+use super::check_security;
+use crate::ServerConfig;
+use crate::metadata::insist;
+use crate::testing::port::Port;
+use crate::testing::{TestBroker, TestCluster};
+use headwater_client::Security;
+use headwater_controller::grpc::{FollowRequest, Peer};
+use headwater_controller::recovery::Recovery;
+use headwater_controller::shell::OtherControllers;
+use headwater_log::{DiskOptions, RealDisk};
+use headwater_metadata::command::Command;
+use headwater_metadata::extension::Extension;
+use headwater_producer::{Producer, Record};
+use headwater_security::acl::{
+    Acl, CLUSTER, Fields, Operation, PatternType, Permission, ResourceType,
+};
+use headwater_security::issue::Authority;
+use headwater_types::{BrokerId, ErrorCode, Uuid};
+use std::sync::Arc;
+use std::time::SystemTime;
+
+type Settings = Vec<(String, String)>;
+
+const ACLS: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required \
+                     username=node password=secret user_node=secret;";
+const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required username=node password=secret;";
+
+fn lines(text: &str) -> Settings {
+    let pairs = text.lines().filter_map(|line| line.trim().split_once('='));
+    pairs.map(|(name, value)| (name.to_owned(), value.replace('|', "\n"))).collect()
+}
+
+fn authority() -> Authority {
+    Authority::new("authority", SystemTime::now()).unwrap()
+}
+
+/// The lines with a new certificate of `issuer`, and with trust in `trusted`.
+fn stores(issuer: &Authority, name: &str, trusted: &Authority) -> String {
+    let own = issuer.issue(name, &["127.0.0.1"]).unwrap();
+    let [key, chain, trusted] =
+        [own.key(), own.certificate(), trusted.certificate()].map(|pem| pem.replace('\n', "|"));
+    format!(
+        "ssl.keystore.type=PEM\nssl.truststore.type=PEM\nssl.keystore.key={key}\n\
+         ssl.keystore.certificate.chain={chain}\nssl.truststore.certificates={trusted}\n"
+    )
+}
+
+fn start(text: &str) -> TestCluster {
+    TestCluster::start_with(
+        3,
+        lines(text).iter().map(|(name, value)| (name.as_str(), value.as_str())),
+    )
+}
+
+/// Writes a record that two replicas must have.
+async fn write(cluster: &TestCluster, client: &str) {
+    let text =
+        format!("bootstrap.servers={}\ndelivery.timeout.ms=300000\n{client}", cluster.bootstrap());
+    let producer = Producer::from_properties(lines(&text)).unwrap();
+    producer.send(Record::to("t").value("v")).await.unwrap().await.unwrap();
+}
+
+/// Sends a command as a tool does for a stopped node. Returns the reason if the controllers reject the tool.
+fn rejection(stopped: &TestBroker, client: &str) -> Option<String> {
+    let disk = Arc::new(RealDisk::start(DiskOptions::default()).unwrap());
+    let recovery = Recovery::open(disk, stopped.folder(), BrokerId(3), Uuid([1; 16]), 0).unwrap();
+    let security = Security::from_properties(lines(client)).unwrap();
+    let mut others = OtherControllers::of(&recovery).unwrap().with_security(security);
+    assert!(!others.running().unwrap().is_empty(), "a controller passes for stopped");
+    // An election may take long on a loaded machine.
+    for _ in 0..30 {
+        match others.submit(&Command::DescribeQuorum) {
+            Ok(_) => return None,
+            Err(error) if error.code == ErrorCode::ClusterAuthorizationFailed => {
+                return error.message;
+            }
+            Err(_) => {}
+        }
+    }
+    panic!("no controller answers");
+}
+
+#[tokio::test]
+async fn nodes_with_certificates_replicate_and_the_controllers_reject_all_others() {
+    let (ours, theirs) = (authority(), authority());
+    let mut cluster = start(&format!(
+        "{}listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:SSL
+         ssl.client.auth=required\n{ACLS}\nsuper.users=User:CN=node\nmin.insync.replicas=2",
+        stores(&ours, "node", &ours)
+    ));
+    let client = |issuer, name, trusted| stores(issuer, name, trusted) + "security.protocol=SSL";
+    write(&cluster, &client(&ours, "node", &ours)).await;
+    cluster.broker(3).stop();
+    let tool = client(&ours, "tool", &ours);
+    for (client, expected) in [
+        (&String::new(), "demands TLS"),
+        (&client(&theirs, "node", &ours), "alert"),
+        (&client(&ours, "node", &theirs), "certificate"),
+        (&tool, "User:CN=tool lacks CLUSTER_ACTION"),
+    ] {
+        let reason = rejection(cluster.broker(3), client).unwrap();
+        assert!(reason.contains(expected), "{reason}");
+    }
+    let right = Acl::from_fields(Fields {
+        resource_type: ResourceType::Cluster.code(),
+        name: CLUSTER,
+        pattern: PatternType::Literal.code(),
+        principal: "User:CN=tool",
+        host: "127.0.0.1",
+        operation: Operation::ClusterAction.code(),
+        permission: Permission::Allow.code(),
+    });
+    let (shared, grant) =
+        (cluster.broker(1).shared(), Extension::CreateAcls(vec![right.unwrap()]).into());
+    insist(&shared, shared.controller.get().unwrap(), &grant).await.unwrap();
+    assert_eq!(rejection(cluster.broker(3), &tool), None);
+}
+
+#[tokio::test]
+async fn nodes_log_in_by_scram_before_the_metadata_has_a_user() {
+    let mut cluster = start(&format!(
+        "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT
+         sasl.enabled.mechanisms=PLAIN
+         listener.name.plaintext.plain.sasl.jaas.config={PLAIN}
+         listener.name.controller.sasl.enabled.mechanisms=SCRAM-SHA-256
+         listener.name.controller.scram-sha-256.sasl.jaas.config={SCRAM}
+         {ACLS}\nsuper.users=User:node\nmin.insync.replicas=2"
+    ));
+    cluster.add_broker();
+    let client = |mechanism, user, password| {
+        format!(
+            "security.protocol=SASL_PLAINTEXT\nsasl.mechanism={mechanism}\nsasl.username={user}\nsasl.password={password}"
+        )
+    };
+    write(&cluster, &client("PLAIN", "node", "secret")).await;
+    cluster.broker(3).stop();
+    let scram = |user, password| client("SCRAM-SHA-256", user, password);
+    for wrong in [
+        String::new(),
+        client("PLAIN", "node", "secret"),
+        scram("node", "guess"),
+        scram("nobody", "secret"),
+    ] {
+        let reason = rejection(cluster.broker(3), &wrong).unwrap();
+        assert!(reason.contains("demands a valid login by SCRAM-SHA-256"), "{reason}");
+    }
+    assert_eq!(rejection(cluster.broker(3), &scram("node", "secret")), None);
+}
+
+#[tokio::test]
+async fn an_anonymous_caller_needs_the_right_too() {
+    let (name, class) = ACLS.split_once('=').unwrap();
+    for (super_users, is_served) in [("User:ANONYMOUS", true), ("User:node", false)] {
+        let mut cluster = TestCluster::start_with(1, [(name, class), ("super.users", super_users)]);
+        let shared = cluster.broker(1).shared();
+        let port = shared.node.server().controller_listeners[0].port;
+        let peer = Peer::new(format!("http://127.0.0.1:{port}")).unwrap();
+        // A loaded machine may let a call time out.
+        while peer.follow(FollowRequest::default()).await.is_err()
+            && shared.node.denied_accesses().total() == 0
+        {}
+        assert_eq!(shared.node.denied_accesses().total() == 0, is_served);
+    }
+}
+
+/// Without `controller.quorum.voters` the nodes take each other's addresses from the metadata.
+#[tokio::test]
+async fn an_open_quorum_rolls_to_a_closed_listener() {
+    let ours = authority();
+    let mut cluster = start(&format!(
+        "{}listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,CLOSED:SASL_SSL
+         sasl.enabled.mechanisms=PLAIN\nlistener.name.closed.plain.sasl.jaas.config={PLAIN}",
+        stores(&ours, "node", &ours)
+    ));
+    let held = [(); 3].map(|()| Port::take().unwrap());
+    let old = [1, 2, 3]
+        .map(|node| cluster.broker(node).shared().node.server().controller_listeners[0].port);
+    let address = |name: &str, node: usize| {
+        format!(
+            "127.0.0.1:{}",
+            if name == "CLOSED" { held[node - 1].number } else { old[node - 1] }
+        )
+    };
+    for names in [&["CONTROLLER", "CLOSED"][..], &["CLOSED", "CONTROLLER"], &["CLOSED"]] {
+        for node in 1..=3 {
+            let broker = cluster.broker(node);
+            let own: Vec<_> =
+                names.iter().map(|name| format!("{name}://{}", address(name, node))).collect();
+            broker
+                .set("listeners", &format!("PLAINTEXT://{},{}", broker.bootstrap(), own.join(",")));
+            broker.set("controller.listener.names", &names.join(","));
+            broker.set("controller.quorum.voters", "");
+            broker.set(
+                "controller.quorum.bootstrap.servers",
+                &[1, 2, 3].map(|node| address(names[0], node)).join(","),
+            );
+            broker.stop();
+            // The other two must be a quorum, whichever listeners they prefer.
+            cluster.wait_until_active();
+            cluster.start_stopped();
+        }
+    }
+    write(&cluster, "").await;
+}
+
+#[test]
+fn a_check_names_an_open_controller_listener_and_a_missing_login() {
+    let check = |protocol: &str, more: &str| {
+        let text = format!(
+            "node.id=1\nprocess.roles=controller\nlisteners=C://:9093\ncontroller.listener.names=C
+             controller.quorum.voters=1@a:9093,2@b:9093\nlistener.security.protocol.map=C:{protocol}
+             sasl.enabled.mechanisms=SCRAM-SHA-256\n{more}"
+        );
+        check_security(&ServerConfig::builder().properties("f", &text).unwrap().build().unwrap())
+    };
+    assert!(check("PLAINTEXT", "").unwrap()[0].contains("can read and change all metadata"));
+    let line = "listener.name.c.scram-sha-256.sasl.jaas.config";
+    assert!(check("SASL_PLAINTEXT", &format!("{line}={SCRAM}")).unwrap()[0].contains("has no TLS"));
+    for (more, expected) in [
+        ("", line),
+        ("sasl.mechanism.controller.protocol=GSSAPI", "Kerberos"),
+        ("sasl.mechanism.controller.protocol=PLAIN", "must be included"),
+    ] {
+        let error = check("SASL_PLAINTEXT", more).unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
+}
