@@ -203,7 +203,12 @@ async fn a_thousand_idle_connections_are_in_nobodys_way() {
 
 #[test]
 fn a_connection_beyond_the_limit_waits_for_a_place() {
-    let broker = headwater_broker::testing::TestBroker::start_with([("max.connections", "1")]);
+    waits_for_a_place("max.connections");
+    waits_for_a_place("listener.name.plaintext.max.connections");
+}
+
+fn waits_for_a_place(limit: &str) {
+    let broker = headwater_broker::testing::TestBroker::start_with([(limit, "1")]);
     let [first, mut second] =
         [0; 2].map(|_| TcpStream::connect(broker.bootstrap()).expect("it listens"));
     second.write_all(&good_frame()).expect("sent");

@@ -22,6 +22,7 @@ mod opening;
 mod ordering;
 mod own_sync;
 mod produce;
+mod quotas;
 mod rights;
 mod roles;
 mod sessions;

@@ -1,6 +1,8 @@
 //! The decisions about ACLs, SCRAM users, quotas and delegation tokens, with Kafka's codes.
 
 mod quotas;
+#[cfg(test)]
+mod tests;
 mod tokens;
 
 use super::topics::duplicates;
@@ -15,7 +17,7 @@ use headwater_security::sasl::SCRAM_ITERATIONS;
 use headwater_types::{ErrorCode, Uuid};
 
 /// Comparisons of a filter with an ACL in one command. The controller sends no heartbeats meanwhile.
-const COMPARISONS_MAX: usize = 100_000_000;
+const COMPARISONS_MAX: usize = 10_000_000;
 
 pub(super) fn decide(
     out: &mut Emitter,
@@ -129,8 +131,10 @@ fn create_acl(image: &Image, acl: &Acl) -> ItemResult<Option<Record>> {
 fn delete_acls(out: &mut Emitter, filters: &[AclFilter]) -> Result<Reply, CommandError> {
     check_item_count(filters.len())?;
     let before = out.image().acls().clone();
-    if filters.len().saturating_mul(before.len()) > COMPARISONS_MAX {
-        return Err(invalid("The request has too many filters for the ACLs of this cluster."));
+    // The index finds the ACLs of a name without a scan.
+    let scans = filters.iter().filter(|filter| filter.name.is_none()).count();
+    if scans.saturating_mul(before.len()) > COMPARISONS_MAX {
+        return Err(invalid("The request has too many filters without a resource name."));
     }
     let mut lists = Vec::with_capacity(filters.len());
     let mut room = RECORDS_PER_COMMAND_MAX;
