@@ -57,13 +57,9 @@ const AT_ONCE: Setting<'static> = ("group.initial.rebalance.delay.ms", "0");
 
 const FOUR: &[Setting<'static>] = &[("num.partitions", "4"), AT_ONCE];
 
-/// An authorizer that allows all on resources without ACLs.
-const OPEN_ACLS: &[Setting<'static>] = &[
-    ("num.partitions", "4"),
-    AT_ONCE,
-    ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
-    ("allow.everyone.if.no.acl.found", "true"),
-];
+const AUTHORIZER: Setting<'static> =
+    ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
+const OPEN_WITHOUT_ACLS: Setting<'static> = ("allow.everyone.if.no.acl.found", "true");
 
 pub(super) const BASE: Round = Round {
     name: "",
@@ -428,13 +424,47 @@ pub const ROUNDS: &[Round] = &[
         limit_s: 200,
         ..BASE
     },
-    // Too long for the gate: 0081 takes minutes, and the others start a dozen of Kafka's tools.
     Round {
+        // Too long for the gate, because the tests start a dozen of Kafka's tools.
         name: "librdkafka-acls",
         bounded: false,
-        settings: OPEN_ACLS,
-        program: Program::Librdkafka("0081,0109,0115,0119"),
-        limit_s: 1_800,
+        settings: &[("num.partitions", "4"), AT_ONCE, AUTHORIZER, OPEN_WITHOUT_ACLS],
+        program: Program::Librdkafka("0109,0115,0119"),
+        limit_s: 1_200,
+        ..BASE
+    },
+    Round {
+        // The whole test takes minutes. Without a login it would skip the parts about a user's rights.
+        name: "librdkafka-admin-secured",
+        bounded: false,
+        settings: &[
+            ("num.partitions", "4"),
+            AT_ONCE,
+            AUTHORIZER,
+            OPEN_WITHOUT_ACLS,
+            ("super.users", "User:node;User:ANONYMOUS"),
+            ("listener.security.protocol.map", "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT"),
+            ("inter.broker.listener.name", "PLAINTEXT"),
+            ("sasl.enabled.mechanisms", "PLAIN"),
+            ("sasl.mechanism.inter.broker.protocol", "PLAIN"),
+            (
+                "listener.name.plaintext.plain.sasl.jaas.config",
+                "org.apache.kafka.common.security.plain.PlainLoginModule required \
+                 username=node password=secret user_node=secret user_alice=secret;",
+            ),
+        ],
+        program: Program::Librdkafka("0081"),
+        words: &[
+            "--conf",
+            "security.protocol=SASL_PLAINTEXT",
+            "--conf",
+            "sasl.mechanism=PLAIN",
+            "--conf",
+            "sasl.username=alice",
+            "--conf",
+            "sasl.password=secret",
+        ],
+        limit_s: 1_200,
         ..BASE
     },
     RDKAFKA_ROUND,
