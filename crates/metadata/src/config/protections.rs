@@ -67,6 +67,8 @@ pub(super) fn needs_restart(name: &str, value: &str) -> Option<String> {
         store if PER_LISTENER_ONLY.contains(&store) => has_reference(value),
         "listeners" | PROTOCOL_MAP => value.contains("SSL") || value.contains("SASL"),
         PROVIDERS | AUTHORIZER | "principal.builder.class" | "connections.max.reauth.ms" => true,
+        // No listener uses Kerberos, so these protect nothing.
+        kerberos if kerberos.starts_with("sasl.kerberos.") => false,
         other => other.starts_with("ssl.") || other.starts_with("sasl."),
     };
     let why = format!(
