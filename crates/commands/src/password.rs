@@ -24,7 +24,8 @@ pub fn read(path: &Path) -> Result<String, Failure> {
 
 fn line(source: impl Read) -> io::Result<String> {
     let text = io::read_to_string(source.take(PASSWORD_BYTES_MAX as u64 + 1))?;
-    let line = text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
+    // A client's settings drop the blanks around a value too.
+    let line = text.trim_start_matches('\u{feff}').trim();
     if text.len() > PASSWORD_BYTES_MAX || line.is_empty() || line.contains(char::is_control) {
         return Err(io::Error::other(format!(
             "one line of 1 to {PASSWORD_BYTES_MAX} bytes in UTF-8 is expected"
@@ -39,7 +40,7 @@ mod tests {
 
     #[test]
     fn a_password_is_one_line_without_the_marks_of_an_editor() {
-        assert_eq!(line("\u{feff}a b\r\n".as_bytes()).unwrap(), "a b");
+        assert_eq!(line("\u{feff}a b \r\n".as_bytes()).unwrap(), "a b");
         for text in ["", "\n", "a\nb", "a\0b\0"] {
             assert!(line(text.as_bytes()).is_err(), "{text:?}");
         }

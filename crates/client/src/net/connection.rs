@@ -426,13 +426,22 @@ async fn carry(
 ) {
     let mut last = LastRites { shared, ready: Some(ready) };
     let shared = Arc::clone(&last.shared);
+    let logs_in = security.is_some();
+    let reading = async {
+        let error = read(&shared, &mut reader, &mut last.ready).await;
+        if logs_in {
+            // A broker closes right behind its refusal. The login must see the refusal first.
+            tokio::task::yield_now().await;
+        }
+        error
+    };
     let error = tokio::select! {
         // Reading cannot starve the others, because a broker only answers requests that were written.
         biased;
-        error = read(&shared, &mut reader, &mut last.ready) => error,
+        error = login::serve(&shared, security) => error,
+        error = reading => error,
         error = write(&shared) => error,
         error = watch_time(&shared) => error,
-        error = login::serve(&shared, security) => error,
     };
     shared.state.lock().core.close(error);
 }

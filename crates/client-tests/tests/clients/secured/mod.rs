@@ -187,6 +187,10 @@ fn blocking_clients_log_in(site: &Site) {
 }
 
 async fn mistakes_end_with_a_remedy(site: &Site) {
+    // The end of the connection must not overtake the refusal.
+    let once = site.admin(&format!("{ALICE}sasl.password=hunter3\nretries=0"));
+    let error = once.list_topics().await.unwrap_err().to_string();
+    assert!(!error.contains("closed the connection"), "{error}");
     for (common, mistake, words) in MISTAKES {
         let file = format!("{common}{mistake}");
         let (admin, producer) =

@@ -45,7 +45,9 @@ impl AdminClient {
     pub async fn describe_scram_users(
         &self,
     ) -> Result<BTreeMap<String, BTreeMap<ScramHash, i32>>, AdminError> {
-        let request = DescribeUserScramCredentialsRequest { users: None, ..Default::default() };
+        // Null means all users too, but Kafka 4.3.1 never answers if it refuses such a request.
+        let users = Some(Vec::new());
+        let request = DescribeUserScramCredentialsRequest { users, ..Default::default() };
         let response = self
             .ask(request, Subject::Cluster, |all| Some((all.error_code, all.error_message.clone())))
             .await?;
