@@ -165,7 +165,7 @@ async fn half_handshakes_hold_up_nobody_and_time_out() {
         halves.push(send_plain(&broker, HALF).await);
     }
     ask(&mut connect(&broker, security.settings()).await).await.unwrap();
-    broker.set("connections.max.idle.ms", "100");
+    broker.set("connections.max.idle.ms", "500");
     broker.restart();
     assert_eq!(until_closed(send_plain(&broker, HALF).await).await, b"");
     assert_eq!(metric(&broker, "headwater_network_refused_connections_total").await, 1.0);
