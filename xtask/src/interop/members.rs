@@ -5,14 +5,14 @@ use crate::commands;
 use anyhow::Result;
 use std::process::Command;
 
-/// What this machine lacks of it.
-pub fn missing(plan: &Plan) -> Option<String> {
+/// What this machine lacks of Python's clients, Kafka's tools and these programs.
+pub fn missing(plan: &Plan, programs: &[&str]) -> Option<String> {
     let mut probe = Command::new(python(plan));
     probe.args(["-c", "import aiokafka, confluent_kafka, kafka"]);
     if !succeeds(&mut probe) {
         return Some("no Python modules (xtask/interop/install brings them)".to_owned());
     }
-    let programs = ["go", "node"].into_iter().find(|program| !commands::on_path(program));
+    let programs = programs.iter().find(|program| !commands::on_path(program));
     programs.map(|program| format!("no {program}")).or_else(|| no_kafka_tools(plan))
 }
 
@@ -26,7 +26,6 @@ pub fn tell(command: &mut Command, plan: &Plan) -> Result<()> {
     commands::run(&mut commands::cargo(&words)?)?;
     let rdkafka = commands::target_folder()?.join("debug/examples/group_member");
     command.env("FRANZ_GO_MEMBER", franz_go).env("RDKAFKA_MEMBER", rdkafka);
-    command.env("KAFKAJS_FOLDER", plan.state.join("node"));
     if let Some(home) = kafka_home(plan) {
         command.env("KAFKA_HOME", home);
     }

@@ -348,6 +348,7 @@ fn command(
         | Program::PythonDriving { script, .. }
         | Program::Process { script }
         | Program::Members { script }
+        | Program::Clients { script }
         | Program::CommandLine { script }
         | Program::Folders { script }
         | Program::KafkaTools { script } => {
@@ -358,7 +359,6 @@ fn command(
         Program::Node { script } => {
             let mut command = Command::new("node");
             command.arg(scripts.join(script)).args(["--bootstrap", bootstrap]);
-            command.env("KAFKAJS_FOLDER", plan.state.join("node"));
             if commands::on_path("kcat") {
                 command.env(
                     "READ_COMMAND",
@@ -378,6 +378,7 @@ fn command(
         command.arg(word.replace("{broker}", &binary));
     }
     command.env("PYTHONDONTWRITEBYTECODE", "1").env_remove("CARGO_TARGET_DIR");
+    command.env("KAFKAJS_FOLDER", plan.state.join("node"));
     command.env("APACHE_KAFKA", plan.suites.join("apache-kafka"));
     if let Some(home) = kafka_home(plan) {
         command.env("KAFKA_HOME", &home).env("KAFKA_PATH", &home);
@@ -436,8 +437,12 @@ fn missing(plan: &Plan, round: &Round) -> Option<String> {
             Some(Kind::Headwater(_)) => Some("no kcat".to_owned()),
             _ => Some("it starts brokers of our own".to_owned()),
         },
+        Program::Clients { .. } => match plan.kind {
+            Some(Kind::Headwater(_)) => members::missing(plan, &["kcat", "node", "openssl"]),
+            _ => Some("it starts brokers of our own".to_owned()),
+        },
         Program::Members { .. } => match plan.kind {
-            Some(Kind::Headwater(_)) => members::missing(plan),
+            Some(Kind::Headwater(_)) => members::missing(plan, &["go", "node"]),
             _ => Some("it starts brokers of our own".to_owned()),
         },
         Program::Folders { .. } => match plan.kind {

@@ -42,6 +42,8 @@ pub enum Program {
     Process { script: &'static str },
     /// The same, with members of groups in every language beside it.
     Members { script: &'static str },
+    /// The same, with Apache Kafka's tools, kcat, and the clients for Python and Node.
+    Clients { script: &'static str },
     /// The same, and Apache Kafka, and both sides' tools on the folders that are left.
     Folders { script: &'static str },
     /// A Python script of ours that drives Apache Kafka's own tools.
@@ -216,6 +218,12 @@ pub const ROUNDS: &[Round] = &[
         ..BASE
     },
     Round { name: "kafkajs", program: Program::Node { script: "round_kafkajs.mjs" }, ..BASE },
+    Round {
+        name: "security",
+        program: Program::Clients { script: "round_security.py" },
+        limit_s: 600,
+        ..BASE
+    },
     Round {
         name: "acls",
         program: Program::Folders { script: "round_acls.py" },
