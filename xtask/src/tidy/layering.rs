@@ -5,7 +5,7 @@ use super::Finding;
 use super::packages::{Kind, Package};
 
 /// Each crate and the crates of ours that it may depend on. What a test needs is not asked about.
-const EDGES: [(&str, &[&str]); 28] = [
+const EDGES: [(&str, &[&str]); 29] = [
     ("headwater-types", &[]),
     ("headwater-history", &["types"]),
     (
@@ -37,6 +37,7 @@ const EDGES: [(&str, &[&str]); 28] = [
     ("headwater-consumer", &["client", "protocol", "types"]),
     ("headwater-producer", &["client", "protocol", "types"]),
     ("headwater-exactly-once", &["consumer", "producer"]),
+    ("headwater-streams", &["client", "consumer", "producer", "protocol", "types"]),
     ("headwater-controller", &["client", "log", "metadata", "protocol", "security", "types"]),
     (
         "headwater-node",
@@ -131,12 +132,13 @@ const PURE: [&str; 11] = [
 ];
 
 /// Crates with a core and a shell: the shell's needs sit behind a feature.
-const FEATURED: [&str; 5] = [
+const FEATURED: [&str; 6] = [
     "headwater-client",
     "headwater-consumer",
     "headwater-controller",
     "headwater-producer",
     "headwater-simulation",
+    "headwater-streams",
 ];
 
 /// Libraries that the command line shares with other programs, and the crates of a terminal, which they may not use.
