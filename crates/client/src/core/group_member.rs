@@ -18,6 +18,7 @@ pub struct GroupMember {
     pub instance_id: Option<String>,
     /// The consumer's next offsets, each with the leader epoch of the record before it.
     positions: BTreeMap<PartitionKey, (i64, LeaderEpoch)>,
+    metadata: BTreeMap<PartitionKey, String>,
 }
 
 impl GroupMember {
@@ -29,6 +30,7 @@ impl GroupMember {
             epoch: -1,
             instance_id: None,
             positions: BTreeMap::new(),
+            metadata: BTreeMap::new(),
         }
     }
 
@@ -36,6 +38,16 @@ impl GroupMember {
     /// it, so that the next consumer notices a truncation (KIP-320). A consumer notes its own positions.
     pub fn set_position(&mut self, partition: PartitionKey, offset: i64, epoch: LeaderEpoch) {
         self.positions.insert(partition, (offset, epoch));
+    }
+
+    /// Notes a text that a transaction stores beside the partition's offset. Kafka Streams keeps its stream time there.
+    pub fn set_metadata(&mut self, partition: PartitionKey, metadata: String) {
+        self.metadata.insert(partition, metadata);
+    }
+
+    /// The text of [`GroupMember::set_metadata`].
+    pub fn metadata(&self, partition: &PartitionKey) -> Option<&str> {
+        self.metadata.get(partition).map(String::as_str)
     }
 
     /// The leader epoch of the record before an offset, or [`LeaderEpoch::NONE`] if the offset is not the noted position.
@@ -48,7 +60,7 @@ impl GroupMember {
 /// A member stays the same while it reads on.
 impl PartialEq for GroupMember {
     fn eq(&self, other: &Self) -> bool {
-        let Self { group, member_id, epoch, instance_id, positions: _ } = self;
+        let Self { group, member_id, epoch, instance_id, positions: _, metadata: _ } = self;
         (group, member_id, epoch, instance_id)
             == (&other.group, &other.member_id, &other.epoch, &other.instance_id)
     }

@@ -201,6 +201,9 @@ impl<B: Brokers> Coordinator<B> {
                     partition_index: key.partition,
                     committed_offset,
                     committed_leader_epoch: member.leader_epoch_before(key, committed_offset).0,
+                    committed_metadata: Some(
+                        member.metadata(key).map(Str::from).unwrap_or_default(),
+                    ),
                     ..Default::default()
                 },
             )

@@ -20,5 +20,5 @@ mod typed;
 pub use blocking::{BlockingProducer, BlockingTransactionalProducer};
 pub use completion::Delivery;
 pub use producer::{CloseError, Producer, TrySendError};
-pub use transaction::{Transaction, TransactionalProducer};
+pub use transaction::{OwnedTransaction, Transaction, TransactionalProducer};
 pub use typed::TypedProducer;

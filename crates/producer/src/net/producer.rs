@@ -2,7 +2,7 @@
 
 use super::completion::Delivery;
 use super::queue::Place;
-use super::shared::{Shared, Threads, Token};
+use super::shared::{Beneath, Shared, Threads, Token};
 use crate::core::{self, Draft, ProduceError, ProducerConfig, Record, Refused};
 use headwater_client::core::{ConfigError, ConnectionConfig};
 use headwater_client::metrics::Metrics;
@@ -147,7 +147,27 @@ impl Producer {
             ..defaults
         };
         let client = Client::with_transport(client, transport);
-        let shared = Shared::start(core(seed), client, runtime, threads);
+        let shared = Shared::start(core(seed), Beneath::Own(client), runtime, threads);
+        Ok(Self { inner: Arc::new(Inner { shared }) })
+    }
+
+    /// A producer on a client that exists: they share connections and metadata. The client's settings for connections count
+    /// instead of the producer's.
+    ///
+    /// # Errors
+    /// As [`Producer::new`].
+    pub fn on(client: Client, config: ProducerConfig) -> Result<Self, ConfigError> {
+        config.check()?;
+        let seed = config.seed.unwrap_or_else(environment::seed);
+        Self::start_on(client, core::Producer::new(config, seed))
+    }
+
+    pub(super) fn start_on(
+        client: Client,
+        core: core::Producer<Token>,
+    ) -> Result<Self, ConfigError> {
+        let runtime = Handle::try_current().map_err(|_| ConfigError::NoRuntime)?;
+        let shared = Shared::start(core, Beneath::Lent(client), runtime, Threads::Lent);
         Ok(Self { inner: Arc::new(Inner { shared }) })
     }
 

@@ -38,6 +38,8 @@ pub(super) struct Shared {
     pub figures: Figures,
     runtime: Handle,
     threads: Threads,
+    /// Whether others use what the client knows of topics.
+    shares_metadata: bool,
     started: Instant,
     /// The timekeeper must wake up earlier.
     earlier: Notify,
@@ -70,6 +72,13 @@ pub(super) enum Threads {
     Own,
 }
 
+/// The client beneath a producer.
+pub(super) enum Beneath {
+    Own(Client),
+    /// Others use it too, so the producer must not make it forget topics.
+    Lent(Client),
+}
+
 /// Who lets the core decide.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Caller {
@@ -83,10 +92,12 @@ impl Shared {
     /// Starts the producer's tasks.
     pub fn start(
         core: core::Producer<Token>,
-        client: Client,
+        client: Beneath,
         runtime: Handle,
         threads: Threads,
     ) -> Arc<Self> {
+        let shares_metadata = matches!(client, Beneath::Lent(_));
+        let (Beneath::Own(client) | Beneath::Lent(client)) = client;
         let shared = Arc::new(Self {
             interceptors: core.config().interceptors.clone(),
             figures: Figures::new(),
@@ -102,6 +113,7 @@ impl Shared {
             client,
             runtime,
             threads,
+            shares_metadata,
             started: Instant::now(),
             earlier: Notify::new(),
             news: Notify::new(),
@@ -369,7 +381,9 @@ impl Drop for LastRites {
 
 async fn refresh(shared: Arc<Shared>, topics: Vec<String>) {
     // Topics that the producer has forgotten are forgotten here as well.
-    shared.client.update_cluster(|cluster| cluster.with_topics_only(&topics));
+    if !shared.shares_metadata {
+        shared.client.update_cluster(|cluster| cluster.with_topics_only(&topics));
+    }
     let outcome = shared.client.refresh(&MetadataRequestFor::TopicsToWrite(topics)).await;
     if let Err(error) = &outcome {
         tracing::debug!(%error, "the cluster cannot be asked about its topics");

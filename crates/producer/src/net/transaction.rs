@@ -3,6 +3,10 @@
 //! A transaction is a value. Records are sent and offsets committed through it, and `commit` or `abort` uses it up. So a
 //! program cannot send outside of a transaction, or into one that has ended.
 
+mod owned;
+
+pub use owned::OwnedTransaction;
+
 use super::coordination::{self, Order, Outage, Progress, Work, abortable};
 use super::shared::Threads;
 use super::{Delivery, Producer};
@@ -120,6 +124,21 @@ impl TransactionalProducer {
         let call_timeout = config.producer.request_timeout.min(config.producer.block_max);
         let producer =
             Producer::start_with(&config.producer, Some(call_timeout), core, transport, threads)?;
+        Self::around(producer, config).await
+    }
+
+    /// The same on a client that exists, as [`Producer::on`].
+    ///
+    /// # Errors
+    /// As [`TransactionalProducer::new`].
+    pub async fn on(client: Client, config: TransactionalConfig) -> Result<Self, ConfigError> {
+        config.check()?;
+        let seed = config.producer.seed.unwrap_or_else(headwater_client::environment::seed);
+        let core = core::Producer::transactional(config.clone(), seed);
+        Self::around(Producer::start_on(client, core)?, config).await
+    }
+
+    async fn around(producer: Producer, config: TransactionalConfig) -> Result<Self, ConfigError> {
         // Requests to a coordinator must not wait behind batches.
         let client = producer.client().with_own_connections();
         let coordinator = Coordinator::start(client, &config).await;
