@@ -10,6 +10,9 @@ use headwater_protocol::messages::fetch::{FetchRequest, FetchResponse};
 use headwater_protocol::messages::heartbeat::HeartbeatRequest;
 use headwater_protocol::messages::join_group::JoinGroupRequest;
 use headwater_protocol::messages::leave_group::LeaveGroupRequest;
+use headwater_protocol::messages::streams_group_heartbeat::{
+    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
+};
 use headwater_protocol::messages::sync_group::SyncGroupRequest;
 use headwater_types::{BrokerId, ErrorCode};
 use std::sync::Arc;
@@ -78,7 +81,27 @@ async fn fetch<B: Brokers>(
     connection.call(&request, version, brokers.config().request_timeout + wait).await
 }
 
-async fn coordinate<B: Brokers>(
+/// Sends the request of a [`StreamsMember`](crate::core::membership::StreamsMember) to its coordinator.
+///
+/// # Errors
+/// No answer came.
+pub async fn streams_heartbeat<B: Brokers>(
+    brokers: &B,
+    request: &StreamsGroupHeartbeatRequest,
+) -> Result<StreamsGroupHeartbeatResponse, CallError> {
+    let coordinator = Destination::Coordinator { group: request.group_id.to_string() };
+    let answer = headwater_client::calls::call(brokers, &coordinator, request).await;
+    if !answer.as_ref().is_ok_and(|answer| answer.error_code == 0) {
+        brokers.update_cluster(|cluster| cluster.without_coordinator(&request.group_id));
+    }
+    answer
+}
+
+/// Sends a member's request to the coordinator of its group.
+///
+/// # Errors
+/// No answer came.
+pub async fn coordinate<B: Brokers>(
     brokers: &B,
     group: &str,
     call: GroupCall,

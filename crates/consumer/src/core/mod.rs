@@ -15,6 +15,7 @@ mod fetcher;
 mod group;
 mod interceptor;
 pub mod limits;
+pub mod membership;
 mod missing;
 mod offsets;
 mod ownership;

@@ -175,6 +175,20 @@ impl Consumer {
         self.handle.change(|core| core.assign(partitions));
     }
 
+    /// Reads these partitions beside those that were assigned before, which keep their fetched records. A subscription ends.
+    pub fn assign_more(&mut self, partitions: impl IntoIterator<Item = (TopicPartition, StartAt)>) {
+        let partitions: Vec<_> = partitions.into_iter().collect();
+        if !self.handle.shared.state.lock().core.is_assigned() {
+            self.let_go();
+        }
+        self.handle.change(|core| core.assign_more(partitions));
+    }
+
+    /// Stops reading a partition that was assigned, without a commit. The partitions of a subscription stay.
+    pub fn unassign(&mut self, partition: &TopicPartition) {
+        self.handle.change(|core| core.unassign(partition));
+    }
+
     /// Gives all partitions up, and leaves the group. What was read is done: it is committed first, where
     /// the consumer does that by itself.
     pub fn unsubscribe(&mut self) {

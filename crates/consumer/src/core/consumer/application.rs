@@ -20,6 +20,21 @@ impl Consumer {
     pub fn assign(&mut self, partitions: impl IntoIterator<Item = (TopicPartition, StartAt)>) {
         self.turn_away();
         self.source = Source::Assigned;
+        self.assign_more(partitions);
+    }
+
+    /// Stops reading a partition that was assigned. The partitions of a subscription stay.
+    pub fn unassign(&mut self, partition: &TopicPartition) {
+        if matches!(self.source, Source::Assigned) {
+            self.positions.remove(partition);
+        }
+    }
+
+    /// Reads these partitions beside those that were assigned before. A subscription ends.
+    pub fn assign_more(&mut self, partitions: impl IntoIterator<Item = (TopicPartition, StartAt)>) {
+        if !matches!(self.source, Source::Assigned) {
+            return self.assign(partitions);
+        }
         for (partition, start) in partitions {
             self.add(partition, start);
         }
@@ -310,6 +325,11 @@ impl Consumer {
     /// The offset of the next record that the application gets of a partition, where that is known.
     pub fn position(&self, partition: &TopicPartition) -> Option<i64> {
         Some(self.positions.get(partition)?.next?.offset)
+    }
+
+    /// Whether the application has assigned the partitions.
+    pub fn is_assigned(&self) -> bool {
+        matches!(self.source, Source::Assigned)
     }
 
     /// Names the application's present reading of a partition. The number changes with each seek, and when

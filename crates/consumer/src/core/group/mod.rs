@@ -77,7 +77,7 @@ pub enum GroupAnswer {
 
 impl GroupAnswer {
     /// The API that this answers.
-    fn api(&self) -> ApiKey {
+    pub(super) fn api(&self) -> ApiKey {
         match self {
             Self::ConsumerHeartbeat(_) => ConsumerGroupHeartbeatRequest::KEY,
             Self::Join(_) => JoinGroupRequest::KEY,
@@ -188,7 +188,7 @@ pub(crate) fn unserved(
 }
 
 /// The coordinator's no, in words.
-fn refused(api: ApiKey, group: &str, code: i16, message: Option<&Str>) -> ConsumerError {
+pub(super) fn refused(api: ApiKey, group: &str, code: i16, message: Option<&Str>) -> ConsumerError {
     let subject = Subject::Group(group.to_owned());
     let message = message.map(|text| text.to_string()).filter(|text| !text.is_empty());
     Refusal { api, broker: None, subject, code, message }.into()

@@ -1,0 +1,268 @@
+//! StreamsGroupHeartbeat (KIP-1071): the coordinator assigns tasks, and the member reports those that it holds.
+//!
+//! The member reports a task from the moment when it is assigned until the caller has confirmed an assignment without it.
+//! Otherwise the coordinator could give a task away that the caller is just starting.
+
+use super::unless_passing;
+use crate::core::ConsumerError;
+use crate::core::group::refused;
+use headwater_client::core::{Backoff, CallError, GroupMember, SendError};
+use headwater_protocol::Request;
+use headwater_protocol::messages::streams_group_heartbeat::{
+    EndpointToPartitions, Status, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
+    TaskIds,
+};
+use headwater_protocol::wire::Str;
+use headwater_types::ErrorCode;
+use std::collections::BTreeSet;
+
+/// After a change the next heartbeat comes so soon, because more changes follow in a rebalance. The pause then grows by half.
+const QUICK_MS: u64 = 50;
+
+/// Tasks, each as its subtopology and partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TaskSet {
+    /// The member processes these.
+    pub active: BTreeSet<(Str, i32)>,
+    /// The member keeps a copy of their state.
+    pub standby: BTreeSet<(Str, i32)>,
+}
+
+/// News for the caller of a [`StreamsMember`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum StreamsEvent {
+    /// Give up all other tasks, and call [`StreamsMember::confirm`].
+    Assigned(TaskSet),
+    /// Others may have the tasks already. Drop them without a commit. The member joins again.
+    Lost,
+    /// The broker has no streams groups.
+    Unsupported,
+}
+
+/// A member of a streams group.
+#[derive(Debug)]
+pub struct StreamsMember {
+    join: StreamsGroupHeartbeatRequest,
+    epoch: i32,
+    target: Option<TaskSet>,
+    held: TaskSet,
+    /// An answer was lost. Apache Kafka names an assignment only once, or to a member that joins.
+    may_have_missed: bool,
+    status: Vec<Status>,
+    endpoints: Option<Vec<EndpointToPartitions>>,
+    endpoints_epoch: i32,
+    pause_ms: u64,
+    due_ms: u64,
+    backoff: Backoff,
+}
+
+impl StreamsMember {
+    /// A member that joins with this request. The member fills in the epochs and the tasks.
+    pub fn new(join: StreamsGroupHeartbeatRequest, backoff: Backoff) -> Self {
+        Self {
+            join,
+            epoch: 0,
+            target: None,
+            held: TaskSet::default(),
+            may_have_missed: false,
+            status: Vec::new(),
+            endpoints: None,
+            endpoints_epoch: -1,
+            pause_ms: QUICK_MS,
+            due_ms: 0,
+            backoff,
+        }
+    }
+
+    /// The time of the next request.
+    pub fn due_ms(&self) -> u64 {
+        self.due_ms
+    }
+
+    /// The next request.
+    pub fn request(&self) -> StreamsGroupHeartbeatRequest {
+        StreamsGroupHeartbeatRequest {
+            member_epoch: self.epoch,
+            endpoint_information_epoch: self.endpoints_epoch,
+            active_tasks: Some(to_wire(&self.held.active)),
+            standby_tasks: Some(to_wire(&self.held.standby)),
+            warmup_tasks: Some(Vec::new()),
+            ..if self.epoch == 0 { self.join.clone() } else { self.farewell() }
+        }
+    }
+
+    /// The last request of a member that leaves.
+    pub fn farewell(&self) -> StreamsGroupHeartbeatRequest {
+        let (group_id, member_id) = (self.join.group_id.clone(), self.join.member_id.clone());
+        StreamsGroupHeartbeatRequest { group_id, member_id, member_epoch: -1, ..Default::default() }
+    }
+
+    /// The caller has no tasks beside those of the newest [`StreamsEvent::Assigned`].
+    pub fn confirm(&mut self) {
+        if let Some(target) = self.target.as_ref().filter(|target| **target != self.held) {
+            (self.held, self.due_ms) = (target.clone(), 0);
+        }
+    }
+
+    /// Takes the outcome of the last request.
+    ///
+    /// # Errors
+    /// The coordinator has refused the member. If the caller goes on, the member retries.
+    pub fn answered(
+        &mut self,
+        now_ms: u64,
+        outcome: Result<StreamsGroupHeartbeatResponse, CallError>,
+    ) -> Result<Option<StreamsEvent>, ConsumerError> {
+        self.due_ms = now_ms.saturating_add(self.backoff.failed());
+        let error = match outcome {
+            Err(CallError::Send { cause: SendError::Unsupported(_), .. }) => {
+                return Ok(Some(StreamsEvent::Unsupported));
+            }
+            Err(error) => error.into(),
+            Ok(answer) => match ErrorCode::from_code(answer.error_code) {
+                Some(ErrorCode::None) => return Ok(self.accepted(now_ms, answer)),
+                Some(ErrorCode::UnsupportedVersion) => return Ok(Some(StreamsEvent::Unsupported)),
+                Some(
+                    ErrorCode::UnknownMemberId
+                    | ErrorCode::FencedMemberEpoch
+                    | ErrorCode::GroupIdNotFound,
+                ) if self.epoch != 0 => return Ok(Some(self.lose())),
+                _ => refused(
+                    StreamsGroupHeartbeatRequest::KEY,
+                    &self.join.group_id,
+                    answer.error_code,
+                    answer.error_message.as_ref(),
+                ),
+            },
+        };
+        self.may_have_missed = self.epoch != 0;
+        unless_passing(error)
+    }
+
+    /// The name under which the member commits offsets, once it has joined.
+    pub fn identity(&self) -> Option<GroupMember> {
+        let mut member = GroupMember::outside(&*self.join.group_id);
+        (member.member_id, member.epoch) = (self.join.member_id.to_string(), self.epoch);
+        (self.epoch != 0).then_some(member)
+    }
+
+    /// The coordinator's remarks, such as missing topics.
+    pub fn status(&self) -> &[Status] {
+        &self.status
+    }
+
+    /// The partitions behind each instance's endpoint, if they have changed since the last call.
+    pub fn take_endpoints(&mut self) -> Option<Vec<EndpointToPartitions>> {
+        self.endpoints.take()
+    }
+
+    fn accepted(
+        &mut self,
+        now_ms: u64,
+        answer: StreamsGroupHeartbeatResponse,
+    ) -> Option<StreamsEvent> {
+        self.backoff.succeeded();
+        if std::mem::take(&mut self.may_have_missed) && answer.active_tasks.is_none() {
+            return Some(self.lose());
+        }
+        let target = answer.active_tasks.map(|active| TaskSet {
+            active: from_wire(active),
+            standby: from_wire(answer.standby_tasks.unwrap_or_default()),
+        });
+        let target = target.filter(|target| Some(target) != self.target.as_ref());
+        let has_changed = target.is_some() || answer.member_epoch != self.epoch;
+        let interval_ms = u64::from(answer.heartbeat_interval_ms.unsigned_abs());
+        self.pause_ms = if has_changed {
+            QUICK_MS
+        } else {
+            (self.pause_ms * 3 / 2).min(interval_ms).max(QUICK_MS)
+        };
+        (self.epoch, self.due_ms) = (answer.member_epoch, now_ms.saturating_add(self.pause_ms));
+        self.status = answer.status.unwrap_or_default();
+        if answer.partitions_by_user_endpoint.is_some() {
+            (self.endpoints, self.endpoints_epoch) =
+                (answer.partitions_by_user_endpoint, answer.endpoint_information_epoch);
+        }
+        let target = self.target.insert(target?);
+        self.held.active.extend(target.active.iter().cloned());
+        self.held.standby.extend(target.standby.iter().cloned());
+        Some(StreamsEvent::Assigned(target.clone()))
+    }
+
+    fn lose(&mut self) -> StreamsEvent {
+        (self.epoch, self.endpoints_epoch, self.may_have_missed) = (0, -1, false);
+        (self.target, self.held) = (None, TaskSet::default());
+        StreamsEvent::Lost
+    }
+}
+
+fn to_wire(tasks: &BTreeSet<(Str, i32)>) -> Vec<TaskIds> {
+    let mut all: Vec<TaskIds> = Vec::new();
+    for (id, partition) in tasks {
+        match all.last_mut().filter(|last| last.subtopology_id == *id) {
+            Some(last) => last.partitions.push(*partition),
+            None => all.push(TaskIds {
+                subtopology_id: id.clone(),
+                partitions: vec![*partition],
+                ..Default::default()
+            }),
+        }
+    }
+    all
+}
+
+fn from_wire(all: Vec<TaskIds>) -> BTreeSet<(Str, i32)> {
+    all.iter()
+        .flat_map(|ids| {
+            ids.partitions.iter().map(|partition| (ids.subtopology_id.clone(), *partition))
+        })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn answer(
+        member: &mut StreamsMember,
+        code: ErrorCode,
+        active: Option<&[i32]>,
+    ) -> Option<StreamsEvent> {
+        let active_tasks = active
+            .map(|active| vec![TaskIds { partitions: active.to_vec(), ..Default::default() }]);
+        let answer = StreamsGroupHeartbeatResponse {
+            error_code: code.code(),
+            member_epoch: 2,
+            active_tasks,
+            ..Default::default()
+        };
+        member.answered(0, Ok(answer)).unwrap()
+    }
+
+    fn with_two_tasks() -> StreamsMember {
+        let mut member =
+            StreamsMember::new(Default::default(), Backoff::new(Default::default(), 1));
+        assert!(answer(&mut member, ErrorCode::None, Some(&[0, 1])).is_some());
+        member
+    }
+
+    #[test]
+    fn a_task_is_reported_until_the_caller_has_given_it_up() {
+        let mut member = with_two_tasks();
+        assert!(answer(&mut member, ErrorCode::None, Some(&[0])).is_some());
+        assert_eq!(member.request().active_tasks.unwrap()[0].partitions, [0, 1]);
+        member.confirm();
+        assert_eq!(member.request().active_tasks.unwrap()[0].partitions, [0]);
+        assert_eq!(member.due_ms(), 0);
+    }
+
+    #[test]
+    fn a_member_that_may_have_missed_an_assignment_joins_again() {
+        let mut member = with_two_tasks();
+        assert_eq!(answer(&mut member, ErrorCode::NotCoordinator, None), None);
+        assert_eq!(answer(&mut member, ErrorCode::None, None), Some(StreamsEvent::Lost));
+        assert_eq!((member.request().member_epoch, member.identity()), (0, None));
+    }
+}
