@@ -1,1 +1,54 @@
-//! Kafka Streams for Rust.
+//! Kafka Streams for Rust: filter, join, window and count the records of topics.
+//!
+//! A [`Topology`] says what happens to records. `Streams` (feature `net`) runs it on a cluster, and
+//! a [`TestDriver`] runs it without one. Results and changelogs are those of Kafka Streams 4.3.1.
+//!
+//! ```
+//! use headwater_streams::{HOUR, Json, MINUTE, TestDriver, Topology, Tumbling, Windowed};
+//!
+//! #[derive(Clone, serde::Serialize, serde::Deserialize)]
+//! struct Order {
+//!     city: String,
+//!     total: i64,
+//! }
+//!
+//! let mut shop = Topology::new("shop");
+//! shop.stream::<String, Json<Order>>("orders")
+//!     .filter(|_, order| order.total > 0)
+//!     .group_by("by-city", |_, order| order.city.clone())
+//!     .windowed(Tumbling::of(HOUR).grace(MINUTE))
+//!     .count("orders-per-city")
+//!     .to("counts");
+//!
+//! let mut driver = TestDriver::new(&shop)?;
+//! driver.send("orders", "17", Json(Order { city: "Bremen".into(), total: 5 }), 1_000)?;
+//! let counts = driver.read::<Windowed<String>, i64>("counts")?;
+//! assert_eq!((counts[0].key.key.as_str(), counts[0].value), ("Bremen", 1));
+//! # Ok::<(), headwater_streams::BoxError>(())
+//! ```
+
+mod data;
+mod driver;
+mod dsl;
+mod error;
+mod graph;
+mod operators;
+mod store;
+mod task;
+
+pub use data::{Data, Header, InSession, Item, Windowed};
+pub use driver::{DriverError, Record, TestDriver};
+pub use dsl::*;
+pub use error::{BoxError, Failure, OnError, StoreError, TaskError, TopologyError};
+pub use headwater_client::typed::{self, Json, Text};
+pub use task::{Clock, Timer};
+
+/// The parts that a shell needs to run tasks. They have no I/O, clock or threads.
+#[doc(hidden)]
+pub mod core {
+    pub use crate::data::{Data, Header, RawRecord};
+    pub use crate::error::{StoreError, TaskError};
+    pub use crate::graph::{Plan, Subtopology, TopicKind, TopicSpec};
+    pub use crate::store::{ByteStore, Found, MemoryStore, STORE_FORMAT, StoreKind, StoreSpec};
+    pub use crate::task::{Host, Route, Task};
+}

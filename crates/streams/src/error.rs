@@ -1,0 +1,111 @@
+//! The errors of building and of processing, and the rule for bad records.
+
+use crate::typed::FormatError;
+use std::any::Any;
+use std::fmt::Display;
+
+/// Any error of the application's own code.
+pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+/// The rule for a record that cannot be decoded or encoded, or whose closure fails or panics.
+///
+/// The rule applies at the operator that failed. Other branches still get the record, and earlier
+/// operators keep their changes. An error of a store always stops the application.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum OnError {
+    /// The application stops, and does not commit the record.
+    #[default]
+    Fail,
+    /// The application logs the error and counts the record as dropped.
+    Skip,
+    /// As `Skip`, and the record goes to this topic with the `__streams.errors.*` headers.
+    DeadLetter(String),
+}
+
+/// A topology cannot run. The text lists all reasons.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the topology is invalid: {}", .0.join("; "))]
+pub struct TopologyError(pub(crate) Vec<String>);
+
+/// A store cannot be read or written.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct StoreError(String);
+
+impl StoreError {
+    #[doc(hidden)]
+    pub fn new(reason: impl Display) -> Self {
+        Self(reason.to_string())
+    }
+}
+
+/// The kind of a [`TaskError`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Failure {
+    /// A key, a value or a timestamp of the input is invalid.
+    Decode,
+    /// A result has no form as bytes.
+    Encode,
+    /// The application's code returned an error.
+    Process,
+    /// The application's code panicked.
+    Panic,
+    /// A store failed, is full, or holds bytes of another type. No rule skips this.
+    Store,
+}
+
+/// An operator failed. The text names the operator and the record.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}{}", .0.place, .0.reason)]
+pub struct TaskError(pub(crate) Box<Details>);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Details {
+    pub kind: Failure,
+    pub reason: String,
+    /// Empty until the task handles the error.
+    pub place: String,
+}
+
+pub(crate) type Flow<T = ()> = Result<T, TaskError>;
+
+impl TaskError {
+    /// The kind of the error.
+    pub fn kind(&self) -> Failure {
+        self.0.kind
+    }
+
+    #[cold]
+    pub(crate) fn new(kind: Failure, reason: impl Display) -> Self {
+        Self(Box::new(Details { kind, reason: reason.to_string(), place: String::new() }))
+    }
+
+    pub(crate) fn bad_key(error: FormatError) -> Self {
+        Self::new(Failure::Decode, format_args!("the key cannot be decoded: {error}"))
+    }
+
+    pub(crate) fn bad_value(error: FormatError) -> Self {
+        Self::new(Failure::Decode, format_args!("the value cannot be decoded: {error}"))
+    }
+
+    pub(crate) fn bad_state(error: FormatError) -> Self {
+        Self::new(Failure::Store, format_args!("the stored bytes cannot be decoded: {error}"))
+    }
+
+    pub(crate) fn bad_result(error: FormatError) -> Self {
+        Self::new(Failure::Encode, format_args!("the result cannot be encoded: {error}"))
+    }
+
+    /// An error of ours keeps its kind when it passes through the application's code.
+    pub(crate) fn returned(error: BoxError) -> Self {
+        error.downcast().map_or_else(|other| Self::new(Failure::Process, other), |ours| *ours)
+    }
+
+    pub(crate) fn panicked(payload: Box<dyn Any + Send>) -> Self {
+        let text = payload.downcast_ref::<String>().map(String::as_str);
+        let text = text.or(payload.downcast_ref::<&str>().copied()).unwrap_or("no message");
+        Self::new(Failure::Panic, format_args!("panicked: {text}"))
+    }
+}

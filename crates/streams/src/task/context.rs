@@ -1,0 +1,233 @@
+//! The view that an operator has of its task: forwarding, sending, and the error rule.
+
+use super::{Host, Route, Slot, State};
+use crate::data::{Header, RawRecord};
+use crate::error::{Failure, Flow, TaskError};
+use crate::graph::{Node, Plan};
+use std::any::Any;
+use std::mem::replace;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+/// A task frees a larger buffer after use.
+const SPARE_BUFFER_BYTES_MAX: usize = 256 << 10;
+/// An error may quote its input. This cut keeps a dead letter near the size of its record.
+const REASON_CHARS_MAX: usize = 1_000;
+
+/// The input that caused the current work. Results get its headers.
+#[derive(Clone, Copy)]
+pub(crate) struct Origin<'a> {
+    /// `None` in a timer.
+    pub topic: Option<usize>,
+    pub offset: i64,
+    pub record: RawRecord<'a>,
+}
+
+pub(crate) struct Cx<'a> {
+    pub plan: &'a Plan,
+    pub state: &'a mut State,
+    pub(super) host: &'a mut dyn Host,
+    pub origin: Origin<'a>,
+    /// The timestamp of the current record. It is never negative behind a source.
+    pub time: i64,
+    pub(super) node: usize,
+}
+
+impl<'a> Cx<'a> {
+    pub(super) fn new(plan: &'a Plan, state: &'a mut State, host: &'a mut dyn Host) -> Self {
+        let origin = Origin { topic: None, offset: -1, record: RawRecord::default() };
+        Self { plan, state, host, origin, time: 0, node: 0 }
+    }
+
+    /// The same place in the graph, with another record.
+    #[inline]
+    pub fn caused_by<'b>(&'b mut self, origin: Origin<'b>) -> Cx<'b> {
+        Cx {
+            plan: self.plan,
+            state: self.state,
+            host: self.host,
+            origin,
+            time: origin.record.timestamp,
+            node: self.node,
+        }
+    }
+
+    /// The same record, with another timestamp.
+    #[inline]
+    pub fn at(&mut self, time: i64) -> Cx<'_> {
+        Cx { time, ..self.caused_by(self.origin) }
+    }
+
+    #[inline]
+    pub fn node(&self) -> &'a Node {
+        &self.plan.nodes[self.node]
+    }
+
+    pub fn slot(&mut self) -> &mut Slot {
+        &mut self.state.slots[self.node]
+    }
+
+    pub fn topic_name(&self) -> Option<&'a str> {
+        self.origin.topic.map(|topic| self.plan.topics[topic].name.as_str())
+    }
+
+    /// A source accepts a record with this timestamp.
+    #[inline]
+    pub fn accept(&mut self, time: i64) -> Flow {
+        if time < 0 {
+            return Err(TaskError::new(
+                Failure::Decode,
+                format_args!("the timestamp {time} is negative"),
+            ));
+        }
+        self.time = time;
+        self.state.stream_time = self.state.stream_time.max(time);
+        Ok(())
+    }
+
+    /// Gives the largest timestamp that this node has seen, the current one included.
+    pub fn observe(&mut self) -> i64 {
+        let time = &mut self.state.times[self.node];
+        *time = self.time.max(*time);
+        *time
+    }
+
+    /// Counts a record that is late, or lacks a key or a value.
+    pub fn drop_record(&mut self) -> Flow {
+        self.state.dropped += 1;
+        Ok(())
+    }
+
+    /// Gives the item to all children. It fails only if the task has failed.
+    pub fn forward<I: Clone + 'static>(&mut self, item: I) -> Flow {
+        if let Some((last, others)) = self.node().children.split_last() {
+            for child in others {
+                self.call(*child, &mut Some(item.clone()));
+            }
+            self.call(*last, &mut Some(item));
+        }
+        self.outcome()
+    }
+
+    pub fn call(&mut self, node: usize, input: &mut dyn Any) {
+        if let Some(step) = &self.plan.nodes[node].step {
+            self.guard_in(node, |cx| step(cx, input));
+        }
+    }
+
+    /// Applies the error rule to `work` alone, so that the caller can finish its own changes.
+    pub fn guard(&mut self, work: &mut dyn FnMut(&mut Self) -> Flow) -> Flow {
+        self.guard_in(self.node, work);
+        self.outcome()
+    }
+
+    pub(super) fn guard_in(&mut self, node: usize, work: impl FnOnce(&mut Self) -> Flow) {
+        if self.state.failed.is_some() {
+            return;
+        }
+        let caller = replace(&mut self.node, node);
+        match catch_unwind(AssertUnwindSafe(|| work(self))) {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => self.handle(error),
+            Err(payload) => self.handle(TaskError::panicked(payload)),
+        }
+        self.node = caller;
+    }
+
+    #[cold]
+    fn handle(&mut self, mut error: TaskError) {
+        if self.state.failed.is_some() {
+            return;
+        }
+        let (Origin { offset, record, .. }, partition) = (self.origin, self.state.partition);
+        let node = self.node();
+        error.0.reason = error.0.reason.chars().take(REASON_CHARS_MAX).collect();
+        error.0.place = match self.topic_name() {
+            Some(topic) => {
+                format!("{} failed at offset {offset} of {topic}-{partition}: ", node.name)
+            }
+            None => format!("{} failed in partition {partition}: ", node.name),
+        };
+        let never_started = node.wake.is_some() && self.state.timers.starting == Some(self.node);
+        if !self.plan.skips_errors
+            || error.kind() == Failure::Store
+            || self.state.in_host
+            || never_started
+        {
+            self.state.failed = Some(error);
+            return;
+        }
+        self.state.dropped += 1;
+        self.host.skipped(&error);
+        let Some(topic) = self.plan.dead_letters else { return };
+        let facts = [
+            ("exception", Some(format!("headwater_streams::Failure::{:?}", error.kind()))),
+            ("message", Some(error.0.reason.clone())),
+            ("stacktrace", Some(error.to_string())),
+            ("topic", self.topic_name().map(str::to_owned)),
+            ("partition", Some(partition.to_string())),
+            ("offset", Some(offset.to_string())),
+        ];
+        let facts = facts.map(|(name, value)| Header {
+            name: format!("__streams.errors.{name}"),
+            value: value.map(String::into_bytes),
+        });
+        let timestamp = if self.time < 0 { self.state.wall_time } else { self.time };
+        let letter = RawRecord { headers: &[record.headers, &facts].concat(), timestamp, ..record };
+        self.send_record(topic, record.key.map_or(Route::Any, Route::Key), letter);
+    }
+
+    /// Writes a result to the partition of its key.
+    pub fn send(&mut self, topic: usize, key: Option<&[u8]>, value: Option<&[u8]>) {
+        self.send_to(topic, key.map_or(Route::Any, Route::Key), key, value);
+    }
+
+    pub fn send_to(
+        &mut self,
+        topic: usize,
+        route: Route<'_>,
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+    ) {
+        let record =
+            RawRecord { key, value, timestamp: self.time, headers: self.origin.record.headers };
+        self.send_record(topic, route, record);
+    }
+
+    pub(super) fn send_record(&mut self, topic: usize, route: Route<'_>, record: RawRecord<'_>) {
+        if self.state.failed.is_none() {
+            self.state.in_host = true;
+            self.host.send(topic, route, record);
+            self.state.in_host = false;
+        }
+    }
+
+    /// Lends empty buffers that keep their memory between records.
+    pub fn with_buffers<const N: usize, R>(
+        &mut self,
+        work: impl FnOnce(&mut Self, &mut [Vec<u8>; N]) -> R,
+    ) -> R {
+        let mut buffers =
+            std::array::from_fn(|_| self.state.spare_buffers.pop().unwrap_or_default());
+        let result = work(self, &mut buffers);
+        for mut buffer in buffers {
+            if buffer.capacity() <= SPARE_BUFFER_BYTES_MAX {
+                buffer.clear();
+                self.state.spare_buffers.push(buffer);
+            }
+        }
+        result
+    }
+
+    #[inline]
+    pub fn outcome(&self) -> Flow {
+        self.state.failed.as_ref().map_or(Ok(()), |error| Err(error.clone()))
+    }
+
+    /// Ends a piece of work. No operator is running, so the caches can forward.
+    pub(super) fn finish(&mut self) -> Flow {
+        if self.state.cache_bytes > self.state.cache_bytes_max {
+            self.empty_caches();
+        }
+        self.outcome()
+    }
+}

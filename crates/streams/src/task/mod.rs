@@ -1,0 +1,225 @@
+//! A task runs one subtopology for one partition.
+//!
+//! The shell gives it records and the time, and lends it stores and a producer through [`Host`].
+//! After an error the task refuses all work, so the shell cannot commit half of a record.
+
+#![allow(clippy::indexing_slicing, reason = "the plan hands out the indexes of nodes and stores")]
+
+mod cache;
+mod calls;
+mod context;
+mod stores;
+mod timers;
+
+pub(crate) use calls::Finish;
+pub(crate) use context::{Cx, Origin};
+pub(crate) use stores::Update;
+pub use timers::{Clock, Timer};
+
+use crate::data::RawRecord;
+use crate::error::{Failure, Flow, TaskError};
+use crate::graph::Plan;
+use crate::store::{ByteStore, Marks};
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+/// Chooses the partition of a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Route<'a> {
+    /// This partition.
+    Partition(i32),
+    /// The partition that murmur2 gives for these bytes.
+    Key(&'a [u8]),
+    /// The record has no key.
+    Any,
+}
+
+/// The world around a task.
+pub trait Host {
+    /// A store of the task, or a global store.
+    fn store(&mut self, store: usize) -> &mut dyn ByteStore;
+
+    /// Writes a record. The host must not commit if this fails.
+    fn send(&mut self, topic: usize, route: Route<'_>, record: RawRecord<'_>);
+
+    /// The error rule has let the task go on.
+    fn skipped(&mut self, _error: &TaskError) {}
+}
+
+/// The state of one node in one task.
+pub(crate) type Slot = Option<Box<dyn Any + Send>>;
+
+/// One subtopology at work on one partition.
+pub struct Task {
+    plan: Arc<Plan>,
+    state: State,
+}
+
+#[derive(Default)]
+pub(crate) struct State {
+    pub partition: i32,
+    pub stream_time: i64,
+    pub wall_time: i64,
+    pub timers: timers::Timers,
+    dropped: u64,
+    /// The task's own stores. A store comes before the stores that its updates reach.
+    stores: Vec<usize>,
+    /// By store.
+    marks: Vec<Marks>,
+    /// By store.
+    caches: Vec<cache::Cache>,
+    cache_bytes: usize,
+    cache_bytes_max: usize,
+    /// By node.
+    slots: Vec<Slot>,
+    /// By node: the largest timestamp that it has seen.
+    times: Vec<i64>,
+    /// By node.
+    calls: BTreeMap<usize, calls::Calls>,
+    spare_buffers: Vec<Vec<u8>>,
+    /// The host is running, so a panic is not the fault of a record.
+    in_host: bool,
+    failed: Option<TaskError>,
+}
+
+impl Task {
+    /// Starts a task on restored stores. `subtopology` is an index into the plan.
+    pub fn new(
+        plan: &Arc<Plan>,
+        subtopology: usize,
+        partition: i32,
+        stream_time: i64,
+        now: i64,
+        host: &mut dyn Host,
+    ) -> Flow<Self> {
+        let state = State { partition, stream_time, wall_time: now, ..State::default() };
+        let part = &plan.subtopologies[subtopology];
+        Self::start(plan, &part.nodes, State { stores: part.stores.clone(), ..state }, host)
+    }
+
+    /// Starts one task for all subtopologies, as Java's test driver does.
+    pub(crate) fn whole(
+        plan: &Arc<Plan>,
+        stream_time: i64,
+        now: i64,
+        host: &mut dyn Host,
+    ) -> Flow<Self> {
+        let stores = (0..plan.stores.len()).collect();
+        let state = State { stream_time, wall_time: now, stores, ..State::default() };
+        Self::start(plan, &Vec::from_iter(0..plan.nodes.len()), state, host)
+    }
+
+    fn start(
+        plan: &Arc<Plan>,
+        nodes: &[usize],
+        mut state: State,
+        host: &mut dyn Host,
+    ) -> Flow<Self> {
+        state.marks.resize_with(plan.stores.len(), Default::default);
+        state.caches.resize_with(plan.stores.len(), Default::default);
+        state.slots.resize_with(plan.nodes.len(), Default::default);
+        let mut cx = Cx::new(plan, &mut state, host);
+        for store in cx.state.stores.clone() {
+            cx.state.marks[store] = cx.open(store, |open| Marks::load(open.kind, open.bytes))?;
+        }
+        for node in &plan.nodes {
+            let newest = node.stores.iter().map(|store| cx.state.marks[*store].now.newest).max();
+            cx.state.times.push(newest.unwrap_or(0));
+        }
+        // Later processors start first, because a processor may forward while it starts.
+        for &node in nodes.iter().rev() {
+            cx.wake(node, None);
+        }
+        cx.finish()?;
+        Ok(Self { plan: plan.clone(), state })
+    }
+
+    /// Gives the time of a partition's next record, or -1 if the record is bad.
+    pub fn timestamp(&mut self, topic: usize, offset: i64, record: RawRecord<'_>) -> i64 {
+        let Some(node) = self.plan.readers[topic] else { return -1 };
+        let Some(extract) = &self.plan.nodes[node].extract else { return record.timestamp };
+        let slot = &mut self.state.slots[node];
+        catch_unwind(AssertUnwindSafe(|| extract(slot, offset, record).unwrap_or(-1))).unwrap_or(-1)
+    }
+
+    /// Processes a record, and then the timers on stream time.
+    pub fn process(
+        &mut self,
+        topic: usize,
+        offset: i64,
+        record: RawRecord<'_>,
+        host: &mut dyn Host,
+    ) -> Flow {
+        let Some(node) = self.plan.readers[topic] else {
+            return Err(TaskError::new(Failure::Process, "the task does not read this topic"));
+        };
+        let mut cx = Cx::new(&self.plan, &mut self.state, host);
+        cx.caused_by(Origin { topic: Some(topic), offset, record }).call(node, &mut Some(()));
+        cx.run_timers(Clock::Stream);
+        cx.finish()
+    }
+
+    /// Sets the wall clock, and runs its timers.
+    pub fn tick(&mut self, now: i64, host: &mut dyn Host) -> Flow {
+        self.state.wall_time = now;
+        let mut cx = Cx::new(&self.plan, &mut self.state, host);
+        cx.run_timers(Clock::Wall);
+        cx.finish()
+    }
+
+    /// The time of the next timer on the wall clock.
+    pub fn next_tick(&self) -> Option<i64> {
+        self.state.timers.next(Clock::Wall)
+    }
+
+    /// Drives the calls of `map_async`, and forwards their results in order.
+    pub fn poll_calls(&mut self, waker: &mut std::task::Context<'_>, host: &mut dyn Host) -> Flow {
+        let mut cx = Cx::new(&self.plan, &mut self.state, host);
+        while cx.finish_a_call(waker) {
+            cx.finish()?;
+        }
+        Ok(())
+    }
+
+    /// The count of unfinished calls. A commit needs 0 after `flush`.
+    pub fn calls(&self) -> usize {
+        self.state.calls.values().map(calls::Calls::count).sum()
+    }
+
+    /// The task takes no record until a call has finished.
+    pub fn is_full(&self) -> bool {
+        self.state.calls.values().any(calls::Calls::is_full)
+    }
+
+    /// Writes all that the task holds back. This may start calls.
+    pub fn flush(&mut self, host: &mut dyn Host) -> Flow {
+        let mut cx = Cx::new(&self.plan, &mut self.state, host);
+        cx.empty_caches();
+        for index in 0..cx.state.stores.len() {
+            cx.open(cx.state.stores[index], |open| open.save())?;
+        }
+        cx.finish()
+    }
+
+    /// Limits the record cache. With 0 the task forwards every update.
+    pub fn set_cache_bytes(&mut self, bytes: usize) {
+        self.state.cache_bytes_max = bytes;
+    }
+
+    /// The size of the record cache.
+    pub fn cache_bytes(&self) -> usize {
+        self.state.cache_bytes
+    }
+
+    /// The largest timestamp so far, or -1.
+    pub fn stream_time(&self) -> i64 {
+        self.state.stream_time
+    }
+
+    /// Java's `dropped-records-total`.
+    pub fn dropped(&self) -> u64 {
+        self.state.dropped
+    }
+}
