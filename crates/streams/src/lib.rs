@@ -32,7 +32,11 @@ mod driver;
 mod dsl;
 mod error;
 mod graph;
+#[cfg(feature = "net")]
+mod net;
 mod operators;
+#[cfg(feature = "net")]
+mod runtime;
 mod store;
 mod task;
 
@@ -41,6 +45,8 @@ pub use driver::{DriverError, Record, TestDriver};
 pub use dsl::*;
 pub use error::{BoxError, Failure, OnError, StoreError, TaskError, TopologyError};
 pub use headwater_client::typed::{self, Json, Text};
+#[cfg(feature = "net")]
+pub use net::*;
 pub use task::{Clock, Timer};
 
 /// The parts that a shell needs to run tasks. They have no I/O, clock or threads.

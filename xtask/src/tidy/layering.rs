@@ -37,7 +37,7 @@ const EDGES: [(&str, &[&str]); 29] = [
     ("headwater-consumer", &["client", "protocol", "types"]),
     ("headwater-producer", &["client", "protocol", "types"]),
     ("headwater-exactly-once", &["consumer", "producer"]),
-    ("headwater-streams", &["client", "consumer", "producer", "protocol", "types"]),
+    ("headwater-streams", &["client", "consumer", "producer", "types"]),
     ("headwater-controller", &["client", "log", "metadata", "protocol", "security", "types"]),
     (
         "headwater-node",

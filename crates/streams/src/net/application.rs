@@ -1,0 +1,172 @@
+//! The things that the parts of one application share, and the link between a worker and its group member.
+
+use super::config::Settings;
+use super::handle::Control;
+use super::memory::{Memory, Tenant};
+use super::metrics::Report;
+use super::state::{Folder, State};
+use super::{ReadError, StreamsError};
+use crate::core::{Found, Plan, Subtopology};
+use crate::runtime::assignor::Tasks;
+use crate::runtime::layout::{Layout, TaskKey};
+use headwater_client::Client;
+use headwater_client::protocol::messages::streams_group_heartbeat as wire;
+use headwater_consumer::GroupMember;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use tokio::sync::{Notify, oneshot};
+
+pub(super) struct Application {
+    pub id: String,
+    pub plan: Arc<Plan>,
+    /// The plan as the group knows it.
+    pub wire: Vec<wire::Subtopology>,
+    pub settings: Settings,
+    pub client: Client,
+    pub tenant: Tenant,
+    pub folder: Arc<Folder>,
+    pub control: Arc<Control>,
+    pub links: Vec<Arc<Link>>,
+    pub layout: Mutex<Arc<Layout>>,
+    /// Asks for a new look at the cluster's topics.
+    pub topics_in_doubt: Notify,
+    pub endpoint: Option<wire::Endpoint>,
+    pub endpoints: Mutex<Vec<wire::EndpointToPartitions>>,
+    /// The global tables, while they are loaded.
+    pub global: Mutex<Option<State>>,
+    /// The state of tasks that were revoked at that time. The group revokes a standby before it makes the task active.
+    pub parked: Mutex<BTreeMap<TaskKey, (State, u64)>>,
+    pub failure: Mutex<Option<StreamsError>>,
+}
+
+impl Application {
+    pub fn layout(&self) -> Arc<Layout> {
+        Arc::clone(&self.layout.lock())
+    }
+
+    pub fn memory(&self) -> &Arc<Memory> {
+        &self.tenant.0
+    }
+
+    pub fn check_memory(&self) -> Result<(), StreamsError> {
+        self.memory().check().or_else(|_| {
+            self.parked.lock().clear();
+            self.memory().check()
+        })
+    }
+
+    /// A task's subtopology with its index in the plan.
+    pub fn subtopology(&self, task: TaskKey) -> Option<(usize, &Subtopology)> {
+        self.plan
+            .subtopologies
+            .iter()
+            .enumerate()
+            .find(|(_, one)| one.id as usize == task.subtopology)
+    }
+
+    pub fn topic(&self, index: usize) -> &str {
+        self.plan.topics.get(index).map_or("", |topic| &topic.name)
+    }
+
+    pub fn has_global_tables(&self) -> bool {
+        self.plan.stores.iter().any(|store| store.global)
+    }
+
+    /// Closes the application. The first error counts.
+    pub fn fail(&self, error: StreamsError) {
+        self.failure.lock().get_or_insert(error);
+        self.control.close();
+    }
+}
+
+/// The tasks that the group wants a worker to have.
+#[derive(Clone, Default)]
+pub(super) struct Assignment {
+    /// Grows with each change of the tasks.
+    pub version: u64,
+    /// The version that the worker has carried out.
+    pub confirmed: u64,
+    /// Grows when the tasks are lost. A worker must not commit the work of an earlier session.
+    pub session: u64,
+    pub is_settled: bool,
+    pub active: Tasks,
+    pub standby: Tasks,
+    pub member: Option<GroupMember>,
+}
+
+impl Assignment {
+    fn suspend(&mut self) {
+        self.standby.append(&mut self.active);
+        self.is_settled = false;
+    }
+}
+
+/// A read of a store. The owner of the task answers it between two transactions.
+pub(super) struct Query {
+    pub task: TaskKey,
+    pub store: usize,
+    pub key: Vec<u8>,
+    pub reply: oneshot::Sender<Result<Vec<Found>, ReadError>>,
+}
+
+#[derive(Default)]
+pub(super) struct Link {
+    /// The worker's number, from 1.
+    pub number: usize,
+    pub assignment: Mutex<Assignment>,
+    pub queries: Mutex<Vec<Query>>,
+    pub report: Mutex<Report>,
+    /// Wakes the worker.
+    pub worker: Notify,
+    /// Wakes the member.
+    pub member: Notify,
+    /// The member sets it, and the worker clears it in each turn.
+    pub is_silent: AtomicBool,
+}
+
+impl Link {
+    pub fn assign(&self, active: Tasks, standby: Tasks, member: Option<GroupMember>) {
+        self.change(|it| {
+            (it.active, it.standby, it.member, it.is_settled) = (active, standby, member, true)
+        });
+    }
+
+    /// The worker commits, and keeps its tasks as standbys.
+    pub fn suspend(&self) {
+        self.change(Assignment::suspend);
+    }
+
+    /// The worker aborts, and keeps its tasks as standbys.
+    pub fn lose(&self) {
+        self.change(|it| {
+            it.suspend();
+            (it.session, it.member) = (it.session + 1, None);
+        });
+    }
+
+    pub fn confirm(&self, version: u64) {
+        self.assignment.lock().confirmed = version;
+        self.member.notify_one();
+    }
+
+    pub fn is_confirmed(&self) -> bool {
+        let assignment = self.assignment.lock();
+        assignment.confirmed == assignment.version
+    }
+
+    /// Whether the worker has begun a turn since the last call.
+    pub fn take_sign_of_life(&self) -> bool {
+        let was_silent = self.is_silent.swap(true, Ordering::Relaxed);
+        self.worker.notify_one();
+        !was_silent
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Assignment)) {
+        let mut assignment = self.assignment.lock();
+        change(&mut assignment);
+        assignment.version += 1;
+        self.worker.notify_one();
+    }
+}

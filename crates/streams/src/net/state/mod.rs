@@ -1,0 +1,326 @@
+//! The stores of one task, and their file.
+//!
+//! All changes go to memory. The owner saves them only between transactions, together with the offsets of the changelogs. So the
+//! file holds committed state alone. After an abort the owner drops the memory, and restores what the file lacks.
+
+mod blocks;
+mod folder;
+mod restore;
+mod store;
+
+pub(super) use folder::{Claim, Folder};
+pub(super) use restore::{
+    Bounds, bounds, consumer, headers_of, list_offsets, out_of_range, poll_batch, raw,
+};
+
+use super::application::Application;
+use super::memory::{Account, Usage};
+use super::{ReadError, StreamsError, wall_ms};
+use crate::core::{ByteStore, Found, Plan, STORE_FORMAT};
+use crate::runtime::hashed::Hashed;
+use crate::runtime::memtable::Memtable;
+use headwater_client::environment;
+use headwater_consumer::TopicPartition;
+use redb::{Database, ReadableDatabase, TableDefinition};
+use std::fs::File;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use store::Store;
+
+const FILE_FORMAT: u32 = 1;
+
+/// Holds the next offset of each changelog, and under the file's identity the time at which the state was current. No store has this name.
+const OFFSETS: TableDefinition<'_, &str, i64> = TableDefinition::new("/offsets");
+
+/// An application saves before its files lag by so many changelog records, which bounds the restoration after a crash.
+const UNSAVED_RECORDS_MAX: i64 = 4_000_000;
+
+/// A state is rebuilt so often before its disk counts as broken.
+pub(super) const REBUILDS_MAX: u32 = 3;
+
+/// A partition that a store is restored from.
+pub(super) struct Changelog {
+    pub topic: usize,
+    pub partition: TopicPartition,
+    /// The store has all records before this offset.
+    pub next: Option<i64>,
+    store: usize,
+    is_on_disk: bool,
+    saved: i64,
+    end: i64,
+}
+
+struct Entry {
+    index: usize,
+    /// `None` for an in-memory store.
+    table: Option<String>,
+    store: Store,
+}
+
+pub(super) struct State {
+    plan: Arc<Plan>,
+    stores: Vec<Entry>,
+    pub changelogs: Vec<Changelog>,
+    file: Option<Database>,
+    /// The formats, the cluster, the stores and the ids of their changelogs. A file with another identity is foreign.
+    identity: String,
+    saved_ms: i64,
+    /// The last time at which the stores were known to be up to date.
+    current_ms: i64,
+    save_interval_ms: u64,
+    unsaved_records_max: i64,
+    page_cache_bytes: usize,
+    is_damaged: bool,
+    account: Account,
+    /// The last field, so that the file is closed before another thread gets it.
+    claim: Claim,
+}
+
+impl State {
+    /// Opens these stores for one partition, or with `None` for all partitions of their changelogs.
+    pub fn open(
+        application: &Application,
+        claim: Claim,
+        stores: &[usize],
+        partition: Option<i32>,
+    ) -> Result<Self, StreamsError> {
+        let layout = application.layout();
+        let files = application
+            .wire
+            .iter()
+            .filter(|one| !one.state_changelog_topics.is_empty())
+            .flat_map(|one| layout.tasks(one))
+            .count()
+            .max(1);
+        let mut state = Self {
+            plan: Arc::clone(&application.plan),
+            stores: Vec::new(),
+            changelogs: Vec::new(),
+            file: None,
+            identity: format!(
+                "{FILE_FORMAT} {STORE_FORMAT} {} {} {partition:?}",
+                layout.cluster_id, application.id
+            ),
+            saved_ms: 0,
+            current_ms: 0,
+            save_interval_ms: application.settings.save_interval_ms,
+            unsaved_records_max: UNSAVED_RECORDS_MAX / files as i64,
+            page_cache_bytes: application.memory().page_cache_bytes(files),
+            is_damaged: false,
+            account: Account::new(application.memory()),
+            claim,
+        };
+        for (index, spec) in
+            application.plan.stores.iter().enumerate().filter(|(index, _)| stores.contains(index))
+        {
+            let table = (!spec.in_memory).then(|| spec.name.clone());
+            let id = spec.changelog.and_then(|topic| layout.ids.get(application.topic(topic)));
+            state.identity += &format!(" {table:?} {:?} {id:?}", spec.kind);
+            state.stores.push(Entry { index, table, store: Store::new(Memtable::ordered()) });
+            let Some(topic) = spec.changelog else { continue };
+            let name = application.topic(topic);
+            let log = |number| Changelog {
+                topic,
+                partition: TopicPartition::new(name, number),
+                next: None,
+                store: index,
+                is_on_disk: !spec.in_memory,
+                saved: 0,
+                end: 0,
+            };
+            state
+                .changelogs
+                .extend(partition.map_or(0..layout.count(name), |one| one..one + 1).map(log));
+        }
+        state.forget();
+        if state.claim.path().is_some_and(|path| path.exists()) {
+            // redb panics at some files that are too short.
+            match catch_unwind(AssertUnwindSafe(|| state.load())) {
+                Ok(Ok(())) => {}
+                Ok(Err(cause)) if is_refusal(&cause) => return Err(state.failed(cause)),
+                Ok(Err(cause)) => state.wipe(&cause.to_string())?,
+                Err(_) => state.wipe("the file is damaged")?,
+            }
+        }
+        Ok(state)
+    }
+
+    pub fn store(&mut self, index: usize) -> Option<&mut dyn ByteStore> {
+        self.stores.iter_mut().find(|entry| entry.index == index).map(|entry| &mut entry.store as _)
+    }
+
+    pub fn read(&mut self, index: usize, key: &[u8]) -> Result<Vec<Found>, ReadError> {
+        let plan = Arc::clone(&self.plan);
+        let (spec, store) =
+            plan.stores.get(index).zip(self.store(index)).ok_or(ReadError::Unavailable)?;
+        Ok(spec.read(store, key)?)
+    }
+
+    pub fn is_damaged(&self) -> bool {
+        self.is_damaged || self.stores.iter().any(|entry| entry.store.is_damaged)
+    }
+
+    /// The stores have all that their changelogs have now.
+    pub fn mark_current(&mut self, wall_ms: i64) {
+        self.current_ms = wall_ms;
+    }
+
+    /// Counts the stores' memory, and tells whether [`State::save`] is due.
+    pub fn wants_saving(&mut self, wall_ms: i64) -> bool {
+        self.count_memory();
+        let behind = || {
+            self.changelogs
+                .iter()
+                .filter(|log| log.is_on_disk)
+                .map(|log| log.next.unwrap_or(0) - log.saved)
+                .sum::<i64>()
+        };
+        let is_due = || {
+            wall_ms.abs_diff(self.saved_ms) >= self.save_interval_ms
+                || (self.remaining() == 0 && behind() > self.unsaved_records_max)
+                || self.stores.iter().any(|entry| entry.store.wants_saving())
+        };
+        self.account.must_evict() || (self.has_changes() && is_due())
+    }
+
+    /// Writes the changes to the file, and makes room if memory is short. All changes must be committed.
+    pub fn save(&mut self) -> Result<(), StreamsError> {
+        if self.has_changes()
+            && let Err(cause) = self.write()
+        {
+            self.is_damaged = !is_refusal(&cause);
+            return Err(self.failed(cause));
+        }
+        self.count_memory();
+        if self.account.must_evict() {
+            self.evict();
+        }
+        Ok(())
+    }
+
+    /// Frees the memory of the stores on disk. They must be saved.
+    pub fn evict(&mut self) {
+        self.stores
+            .iter_mut()
+            .filter(|entry| entry.table.is_some())
+            .for_each(|entry| entry.store.memtable.clear());
+        self.count_memory();
+    }
+
+    /// Returns to the state of the last save.
+    pub fn roll_back(&mut self) -> Result<(), StreamsError> {
+        self.forget();
+        if self.file.is_some()
+            && let Err(cause) = self.load()
+        {
+            return self.wipe(&cause.to_string());
+        }
+        Ok(())
+    }
+
+    /// Empties the stores and deletes their file.
+    pub fn wipe(&mut self, reason: &str) -> Result<(), StreamsError> {
+        let path = self.claim.path().unwrap_or_default();
+        tracing::warn!(path = %path.display(), reason, "rebuilding the state from its changelogs");
+        self.forget();
+        (self.file, self.is_damaged) = (None, false);
+        if path.exists() {
+            std::fs::remove_file(path).map_err(|cause| self.failed(cause))
+        } else {
+            Ok(())
+        }
+    }
+
+    fn forget(&mut self) {
+        for entry in &mut self.stores {
+            let is_scanned = self.plan.stores.get(entry.index).is_none_or(|spec| spec.is_scanned());
+            entry.store = Store::new(if is_scanned {
+                Memtable::ordered()
+            } else {
+                Memtable::Hashed(Hashed::new(environment::seed()))
+            });
+        }
+        self.changelogs.iter_mut().for_each(|log| (log.next, log.saved) = (None, 0));
+        (self.saved_ms, self.current_ms) = (wall_ms(), wall_ms());
+        self.count_memory();
+    }
+
+    fn has_changes(&self) -> bool {
+        self.stores.iter().any(|entry| entry.table.is_some() && entry.store.has_changes)
+    }
+
+    fn count_memory(&mut self) {
+        let bytes = |on_disk| {
+            self.stores
+                .iter()
+                .filter(|entry| entry.table.is_some() == on_disk)
+                .map(|entry| entry.store.memtable.bytes())
+                .sum()
+        };
+        let pages = if self.file.is_some() { self.page_cache_bytes } else { 0 };
+        self.account.set(Usage { evictable_bytes: bytes(true), fixed_bytes: bytes(false) + pages });
+    }
+
+    /// The first save creates the file.
+    fn file(&mut self) -> Result<&Database, redb::Error> {
+        let mut builder = Database::builder();
+        builder.set_cache_size(self.page_cache_bytes);
+        let file = match (self.file.take(), self.claim.path()) {
+            (Some(file), _) => file,
+            (None, Some(path)) => builder.create_with_backend(blocks::Blocks(
+                File::options().read(true).write(true).create(true).truncate(false).open(path)?,
+            ))?,
+            (None, None) => builder.create_with_backend(redb::backends::InMemoryBackend::new())?,
+        };
+        Ok(self.file.insert(file))
+    }
+
+    fn load(&mut self) -> Result<(), redb::Error> {
+        let read = self.file()?.begin_read()?;
+        let offsets = read.open_table(OFFSETS)?;
+        let foreign =
+            || redb::Error::Corrupted("the file belongs to other topics, stores or formats".into());
+        self.current_ms = offsets.get(&*self.identity)?.ok_or_else(foreign)?.value();
+        for log in self.changelogs.iter_mut().filter(|log| log.is_on_disk) {
+            log.next = offsets.get(&*log.partition.to_string())?.map(|next| next.value());
+            log.saved = log.next.unwrap_or(0);
+        }
+        for Entry { table, store, .. } in &mut self.stores {
+            if let Some(name) = table {
+                store.attach(read.open_table(TableDefinition::new(name))?)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn write(&mut self) -> Result<(), redb::Error> {
+        let mut write = self.file()?.begin_write()?;
+        // Otherwise redb reads the whole file after a crash.
+        write.set_quick_repair(true);
+        for Entry { table, store, .. } in &mut self.stores {
+            if let Some(name) = table {
+                store.save(&mut write.open_table(TableDefinition::new(name))?)?;
+            }
+        }
+        let mut offsets = write.open_table(OFFSETS)?;
+        offsets.insert(&*self.identity, self.current_ms)?;
+        for log in &self.changelogs {
+            if let Some(next) = log.next {
+                offsets.insert(&*log.partition.to_string(), next)?;
+            }
+        }
+        drop(offsets);
+        write.commit()?;
+        self.saved_ms = wall_ms();
+        self.load()
+    }
+
+    fn failed(&self, cause: impl std::fmt::Display) -> StreamsError {
+        StreamsError::disk(&self.claim.path().unwrap_or_default(), cause)
+    }
+}
+
+/// Whether the system has refused an operation, as with a full disk. A rebuild would not help then.
+fn is_refusal(cause: &redb::Error) -> bool {
+    matches!(cause, redb::Error::Io(cause) if cause.raw_os_error().is_some())
+}

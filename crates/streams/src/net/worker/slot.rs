@@ -1,0 +1,265 @@
+//! One task on its worker. It goes from `Idle` through `Asking` and `Following` to `Running`; a standby stays in `Following`.
+//!
+//! Each change of its role, and each abort, takes it back to `Idle`. So there is one way into `Running`, and it always checks the
+//! group's offsets and the ends of the changelogs.
+
+use super::output::Output;
+use super::running::{Running, Source, TaskHost};
+use super::{Consumers, RETRY_PAUSE};
+use crate::core::{Task, TopicKind};
+use crate::net::application::Application;
+use crate::net::global::GlobalStore;
+use crate::net::state::{self, Bounds, State};
+use crate::net::{StreamsError, TaskPhase, TaskStatus, wall_ms};
+use crate::runtime::inputs::{Inputs, decode_time};
+use crate::runtime::layout::TaskKey;
+use headwater_client::Client;
+use headwater_client::admin::{OffsetSpec, PartitionKey};
+use headwater_consumer::core::FetchOffsets;
+use headwater_consumer::{ConsumerError, OffsetReset, StartAt, TopicPartition};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+type Question = Pin<Box<dyn Future<Output = Result<(Vec<Source>, Bounds), StreamsError>> + Send>>;
+
+pub(super) enum Phase {
+    Idle,
+    Asking(Question),
+    Following(Vec<Source>),
+    Running(Box<Running>),
+}
+
+pub(super) struct Slot {
+    pub key: TaskKey,
+    pub is_active: bool,
+    pub phase: Phase,
+    pub state: State,
+    /// Whether the task has done work that is not committed.
+    pub is_dirty: bool,
+    pub rebuilds: u32,
+    pub status: TaskStatus,
+}
+
+impl Slot {
+    /// `None` while another thread still has the task's state.
+    pub fn open(
+        application: &Application,
+        key: TaskKey,
+        is_active: bool,
+    ) -> Result<Option<Self>, StreamsError> {
+        let parked = application.parked.lock().remove(&key);
+        let state =
+            match (parked, application.subtopology(key), application.folder.claim(key.to_string()))
+            {
+                (Some((state, _)), ..) => state,
+                (None, Some((_, one)), Some(claim)) => {
+                    State::open(application, claim, &one.stores, Some(key.partition))?
+                }
+                _ => return Ok(None),
+            };
+        let TaskKey { subtopology, partition } = key;
+        let status = TaskStatus {
+            subtopology,
+            partition,
+            phase: TaskPhase::Restoring,
+            restored: 0,
+            remaining: 0,
+            processed: 0,
+            dropped: 0,
+            enforced: 0,
+        };
+        Ok(Some(Self {
+            key,
+            is_active,
+            phase: Phase::Idle,
+            state,
+            is_dirty: false,
+            rebuilds: 0,
+            status,
+        }))
+    }
+
+    /// Goes as far towards `Running` as it can without waiting. Returns whether the phase has changed.
+    pub fn advance(
+        &mut self,
+        cx: &mut Context<'_>,
+        consumers: &mut Consumers,
+        output: &mut Output,
+        global: &mut GlobalStore,
+    ) -> Result<bool, StreamsError> {
+        let application = &global.application;
+        match &mut self.phase {
+            Phase::Idle => {
+                let question = ask(
+                    Arc::clone(application),
+                    consumers.input.client().clone(),
+                    self.sources(application),
+                    self.state.changelog_keys(),
+                );
+                self.phase = Phase::Asking(Box::pin(question));
+            }
+            Phase::Asking(question) => {
+                let Poll::Ready((sources, bounds)) = question.as_mut().poll(cx)? else {
+                    return Ok(false);
+                };
+                self.phase = Phase::Following(sources);
+                self.state.follow(application, &bounds, &mut consumers.changelogs)?;
+            }
+            Phase::Following(sources) if self.is_active && self.state.remaining() == 0 => {
+                let (application, sources) = (Arc::clone(application), std::mem::take(sources));
+                let index =
+                    application.subtopology(self.key).map_or(usize::MAX, |(index, _)| index);
+                let times = || sources.iter().map(|source| source.time);
+                let host = &mut TaskHost {
+                    state: &mut self.state,
+                    output,
+                    global,
+                    is_dirty: &mut self.is_dirty,
+                };
+                let task = Task::new(
+                    &application.plan,
+                    index,
+                    self.key.partition,
+                    times().max().unwrap_or(-1),
+                    wall_ms(),
+                    host,
+                )?;
+                self.state.unfollow(&mut consumers.changelogs);
+                consumers.input.assign_more(sources.iter().filter_map(|source| {
+                    Some((source.partition.clone(), StartAt::Offset(source.next?)))
+                }));
+                let inputs = Inputs::new(times(), application.settings.idle_ms_max);
+                self.phase =
+                    Phase::Running(Box::new(Running { task, sources, inputs, dropped: 0 }));
+                tracing::info!(task = %self.key, restored = self.status.restored, "the task is running");
+            }
+            Phase::Following(_) | Phase::Running(_) => return Ok(false),
+        }
+        Ok(true)
+    }
+
+    pub fn running(&mut self) -> Option<&mut Running> {
+        if let Phase::Running(running) = &mut self.phase { Some(running) } else { None }
+    }
+
+    pub fn with_host<'a>(
+        &'a mut self,
+        output: &'a mut Output,
+        global: &'a mut GlobalStore,
+    ) -> Option<(&'a mut Running, TaskHost<'a>, &'a mut TaskStatus)> {
+        let Phase::Running(running) = &mut self.phase else { return None };
+        Some((
+            running,
+            TaskHost { state: &mut self.state, output, global, is_dirty: &mut self.is_dirty },
+            &mut self.status,
+        ))
+    }
+
+    pub fn needs_commit(&self) -> bool {
+        self.is_dirty
+            || matches!(&self.phase, Phase::Running(running) if running.sources.iter().any(|source| source.next != source.committed))
+    }
+
+    /// Stops all reading, and drops the work that is not committed.
+    pub fn stop(&mut self, consumers: &mut Consumers) -> Result<(), StreamsError> {
+        if let Phase::Running(running) = std::mem::replace(&mut self.phase, Phase::Idle) {
+            running.sources.iter().for_each(|source| consumers.input.unassign(&source.partition));
+        }
+        self.state.unfollow(&mut consumers.changelogs);
+        if std::mem::take(&mut self.is_dirty) { self.state.roll_back() } else { Ok(()) }
+    }
+
+    pub fn status(&self) -> TaskStatus {
+        let phase = match self.phase {
+            Phase::Running(_) => TaskPhase::Running,
+            _ if self.is_active => TaskPhase::Restoring,
+            _ => TaskPhase::Standby,
+        };
+        TaskStatus { phase, remaining: self.state.remaining(), ..self.status }
+    }
+
+    fn sources(&self, application: &Application) -> Vec<Source> {
+        let topics = application
+            .subtopology(self.key)
+            .filter(|_| self.is_active)
+            .into_iter()
+            .flat_map(|(_, one)| &one.sources);
+        let source = |&topic| Source {
+            topic,
+            partition: TopicPartition::new(application.topic(topic), self.key.partition),
+            next: None,
+            committed: None,
+            time: -1,
+            first_end: 0,
+            is_paused: false,
+        };
+        topics
+            .map(source)
+            .filter(|source| {
+                self.key.partition < application.layout().count(&source.partition.topic)
+            })
+            .collect()
+    }
+}
+
+/// The offsets come first: the group names them only when the last owner's transaction has ended. The changelogs are complete then.
+async fn ask(
+    application: Arc<Application>,
+    client: Client,
+    mut sources: Vec<Source>,
+    changelogs: Vec<PartitionKey>,
+) -> Result<(Vec<Source>, Bounds), StreamsError> {
+    loop {
+        let attempt = async {
+            find_starts(&application, &client, &mut sources).await?;
+            state::bounds(&client, &changelogs).await
+        };
+        match attempt.await {
+            Err(error) if error.is_passing() => tracing::warn!(%error, "a task cannot start yet"),
+            bounds => return Ok((sources, bounds?)),
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+}
+
+/// Each source gets an offset before the task runs, because only a commit with offsets lets the group fence a former owner.
+async fn find_starts(
+    application: &Application,
+    client: &Client,
+    sources: &mut [Source],
+) -> Result<(), StreamsError> {
+    let (keys, settings): (Vec<_>, _) =
+        (sources.iter().map(Source::key).collect(), &application.settings.consumer);
+    let mut committed =
+        client.run(FetchOffsets { group: application.id.clone(), partitions: keys.clone() }).await;
+    let ends = state::list_offsets(client, &keys, OffsetSpec::Latest, settings.isolation).await?;
+    for (source, end) in sources.iter_mut().zip(ends) {
+        source.first_end = end;
+        if let Some(found) = committed.remove(&source.key()).transpose()?.flatten() {
+            (source.next, source.committed, source.time) =
+                (Some(found.offset), Some(found.offset), decode_time(&found.metadata));
+            continue;
+        }
+        let is_internal = application
+            .plan
+            .topics
+            .get(source.topic)
+            .is_some_and(|topic| topic.kind != TopicKind::External);
+        let start = match if is_internal { OffsetReset::Earliest } else { settings.offset_reset } {
+            OffsetReset::Earliest => OffsetSpec::Earliest,
+            OffsetReset::Latest => OffsetSpec::Latest,
+            OffsetReset::ByDuration(age) => OffsetSpec::Timestamp(
+                (wall_ms() - i64::try_from(age.as_millis()).unwrap_or(i64::MAX)).max(0),
+            ),
+            OffsetReset::None => {
+                return Err(ConsumerError::NoOffset { partition: source.partition.clone() }.into());
+            }
+        };
+        source.next = state::list_offsets(client, &[source.key()], start, settings.isolation)
+            .await?
+            .pop()
+            .map(|start| start.min(end));
+    }
+    Ok(())
+}

@@ -1,0 +1,124 @@
+//! The records that wait for one task, and the choice of the next one: the oldest timestamp comes first (KIP-695).
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use std::collections::VecDeque;
+
+/// The records of one partition.
+pub(crate) struct Queue<R> {
+    pub records: VecDeque<R>,
+    /// Whether the broker has no records beside these, as of its last answer.
+    pub is_caught_up: bool,
+    /// The greatest timestamp that the task has taken from here, or -1.
+    pub time: i64,
+    head_time: Option<i64>,
+    idle_since_ms: Option<u64>,
+}
+
+pub(crate) struct Inputs<R> {
+    pub queues: Vec<Queue<R>>,
+    /// `max.task.idle.ms`; `None` stands for -1.
+    idle_ms_max: Option<u64>,
+    /// Records that were taken while another partition had none.
+    pub enforced: u64,
+}
+
+#[derive(Debug, PartialEq)]
+pub(crate) enum Next<R> {
+    /// A record with the index of its queue.
+    Record(usize, R),
+    /// Nothing before that time, unless records come.
+    Wait(u64),
+}
+
+impl<R> Inputs<R> {
+    pub fn new(times: impl IntoIterator<Item = i64>, idle_ms_max: Option<u64>) -> Self {
+        let queue = |time| Queue {
+            records: VecDeque::new(),
+            is_caught_up: false,
+            time,
+            head_time: None,
+            idle_since_ms: None,
+        };
+        Self { queues: times.into_iter().map(queue).collect(), idle_ms_max, enforced: 0 }
+    }
+
+    /// `time_of` sees each record once, when it has become the first of its queue.
+    pub fn next(&mut self, now_ms: u64, mut time_of: impl FnMut(usize, &R) -> i64) -> Next<R> {
+        let (mut ready_ms, mut is_enforced) = (0, false);
+        let mut oldest: Option<(i64, usize, &mut Queue<R>)> = None;
+        for (index, queue) in self.queues.iter_mut().enumerate() {
+            let idle_since_ms = queue.idle_since_ms.take();
+            if let Some(head) = queue.records.front() {
+                let time = *queue.head_time.get_or_insert_with(|| time_of(index, head));
+                if oldest.as_ref().is_none_or(|(oldest, ..)| time < *oldest) {
+                    oldest = Some((time, index, queue));
+                }
+                continue;
+            }
+            is_enforced = true;
+            ready_ms = ready_ms.max(match self.idle_ms_max {
+                None => 0,
+                Some(_) if !queue.is_caught_up => u64::MAX,
+                Some(idle_ms) => queue
+                    .idle_since_ms
+                    .insert(idle_since_ms.unwrap_or(now_ms))
+                    .saturating_add(idle_ms),
+            });
+        }
+        let Some((time, index, queue)) = oldest else { return Next::Wait(u64::MAX) };
+        if ready_ms > now_ms {
+            return Next::Wait(ready_ms);
+        }
+        self.enforced += u64::from(is_enforced);
+        (queue.time, queue.head_time) = (queue.time.max(time), None);
+        queue.records.pop_front().map_or(Next::Wait(u64::MAX), |record| Next::Record(index, record))
+    }
+}
+
+/// A partition's time as Java stores it beside the committed offset: a version and the time, in Base64.
+pub(crate) fn encode_time(time: i64) -> String {
+    STANDARD.encode([&[2][..], &time.to_be_bytes()].concat())
+}
+
+/// Gives -1 for any other text.
+pub(crate) fn decode_time(metadata: &str) -> i64 {
+    match STANDARD.decode(metadata).as_deref() {
+        Ok([1 | 2, rest @ ..]) => rest.first_chunk().map_or(-1, |time| i64::from_be_bytes(*time)),
+        _ => -1,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn inputs(idle_ms_max: Option<u64>) -> Inputs<i64> {
+        let mut inputs = Inputs::new([-1, -1], idle_ms_max);
+        inputs.queues[0].records.extend([1, 5]);
+        inputs.queues[1].records.extend([3]);
+        assert_eq!(inputs.next(0, |_, time| *time), Next::Record(0, 1));
+        assert_eq!(inputs.next(0, |_, time| *time), Next::Record(1, 3));
+        inputs
+    }
+
+    #[test]
+    fn a_task_waits_for_records_at_the_broker_and_then_for_the_idle_time() {
+        assert_eq!(inputs(None).next(0, |_, time| *time), Next::Record(0, 5));
+        let mut inputs = inputs(Some(100));
+        assert_eq!(inputs.next(500, |_, time| *time), Next::Wait(u64::MAX));
+        inputs.queues[1].is_caught_up = true;
+        assert_eq!(inputs.next(600, |_, time| *time), Next::Wait(700));
+        assert_eq!(inputs.next(700, |_, time| *time), Next::Record(0, 5));
+        assert_eq!(inputs.enforced, 1);
+    }
+
+    #[test]
+    fn times_have_the_form_of_java() {
+        assert_eq!(encode_time(-1), "Av//////////");
+        assert_eq!(
+            ["AgAAAAAAAAAH", "AQAAAAAAAAAH", "AgAA", "", "note"].map(decode_time),
+            [7, 7, -1, -1, -1]
+        );
+    }
+}

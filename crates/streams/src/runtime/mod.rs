@@ -1,0 +1,7 @@
+//! The decisions of a running application, without I/O, clock or threads. The shell in `net` carries them out.
+
+pub(crate) mod assignor;
+pub(crate) mod hashed;
+pub(crate) mod inputs;
+pub(crate) mod layout;
+pub(crate) mod memtable;
