@@ -267,6 +267,8 @@ pub const ROUNDS: &[Round] = &[
     },
     system("streams-under-fire", "round_streams.py"),
     system("connect-under-fire", "round_connect.py"),
+    system("rust-streams", "round_rust_streams.py"),
+    Round { limit_s: 2_400, ..system("rust-streams-costs", "round_rust_streams_costs.py") },
     system("flink-under-fire", "round_flink.py"),
     system("spark-under-fire", "round_spark.py"),
     Round {

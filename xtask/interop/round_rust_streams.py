@@ -1,0 +1,67 @@
+"""Kafka's smoke test driver judges `headwater-streams`, and a Rust program takes over from a Java program."""
+import subprocess
+from collections import Counter
+
+from brokers import kcat
+from harness import case, equal, main
+from java_tools import SCRATCH
+from under_fire import PATIENCE_S, say
+from workloads import site_with, wait_for
+
+SMOKE_TOPICS = ["data", "echo", "max", "min", "min-suppressed", "min-raw", "dif", "sum", "sws-raw", "sws-suppressed", "cnt", "avg",
+                "tagg", "fk"]
+KEYS = 1_000_000
+
+
+@case
+def kafkas_smoke_test_passes_while_copies_are_killed():
+    """The driver's windows end at midnight UTC, so it fails in a run that passes that moment."""
+    with site_with(*SMOKE_TOPICS) as site, (site.folder / "driver.txt").open("w+") as verdict:
+        copies = [site.start("ours", "smoke", "smoke", copy=number) for number in range(3)]
+        driver = subprocess.Popen([*site.java, "Smoke", site.at, "90"], stdout=verdict, stderr=verdict)
+        site.at_end.callback(driver.kill)
+        progress = site.progress("smoke", "data")
+        for kills in range(6):
+            victim = copies[kills % len(copies)]
+            wait_for(victim, progress, 1_500 * (kills + 1))
+            victim.kill()
+            victim.start()
+        status = driver.wait(600)
+        verdict.seek(0)
+        ending = verdict.read()[-1_500:]
+        say(ending)
+        equal(status, 0, ending)
+        equal([copy.process.poll() for copy in copies], [None] * len(copies), "the exit codes of the copies")
+
+
+def take_over(protocol, keys):
+    with site_with("input", "output") as site:
+        progress = site.progress("totals", "input")
+
+        def check(total):
+            lines = kcat(site.at, "-C", "-t", "output", "-e", "-q", "-s", "value=>q", "-f", "%k %s\\n", timeout=300).splitlines()
+            # Each key has a total and one open window.
+            equal(Counter(dict(line.split() for line in lines).values()), {str(total): 2 * keys}, "the keys by their totals")
+
+        for total, side, settings in [(1, "java", [f"group.protocol={protocol}"]), (2, "ours", [])]:
+            site.load("input", keys, keys, value_bytes=2)
+            system = site.start(side, "totals", "totals", *settings)
+            wait_for(system, progress, total * keys)
+            wait_for(system, site.progress("totals", "totals-by-key-repartition"), total * keys)
+            system.wait_until(lambda total=total: check(total))
+            system.process.terminate()
+            system.process.wait(PATIENCE_S)
+
+
+@case
+def ours_goes_on_from_javas_million_keys_and_open_windows():
+    take_over("classic", KEYS)
+
+
+@case
+def ours_goes_on_in_javas_streams_group():
+    take_over("streams", KEYS // 100)
+
+
+if __name__ == "__main__":
+    main(SCRATCH.cleanup)

@@ -1,0 +1,72 @@
+"""Measures what the same topologies cost in Kafka Streams and in `headwater-streams`. It prints the figures and judges none.
+
+Both sides run exactly once, on one thread, with their defaults. Java's first fifth of the records does not count, because it
+compiles meanwhile. RECORDS and SIDES in the environment shorten a run.
+"""
+import os
+import re
+import time
+from pathlib import Path
+
+from folders import command_line
+from harness import case, equal, eventually, main
+from java_tools import SCRATCH
+from under_fire import say
+from workloads import site_with, wait_for
+
+RECORDS = int(os.environ.get("RECORDS", "10000000"))
+SIDES = os.environ.get("SIDES", "ours,java").split(",")
+KEYS = 1_000_000
+
+
+def cpu_seconds(system):
+    fields = Path(f"/proc/{system.process.pid}/stat").read_text().rsplit(")", 1)[1].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def compare(site, workload, *topics):
+    for side in SIDES:
+        application = f"{side}-{workload}"
+        system = site.start(side, workload, application, "num.stream.threads=1")
+        progress = site.progress(application, *topics)
+        first, before = (wait_for(system, progress, RECORDS // 5), cpu_seconds(system)) if side == "java" else (0, 0)
+        wait_for(system, progress, RECORDS)
+        cost_us = (cpu_seconds(system) - before) / (RECORDS - first) * 1e6
+        peak_kb = int(re.search(r"VmHWM:\s+(\d+)", Path(f"/proc/{system.process.pid}/status").read_text())[1])
+        say(f"figure: {workload}, {side}: {cost_us:.2f} µs of CPU a record, at most {peak_kb // 1024} MiB")
+        system.kill()
+
+
+@case
+def maps_and_counts():
+    with site_with("input", "output") as site:
+        site.load("input", RECORDS, KEYS)
+        for workload in ["map", "count-in-memory", "count"]:
+            compare(site, workload, "input")
+
+
+@case
+def a_windowed_join():
+    with site_with("left", "right", "output") as site:
+        for topic in ["left", "right"]:
+            site.load(topic, RECORDS // 2, KEYS)
+        compare(site, "join", "left", "right")
+
+
+@case
+def a_start_after_a_kill_with_2_gb_of_state():
+    with site_with("input", "output") as site:
+        site.load("input", 2 * KEYS, 2 * KEYS, value_bytes=1_000)
+        system, progress = site.start("ours", "latest", "latest"), site.progress("latest", "input")
+        wait_for(system, progress, 2 * KEYS)
+        system.kill()
+        site.load("input", 100, 100)
+        eventually(lambda: equal(command_line("-b", site.at, "streams", "describe", "latest")["groups"][0]["state"], "Empty"))
+        began = time.monotonic()
+        system.start()
+        wait_for(system, progress, 2 * KEYS + 100)
+        say(f"figure: all tasks have committed a result {time.monotonic() - began:.1f} s after the start of the process")
+
+
+if __name__ == "__main__":
+    main(SCRATCH.cleanup)

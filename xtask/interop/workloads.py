@@ -1,0 +1,78 @@
+"""One broker, on which the same topologies run in Kafka Streams and in `headwater-streams`.
+
+HEADWATER_WORKLOADS names a build of the example `workloads`. Without it, cargo builds one.
+"""
+import os
+import time
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+from confluent_kafka import Consumer, TopicPartition
+
+from brokers import Broker, Folder
+from folders import command_line
+from harness import run
+from systems import System, java
+
+ROOT = Path(__file__).parents[2]
+PARTITIONS = 4
+HOUR_MS = 3_600_000
+# A group begins at once, keeps standbys, and soon gives up a killed copy.
+GROUPS = ["group.streams.initial.rebalance.delay.ms=0", "group.streams.num.standby.replicas=1",
+          "group.streams.min.session.timeout.ms=6000", "group.streams.session.timeout.ms=6000",
+          "group.streams.min.heartbeat.interval.ms=500", "group.streams.heartbeat.interval.ms=500"]
+
+
+def our_program():
+    if "HEADWATER_WORKLOADS" in os.environ:
+        return os.environ["HEADWATER_WORKLOADS"]
+    run(["cargo", "build", "--release", "--manifest-path", ROOT / "Cargo.toml", "-p", "headwater-streams", "--example", "workloads"],
+        timeout=1_200)
+    return Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "release/examples/workloads"
+
+
+class Site:
+    """The broker's address, a folder, and the programs that run there."""
+
+    def __init__(self, at, folder, at_end):
+        self.at, self.folder, self.at_end = at, folder, at_end
+        # The optimising compiler stays on, because these programs run for long.
+        self.java = [word for word in java(self, "rust-streams") if not word.startswith("-XX:")]
+        self.programs = {"java": [*self.java, "Workloads"], "ours": [our_program()]}
+        self.hour_ms = int(time.time() * 1000) // HOUR_MS * HOUR_MS - HOUR_MS
+
+    def load(self, topic, records, keys, value_bytes=100):
+        run([*self.java, "Load", self.at, topic, *map(str, [records, keys, value_bytes, self.hour_ms])], timeout=600)
+
+    def start(self, side, workload, application, *settings, copy=0):
+        state = f"state.dir={self.folder}/state-{side}-{copy}"
+        return System(self, [*self.programs[side], workload, self.at, application, state, *settings], None)
+
+    def progress(self, application, *topics):
+        """Gives a function that adds up the application's committed offsets."""
+        consumer = Consumer({"bootstrap.servers": self.at, "group.id": application, "isolation.level": "read_uncommitted"})
+        self.at_end.callback(consumer.close)
+        partitions = [TopicPartition(topic, number) for topic in topics for number in range(PARTITIONS)]
+        return lambda: sum(max(one.offset, 0) for one in consumer.committed(partitions, 60))
+
+
+@contextmanager
+def site_with(*topics):
+    settings = [word for setting in GROUPS for word in ("--set", setting)]
+    with Folder() as folder, Broker(folder, *settings).serving() as broker, ExitStack() as at_end:
+        for topic in topics:
+            command_line("-b", broker.at, "topic", "create", topic, "-p", PARTITIONS)
+        yield Site(broker.at, Path(folder), at_end)
+
+
+def wait_for(system, progress, goal):
+    """Waits as long as the progress grows, and gives the first value that has reached the goal."""
+    def grown():
+        now = progress()
+        assert now > reached, f"the progress stands at {now} of {goal}"
+        return now
+
+    reached = progress()
+    while reached < goal:
+        reached = system.wait_until(grown)
+    return reached
