@@ -10,7 +10,7 @@ use super::Finding;
 const LINES_MAX: usize = 800;
 
 /// Folders whose code gets its time, threads and peers from outside.
-const CORES: [&str; 15] = [
+const CORES: [&str; 20] = [
     "crates/types/src/",
     "crates/history/src/",
     "crates/protocol/src/",
@@ -26,6 +26,11 @@ const CORES: [&str; 15] = [
     "crates/controller/src/core/",
     "crates/producer/src/core/",
     "crates/simulation/src/",
+    "crates/streams/src/dsl/",
+    "crates/streams/src/graph/",
+    "crates/streams/src/operators/",
+    "crates/streams/src/store/",
+    "crates/streams/src/task/",
 ];
 
 /// The shell within one of those folders: it runs users' programs on tokio.

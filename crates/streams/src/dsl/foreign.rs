@@ -53,6 +53,7 @@ impl<K: Data, V: Data> Table<K, V> {
         let plain = Store { history: None, ..store.clone().uncached() };
         let subscriptions =
             plain.add_scanned::<(), ()>(lefts, "-subscription-store", StoreKind::KeyValue);
+        lefts.graph().stores[subscriptions].logs_headers = true;
 
         let source = step(|cx, ()| cx.accept(cx.time).and_then(|()| cx.forward(())));
         let asked = lefts

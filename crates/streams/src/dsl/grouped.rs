@@ -74,7 +74,7 @@ impl<K: Data, V: Data> Grouped<K, V> {
 impl<K: Data, V: Data, R: Data> Grouped<K, V, R> {
     /// Counts the records.
     pub fn count(&self, store: impl Into<Store>) -> Table<R, i64> {
-        self.aggregate(store, || 0, |_, _, count| count + 1)
+        self.aggregate(store, || 0_i64, |_, _, count| count.wrapping_add(1))
     }
 
     /// Combines the result so far with each further value.
@@ -126,7 +126,12 @@ pub struct Sessions<K, V>(Grouped<K, V, InSession<K>>);
 impl<K: Data, V: Data> Sessions<K, V> {
     /// Counts the records.
     pub fn count(&self, store: impl Into<Store>) -> Table<InSession<K>, i64> {
-        self.aggregate(store, || 0, |_, _, count| count + 1, |_, one, other| one + other)
+        self.aggregate(
+            store,
+            || 0_i64,
+            |_, _, count| count.wrapping_add(1),
+            |_, one, other| one.wrapping_add(other),
+        )
     }
 
     /// Combines the result so far with each further value, and with other sessions.
@@ -278,7 +283,12 @@ impl<K: Data, V: Item> Table<K, V> {
 impl<K: Data, V: Data> GroupedTable<K, V> {
     /// Counts the rows.
     pub fn count(&self, store: impl Into<Store>) -> Table<K, i64> {
-        self.aggregate(store, || 0, |_, _, count| count + 1, |_, _, count| count - 1)
+        self.aggregate(
+            store,
+            || 0_i64,
+            |_, _, count| count.wrapping_add(1),
+            |_, _, count| count.wrapping_sub(1),
+        )
     }
 
     /// Both closures get the result so far, and a row's value.

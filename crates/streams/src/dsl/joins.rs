@@ -129,6 +129,9 @@ impl<K: Data, V: Data> Stream<K, V> {
         lefts.require(size + grace > 0, "a join needs a window or a grace of at least 1 ms");
         let left_store = store.add::<K, V>(&lefts, &format!("{this}-store"), windows);
         let right_store = store.add::<K, W>(&lefts, &format!("{that}-store"), windows);
+        for store in [left_store, right_store] {
+            lefts.graph().stores[store].logs_headers = true;
+        }
         let alone_store =
             shared.map(|suffix| store.add_scanned::<(), ()>(&lefts, suffix, StoreKind::KeyValue));
         let rule = StreamJoin { kind, before, after, grace, left_store, right_store, alone_store };

@@ -113,6 +113,7 @@ impl Store {
             in_memory,
             cached,
             scanned: false,
+            logs_headers: false,
             table: None,
             key_text,
             value_text,

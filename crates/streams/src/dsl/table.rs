@@ -16,6 +16,13 @@ use std::sync::Arc;
 pub(super) type Lookup<K, V> =
     Arc<dyn Fn(&mut Cx<'_>, &K, Option<i64>) -> Flow<Option<(V, i64)>> + Send + Sync>;
 
+/// The fate of an update without an old and a new value.
+#[derive(Clone, Copy, PartialEq)]
+enum Empty {
+    Forward,
+    Drop,
+}
+
 /// The latest value of each key.
 #[derive(Clone)]
 pub struct Table<K, V> {
@@ -39,20 +46,22 @@ impl<K: Data, V: Item> Table<K, V> {
     /// Keeps the rows that pass the test. A row that fails it becomes a deletion.
     pub fn filter(&self, test: impl Fn(&K, &V) -> bool + Send + Sync + 'static) -> Self {
         // A versioned table needs each deletion, because it ends a version.
-        let passes = if self.versioned { |_| true } else { |sends_old: bool| !sends_old };
-        self.derive("KTABLE-FILTER", passes, move |key, value| test(key, &value).then_some(value))
+        let empty = if self.versioned { Empty::Forward } else { Empty::Drop };
+        let table = self
+            .derive("KTABLE-FILTER", empty, move |key, value| test(key, &value).then_some(value));
+        table.place.graph().send_old(table.place.node);
+        table
     }
 
     /// Changes the values. The closure may run more than once for a row.
     pub fn map_values<W: Item>(&self, map: impl Fn(V) -> W + Send + Sync + 'static) -> Table<K, W> {
-        self.derive("KTABLE-MAPVALUES", |_| true, move |_, value| Some(map(value)))
+        self.derive("KTABLE-MAPVALUES", Empty::Forward, move |_, value| Some(map(value)))
     }
 
-    /// `passes_empty` decides about an update without an old and a new value.
     fn derive<W: Item>(
         &self,
         prefix: &str,
-        passes_empty: fn(bool) -> bool,
+        empty: Empty,
         map: impl Fn(&K, V) -> Option<W> + Send + Sync + 'static,
     ) -> Table<K, W> {
         let map = Arc::new(map);
@@ -63,7 +72,7 @@ impl<K: Data, V: Item> Table<K, V> {
                 let sends_old = cx.node().sends_old;
                 let new = change.new.and_then(|new| map(&key, new));
                 let old = change.old.filter(|_| sends_old).and_then(|old| map(&key, old));
-                if new.is_none() && old.is_none() && !passes_empty(sends_old) {
+                if new.is_none() && old.is_none() && empty == Empty::Drop {
                     return Ok(());
                 }
                 cx.forward((key, Change { new, old, latest: change.latest }))

@@ -223,7 +223,7 @@ fn parse_alone(row: &[u8]) -> Flow<(i64, Side, &[u8])> {
     let mut reader = Reader(row);
     let [time @ .., side] = reader.array::<9>().map_err(TaskError::bad_state)?;
     Ok((
-        i64::from_be_bytes(time),
+        i64::from_be_bytes(time).max(0),
         if side == Side::Left as u8 { Side::Left } else { Side::Right },
         reader.0,
     ))

@@ -50,8 +50,11 @@ pub struct StoreSpec {
     pub global: bool,
     /// The store has no file.
     pub in_memory: bool,
-    pub(crate) cached: bool,
+    /// Updates pass the record cache.
+    pub cached: bool,
     pub(crate) scanned: bool,
+    /// The changelog gets the headers of the input. Java does this in the stores of joins.
+    pub(crate) logs_headers: bool,
     /// The node that forwards the store's updates.
     pub(crate) table: Option<usize>,
     pub(crate) key_text: Option<TextForm>,

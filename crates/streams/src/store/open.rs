@@ -189,7 +189,14 @@ impl Open<'_> {
             StoreKind::Window { .. } | StoreKind::Session { .. } => {
                 let (time, last) = self.locate(key)?;
                 let now = &mut self.marks.now;
-                now.observed = now.observed.max(time);
+                if time > now.observed {
+                    let before = self.kind.segment(self.kind.first_live(*now));
+                    now.observed = time;
+                    let first = self.kind.segment(self.kind.first_live(*now));
+                    if first > before {
+                        self.bytes.expire(&first.to_be_bytes())?;
+                    }
+                }
                 now.newest = now.newest.max(timestamp).max(time);
                 now.counter = last;
                 if time < self.kind.first_live(*now) {
@@ -213,20 +220,17 @@ impl Open<'_> {
         Ok((time, last))
     }
 
-    /// Deletes expired rows and writes the progress. It must run before each commit.
+    /// Deletes expired versions and writes the progress. It must run before each commit.
     pub fn save(&mut self) -> Result<(), StoreError> {
         let Marks { now, saved, .. } = *self.marks;
         if now == saved {
             return Ok(());
         }
-        let first_segment = |progress| self.kind.segment(self.kind.first_live(progress));
         // A buffer can get an older row without progress, so its mark does not outlive the task.
         let mut oldest = 0;
         if let StoreKind::Versioned { .. } = self.kind {
             self.expire_versions()?;
             oldest = self.marks.oldest;
-        } else if first_segment(now) > first_segment(saved) {
-            self.bytes.expire(&first_segment(now).to_be_bytes())?;
         }
         self.marks.saved = now;
         let fields = [now.observed, now.newest, now.counter, oldest].map(i64::to_be_bytes);

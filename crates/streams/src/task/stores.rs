@@ -115,8 +115,9 @@ impl Cx<'_> {
             };
             let header =
                 (spec.kind == StoreKind::Buffer && new.is_some()).then(buffer::version_header);
-            let record =
-                RawRecord { key: Some(key), value: new, timestamp, headers: header.as_slice() };
+            let headers =
+                if spec.logs_headers { self.origin.record.headers } else { header.as_slice() };
+            let record = RawRecord { key: Some(key), value: new, timestamp, headers };
             self.send_record(topic, Route::Partition(self.state.partition), record);
         }
         let Some(id) = spec.table else { return };

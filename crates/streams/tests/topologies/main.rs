@@ -1,0 +1,9 @@
+//! Topologies without a broker: against Kafka Streams, across restarts, and with bad input.
+
+#![cfg(test)]
+
+mod bad_input;
+mod garbage;
+mod judge;
+mod random;
+mod tasks;
