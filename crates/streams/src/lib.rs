@@ -58,3 +58,8 @@ pub mod core {
     pub use crate::store::{ByteStore, Found, MemoryStore, STORE_FORMAT, StoreKind, StoreSpec};
     pub use crate::task::{Host, Route, Task};
 }
+
+/// The examples of the manual are tests.
+#[cfg(all(doctest, feature = "net"))]
+#[doc = include_str!("../../../docs/streams.md")]
+struct Manual;
