@@ -17,11 +17,12 @@ use headwater_client::Client;
 use headwater_client::admin::{OffsetSpec, PartitionKey};
 use headwater_consumer::core::FetchOffsets;
 use headwater_consumer::{ConsumerError, OffsetReset, StartAt, TopicPartition};
-use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use tokio::task::JoinSet;
 
-type Question = Pin<Box<dyn Future<Output = Result<(Vec<Source>, Bounds), StreamsError>> + Send>>;
+/// It runs by itself, because it may be opening the connection that the worker needs for a commit.
+type Question = JoinSet<Result<(Vec<Source>, Bounds), StreamsError>>;
 
 pub(super) enum Phase {
     Idle,
@@ -97,12 +98,13 @@ impl Slot {
                     self.sources(application),
                     self.state.changelog_keys(),
                 );
-                self.phase = Phase::Asking(Box::pin(question));
+                self.phase = Phase::Asking(JoinSet::from_iter([question]));
             }
             Phase::Asking(question) => {
-                let Poll::Ready((sources, bounds)) = question.as_mut().poll(cx)? else {
+                let Poll::Ready(Some(answer)) = question.poll_join_next(cx) else {
                     return Ok(false);
                 };
+                let (sources, bounds) = answer.map_err(StreamsError::system)??;
                 self.phase = Phase::Following(sources);
                 self.state.follow(application, &bounds, &mut consumers.changelogs)?;
             }
