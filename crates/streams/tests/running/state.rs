@@ -1,0 +1,106 @@
+//! State folders in good and bad shape, and the memory limit.
+
+use crate::shop::{Instance, Shop, topology, until};
+use headwater_streams::{Streams, StreamsError, TaskPhase, Topology};
+use std::fs;
+use std::os::unix::fs::FileExt;
+
+/// Runs the shop for one more order in each city. Returns the records that task 1_0 has restored.
+async fn round(shop: &Shop, number: i64) -> u64 {
+    let copy = shop.start("only");
+    shop.customer.order(1).await;
+    shop.customer.expect(number).await;
+    let task =
+        copy.handle.tasks().into_iter().find(|task| (task.subtopology, task.partition) == (1, 0));
+    copy.close().await;
+    task.unwrap().restored
+}
+
+#[tokio::test]
+async fn a_sound_file_is_kept_and_any_other_is_rebuilt() {
+    let (shop, other) = (Shop::open(&[]).await, Shop::open(&[]).await);
+    let file = |shop: &Shop, task| shop.folder.path().join(format!("only/shop/{task}.state"));
+    other.customer.order(50).await;
+    tokio::join!(round(&shop, 1), round(&other, 51));
+    let old = fs::read(file(&shop, "1_0")).unwrap();
+    assert_eq!(round(&shop, 2).await, 0);
+    let mut renamed = fs::read(file(&shop, "1_0")).unwrap();
+    while let Some(at) = renamed.windows(5).position(|bytes| bytes == b"city ") {
+        renamed[at] = b'p';
+    }
+    let foreign = [file(&shop, "1_1"), file(&other, "1_0")].map(|path| fs::read(path).unwrap());
+    for (number, bytes) in
+        (3..).zip([&renamed, &old, &old[..old.len() / 2], b"", b"text", &foreign[0], &foreign[1]])
+    {
+        fs::write(file(&shop, "1_0"), bytes).unwrap();
+        assert_ne!(round(&shop, number).await, 0, "round {number}");
+    }
+}
+
+#[tokio::test]
+async fn a_folder_that_is_taken_or_cannot_be_written_stops_the_application() {
+    let shop = Shop::open(&[]).await;
+    let copy =
+        Instance::start(topology(), shop.config("only").set("state.checkpoint.interval.ms", 0));
+    assert!(matches!(
+        Streams::new(topology(), shop.config("only")),
+        Err(StreamsError::FolderInUse { .. })
+    ));
+    copy.has(4, TaskPhase::Running).await;
+    let obstacle = shop.folder.path().join("only/shop/1_0.state");
+    fs::create_dir(&obstacle).unwrap();
+    shop.customer.order(1).await;
+    assert!(copy.error().await.contains("1_0.state: I/O error"));
+    fs::remove_dir(obstacle).unwrap();
+    round(&shop, 2).await;
+}
+
+#[tokio::test]
+async fn only_a_store_on_disk_may_be_larger_than_the_memory() {
+    const KEYS: usize = 120;
+    const LIMIT: usize = 8 << 20;
+    let shop = Shop::open(&[]).await;
+    let value = |key: usize| format!("<{key:03}>").repeat(20_000);
+    let start = |in_memory| {
+        let mut topology = Topology::new("shop");
+        if in_memory {
+            topology.in_memory();
+        }
+        topology
+            .stream::<String, String>("orders")
+            .group_by_key()
+            .reduce("large", |_, newest| newest);
+        Instance::start(topology, shop.config("only").memory_bytes(LIMIT))
+    };
+    let read_all = async |copy: Instance| {
+        until(async || shop.customer.is_consumed("orders").await).await;
+        for key in 0..KEYS {
+            until(async || {
+                copy.handle
+                    .get::<String>("large", &key.to_string())
+                    .await
+                    .map(|found| assert!(found == Some(value(key))))
+                    .is_ok()
+            })
+            .await;
+        }
+        until(async || copy.metric("store-memory-bytes") < LIMIT as u64).await;
+        copy.close().await;
+    };
+    shop.customer.send("orders", (0..KEYS).map(|key| (key.to_string(), value(key)))).await;
+    read_all(start(false)).await;
+    let copy = start(false);
+    copy.has(2, TaskPhase::Running).await;
+    // The files are open, so only the reads find this damage.
+    for path in
+        ["0_0", "0_1"].map(|task| shop.folder.path().join(format!("only/shop/{task}.state")))
+    {
+        let (bytes, file) =
+            (fs::read(&path).unwrap(), fs::File::options().write(true).open(path).unwrap());
+        for at in (0..bytes.len()).step_by(10_001).filter(|at| bytes[*at] == b'<') {
+            file.write_all_at(b"!", at as u64).unwrap();
+        }
+    }
+    read_all(copy).await;
+    assert!(start(true).error().await.contains("raise memory.max.bytes"));
+}
