@@ -25,7 +25,7 @@ const ROTATE_EVERY: Duration = Duration::from_secs(5);
 const PATIENCE: Duration = Duration::from_secs(90);
 
 const NEW_CERTIFICATE: &str =
-    "req -x509 -days 7 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256";
+    "req -x509 -days 90 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256";
 
 /// Sessions are short, so that each connection must log in again during a run.
 const SETTINGS: &str = r#"listener.security.protocol.map=SECURE:SASL_SSL,CONTROLLER:SASL_SSL,PLAINTEXT:PLAINTEXT
