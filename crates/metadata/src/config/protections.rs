@@ -52,6 +52,15 @@ pub(super) fn check(setting: &Setting) -> Result<(), ServerConfigError> {
     }
 }
 
+/// Refuses a key whose lines have become settings of their own. The warnings about unknown names would show it.
+pub(super) fn torn_key(setting: &Setting) -> Option<ServerConfigError> {
+    let Setting { name, value, .. } = setting;
+    let is_torn = name == "-----END" && value.contains("PRIVATE KEY");
+    is_torn.then(|| {
+        setting.fault("a private key spans several lines: end each but the last with \\n\\")
+    })
+}
+
 fn missing(name: &str, value: &str) -> Option<String> {
     let (_, without) = PROTECTIONS.iter().find(|(protection, _)| *protection == name)?;
     let why = format!(

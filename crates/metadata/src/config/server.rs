@@ -308,6 +308,7 @@ impl ServerConfigBuilder {
             settings.entry(setting.name.clone()).or_insert(setting);
         }
         let replaced = doubts::replaced_security(&self.file, &settings);
+        Faults::check(self.file.iter().filter_map(protections::torn_key).collect())?;
         Faults::check(providers::resolve(&mut settings, &self.outside))?;
         let images = Images::take(&mut settings, &self.outside);
         let mut config =

@@ -216,6 +216,14 @@ fn bitnamis_clients_cannot_log_in_to_the_controller() {
     assert_eq!(server.listener_settings("SASL_PLAINTEXT").own("max.connections").unwrap(), "5");
 }
 
+#[test]
+fn a_key_without_backslashes_is_refused_and_not_shown_as_unknown_names() {
+    let file = "ssl.keystore.key=-----BEGIN PRIVATE KEY-----\nhunter\n-----END PRIVATE KEY-----";
+    let builder = ServerConfig::builder().strict(true).properties("f", file).unwrap();
+    let faults = format!("{:?}", builder.build_or_faults().unwrap_err());
+    assert!(faults.contains("f:3: a private key spans") && !faults.contains("hunter"), "{faults}");
+}
+
 proptest! {
     #[test]
     fn no_reference_panics_or_shows_a_secret(value in "(\\$\\{|\\}|:|file|dir|env|/site|key|é){0,12}") {
