@@ -39,6 +39,11 @@ const PERIOD: &str = "delegation.token.expiry.time.ms";
 /// The first version that names the requester of a token.
 const REQUESTER_FROM: i16 = 3;
 
+/// Renewers of one token. Any user may create thousands of tokens, and each node keeps them in memory.
+const RENEWERS_MAX: usize = 64;
+/// Bytes of the principals of all renewers of one token.
+const RENEWER_BYTES_MAX: usize = 4096;
+
 pub(super) fn create(
     call: &mut Call<'_>,
     request: CreateDelegationTokenRequest,
@@ -61,7 +66,7 @@ pub(super) fn create(
 
     let renewers =
         request.renewers.iter().map(|one| format!("{}:{}", one.principal_type, one.principal_name));
-    let renewers: Vec<String> = renewers.collect();
+    let renewers: Vec<String> = renewers.take(RENEWERS_MAX + 1).collect();
     let key = match check_creation(call, &owner, &renewers) {
         Ok(key) => key,
         Err(error) => return Answer::Now(with_code(error)),
@@ -101,6 +106,10 @@ fn check_creation(call: &Call<'_>, owner: &str, renewers: &[String]) -> Result<S
         .all(|principal| principal.starts_with("User:"))
     {
         return Err(ErrorCode::InvalidPrincipalType);
+    }
+    let bytes: usize = renewers.iter().map(String::len).sum();
+    if renewers.len() > RENEWERS_MAX || bytes > RENEWER_BYTES_MAX {
+        return Err(ErrorCode::InvalidRequest);
     }
     secret_key(call)
 }

@@ -165,3 +165,23 @@ fn tokens_need_a_secret_key() {
     let token = create(by(&mut Broker::start(), "alice"), "User");
     assert_eq!(code(token.error_code), ErrorCode::DelegationTokenAuthDisabled);
 }
+
+#[test]
+fn the_renewers_of_a_token_take_bounded_memory() {
+    let mut broker = start();
+    for (count, letters, expected) in [
+        (64, 59, ErrorCode::None),
+        (64, 60, ErrorCode::InvalidRequest),
+        (65, 1, ErrorCode::InvalidRequest),
+    ] {
+        let renewer = CreatableRenewers {
+            principal_type: text("User"),
+            principal_name: "b".repeat(letters).into(),
+            ..Default::default()
+        };
+        let request =
+            CreateDelegationTokenRequest { renewers: vec![renewer; count], ..Default::default() };
+        assert_eq!(code(by(&mut broker, "alice").ask(3, &request).error_code), expected);
+    }
+    assert_eq!(seen(&mut broker), 1);
+}
