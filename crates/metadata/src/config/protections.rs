@@ -78,6 +78,9 @@ pub(super) fn needs_restart(name: &str, value: &str) -> Option<String> {
         PROVIDERS | AUTHORIZER | "principal.builder.class" | "connections.max.reauth.ms" => true,
         // No listener uses Kerberos, so these protect nothing.
         kerberos if kerberos.starts_with("sasl.kerberos.") => false,
+        // These only tune Java.
+        "ssl.secure.random.implementation" => false,
+        refresh if refresh.starts_with("sasl.login.refresh.") => false,
         other => other.starts_with("ssl.") || other.starts_with("sasl."),
     };
     let why = format!(

@@ -102,6 +102,8 @@ fn a_protection_that_is_not_built_is_refused_while_running() {
     assert!(why.starts_with("A running broker cannot apply this config.providers"), "{why}");
     assert!(ask(&[("config.providers", "")], &[]).is_ok(), "asks for nothing");
     assert!(ask(&[("sasl.kerberos.min.time.before.relogin", "58000")], &[]).is_ok());
+    assert!(ask(&[("sasl.login.refresh.buffer.seconds", "100")], &[]).is_ok());
+    assert!(ask(&[("ssl.secure.random.implementation", "SHA1PRNG")], &[]).is_ok());
     let with_another = [providers, ("log.cleaner.threads", "2")];
     assert!(ask(&with_another, &[providers]).is_ok(), "it was stored before");
 }
