@@ -13,7 +13,7 @@ use headwater_protocol::wire::Writer;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Long enough for a loaded machine; nothing here waits for it to pass.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -238,4 +238,18 @@ async fn clients_at_the_limit_do_not_keep_other_brokers_out() {
     peer.set_read_timeout(Some(PATIENCE)).expect("a timeout");
     assert!(is_served(&peer));
     broker.shutdown().await.expect("stopped cleanly");
+}
+
+#[test]
+fn a_listener_accepts_no_faster_than_its_own_rate() {
+    let rate = ("listener.name.plaintext.max.connection.creation.rate", "10");
+    let broker = headwater_broker::testing::TestBroker::start_with([rate]);
+    let begun = Instant::now();
+    for _ in 0..7 {
+        let stream = TcpStream::connect(broker.bootstrap()).expect("it listens");
+        stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        assert!(is_served(&stream));
+    }
+    // A rested listener takes two at once. A slow machine only adds time.
+    assert!(begun.elapsed() >= Duration::from_millis(500));
 }

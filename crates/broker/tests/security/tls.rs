@@ -138,9 +138,11 @@ async fn bad_input_is_closed_and_counted_while_others_go_on() {
     for bytes in [&API_VERSIONS[..], b"GET / HTTP/1.1\r\n\r\n", b"\x16\x03\x01\xff\xff"] {
         assert_eq!(until_closed(send_plain(&broker, bytes).await).await[0], ALERT);
     }
-    let nameless =
+    let mut nameless =
         connect(&broker, security.settings().filter(|(name, _)| !name.contains("keystore"))).await;
-    assert_eq!(until_closed(nameless).await, b"");
+    assert_eq!(until_closed(&mut nameless).await, b"");
+    // The broker counts after its alert, and before it closes the socket.
+    until_closed(nameless.into_inner().0).await;
 
     let mut huge = connect(&broker, security.settings()).await;
     huge.write_i32(i32::MAX).await.unwrap();
