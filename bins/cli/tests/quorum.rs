@@ -286,3 +286,38 @@ fn a_voter_is_removed_only_if_a_majority_lives_without_it() {
     cluster.wait_until_active();
     assert_says(&refused(&cluster, "quorum remove 2"), "no living majority");
 }
+
+#[test]
+fn acls_users_and_quotas_outlast_a_recovery_and_reach_an_empty_node() {
+    let authorizer =
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
+    // Each change needs both voters, so the survivor has it.
+    let mut cluster = TestCluster::start_with(2, [authorizer, ("super.users", "User:ANONYMOUS")]);
+    let password = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&password, "secret").unwrap();
+    done(
+        &cluster,
+        &format!("user set alice --password-file {} --timeout 5m", password.path().display()),
+    );
+    done(&cluster, "acl add User:alice read topic orders --timeout 5m");
+    done(&cluster, "quota set --user alice producer_byte_rate=1MiB --timeout 5m");
+
+    let recover = |cluster: &mut TestCluster, node| {
+        (1..=2).for_each(|node| cluster.broker(node).kill());
+        let survivor = folder(cluster, node);
+        assert_says(
+            &done(cluster, &format!("quorum recover {survivor} --execute")),
+            "revoked rights",
+        );
+    };
+    recover(&mut cluster, 1);
+    remove_metadata(&mut cluster, 2);
+    cluster.start_stopped();
+    // Node 2 has them only from the survivor's snapshot.
+    recover(&mut cluster, 2);
+    cluster.broker(2).restart();
+    cluster.wait_until_active();
+    for noun in ["user", "acl", "quota"] {
+        assert_says(&done(&cluster, &format!("{noun} list --timeout 5m")), "alice");
+    }
+}

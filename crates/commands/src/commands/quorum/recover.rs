@@ -88,6 +88,10 @@ fn write_plan(report: &Report, out: &mut dyn Write) -> io::Result<()> {
         out,
         "- changes of topics, configs and replicas that were decided after entry {log_end}"
     )?;
+    writeln!(
+        out,
+        "- later changes of ACLs, users and tokens: revoked rights and passwords may work again"
+    )?;
     writeln!(out, "- acknowledged records, if a replica has fallen out of sync since then")?;
     let elsewhere = &report.partitions_elsewhere;
     if !elsewhere.is_empty() {
