@@ -90,8 +90,8 @@ impl Demo {
                 printed = tokio::time::timeout(PATIENCE, self.print(topic, expected)).await
             })
             .await?;
-        self.clean_up().await?;
-        printed?
+        printed??;
+        self.clean_up().await
     }
 
     async fn print(&self, topic: &str, expected: &[(&str, &str)]) -> Outcome {
@@ -99,7 +99,7 @@ impl Demo {
             self.client.clone(),
             Settings { isolation: Isolation::ReadCommitted, ..Default::default() },
         );
-        results.assign((0..PARTITIONS).map(|partition| ((topic, partition), StartAt::Earliest)));
+        results.assign((0..PARTITIONS).map(|partition| ((topic, partition), StartAt::Offset(0))));
         let expected: BTreeMap<String, String> =
             expected.iter().map(|&(key, value)| (key.into(), value.into())).collect();
         let mut newest = BTreeMap::new();

@@ -6,12 +6,12 @@ use super::memory::{Memory, Tenant};
 use super::metrics::Report;
 use super::state::{Folder, State};
 use super::{ReadError, StreamsError};
-use crate::core::{Found, Plan, Subtopology};
+use crate::core::{Found, Plan, Subtopology, TopicKind};
 use crate::runtime::assignor::Tasks;
 use crate::runtime::layout::{Layout, TaskKey};
 use headwater_client::Client;
 use headwater_client::protocol::messages::streams_group_heartbeat as wire;
-use headwater_consumer::GroupMember;
+use headwater_consumer::{GroupMember, OffsetReset};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -68,6 +68,12 @@ impl Application {
 
     pub fn topic(&self, index: usize) -> &str {
         self.plan.topics.get(index).map_or("", |topic| &topic.name)
+    }
+
+    pub fn offset_reset(&self, topic: &str) -> OffsetReset {
+        let is_internal =
+            self.plan.topics.iter().any(|it| it.name == topic && it.kind != TopicKind::External);
+        if is_internal { OffsetReset::Earliest } else { self.settings.consumer.offset_reset }
     }
 
     pub fn has_global_tables(&self) -> bool {

@@ -1,8 +1,6 @@
 //! The settings of an application, under the names that Java's Kafka Streams has for them.
 
-use headwater_client::{
-    Address, Client, ClientConfig, ConfigError, TcpTransport, Transport, parse_bootstrap,
-};
+use headwater_client::{Address, Client, ClientConfig, ConfigError, Security, parse_bootstrap};
 use headwater_consumer::{ConsumerConfig, GroupSettings, Isolation};
 use headwater_producer::{ProducerConfig, TransactionalConfig};
 use std::collections::BTreeMap;
@@ -46,7 +44,7 @@ const WITHOUT_EFFECT: [&str; 10] = [
 #[derive(Clone)]
 pub struct StreamsConfig {
     values: BTreeMap<String, String>,
-    transport: Option<Arc<dyn Fn() -> Box<dyn Transport> + Send + Sync>>,
+    security: Option<Arc<Security>>,
 }
 
 impl StreamsConfig {
@@ -62,7 +60,7 @@ impl StreamsConfig {
         let values = properties
             .into_iter()
             .map(|(name, value)| (name.as_ref().into(), value.as_ref().into()));
-        Self { values: values.collect(), transport: None }
+        Self { values: values.collect(), security: None }
     }
 
     /// Any setting of Kafka Streams or of its clients. The prefixes `consumer.`, `producer.` and `topic.` work as in Java.
@@ -96,10 +94,10 @@ impl StreamsConfig {
         self.set("processing.guarantee", "at_least_once")
     }
 
-    /// Opens all connections to brokers through this transport.
+    /// TLS and a login for all connections to brokers, in place of `security.protocol`, `ssl.*` and `sasl.*`.
     #[must_use]
-    pub fn transport(self, transport: impl Transport + Clone) -> Self {
-        Self { transport: Some(Arc::new(move || Box::new(transport.clone()))), ..self }
+    pub fn security(self, security: Security) -> Self {
+        Self { security: Some(Arc::new(security)), ..self }
     }
 
     /// A new client with these settings, for a program that also creates topics, writes or reads.
@@ -107,9 +105,30 @@ impl StreamsConfig {
     /// # Errors
     /// A setting cannot work.
     pub fn client(&self) -> Result<Client, ConfigError> {
-        let transport =
-            self.transport.as_ref().map_or_else(|| Box::new(TcpTransport) as _, |make| make());
-        Ok(Client::with_transport(self.parse("headwater-streams")?.client, transport))
+        let security = match &self.security {
+            None => Security::from_properties(&self.values)?,
+            Some(security) if self.protections().next().is_none() => Security::clone(security),
+            Some(_) => {
+                return Err(ConfigError::Conflict {
+                    what: "give either a Security, or security.protocol with ssl.* and sasl.*",
+                });
+            }
+        };
+        Ok(Client::with_transport(self.parse("headwater-streams")?.client, Box::new(security)))
+    }
+
+    /// Refuses a cluster or a protection that the shared connections would not give.
+    pub(super) fn check_fits(&self, threads: &Self) -> Result<(), ConfigError> {
+        let fits = self.get("bootstrap.servers") == threads.get("bootstrap.servers")
+            && self.protections().all(|(name, value)| threads.values.get(name) == Some(value))
+            && self.security.as_ref().is_none_or(|own| {
+                threads.security.as_ref().is_some_and(|theirs| Arc::ptr_eq(own, theirs))
+            });
+        fits.then_some(()).ok_or(ConfigError::Conflict { what: "an application must have the bootstrap.servers and the security of its threads; clone their config" })
+    }
+
+    fn protections(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.values.iter().filter(|(name, _)| Security::reads(name))
     }
 
     pub(super) fn get(&self, name: &str) -> Option<&str> {
@@ -118,6 +137,7 @@ impl StreamsConfig {
 
     pub(super) fn parse(&self, application: &str) -> Result<Settings, ConfigError> {
         let mut values = Values { rest: self.values.clone(), known: Vec::new() };
+        values.rest.retain(|name, _| !Security::reads(name));
         values.text("application.id");
         values.choice("topology.optimization", &["none"], "none")?;
         let exactly_once = values.choice(

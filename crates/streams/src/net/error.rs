@@ -80,6 +80,11 @@ pub enum StreamsError {
         /// The stores' part of the limit.
         limit_bytes: usize,
     },
+    /// Several transactions in a row have timed out while the topology's own code ran.
+    #[error(
+        "closures or async calls keep taking longer than transaction.timeout.ms; raise it, or make them faster"
+    )]
+    TooSlow,
     /// A record cannot be processed.
     #[error(transparent)]
     Task(#[from] TaskError),
@@ -127,7 +132,10 @@ impl StreamsError {
             Self::Cluster(error) | Self::Config(ConfigError::NotStarted(error)) => {
                 call_may_pass(error)
             }
-            Self::Consume(error) => error.disposition() == Disposition::Retriable,
+            Self::Consume(error) => match &**error {
+                ConsumerError::Call(error) => call_may_pass(error),
+                error => error.disposition() == Disposition::Retriable,
+            },
             _ => false,
         }
     }

@@ -24,6 +24,7 @@ mod worker;
 pub use config::StreamsConfig;
 pub use error::{ReadError, StreamsError};
 pub use handle::{StreamsHandle, StreamsState, TaskPhase, TaskStatus};
+pub use headwater_client::Security;
 pub use streams::Streams;
 pub use threads::StreamThreads;
 

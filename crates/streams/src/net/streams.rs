@@ -57,11 +57,11 @@ impl Streams {
         Self::on(&StreamThreads::new(&config)?, topology, config)
     }
 
-    /// The same on threads that other applications use too. The threads' cluster, connections and memory limit count instead of
+    /// The same on threads that other applications use too. The threads' number, connections and memory limit count instead of
     /// those in `config`.
     ///
     /// # Errors
-    /// As [`Streams::new`].
+    /// As [`Streams::new`], or `config` names another cluster or other security than that of the threads.
     pub fn on(
         threads: &StreamThreads,
         mut topology: Topology,
@@ -73,6 +73,7 @@ impl Streams {
                 ConfigError::value("application.id", other, "the id of the topology").into()
             );
         }
+        config.check_fits(&threads.config)?;
         let mut settings = config.parse(&id)?;
         if let Some(topic) = settings.dead_letter_topic.take() {
             topology.on_error(OnError::DeadLetter(topic));

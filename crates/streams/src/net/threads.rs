@@ -14,6 +14,7 @@ pub struct StreamThreads {
     pub(super) threads: Arc<[Thread]>,
     pub(super) memory: Arc<Memory>,
     pub(super) client: Client,
+    pub(super) config: StreamsConfig,
 }
 
 #[derive(Debug)]
@@ -40,6 +41,7 @@ impl StreamThreads {
         Ok(Self {
             threads,
             memory: Arc::new(Memory::new(settings.memory_bytes, settings.threads)),
+            config: config.clone(),
             client,
         })
     }

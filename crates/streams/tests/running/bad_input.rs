@@ -1,6 +1,7 @@
 //! Topics, topologies and records that do not fit.
 
 use crate::shop::{CITIES, Instance, Shop, soon, topology, until};
+use headwater_client::admin::{DeleteRecords, PartitionKey};
 use headwater_streams::{OnError, TaskPhase, Topology};
 
 #[tokio::test]
@@ -99,4 +100,21 @@ async fn a_result_that_the_broker_refuses_stops_the_application() {
         );
         assert!(!shop.customer.is_consumed("orders").await);
     }
+}
+
+#[tokio::test]
+async fn an_offset_that_retention_has_passed_follows_auto_offset_reset() {
+    let shop = Shop::open(&[]).await;
+    let copy = shop.start("only");
+    shop.customer.order(1).await;
+    shop.customer.expect(1).await;
+    copy.close().await;
+    shop.customer.order(1).await;
+    let before = [0, 1].map(|partition| (PartitionKey::new("orders", partition), None)).into();
+    shop.customer.admin().delete_records(DeleteRecords { before, timeout_ms: 0 }).await;
+    shop.customer.order(1).await;
+    let strict = Instance::start(topology(), shop.config("only").set("auto.offset.reset", "none"));
+    assert!(strict.error().await.contains("outside of the log"));
+    let _copy = shop.start("only");
+    shop.customer.expect(2).await;
 }

@@ -4,6 +4,7 @@
 mod bad_input;
 mod copies;
 mod examples;
+mod secure;
 mod shop;
 mod simulated;
 mod state;

@@ -76,8 +76,11 @@ pub struct Customer {
 
 impl Customer {
     pub async fn new(bootstrap: &str) -> Self {
-        let client = StreamsConfig::new(bootstrap).client().unwrap();
-        let producer = Producer::on(client.clone(), ProducerConfig::new(bootstrap)).unwrap();
+        Self::on(StreamsConfig::new(bootstrap).client().unwrap()).await
+    }
+
+    pub async fn on(client: Client) -> Self {
+        let producer = Producer::on(client.clone(), ProducerConfig::new("")).unwrap();
         let customer =
             Self { client, producer, time_ms: environment::wall_time().as_millis() as i64 };
         customer.create("orders", PARTITIONS).await;
@@ -135,7 +138,7 @@ impl Customer {
             self.client.clone(),
             Settings { isolation: Isolation::ReadCommitted, ..Default::default() },
         );
-        consumer.assign((0..PARTITIONS).map(|partition| ((topic, partition), StartAt::Earliest)));
+        consumer.assign((0..PARTITIONS).map(|partition| ((topic, partition), StartAt::Offset(0))));
         consumer
     }
 

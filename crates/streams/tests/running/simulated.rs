@@ -5,7 +5,7 @@
 use crate::shop::{Customer, QUICK, show_logs, topology};
 use headwater_simulation::faults::{Fault, FaultKind};
 use headwater_simulation::{Cluster, Scenario};
-use headwater_streams::{Streams, StreamsConfig};
+use headwater_streams::{BoxError, Streams, StreamsConfig, StreamsError, Topology};
 use headwater_types::SplitMix64;
 use std::time::Duration;
 
@@ -87,4 +87,31 @@ fn fill(scenario: &mut Scenario, protocol: &'static str) {
         Customer::new(&bootstrap).await.expect(ROUNDS).await;
         Ok(())
     });
+}
+
+#[test]
+fn calls_that_outlast_every_transaction_stop_the_application() {
+    let cluster =
+        QUICK.iter().fold(Cluster::new(1), |cluster, (name, value)| cluster.set(name, value));
+    let report = cluster.calm().without_comparison().run(|scenario| {
+        scenario.program("slow", async |bootstrap| {
+            Customer::new(&bootstrap).await.send("orders", [("key".into(), "order".into())]).await;
+            let mut topology = Topology::new("shop");
+            let orders = topology.stream::<String, String>("orders");
+            orders.to("counts");
+            orders
+                .map_async(1, |_, order| async {
+                    tokio::time::sleep(Duration::from_secs(2)).await;
+                    Ok::<_, BoxError>(order)
+                })
+                .to("counts");
+            let config = StreamsConfig::new(bootstrap).set("transaction.timeout.ms", 500);
+            assert!(matches!(
+                Streams::new(topology, config)?.run().await,
+                Err(StreamsError::TooSlow)
+            ));
+            Ok(())
+        });
+    });
+    report.assert_ok();
 }

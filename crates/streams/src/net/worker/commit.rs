@@ -23,7 +23,13 @@ impl Worker {
         }
         let began_ms = self.client.now_ms();
         self.member()?;
-        while !poll_fn(|cx| self.poll_flush(cx, output)).await? {
+        loop {
+            let flush_ms = self.client.now_ms();
+            let is_flushed = poll_fn(|cx| self.poll_flush(cx, output)).await?;
+            self.note_work(flush_ms);
+            if is_flushed {
+                break;
+            }
             output.drain().await?;
         }
         let (mut member, mut offsets) = (self.member()?, BTreeMap::new());
@@ -42,7 +48,9 @@ impl Worker {
                 log.next = log.next.max(output.take_end(log.topic, log.partition.partition));
             }
             for source in slot.running().into_iter().flat_map(|running| &mut running.sources) {
-                source.committed = source.next;
+                if std::mem::replace(&mut source.committed, source.next) != source.next {
+                    (self.overruns, self.has_overrun) = (0, false);
+                }
                 if self
                     .application
                     .plan

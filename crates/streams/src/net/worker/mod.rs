@@ -17,7 +17,7 @@ use super::{ReadError, StreamsError, TaskPhase, wall_ms};
 use crate::StoreError;
 use crate::runtime::layout::{Layout, TaskKey};
 use headwater_client::Client;
-use headwater_consumer::{Consumer, Settings};
+use headwater_consumer::{Batch, Consumer, ConsumerError, OffsetReset, Settings, StartAt};
 use output::Output;
 use slot::{Phase, Slot};
 use std::collections::BTreeMap;
@@ -37,6 +37,9 @@ pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(200);
 const QUERY_DELAY_MS: u64 = 10;
 const ABORT_TIME_MAX: Duration = Duration::from_secs(5);
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// The same records would make the next transaction time out too.
+const OVERRUNS_MAX: u32 = 5;
 
 struct Consumers {
     input: Consumer,
@@ -58,6 +61,9 @@ pub(super) struct Worker {
     committed_ms: u64,
     progress_ms: u64,
     purge: commit::Purge,
+    has_overrun: bool,
+    /// Transactions that failed after an overrun, since the offsets last moved.
+    overruns: u32,
 }
 
 impl Worker {
@@ -69,6 +75,7 @@ impl Worker {
         let input = Consumer::on(
             client.clone(),
             Settings {
+                offset_reset: OffsetReset::None,
                 prefetch_bytes: application.memory().buffer_bytes(),
                 ..application.settings.consumer.clone()
             },
@@ -88,6 +95,8 @@ impl Worker {
             due_ms: 0,
             committed_ms: 0,
             progress_ms: 0,
+            has_overrun: false,
+            overruns: 0,
             purge: commit::Purge::default(),
             application,
             link,
@@ -172,6 +181,12 @@ impl Worker {
         if !can_pass {
             return Err(error);
         }
+        self.overruns += u32::from(
+            std::mem::take(&mut self.has_overrun) && self.application.settings.exactly_once,
+        );
+        if self.overruns >= OVERRUNS_MAX {
+            return Err(StreamsError::TooSlow);
+        }
         tracing::warn!(%error, "going back to the last commit");
         self.link.report.lock().rollbacks += 1;
         Ok(())
@@ -254,7 +269,7 @@ impl Worker {
             return if has_worked { Poll::Ready(Ok(())) } else { Poll::Pending };
         }
         // Each queued record keeps a broker's whole answer in memory, so the tasks finish theirs first.
-        if !was_busy && let Some(batch) = state::poll_batch(&mut self.consumers.input, cx)? {
+        if !was_busy && let Some(batch) = self.poll_input(cx)? {
             self.slots
                 .values_mut()
                 .filter_map(Slot::running)
@@ -262,6 +277,7 @@ impl Worker {
             self.link.report.lock().polls += 1;
             has_worked = true;
         }
+        let began_ms = self.client.now_ms();
         let with_stores = self
             .slots
             .values()
@@ -282,11 +298,40 @@ impl Worker {
             running.throttle(&self.consumers.input, self.application.settings.buffered_records)?;
             has_worked |= status.processed > processed;
         }
+        self.note_work(began_ms);
         if has_worked || output.is_blocked() || self.wake_ms() < until_ms {
             Poll::Ready(Ok(()))
         } else {
             Poll::Pending
         }
+    }
+
+    /// The worker resets lost offsets itself, because `auto.offset.reset` does not count for repartition topics.
+    fn poll_input(&mut self, cx: &mut Context<'_>) -> Result<Option<Batch>, StreamsError> {
+        state::poll_batch(&mut self.consumers.input, cx).or_else(|error| {
+            let (Some(partition), StreamsError::Consume(cause)) =
+                (state::out_of_range(&error), &error)
+            else {
+                return Err(error);
+            };
+            let start = match (self.application.offset_reset(&partition.topic), &**cause) {
+                (OffsetReset::None, _) => return Err(error),
+                (_, ConsumerError::Truncated { end, .. }) => StartAt::Offset(*end),
+                (OffsetReset::Earliest, _) => StartAt::Earliest,
+                (OffsetReset::Latest, _) => StartAt::Latest,
+                (OffsetReset::ByDuration(age), _) => StartAt::Ago(age),
+            };
+            tracing::warn!(%error, ?start, "resetting an offset");
+            // The task may have gone meanwhile.
+            drop(self.consumers.input.seek(partition, start));
+            Ok(None)
+        })
+    }
+
+    /// Notes whether the topology's code, which has run since that time, has outlasted a transaction.
+    fn note_work(&mut self, began_ms: u64) {
+        self.has_overrun |= Duration::from_millis(self.client.now_ms() - began_ms)
+            >= self.application.settings.transaction_timeout;
     }
 
     /// Gives the next batch of a changelog to its store. Returns whether there was one.

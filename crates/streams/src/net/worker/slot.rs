@@ -6,7 +6,7 @@
 use super::output::Output;
 use super::running::{Running, Source, TaskHost};
 use super::{Consumers, RETRY_PAUSE};
-use crate::core::{Task, TopicKind};
+use crate::core::Task;
 use crate::net::application::Application;
 use crate::net::global::GlobalStore;
 use crate::net::state::{self, Bounds, State};
@@ -243,12 +243,7 @@ async fn find_starts(
                 (Some(found.offset), Some(found.offset), decode_time(&found.metadata));
             continue;
         }
-        let is_internal = application
-            .plan
-            .topics
-            .get(source.topic)
-            .is_some_and(|topic| topic.kind != TopicKind::External);
-        let start = match if is_internal { OffsetReset::Earliest } else { settings.offset_reset } {
+        let start = match application.offset_reset(&source.partition.topic) {
             OffsetReset::Earliest => OffsetSpec::Earliest,
             OffsetReset::Latest => OffsetSpec::Latest,
             OffsetReset::ByDuration(age) => OffsetSpec::Timestamp(
