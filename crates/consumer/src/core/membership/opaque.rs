@@ -11,9 +11,6 @@ use headwater_protocol::messages::sync_group::{SyncGroupRequest, SyncGroupReques
 use headwater_protocol::wire::Str;
 use headwater_types::ErrorCode;
 
-/// The member waits so much longer for an answer than the coordinator may take.
-const ANSWER_MARGIN_MS: u64 = 5_000;
-
 /// News for the caller of an [`OpaqueMember`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -105,7 +102,8 @@ impl OpaqueMember {
     pub fn request(&self) -> Option<GroupCall> {
         let JoinGroupRequest { group_id, member_id, group_instance_id, protocol_type, .. } =
             self.join.clone();
-        let wait_ms = u64::from(self.join.rebalance_timeout_ms.unsigned_abs()) + ANSWER_MARGIN_MS;
+        // A rebalance may take longer, but a coordinator without power never answers. A repeated request does no harm.
+        let wait_ms = u64::from(self.join.session_timeout_ms.unsigned_abs());
         let generation_id = self.generation;
         Some(match &self.phase {
             Phase::AwaitsCaller => return None,
