@@ -143,3 +143,21 @@ groups:
         annotations:
           summary: "Group {{ $labels.consumergroup }} does not move"
           description: "{{ $value }} records wait, and nothing was committed for half an hour. `headwater group members {{ $labels.consumergroup }}` shows who should read them."
+
+      - alert: HeadwaterCertificateExpires
+        expr: |
+          headwater_tls_certificate_days_left{job="${JOB}"} < 14
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} expires in {{ $value | humanize }} days"
+          description: "Replace the key store of the listener {{ $labels.listener }}. The node reads it without a restart."
+
+      - alert: HeadwaterCertificateRefused
+        expr: |
+          headwater_tls_reload_failed{job="${JOB}"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has refused a new store"
+          description: "The listener {{ $labels.listener }} uses the old one, and the next start may fail. The log says why."
