@@ -56,8 +56,9 @@ impl Site {
 
 async fn until(is_reached: impl AsyncFn() -> bool) {
     let wait = async {
+        let mut pace = tokio::time::interval(Duration::from_millis(100));
         while !is_reached().await {
-            tokio::time::sleep(Duration::from_millis(100)).await;
+            pace.tick().await;
         }
     };
     tokio::time::timeout(PATIENCE, wait).await.expect("the broker notices the file");

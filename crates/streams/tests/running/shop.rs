@@ -60,8 +60,9 @@ pub async fn soon<F: Future>(future: F) -> F::Output {
 
 pub async fn until(mut is_so: impl AsyncFnMut() -> bool) {
     soon(async {
+        let mut pace = tokio::time::interval(Duration::from_millis(20));
         while !is_so().await {
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            pace.tick().await;
         }
     })
     .await;

@@ -62,9 +62,10 @@ fn faults(seed: u64) -> Vec<Fault> {
 fn fill(scenario: &mut Scenario, protocol: &'static str) {
     scenario.program("orders", async |bootstrap| {
         let customer = Customer::new(&bootstrap).await;
+        let mut pace = tokio::time::interval(Duration::from_millis(500));
         for _ in 0..ROUNDS {
             customer.order(1).await;
-            tokio::time::sleep(Duration::from_millis(500)).await;
+            pace.tick().await;
         }
         Ok(())
     });
@@ -101,8 +102,10 @@ fn calls_that_outlast_every_transaction_stop_the_application() {
             orders.to("counts");
             orders
                 .map_async(1, |_, order| async {
-                    tokio::time::sleep(Duration::from_secs(2)).await;
-                    Ok::<_, BoxError>(order)
+                    // The call gives up on a silent service, in virtual time.
+                    let answer = std::future::pending::<String>();
+                    let answer = tokio::time::timeout(Duration::from_secs(2), answer).await;
+                    Ok::<_, BoxError>(answer.unwrap_or(order))
                 })
                 .to("counts");
             let config = StreamsConfig::new(bootstrap).set("transaction.timeout.ms", 500);
