@@ -113,8 +113,10 @@ async fn a_copy_that_hangs_loses_its_tasks_and_its_open_work() {
         Instance::start(topology, config)
     };
     let gate = Arc::new(Semaphore::new(0));
-    let config =
-        shop.config("first").set("max.poll.interval.ms", 2000).set("transaction.timeout.ms", 4000);
+    let config = shop
+        .config("first")
+        .set("max.poll.interval.ms", 2000)
+        .set("transaction.timeout.ms", 10_000);
     let first = start(config, Arc::clone(&gate));
     first.has(2, Running).await;
     shop.customer.send("orders", [("key".into(), "order".into())]).await;

@@ -225,6 +225,13 @@ pub struct Instance {
     run: JoinHandle<Result<(), StreamsError>>,
 }
 
+/// A copy must not outlive its broker, because the broker of another test may get that port.
+impl Drop for Instance {
+    fn drop(&mut self) {
+        self.run.abort();
+    }
+}
+
 impl Instance {
     pub fn start(topology: Topology, config: StreamsConfig) -> Self {
         Self::run(Streams::new(topology, config).unwrap())
@@ -251,9 +258,9 @@ impl Instance {
         self.handle.metrics().get(name).unwrap_or(0.0) as u64
     }
 
-    pub async fn close(self) {
+    pub async fn close(mut self) {
         self.handle.close();
-        soon(self.run).await.unwrap().unwrap();
+        soon(&mut self.run).await.unwrap().unwrap();
     }
 
     pub async fn kill(self) {
@@ -261,8 +268,8 @@ impl Instance {
         until(async || self.handle.state() == StreamsState::NotRunning).await;
     }
 
-    pub async fn error(self) -> String {
-        let error = soon(self.run).await.unwrap().unwrap_err();
+    pub async fn error(mut self) -> String {
+        let error = soon(&mut self.run).await.unwrap().unwrap_err();
         assert_eq!(self.handle.state(), StreamsState::Error);
         error.to_string()
     }

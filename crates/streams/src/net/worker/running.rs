@@ -7,7 +7,7 @@ use crate::net::global::GlobalStore;
 use crate::net::state::{State, headers_of, raw};
 use crate::net::{StreamsError, TaskStatus, wall_ms};
 use crate::runtime::inputs::{Inputs, Next};
-use headwater_consumer::{Batch, Consumer, Record, TopicPartition};
+use headwater_consumer::{Batch, Consumer, OffsetReset, Record, TopicPartition};
 use headwater_producer::PartitionKey;
 use std::task::Context;
 
@@ -21,6 +21,8 @@ const RECORDS_BETWEEN_LOOKS: u32 = 64;
 pub(super) struct Source {
     pub topic: usize,
     pub partition: TopicPartition,
+    /// The start if the group has no offset.
+    pub reset: OffsetReset,
     /// The offset of the next record to process.
     pub next: Option<i64>,
     pub committed: Option<i64>,

@@ -16,12 +16,13 @@ use crate::runtime::layout::TaskKey;
 use headwater_client::Client;
 use headwater_client::admin::{OffsetSpec, PartitionKey};
 use headwater_consumer::core::FetchOffsets;
-use headwater_consumer::{ConsumerError, OffsetReset, StartAt, TopicPartition};
+use headwater_consumer::{ConsumerError, Isolation, OffsetReset, StartAt, TopicPartition};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::task::JoinSet;
 
 /// It runs by itself, because it may be opening the connection that the worker needs for a commit.
+/// It may outlive the worker for a moment, so it must not hold the application and its locked folder.
 type Question = JoinSet<Result<(Vec<Source>, Bounds), StreamsError>>;
 
 pub(super) enum Phase {
@@ -93,7 +94,8 @@ impl Slot {
         match &mut self.phase {
             Phase::Idle => {
                 let question = ask(
-                    Arc::clone(application),
+                    application.id.clone(),
+                    application.settings.consumer.isolation,
                     consumers.input.client().clone(),
                     self.sources(application),
                     self.state.changelog_keys(),
@@ -190,6 +192,7 @@ impl Slot {
         let source = |&topic| Source {
             topic,
             partition: TopicPartition::new(application.topic(topic), self.key.partition),
+            reset: application.offset_reset(application.topic(topic)),
             next: None,
             committed: None,
             time: -1,
@@ -207,14 +210,15 @@ impl Slot {
 
 /// The offsets come first: the group names them only when the last owner's transaction has ended. The changelogs are complete then.
 async fn ask(
-    application: Arc<Application>,
+    group: String,
+    isolation: Isolation,
     client: Client,
     mut sources: Vec<Source>,
     changelogs: Vec<PartitionKey>,
 ) -> Result<(Vec<Source>, Bounds), StreamsError> {
     loop {
         let attempt = async {
-            find_starts(&application, &client, &mut sources).await?;
+            find_starts(&group, isolation, &client, &mut sources).await?;
             state::bounds(&client, &changelogs).await
         };
         match attempt.await {
@@ -227,15 +231,15 @@ async fn ask(
 
 /// Each source gets an offset before the task runs, because only a commit with offsets lets the group fence a former owner.
 async fn find_starts(
-    application: &Application,
+    group: &str,
+    isolation: Isolation,
     client: &Client,
     sources: &mut [Source],
 ) -> Result<(), StreamsError> {
-    let (keys, settings): (Vec<_>, _) =
-        (sources.iter().map(Source::key).collect(), &application.settings.consumer);
+    let keys: Vec<_> = sources.iter().map(Source::key).collect();
     let mut committed =
-        client.run(FetchOffsets { group: application.id.clone(), partitions: keys.clone() }).await;
-    let ends = state::list_offsets(client, &keys, OffsetSpec::Latest, settings.isolation).await?;
+        client.run(FetchOffsets { group: group.to_owned(), partitions: keys.clone() }).await;
+    let ends = state::list_offsets(client, &keys, OffsetSpec::Latest, isolation).await?;
     for (source, end) in sources.iter_mut().zip(ends) {
         source.first_end = end;
         if let Some(found) = committed.remove(&source.key()).transpose()?.flatten() {
@@ -243,7 +247,7 @@ async fn find_starts(
                 (Some(found.offset), Some(found.offset), decode_time(&found.metadata));
             continue;
         }
-        let start = match application.offset_reset(&source.partition.topic) {
+        let start = match source.reset {
             OffsetReset::Earliest => OffsetSpec::Earliest,
             OffsetReset::Latest => OffsetSpec::Latest,
             OffsetReset::ByDuration(age) => OffsetSpec::Timestamp(
@@ -253,7 +257,7 @@ async fn find_starts(
                 return Err(ConsumerError::NoOffset { partition: source.partition.clone() }.into());
             }
         };
-        source.next = state::list_offsets(client, &[source.key()], start, settings.isolation)
+        source.next = state::list_offsets(client, &[source.key()], start, isolation)
             .await?
             .pop()
             .map(|start| start.min(end));
