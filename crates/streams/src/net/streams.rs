@@ -256,3 +256,26 @@ impl std::fmt::Debug for Streams {
         f.debug_struct("Streams").field("application", &self.application.id).finish_non_exhaustive()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::net::ReadError;
+    use crate::net::state::State;
+
+    #[tokio::test]
+    async fn a_global_table_answers_no_read_after_a_failed_save() {
+        let (mut topology, folder) = (Topology::new("shop"), tempfile::tempdir().unwrap());
+        topology.global_table::<String, String>("products", "names");
+        // The application does not run, so it connects to nothing.
+        let config = StreamsConfig::new("broker.invalid:9092").state_dir(folder.path());
+        let application = Streams::new(topology, config).unwrap().application;
+        let claim = application.folder.claim("global".into()).unwrap();
+        let mut tables = State::open(&application, claim, &[0], None).unwrap();
+        tables.store(0).unwrap().put(b"key", Some(&[0; 9])).unwrap();
+        assert_eq!(tables.read(0, b"key").unwrap().len(), 1);
+        std::fs::create_dir(folder.path().join("shop/global.state")).unwrap();
+        assert!(matches!(tables.save(), Err(StreamsError::Disk { .. })));
+        assert!(matches!(tables.read(0, b"key"), Err(ReadError::Unavailable)));
+    }
+}

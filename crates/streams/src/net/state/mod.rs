@@ -71,6 +71,8 @@ pub(super) struct State {
     unsaved_records_max: i64,
     page_cache_bytes: usize,
     is_damaged: bool,
+    /// A save has failed halfway, so the stores may lack rows.
+    is_torn: bool,
     account: Account,
     /// The last field, so that the file is closed before another thread gets it.
     claim: Claim,
@@ -107,6 +109,7 @@ impl State {
             unsaved_records_max: UNSAVED_RECORDS_MAX / files as i64,
             page_cache_bytes: application.memory().page_cache_bytes(files),
             is_damaged: false,
+            is_torn: false,
             account: Account::new(application.memory()),
             claim,
         };
@@ -145,7 +148,11 @@ impl State {
         Ok(state)
     }
 
+    /// `None` after a failed save, because other threads go on reading the global tables.
     pub fn store(&mut self, index: usize) -> Option<&mut dyn ByteStore> {
+        if self.is_torn {
+            return None;
+        }
         self.stores.iter_mut().find(|entry| entry.index == index).map(|entry| &mut entry.store as _)
     }
 
@@ -188,7 +195,7 @@ impl State {
         if self.has_changes()
             && let Err(cause) = self.write()
         {
-            self.is_damaged = !is_refusal(&cause);
+            (self.is_torn, self.is_damaged) = (true, !is_refusal(&cause));
             return Err(self.failed(cause));
         }
         self.count_memory();
@@ -232,6 +239,7 @@ impl State {
     }
 
     fn forget(&mut self) {
+        self.is_torn = false;
         for entry in &mut self.stores {
             let is_scanned = self.plan.stores.get(entry.index).is_none_or(|spec| spec.is_scanned());
             entry.store = Store::new(if is_scanned {
