@@ -64,6 +64,7 @@ pub(super) async fn serve(application: Arc<Application>, listener: std::net::Tcp
         Ok(listener) => listener,
         Err(cause) => return application.fail(StreamsError::system(cause)),
     };
+    let is_public = listener.local_addr().is_ok_and(|bound| !bound.ip().is_loopback());
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
@@ -71,17 +72,17 @@ pub(super) async fn serve(application: Arc<Application>, listener: std::net::Tcp
             () = application.control.closing() => return connections.shutdown().await,
             Some(_) = connections.join_next() => {}
             accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
-                Ok((stream, _)) => drop(connections.spawn(converse(Arc::clone(&application), stream))),
+                Ok((stream, _)) => drop(connections.spawn(converse(Arc::clone(&application), stream, is_public))),
                 Err(_) => sleep(super::worker::RETRY_PAUSE).await,
             },
         }
     }
 }
 
-async fn converse(application: Arc<Application>, stream: TcpStream) {
+async fn converse(application: Arc<Application>, stream: TcpStream, is_public: bool) {
     let service = service_fn(move |request: Request<_>| {
         let (application, (request, _)) = (Arc::clone(&application), request.into_parts());
-        async move { Ok::<_, Infallible>(answer(&application, &request).await) }
+        async move { Ok::<_, Infallible>(answer(&application, &request, is_public).await) }
     });
     let mut builder = hyper::server::conn::http1::Builder::new();
     builder
@@ -93,12 +94,12 @@ async fn converse(application: Arc<Application>, stream: TcpStream) {
     }
 }
 
-async fn answer(application: &Arc<Application>, request: &Parts) -> Response {
+async fn answer(application: &Arc<Application>, request: &Parts, is_public: bool) -> Response {
     let (handle, forwarded) = (StreamsHandle::new(application), request.headers.get(FORWARDED));
     if request.method != Method::GET {
         return refusal(StatusCode::METHOD_NOT_ALLOWED, "only GET is allowed");
     }
-    if !is_own_host(&application.settings, request)
+    if !(is_public || is_own_host(&application.settings, request))
         || forwarded.is_some_and(|id| *id != *application.id)
     {
         return refusal(
@@ -157,11 +158,7 @@ fn is_own_host(settings: &Settings, request: &Parts) -> bool {
             || settings.endpoint.as_ref().is_some_and(|own| own.host == host)
     };
     let named = |header: &HeaderValue| parse_bootstrap(header.to_str().ok()?).ok()?.pop();
-    settings.http_listener.is_some()
-        || request
-            .headers
-            .get(HOST)
-            .is_none_or(|header| named(header).is_some_and(|it| is_own(&it.host)))
+    request.headers.get(HOST).is_none_or(|header| named(header).is_some_and(|it| is_own(&it.host)))
 }
 
 async fn forward(

@@ -173,7 +173,8 @@ async fn http(copy: &Instance, line: &str, host: &str) -> String {
 #[tokio::test]
 async fn each_copy_answers_for_all_keys() {
     let shop = Shop::open(&[]).await;
-    let copies = [shop.start("first"), shop.start("second")];
+    let config = shop.config("first").set("http.listener", "127.0.0.1:0");
+    let copies = [Instance::start(topology(), config), shop.start("second")];
     copies[0].has(2, Running).await;
     copies[1].has(2, Running).await;
     shop.customer.order(7).await;
@@ -185,7 +186,7 @@ async fn each_copy_answers_for_all_keys() {
         })
         .await;
     }
-    assert!(copies[0].handle.endpoint().unwrap().starts_with("127.0.0.1:"));
+    assert!(copies[1].handle.endpoint().unwrap().starts_with("127.0.0.1:"));
     for (line, host, expected) in [
         ("GET /stores/orders-per-city/nowhere", "localhost", "no such key"),
         ("GET /stores/other/key", "localhost", "no store other"),
