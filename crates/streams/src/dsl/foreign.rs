@@ -9,9 +9,9 @@ use super::{Store, Table, decode_key};
 use crate::data::{Change, Data, encode, fill, length_of, split_time};
 use crate::error::{Flow, TaskError};
 use crate::graph::{Node, Step, step};
-use crate::operators::formats::{Ask, Subscription, hash, parse_answer, write_answer};
+use crate::operators::formats::{Ask, Hash, Subscription, hash, parse_answer, write_answer};
 use crate::operators::stream_join::JoinKind;
-use crate::store::StoreKind;
+use crate::store::{StoreKind, StoreSpec};
 use crate::task::{Cx, Route};
 use crate::typed::Deserialize;
 
@@ -59,7 +59,7 @@ impl<K: Data, V: Data> Table<K, V> {
         let asked = lefts
             .child(Node::new(
                 name("registration-processor"),
-                subscribe::<K, V, F>(kind, asks, select),
+                subscribe::<K, V, F>(kind, asks, self.own_store(), select),
             ))
             .through(
                 asks,
@@ -106,6 +106,15 @@ impl<K: Data, V: Data> Table<K, V> {
         )
     }
 
+    /// The store that has this table's rows under their keys, if there is one.
+    fn own_store(&self) -> Option<usize> {
+        let is_own = |store: &StoreSpec| {
+            store.table == Some(self.place.node)
+                && matches!(store.kind, StoreKind::KeyValue | StoreKind::Versioned { .. })
+        };
+        self.place.graph().stores.iter().position(is_own)
+    }
+
     fn answer_subscriber(&self, topic: usize) -> Step {
         let (lookup, keys) = (self.lookup.clone(), self.keys);
         step(move |cx, ()| {
@@ -131,14 +140,14 @@ impl<K: Data, V: Data> Table<K, V> {
     }
 
     fn resolve<W: Data, R: Data>(&self, join: Joiner<V, W, R>) -> Step {
-        let (lookup, keys) = (self.lookup.clone(), self.keys);
+        let (lookup, keys, store) = (self.lookup.clone(), self.keys, self.own_store());
         step(move |cx, ()| {
             let record = cx.origin.record;
             let key = decode_key(keys, record.key).map_err(TaskError::bad_key)?;
             let (asked_with, right) =
                 parse_answer(record.value.unwrap_or_default()).map_err(TaskError::bad_value)?;
             let left = lookup(cx, &key, None)?.map(|(row, _)| row);
-            if asked_with != hash(encode(&left)?.as_bytes()) {
+            if asked_with != row_hash(cx, store, record.key.unwrap_or_default(), &left)? {
                 return cx.drop_record();
             }
             let right = Option::<W>::deserialize(right).map_err(TaskError::bad_value)?;
@@ -147,9 +156,17 @@ impl<K: Data, V: Data> Table<K, V> {
     }
 }
 
+/// Takes the stored bytes if it can. A new encoding may differ from them: a `HashMap` changes its
+/// order, and Java may have written the row.
+fn row_hash(cx: &mut Cx<'_>, store: Option<usize>, key: &[u8], row: &impl Data) -> Flow<Hash> {
+    let Some(store) = store else { return Ok(hash(encode(row)?.as_bytes())) };
+    cx.with_buffers(|cx, [buffer]| Ok(hash(cx.get(store, key, buffer)?.map(|(bytes, _)| bytes))))
+}
+
 fn subscribe<K: Data, V: Data, F: Data>(
     kind: JoinKind,
     topic: usize,
+    store: Option<usize>,
     select: impl Fn(&V) -> Option<F> + Send + Sync + 'static,
 ) -> Step {
     step(move |cx, (key, change): (K, Change<V>)| {
@@ -162,7 +179,7 @@ fn subscribe<K: Data, V: Data, F: Data>(
         let [old, new] = [&change.old, &change.new].map(|row| row.as_ref().and_then(&select));
         let (key, old, new) = (encode(&key)?, encode(&old)?, encode(&new)?);
         let (key, old, new) = (key.as_bytes().unwrap_or_default(), old.as_bytes(), new.as_bytes());
-        let (hash, partition) = (hash(encode(&change.new)?.as_bytes()), Some(cx.state.partition));
+        let (hash, partition) = (row_hash(cx, store, key, &change.new)?, Some(cx.state.partition));
         let mut send = |to, ask| {
             cx.with_buffers(|cx, [out]| {
                 cx.send(topic, to, Some(Subscription { ask, hash, key, partition }.write(out)))

@@ -2,6 +2,7 @@
 
 use headwater_streams::core::{ByteStore, Host, MemoryStore, RawRecord, Route, Task};
 use headwater_streams::*;
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
 
@@ -113,6 +114,19 @@ fn tables_with_windows_join_and_keep_the_ends_of_their_keys() {
     let inputs = [("a", 0), ("b", 1), ("a", 2), ("a", 1_000), ("b", 1_001)]
         .map(|(topic, time)| (topic, 0, Some(0), time));
     assert_eq!(run(&topology, 1 << 20, &[&inputs]).0, [Some(1_021)]);
+}
+
+#[test]
+fn a_foreign_key_join_takes_rows_whose_encoding_varies() {
+    let mut topology = Topology::new("app");
+    let orders = topology.table::<i64, Json<HashMap<String, i64>>>("orders", "orders");
+    let prices = topology.table::<i64, i64>("prices", "prices");
+    orders.join_foreign("priced", &prices, |order| order.0.get("7").copied(), |_, price| *price);
+    let mut driver = TestDriver::new(&topology).unwrap();
+    let order: HashMap<_, _> = (0..20_i64).map(|field| (field.to_string(), field)).collect();
+    driver.send("orders", 1_i64, Json(order), 0).unwrap();
+    driver.send("prices", 7_i64, 50_i64, 0).unwrap();
+    assert_eq!(driver.get::<i64>("priced", 1_i64).unwrap(), Some(50));
 }
 
 #[test]
