@@ -302,21 +302,14 @@ fn acls_users_and_quotas_outlast_a_recovery_and_reach_an_empty_node() {
     done(&cluster, "acl add User:alice read topic orders --timeout 5m");
     done(&cluster, "quota set --user alice producer_byte_rate=1MiB --timeout 5m");
 
-    let recover = |cluster: &mut TestCluster, node| {
+    // Node 2 gets them back only from the snapshot of node 1.
+    for (survivor, emptied) in [(1, 2), (2, 1)] {
         (1..=2).for_each(|node| cluster.broker(node).kill());
-        let survivor = folder(cluster, node);
-        assert_says(
-            &done(cluster, &format!("quorum recover {survivor} --execute")),
-            "revoked rights",
-        );
-    };
-    recover(&mut cluster, 1);
-    remove_metadata(&mut cluster, 2);
-    cluster.start_stopped();
-    // Node 2 has them only from the survivor's snapshot.
-    recover(&mut cluster, 2);
-    cluster.broker(2).restart();
-    cluster.wait_until_active();
+        let recover = format!("quorum recover {} --execute", folder(&mut cluster, survivor));
+        assert_says(&done(&cluster, &recover), "revoked rights");
+        remove_metadata(&mut cluster, emptied);
+        cluster.start_stopped();
+    }
     for noun in ["user", "acl", "quota"] {
         assert_says(&done(&cluster, &format!("{noun} list --timeout 5m")), "alice");
     }
