@@ -91,7 +91,7 @@ async fn clients_work_with_a_closed_broker() {
     let broker = Broker::start(BrokerOptions::from(server.build().unwrap())).await.unwrap();
     site.ports = LISTENERS
         .map(|wanted| broker.addresses().iter().find(|(name, _)| name == wanted).unwrap().1.port());
-    soon(check(&site)).await;
+    check(&site).await;
     broker.shutdown().await.unwrap();
 }
 
@@ -109,7 +109,7 @@ async fn clients_work_with_a_closed_apache_kafka() {
             site.fill("-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=file:{dir}/jwks.json"),
         );
     });
-    soon(check(&site)).await;
+    check(&site).await;
 }
 
 fn listeners(site: &Site) -> String {
@@ -117,14 +117,14 @@ fn listeners(site: &Site) -> String {
 }
 
 async fn check(site: &Site) {
-    passwords_are_set_and_deleted(site).await;
-    each_file_serves_each_client(site).await;
+    soon(passwords_are_set_and_deleted(site)).await;
+    soon(each_file_serves_each_client(site)).await;
     tokio::task::block_in_place(|| blocking_clients_log_in(site));
-    mistakes_end_with_a_remedy(site).await;
-    a_missing_right_is_an_error(site).await;
-    a_busy_connection_renews_its_session(site).await;
-    a_delegation_token_logs_in_until_it_ends(site).await;
-    quotas_are_set_and_removed(site).await;
+    soon(mistakes_end_with_a_remedy(site)).await;
+    soon(a_missing_right_is_an_error(site)).await;
+    soon(a_busy_connection_renews_its_session(site)).await;
+    soon(a_delegation_token_logs_in_until_it_ends(site)).await;
+    soon(quotas_are_set_and_removed(site)).await;
 }
 
 async fn logs_in(site: &Site, file: &str) -> bool {
