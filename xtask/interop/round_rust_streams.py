@@ -18,7 +18,7 @@ def kafkas_smoke_test_passes_while_copies_are_killed():
     """The driver's windows end at midnight UTC, so it fails in a run that passes that moment."""
     with site_with(*SMOKE_TOPICS) as site, (site.folder / "driver.txt").open("w+") as verdict:
         copies = [site.start("ours", "smoke", "smoke", copy=number) for number in range(3)]
-        driver = subprocess.Popen([*site.java, "Smoke", site.at, "90"], stdout=verdict, stderr=verdict)
+        driver = subprocess.Popen([*site.java, "Smoke", site.at, "90"], stdin=subprocess.PIPE, stdout=verdict, stderr=verdict)
         site.at_end.callback(driver.kill)
         progress = site.progress("smoke", "data")
         for kills in range(6):
@@ -26,7 +26,11 @@ def kafkas_smoke_test_passes_while_copies_are_killed():
             wait_for(victim, progress, 1_500 * (kills + 1))
             victim.kill()
             victim.start()
-        status = driver.wait(600)
+        victim.wait_until(lambda: equal("the input is complete" in (site.folder / "driver.txt").read_text(), True, "the input's end"))
+        for topic in ["data", "min", "max", "sum", "cnt", "smoke-by-count-repartition"]:
+            wait_for(victim, site.progress("smoke", topic), site.end(topic))
+        driver.communicate(timeout=600)
+        status = driver.returncode
         verdict.seek(0)
         ending = verdict.read()[-1_500:]
         say(ending)

@@ -48,6 +48,12 @@ class Site:
         state = f"state.dir={self.folder}/state-{side}-{copy}"
         return System(self, [*self.programs[side], workload, self.at, application, state, *settings], None)
 
+    def end(self, topic):
+        """Adds up the topic's high watermarks."""
+        consumer = Consumer({"bootstrap.servers": self.at, "group.id": "ends", "isolation.level": "read_uncommitted"})
+        self.at_end.callback(consumer.close)
+        return sum(consumer.get_watermark_offsets(TopicPartition(topic, number), 60)[1] for number in range(PARTITIONS))
+
     def progress(self, application, *topics):
         """Gives a function that adds up the application's committed offsets."""
         consumer = Consumer({"bootstrap.servers": self.at, "group.id": application, "isolation.level": "read_uncommitted"})
