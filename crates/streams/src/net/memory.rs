@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering::Relaxed;
 const BUFFER_BYTES: (usize, usize) = (1 << 20, 8 << 20);
 
 /// The cache of a file holds the upper levels of its trees. The system caches the leaves.
-const PAGE_CACHE_BYTES: (usize, usize) = (64 << 10, 8 << 20);
+const PAGE_CACHE_BYTES: (usize, usize) = (64 << 10, 2 << 20);
 
 /// Fewer bytes are not worth a write to the disk.
 const EVICTION_BYTES_MIN: usize = 32 << 10;

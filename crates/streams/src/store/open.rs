@@ -18,6 +18,10 @@ use std::ops::RangeInclusive;
 const PROGRESS_KEY: &[u8] = &[0xff];
 const SEGMENT_MS_MIN: i64 = 1_000;
 
+/// A window store cuts its retention into at most so many segments. Short segments keep the newest
+/// rows together, but a search through all times visits each segment.
+const SEGMENTS_MAX: i64 = 16;
+
 /// Facts that follow from the changelog. With them a restart does not reopen closed windows.
 #[derive(Clone, Copy, Default, PartialEq)]
 pub(crate) struct Progress {
@@ -93,7 +97,11 @@ impl StoreKind {
     }
 
     fn segment(self, time: i64) -> i64 {
-        time / self.retention().max(SEGMENT_MS_MIN)
+        let span = match self {
+            Self::Window { size, retention } => size.max(retention / SEGMENTS_MAX),
+            _ => self.retention(),
+        };
+        time / span.max(SEGMENT_MS_MIN)
     }
 
     /// Splits the key of a window or a session into the front, the time, and the number behind it.

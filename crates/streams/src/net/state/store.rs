@@ -3,17 +3,25 @@
 use crate::StoreError;
 use crate::core::ByteStore;
 use crate::runtime::memtable::Memtable;
-use redb::{ReadOnlyTable, ReadableTable, StorageError, Table};
+use redb::{ReadOnlyTable, StorageError, Table};
 
 type Bytes = &'static [u8];
 
 /// Scans may pass over so many tombstones before the store wants to be saved. A store that serves as a queue has many.
 const SKIPS_MAX: u64 = 1_000_000;
 
+/// The entries in the file.
+struct Saved {
+    table: ReadOnlyTable<Bytes, Bytes>,
+    /// The new rows of a window store lie between the last two keys, because its progress comes last.
+    before_last: Vec<u8>,
+    last: Vec<u8>,
+}
+
 pub(super) struct Store {
     pub memtable: Memtable,
-    /// The saved entries with their last key; `None` if there are none.
-    saved: Option<(ReadOnlyTable<Bytes, Bytes>, Vec<u8>)>,
+    /// `None` if the file has no entries.
+    saved: Option<Saved>,
     expired_below: Vec<u8>,
     skips: u64,
     pub has_changes: bool,
@@ -38,16 +46,21 @@ impl Store {
     }
 
     pub fn attach(&mut self, table: ReadOnlyTable<Bytes, Bytes>) -> Result<(), StorageError> {
-        let last = table.last()?.map(|(key, _)| key.value().to_vec());
-        self.saved = last.map(|last| (table, last));
+        let mut keys =
+            table.range::<&[u8]>(..)?.rev().map(|entry| entry.map(|(key, _)| key.value().to_vec()));
+        let last = keys.next().transpose()?;
+        let before_last = keys.next().transpose()?.unwrap_or_default();
+        self.saved = last.map(|last| Saved { table, before_last, last });
         Ok(())
     }
 
     /// Writes all changes. The caller commits them, and attaches the new table.
     pub fn save(&mut self, table: &mut Table<'_, Bytes, Bytes>) -> Result<(), StorageError> {
-        (self.saved, self.skips, self.has_changes) = (None, 0, false);
-        while table.first()?.is_some_and(|(key, _)| key.value() < &*self.expired_below) {
-            table.pop_first()?;
+        (self.skips, self.has_changes) = (0, false);
+        if let Some(saved) = self.saved.take() {
+            for entry in saved.table.range(..&*self.expired_below)? {
+                table.remove(entry?.0.value())?;
+            }
         }
         for (key, value) in self.memtable.unsaved(&[]) {
             match value {
@@ -59,27 +72,31 @@ impl Store {
         Ok(())
     }
 
-    /// The saved entries, if one of them is not below the key.
-    fn saved_from(&self, key: &[u8]) -> Option<&ReadOnlyTable<Bytes, Bytes>> {
-        self.saved.as_ref().filter(|(_, last)| key <= &**last).map(|(table, _)| table)
+    /// The saved entries, unless it is certain that none has `from <= key <= to`.
+    fn saved_within(&self, from: &[u8], to: Option<&[u8]>) -> Option<&ReadOnlyTable<Bytes, Bytes>> {
+        let Saved { table, before_last, last } = self.saved.as_ref()?;
+        let has_last = || from <= &**last && to.is_none_or(|to| to >= &**last);
+        (from <= &**before_last || has_last()).then_some(table)
     }
 
     fn get_saved(
         &mut self,
         key: &[u8],
     ) -> Result<Option<redb::AccessGuard<'static, Bytes>>, StoreError> {
-        self.saved_from(key)
+        self.saved_within(key, Some(key))
             .map_or(Ok(None), |table| table.get(key))
             .map_err(|cause| self.damaged(&cause))
     }
 
+    /// The visitor must end the scan at `to`.
     fn merge(
         &mut self,
         from: &[u8],
+        to: Option<&[u8]>,
         mut visit: impl FnMut(&[u8], Option<&[u8]>) -> bool,
     ) -> Result<(), StorageError> {
         let mut newer = self.memtable.unsaved(from).peekable();
-        if let Some(table) = self.saved_from(from) {
+        if let Some(table) = self.saved_within(from, to) {
             for entry in table.range(from..)? {
                 let ((key, value), mut is_replaced) = (entry?, false);
                 while let Some((new_key, new_value)) =
@@ -135,7 +152,7 @@ impl ByteStore for Store {
         visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
     ) -> Result<(), StoreError> {
         let mut skips = 0;
-        let outcome = self.merge(from, |key, value| {
+        let outcome = self.merge(from, to, |key, value| {
             skips += u64::from(value.is_none());
             to.is_none_or(|to| key < to) && value.is_none_or(|value| visit(key, value))
         });
@@ -157,6 +174,13 @@ mod tests {
     use crate::runtime::hashed::Hashed;
     use headwater_types::SplitMix64;
     use redb::{Database, ReadableDatabase, TableDefinition};
+
+    fn save(store: &mut Store, file: &Database) {
+        let (write, table) = (file.begin_write().unwrap(), TableDefinition::new("store"));
+        store.save(&mut write.open_table(table).unwrap()).unwrap();
+        write.commit().unwrap();
+        store.attach(file.begin_read().unwrap().open_table(table).unwrap()).unwrap();
+    }
 
     #[test]
     fn a_store_that_is_saved_and_evicted_reads_like_a_plain_map() {
@@ -182,15 +206,37 @@ mod tests {
                 });
                 assert_eq!(seen[0], seen[1], "step {step}");
                 if step % 400 == 0 {
-                    let (write, table) =
-                        (file.begin_write().unwrap(), TableDefinition::new("store"));
-                    store.save(&mut write.open_table(table).unwrap()).unwrap();
-                    write.commit().unwrap();
-                    store.attach(file.begin_read().unwrap().open_table(table).unwrap()).unwrap();
+                    save(&mut store, &file);
                 }
                 if step % 800 == 0 {
                     store.memtable.clear();
                 }
+            }
+        }
+    }
+
+    #[test]
+    fn a_save_deletes_expired_entries_and_all_ranges_find_the_others() {
+        let file = Database::builder()
+            .create_with_backend(redb::backends::InMemoryBackend::new())
+            .unwrap();
+        let mut store = Store::new(Memtable::ordered());
+        [1, 2, 3, 6].iter().for_each(|key| store.put(&[*key], Some(&[])).unwrap());
+        save(&mut store, &file);
+        store.expire(&[2]).unwrap();
+        save(&mut store, &file);
+        store.put(&[4], Some(&[])).unwrap();
+        let keys = [2, 3, 4, 6];
+        for from in 0..8 {
+            assert_eq!(store.get(&[from], &mut Vec::new()).unwrap(), keys.contains(&from));
+            for to in from + 1..9 {
+                let mut found = Vec::new();
+                let mut visit = |key: &[u8], _: &[u8]| {
+                    found.push(key[0]);
+                    true
+                };
+                store.scan(&[from], Some(&[to]), &mut visit).unwrap();
+                assert_eq!(found, Vec::from_iter((from..to).filter(|key| keys.contains(key))));
             }
         }
     }
