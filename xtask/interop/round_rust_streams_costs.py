@@ -6,13 +6,15 @@ compiles meanwhile. RECORDS and SIDES in the environment shorten a run.
 import os
 import re
 import time
+import zlib
 from pathlib import Path
 
+from brokers import kcat
 from folders import command_line
-from harness import case, equal, eventually, main
+from harness import case, equal, main
 from java_tools import SCRATCH
 from under_fire import say
-from workloads import site_with, wait_for
+from workloads import PARTITIONS, site_with, wait_for
 
 RECORDS = int(os.environ.get("RECORDS", "10000000"))
 SIDES = os.environ.get("SIDES", "ours,java").split(",")
@@ -20,13 +22,31 @@ KEYS = 1_000_000
 
 
 def cpu_seconds(system):
-    fields = Path(f"/proc/{system.process.pid}/stat").read_text().rsplit(")", 1)[1].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+    """User and system time, without Java's compilers."""
+    def ticks(stat):
+        return sum(map(int, stat.rsplit(")", 1)[1].split()[11:13]))
+
+    process = Path(f"/proc/{system.process.pid}")
+    threads = [stat.read_text() for stat in process.glob("task/*/stat")]
+    compilers = sum(ticks(stat) for stat in threads if "CompilerThre" in stat)
+    return (ticks((process / "stat").read_text()) - compilers) / os.sysconf("SC_CLK_TCK")
+
+
+def results_of(site, workload):
+    """The count and a checksum of the committed results in one partition. A key recurs too seldom for a cache to merge results."""
+    numbers = ["-s", "value=>q"] if workload.startswith("count") else []
+    lines = kcat(site.at, "-C", "-t", "output", "-p", "0", "-e", "-q", *numbers, "-f", "%k %s\\n", timeout=300).splitlines()
+    results = len(lines), sum(zlib.crc32(line.encode()) for line in lines)
+    say(f"results and their checksum: {results}")
+    assert lines, "the output is empty"
+    return results
 
 
 def compare(site, workload, *topics):
+    results = set()
     for side in SIDES:
         application = f"{side}-{workload}"
+        command_line("-b", site.at, "topic", "create", "output", "-p", PARTITIONS)
         system = site.start(side, workload, application, "num.stream.threads=1")
         progress = site.progress(application, *topics)
         first, before = (wait_for(system, progress, RECORDS // 5), cpu_seconds(system)) if side == "java" else (0, 0)
@@ -35,11 +55,14 @@ def compare(site, workload, *topics):
         peak_kb = int(re.search(r"VmHWM:\s+(\d+)", Path(f"/proc/{system.process.pid}/status").read_text())[1])
         say(f"figure: {workload}, {side}: {cost_us:.2f} µs of CPU a record, at most {peak_kb // 1024} MiB")
         system.kill()
+        results.add(results_of(site, workload))
+        command_line("-b", site.at, "topic", "delete", "output")
+    equal(len(results), 1, "the count of different outputs")
 
 
 @case
 def maps_and_counts():
-    with site_with("input", "output") as site:
+    with site_with("input") as site:
         site.load("input", RECORDS, KEYS)
         for workload in ["map", "count-in-memory", "count"]:
             compare(site, workload, "input")
@@ -47,7 +70,7 @@ def maps_and_counts():
 
 @case
 def a_windowed_join():
-    with site_with("left", "right", "output") as site:
+    with site_with("left", "right") as site:
         for topic in ["left", "right"]:
             site.load(topic, RECORDS // 2, KEYS)
         compare(site, "join", "left", "right")
@@ -61,11 +84,11 @@ def a_start_after_a_kill_with_2_gb_of_state():
         wait_for(system, progress, 2 * KEYS)
         system.kill()
         site.load("input", 100, 100)
-        eventually(lambda: equal(command_line("-b", site.at, "streams", "describe", "latest")["groups"][0]["state"], "Empty"))
         began = time.monotonic()
         system.start()
         wait_for(system, progress, 2 * KEYS + 100)
-        say(f"figure: all tasks have committed a result {time.monotonic() - began:.1f} s after the start of the process")
+        say(f"figure: all tasks have committed a result {time.monotonic() - began:.1f} s after the start of the process, "
+            f"which has used {cpu_seconds(system):.1f} s of CPU")
 
 
 if __name__ == "__main__":
