@@ -14,7 +14,8 @@ mod scram_server;
 mod server;
 #[cfg(feature = "server")]
 mod settings;
-#[cfg(all(test, feature = "server"))]
+#[cfg(test)]
+#[cfg(feature = "server")]
 mod tests;
 
 pub use classes::{check_classes, module_for};

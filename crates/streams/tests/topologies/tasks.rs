@@ -2,7 +2,6 @@
 
 use headwater_streams::core::{ByteStore, Host, MemoryStore, RawRecord, Route, Task};
 use headwater_streams::*;
-use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
 
@@ -117,7 +116,9 @@ fn tables_with_windows_join_and_keep_the_ends_of_their_keys() {
 }
 
 #[test]
+#[allow(clippy::disallowed_types, reason = "the test needs an order that varies")]
 fn a_foreign_key_join_takes_rows_whose_encoding_varies() {
+    use std::collections::HashMap;
     let mut topology = Topology::new("app");
     let orders = topology.table::<i64, Json<HashMap<String, i64>>>("orders", "orders");
     let prices = topology.table::<i64, i64>("prices", "prices");

@@ -177,8 +177,10 @@ impl OpaqueMember {
                 Some(OpaqueEvent::Lost)
             }
             (_, answer) => {
-                return self
-                    .retry(now_ms, refused(answer.api(), &self.join.group_id, answer.code(), None));
+                return self.retry(
+                    now_ms,
+                    refused(answer.api(), &self.join.group_id, answer.code(), None),
+                );
             }
         };
         self.backoff.succeeded();
