@@ -111,7 +111,11 @@ impl Profiles {
     /// It is not what it should be; says where.
     pub fn parse(text: &str) -> Result<Self, String> {
         // The parser's own text repeats the line, which may hold a password.
+        let signs_of_secrets = ["settings", "sasl", "ssl", "password", "secret"];
         toml::from_str(text).map_err(|error| {
+            if !signs_of_secrets.iter().any(|word| text.contains(word)) {
+                return error.to_string();
+            }
             let before = text.get(..error.span().map_or(0, |span| span.start)).unwrap_or_default();
             let fault = match error.message() {
                 fault if fault.starts_with("invalid type") => {
