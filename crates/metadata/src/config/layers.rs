@@ -27,7 +27,7 @@ pub struct Layers<'a> {
     pub broker: &'a Overrides,
 }
 
-impl fmt::Debug for Layers<'_> {
+impl<'a> fmt::Debug for Layers<'a> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Layers")
             .field("server", self.server)
