@@ -5,7 +5,7 @@ use crate::commands;
 use anyhow::Result;
 use std::process::Command;
 
-/// What this machine lacks of Python's clients, Kafka's tools and these programs.
+/// Names the missing one among Python's clients, Kafka's tools and these programs.
 pub fn missing(plan: &Plan, programs: &[&str]) -> Option<String> {
     let mut probe = Command::new(python(plan));
     probe.args(["-c", "import aiokafka, confluent_kafka, kafka"]);

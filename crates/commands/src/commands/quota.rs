@@ -28,7 +28,7 @@ const UNITS: [(&str, f64); 6] = [
     ("gb", 1e9),
 ];
 
-/// What to do with quotas.
+/// The commands for quotas.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// List all quotas, or those that name a user, client id or address

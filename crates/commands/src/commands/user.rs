@@ -11,7 +11,7 @@ use headwater_client::{AdminClient, ErrorCode};
 use serde::Serialize;
 use std::path::PathBuf;
 
-/// What to do with users.
+/// The commands for users.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// List the users and their mechanisms

@@ -64,7 +64,7 @@ pub enum Step {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Session {
-    /// Who the client is.
+    /// The client's identity.
     pub principal: Principal,
     /// How it has logged in.
     pub mechanism: Mechanism,
