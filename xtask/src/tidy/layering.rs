@@ -5,7 +5,7 @@ use super::Finding;
 use super::packages::{Kind, Package};
 
 /// Each crate and the crates of ours that it may depend on. What a test needs is not asked about.
-const EDGES: [(&str, &[&str]); 50] = [
+const EDGES: [(&str, &[&str]); 58] = [
     ("headwater-types", &[]),
     ("headwater-history", &["types"]),
     (
@@ -105,6 +105,8 @@ const EDGES: [(&str, &[&str]); 50] = [
             "s3-sink",
             "search-sink",
             "service",
+            "sql",
+            "sql-test",
         ],
     ),
     ("headwater-connector", &["formats", "types"]),
@@ -133,6 +135,38 @@ const EDGES: [(&str, &[&str]); 50] = [
     ("headwater-s3-sink", &["connector", "formats", "schemas"]),
     ("headwater-postgres-sink", &["connector", "formats", "postgres"]),
     ("headwater-search-sink", &["client", "connector", "formats"]),
+    ("headwater-sql-syntax", &[]),
+    ("headwater-sql-expr", &["formats", "sql-syntax"]),
+    ("headwater-sql-formats", &["formats", "schemas", "sql-syntax"]),
+    ("headwater-sql-plan", &["formats", "sql-expr", "sql-formats", "sql-syntax", "streams"]),
+    (
+        "headwater-sql-query",
+        &["formats", "sql-expr", "sql-formats", "sql-plan", "sql-syntax", "streams"],
+    ),
+    (
+        "headwater-sql-test",
+        &["formats", "sql-expr", "sql-formats", "sql-plan", "sql-query", "sql-syntax", "streams"],
+    ),
+    (
+        "headwater-sql",
+        &[
+            "client",
+            "consumer",
+            "formats",
+            "http",
+            "producer",
+            "registry-client",
+            "sql-expr",
+            "sql-formats",
+            "sql-plan",
+            "sql-query",
+            "sql-syntax",
+            "state-topic",
+            "streams",
+            "types",
+        ],
+    ),
+    ("headwater-sql-shell", &["client", "sql-syntax"]),
     ("headwater-platform", &["parts"]),
     ("headwater-cli", &["commands"]),
     (

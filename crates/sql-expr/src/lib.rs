@@ -1,0 +1,1 @@
+//! Typed expressions and the functions of streaming SQL.

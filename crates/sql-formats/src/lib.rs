@@ -1,0 +1,1 @@
+//! How streaming SQL reads and writes the rows of topics.

@@ -1,0 +1,1 @@
+//! The catalogue of streaming SQL, and the planner that makes topologies of statements.

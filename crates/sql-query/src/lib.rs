@@ -1,0 +1,1 @@
+//! The pull queries of streaming SQL, and the forms of its answers.

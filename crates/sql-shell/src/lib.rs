@@ -1,0 +1,1 @@
+//! The shell of streaming SQL: a prompt, scripts and tables.

@@ -1,0 +1,1 @@
+//! The statements and types of streaming SQL, and their parser.

@@ -1,0 +1,1 @@
+//! Runs SQL statements with records in and out, without a server.
