@@ -1,0 +1,333 @@
+//! Expressions, by precedence climbing.
+//!
+//! Every recursion passes [`Parser::operand`], which bounds the stack. Every node passes [`Parser::node`],
+//! which bounds the tree. The functions are small because a debug build gives each temporary its own place on
+//! the stack.
+
+use super::{Distinct, Parsed, Parser, is_name, literal};
+use crate::bounds::{NESTING_MAX, PARAMETERS_MAX};
+use crate::lexer::Token;
+use crate::print::Level;
+use crate::{ArithmeticOp, CompareOp, DEPTH_MAX, Expr, ExprKind, Position, SqlError};
+
+#[derive(Clone, Copy)]
+enum Infix {
+    /// An operator whose whole chain becomes one node.
+    Chain(fn(Vec<Expr>) -> ExprKind),
+    Compare(CompareOp),
+    Arithmetic(ArithmeticOp),
+    /// `IS`, or `[NOT] BETWEEN`, `IN` or `LIKE`.
+    Test,
+    Subscript,
+    Field,
+}
+
+const INFIX: [(&str, Level, Infix); 22] = [
+    ("OR", Level::Or, Infix::Chain(ExprKind::Or)),
+    ("AND", Level::And, Infix::Chain(ExprKind::And)),
+    ("=", Level::Compare, Infix::Compare(CompareOp::Equal)),
+    ("<>", Level::Compare, Infix::Compare(CompareOp::NotEqual)),
+    ("!=", Level::Compare, Infix::Compare(CompareOp::NotEqual)),
+    ("<", Level::Compare, Infix::Compare(CompareOp::Less)),
+    ("<=", Level::Compare, Infix::Compare(CompareOp::LessOrEqual)),
+    (">", Level::Compare, Infix::Compare(CompareOp::Greater)),
+    (">=", Level::Compare, Infix::Compare(CompareOp::GreaterOrEqual)),
+    ("IS", Level::Compare, Infix::Test),
+    ("NOT", Level::Compare, Infix::Test),
+    ("BETWEEN", Level::Compare, Infix::Test),
+    ("IN", Level::Compare, Infix::Test),
+    ("LIKE", Level::Compare, Infix::Test),
+    ("||", Level::Concat, Infix::Chain(|args| ExprKind::Call { name: "CONCAT".to_owned(), args })),
+    ("+", Level::Sum, Infix::Arithmetic(ArithmeticOp::Add)),
+    ("-", Level::Sum, Infix::Arithmetic(ArithmeticOp::Subtract)),
+    ("*", Level::Product, Infix::Arithmetic(ArithmeticOp::Multiply)),
+    ("/", Level::Product, Infix::Arithmetic(ArithmeticOp::Divide)),
+    ("%", Level::Product, Infix::Arithmetic(ArithmeticOp::Modulo)),
+    ("[", Level::Atom, Infix::Subscript),
+    ("->", Level::Atom, Infix::Field),
+];
+
+impl Parser<'_> {
+    pub(super) fn expr(&mut self) -> Parsed<Expr> {
+        self.operand(Level::Or).map(|expr| *expr)
+    }
+
+    /// An expression that has no comparison and no logic outside brackets.
+    pub(super) fn value(&mut self) -> Parsed<Expr> {
+        self.operand(Level::Concat).map(|expr| *expr)
+    }
+
+    /// An expression whose operators bind at least as tightly as `least`.
+    fn operand(&mut self, least: Level) -> Parsed<Box<Expr>> {
+        if self.nesting == NESTING_MAX {
+            return Err(too_deep(self.peek().position));
+        }
+        self.nesting += 1;
+        let siblings = std::mem::take(&mut self.height);
+        let mut left = self.prefix(least)?;
+        while let Some((level, infix)) = self.next_infix(least) {
+            left = self.infix(left, level, infix)?;
+        }
+        self.height = self.height.max(siblings);
+        self.nesting -= 1;
+        Ok(left)
+    }
+
+    /// Puts a node above all that the current operand has parsed so far.
+    fn node(&mut self, position: Position, kind: ExprKind) -> Parsed<Box<Expr>> {
+        self.height += 1;
+        if self.height > DEPTH_MAX {
+            return Err(too_deep(position));
+        }
+        Ok(Box::new(Expr { kind, position }))
+    }
+
+    fn next_infix(&self, least: Level) -> Option<(Level, Infix)> {
+        let token = self.peek();
+        // `->*` belongs to the item of the SELECT.
+        if token.is("->") && self.ahead(1).is("*") {
+            return None;
+        }
+        let (_, level, infix) =
+            INFIX.iter().find(|(word, level, _)| *level >= least && token.is(word))?;
+        Some((*level, *infix))
+    }
+
+    fn infix(&mut self, left: Box<Expr>, level: Level, infix: Infix) -> Parsed<Box<Expr>> {
+        let operator = self.advance();
+        let kind = match infix {
+            Infix::Chain(make) => make(self.chain(*left, operator.text, level)?),
+            Infix::Compare(op) => {
+                ExprKind::Compare { op, left, right: self.operand(level.tighter())? }
+            }
+            Infix::Arithmetic(op) => {
+                ExprKind::Arithmetic { op, left, right: self.operand(level.tighter())? }
+            }
+            Infix::Subscript => ExprKind::Subscript { base: left, index: self.enclosed("]")? },
+            Infix::Field => {
+                ExprKind::Field { base: left, name: self.any_name("the name of a field")?.text }
+            }
+            Infix::Test => return self.test(left),
+        };
+        self.node(operator.position, kind)
+    }
+
+    fn chain(&mut self, first: Expr, operator: &str, level: Level) -> Parsed<Vec<Expr>> {
+        let mut terms = vec![first];
+        loop {
+            terms.push(*self.operand(level.tighter())?);
+            if !self.eat_quietly(operator) {
+                return Ok(terms);
+            }
+        }
+    }
+
+    fn enclosed(&mut self, closing: &'static str) -> Parsed<Box<Expr>> {
+        let inner = self.operand(Level::Or)?;
+        self.expect(closing)?;
+        Ok(inner)
+    }
+
+    fn test(&mut self, value: Box<Expr>) -> Parsed<Box<Expr>> {
+        // The operator is the first word of the test.
+        self.at -= 1;
+        let position = self.peek().position;
+        let is = self.eat_quietly("IS");
+        let negated = self.eat("NOT");
+        let kind = if !is {
+            self.membership(value)?
+        } else if self.eat("NULL") {
+            ExprKind::IsNull(value)
+        } else {
+            self.expect("DISTINCT FROM")?;
+            let op = if negated { CompareOp::NotDistinct } else { CompareOp::Distinct };
+            let right = self.operand(Level::Concat)?;
+            return self.node(position, ExprKind::Compare { op, left: value, right });
+        };
+        let plain = self.node(position, kind)?;
+        if negated { self.node(position, ExprKind::Not(plain)) } else { Ok(plain) }
+    }
+
+    fn membership(&mut self, value: Box<Expr>) -> Parsed<ExprKind> {
+        if self.eat("BETWEEN") {
+            let low = self.operand(Level::Concat)?;
+            self.expect("AND")?;
+            Ok(ExprKind::Between { value, low, high: self.operand(Level::Concat)? })
+        } else if self.eat("IN") {
+            Ok(ExprKind::In { value, list: self.bracketed(&mut Self::expr)? })
+        } else {
+            self.expect("LIKE")?;
+            Ok(ExprKind::Like {
+                value,
+                pattern: self.operand(Level::Concat)?,
+                escape: self.after("ESCAPE", Self::character)?,
+            })
+        }
+    }
+
+    fn character(&mut self) -> Parsed<char> {
+        let token = self.peek();
+        self.text()?
+            .parse()
+            .map_err(|_| token.error("Expected exactly one character after ESCAPE."))
+    }
+
+    fn prefix(&mut self, least: Level) -> Parsed<Box<Expr>> {
+        let position = self.peek().position;
+        if self.eat_quietly("(") {
+            return self.enclosed(")");
+        }
+        let kind = match self.literal()? {
+            Some(literal) => ExprKind::Literal(literal),
+            None => self.prefix_rule(least)(self)?,
+        };
+        self.node(position, kind)
+    }
+
+    /// Takes the words that open a construct, and returns the rule for its rest.
+    fn prefix_rule(&mut self, least: Level) -> fn(&mut Self) -> Parsed<ExprKind> {
+        let (first, second) = (self.peek(), self.ahead(1));
+        let (words, rule): (usize, fn(&mut Self) -> Parsed<ExprKind>) = if first.is("NOT")
+            && least <= Level::Not
+        {
+            (1, |parser| parser.operand(Level::Not).map(ExprKind::Not))
+        } else if first.is("-") {
+            (1, |parser| parser.operand(Level::Sign).map(ExprKind::Negate))
+        } else if first.is("+") {
+            (1, |parser| parser.operand(Level::Sign).map(ExprKind::Plus))
+        } else if first.is("CASE") {
+            (1, Self::case)
+        } else if first.is("CAST") {
+            (1, Self::cast)
+        } else if first.is("ARRAY") && second.is("[") {
+            (2, |parser| parser.list_until("]", &mut Self::expr).map(ExprKind::Array))
+        } else if first.is("MAP") && second.is("(") {
+            (2, |parser| parser.list_until(")", &mut |parser| parser.pair(":=")).map(ExprKind::Map))
+        } else if first.is("STRUCT") && second.is("(") {
+            (2, Self::structure)
+        } else if is_name(first) && second.is("(") {
+            (0, Self::call)
+        } else {
+            (0, Self::reference)
+        };
+        for _ in 0..words {
+            self.advance();
+        }
+        rule
+    }
+
+    fn pair(&mut self, between: &'static str) -> Parsed<(Expr, Expr)> {
+        let first = self.enclosed(between)?;
+        Ok((*first, self.expr()?))
+    }
+
+    fn case(&mut self) -> Parsed<ExprKind> {
+        let operand = if self.eat("WHEN") { None } else { Some(self.enclosed("WHEN")?) };
+        let mut branches = Vec::new();
+        while branches.is_empty() || self.eat("WHEN") {
+            branches.push(self.pair("THEN")?);
+        }
+        let otherwise = if self.eat("ELSE") { Some(self.operand(Level::Or)?) } else { None };
+        self.expect("END")?;
+        Ok(ExprKind::Case { operand, branches, otherwise })
+    }
+
+    fn cast(&mut self) -> Parsed<ExprKind> {
+        self.expect("(")?;
+        let (value, ty) = (self.enclosed("AS")?, self.ty()?);
+        self.expect(")")?;
+        Ok(ExprKind::Cast { value, ty })
+    }
+
+    fn structure(&mut self) -> Parsed<ExprKind> {
+        let mut names = Distinct::default();
+        let fields = self.list_until(")", &mut |parser| {
+            let name = names.add(parser.any_name("the name of a field")?)?.text;
+            parser.expect(":=")?;
+            Ok((name, parser.expr()?))
+        });
+        fields.map(ExprKind::Struct)
+    }
+
+    fn reference(&mut self) -> Parsed<ExprKind> {
+        if !is_name(self.peek()) {
+            return Err(self.unexpected("an expression"));
+        }
+        let name = self.any_name("an expression")?.text;
+        Ok(if self.eat_quietly(".") {
+            ExprKind::Column {
+                source: Some(name),
+                name: self.any_name("the name of a column")?.text,
+            }
+        } else if self.parameters.contains(&name) {
+            ExprKind::Variable(name)
+        } else {
+            ExprKind::Column { source: None, name }
+        })
+    }
+
+    fn call(&mut self) -> Parsed<ExprKind> {
+        let name = self.any_name("a function")?.text.to_ascii_uppercase();
+        self.advance();
+        if self.peek().is("*") && self.ahead(1).is(")") {
+            self.advance();
+        }
+        let mut unit_allowed = name.ends_with("ADD") || name.ends_with("SUB");
+        let args =
+            self.list_until(")", &mut |parser| parser.argument(std::mem::take(&mut unit_allowed)))?;
+        Ok(ExprKind::Call { name, args })
+    }
+
+    fn argument(&mut self, unit_allowed: bool) -> Parsed<Expr> {
+        let first = self.peek();
+        if let Some(unit) = literal::unit(first).filter(|_| unit_allowed && self.ahead(1).is(",")) {
+            self.advance();
+            return self.node(first.position, ExprKind::Unit(unit)).map(|unit| *unit);
+        }
+        if self.is_at_lambda() { self.lambda(first) } else { self.expr() }
+    }
+
+    fn is_at_lambda(&self) -> bool {
+        if !self.peek().is("(") {
+            return self.ahead(1).is("=>");
+        }
+        let mut at = 1;
+        while is_name(self.ahead(at)) && self.ahead(at + 1).is(",") {
+            at += 2;
+        }
+        self.ahead(at + 1).is(")") && self.ahead(at + 2).is("=>")
+    }
+
+    fn lambda(&mut self, first: Token<'_>) -> Parsed<Expr> {
+        let params = self.lambda_parameters(first)?;
+        let (outer, siblings) = (self.parameters.len(), std::mem::take(&mut self.height));
+        self.parameters.extend_from_slice(&params);
+        let body = self.operand(Level::Or)?;
+        self.parameters.truncate(outer);
+        let lambda = self.node(first.position, ExprKind::Lambda { params, body })?;
+        self.height = self.height.max(siblings);
+        Ok(*lambda)
+    }
+
+    fn lambda_parameters(&mut self, first: Token<'_>) -> Parsed<Vec<String>> {
+        let mut names = Distinct::default();
+        let mut parameter =
+            |parser: &mut Self| Ok(names.add(parser.name("the name of a parameter")?)?.text);
+        let params =
+            if first.is("(") { self.bracketed(&mut parameter)? } else { vec![parameter(self)?] };
+        if params.len() > PARAMETERS_MAX {
+            return Err(
+                first.error(format!("A lambda may have at most {PARAMETERS_MAX} parameters."))
+            );
+        }
+        self.expect("=>")?;
+        Ok(params)
+    }
+}
+
+fn too_deep(position: Position) -> SqlError {
+    SqlError::at(
+        position,
+        format!("An expression may have at most {DEPTH_MAX} levels of operators and brackets."),
+    )
+}
