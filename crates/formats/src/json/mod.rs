@@ -22,9 +22,11 @@
 
 mod envelope;
 pub(crate) mod plan;
-pub(crate) mod print;
+#[doc(hidden)]
+pub mod print;
 mod read;
-pub(crate) mod scan;
+#[doc(hidden)]
+pub mod scan;
 mod write;
 
 pub use envelope::EnvelopeReader;
@@ -159,7 +161,8 @@ fn utf8(json: &Bytes) -> Result<ByteString, FormatError> {
 }
 
 /// Appends one JSON value without its white space. All else stays as it was written.
-pub(crate) fn compact(json: &[u8], out: &mut Vec<u8>) -> Result<(), FormatError> {
+#[doc(hidden)]
+pub fn compact(json: &[u8], out: &mut Vec<u8>) -> Result<(), FormatError> {
     let text = std::str::from_utf8(json).map_err(|error| scan::not_utf8(&error))?;
     let mut scanner = Scanner::strict(text);
     let value = scanner.skip(0)?;

@@ -9,15 +9,15 @@ use std::io::Write;
 
 // Writing to a vector cannot fail, so the functions here drop the results.
 
-pub(crate) fn integer(number: i64, out: &mut Vec<u8>) {
+pub fn integer(number: i64, out: &mut Vec<u8>) {
     _ = CompactFormatter.write_i64(out, number);
 }
 
-pub(crate) fn boolean(value: bool, out: &mut Vec<u8>) {
+pub fn boolean(value: bool, out: &mut Vec<u8>) {
     out.extend_from_slice(if value { b"true" } else { b"false" });
 }
 
-pub(crate) fn float64(number: f64, out: &mut Vec<u8>) {
+pub fn float64(number: f64, out: &mut Vec<u8>) {
     if is_plain(number) {
         _ = CompactFormatter.write_f64(out, number);
     } else {
@@ -25,7 +25,7 @@ pub(crate) fn float64(number: f64, out: &mut Vec<u8>) {
     }
 }
 
-pub(crate) fn float32(number: f32, out: &mut Vec<u8>) {
+pub fn float32(number: f32, out: &mut Vec<u8>) {
     if is_plain(number.into()) {
         _ = CompactFormatter.write_f32(out, number);
     } else {
@@ -67,7 +67,7 @@ pub(crate) fn decimal(number: &Decimal, out: &mut Vec<u8>) {
     }
 }
 
-pub(crate) fn base64(bytes: &[u8], out: &mut Vec<u8>) {
+pub fn base64(bytes: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
     let start = out.len();
     out.resize(start + bytes.len().div_ceil(3) * 4, 0);
@@ -76,7 +76,7 @@ pub(crate) fn base64(bytes: &[u8], out: &mut Vec<u8>) {
 }
 
 /// Jackson also escapes the characters beyond U+FFFF, as surrogate pairs.
-pub(crate) fn string(mut text: &str, out: &mut Vec<u8>) {
+pub fn string(mut text: &str, out: &mut Vec<u8>) {
     out.reserve(text.len() + 2);
     out.push(b'"');
     while let Some((plain, rest)) = text.split_at_checked(plain_prefix(text.as_bytes(), true)) {

@@ -6,7 +6,8 @@ use std::borrow::Cow;
 
 /// The kind of the next value.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Token {
+#[allow(clippy::exhaustive_enums, reason = "JSON has these kinds")]
+pub enum Token {
     Null,
     Boolean,
     Number,
@@ -16,7 +17,7 @@ pub(crate) enum Token {
 }
 
 impl Token {
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::Null => "null",
             Self::Boolean => "boolean",
@@ -34,7 +35,7 @@ impl Token {
 
 /// A position in a text. A clone looks ahead.
 #[derive(Clone)]
-pub(crate) struct Scanner<'a> {
+pub struct Scanner<'a> {
     text: &'a str,
     at: usize,
     leading_zeros: bool,
@@ -42,7 +43,7 @@ pub(crate) struct Scanner<'a> {
 
 impl<'a> Scanner<'a> {
     /// Like Java's converter, it takes numbers such as `007`.
-    pub(crate) fn new(text: &'a str) -> Self {
+    pub fn new(text: &'a str) -> Self {
         Self { leading_zeros: true, ..Self::strict(text) }
     }
 
@@ -86,7 +87,7 @@ impl<'a> Scanner<'a> {
         FormatError::data(format_args!("invalid JSON: expected {wanted} at byte {}{ends}", self.at))
     }
 
-    pub(crate) fn peek(&mut self) -> Result<Token, FormatError> {
+    pub fn peek(&mut self) -> Result<Token, FormatError> {
         match self.next_byte() {
             Some(b'"') => Ok(Token::String),
             Some(b'-' | b'0'..=b'9') => Ok(Token::Number),
@@ -98,22 +99,22 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    pub(crate) fn end(&mut self) -> Result<(), FormatError> {
+    pub fn end(&mut self) -> Result<(), FormatError> {
         self.next_byte().map_or(Ok(()), |_| Err(self.expected("the end of the text")))
     }
 
     // The methods for one kind of value follow a `peek` that found this kind.
 
-    pub(crate) fn null(&mut self) -> Result<(), FormatError> {
+    pub fn null(&mut self) -> Result<(), FormatError> {
         if self.take(b"null") { Ok(()) } else { Err(self.expected("a value")) }
     }
 
-    pub(crate) fn boolean(&mut self) -> Result<bool, FormatError> {
+    pub fn boolean(&mut self) -> Result<bool, FormatError> {
         let value = self.take(b"true");
         if value || self.take(b"false") { Ok(value) } else { Err(self.expected("a value")) }
     }
 
-    pub(crate) fn number(&mut self) -> Result<&'a str, FormatError> {
+    pub fn number(&mut self) -> Result<&'a str, FormatError> {
         let start = self.at;
         self.take(b"-");
         if self.leading_zeros || !self.take(b"0") {
@@ -135,7 +136,7 @@ impl<'a> Scanner<'a> {
         if count > 0 { Ok(()) } else { Err(self.expected("a digit")) }
     }
 
-    pub(crate) fn string(&mut self) -> Result<Cow<'a, str>, FormatError> {
+    pub fn string(&mut self) -> Result<Cow<'a, str>, FormatError> {
         self.at += 1;
         let mut text = Cow::Borrowed(self.plain_run());
         while !self.take(b"\"") {
@@ -192,7 +193,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Enters an array or an object at `depth`, and tells whether it has a first item.
-    pub(crate) fn open(&mut self, close: u8, depth: usize) -> Result<bool, FormatError> {
+    pub fn open(&mut self, close: u8, depth: usize) -> Result<bool, FormatError> {
         if depth >= VALUE_DEPTH_MAX {
             return Err(FormatError::too_deep(ErrorKind::Data));
         }
@@ -203,7 +204,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Moves on after an item, and tells whether another follows.
-    pub(crate) fn more(&mut self, close: u8) -> Result<bool, FormatError> {
+    pub fn more(&mut self, close: u8) -> Result<bool, FormatError> {
         let next = self.next_byte();
         if next != Some(b',') && next != Some(close) {
             return Err(self.expected(if close == b'}' { "`,` or `}`" } else { "`,` or `]`" }));
@@ -213,7 +214,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Reads a key and its colon.
-    pub(crate) fn key(&mut self) -> Result<Cow<'a, str>, FormatError> {
+    pub fn key(&mut self) -> Result<Cow<'a, str>, FormatError> {
         if self.next_byte() != Some(b'"') {
             return Err(self.expected("a key"));
         }
@@ -223,7 +224,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Checks one value and returns its text.
-    pub(crate) fn skip(&mut self, depth: usize) -> Result<&'a str, FormatError> {
+    pub fn skip(&mut self, depth: usize) -> Result<&'a str, FormatError> {
         let token = self.peek()?;
         let start = self.at;
         match token {
@@ -260,6 +261,6 @@ pub(crate) fn plain_prefix(bytes: &[u8], astral: bool) -> usize {
 }
 
 #[cold]
-pub(crate) fn not_utf8(error: &std::str::Utf8Error) -> FormatError {
+pub fn not_utf8(error: &std::str::Utf8Error) -> FormatError {
     FormatError::data(format_args!("invalid JSON: byte {} is not UTF-8", error.valid_up_to()))
 }
