@@ -56,15 +56,18 @@ impl<'a> Scanner<'a> {
         }
     }
 
+    #[inline]
     fn rest(&self) -> &'a [u8] {
         self.text.as_bytes().get(self.at..).unwrap_or_default()
     }
 
+    #[inline]
     fn since(&self, start: usize) -> &'a str {
         self.text.get(start..self.at).unwrap_or_default()
     }
 
     /// The next byte that is not white space.
+    #[inline]
     fn next_byte(&mut self) -> Option<u8> {
         loop {
             match self.text.as_bytes().get(self.at) {
@@ -75,6 +78,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Takes `literal` if the text goes on with exactly these bytes.
+    #[inline]
     pub(crate) fn take(&mut self, literal: &[u8]) -> bool {
         let found = self.rest().starts_with(literal);
         self.at += if found { literal.len() } else { 0 };
@@ -87,6 +91,7 @@ impl<'a> Scanner<'a> {
         FormatError::data(format_args!("invalid JSON: expected {wanted} at byte {}{ends}", self.at))
     }
 
+    #[inline]
     pub fn peek(&mut self) -> Result<Token, FormatError> {
         match self.next_byte() {
             Some(b'"') => Ok(Token::String),
@@ -99,21 +104,25 @@ impl<'a> Scanner<'a> {
         }
     }
 
+    #[inline]
     pub fn end(&mut self) -> Result<(), FormatError> {
         self.next_byte().map_or(Ok(()), |_| Err(self.expected("the end of the text")))
     }
 
     // The methods for one kind of value follow a `peek` that found this kind.
 
+    #[inline]
     pub fn null(&mut self) -> Result<(), FormatError> {
         if self.take(b"null") { Ok(()) } else { Err(self.expected("a value")) }
     }
 
+    #[inline]
     pub fn boolean(&mut self) -> Result<bool, FormatError> {
         let value = self.take(b"true");
         if value || self.take(b"false") { Ok(value) } else { Err(self.expected("a value")) }
     }
 
+    #[inline]
     pub fn number(&mut self) -> Result<&'a str, FormatError> {
         let start = self.at;
         self.take(b"-");
@@ -130,12 +139,14 @@ impl<'a> Scanner<'a> {
         Ok(self.since(start))
     }
 
+    #[inline]
     fn digits(&mut self) -> Result<(), FormatError> {
         let count = self.rest().iter().take_while(|byte| byte.is_ascii_digit()).count();
         self.at += count;
         if count > 0 { Ok(()) } else { Err(self.expected("a digit")) }
     }
 
+    #[inline]
     pub fn string(&mut self) -> Result<Cow<'a, str>, FormatError> {
         self.at += 1;
         let mut text = Cow::Borrowed(self.plain_run());
@@ -149,6 +160,7 @@ impl<'a> Scanner<'a> {
         Ok(text)
     }
 
+    #[inline]
     fn plain_run(&mut self) -> &'a str {
         let start = self.at;
         self.at += plain_prefix(self.rest(), false);
@@ -193,6 +205,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Enters an array or an object at `depth`, and tells whether it has a first item.
+    #[inline]
     pub fn open(&mut self, close: u8, depth: usize) -> Result<bool, FormatError> {
         if depth >= VALUE_DEPTH_MAX {
             return Err(FormatError::too_deep(ErrorKind::Data));
@@ -204,6 +217,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Moves on after an item, and tells whether another follows.
+    #[inline]
     pub fn more(&mut self, close: u8) -> Result<bool, FormatError> {
         let next = self.next_byte();
         if next != Some(b',') && next != Some(close) {
@@ -214,6 +228,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Reads a key and its colon.
+    #[inline]
     pub fn key(&mut self) -> Result<Cow<'a, str>, FormatError> {
         if self.next_byte() != Some(b'"') {
             return Err(self.expected("a key"));
