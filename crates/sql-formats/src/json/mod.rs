@@ -1,0 +1,18 @@
+//! Rows as JSON, in records and in the REST API.
+
+mod read;
+mod time;
+mod write;
+
+pub(crate) use read::JsonReader;
+pub(crate) use write::{JsonWriter, write_value};
+
+/// The place in which JSON stands.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Dialect {
+    /// A record. Times are numbers. The reader skips unknown names and cuts the fraction off an
+    /// integer.
+    Record,
+    /// The REST API. Times are text. The reader refuses unknown names and such fractions.
+    Rest,
+}

@@ -1,0 +1,282 @@
+//! Reads JSON straight into a row, without a tree. A string without escapes shares the buffer.
+//!
+//! A key fills the field of the same name, or else the field with its name in upper case.
+
+use super::{Dialect, time};
+use crate::convert::without_repeated_keys;
+use crate::scalar::{self, Outcome, mismatch};
+use bytes::Bytes;
+use bytestring::ByteString;
+use headwater_formats::json::compact;
+use headwater_formats::json::scan::{Scanner, Token, not_utf8};
+use headwater_formats::limits::{JSON_FILLED_BASE_MAX, JSON_FILLED_PER_BYTE_MAX};
+use headwater_formats::{FormatError, Value};
+use headwater_sql_syntax::{Column, SqlType, nearest};
+use std::borrow::Cow;
+
+/// The reader of one object with columns, or of one bare value.
+pub(crate) struct JsonReader {
+    root: Root,
+    dialect: Dialect,
+}
+
+enum Root {
+    Columns(Fields),
+    Bare(Node),
+}
+
+enum Node {
+    Scalar(SqlType),
+    Array(Box<Node>),
+    /// The type of the keys, and the fields `KEY` and `VALUE` of an entry.
+    Map(SqlType, Fields),
+    Struct(Fields),
+}
+
+struct Fields {
+    list: Vec<(String, Node)>,
+    /// The positions in `list`, sorted by name.
+    by_name: Vec<usize>,
+    /// Whether a name has a lower-case letter. Only then can two fields match one key.
+    has_lower_case: bool,
+}
+
+impl JsonReader {
+    pub fn of_columns(columns: &[Column], dialect: Dialect) -> Self {
+        let fields =
+            Fields::new(columns.iter().map(|column| (&*column.name, &column.ty)).collect());
+        Self { root: Root::Columns(fields), dialect }
+    }
+
+    pub fn of_value(ty: &SqlType, dialect: Dialect) -> Self {
+        Self { root: Root::Bare(Node::new(ty)), dialect }
+    }
+
+    /// Appends the values, unless the JSON is `null`. After an error the caller must cut `row`.
+    pub fn read(&self, json: &Bytes, row: &mut Vec<Value>) -> Outcome<bool> {
+        let text = ByteString::try_from(json.clone()).map_err(|error| not_utf8(&error))?;
+        let mut reading = Reading {
+            text: &text,
+            scanner: Scanner::new(&text),
+            dialect: self.dialect,
+            slots_left: JSON_FILLED_BASE_MAX
+                .saturating_add(text.len().saturating_mul(JSON_FILLED_PER_BYTE_MAX)),
+        };
+        let token = reading.scanner.peek()?;
+        match (&self.root, token) {
+            (_, Token::Null) => reading.scanner.null()?,
+            (Root::Columns(fields), Token::Object) => reading.fields(fields, row, 0)?,
+            (Root::Columns(_), _) => return Err(mismatch("a JSON object", token.name())),
+            (Root::Bare(node), _) => row.push(reading.value(node, 0)?),
+        }
+        reading.scanner.end()?;
+        Ok(token != Token::Null)
+    }
+}
+
+impl Node {
+    fn new(ty: &SqlType) -> Self {
+        match ty {
+            SqlType::Array(item) => Self::Array(Box::new(Self::new(item))),
+            SqlType::Map(key, value) => {
+                Self::Map((**key).clone(), Fields::new(vec![("KEY", key), ("VALUE", value)]))
+            }
+            SqlType::Struct(fields) => {
+                Self::Struct(Fields::new(fields.iter().map(|(name, ty)| (&**name, ty)).collect()))
+            }
+            _ => Self::Scalar(ty.clone()),
+        }
+    }
+}
+
+impl Fields {
+    fn new(fields: Vec<(&str, &SqlType)>) -> Self {
+        let mut by_name: Vec<usize> = (0..fields.len()).collect();
+        by_name.sort_by_key(|index| fields.get(*index).map(|(name, _)| *name));
+        let has_lower_case = fields.iter().any(|(name, _)| name.chars().any(char::is_lowercase));
+        let list = fields.into_iter().map(|(name, ty)| (name.to_owned(), Node::new(ty))).collect();
+        Self { list, by_name, has_lower_case }
+    }
+
+    fn name(&self, index: usize) -> &str {
+        self.list.get(index).map_or("", |(name, _)| name)
+    }
+
+    /// The position of the field for `key`. Most records keep the order, so `likely` comes first.
+    #[inline]
+    fn find(&self, key: &str, likely: usize) -> Option<usize> {
+        if let Some((name, _)) = self.list.get(likely)
+            && if self.has_lower_case { name == key } else { name.eq_ignore_ascii_case(key) }
+        {
+            return Some(likely);
+        }
+        let exact = |key: &str| self.by_name.binary_search_by(|it| self.name(*it).cmp(key));
+        let upper = |_| {
+            if !key.is_ascii() {
+                return exact(&key.to_uppercase());
+            }
+            let key = || key.bytes().map(|byte| byte.to_ascii_uppercase());
+            self.by_name.binary_search_by(|it| self.name(*it).bytes().cmp(key()))
+        };
+        let found = if self.has_lower_case { exact(key) } else { Err(0) };
+        self.by_name.get(found.or_else(upper).ok()?).copied()
+    }
+
+    #[cold]
+    fn unknown(&self, key: &str) -> FormatError {
+        let near = nearest(key, self.list.iter().map(|(name, _)| name));
+        let hint = near.map(|name| format!("; the nearest name is {name}")).unwrap_or_default();
+        FormatError::data(format_args!("there is no column or field {key:.100}{hint}"))
+    }
+}
+
+struct Reading<'a> {
+    text: &'a ByteString,
+    scanner: Scanner<'a>,
+    dialect: Dialect,
+    /// The fields that structs may still take. A missing field takes memory and no byte.
+    slots_left: usize,
+}
+
+impl<'a> Reading<'a> {
+    /// Reads an object, and appends one value for each field.
+    fn fields(&mut self, fields: &Fields, values: &mut Vec<Value>, depth: usize) -> Outcome {
+        let too_many = || FormatError::data("the record has too many structs for its size");
+        self.slots_left = self.slots_left.checked_sub(fields.list.len()).ok_or_else(too_many)?;
+        let (start, mut likely) = (values.len(), 0);
+        values.resize_with(start + fields.list.len(), Value::default);
+        let mut more = self.scanner.open(b'}', depth)?;
+        while more {
+            let key = self.scanner.key()?;
+            let found = fields.find(&key, likely);
+            match found.and_then(|at| Some((at, fields.list.get(at)?, values.get_mut(start + at)?)))
+            {
+                // The exact name wins over another spelling.
+                Some((at, (name, node), slot)) if slot.is_null() || *name == key => {
+                    *slot = self.value(node, depth + 1).map_err(|error| error.in_field(name))?;
+                    likely = at + 1;
+                }
+                None if self.dialect == Dialect::Rest => return Err(fields.unknown(&key)),
+                _ => _ = self.scanner.skip(depth + 1)?,
+            }
+            more = self.scanner.more(b'}')?;
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn value(&mut self, node: &Node, depth: usize) -> Outcome<Value> {
+        match (node, self.scanner.peek()?) {
+            (_, Token::Null) => self.scanner.null().map(|()| Value::Null),
+            (Node::Scalar(ty), token) => self.scalar(ty, token, depth),
+            (_, token) => self.nested(node, token, depth),
+        }
+    }
+
+    fn nested(&mut self, node: &Node, token: Token, depth: usize) -> Outcome<Value> {
+        let (mut items, mut entries) = (Vec::new(), Vec::new());
+        let close = match (node, token) {
+            (Node::Struct(fields), Token::Object) => {
+                return self.fields(fields, &mut items, depth).map(|()| Value::Struct(items));
+            }
+            (Node::Array(_) | Node::Map(..), Token::Array) => b']',
+            (Node::Map(..), Token::Object) => b'}',
+            (Node::Array(_), _) => return Err(mismatch("ARRAY", token.name())),
+            (Node::Map(..), _) => return Err(mismatch("MAP", token.name())),
+            _ => return Err(mismatch("STRUCT", token.name())),
+        };
+        let mut more = self.scanner.open(close, depth)?;
+        while more {
+            let index = items.len() + entries.len();
+            let read = match node {
+                Node::Array(item) => self.value(item, depth + 1).map(|item| items.push(item)),
+                Node::Map(key, entry) if token == Token::Object => {
+                    self.member(key, entry, depth + 1).map(|entry| entries.push(entry))
+                }
+                Node::Map(_, entry) => self.entry(entry, depth + 1).map(|it| entries.push(it)),
+                Node::Scalar(_) | Node::Struct(_) => Ok(()),
+            };
+            read.map_err(|error| error.at_index(index))?;
+            more = self.scanner.more(close)?;
+        }
+        Ok(match node {
+            Node::Array(_) => Value::Array(items),
+            _ => Value::Map(without_repeated_keys(entries)),
+        })
+    }
+
+    /// One entry of a map that is an object.
+    fn member(&mut self, key: &SqlType, entry: &Fields, depth: usize) -> Outcome<(Value, Value)> {
+        let text = self.scanner.key()?;
+        let key = self.text_as(text, key)?;
+        let value = entry.list.last().map(|(_, node)| self.value(node, depth)).transpose()?;
+        Ok((key, value.unwrap_or_default()))
+    }
+
+    /// One entry of a map that is an array of `{"key": .., "value": ..}`, as Connect may write it.
+    fn entry(&mut self, entry: &Fields, depth: usize) -> Outcome<(Value, Value)> {
+        let (token, mut pair) = (self.scanner.peek()?, Vec::new());
+        if token == Token::Object {
+            self.fields(entry, &mut pair, depth)?;
+        }
+        match <[Value; 2]>::try_from(pair) {
+            Ok([key, value]) if !key.is_null() => Ok((key, value)),
+            _ => Err(mismatch("an entry of a map", token.name())),
+        }
+    }
+
+    #[inline]
+    fn scalar(&mut self, ty: &SqlType, token: Token, depth: usize) -> Outcome<Value> {
+        match (ty, token) {
+            (_, Token::String) => {
+                let text = self.scanner.string()?;
+                self.text_as(text, ty)
+            }
+            (SqlType::Boolean, Token::Boolean) => self.scanner.boolean().map(Value::Boolean),
+            (SqlType::String, Token::Array | Token::Object) => {
+                let mut text = Vec::new();
+                compact(self.scanner.skip(depth)?.as_bytes(), &mut text)?;
+                String::from_utf8(text).map(Value::from).map_err(FormatError::data)
+            }
+            (SqlType::String, _) => {
+                let text = self.scanner.skip(depth)?;
+                Ok(Value::String(self.text.slice_ref(text)))
+            }
+            (SqlType::Boolean | SqlType::Bytes, _) => Err(mismatch(ty, token.name())),
+            (SqlType::Double | SqlType::Decimal { .. }, Token::Number) => {
+                scalar::parse(self.scanner.number()?, ty)
+            }
+            (_, Token::Number) => {
+                let text = self.scanner.number()?;
+                scalar::whole(text.parse().or_else(|_| self.cut_fraction(text, ty))?, ty)
+            }
+            _ => Err(mismatch(ty, token.name())),
+        }
+    }
+
+    #[inline]
+    fn text_as(&self, text: Cow<'a, str>, ty: &SqlType) -> Outcome<Value> {
+        match (ty, text) {
+            (SqlType::String, Cow::Borrowed(text)) => Ok(Value::String(self.text.slice_ref(text))),
+            (SqlType::String, Cow::Owned(text)) => Ok(text.into()),
+            (_, text) => match (self.dialect == Dialect::Rest).then(|| time::parse(&text, ty)) {
+                Some(Some(time)) => Ok(time),
+                _ => scalar::parse(&text, ty),
+            },
+        }
+    }
+
+    /// The whole part of a number such as `12.7` or `1e3`.
+    #[cold]
+    fn cut_fraction(&self, text: &str, ty: &SqlType) -> Outcome<i64> {
+        let number: headwater_formats::Decimal = text.parse()?;
+        let beyond = || scalar::out_of_range(ty);
+        if i64::from(number.precision()) - i64::from(number.scale()) > 19 {
+            return Err(beyond());
+        }
+        if self.dialect == Dialect::Rest && number.rescale(0).is_err() {
+            return Err(mismatch(ty, "a fraction"));
+        }
+        number.to_string().split('.').next().and_then(|it| it.parse().ok()).ok_or_else(beyond)
+    }
+}
