@@ -12,11 +12,9 @@ pub(crate) const NAMED_TYPES_BYTES_MAX: usize = STATEMENT_BYTES_MAX;
 pub(crate) const PRINTED_BYTES_MAX: usize = 5 * STATEMENT_BYTES_MAX + NAMED_TYPES_BYTES_MAX;
 
 /// The levels of an expression or a type. Each operator of `a + b + c` adds a level, but a whole chain of
-/// `AND`, `OR` or `||` adds only one.
+/// `AND`, `OR` or `||` adds only one. The type of a `CAST` counts with its expression. Brackets have the
+/// same bound, apart from the levels, because printing may put each level in brackets.
 pub const DEPTH_MAX: usize = 100;
-
-/// The parser's recursion. Printing may put each level of an expression in brackets.
-pub(crate) const NESTING_MAX: usize = 2 * DEPTH_MAX;
 
 /// The precision of a `DECIMAL`, and the digits of a number.
 pub const DECIMAL_DIGITS_MAX: u32 = 1000;

@@ -86,6 +86,8 @@ impl<'a> Lexer<'a> {
         } else if let Some(bytes) = number_bytes(rest) {
             match span(rest, bytes, is_word_char) {
                 end if end == bytes => (Kind::Number, bytes),
+                // A name may start with digits.
+                end if end == span(rest, 0, is_word_char) => (Kind::Word, end),
                 end => (Kind::Symbol, end),
             }
         } else if first.is_ascii_alphabetic() || first == '_' {

@@ -100,8 +100,10 @@ struct Parser<'a> {
     named_types_bytes: usize,
     /// The parameters of the enclosing lambdas.
     parameters: Vec<String>,
-    /// The expressions that are begun and not finished.
+    /// The levels of the expression that are begun and not finished.
     nesting: usize,
+    /// The open brackets that only group.
+    brackets: usize,
     /// The levels of the deepest finished part of the current expression.
     height: usize,
 }
@@ -129,6 +131,7 @@ impl<'a> Parser<'a> {
             named_types_bytes: 0,
             parameters: Vec::new(),
             nesting: 0,
+            brackets: 0,
             height: 0,
         })
     }

@@ -4,8 +4,8 @@
 //! which bounds the tree. The functions are small because a debug build gives each temporary its own place on
 //! the stack.
 
-use super::{Distinct, Parsed, Parser, is_name, literal};
-use crate::bounds::{NESTING_MAX, PARAMETERS_MAX};
+use super::{Distinct, Parsed, Parser, is_name, literal, types};
+use crate::bounds::PARAMETERS_MAX;
 use crate::lexer::Token;
 use crate::print::Level;
 use crate::{ArithmeticOp, CompareOp, DEPTH_MAX, Expr, ExprKind, Position, SqlError};
@@ -59,7 +59,7 @@ impl Parser<'_> {
 
     /// An expression whose operators bind at least as tightly as `least`.
     fn operand(&mut self, least: Level) -> Parsed<Box<Expr>> {
-        if self.nesting == NESTING_MAX {
+        if self.nesting == DEPTH_MAX || self.brackets > DEPTH_MAX {
             return Err(too_deep(self.peek().position));
         }
         self.nesting += 1;
@@ -175,7 +175,11 @@ impl Parser<'_> {
     fn prefix(&mut self, least: Level) -> Parsed<Box<Expr>> {
         let position = self.peek().position;
         if self.eat_quietly("(") {
-            return self.enclosed(")");
+            // The content of the brackets takes their level.
+            (self.nesting, self.brackets) = (self.nesting - 1, self.brackets + 1);
+            let inner = self.enclosed(")")?;
+            (self.nesting, self.brackets) = (self.nesting + 1, self.brackets - 1);
+            return Ok(inner);
         }
         let kind = match self.literal()? {
             Some(literal) => ExprKind::Literal(literal),
@@ -235,6 +239,7 @@ impl Parser<'_> {
     fn cast(&mut self) -> Parsed<ExprKind> {
         self.expect("(")?;
         let (value, ty) = (self.enclosed("AS")?, self.ty()?);
+        self.height = self.height.max(types::levels(&ty));
         self.expect(")")?;
         Ok(ExprKind::Cast { value, ty })
     }

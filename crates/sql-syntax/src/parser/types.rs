@@ -62,7 +62,7 @@ impl Parser<'_> {
     }
 
     pub(super) fn ty(&mut self) -> Parsed<SqlType> {
-        self.type_within(DEPTH_MAX)
+        self.type_within(DEPTH_MAX - self.nesting)
     }
 
     fn type_within(&mut self, levels: usize) -> Parsed<SqlType> {
@@ -141,7 +141,7 @@ impl Parser<'_> {
                 .error(format!("The type {name} does not exist."))
                 .suggest(&name.text, known));
         };
-        if !is_within(ty, levels) {
+        if self::levels(ty) > levels {
             return Err(too_deep(name));
         }
         self.named_types_bytes += ty.to_string().len();
@@ -154,16 +154,18 @@ impl Parser<'_> {
     }
 }
 
-fn is_within(ty: &SqlType, levels: usize) -> bool {
-    let Some(below) = levels.checked_sub(1) else { return false };
-    match ty {
-        SqlType::Array(element) => is_within(element, below),
-        SqlType::Map(key, value) => is_within(key, below) && is_within(value, below),
-        SqlType::Struct(fields) => fields.iter().all(|(_, field)| is_within(field, below)),
-        _ => true,
+/// The levels of a type that the parser has made.
+pub(super) fn levels(ty: &SqlType) -> usize {
+    1 + match ty {
+        SqlType::Array(element) => levels(element),
+        SqlType::Map(key, value) => levels(key).max(levels(value)),
+        SqlType::Struct(fields) => fields.iter().map(|(_, field)| levels(field)).max().unwrap_or(0),
+        _ => 0,
     }
 }
 
 fn too_deep(name: &Name) -> SqlError {
-    name.error(format!("A type may have at most {DEPTH_MAX} levels."))
+    name.error(format!(
+        "A type may have at most {DEPTH_MAX} levels, with those of the expression around it."
+    ))
 }
