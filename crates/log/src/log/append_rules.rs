@@ -144,13 +144,15 @@ impl Rules<'_> {
                     } if kept_bytes < DECOMPRESSED_BYTES_MAX => self.too_large_uncompressed(&batch),
                     other => corrupt(other),
                 })?;
-            max_timestamp = self.check_records(&head, |visit| records.scan(visit))?;
+            let mut check = RecordCheck::new(self, &head);
+            let summary = records.scan(|record| check.visit(record));
+            max_timestamp = check.end(summary)?;
             batch = records.compressed(compression).map_err(corrupt)?;
             self.check_size(&batch)?;
         } else if self.must_scan(&head) {
-            let scan =
-                |visit: &mut dyn FnMut(RecordFacts)| batch.scan(DECOMPRESSED_BYTES_MAX, visit);
-            max_timestamp = self.check_records(&head, scan)?;
+            let mut check = RecordCheck::new(self, &head);
+            let summary = batch.scan(DECOMPRESSED_BYTES_MAX, |record| check.visit(record));
+            max_timestamp = check.end(summary)?;
         }
         let mut checked = Checked::new(batch)?;
         match timestamp_type {
@@ -250,26 +252,6 @@ impl Rules<'_> {
         }
     }
 
-    /// Checks each record that `scan` goes through. Gives their largest timestamp.
-    fn check_records(
-        &self,
-        head: &Head,
-        scan: impl FnOnce(&mut dyn FnMut(RecordFacts)) -> Result<RecordsSummary, BatchError>,
-    ) -> Result<i64, AppendError> {
-        let needs_keys = self.config.cleanup_compact && !head.is_control();
-        let mut refused = Refused::default();
-        let summary = scan(&mut |record| {
-            if needs_keys && !record.has_key {
-                refused.add(record.index, || self.key_missing());
-            } else if self.is_out_of_range(record.timestamp) {
-                refused.has_invalid_timestamp = true;
-                refused.add(record.index, || self.out_of_range(&record));
-            }
-        })
-        .map_err(corrupt)?;
-        refused.into_result().map(|()| summary.max_timestamp)
-    }
-
     fn key_missing(&self) -> String {
         format!(
             "Compacted topic cannot accept message without key in topic partition {}",
@@ -287,14 +269,64 @@ impl Rules<'_> {
                 || age_ms.saturating_neg() > config.timestamp_after_max_ms)
     }
 
+    /// The earliest and the latest timestamp that a record may have.
+    fn allowed_times(&self) -> (i64, i64) {
+        (
+            self.now_ms.saturating_sub(self.config.timestamp_before_max_ms),
+            self.now_ms.saturating_add(self.config.timestamp_after_max_ms),
+        )
+    }
+
     fn out_of_range(&self, record: &RecordFacts) -> String {
-        let earliest = self.now_ms.saturating_sub(self.config.timestamp_before_max_ms);
-        let latest = self.now_ms.saturating_add(self.config.timestamp_after_max_ms);
+        let (earliest, latest) = self.allowed_times();
         format!(
             "Timestamp {} of message with offset {} is out of range. The timestamp should be within \
              [{earliest}, {latest}]",
             record.timestamp, record.offset
         )
+    }
+}
+
+/// Checks each record of one batch.
+struct RecordCheck<'a> {
+    rules: &'a Rules<'a>,
+    needs_keys: bool,
+    allowed_times: (i64, i64),
+    refused: Refused,
+}
+
+impl<'a> RecordCheck<'a> {
+    fn new(rules: &'a Rules<'a>, head: &Head) -> Self {
+        Self {
+            rules,
+            needs_keys: rules.config.cleanup_compact && !head.is_control(),
+            allowed_times: rules.allowed_times(),
+            refused: Refused::default(),
+        }
+    }
+
+    #[inline(always)]
+    fn visit(&mut self, record: RecordFacts) {
+        let (earliest, latest) = self.allowed_times;
+        if self.needs_keys && !record.has_key || !(earliest..=latest).contains(&record.timestamp) {
+            self.look_closer(record);
+        }
+    }
+
+    #[cold]
+    fn look_closer(&mut self, record: RecordFacts) {
+        if self.needs_keys && !record.has_key {
+            self.refused.add(record.index, || self.rules.key_missing());
+        } else if self.rules.is_out_of_range(record.timestamp) {
+            self.refused.has_invalid_timestamp = true;
+            self.refused.add(record.index, || self.rules.out_of_range(&record));
+        }
+    }
+
+    /// Gives the largest timestamp of the records, if all are good.
+    fn end(self, summary: Result<RecordsSummary, BatchError>) -> Result<i64, AppendError> {
+        let summary = summary.map_err(corrupt)?;
+        self.refused.into_result().map(|()| summary.max_timestamp)
     }
 }
 

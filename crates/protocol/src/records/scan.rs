@@ -77,14 +77,17 @@ trait Pieces {
 }
 
 impl Pieces for &[u8] {
+    #[inline]
     fn ready(&self) -> &[u8] {
         self
     }
 
+    #[inline]
     fn pass(&mut self, bytes: usize) {
         *self = self.get(bytes..).unwrap_or_default();
     }
 
+    #[inline]
     fn refill(&mut self) -> Result<bool, CompressionError> {
         Ok(false)
     }
@@ -142,18 +145,25 @@ fn scan(
             BatchError::compression(header.attributes.codec().unwrap_or_default(), source)
         }
     };
+    let has_own_times = header.attributes.timestamp_type() == TimestampType::CreateTime;
     while !scanner.is_at_end().map_err(|stop| failed(summary.records, stop.into()))? {
         let index = summary.records;
         if usize::try_from(claimed).is_ok_and(|claimed| index >= claimed) {
             return Err(BatchError::RecordsCount { found: index + 1, claimed });
         }
-        let record = scanner.record().map_err(|stop| failed(index, stop))?;
+        let record = match plain_record(scanner.pieces.ready()) {
+            Some((record, bytes)) => {
+                scanner.pass(bytes);
+                record
+            }
+            None => scanner.record().map_err(|stop| failed(index, stop))?,
+        };
         if usize::try_from(record.offset_delta) != Ok(index) {
             return Err(BatchError::RecordOffset { index, found: record.offset_delta });
         }
-        let timestamp = match header.attributes.timestamp_type() {
-            TimestampType::LogAppendTime => header.max_timestamp,
-            TimestampType::CreateTime => header.base_timestamp.wrapping_add(record.timestamp_delta),
+        let timestamp = match has_own_times {
+            true => header.base_timestamp.wrapping_add(record.timestamp_delta),
+            false => header.max_timestamp,
         };
         let offset = Offset(header.base_offset.0.wrapping_add(i64::from(record.offset_delta)));
         // As in Kafka, times below -1 count as none.
@@ -173,6 +183,7 @@ fn scan(
 }
 
 /// What a scan looks at in a record.
+#[derive(Debug, PartialEq)]
 struct Scanned {
     timestamp_delta: i64,
     offset_delta: i32,
@@ -184,6 +195,43 @@ impl<S> From<Fields<S>> for Scanned {
         let Fields { timestamp_delta, offset_delta, key, .. } = fields;
         Self { timestamp_delta, offset_delta, has_key: key.is_some() }
     }
+}
+
+/// The record at the front and its size, if it is of the common kind: whole, sound, without headers and with short
+/// varints. This takes a third of the instructions of [`Scanner::record`], which reads all others and names their faults.
+#[inline(always)]
+fn plain_record(bytes: &[u8]) -> Option<(Scanned, usize)> {
+    let (length, rest) = short_varint(bytes)?;
+    let (record, behind) = rest.split_at_checked(usize::try_from(length).ok()?)?;
+    let (_attributes, rest) = record.split_first()?;
+    let (timestamp_delta, rest) = short_varint(rest)?;
+    let (offset_delta, rest) = short_varint(rest)?;
+    let (has_key, rest) = pass_nullable(rest)?;
+    let (_, headers) = pass_nullable(rest)?;
+    let scanned = Scanned { timestamp_delta: timestamp_delta.into(), offset_delta, has_key };
+    matches!(headers, [0]).then_some((scanned, bytes.len() - behind.len()))
+}
+
+/// Whether a key or a value is present, and the bytes behind it.
+#[inline(always)]
+fn pass_nullable(bytes: &[u8]) -> Option<(bool, &[u8])> {
+    match short_varint(bytes)? {
+        (-1, rest) => Some((false, rest)),
+        (length, rest) => Some((true, rest.get(usize::try_from(length).ok()?..)?)),
+    }
+}
+
+/// A zigzag varint of up to three bytes, and the bytes behind it.
+#[inline(always)]
+fn short_varint(bytes: &[u8]) -> Option<(i32, &[u8])> {
+    let bits = |byte: &u8| i32::from(byte & 0x7f);
+    let (value, rest) = match bytes {
+        [a @ ..0x80, rest @ ..] => (bits(a), rest),
+        [a, b @ ..0x80, rest @ ..] => (bits(a) | bits(b) << 7, rest),
+        [a, b, c @ ..0x80, rest @ ..] => (bits(a) | bits(b) << 7 | bits(c) << 14, rest),
+        _ => return None,
+    };
+    Some(((value >> 1) ^ (value & 1).wrapping_neg(), rest))
 }
 
 struct Scanner<P> {
@@ -202,6 +250,7 @@ impl<P: Pieces> Scanner<P> {
         Ok(false)
     }
 
+    #[inline(never)]
     fn record(&mut self) -> Result<Scanned, Stop> {
         // Nearly every record lies in one piece.
         let ready = self.pieces.ready();
@@ -286,6 +335,46 @@ impl<P: Pieces> Source for Scanner<P> {
             }
             if !self.pieces.refill()? {
                 return Err(DecodeError::Truncated { needed: left, remaining: 0 }.into());
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::{put_zigzag, put_zigzag_long};
+    use proptest::prelude::*;
+
+    fn record(time: i64, offset: i32, key: Option<usize>, value: Option<usize>) -> Vec<u8> {
+        let mut body = vec![0];
+        put_zigzag_long(&mut body, time);
+        put_zigzag(&mut body, offset);
+        for length in [key, value] {
+            put_zigzag(&mut body, length.map_or(-1, |length| length as i32));
+            body.resize(body.len() + length.unwrap_or(0), 0);
+        }
+        body.push(0);
+        let mut record = Vec::new();
+        put_zigzag(&mut record, body.len() as i32);
+        [record, body].concat()
+    }
+
+    proptest! {
+        #[test]
+        fn the_short_way_reads_what_the_long_way_does(
+            (time, offset) in (-1_000_000..1_000_000_i64, 0..1_000_000),
+            key in proptest::option::of(0..3_usize),
+            value in proptest::option::of(prop_oneof![0..3_usize, 0..10_000_usize]),
+            damage in proptest::collection::vec((0..14_usize, any::<u8>()), 0..3),
+        ) {
+            let mut bytes = [record(time, offset, key, value), vec![0; 14]].concat();
+            prop_assert!(plain_record(&bytes).is_some());
+            damage.into_iter().for_each(|(at, byte)| bytes[at] = byte);
+            if let Some((short, size)) = plain_record(&bytes) {
+                let mut scanner = Scanner { pieces: bytes.as_slice(), position: 0 };
+                prop_assert_eq!(scanner.record().ok(), Some(short));
+                prop_assert_eq!(scanner.position, size);
             }
         }
     }
