@@ -10,7 +10,7 @@ use super::Log;
 use super::head::Head;
 use super::names::FileKind;
 use super::offset_index::Entry;
-use super::scan::{Found, Scanner, Step, WINDOW_LOOKUP, WINDOW_WHOLE};
+use super::scan::{Found, Scanner, Step, WINDOW_HEADER, WINDOW_LOOKUP, WINDOW_WHOLE};
 use super::segment::relative;
 use super::tail::{COPIED_BYTES_MAX, TailBatch};
 use super::types::{Read, ReadLimit, ReadSlice};
@@ -216,7 +216,7 @@ impl Log {
     ) -> Result<Option<Read>, ReadError> {
         let first = match self.find(segment, from)? {
             Some(empty) if wanted == Wanted::Records && empty.head.count == 0 => {
-                self.first_where(segment, empty.end(), |head| head.count > 0)?
+                self.first_where(segment, empty.end(), WINDOW_LOOKUP, |head| head.count > 0)?
             }
             found => found,
         };
@@ -240,15 +240,16 @@ impl Log {
 
     /// The batch of a segment that holds an offset, or the next one behind it.
     pub(super) fn find(&self, segment: i64, offset: Offset) -> Result<Option<Found>, ReadError> {
-        let from = match self.cursors.find(segment, offset.0) {
-            Some(position) => position,
-            None => self.position_before(segment, offset)?,
+        let (from, window) = match self.cursors.find(segment, offset.0) {
+            Some(position) => (position, WINDOW_HEADER),
+            None => (self.position_before(segment, offset)?, WINDOW_LOOKUP),
         };
         let is_reached = |head: &Head| head.last >= offset.0;
-        match self.first_where(segment, from, is_reached) {
+        match self.first_where(segment, from, window, is_reached) {
             // The place was wrong, and what led there was made anew.
             Err(ReadError::Disk(_)) if from > 0 => {
-                self.first_where(segment, self.position_before(segment, offset)?, is_reached)
+                let from = self.position_before(segment, offset)?;
+                self.first_where(segment, from, WINDOW_LOOKUP, is_reached)
             }
             outcome => outcome,
         }
@@ -259,11 +260,12 @@ impl Log {
         &self,
         segment: i64,
         from: u64,
+        window: usize,
         is_wanted: impl Fn(&Head) -> bool,
     ) -> Result<Option<Found>, ReadError> {
         let file = self.log_file(segment)?;
         let size = self.segment_size(segment);
-        let mut scanner = Scanner::new(&*file, from, size, WINDOW_LOOKUP);
+        let mut scanner = Scanner::new(&*file, from, size, window);
         loop {
             match self.checked_step(segment, &mut scanner)? {
                 Some(batch) if is_wanted(&batch.head) => return Ok(Some(batch)),
@@ -325,24 +327,25 @@ impl Log {
         if is_whole && size <= end_max && segment_end <= upper {
             return Ok((size, segment_end.next()));
         }
-        // The last place that the index knows within both bounds.
-        let mut from = first.position;
-        if end_max > first.end() {
-            let by_bytes = self.boundary_before(segment, end_max)?;
-            let by_offset = self.position_before(segment, Offset(upper.0.saturating_sub(1)))?;
-            from = from.max(by_bytes.min(by_offset));
-        }
-        let file = self.log_file(segment)?;
         let mut end = (first.end(), Offset(first.head.last.saturating_add(1)));
-        let mut scanner = Scanner::new(&*file, from, size, WINDOW_LOOKUP);
+        if end_max <= first.end() {
+            return Ok(end);
+        }
+        // The last place that the index knows within both bounds.
+        let by_bytes = self.boundary_before(segment, end_max)?;
+        let by_offset = self.position_before(segment, Offset(upper.0.saturating_sub(1)))?;
+        let mut from = first.end().max(by_bytes.min(by_offset));
+        let file = self.log_file(segment)?;
+        // Batches of one log tend to be of one size.
+        let window = if first.head.size >= WINDOW_LOOKUP { WINDOW_HEADER } else { WINDOW_LOOKUP };
+        let mut scanner = Scanner::new(&*file, from, size, window);
         while let Some(batch) = self.checked_step(segment, &mut scanner)? {
-            let inside = batch.end() <= end_max && upper.covers(Offset(batch.head.last));
-            if inside || batch.position == first.position {
+            if batch.end() <= end_max && upper.covers(Offset(batch.head.last)) {
                 end = (batch.end(), Offset(batch.head.last.saturating_add(1)));
-            } else if batch.position == from {
+            } else if batch.position == from && from > first.end() {
                 // The index has led right to the first one that is too much.
-                from = self.boundary_before(segment, from - 1)?.max(first.position);
-                scanner = Scanner::new(&*file, from, size, WINDOW_LOOKUP);
+                from = self.boundary_before(segment, from - 1)?.max(first.end());
+                scanner = Scanner::new(&*file, from, size, window);
             } else {
                 break;
             }

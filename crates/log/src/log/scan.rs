@@ -44,7 +44,7 @@ pub(crate) struct Scanner<'a> {
 }
 
 /// Enough for one header, on one page mostly.
-const HEADER_WINDOW: usize = 512;
+pub(crate) const WINDOW_HEADER: usize = 512;
 /// Enough for a few headers: to find one batch near an index entry.
 pub(crate) const WINDOW_LOOKUP: usize = 8 * 1024;
 /// Few calls, for walking a whole file.
@@ -73,7 +73,7 @@ impl<'a> Scanner<'a> {
         }
         let broken = |problem| Ok(Step::Broken { position, problem });
         // Bodies of large batches need not be read to find the next header.
-        let window = if self.last_size >= WINDOW_LOOKUP { HEADER_WINDOW } else { self.window };
+        let window = if self.last_size >= WINDOW_LOOKUP { WINDOW_HEADER } else { self.window };
         let header = self.bytes_at(position, HEAD_BYTES, window)?;
         // The old formats' headers are shorter than what we asked for.
         let Some(head) = Head::parse(header) else {
