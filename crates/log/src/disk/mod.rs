@@ -10,6 +10,7 @@ mod bulk;
 mod courtesy;
 mod locks;
 mod memory;
+mod queue;
 mod real;
 mod slice;
 
@@ -167,6 +168,13 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     /// # Errors
     /// When the file system refuses; where it knows no such thing this is no error.
     fn reserve(&self, length: u64) -> Result<(), DiskError>;
+
+    /// Extends the file with written zeros, from `from` or its end, whichever is later, up to `length`. A sync of bytes
+    /// that replace synced zeros changes no metadata, and so waits for the device less often. It is only for speed: it
+    /// may do a part or nothing.
+    fn write_zeros(&self, from: u64, length: u64) {
+        let _ = (from, length);
+    }
 
     /// The descriptor to give to sendfile, where there is one.
     fn fd(&self) -> Option<BorrowedFd<'_>>;

@@ -1,6 +1,7 @@
 //! The file system of the machine, with a few threads for what may take long.
 
 use super::courtesy::Syncs;
+use super::queue::TaskQueue;
 use super::{
     Completion, CompletionSink, Disk, DiskError, DiskFile, DiskTask, FolderEntry, LockError,
     LockGuard, OpenMode, QueueFull, Space,
@@ -18,12 +19,15 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::thread::JoinHandle;
 use std::time::UNIX_EPOCH;
 
 /// Pieces that the system takes in one call (`IOV_MAX` is 1024 on Linux).
 const WRITE_PIECES_MAX: usize = 512;
+
+/// Zeros that are written with one call. The system caches them in pieces of this size, and a small write into a large
+/// piece is slow.
+const ZEROS_BYTES: usize = 64 * 1024;
 
 /// Open files that are enough for any broker.
 const HANDLES_MAX: usize = 32 * 1024;
@@ -69,7 +73,7 @@ impl fmt::Debug for DiskOptions {
 
 /// The machine's file system. Dropping it finishes what was submitted and ends its threads.
 pub struct RealDisk {
-    queue: Option<SyncSender<(u64, DiskTask)>>,
+    queue: Arc<TaskQueue>,
     threads: Vec<JoinHandle<()>>,
     shared: Arc<Mutex<SharedHandles>>,
     handles_max: usize,
@@ -108,33 +112,27 @@ impl RealDisk {
     /// # Errors
     /// When the system gives no thread.
     pub fn start(options: DiskOptions) -> io::Result<Self> {
-        let (queue, tasks) = sync_channel::<(u64, DiskTask)>(options.queued_max);
-        let tasks = Arc::new(Mutex::new(tasks));
         let shared = SharedHandles::new(options.shared_handles_max.max(1));
-        let shared = Arc::new(Mutex::new(shared));
-        let threads = (0..options.threads.max(1))
-            .map(|index| {
-                let tasks = Arc::clone(&tasks);
-                let sink = Arc::clone(&options.sink);
-                let shared = Arc::clone(&shared);
-                std::thread::Builder::new()
-                    .name(format!("disk-{index}"))
-                    .spawn(move || serve(&tasks, &shared, &sink))
-            })
-            .collect::<io::Result<Vec<_>>>()?;
-        Ok(Self {
-            queue: Some(queue),
-            threads,
-            shared,
+        let mut disk = Self {
+            queue: Arc::new(TaskQueue::new(options.queued_max)),
+            threads: Vec::new(),
+            shared: Arc::new(Mutex::new(shared)),
             handles_max: options.handles_max,
             common: Arc::default(),
-        })
+        };
+        for index in 0..options.threads.max(1) {
+            let (queue, shared) = (Arc::clone(&disk.queue), Arc::clone(&disk.shared));
+            let sink = Arc::clone(&options.sink);
+            let thread = std::thread::Builder::new().name(format!("disk-{index}"));
+            disk.threads.push(thread.spawn(move || serve(&queue, &shared, &sink))?);
+        }
+        Ok(disk)
     }
 }
 
 impl Drop for RealDisk {
     fn drop(&mut self) {
-        drop(self.queue.take());
+        self.queue.close();
         for thread in std::mem::take(&mut self.threads) {
             // The sink may own the last handle to the disk: then a thread drops it, and must not
             // wait for itself.
@@ -145,14 +143,8 @@ impl Drop for RealDisk {
     }
 }
 
-fn serve(
-    tasks: &Mutex<Receiver<(u64, DiskTask)>>,
-    shared: &Mutex<SharedHandles>,
-    sink: &CompletionSink,
-) {
-    loop {
-        let next = tasks.lock().recv();
-        let Ok((token, task)) = next else { return };
+fn serve(queue: &TaskQueue, shared: &Mutex<SharedHandles>, sink: &CompletionSink) {
+    while let Some((token, task)) = queue.pop() {
         let result = run_making_room(&task, shared);
         drop(task);
         sink(Completion { token, result });
@@ -301,12 +293,7 @@ impl Disk for RealDisk {
     }
 
     fn submit(&self, token: u64, task: DiskTask) -> Result<(), QueueFull> {
-        let Some(queue) = &self.queue else { return Err(QueueFull(task)) };
-        queue.try_send((token, task)).map_err(|refused| match refused {
-            TrySendError::Full((_, task)) | TrySendError::Disconnected((_, task)) => {
-                QueueFull(task)
-            }
-        })
+        self.queue.push(token, task)
     }
 
     fn handles_are_scarce(&self) -> bool {
@@ -473,6 +460,12 @@ impl DiskFile for RealFile {
     }
 
     fn write_at(&self, pieces: &[&[u8]], mut position: u64) -> Result<(), DiskError> {
+        if let [only] = pieces {
+            return self
+                .file
+                .write_all_at(only, position)
+                .map_err(|error| self.error("write", error));
+        }
         let mut slices: Vec<IoSlice<'_>> = pieces.iter().map(|piece| IoSlice::new(piece)).collect();
         let mut left = slices.as_mut_slice();
         IoSlice::advance_slices(&mut left, 0);
@@ -533,6 +526,17 @@ impl DiskFile for RealFile {
 
     fn reserve(&self, length: u64) -> Result<(), DiskError> {
         platform::reserve(&self.file, length).map_err(|error| self.error("reserve", error))
+    }
+
+    fn write_zeros(&self, from: u64, length: u64) {
+        let Ok(end) = self.length() else { return };
+        let zeros = vec![0; ZEROS_BYTES];
+        for position in (from.max(end)..length).step_by(ZEROS_BYTES) {
+            let left = usize::try_from(length - position).unwrap_or(usize::MAX);
+            if self.write_at(&[zeros.get(..left).unwrap_or(&zeros)], position).is_err() {
+                return;
+            }
+        }
     }
 
     fn fd(&self) -> Option<BorrowedFd<'_>> {
@@ -624,6 +628,17 @@ mod tests {
         assert_eq!(file.read_at(&mut back, 0).unwrap(), 6005);
         assert_eq!(&back[..8], b"\0\0\0\0\0abc");
         assert_eq!(&back[6002..6005], b"abc");
+    }
+
+    #[test]
+    fn zeros_replace_no_byte_of_a_file() {
+        let (folder, disk) = disk();
+        let path = folder.path().join("f");
+        let file = disk.open(&path, OpenMode::Create).unwrap();
+        file.write_at(&[b"kept"], 0).unwrap();
+        file.write_zeros(1, 100_000);
+        file.write_zeros(0, 2);
+        assert_eq!(fs::read(&path).unwrap(), [b"kept".as_slice(), &vec![0; 99_996]].concat());
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use super::replay::{SYNCS_FEW, sync_file_system};
 use super::unsynced::{Extent, Journalable};
-use super::{Entry, Fact, Journal, Sync, Vouch, key_of, sync_folders};
+use super::{Entry, Fact, JOURNALED_ALONE_BYTES_MAX, Journal, Sync, Vouch, key_of, sync_folders};
 use crate::disk::{DiskError, DiskFile, DiskTask};
 use crate::log::SyncPlan;
 use bytes::Bytes;
@@ -99,7 +99,8 @@ impl Commit {
             let extents = plan.journalable.as_deref().and_then(|of| of.extents.as_ref());
             let Some(extents) = extents else { return false };
             let bytes: usize = extents.iter().map(|extent| extent.bytes).sum();
-            let journal = self.choice == Choice::Cheapest && syncs > 1 && bytes <= room;
+            let is_cheaper = syncs > 1 || (1..=JOURNALED_ALONE_BYTES_MAX).contains(&bytes);
+            let journal = self.choice == Choice::Cheapest && is_cheaper && bytes <= room;
             if journal {
                 room -= bytes;
             }

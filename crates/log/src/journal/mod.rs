@@ -46,13 +46,18 @@ use std::sync::{Arc, OnceLock};
 /// What an unsynced set of one log may hold to be journaled: writing more twice costs more than a
 /// sync of its own.
 pub(crate) const JOURNALED_BYTES_MAX: usize = 256 * 1024;
+/// The same where the log's own file would take only one sync too. That file grows, so its sync also writes metadata.
+const JOURNALED_ALONE_BYTES_MAX: usize = 64 * 1024;
 /// Bytes of a file: see [`FolderOptions`](crate::FolderOptions).
 pub(crate) const FILE_BYTES_DEFAULT: u64 = 32 << 20;
 /// A file takes at least one journaled set.
 const FILE_BYTES_MIN: u64 = 16 * 1024;
-/// Space is asked for in such steps, so that a journal grows without a change of its metadata at
-/// every sync.
+/// Space is asked for in such steps, so that a file lies in few pieces.
 const RESERVED_BYTES: u64 = 4 << 20;
+/// A file that grows gets as many zeros ahead of its frames as it has bytes, within these bounds. Most syncs then find its
+/// length and its blocks unchanged.
+const ZEROS_BYTES_MIN: u64 = 64 * 1024;
+const ZEROS_BYTES_MAX: u64 = 1 << 20;
 /// Files that one journal file vouches for before the other is begun where handles are scarce: each
 /// keeps one.
 const FILES_FEW: usize = 256;
@@ -118,6 +123,8 @@ struct Writer {
     /// Where the next frame goes.
     position: u64,
     reserved: u64,
+    /// Up to here the current file was given zeros, where it was shorter.
+    zeroed: u64,
     /// Whether the last write was synced. The next one then begins with a mark.
     is_synced: bool,
 }
@@ -547,6 +554,7 @@ impl Journal {
         writer.seed = self.salt.wrapping_add(writer.generation);
         writer.position = 0;
         writer.reserved = 0;
+        writer.zeroed = 0;
         Ok(())
     }
 
@@ -654,6 +662,11 @@ impl Journal {
                 writer.position = self.file_bytes;
             }
             return Err(error);
+        }
+        if end > writer.zeroed && entries.iter().any(|(entry, _)| !entry.data.is_empty()) {
+            let ahead = end.clamp(ZEROS_BYTES_MIN, ZEROS_BYTES_MAX);
+            writer.zeroed = end.saturating_add(ahead).min(self.file_bytes);
+            file.write_zeros(end, writer.zeroed);
         }
         if sync == Sync::Now {
             file.sync()?;
