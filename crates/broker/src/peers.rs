@@ -1,12 +1,16 @@
-//! Carries requests to other brokers, on a thread of its own. A broker that asks no other one has no
-//! such thread.
+//! Carries requests to other brokers. A broker that asks no other one has no thread for that.
+//!
+//! The records of each leader have a thread of their own, which also appends them. So no other leader waits for that, and
+//! the records reach the log without a hop to another thread. One more thread carries all other requests.
 
 use crate::dial::{PeerError, Target, call};
 use crate::shared::Shared;
 use headwater_client::{Address, CallError, Connection};
 use headwater_node::{Ask, Outbox, PeerConnection, PeerRequest, PeerResponse};
+use headwater_types::BrokerId;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
 use std::sync::{Arc, Weak};
@@ -14,49 +18,56 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// The thread, if there is one. Its queue needs no bound, because the node has one request under way over each connection.
+/// The threads. Their queues need no bound, because the node has one request under way over each connection.
 #[derive(Default)]
-pub(crate) struct Peers(Mutex<Thread>);
+pub(crate) struct Peers(Mutex<Threads>);
 
 #[derive(Default)]
-enum Thread {
-    #[default]
-    NotStarted,
-    Running(mpsc::UnboundedSender<Box<Ask>>, JoinHandle<()>),
-    Stopped,
+struct Threads {
+    /// By the leader whose records it fetches.
+    running: BTreeMap<Option<BrokerId>, Thread>,
+    is_stopped: bool,
 }
+
+type Thread = (mpsc::UnboundedSender<Box<Ask>>, JoinHandle<()>);
 
 impl Peers {
     pub fn send(&self, shared: &Arc<Shared>, ask: Box<Ask>) {
-        let mut thread = self.0.lock();
-        if matches!(*thread, Thread::NotStarted) {
-            let (asks, receiver) = mpsc::unbounded_channel();
-            let weak = Arc::downgrade(shared);
-            let started = std::thread::Builder::new()
-                .name("headwater-peers".to_owned())
-                .spawn(move || run(&weak, receiver));
-            match started {
-                Ok(handle) => *thread = Thread::Running(asks, handle),
+        let mut threads = self.0.lock();
+        if threads.is_stopped {
+            return;
+        }
+        let leader = (ask.connection == PeerConnection::Records).then_some(ask.broker);
+        let (asks, _) = match threads.running.entry(leader) {
+            Entry::Occupied(running) => running.into_mut(),
+            Entry::Vacant(place) => match start(shared, leader) {
+                Ok(thread) => place.insert(thread),
                 Err(_) => {
                     return shared.cannot_go_on("a thread for other brokers cannot be started");
                 }
-            }
-        }
-        if let Thread::Running(asks, _) = &*thread {
-            // The thread ends only when it is stopped, or by a panic that was told.
-            let _ = asks.send(ask);
-        }
+            },
+        };
+        // The thread ends only when it is stopped, or by a panic that was told.
+        let _ = asks.send(ask);
     }
 
-    /// Ends the thread. No answer reaches the node afterwards.
+    /// Ends the threads. No answer reaches the node afterwards.
     pub fn stop(&self) {
-        let thread = std::mem::replace(&mut *self.0.lock(), Thread::Stopped);
-        if let Thread::Running(asks, handle) = thread {
-            drop(asks);
+        let stopped = Threads { running: BTreeMap::new(), is_stopped: true };
+        let threads = std::mem::replace(&mut *self.0.lock(), stopped);
+        let handles: Vec<_> = threads.running.into_values().map(|(_, handle)| handle).collect();
+        for handle in handles {
             // A panic was told where it happened.
             let _ = handle.join();
         }
     }
+}
+
+fn start(shared: &Arc<Shared>, leader: Option<BrokerId>) -> std::io::Result<Thread> {
+    let (asks, receiver) = mpsc::unbounded_channel();
+    let name = leader.map_or_else(|| "headwater-peers".into(), |id| format!("fetcher-{id}"));
+    let weak = Arc::downgrade(shared);
+    Ok((asks, std::thread::Builder::new().name(name).spawn(move || run(&weak, receiver))?))
 }
 
 fn run(shared: &Weak<Shared>, asks: mpsc::UnboundedReceiver<Box<Ask>>) {
@@ -117,11 +128,10 @@ async fn carry(shared: Weak<Shared>, mut asks: mpsc::UnboundedReceiver<Box<Ask>>
             });
         };
         match over {
-            // Records are written to disk, and so are the markers that follow an answer. Requests to other leaders must not wait for that.
-            PeerConnection::Records | PeerConnection::Markers => {
-                drop(tokio::task::spawn_blocking(carry_out).await)
-            }
-            PeerConnection::Reports
+            // The markers that follow an answer are written to disk. Requests to other brokers must not wait for that.
+            PeerConnection::Markers => drop(tokio::task::spawn_blocking(carry_out).await),
+            PeerConnection::Records
+            | PeerConnection::Reports
             | PeerConnection::Verifications
             | PeerConnection::TransactionalIds => carry_out(),
         }
@@ -236,7 +246,6 @@ mod tests {
     };
     use headwater_protocol::wire::{Reader, Records, Writer};
     use headwater_protocol::{ApiKey, Request};
-    use headwater_types::BrokerId;
     use std::future::pending;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::{TcpListener, TcpStream};
