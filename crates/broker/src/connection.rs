@@ -487,8 +487,6 @@ impl Connection<'_> {
         if !self.read.is_empty() {
             // Bytes that came behind them belong to another frame.
             self.frame_clock.stop();
-        }
-        if self.receiver.frame_bytes() == 0 {
             self.room = Room::NotAsked;
         }
     }

@@ -45,17 +45,16 @@ impl Mailbox {
         self.arrived.notify_one();
     }
 
-    /// Waits for messages and takes them all, in the order they came. Lets the thread's other tasks
-    /// have a turn first: mail may come faster than it is read, and what is there already makes
-    /// nobody wait.
+    /// Waits for messages and takes them all, in the order they came. If some are there already, the thread's other
+    /// tasks have a turn first, because mail may come faster than it is read.
     pub async fn receive(&self, into: &mut Vec<Message>) {
-        tokio::task::yield_now().await;
-        loop {
-            self.take(into);
-            if !into.is_empty() {
-                return;
-            }
+        self.take(into);
+        if !into.is_empty() {
+            return tokio::task::yield_now().await;
+        }
+        while into.is_empty() {
             self.arrived.notified().await;
+            self.take(into);
         }
     }
 

@@ -23,6 +23,8 @@ pub(crate) struct Receiver {
     partial: BytesMut,
     /// Bytes of the whole frame, prefix included; 0 while fewer than [`BEGINNING_BYTES`] have come.
     wanted: usize,
+    /// Whether the last read filled the shared buffer, so that more bytes probably wait.
+    is_behind: bool,
 }
 
 /// What one read brought.
@@ -71,7 +73,9 @@ impl Receiver {
         frame_bytes_max: usize,
         frames: &mut Vec<Bytes>,
     ) -> Result<Received, ReceiveError> {
-        if self.wanted > 0 {
+        // The rest of a short frame then comes with the frames behind it, and needs no read of its own.
+        let goes_on = std::mem::take(&mut self.is_behind) && self.wanted <= READ_BYTES / 2;
+        if self.wanted > 0 && !goes_on {
             let missing = self.wanted.saturating_sub(self.partial.len());
             self.partial.reserve(missing);
             return match read_once(stream, tls, &mut self.partial, missing) {
@@ -94,10 +98,10 @@ impl Receiver {
         let room = READ_BYTES.saturating_sub(shared.len());
         match read_once(stream, tls, shared, room) {
             Ok(0) => return Ok(Received::End),
-            Ok(_) => {}
+            Ok(count) => self.is_behind = count == room,
             Err(error) => return blocked_or(error),
         }
-        self.partial.clear();
+        self.wanted = 0;
         self.cut(shared, frame_bytes_max, frames)?;
         Ok(Received::Some)
     }

@@ -1,5 +1,7 @@
 //! Sending answers: bytes from memory by writev, ranges of files by sendfile.
 //!
+//! Short ranges are copied together with the bytes around them. One write costs less than three, and the client wakes once.
+//!
 //! What only Linux has (sendfile to a socket, `MSG_MORE`) stands behind this module; elsewhere a
 //! range is read into memory and written.
 
@@ -7,6 +9,7 @@ use crate::security::Session;
 use bytes::{Buf, Bytes};
 use headwater_log::FileSlice;
 use headwater_node::ReplyPart;
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use tokio::io::Interest;
@@ -16,6 +19,15 @@ use tokio::net::TcpStream;
 pub(crate) const WRITE_PIECES_MAX: usize = 64;
 /// Bytes read into memory at once where sendfile cannot be used.
 const COPY_CHUNK_BYTES: usize = 256 * 1024;
+
+/// The longest range of a file that is copied, and how many bytes are copied for one write.
+const SHORT_RANGE_BYTES_MAX: u32 = 32 * 1024;
+const GATHERED_BYTES_MAX: usize = 64 * 1024;
+
+thread_local! {
+    /// Holds the bytes of one write, for any connection of the thread.
+    static GATHERED: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
+}
 
 /// What is waiting to be sent on one connection.
 #[derive(Default)]
@@ -54,8 +66,11 @@ impl SendQueue {
 
     /// Hands as much to the kernel as it takes.
     pub fn flush(&mut self, stream: &TcpStream) -> io::Result<Flushed> {
-        while let Some(front) = self.parts.front_mut() {
+        loop {
+            let gathered = self.parts_to_gather();
+            let Some(front) = self.parts.front_mut() else { return Ok(Flushed::All) };
             let sent = match front {
+                _ if gathered > 0 => self.send_gathered(stream, gathered),
                 ReplyPart::Memory(_) => self.send_memory(stream),
                 ReplyPart::File(slice) => match send_file(stream, slice) {
                     Ok(FileSent::Some) => {
@@ -82,7 +97,39 @@ impl SendQueue {
                 Err(error) => return Err(error),
             }
         }
-        Ok(Flushed::All)
+    }
+
+    /// How many parts from the front on are copied for one write. It is 0 if no short range is among them.
+    fn parts_to_gather(&self) -> usize {
+        let (mut count, mut room, mut has_range) = (0, GATHERED_BYTES_MAX, false);
+        for part in &self.parts {
+            let length = match part {
+                ReplyPart::File(slice) if slice.length > SHORT_RANGE_BYTES_MAX => break,
+                ReplyPart::File(slice) => slice.length as usize,
+                ReplyPart::Memory(bytes) => bytes.len(),
+            };
+            let Some(left) = room.checked_sub(length) else { break };
+            has_range |= matches!(part, ReplyPart::File(_));
+            (count, room) = (count + 1, left);
+        }
+        if has_range { count } else { 0 }
+    }
+
+    fn send_gathered(&mut self, stream: &TcpStream, count: usize) -> io::Result<()> {
+        // A socket that is known to be full costs no read of a file.
+        stream.try_io(Interest::WRITABLE, || Ok(()))?;
+        let sent = GATHERED.with_borrow_mut(|buffer| {
+            buffer.resize(GATHERED_BYTES_MAX, 0);
+            let mut room = buffer.as_mut_slice();
+            for part in self.parts.iter().take(count) {
+                let copied = copy_part(part, room)?;
+                room = room.get_mut(copied..).unwrap_or_default();
+            }
+            let length = GATHERED_BYTES_MAX - room.len();
+            stream.try_write(buffer.get(..length).unwrap_or_default())
+        })?;
+        self.advance(sent);
+        Ok(())
     }
 
     /// The same through TLS. Only one batch is encrypted ahead of the socket.
@@ -128,6 +175,9 @@ impl SendQueue {
         let pieces = pieces.get(..count).unwrap_or_default();
         let sent = if file_follows && count == 1 {
             send_more(stream, pieces)?
+        } else if let [only] = pieces {
+            // `send` passes fewer layers of the kernel than `writev`.
+            stream.try_write(only)?
         } else {
             stream.try_write_vectored(pieces)?
         };
@@ -146,6 +196,22 @@ impl SendQueue {
                 ReplyPart::File(slice) => slice.length as usize,
             };
             self.parts.pop_front();
+        }
+    }
+}
+
+/// Copies a whole part to the front of `room`, and gives its length.
+fn copy_part(part: &ReplyPart, room: &mut [u8]) -> io::Result<usize> {
+    let no_room = || io::Error::other("a part of an answer is larger than its buffer");
+    match part {
+        ReplyPart::Memory(bytes) => {
+            room.get_mut(..bytes.len()).ok_or_else(no_room)?.copy_from_slice(bytes);
+            Ok(bytes.len())
+        }
+        ReplyPart::File(slice) => {
+            let into = room.get_mut(..slice.length as usize).ok_or_else(no_room)?;
+            let read = slice.file.read_at(into, slice.position).map_err(io::Error::other)?;
+            if read < into.len() { Err(shorter_than_promised()) } else { Ok(read) }
         }
     }
 }

@@ -46,6 +46,8 @@ pub(crate) struct WorkerShell {
     bells: RefCell<BTreeMap<ConnectionId, Rc<Notify>>>,
     /// Into which all connections read.
     buffer: RefCell<BytesMut>,
+    /// When the timer of the deadlines goes off, on the monotonic clock. It may be early, but never late.
+    timer_ms: Cell<u64>,
     deadline_changed: Notify,
     stopping: Cell<bool>,
     drained: Notify,
@@ -66,6 +68,7 @@ pub(crate) fn run(shared: Arc<Shared>, index: u16) -> std::io::Result<()> {
         out: RefCell::default(),
         bells: RefCell::default(),
         buffer: RefCell::default(),
+        timer_ms: Cell::new(u64::MAX),
         deadline_changed: Notify::new(),
         stopping: Cell::new(false),
         drained: Notify::new(),
@@ -131,6 +134,7 @@ async fn receive_mail(shell: Rc<WorkerShell>) {
 async fn expire_deadlines(shell: Rc<WorkerShell>) {
     loop {
         let next = shell.worker.borrow().next_deadline();
+        shell.timer_ms.set(next.unwrap_or(u64::MAX));
         let changed = shell.deadline_changed.notified();
         match next {
             None => changed.await,
@@ -229,17 +233,23 @@ impl WorkerShell {
         if let Some(refusal) = self.shared.interference.refusal_of(&frame) {
             return worker.answer(id, refusal);
         }
-        let before = worker.next_deadline();
         let begun = worker.has_quotas().then(Instant::now);
         let handled =
             worker.handle_frame(&self.shared.node, id, frame, now, &mut self.out.borrow_mut());
         if let Some(begun) = begun {
             worker.charge_time(id, begun.elapsed(), now);
         }
-        if worker.next_deadline() != before {
+        self.advance_timer(&worker);
+        handled
+    }
+
+    /// Sets the timer anew only for an earlier deadline. Most requests end before theirs, and each new timer costs system calls.
+    fn advance_timer(&self, worker: &Worker) {
+        if let Some(due_ms) = worker.next_deadline().filter(|due_ms| *due_ms < self.timer_ms.get())
+        {
+            self.timer_ms.set(due_ms);
             self.deadline_changed.notify_one();
         }
-        handled
     }
 
     /// Ends a round of requests: what was written is synced, what was asked for is done.
@@ -272,6 +282,7 @@ impl WorkerShell {
         if let Some((begun, id)) = begun.zip(waits) {
             self.worker.borrow().charge_time(id, begun.elapsed(), now);
         }
+        self.advance_timer(&self.worker.borrow());
         match (resumed, waits) {
             (Ok(ready), _) => {
                 if let Some(id) = ready {
