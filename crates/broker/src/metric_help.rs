@@ -20,6 +20,10 @@ const HELP: &[(&str, &str)] = &[
         "headwater_network_refused_connections_total",
         "Connections that were refused, or closed because of what came over them.",
     ),
+    (
+        "headwater_producers_waiting_for_syncs",
+        "Producers that wait for one sync after the other; raise their max.in.flight.requests.per.connection or batch.size.",
+    ),
     ("headwater_tls_certificate_days_left", "Days until a listener's certificate expires."),
     (
         "headwater_tls_reload_failed",

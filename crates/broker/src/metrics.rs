@@ -143,12 +143,14 @@ fn cluster(page: &mut Page, shared: &Shared, statuses: &Statuses) {
     let leaders = statuses.iter().filter(|(_, _, status)| status.is_leader).count();
     let damaged = statuses.iter().filter(|(_, _, status)| status.is_damaged).count();
     let offline = statuses.iter().filter(|(_, _, status)| status.is_offline).count();
+    let waiting = shared.node.waiting_producers(shared.clock.now()).len();
     let (sessions, session_partitions) = shared.node.fetch_sessions();
     for (name, value) in [
         ("kafka_server_replicamanager_partitioncount", statuses.len()),
         ("kafka_server_replicamanager_leadercount", leaders),
         ("kafka_server_replicamanager_offlinereplicacount", offline),
         ("headwater_log_damaged_partitions", damaged),
+        ("headwater_producers_waiting_for_syncs", waiting),
         ("kafka_server_fetchsessioncache_numincrementalfetchsessions", sessions),
         ("kafka_server_fetchsessioncache_numincrementalfetchpartitionscached", session_partitions),
     ] {

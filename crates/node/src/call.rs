@@ -61,6 +61,8 @@ pub struct Call<'a> {
     pub(crate) ticket: Option<Ticket>,
     /// Requests of which API may begin while this one waits.
     pub(crate) lets_pass: Option<ApiKey>,
+    /// Whether this is a produce that waits for a sync.
+    pub(crate) waits_for_sync: bool,
     /// Name and version of the client software, when this request tells them.
     pub(crate) software: Option<(Str, Str)>,
     files: Vec<FileSlice>,
@@ -89,6 +91,7 @@ impl<'a> Call<'a> {
             tickets,
             ticket,
             lets_pass: None,
+            waits_for_sync: false,
             software: None,
             files: Vec::new(),
         }

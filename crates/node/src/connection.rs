@@ -13,6 +13,7 @@ use crate::context::RequestContext;
 use crate::login::{Login, SaslListener};
 use crate::quotas::Throttle;
 use crate::reply::Reply;
+use crate::sync_waits::LoneWaits;
 use headwater_protocol::ApiKey;
 use headwater_security::sasl::Random;
 use headwater_types::Ticket;
@@ -54,6 +55,7 @@ pub struct Connection {
     pub(crate) throttle: Option<Box<Throttle>>,
     /// No request is read until this ticket expires.
     pub(crate) muted: Option<Ticket>,
+    pub(crate) lone_waits: LoneWaits,
     slots: VecDeque<Slot>,
     /// Number of the slot at the front.
     first: u64,
@@ -69,6 +71,7 @@ impl Connection {
             login: None,
             throttle: None,
             muted: None,
+            lone_waits: LoneWaits::default(),
             slots: VecDeque::new(),
             first: 0,
             closing: false,

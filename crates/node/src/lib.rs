@@ -60,6 +60,7 @@ mod scrubbing;
 mod settings;
 mod shell;
 pub mod start;
+mod sync_waits;
 mod token_expiry;
 pub mod topic_name;
 mod transactions;

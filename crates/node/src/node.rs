@@ -29,6 +29,7 @@ use crate::request_counts::RequestCounts;
 use crate::rights::Rights;
 use crate::scrubbing::Scrubber;
 use crate::settings::{NetworkSettings, layers, topic_config};
+use crate::sync_waits::WaitingProducers;
 use crate::token_expiry::TokenExpiry;
 use crate::transactions::{BlockedPartitions, MarkerQueue, TransactionCounters, Verifications};
 use crate::unsynced::UnsyncedTopics;
@@ -42,6 +43,7 @@ use headwater_metadata::image::{
     BrokerImage, ConfigResourceKind, Configs, Delta, Image, TopicImage,
 };
 use headwater_metadata::limits::RECOVERY_EPOCH_JUMP;
+use headwater_protocol::extension::WaitingProducer;
 use headwater_transaction::Transactions;
 use headwater_types::{BrokerId, DirectoryId, Now, PartitionIndex, TopicId, TopicPartition, Uuid};
 use parking_lot::Mutex;
@@ -115,6 +117,7 @@ pub struct Node {
     pub(crate) meters: Mutex<Meters>,
     pub(crate) producer_ids: Arc<ProducerIds>,
     pub(crate) refused_batches: RefusedBatches,
+    pub(crate) waiting_producers: WaitingProducers,
     pub(crate) groups: Coordinator<Groups>,
     pub(crate) member_ids: MemberIds,
     pub(crate) transactions: Coordinator<Transactions>,
@@ -190,6 +193,7 @@ impl Node {
             replica_sessions: ReplicaSessions::default(),
             producer_ids: Arc::default(),
             refused_batches: RefusedBatches::default(),
+            waiting_producers: WaitingProducers::default(),
             groups: Coordinator::new(Arc::clone(&facts)),
             member_ids: MemberIds::new(start.seed),
             transactions: Coordinator::new(Arc::clone(&facts)),
@@ -283,6 +287,12 @@ impl Node {
     /// How many fetch sessions there are, and how many partitions they hold together.
     pub fn fetch_sessions(&self) -> (usize, usize) {
         self.sessions.counts()
+    }
+
+    /// Some of the producers that have mostly waited for the syncs of single requests in the last minute.
+    #[doc(hidden)]
+    pub fn waiting_producers(&self, now: Now) -> Vec<WaitingProducer> {
+        self.waiting_producers.all(now)
     }
 
     /// Requests taken up since the start, by the API's name.

@@ -119,6 +119,7 @@ impl Worker {
         }
         node.counts().took(row, api_version);
         connection.context.note_client(client_id.as_deref());
+        let is_alone = connection.in_flight() == 0;
         let mut call = Call::new(
             node,
             now,
@@ -138,6 +139,8 @@ impl Worker {
         }
         let step = (api.handler)(&mut call, &mut reader);
         let (ticket, software, lets_pass) = (call.ticket, call.software.take(), call.lets_pass);
+        let waits_alone = is_alone && call.waits_for_sync;
+        connection.lone_waits.begin(waits_alone.then_some(frame_bytes), now);
         if let Some((name, version)) = software {
             connection.context.software = Some((kept(&name), kept(&version)));
         }
@@ -256,6 +259,9 @@ impl Worker {
         entry.request.retire(node, ticket);
         self.parked.finish(ticket, &entry);
         connection.fill(entry.slot, reply);
+        if let Some(span) = connection.lone_waits.end(now) {
+            node.waiting_producers.note(&connection.context, span, now);
+        }
         Some(id)
     }
 

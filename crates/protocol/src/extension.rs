@@ -8,6 +8,9 @@ use crate::wire::{Reader, TaggedFields, Writer};
 /// The tag of [`Compaction`] in a partition of DescribeLogDirs' response.
 const COMPACTION_TAG: u32 = 10_000;
 
+/// The tag of the list of [`WaitingProducer`]s in DescribeLogDirs' response.
+const WAITING_PRODUCERS_TAG: u32 = 10_000;
+
 /// How far a compacted partition is compacted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Compaction {
@@ -64,10 +67,74 @@ impl Compaction {
     }
 }
 
+/// A producer that spends most of its time waiting for the sync of one request after the other.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct WaitingProducer {
+    /// As the producer has named itself.
+    pub client_id: String,
+    /// Where it connects from.
+    pub address: String,
+    /// The mean size of its requests.
+    pub request_bytes: u64,
+    /// The mean wait of a request.
+    pub wait_us: u64,
+}
+
+impl WaitingProducer {
+    /// The first version of DescribeLogDirs that can carry them.
+    pub const FROM_VERSION: i16 = 2;
+
+    /// One with these fields.
+    pub fn new(client_id: String, address: String, request_bytes: u64, wait_us: u64) -> Self {
+        Self { client_id, address, request_bytes, wait_us }
+    }
+
+    /// Adds a list to the fields of a response, unless it is empty or a text is too long.
+    pub fn add_all(all: &[Self], fields: &mut TaggedFields) {
+        let mut writer = Writer::new();
+        let written = all.iter().try_for_each(|one| {
+            for number in [one.request_bytes, one.wait_us] {
+                writer.i64(i64::try_from(number).unwrap_or(i64::MAX));
+            }
+            writer.string(&one.client_id)?;
+            writer.string(&one.address)
+        });
+        if let Ok(bytes) = written.and_then(|()| writer.into_bytes())
+            && !bytes.is_empty()
+        {
+            fields.insert(WAITING_PRODUCERS_TAG, bytes);
+        }
+    }
+
+    /// Finds the list among the fields of a response. It is empty where the broker names none.
+    pub fn find_all(fields: &TaggedFields) -> Vec<Self> {
+        let Some(bytes) = fields.get(WAITING_PRODUCERS_TAG) else { return Vec::new() };
+        let mut reader = Reader::new(bytes.clone());
+        let next = || {
+            let mut number = || u64::try_from(reader.i64().ok()?).ok();
+            let (request_bytes, wait_us) = (number()?, number()?);
+            let mut text = || reader.string().ok().map(|text| String::from(&*text));
+            Some(Self { client_id: text()?, address: text()?, request_bytes, wait_us })
+        };
+        std::iter::from_fn(next).collect()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use bytes::Bytes;
+
+    #[test]
+    fn waiting_producers_that_were_added_are_found() {
+        let told = ["a", ""].map(|id| WaitingProducer::new(id.into(), "::1".into(), 16_000, 250));
+        let mut fields = TaggedFields::default();
+        WaitingProducer::add_all(&[], &mut fields);
+        assert_eq!(fields, TaggedFields::default());
+        WaitingProducer::add_all(&told, &mut fields);
+        assert_eq!(WaitingProducer::find_all(&fields), told);
+    }
 
     #[test]
     fn what_was_added_is_found() {

@@ -7,7 +7,7 @@ use crate::call::{Answer, Call};
 use crate::folder::Folder;
 use crate::partition::{FutureStatus, Partition};
 use crate::waiting::after_job;
-use headwater_protocol::extension::Compaction;
+use headwater_protocol::extension::{Compaction, WaitingProducer};
 use headwater_protocol::messages::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse,
     DescribeLogDirsResult, DescribeLogDirsTopic,
@@ -30,6 +30,11 @@ pub(super) fn handle(
     let partitions = wanted(call, &request);
     let now = call.now;
     let tells_compaction = call.api_version >= Compaction::FROM_VERSION;
+    let mut response = DescribeLogDirsResponse::default();
+    if call.api_version >= WaitingProducer::FROM_VERSION {
+        let waiting = call.node.waiting_producers(now);
+        WaitingProducer::add_all(&waiting, &mut response.unknown_tagged_fields);
+    }
     let measure = move || {
         let mut found: Vec<_> = folders.iter().map(|folder| Found::new(folder)).collect();
         for partition in partitions {
@@ -48,7 +53,7 @@ pub(super) fn handle(
             .into_iter()
             .zip(cordoned)
             .map(|(found, is_cordoned)| DescribeLogDirsResult { is_cordoned, ..found.result() });
-        DescribeLogDirsResponse { results: results.collect(), ..Default::default() }
+        DescribeLogDirsResponse { results: results.collect(), ..response }
     };
     after_job(call, measure, |_, response| Answer::Now(response.unwrap_or_else(refused)))
 }

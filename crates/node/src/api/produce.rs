@@ -159,6 +159,7 @@ fn append(
     }
     // The records have their places, so that others may follow them.
     call.let_pass(ApiKey::Produce);
+    call.waits_for_sync = waiting.pending.iter().any(|pending| pending.partition.commits_by_sync());
     let deadline_ms = Some(call.now.deadline_after(i64::from(request.timeout_ms)));
     Answer::Later { parked: Box::new(waiting), deadline_ms }
 }

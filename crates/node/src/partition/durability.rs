@@ -60,6 +60,11 @@ impl State {
 }
 
 impl Partition {
+    /// Whether records are committed only once they are synced.
+    pub(crate) fn commits_by_sync(&self) -> bool {
+        self.state.lock().durability() == Durability::Fsync
+    }
+
     /// Learns whether the topic is listed, and returns whether it must be.
     pub(super) fn review_listing(
         self: &Arc<Self>,

@@ -11,6 +11,8 @@ use headwater_metadata::command::{
     ResourceChanges,
 };
 use headwater_metadata::image::ConfigResource;
+use headwater_protocol::extension::WaitingProducer;
+use headwater_protocol::messages::describe_log_dirs::DescribeLogDirsRequest;
 use headwater_protocol::messages::init_producer_id::InitProducerIdRequest;
 use headwater_protocol::messages::produce::ProduceRequest;
 use headwater_protocol::records::{
@@ -179,6 +181,25 @@ fn acks_all_waits_for_the_sync_and_acks_1_does_not() {
     broker.hold_disk(false);
     let read = broker.ask(4, &fetch_request(&[(0, 1)]));
     assert_eq!(values(partitions(&read)[0]), [(1, "b".to_owned())], "but synced all the same");
+}
+
+#[test]
+fn a_producer_that_waits_for_one_sync_after_the_other_is_named() {
+    for (in_flight, named) in [(1, vec![100_000]), (2, vec![])] {
+        let mut broker = broker_with_topic(&[]);
+        for _ in 0..60 {
+            broker.hold_disk(true);
+            for _ in 0..in_flight {
+                broker.send(V, &produce_request(-1, vec![(0, batch(&broker, &["a"], None))]));
+            }
+            broker.pass(100);
+            broker.hold_disk(false);
+            while broker.answer::<ProduceRequest>(V).is_some() {}
+        }
+        let told = broker.ask(2, &DescribeLogDirsRequest::default()).unknown_tagged_fields;
+        let waits = WaitingProducer::find_all(&told).into_iter().map(|one| one.wait_us);
+        assert_eq!(waits.collect::<Vec<_>>(), named);
+    }
 }
 
 #[test]

@@ -9,6 +9,7 @@ use crate::reassign::planner::CORDONED;
 use crate::report::commands;
 use headwater_client::core::admin::{PartitionKey, QuorumDescription, QuorumReplica};
 use headwater_metadata::decide::DEFAULT_REPLICATION_FACTOR_MAX;
+use headwater_protocol::extension::WaitingProducer;
 use headwater_types::BrokerId;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -249,7 +250,7 @@ impl Survey {
         remedy
     }
 
-    fn advice(&self) -> [Finding; 6] {
+    fn advice(&self) -> [Finding; 7] {
         let layout = &self.layout;
         let active = self.open_brokers();
         let wanted = active.len().min(DEFAULT_REPLICATION_FACTOR_MAX);
@@ -314,6 +315,15 @@ impl Survey {
                 }),
                 remedy: "`headwater partition elect` moves the leaders now".into(),
             },
+            Finding {
+                severity: Severity::Advice,
+                kind: "waits_for_syncs",
+                message: "producers that spend most of their time waiting for the disk to sync one request",
+                subjects: texts(self.waiting_producers.iter().map(waiting_producer)),
+                remedy: "set their max.in.flight.requests.per.connection=5 with enable.idempotence=true, or raise their \
+                    batch.size and linger.ms. A topic with durability=replicated waits for no disk: see docs/durability.md"
+                    .into(),
+            },
         ]
     }
 
@@ -371,6 +381,15 @@ impl Survey {
             replicas,
         })
     }
+}
+
+/// The client id is quoted and escaped, because any client chooses its own.
+fn waiting_producer((broker, one): &(BrokerId, WaitingProducer)) -> String {
+    let WaitingProducer { client_id, address, request_bytes, wait_us, .. } = one;
+    let wait_ms = *wait_us as f64 / 1_000.0;
+    format!(
+        "{client_id:?} at {address} ({request_bytes} bytes wait {wait_ms:.1} ms on broker {broker})"
+    )
 }
 
 fn is_caught_up(quorum: &QuorumDescription, member: &QuorumReplica) -> bool {
@@ -473,5 +492,15 @@ mod tests {
         let survey = survey("aab", &[&[1], &[1, 2]]);
         assert_eq!(told(survey.findings()), ["Advice few_replicas t", "Advice one_rack t-1"]);
         assert_eq!(told(survey.before_stop(BrokerId(1))), ["Advice no_spare_replica t-0,t-1"]);
+    }
+
+    #[test]
+    fn a_producer_that_waits_for_syncs_is_named_with_its_setting() {
+        let producer = WaitingProducer::new("a\n".into(), "10.0.0.5".into(), 16_000, 2_140);
+        let waiting_producers = vec![(BrokerId(2), producer)];
+        let findings = Survey { waiting_producers, ..Survey::default() }.findings();
+        let found = findings.iter().find(|one| one.kind == "waits_for_syncs").unwrap();
+        assert_eq!(found.subjects, [r#""a\n" at 10.0.0.5 (16000 bytes wait 2.1 ms on broker 2)"#]);
+        assert!(found.remedy.contains("max.in.flight.requests.per.connection"));
     }
 }

@@ -10,6 +10,8 @@ use headwater_client::core::admin::{
     BrokerDescription, ConfigResource, DescribeConfigs, QuorumDescription,
 };
 use headwater_client::core::{Destination, Disposition};
+use headwater_protocol::extension::WaitingProducer;
+use headwater_protocol::messages::describe_log_dirs::DescribeLogDirsRequest;
 use headwater_protocol::messages::list_transactions::ListTransactionsRequest;
 use headwater_types::{BrokerId, ErrorCode};
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,6 +33,8 @@ pub struct Survey {
     pub throttled: Vec<String>,
     /// Brokers that cannot coordinate some of their transactional ids.
     pub failed_coordinators: Vec<BrokerId>,
+    /// Producers whose speed the syncs decide, with the broker that names them.
+    pub waiting_producers: Vec<(BrokerId, WaitingProducer)>,
     /// Each cluster id with its bootstrap servers, if there are several.
     pub separate_clusters: Vec<String>,
     /// Each address that several unfenced brokers advertise, with their ids.
@@ -99,6 +103,7 @@ pub async fn survey(admin: &mut AdminClient) -> Result<Survey, Error> {
     Ok(Survey {
         throttled: throttled_topics(admin, &layout).await?,
         failed_coordinators: coordinators_out_of_service(admin, &active).await,
+        waiting_producers: waiting_producers(admin, &active).await,
         cordoned: drain::cordoned(admin, &active).await,
         settings: settings(admin, &active).await.unwrap_or_default(),
         layout,
@@ -135,6 +140,24 @@ async fn settings(admin: &AdminClient, active: &[BrokerId]) -> Option<BTreeMap<S
     let call = admin.describe_configs(DescribeConfigs { resources, ..Default::default() });
     let entries = timeout(PROBE_TIMEOUT, call).await.ok()?.into_values().flatten().flatten();
     Some(entries.filter_map(|one| Some((one.name, one.value?.parse().ok()?))).collect())
+}
+
+/// Apache Kafka names none.
+async fn waiting_producers(
+    admin: &AdminClient,
+    active: &[BrokerId],
+) -> Vec<(BrokerId, WaitingProducer)> {
+    let request = DescribeLogDirsRequest { topics: Some(Vec::new()), ..Default::default() };
+    let mut all = Vec::new();
+    for &broker in active {
+        let destination = Destination::Broker(broker);
+        let call = admin.client().call(&destination, &request);
+        if let Ok(Ok(answer)) = timeout(PROBE_TIMEOUT, call).await {
+            let named = WaitingProducer::find_all(&answer.unknown_tagged_fields);
+            all.extend(named.into_iter().map(|producer| (broker, producer)));
+        }
+    }
+    all
 }
 
 /// The brokers that lead a partition of `__transaction_state` and cannot read it.

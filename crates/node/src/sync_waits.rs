@@ -1,0 +1,132 @@
+//! Finds producers whose speed the disk's syncs decide.
+//!
+//! A producer with one request in flight sends nothing while that request waits for its sync. A broker that does not sync
+//! serves it faster, and its owner cannot see why. So the broker names it in a metric and for `cluster health`.
+
+use crate::context::RequestContext;
+use headwater_protocol::extension::WaitingProducer;
+use headwater_types::Now;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+/// A connection is judged by spans of at least this length.
+const SPAN_MS: u64 = 5_000;
+/// The requests that a span must have. Fewer long waits point to a failure, and not to the producer.
+const REQUESTS_MIN: u32 = 50;
+/// The share of a span that the producer must have spent waiting.
+const WAITED_PERCENT_MIN: u64 = 50;
+/// How long a producer is named after its last such span.
+const NAMED_MS: u64 = 60_000;
+/// Producers that a broker names at most.
+const NAMED_MAX: usize = 20;
+
+/// The waits of one connection's requests that were alone in flight.
+///
+/// Most waits are shorter than the clock's step. Their sum is right all the same, because each is rounded up or down by chance.
+#[derive(Debug, Default)]
+pub(crate) struct LoneWaits {
+    /// Since when the only request waits, and its bytes.
+    waiting: Option<(u64, usize)>,
+    span: Option<Span>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Span {
+    began_ms: u64,
+    waited_ms: u64,
+    requests: u32,
+    bytes: u64,
+}
+
+impl LoneWaits {
+    /// A request has come. `bytes` is given if it waits for a sync, and no other request is in flight.
+    pub fn begin(&mut self, bytes: Option<usize>, now: Now) {
+        self.waiting = bytes.map(|bytes| (now.monotonic_ms, bytes));
+    }
+
+    /// A request is answered. Gives the span that ends with it, if the producer has mostly waited in that.
+    pub fn end(&mut self, now: Now) -> Option<Span> {
+        let (since_ms, bytes) = self.waiting.take()?;
+        let span = self.span.get_or_insert(Span { began_ms: since_ms, ..Span::default() });
+        span.waited_ms += now.monotonic_ms.saturating_sub(since_ms);
+        span.requests = span.requests.saturating_add(1);
+        span.bytes += bytes as u64;
+        let length_ms = now.monotonic_ms.saturating_sub(span.began_ms);
+        let span = self.span.take_if(|_| length_ms >= SPAN_MS)?;
+        let has_waited = span.waited_ms * 100 >= length_ms * WAITED_PERCENT_MIN;
+        (has_waited && span.requests >= REQUESTS_MIN).then_some(span)
+    }
+}
+
+/// The producers that have mostly waited of late, by client id and address, with the time of their last span.
+#[derive(Default)]
+pub(crate) struct WaitingProducers(Mutex<BTreeMap<(String, IpAddr), (u64, Span)>>);
+
+impl WaitingProducers {
+    pub fn note(&self, context: &RequestContext, span: Span, now: Now) {
+        let mut named = self.0.lock();
+        named.retain(|_, (at_ms, _)| is_recent(*at_ms, now));
+        let key = (context.client_id.as_deref().unwrap_or_default().to_owned(), context.peer);
+        if named.len() < NAMED_MAX || named.contains_key(&key) {
+            named.insert(key, (now.monotonic_ms, span));
+        }
+    }
+
+    pub fn all(&self, now: Now) -> Vec<WaitingProducer> {
+        let named = self.0.lock();
+        let recent = named.iter().filter(|(_, (at_ms, _))| is_recent(*at_ms, now));
+        let told = recent.map(|((client_id, address), (_, span))| {
+            let each = |sum: u64| sum / u64::from(span.requests.max(1));
+            let (bytes, wait_us) = (each(span.bytes), each(span.waited_ms * 1_000));
+            WaitingProducer::new(client_id.clone(), address.to_string(), bytes, wait_us)
+        });
+        told.collect()
+    }
+}
+
+fn is_recent(at_ms: u64, now: Now) -> bool {
+    now.monotonic_ms.saturating_sub(at_ms) <= NAMED_MS
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(monotonic_ms: u64) -> Now {
+        Now { wall_ms: 0, monotonic_ms }
+    }
+
+    /// The first span of a producer that waits and pauses in turn.
+    fn span(wait_ms: u64, pause_ms: u64, is_alone: bool) -> Option<Span> {
+        let mut waits = LoneWaits::default();
+        (0..2 * SPAN_MS).step_by((wait_ms + pause_ms) as usize).find_map(|now_ms| {
+            waits.begin(Some(16_000), at(now_ms));
+            if !is_alone {
+                waits.begin(None, at(now_ms));
+            }
+            waits.end(at(now_ms + wait_ms))
+        })
+    }
+
+    #[test]
+    fn only_a_producer_that_mostly_waits_alone_is_found() {
+        assert!(span(2, 1, true).is_some());
+        assert_eq!(span(2, 3, true), None, "it has little to send");
+        assert_eq!(span(2, 1, false), None, "it has other requests in flight");
+        assert_eq!(span(1_000, 1, true), None, "something has failed");
+    }
+
+    #[test]
+    fn few_producers_are_named_and_not_for_ever() {
+        let (named, mut context) = (WaitingProducers::default(), RequestContext::for_tests());
+        for number in 0..2 * NAMED_MAX {
+            context.note_client(Some(&format!("p{number}")));
+            named.note(&context, span(2, 1, true).unwrap(), at(0));
+        }
+        let all = named.all(at(NAMED_MS));
+        assert_eq!(all.len(), NAMED_MAX);
+        assert_eq!(all[0], WaitingProducer::new("p0".into(), "127.0.0.1".into(), 16_000, 2_000));
+        assert_eq!(named.all(at(NAMED_MS + 1)), []);
+    }
+}
