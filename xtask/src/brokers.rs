@@ -8,6 +8,7 @@ use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
@@ -449,6 +450,20 @@ pub fn free_port(first: u16) -> Result<u16> {
 pub fn built(program: &str) -> Result<PathBuf> {
     commands::run(&mut commands::cargo(&["build", "--release", "--locked", "--bin", program])?)?;
     Ok(commands::target_folder()?.join("release").join(program))
+}
+
+/// Writes a script into `folder` that runs ours under a tool. The tool must leave the broker its process id.
+///
+/// # Errors
+///
+/// The script cannot be written.
+pub fn under(tool: &[&str], binary: &Path, folder: &Path) -> Result<PathBuf> {
+    let words = tool.iter().copied().chain([binary.to_str().context("the path is no text")?]);
+    let quoted: Vec<_> = words.map(|word| format!("'{}'", word.replace('\'', r"'\''"))).collect();
+    let script = folder.join("broker");
+    std::fs::write(&script, format!("#!/bin/sh\nexec {} \"$@\"\n", quoted.join(" ")))?;
+    std::fs::set_permissions(&script, std::fs::Permissions::from_mode(0o700))?;
+    Ok(script)
 }
 
 /// The folder with the tools that run Apache Kafka and other people's suites.

@@ -116,7 +116,7 @@ fn chore(words: &[&str]) -> Result<Command> {
 
 /// The optimised build stands before the other builds of its lane, because two lanes wait for it. It takes longer than the tests'
 /// build, so clippy does not lock the folder of debug builds before the tests have begun. The simulator is built apart, so that
-/// the foreign clients need not wait for it. So is the platform, because the searches need none of its many libraries.
+/// the foreign clients need not wait for it.
 fn own_steps() -> Result<Vec<Step>> {
     let cores = |name, after, command| step(name, Lane::Cores, after, command);
     let search = |name, command| step(name, Lane::Searches, &["optimised build"], command);
@@ -131,13 +131,7 @@ fn own_steps() -> Result<Vec<Step>> {
     let fuzz_lock = ["update", "--manifest-path", "fuzz/Cargo.toml", "--workspace", "--locked"];
     let mut tests = cargo(&["test", "--workspace", "--locked", "--no-fail-fast"])?;
     tests.env("PROPTEST_RNG_SEED", PROPERTY_SEED);
-    let programs = [
-        ["--bin", "headwater-broker"],
-        ["--bin", "headwater"],
-        ["--example", "orders"],
-        ["--test", "crash"],
-    ];
-    let platform = ["--bin", "headwater-platform", "--example", "orders"];
+    let programs = ["--bin", "headwater-broker", "--bin", "headwater", "--test", "crash"];
     let sound: &[&str] = &["format", "style", "generated code"];
     let mut steps = vec![
         cores("format", &[], cargo(&["fmt", "--all", "--check"])?),
@@ -151,8 +145,7 @@ fn own_steps() -> Result<Vec<Step>> {
             cargo(&["test", "--workspace", "--locked", "--no-run"])?,
         ),
         step("tests", Lane::Tests, &["test build"], tests),
-        cores("optimised build", sound, optimised_build(programs.as_flattened())?),
-        cores("platform build", sound, optimised_build(&platform)?),
+        cores("optimised build", sound, optimised_build(&programs)?),
         cores("clippy", sound, cargo(&clippy)?),
         cores("docs", sound, docs),
         cores("released API", sound, chore(&["api"])?),
@@ -181,26 +174,29 @@ fn optimised_build(targets: &[&str]) -> Result<Command> {
 
 fn foreign_steps() -> Result<Vec<Step>> {
     let install = Command::new(commands::root()?.join("xtask/interop/install"));
-    let built = commands::target_folder()?.join("simulate");
+    let built = commands::target_folder()?;
     let path = |name: &str| -> Result<String> {
         let path: &Path = &built.join(name);
         Ok(path.to_str().context("the build folder's name is no text")?.to_owned())
     };
-    let (broker, cli) = (path("headwater-broker")?, path("headwater")?);
+    let (broker, cli) = (path("simulate/headwater-broker")?, path("simulate/headwater")?);
     let mut interop = chore(&["interop", "--bounded", "--broker", &broker, "--cli", &cli])?;
-    interop.args(["--platform", &path("headwater-platform")?]).envs([SHORT_LIVED_JAVA]);
+    // The tests' build has made this one. Its many libraries are too costly to build twice.
+    interop.args(["--platform", &path("debug/headwater-platform")?]).envs([SHORT_LIVED_JAVA]);
+    let instructions = chore(&["instructions", "--broker", &broker])?;
     // The ignored tests start Apache Kafka and other servers. The oracle of groups needs one that a person has prepared.
     let mut ignored =
         commands::cargo(&["test", "--workspace", "--locked", "--no-fail-fast", "--tests"])?;
     ignored.args(["--", "--ignored", "--skip", "answers_are_those_of_apache_kafka"]);
     ignored.envs([SHORT_LIVED_JAVA]);
     let lint = Command::new(commands::root()?.join("xtask/lint/run"));
-    let needed = &["foreign tools", "optimised build", "platform build"];
+    let needed = &["foreign tools", "optimised build", "test build"];
     Ok(vec![
         step("foreign tools", Lane::Clients, &[], install),
         step("scripts", Lane::Clients, &["foreign tools"], lint),
         step("tests on Kafka", Lane::Tests, &["foreign tools", "test build"], ignored),
         step("foreign clients", Lane::Clients, needed, interop),
+        step("instructions", Lane::Clients, needed, instructions),
     ])
 }
 

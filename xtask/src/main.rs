@@ -38,6 +38,7 @@ cargo xtask CHORE [OPTIONS]
   api [--record]        fail if a released public item has changed; --help says more
   interop [--bounded]   foreign clients against the broker; --help says more
   bench                 what the same work costs ours and Apache Kafka; --help says more
+  instructions          fail if produce or fetch takes more instructions than recorded; --help says more
   crash                 power cuts, failing syncs and flipped bits on the log; --help says more
   simulate              a broker and its clients on virtual time, seed by seed; --help says more
   chaos                 brokers under real clients' load, killed again and again; --help says more
@@ -86,6 +87,7 @@ fn run(arguments: &mut Arguments) -> Result<()> {
         "explore" => explore::run(arguments),
         "fuzz" => fuzz::run(arguments),
         "gate" => gate::run(arguments),
+        "instructions" => bench::instructions::run(arguments),
         "interop" => interop::run(arguments),
         "old-data" => old_data::run(arguments),
         "release" => release::run(arguments),

@@ -1,7 +1,6 @@
-//! `cargo xtask bench --nodes 3`: the cost of replication, and of partitions that are idle.
+//! `cargo xtask bench --nodes 3 --idle`: the cost of partitions that are idle.
 
-use super::compare;
-use crate::brokers::{self, Broker, Kind, Setting};
+use crate::brokers::{self, Broker, Kind};
 use crate::commands;
 use anyhow::{Context, Result};
 use std::path::Path;
@@ -16,23 +15,6 @@ const UNTIL_IDLE: Duration = Duration::from_secs(125);
 
 /// How long the idle cluster is measured: one interval of housekeeping.
 const IDLE_FOR: Duration = Duration::from_secs(60);
-
-/// Compares a cluster of ours with one of Apache Kafka, for each durability.
-pub fn beside_kafka(binary: &Path, port: u16, nodes: u16, words: &[String]) -> Result<()> {
-    let replicas = nodes.min(3).to_string();
-    let common: &[Setting<'_>] =
-        &[("default.replication.factor", &replicas), ("min.insync.replicas", "2")];
-    let tool = Kind::Kafka(brokers::suites()?.join("apache-kafka"));
-    let kafka = Broker::start_cluster(&tool, port.saturating_add(100), nodes, common)?;
-    for durability in ["replicated", "fsync"] {
-        let settings = [common, &[("durability", durability)]].concat();
-        let ours =
-            Broker::start_cluster(&Kind::Headwater(binary.to_owned()), port, nodes, &settings)?;
-        println!("\ndurability={durability}");
-        compare(&ours, &kafka, words)?;
-    }
-    Ok(())
-}
 
 /// Writes a few records to each of 10,000 partitions, and measures each node once they are idle.
 pub fn idle(binary: &Path, cli: &Path, port: u16, nodes: u16) -> Result<()> {

@@ -49,4 +49,18 @@ mod tests {
         package.crate_docs.clear();
         assert_eq!(check(&package), []);
     }
+
+    /// Any release may change their hidden items, so no other version may fit.
+    #[test]
+    fn inner_crates_are_named_by_their_exact_version() {
+        let path = crate::commands::root().unwrap().join("Cargo.toml");
+        let manifest = std::fs::read_to_string(path).unwrap();
+        let inner = ["headwater-schemas = {", "headwater-debezium = {", "headwater-sql-"];
+        for name in inner {
+            let mut lines =
+                manifest.lines().filter(|line| line.starts_with(name) && line.contains("path"));
+            assert!(lines.clone().count() > 0, "{name}");
+            assert_eq!(lines.find(|line| !line.contains(r#"version = "="#)), None);
+        }
+    }
 }

@@ -1,8 +1,7 @@
-//! The smallest producer there is: one record to a new topic, over one connection, by hand.
+//! The smallest client there is: it produces to one partition and fetches from it, over one connection, by hand.
 //!
-//! It measures how long a broker takes from its start to the first acknowledged record. A client
-//! library would add its own waits; and the project's own codec would make a chore that writes
-//! that codec depend on it.
+//! A client library would add its own waits and requests. The project's own codec would make a chore that writes that
+//! codec depend on it.
 
 use anyhow::{Context, Result, bail};
 use std::io::{Read, Write};
@@ -11,16 +10,17 @@ use std::time::{Duration, Instant};
 
 const METADATA: (i16, i16) = (3, 4);
 const PRODUCE: (i16, i16) = (0, 3);
+const FETCH: (i16, i16) = (1, 4);
 /// Not there yet, or not led yet: ask again.
 const RETRY: [i16; 3] = [3, 5, 6];
 
 /// Connects, lets the topic be created, produces one record with acks=1, and returns when it is
-/// acknowledged. Asks again at once whatever is not ready.
+/// acknowledged. Asks again at once whatever is not ready. Gives the connection.
 ///
 /// # Errors
 ///
 /// It takes over `patience`, or the broker refuses.
-pub fn produce_one(port: u16, topic: &str, patience: Duration) -> Result<()> {
+pub fn produce_one(port: u16, topic: &str, patience: Duration) -> Result<TcpStream> {
     let deadline = Instant::now() + patience;
     let mut stream = loop {
         match TcpStream::connect(("127.0.0.1", port)) {
@@ -38,16 +38,46 @@ pub fn produce_one(port: u16, topic: &str, patience: Duration) -> Result<()> {
         body.push(1);
         call(&mut stream, METADATA, &body)?;
 
-        let answer = call(&mut stream, PRODUCE, &produce_body(topic))?;
-        // Topics, name, partitions, index, then the error.
-        let at = 4 + 2 + topic.len() + 4 + 4;
-        let code = answer.get(at..at + 2).and_then(|bytes| bytes.try_into().ok());
-        match i16::from_be_bytes(code.context("an answer to produce")?) {
-            0 => return Ok(()),
+        match produce(&mut stream, topic, &batch(1, 5))? {
+            0 => return Ok(stream),
             code if RETRY.contains(&code) && Instant::now() < deadline => {}
             code => bail!("produce was answered with error {code}"),
         }
     }
+}
+
+/// Produces a batch with acks=1, and gives the error code.
+pub fn produce(stream: &mut TcpStream, topic: &str, batch: &[u8]) -> Result<i16> {
+    let mut body = Vec::new();
+    body.extend((-1_i16).to_be_bytes()); // no transaction
+    body.extend(1_i16.to_be_bytes()); // acks
+    body.extend(10_000_i32.to_be_bytes()); // timeout
+    first_partition(&mut body, topic);
+    body.extend(u32::try_from(batch.len())?.to_be_bytes());
+    body.extend(batch);
+    let answer = call(stream, PRODUCE, &body)?;
+    // Topics, name, partitions, index, then the error.
+    let code = answer.get(4 + 2 + topic.len() + 4 + 4..).and_then(<[u8]>::first_chunk);
+    Ok(i16::from_be_bytes(*code.context("an answer to produce")?))
+}
+
+/// Fetches without waiting, and gives the size of the answer.
+pub fn fetch(stream: &mut TcpStream, topic: &str, offset: i64, bytes_max: i32) -> Result<usize> {
+    // No replica, no wait, at least one byte, at most so many.
+    let mut body: Vec<u8> = [-1, 0, 1, bytes_max].into_iter().flat_map(i32::to_be_bytes).collect();
+    body.push(0); // read_uncommitted
+    first_partition(&mut body, topic);
+    body.extend(offset.to_be_bytes());
+    body.extend(bytes_max.to_be_bytes());
+    Ok(call(stream, FETCH, &body)?.len())
+}
+
+/// Begins a list of one topic with its partition 0.
+fn first_partition(out: &mut Vec<u8>, topic: &str) {
+    out.extend(1_i32.to_be_bytes());
+    text(out, topic);
+    out.extend(1_i32.to_be_bytes());
+    out.extend(0_i32.to_be_bytes());
 }
 
 fn call(stream: &mut TcpStream, (key, version): (i16, i16), body: &[u8]) -> Result<Vec<u8>> {
@@ -67,36 +97,27 @@ fn call(stream: &mut TcpStream, (key, version): (i16, i16), body: &[u8]) -> Resu
     Ok(answer.split_off(4.min(answer.len())))
 }
 
-fn produce_body(topic: &str) -> Vec<u8> {
-    let mut body = Vec::new();
-    body.extend((-1_i16).to_be_bytes()); // no transaction
-    body.extend(1_i16.to_be_bytes()); // acks
-    body.extend(10_000_i32.to_be_bytes()); // timeout
-    body.extend(1_i32.to_be_bytes()); // topics
-    text(&mut body, topic);
-    body.extend(1_i32.to_be_bytes()); // partitions
-    body.extend(0_i32.to_be_bytes()); // index
-    let batch = batch();
-    body.extend(u32::try_from(batch.len()).unwrap_or(0).to_be_bytes());
-    body.extend(batch);
-    body
-}
-
-/// A batch of one record, `first`, of format 2.
-fn batch() -> Vec<u8> {
-    // Length, attributes, timestamp and offset deltas, no key, a value of 5 bytes, no headers; all
-    // numbers zigzag.
-    let record = [&[22, 0, 0, 0, 1, 10][..], b"first", &[0]].concat();
+/// A batch of format 2, whose records have no keys and no headers.
+pub fn batch(records: u16, value_bytes: u16) -> Vec<u8> {
     let mut checked = Vec::new();
     checked.extend(0_i16.to_be_bytes()); // attributes
-    checked.extend(0_i32.to_be_bytes()); // last offset delta
+    checked.extend((i32::from(records) - 1).to_be_bytes()); // last offset delta
     checked.extend(1_700_000_000_000_i64.to_be_bytes()); // first timestamp
     checked.extend(1_700_000_000_000_i64.to_be_bytes()); // last timestamp
     checked.extend((-1_i64).to_be_bytes()); // producer id
     checked.extend((-1_i16).to_be_bytes()); // producer epoch
     checked.extend((-1_i32).to_be_bytes()); // sequence
-    checked.extend(1_i32.to_be_bytes()); // records
-    checked.extend(record);
+    checked.extend(i32::from(records).to_be_bytes());
+    for offset in 0..records {
+        let mut record = vec![0, 0]; // attributes, timestamp delta
+        zigzag(&mut record, offset.into());
+        record.push(1); // no key
+        zigzag(&mut record, value_bytes.into());
+        record.resize(record.len() + usize::from(value_bytes), b'x');
+        record.push(0); // no headers
+        zigzag(&mut checked, record.len());
+        checked.extend(record);
+    }
     let mut batch = Vec::new();
     batch.extend(0_i64.to_be_bytes()); // base offset
     let rest = 4 + 1 + 4 + checked.len();
@@ -108,12 +129,21 @@ fn batch() -> Vec<u8> {
     batch
 }
 
+fn zigzag(out: &mut Vec<u8>, value: usize) {
+    let mut bits = value << 1;
+    while bits >= 0x80 {
+        out.push(bits as u8 | 0x80);
+        bits >>= 7;
+    }
+    out.push(bits as u8);
+}
+
 fn text(out: &mut Vec<u8>, text: &str) {
     out.extend(u16::try_from(text.len()).unwrap_or(0).to_be_bytes());
     out.extend(text.as_bytes());
 }
 
-/// Bit by bit: it is used on a hundred bytes.
+/// Bit by bit: it is used on a few batches.
 fn crc32c(bytes: &[u8]) -> u32 {
     !bytes.iter().fold(u32::MAX, |crc, byte| {
         (0..8).fold(crc ^ u32::from(*byte), |crc, _| {
@@ -133,7 +163,7 @@ mod tests {
 
     #[test]
     fn the_batch_states_its_own_length() {
-        let batch = batch();
+        let batch = batch(1, 5);
         let stated = u32::from_be_bytes(batch[8..12].try_into().unwrap());
         assert_eq!(stated as usize + 12, batch.len());
         assert_eq!(batch[61], 22, "a record of 11 bytes");
