@@ -271,11 +271,16 @@ impl<'a> Reading<'a> {
     fn cut_fraction(&self, text: &str, ty: &SqlType) -> Outcome<i64> {
         let number: headwater_formats::Decimal = text.parse()?;
         let beyond = || scalar::out_of_range(ty);
-        if i64::from(number.precision()) - i64::from(number.scale()) > 19 {
+        let whole_digits = i64::from(number.precision()) - i64::from(number.scale());
+        if whole_digits > 19 {
             return Err(beyond());
         }
         if self.dialect == Dialect::Rest && number.rescale(0).is_err() {
             return Err(mismatch(ty, "a fraction"));
+        }
+        // A number such as `1e-9999` is costly to write out.
+        if whole_digits <= 0 {
+            return Ok(0);
         }
         number.to_string().split('.').next().and_then(|it| it.parse().ok()).ok_or_else(beyond)
     }

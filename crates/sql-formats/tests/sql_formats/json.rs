@@ -1,0 +1,142 @@
+//! JSON in records and in the REST API.
+
+use crate::{Topic, columns, decimal};
+use bytes::Bytes;
+use headwater_formats::Value::{self, Array, Map, Null, Struct};
+use headwater_sql_formats::{Format, rest};
+use headwater_sql_syntax::SqlType;
+
+fn topic(columns: &str) -> Topic {
+    Topic::values(Format::Json, columns)
+}
+
+#[test]
+fn a_key_matches_its_own_name_first_and_then_its_upper_case() {
+    let trips = topic("city STRING, `fare` INT, `GRÖSSE` INT");
+    let row = trips.row(r#"{"größe":3,"other":[{}],"FARE":1,"CITY":"Kiel","City":"Ulm"}"#);
+    assert_eq!(row, ["Kiel".into(), Null, 3.into()]);
+    assert_eq!(
+        trips.row(r#"{"city":"Ulm","CITY":"Kiel","fare":2}"#),
+        ["Kiel".into(), 2.into(), Null]
+    );
+}
+
+#[test]
+fn values_are_coerced_to_their_columns() {
+    let trips = topic("a INT, b BIGINT, c DOUBLE, d DECIMAL(5,2), e STRING, f STRING, g DATE");
+    let row =
+        trips.row(r#"{"a":-7.9,"b":"12","c":"1e3","d":3,"e":1.50,"f":{"x": [1, 2]},"g":"9"}"#);
+    let numbers = [(-7).into(), 12_i64.into(), 1000.0.into(), decimal("3.00")];
+    assert_eq!(row[..4], numbers);
+    assert_eq!(row[4..], ["1.50".into(), r#"{"x":[1,2]}"#.into(), Value::Date(9)]);
+}
+
+#[test]
+fn a_value_that_does_not_fit_fails_the_record_and_names_the_field() {
+    let trips = topic("n INT, d DECIMAL(3,1), t TIME, b BOOLEAN, s STRUCT<l ARRAY<INT>>");
+    for (json, error) in [
+        (r#"{"n":2147483648}"#, "N: expected INTEGER, found a number beyond its range"),
+        (r#"{"n":1e400}"#, "N: expected INTEGER, found a number beyond its range"),
+        (r#"{"n":"secret"}"#, "N: expected INTEGER, found other text"),
+        (r#"{"d":100}"#, "D: expected DECIMAL(3, 1), found a number beyond its range"),
+        (r#"{"d":0.25}"#, "D: expected DECIMAL(3, 1), found more digits after the point"),
+        (r#"{"t":86400000}"#, "T: expected TIME, found a number beyond its range"),
+        (r#"{"b":1}"#, "B: expected BOOLEAN, found number"),
+        (r#"{"s":{"l":[1,true]}}"#, "S.L[1]: expected INTEGER, found boolean"),
+        ("[]", "expected a JSON object, found array"),
+        ("{} {}", "invalid JSON: expected the end of the text at byte 3"),
+    ] {
+        assert_eq!(trips.refusal(json), error);
+    }
+    assert_eq!(trips.read(" null "), Ok(None));
+}
+
+#[test]
+fn a_map_is_an_object_or_a_list_of_entries_and_keeps_the_last_value_of_a_key() {
+    let trips = topic("m MAP<STRING, INT>");
+    let expected = [Map(vec![("b".into(), Null), ("a".into(), 3.into())])];
+    assert_eq!(trips.row(r#"{"m":{"a":1,"b":null,"a":3}}"#), expected);
+    assert_eq!(trips.row(r#"{"m":[{"key":"b"},{"key":"a","value":3}]}"#), expected);
+    assert_eq!(trips.bytes(&[Map(vec![(Null, 1.into())])]), r#"{"M":{"null":1}}"#);
+}
+
+#[test]
+fn deep_and_wasteful_records_are_refused() {
+    let deep = format!(r#"{{"other":{}}}"#, "[".repeat(100_000));
+    assert!(topic("n INT").refusal(deep).contains("levels deep"));
+    let fields: Vec<_> = (0..500).map(|index| format!("f{index} INT")).collect();
+    let wide = topic(&format!("l ARRAY<STRUCT<{}>>", fields.join(",")));
+    let empty_structs = format!(r#"{{"l":[{}{{}}]}}"#, "{},".repeat(1000));
+    assert!(wide.refusal(empty_structs).contains("too many structs"));
+}
+
+#[test]
+fn a_string_shares_the_buffer_of_its_record() {
+    let (trips, record, mut row) =
+        (topic("city STRING"), Bytes::from(r#"{"city":"Kiel"}"#), vec![]);
+    trips.layout().reader(&trips.registry).unwrap().read(&record, &mut row).unwrap();
+    assert_eq!(row[0].as_str().unwrap().as_ptr(), record[9..].as_ptr());
+}
+
+#[test]
+fn one_key_column_is_bare_and_one_value_column_is_wrapped() {
+    let (keys, mut values) = (Topic::keys(Format::Json, "id INT"), topic("id INT"));
+    assert_eq!(keys.bytes(&[5.into()]), "5");
+    assert_eq!(keys.write(&[Null]), Ok(None));
+    assert_eq!(values.bytes(&[Null]), r#"{"ID":null}"#);
+    values.spec.apply_wrap_setting(Some(false), 1);
+    assert_eq!(values.row("5"), [5.into()]);
+}
+
+#[test]
+fn equal_decimal_keys_have_equal_bytes() {
+    for format in [Format::Json, Format::Delimited, Format::Avro, Format::ProtobufNosr] {
+        let keys = Topic::keys(format, "fare DECIMAL(4,2)");
+        assert_eq!(keys.bytes(&[decimal("1.5")]), keys.bytes(&[decimal("1.500")]), "{format}");
+    }
+}
+
+#[test]
+fn a_failed_write_leaves_the_buffer_as_it_was() {
+    let (trips, mut out) = (topic("n INT, s STRUCT<a INT>"), b"before".to_vec());
+    let writer = trips.layout().writer(&trips.registry).unwrap();
+    assert!(writer.write(&[1.into(), Struct(vec![])], &mut out).unwrap_err().is_bad_record());
+    assert!(writer.write(&[1.into()], &mut out).unwrap_err().is_bad_record());
+    assert_eq!(out, b"before");
+}
+
+#[test]
+fn the_rest_api_spells_times_as_text_in_both_directions() {
+    let columns = columns("ts TIMESTAMP, d DATE, t ARRAY<TIME>, b BYTES, m MAP<INT, DOUBLE>");
+    let row = [
+        Value::Timestamp(-1),
+        Value::Date(-2),
+        Array(vec![Value::Time(60_000), Value::Time(1_500)]),
+        Value::Bytes("hi".into()),
+        Map(vec![(4.into(), f64::INFINITY.into())]),
+    ];
+    let mut out = Vec::new();
+    rest::write_row(&row, &columns, &mut out).unwrap();
+    let expected = concat!(
+        r#"["1969-12-31T23:59:59.999","1969-12-30",["00:01:00","00:00:01.500"],"#,
+        r#""aGk=",{"4":"Infinity"}]"#
+    );
+    assert_eq!(String::from_utf8(out).unwrap(), expected);
+    for (value, column) in row.iter().zip(&columns) {
+        let mut json = Vec::new();
+        rest::write_value(value, &column.ty, &mut json).unwrap();
+        assert_eq!(&rest::read_value(&json, &column.ty).unwrap(), value);
+    }
+    let with_offset = rest::read_value(br#""1970-01-01T01:00:01+01:00""#, &SqlType::Timestamp);
+    assert_eq!(with_offset, Ok(Value::Timestamp(1000)));
+}
+
+#[test]
+fn an_insert_refuses_what_a_record_would_lose() {
+    let reader = rest::ObjectReader::new(&columns("city STRING, seats INT"));
+    let read = |json: &'static str| reader.read(&json.into()).map_err(|error| error.to_string());
+    assert_eq!(read(r#"{"seats":2.0}"#), Ok(vec![Null, 2.into()]));
+    assert_eq!(read(r#"{"seats":2.5}"#).unwrap_err(), "SEATS: expected INTEGER, found a fraction");
+    assert!(read(r#"{"cty":"Ulm"}"#).unwrap_err().ends_with("the nearest name is CITY"));
+    assert!(read("null").is_err());
+}
