@@ -7,9 +7,12 @@ use super::transport::{Streams, TcpTransport, Transport, late};
 use crate::core::Address;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::Incoming;
 use hyper::{Request, Uri};
 use hyper_util::rt::TokioIo;
+use std::convert::Infallible;
 use std::io;
+use std::pin::Pin;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -65,13 +68,27 @@ impl<'a> Call<'a> {
     /// # Errors
     /// The URL is malformed, or no whole answer came within the limits. No status code is an error.
     pub async fn send(self) -> io::Result<Response> {
+        let (timeout, bytes_max) = (self.timeout, self.bytes_max);
+        let whole = async {
+            let Streamed { status, body, mut connection } = self.exchange().await?;
+            let body = carry(&mut connection, Limited::new(body, bytes_max).collect()).await;
+            Ok(Response { status, body: body.map_err(io::Error::other)?.to_bytes() })
+        };
+        tokio::time::timeout(timeout, whole).await.map_err(|_| late("no answer", timeout))?
+    }
+
+    /// Sends the request, and waits only for the head of the answer. The caller bounds the body.
+    ///
+    /// # Errors
+    /// The URL is malformed, or no head came in time.
+    pub async fn open(self) -> io::Result<Streamed> {
         let timeout = self.timeout;
         tokio::time::timeout(timeout, self.exchange())
             .await
             .map_err(|_| late("no answer", timeout))?
     }
 
-    async fn exchange(self) -> io::Result<Response> {
+    async fn exchange(self) -> io::Result<Streamed> {
         let Target { address, is_tls, host, path } = Target::parse(self.url)?;
         let mut request = Request::builder()
             .method(self.method)
@@ -90,22 +107,45 @@ impl<'a> Call<'a> {
         let stream = TokioIo::new(tokio::io::join(reader, writer));
         let (mut sender, connection) =
             hyper::client::conn::http1::handshake(stream).await.map_err(with_cause)?;
-        let answer = async move {
-            let (head, body) = sender.send_request(request).await.map_err(with_cause)?.into_parts();
-            let body =
-                Limited::new(body, self.bytes_max).collect().await.map_err(io::Error::other)?;
-            Ok(Response { status: head.status.as_u16(), body: body.to_bytes() })
-        };
         // The connection gives its errors to the request. One behind a whole answer does not count.
-        let carried = async {
+        let mut connection: Carrier = Box::pin(async {
             drop(connection.await);
             std::future::pending().await
-        };
-        tokio::select! {
-            biased;
-            answer = answer => answer,
-            never = carried => never,
-        }
+        });
+        let answer = carry(&mut connection, sender.send_request(request)).await;
+        let (head, body) = answer.map_err(with_cause)?.into_parts();
+        Ok(Streamed { status: head.status.as_u16(), body, connection })
+    }
+}
+
+/// An answer whose body still arrives. Dropping it closes the connection.
+pub struct Streamed {
+    /// The status code.
+    pub status: u16,
+    body: Incoming,
+    connection: Carrier,
+}
+
+impl Streamed {
+    /// The next bytes of the body, or `None` at its end.
+    ///
+    /// # Errors
+    /// The connection broke before the end.
+    pub async fn next(&mut self) -> io::Result<Option<Bytes>> {
+        let frame = carry(&mut self.connection, self.body.frame()).await;
+        let frame = frame.transpose().map_err(with_cause)?;
+        Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
+    }
+}
+
+/// Reads and writes a connection while it is polled.
+type Carrier = Pin<Box<dyn Future<Output = Infallible> + Send>>;
+
+async fn carry<T>(connection: &mut Carrier, work: impl Future<Output = T>) -> T {
+    tokio::select! {
+        biased;
+        done = work => done,
+        never = connection => match never {},
     }
 }
 
