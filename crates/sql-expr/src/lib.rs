@@ -1,1 +1,53 @@
 //! Typed expressions and the functions of streaming SQL.
+//!
+//! This crate is a part of `headwater-sql`. Any release may change it.
+//!
+//! [`bind`] checks the types of an expression once. The result, a [`Bound`], computes a value for
+//! each row. [`Functions`] is the one table of scalar, aggregate and table functions.
+//!
+//! ```
+//! use headwater_formats::Value;
+//! use headwater_sql_expr::{Category, Functions, bind};
+//! use headwater_sql_syntax::{Column, SqlType, Types, parse_expr};
+//!
+//! let mut functions = Functions::new();
+//! functions
+//!     .define("HALF", Category::Mathematical, "Divides a number by two.")
+//!     .scalar("(number DOUBLE) -> DOUBLE", |args| Ok((args.double(0)? / 2.0).into()));
+//! functions.check()?;
+//!
+//! let columns = vec![Column::value("SEATS", SqlType::Integer)];
+//! let bound = bind(&parse_expr("half(seats + 1)", &Types::new())?, &columns, &functions)?;
+//! assert_eq!(bound.eval(&[Value::Int32(4)])?, Value::Float64(2.5));
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+
+mod aggregate;
+mod bind;
+mod bounds;
+mod cast;
+mod clock;
+mod constant;
+mod decimal;
+mod error;
+mod eval;
+mod functions;
+mod order;
+mod scalar;
+mod table;
+mod text;
+mod types;
+
+pub use aggregate::{Aggregate, BoundAggregate, bind_aggregate};
+pub use bind::{Bound, Scope, bind, bind_condition};
+pub use bounds::{ITEMS_MAX, VALUE_BYTES_MAX, weight};
+pub(crate) use bounds::{check_bytes, check_items};
+pub use cast::cast;
+pub use clock::parse_timestamp;
+pub use constant::{constant_as, key_as};
+pub use error::EvalError;
+pub use functions::{Args, Call, Category, Function, FunctionKind, Functions, Scalar, Signature};
+pub use order::{compare, equal};
+pub use scalar::TimePattern;
+pub use table::{BoundTable, bind_table};
+pub use text::{double_text, to_text};

@@ -1,0 +1,308 @@
+//! Aggregates whose state has a fixed size: counts, sums, extremes and statistics.
+
+use std::cmp::Ordering;
+
+use headwater_formats::{Decimal, Value};
+use headwater_sql_syntax::{ArithmeticOp, SqlType};
+
+use super::{Aggregate, Prepared, damaged};
+use crate::eval::arithmetic;
+use crate::order::as_double;
+use crate::{Args, Call, Category, EvalError, Functions, cast, compare, decimal};
+
+pub(super) fn register(functions: &mut Functions) {
+    let group = Category::Aggregate;
+    functions
+        .define("COUNT", group, "Counts the rows, or the values that are not NULL.")
+        .aggregate("([value ANY]) -> BIGINT", |_| {
+            Ok(Box::new(Sum { ty: SqlType::BigInt, terms: Terms::One }))
+        });
+    for ty in ["INT", "BIGINT", "DECIMAL", "DOUBLE"] {
+        let about =
+            "Adds the numbers. The sum has their type, so cast them if it needs more digits.";
+        functions
+            .define("SUM", group, about)
+            .aggregate(&format!("(number {ty}) -> {ty}"), |call| sum(call, Terms::Argument));
+        functions
+            .define("SUM_LIST", group, "Adds the items of all arrays.")
+            .aggregate(&format!("(numbers ARRAY<{ty}>) -> {ty}"), |call| sum(call, Terms::Items));
+    }
+    functions
+        .define("AVG", group, "Gives the mean of the numbers, or 0 if there is none.")
+        .aggregate("(number DECIMAL) -> DOUBLE", |_| Ok(Box::new(Mean(Decimal::from(0).into()))))
+        .aggregate("(number DOUBLE) -> DOUBLE", |_| Ok(Box::new(Mean(0.0.into()))));
+    for (name, wins, about) in [
+        ("MIN", Ordering::Less, "Gives the least value."),
+        ("MAX", Ordering::Greater, "Gives the greatest value."),
+    ] {
+        functions.define(name, group, about).aggregate("(value T) -> T", move |call| {
+            check_order(call)?;
+            Ok(Box::new(Extreme(wins)))
+        });
+    }
+    functions
+        .define("STDDEV_SAMPLE", group, "Gives the standard deviation of a sample.")
+        .aggregate("(number DOUBLE) -> DOUBLE", |_| Ok(Box::new(Spread(f64::sqrt))));
+    let about = "Gives the variance of a sample, as it does in ksqlDB. STDDEV_SAMPLE gives the \
+                 standard deviation.";
+    functions
+        .define("STDDEV_SAMP", group, about)
+        .aggregate("(number DOUBLE) -> DOUBLE", |_| Ok(Box::new(Spread(|variance| variance))));
+    let about = "Gives Pearson's correlation of pairs, or NaN if one side does not vary.";
+    functions
+        .define("CORRELATION", group, about)
+        .aggregate("(x DOUBLE, y DOUBLE) -> DOUBLE", |_| Ok(Box::new(Correlation)));
+}
+
+/// Refuses a first argument whose values have no order.
+pub(super) fn check_order(call: &Call<'_>) -> Result<(), EvalError> {
+    match call.ty(0) {
+        Some(ty @ (SqlType::Array(_) | SqlType::Map(..) | SqlType::Struct(_))) => {
+            Err(format!("values of type {ty} have no order").into())
+        }
+        _ => Ok(()),
+    }
+}
+
+fn sum(call: &Call<'_>, terms: Terms) -> Prepared {
+    Ok(Box::new(Sum { ty: call.result.clone().ok_or("the argument has no type")?, terms }))
+}
+
+/// The state is the sum.
+struct Sum {
+    ty: SqlType,
+    terms: Terms,
+}
+
+/// The numbers that a row adds to a sum.
+#[derive(Clone, Copy)]
+enum Terms {
+    One,
+    Argument,
+    Items,
+}
+
+impl Sum {
+    fn change(
+        &self,
+        state: &mut Value,
+        op: ArithmeticOp,
+        terms: &[Value],
+    ) -> Result<(), EvalError> {
+        let mut terms = terms.iter().filter(|term| !term.is_null());
+        let sum = terms.try_fold(state.clone(), |sum, term| arithmetic(op, 0, &sum, term))?;
+        *state = match (sum, &self.ty) {
+            (Value::Decimal(sum), &SqlType::Decimal { precision, scale }) => {
+                decimal::fit(&sum, precision, scale)?.into()
+            }
+            (sum, _) => sum,
+        };
+        Ok(())
+    }
+
+    fn terms<'a>(&self, args: Args<'a>) -> Result<&'a [Value], EvalError> {
+        match self.terms {
+            Terms::One => Ok(&[Value::Int64(1)]),
+            Terms::Argument => Ok(std::slice::from_ref(args.get(0))),
+            Terms::Items => args.array(0),
+        }
+    }
+}
+
+impl Aggregate for Sum {
+    fn init(&self) -> Value {
+        cast(&Value::Int32(0), &SqlType::Integer, &self.ty).unwrap_or_default()
+    }
+
+    fn add(&self, state: &mut Value, args: Args<'_>) -> Result<(), EvalError> {
+        self.change(state, ArithmeticOp::Add, self.terms(args)?)
+    }
+
+    fn merge(&self, state: &mut Value, later: Value) -> Result<(), EvalError> {
+        self.change(state, ArithmeticOp::Add, &[later])
+    }
+
+    fn can_undo(&self) -> bool {
+        true
+    }
+
+    fn undo(&self, state: &mut Value, args: Args<'_>) -> Result<(), EvalError> {
+        self.change(state, ArithmeticOp::Subtract, self.terms(args)?)
+    }
+}
+
+/// The state is a struct of the sum and the count. The sum of exact numbers is a decimal, so it
+/// cannot overflow. The field is the sum of no numbers.
+struct Mean(Value);
+
+impl Mean {
+    fn parts(state: &Value) -> Result<(&Value, i64), EvalError> {
+        let Value::Struct(fields) = state else { return Err(damaged()) };
+        if let [sum, Value::Int64(count)] = &fields[..] {
+            Ok((sum, *count))
+        } else {
+            Err(damaged())
+        }
+    }
+
+    fn change(
+        state: &mut Value,
+        op: ArithmeticOp,
+        sum: &Value,
+        rows: i64,
+    ) -> Result<(), EvalError> {
+        let (before, count) = Self::parts(state)?;
+        let count = count.saturating_add(rows);
+        *state = Value::Struct(vec![arithmetic(op, 0, before, sum)?, count.into()]);
+        Ok(())
+    }
+}
+
+impl Aggregate for Mean {
+    fn init(&self) -> Value {
+        Value::Struct(vec![self.0.clone(), Value::Int64(0)])
+    }
+
+    fn add(&self, state: &mut Value, args: Args<'_>) -> Result<(), EvalError> {
+        Self::change(state, ArithmeticOp::Add, args.get(0), 1)
+    }
+
+    fn merge(&self, state: &mut Value, later: Value) -> Result<(), EvalError> {
+        let (sum, count) = Self::parts(&later)?;
+        Self::change(state, ArithmeticOp::Add, sum, count)
+    }
+
+    fn result(&self, state: &Value) -> Result<Value, EvalError> {
+        let (sum, count) = Self::parts(state)?;
+        let sum = as_double(sum).ok_or_else(damaged)?;
+        Ok(if count == 0 { 0.0 } else { sum / count as f64 }.into())
+    }
+
+    fn can_undo(&self) -> bool {
+        true
+    }
+
+    fn undo(&self, state: &mut Value, args: Args<'_>) -> Result<(), EvalError> {
+        Self::change(state, ArithmeticOp::Subtract, args.get(0), -1)
+    }
+}
+
+/// The state is the value that has won so far, or NULL.
+struct Extreme(Ordering);
+
+impl Aggregate for Extreme {
+    fn init(&self) -> Value {
+        Value::Null
+    }
+
+    fn add(&self, state: &mut Value, args: Args<'_>) -> Result<(), EvalError> {
+        self.merge(state, args.get(0).clone())
+    }
+
+    fn merge(&self, state: &mut Value, later: Value) -> Result<(), EvalError> {
+        if state.is_null() || (!later.is_null() && compare(&later, state) == self.0) {
+            *state = later;
+        }
+        Ok(())
+    }
+}
+
+fn doubles<const N: usize>(state: &Value) -> Result<[f64; N], EvalError> {
+    let Value::Struct(fields) = state else { return Err(damaged()) };
+    let fields = <&[Value; N]>::try_from(&fields[..]).map_err(|_| damaged())?;
+    Ok(fields.each_ref().map(|field| as_double(field).unwrap_or(f64::NAN)))
+}
+
+fn state_of(numbers: &[f64]) -> Value {
+    Value::Struct(numbers.iter().copied().map(Value::Float64).collect())
+}
+
+/// The state is a struct of three doubles: the count, the sum, and the sum of the squared distances
+/// from the mean. The updates are those of Youngs and Cramer, which stay exact for large numbers.
+struct Spread(fn(f64) -> f64);
+
+impl Spread {
+    /// The squared distances that two sets gain when they become one.
+    fn gain([n, sum]: [f64; 2], [m, other]: [f64; 2]) -> f64 {
+        let distance = other * n - sum * m;
+        if n > 0.0 && m > 0.0 { distance * distance / (n * m * (n + m)) } else { 0.0 }
+    }
+}
+
+impl Aggregate for Spread {
+    fn init(&self) -> Value {
+        state_of(&[0.0; 3])
+    }
+
+    fn add(&self, state: &mut Value, args: Args<'_>) -> Result<(), EvalError> {
+        self.merge(state, state_of(&[1.0, args.double(0)?, 0.0]))
+    }
+
+    fn merge(&self, state: &mut Value, later: Value) -> Result<(), EvalError> {
+        let ([n, sum, squares], [m, other, more]) = (doubles(state)?, doubles(&later)?);
+        *state = state_of(&[n + m, sum + other, squares + more + Self::gain([n, sum], [m, other])]);
+        Ok(())
+    }
+
+    fn result(&self, state: &Value) -> Result<Value, EvalError> {
+        let [n, _, squares] = doubles(state)?;
+        // Rounding in `undo` can leave a sum just below zero.
+        Ok(if n < 2.0 || squares < 0.0 { 0.0 } else { self.0(squares / (n - 1.0)) }.into())
+    }
+
+    fn can_undo(&self) -> bool {
+        true
+    }
+
+    fn undo(&self, state: &mut Value, args: Args<'_>) -> Result<(), EvalError> {
+        let ([n, sum, squares], x) = (doubles(state)?, args.double(0)?);
+        let (n, sum) = (n - 1.0, sum - x);
+        let rest = [n, sum, squares - Self::gain([n, sum], [1.0, x])];
+        *state = if n > 0.0 { state_of(&rest) } else { self.init() };
+        Ok(())
+    }
+}
+
+/// The state is a struct of six doubles: the count, and the sums of x, y, x², y² and xy.
+struct Correlation;
+
+impl Correlation {
+    fn change(state: &mut Value, sign: f64, terms: [f64; 6]) -> Result<(), EvalError> {
+        let mut sums: [f64; 6] = doubles(state)?;
+        sums.iter_mut().zip(terms).for_each(|(sum, term)| *sum += sign * term);
+        *state = state_of(&sums);
+        Ok(())
+    }
+
+    fn terms(args: Args<'_>) -> Result<[f64; 6], EvalError> {
+        let (x, y) = (args.double(0)?, args.double(1)?);
+        Ok([1.0, x, y, x * x, y * y, x * y])
+    }
+}
+
+impl Aggregate for Correlation {
+    fn init(&self) -> Value {
+        state_of(&[0.0; 6])
+    }
+
+    fn add(&self, state: &mut Value, args: Args<'_>) -> Result<(), EvalError> {
+        Self::change(state, 1.0, Self::terms(args)?)
+    }
+
+    fn merge(&self, state: &mut Value, later: Value) -> Result<(), EvalError> {
+        Self::change(state, 1.0, doubles(&later)?)
+    }
+
+    fn result(&self, state: &Value) -> Result<Value, EvalError> {
+        let [n, x, y, xx, yy, xy] = doubles(state)?;
+        Ok(((n * xy - x * y) / ((n * xx - x * x) * (n * yy - y * y)).sqrt()).into())
+    }
+
+    fn can_undo(&self) -> bool {
+        true
+    }
+
+    fn undo(&self, state: &mut Value, args: Args<'_>) -> Result<(), EvalError> {
+        Self::change(state, -1.0, Self::terms(args)?)
+    }
+}

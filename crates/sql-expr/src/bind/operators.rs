@@ -1,0 +1,207 @@
+//! The type rules of operators, `IN` and `CASE`.
+
+use headwater_formats::Value;
+use headwater_sql_syntax::{ArithmeticOp, CompareOp, Expr, ExprKind, SqlError, SqlType};
+
+use super::{Binder, Bound, boolean, mismatch, untyped_null};
+use crate::eval::Node;
+use crate::types::{self, as_decimal, common, is_time};
+use crate::{cast, compare, parse_timestamp};
+
+/// The columns of milliseconds that a condition may compare with a timestamp in a text.
+const CLOCK_COLUMNS: [&str; 3] = ["ROWTIME", "WINDOWSTART", "WINDOWEND"];
+
+/// The type in which `=` compares values of two types.
+pub(crate) fn comparison_type(a: &SqlType, b: &SqlType) -> Result<SqlType, SqlError> {
+    match (a, b) {
+        (SqlType::String, time) | (time, SqlType::String) if is_time(time) => Some(time.clone()),
+        _ => common(a, b),
+    }
+    .ok_or_else(|| SqlError::new(format!("A value of type {a} is not comparable with {b}.")))
+}
+
+impl Binder<'_> {
+    pub(super) fn signed(
+        &mut self,
+        expr: &Expr,
+        sign: fn(Node) -> Node,
+    ) -> Result<Bound, SqlError> {
+        match self.bind(expr)? {
+            Bound { node, ty: Some(ty) } if ty.is_number() => Ok(Bound::new(sign(node), ty)),
+            other => Err(mismatch(expr, "a number", other.ty())),
+        }
+    }
+
+    pub(super) fn arithmetic(
+        &mut self,
+        op: ArithmeticOp,
+        left: &Expr,
+        right: &Expr,
+    ) -> Result<Bound, SqlError> {
+        let operands = [self.bind(left)?, self.bind(right)?];
+        let [a, b] = operands.each_ref().map(Bound::ty);
+        let (a, b) = (a.ok_or_else(|| untyped_null(left))?, b.ok_or_else(|| untyped_null(right))?);
+        Ok(calculation(op, types::arithmetic(op, a, b)?, operands))
+    }
+
+    pub(super) fn comparison(
+        &mut self,
+        op: CompareOp,
+        left: &Expr,
+        right: &Expr,
+    ) -> Result<Bound, SqlError> {
+        let operands = [(left, self.operand(left, right)?), (right, self.operand(right, left)?)];
+        Ok(boolean(Node::Compare(op, comparable(op, operands)?.into())))
+    }
+
+    pub(super) fn between(
+        &mut self,
+        value: &Expr,
+        low: &Expr,
+        high: &Expr,
+    ) -> Result<Bound, SqlError> {
+        let operands = [
+            (value, self.bind(value)?),
+            (low, self.operand(low, value)?),
+            (high, self.operand(high, value)?),
+        ];
+        Ok(boolean(Node::Between(comparable(CompareOp::LessOrEqual, operands)?.into())))
+    }
+
+    /// Binds an expression that is compared with `other`.
+    fn operand(&mut self, expr: &Expr, other: &Expr) -> Result<Bound, SqlError> {
+        let bound = self.bind(expr)?;
+        match (bound.as_constant(), &other.kind) {
+            (Some(Value::String(text)), ExprKind::Column { name, .. })
+                if CLOCK_COLUMNS.contains(&name.as_str()) =>
+            {
+                let millis = parse_timestamp(text).map_err(|error| unreadable(expr, &error))?;
+                Ok(Bound::new(Node::Constant(millis.into()), SqlType::BigInt))
+            }
+            _ => Ok(bound),
+        }
+    }
+
+    pub(super) fn logic(&mut self, decisive: bool, terms: &[Expr]) -> Result<Bound, SqlError> {
+        let mut nodes = Vec::with_capacity(terms.len());
+        for term in terms {
+            nodes.push(self.expect(term, &SqlType::Boolean)?);
+        }
+        Ok(boolean(Node::Logic { decisive, terms: nodes }))
+    }
+
+    pub(super) fn like(
+        &mut self,
+        value: &Expr,
+        pattern: &Expr,
+        escape: Option<char>,
+    ) -> Result<Bound, SqlError> {
+        let value = self.expect(value, &SqlType::String)?;
+        Ok(boolean(Node::Like([value, self.expect(pattern, &SqlType::String)?].into(), escape)))
+    }
+
+    /// The tested value and its candidates, in one type.
+    fn candidates(
+        &mut self,
+        value: &Expr,
+        list: &mut dyn Iterator<Item = &Expr>,
+    ) -> Result<(Node, Vec<Node>), SqlError> {
+        let mut all = vec![(value, self.bind(value)?)];
+        for candidate in list {
+            all.push((candidate, self.operand(candidate, value)?));
+        }
+        let (mut nodes, _) = self.unify(all, "The comparison needs a value")?;
+        Ok((nodes.remove(0), nodes))
+    }
+
+    pub(super) fn is_in(&mut self, value: &Expr, list: &[Expr]) -> Result<Bound, SqlError> {
+        let (value, candidates) = self.candidates(value, &mut list.iter())?;
+        let (mut sorted, mut others) = (Vec::new(), Vec::new());
+        for candidate in candidates {
+            match candidate {
+                Node::Constant(Value::Null) => {}
+                Node::Constant(constant) => sorted.push(constant),
+                other => others.push(other),
+            }
+        }
+        sorted.sort_by(compare);
+        Ok(boolean(Node::In { value: value.into(), sorted, others }))
+    }
+
+    pub(super) fn case(
+        &mut self,
+        operand: Option<&Expr>,
+        branches: &[(Expr, Expr)],
+        otherwise: Option<&Expr>,
+    ) -> Result<Bound, SqlError> {
+        let mut whens = branches.iter().map(|(when, _)| when);
+        let (operand, whens) = match operand {
+            Some(value) => self.candidates(value, &mut whens).map(|(v, w)| (Some(v.into()), w))?,
+            None => {
+                let conditions = whens.map(|when| self.expect(when, &SqlType::Boolean));
+                (None, conditions.collect::<Result<_, _>>()?)
+            }
+        };
+        let mut results = Vec::with_capacity(branches.len() + 1);
+        for result in branches.iter().map(|(_, then)| then).chain(otherwise) {
+            results.push((result, self.bind(result)?));
+        }
+        // The results of CASE widen, but a constant does not change its kind.
+        let mut typed = results.iter().filter_map(|(expr, bound)| Some((expr, bound.ty()?)));
+        if let Some((_, first)) = typed.next()
+            && let Some((expr, ty)) = typed.find(|(_, ty)| common(first, ty).is_none())
+        {
+            return Err(mismatch(expr, &format!("a result of type {first}"), Some(ty)));
+        }
+        let (results, ty) = self.unify(results, "CASE needs a result")?;
+        let mut results = results.into_iter();
+        let branches = whens.into_iter().zip(&mut results).collect();
+        let otherwise = results.next().unwrap_or(Node::Constant(Value::Null)).into();
+        Ok(Bound::new(Node::Case { operand, branches, otherwise }, ty))
+    }
+}
+
+fn calculation(op: ArithmeticOp, ty: SqlType, operands: [Bound; 2]) -> Bound {
+    let scale = if let SqlType::Decimal { scale, .. } = ty { Some(scale) } else { None };
+    let operands = operands.map(|operand| {
+        // A decimal keeps its own scale, from which that of the result follows.
+        let own = scale.and(operand.ty()).and_then(as_decimal);
+        operand.convert(own.as_ref().unwrap_or(&ty)).node
+    });
+    let scale = scale.and_then(|scale| scale.try_into().ok()).unwrap_or(0);
+    Bound::new(Node::Arithmetic { op, scale, operands: operands.into() }, ty)
+}
+
+/// Checks the operands of a comparison, and converts them to one type.
+fn comparable<const N: usize>(
+    op: CompareOp,
+    operands: [(&Expr, Bound); N],
+) -> Result<[Node; N], SqlError> {
+    let takes_null = matches!(op, CompareOp::Distinct | CompareOp::NotDistinct);
+    let mut shared = None;
+    for (expr, bound) in &operands {
+        match bound.ty() {
+            Some(ty) => shared = Some(comparison_type(shared.as_ref().unwrap_or(ty), ty)?),
+            None if takes_null => {}
+            None => return Err(expr.error("No value compares with NULL. Use IS [NOT] NULL.")),
+        }
+    }
+    let ty = shared.unwrap_or(SqlType::Boolean);
+    let orders = !takes_null && !matches!(op, CompareOp::Equal | CompareOp::NotEqual);
+    if orders && !(ty.is_number() || is_time(&ty) || matches!(ty, SqlType::String | SqlType::Bytes))
+    {
+        return Err(SqlError::new(format!("Values of type {ty} have no order. Use = or <>.")));
+    }
+    for (expr, bound) in &operands {
+        if let Some(text @ Value::String(_)) = bound.as_constant() {
+            cast(text, &SqlType::String, &ty).map_err(|error| unreadable(expr, &error))?;
+        }
+    }
+    // Numbers of different types compare without a conversion for each row.
+    let as_it_is = |bound: &Bound| ty.is_number() && bound.as_constant().is_none();
+    Ok(operands.map(|(_, bound)| if as_it_is(&bound) { bound } else { bound.convert(&ty) }.node))
+}
+
+fn unreadable(expr: &Expr, error: &crate::EvalError) -> SqlError {
+    expr.error(format!("This constant cannot be compared, because {error}."))
+}

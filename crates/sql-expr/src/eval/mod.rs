@@ -1,0 +1,310 @@
+//! The tree of a bound expression, and its evaluation on a row.
+//!
+//! The binder has checked all types and has added the conversions. A node borrows its result from
+//! the row or from a constant where it can, so a comparison of columns allocates nothing.
+
+mod lambda;
+mod operators;
+
+use std::borrow::Cow;
+use std::cell::Cell;
+use std::sync::Arc;
+
+use headwater_formats::Value;
+use headwater_sql_syntax::{ArithmeticOp, CompareOp, SqlType};
+
+pub(crate) use lambda::Lambda;
+pub(crate) use operators::arithmetic;
+
+use crate::order::keep_last_of_each_key;
+use crate::{Args, EvalError, Scalar, cast, compare, equal, weight};
+
+pub(crate) type Outcome<'a> = Result<Cow<'a, Value>, EvalError>;
+
+const NULL: Cow<'static, Value> = Cow::Owned(Value::Null);
+
+#[derive(Clone, Debug)]
+pub(crate) enum Node {
+    Constant(Value),
+    Column(usize),
+    /// A parameter of the lambda that lies `up` levels above the nearest one.
+    Variable {
+        up: usize,
+        index: usize,
+    },
+    Field(Box<Node>, usize),
+    /// An array or a map, and the index or key.
+    Subscript(Box<[Node; 2]>),
+    Negate(Box<Node>),
+    /// `scale` is that of the result, for decimals.
+    Arithmetic {
+        op: ArithmeticOp,
+        scale: i32,
+        operands: Box<[Node; 2]>,
+    },
+    Compare(CompareOp, Box<[Node; 2]>),
+    /// The value and its two bounds.
+    Between(Box<[Node; 3]>),
+    /// `AND` if `decisive` is false, and `OR` if it is true.
+    Logic {
+        decisive: bool,
+        terms: Vec<Node>,
+    },
+    Not(Box<Node>),
+    IsNull(Box<Node>),
+    In {
+        value: Box<Node>,
+        sorted: Vec<Value>,
+        others: Vec<Node>,
+    },
+    Like(Box<[Node; 2]>, Option<char>),
+    Case {
+        operand: Option<Box<Node>>,
+        branches: Vec<(Node, Node)>,
+        otherwise: Box<Node>,
+    },
+    /// The value, and the types before and after.
+    Cast(Box<(Node, SqlType, SqlType)>),
+    Array(Vec<Node>),
+    Struct(Vec<Node>),
+    Map(Vec<(Node, Node)>),
+    Call(Arguments, Scalar),
+    /// An argument whose failure counts as NULL.
+    OrNull(Box<Node>),
+    Lambda(Box<Lambda>),
+}
+
+/// The state of one evaluation.
+pub(crate) struct Run {
+    work_left: Cell<usize>,
+    /// The last error that [`Node::OrNull`] has turned into NULL.
+    hidden: Cell<Option<EvalError>>,
+}
+
+impl Run {
+    pub(crate) fn new(work: usize) -> Self {
+        Self { work_left: Cell::new(work), hidden: Cell::new(None) }
+    }
+
+    pub(crate) fn on<'a>(&self, row: &'a [Value]) -> Env<'a, '_> {
+        Env { row, lambda: None, run: self }
+    }
+
+    pub(crate) fn into_hidden_error(self) -> Option<EvalError> {
+        self.hidden.into_inner()
+    }
+}
+
+/// The values that a node may read.
+#[derive(Clone, Copy)]
+pub(crate) struct Env<'a, 'r> {
+    row: &'a [Value],
+    lambda: Option<&'a lambda::Frame<'a>>,
+    run: &'r Run,
+}
+
+impl<'a> Env<'a, '_> {
+    /// Counts work. Once the bound is reached, each further charge fails too.
+    fn charge(self, work: usize) -> Result<(), EvalError> {
+        let left = self.run.work_left.get().saturating_sub(work);
+        self.run.work_left.set(left);
+        if left == 0 {
+            Err("the expression needs too much work for one row".into())
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Counts the work of reading an operand.
+    fn read(self, value: &Value) -> Result<(), EvalError> {
+        self.charge(match value {
+            Value::String(text) => 1 + text.len() / 16,
+            Value::Bytes(bytes) => 1 + bytes.len() / 16,
+            Value::Array(items) | Value::Struct(items) => items.len(),
+            Value::Map(entries) => entries.len(),
+            _ => 1,
+        })
+    }
+
+    /// Counts the work of building a value.
+    fn built(self, value: Value) -> Outcome<'a> {
+        self.charge(weight(&value))?;
+        Ok(Cow::Owned(value))
+    }
+}
+
+impl Node {
+    /// Columns and constants are most nodes, so they skip the large function.
+    #[inline]
+    pub(crate) fn eval<'a>(&'a self, env: Env<'a, '_>) -> Outcome<'a> {
+        match self {
+            Self::Constant(value) => Ok(Cow::Borrowed(value)),
+            Self::Column(index) => Ok(env.row.get(*index).map_or(NULL, Cow::Borrowed)),
+            _ => self.compute(env),
+        }
+    }
+
+    /// Each arm is one call, to keep the frame small: this function recurses once a level.
+    fn compute<'a>(&'a self, env: Env<'a, '_>) -> Outcome<'a> {
+        match self {
+            Self::Constant(_) | Self::Column(_) => self.eval(env),
+            Self::Variable { up, index } => Ok(lambda::variable(env, *up, *index)),
+            Self::Field(base, index) => base.eval(env).map(|base| part(base, Some(*index))),
+            Self::Subscript(operands) => subscript(operands, env),
+            Self::Negate(number) => operators::negate(number, env),
+            Self::Arithmetic { op, scale, operands } => {
+                operators::calculate(*op, *scale, operands, env)
+            }
+            Self::Compare(op, operands) => operators::comparison(*op, operands, env),
+            Self::Between(operands) => operators::between(operands, env),
+            Self::Logic { decisive, terms } => operators::logic(*decisive, terms, env),
+            Self::Not(term) => term.eval(env).map(|v| Cow::Owned(truth(&v).map(|v| !v).into())),
+            Self::IsNull(value) => value.eval(env).map(|value| Cow::Owned(value.is_null().into())),
+            Self::In { value, sorted, others } => is_in(value, sorted, others, env),
+            Self::Like(operands, escape) => operators::like(operands, *escape, env),
+            Self::Case { operand, branches, otherwise } => {
+                case(operand.as_deref(), branches, otherwise, env)
+            }
+            Self::Cast(parts) => convert(parts, env),
+            Self::Array(items) => list(items, Value::Array, env),
+            Self::Struct(fields) => list(fields, Value::Struct, env),
+            Self::Map(entries) => map(entries, env),
+            Self::Call(arguments, scalar) => call(arguments, scalar, env),
+            Self::OrNull(argument) => argument.eval(env).or_else(|error| {
+                env.run.hidden.set(Some(error));
+                env.charge(1).map(|()| NULL)
+            }),
+            Self::Lambda(lambda) => lambda.eval(env),
+        }
+    }
+
+    /// The value as a part of a new array, map or struct.
+    fn owned(&self, env: Env<'_, '_>) -> Result<Value, EvalError> {
+        let value = self.eval(env)?;
+        env.charge(weight(&value))?;
+        Ok(value.into_owned())
+    }
+}
+
+pub(crate) fn truth(value: &Value) -> Option<bool> {
+    if let Value::Boolean(flag) = value { Some(*flag) } else { None }
+}
+
+/// An item of an array, a field of a struct, or the value of a map's entry.
+fn part(whole: Cow<'_, Value>, index: Option<usize>) -> Cow<'_, Value> {
+    fn find(whole: &Value, index: Option<usize>) -> Option<&Value> {
+        match whole {
+            Value::Array(items) | Value::Struct(items) => items.get(index?),
+            Value::Map(entries) => entries.get(index?).map(|(_, value)| value),
+            _ => None,
+        }
+    }
+    match whole {
+        Cow::Borrowed(whole) => find(whole, index).map_or(NULL, Cow::Borrowed),
+        Cow::Owned(whole) => find(&whole, index).cloned().map_or(NULL, Cow::Owned),
+    }
+}
+
+fn subscript<'a>([base, index]: &'a [Node; 2], env: Env<'a, '_>) -> Outcome<'a> {
+    let (base, index) = (base.eval(env)?, index.eval(env)?);
+    let position = match (&*base, index.as_i64()) {
+        (Value::Array(items), Some(index)) => {
+            let from_zero = if index < 0 { index + items.len() as i64 } else { index - 1 };
+            usize::try_from(from_zero).ok()
+        }
+        (Value::Map(entries), _) => {
+            env.read(&base)?;
+            entries.iter().position(|(key, _)| equal(key, &index))
+        }
+        _ => None,
+    };
+    Ok(part(base, position))
+}
+
+fn is_in<'a>(value: &Node, sorted: &[Value], others: &[Node], env: Env<'a, '_>) -> Outcome<'a> {
+    let value = value.eval(env)?;
+    let mut found = sorted.binary_search_by(|known| compare(known, &value)).is_ok();
+    for other in others {
+        found = found || operators::holds(CompareOp::Equal, &value, &*other.eval(env)?, env)?;
+    }
+    Ok(Cow::Owned(found.into()))
+}
+
+fn case<'a>(
+    operand: Option<&Node>,
+    branches: &'a [(Node, Node)],
+    otherwise: &'a Node,
+    env: Env<'a, '_>,
+) -> Outcome<'a> {
+    let wanted = operand.map_or(Ok(Cow::Owned(true.into())), |operand| operand.eval(env))?;
+    for (when, then) in branches {
+        if operators::holds(CompareOp::Equal, &wanted, &*when.eval(env)?, env)? {
+            return then.eval(env);
+        }
+    }
+    otherwise.eval(env)
+}
+
+fn convert<'a>((value, from, to): &(Node, SqlType, SqlType), env: Env<'a, '_>) -> Outcome<'a> {
+    let value = value.eval(env)?;
+    env.read(&value)?;
+    if let Value::Array(_) | Value::Map(_) = *value {
+        // Each item may gain fields or their names, so the cost must be known before it is paid.
+        let parts = |ty| crate::types::parts_and_depth(ty).0;
+        env.charge(weight(&value).saturating_mul(parts(to).max(parts(from)) / 16))?;
+    }
+    env.built(cast(&value, from, to)?)
+}
+
+fn list<'a>(items: &[Node], wrap: fn(Vec<Value>) -> Value, env: Env<'a, '_>) -> Outcome<'a> {
+    Ok(Cow::Owned(wrap(items.iter().map(|item| item.owned(env)).collect::<Result<_, _>>()?)))
+}
+
+fn map<'a>(entries: &[(Node, Node)], env: Env<'a, '_>) -> Outcome<'a> {
+    let entry = |(key, value): &(Node, Node)| Ok((key.owned(env)?, value.owned(env)?));
+    let mut entries = entries.iter().map(entry).collect::<Result<_, EvalError>>()?;
+    keep_last_of_each_key(&mut entries);
+    Ok(Cow::Owned(Value::Map(entries)))
+}
+
+fn call<'a>(arguments: &Arguments, scalar: &Scalar, env: Env<'a, '_>) -> Outcome<'a> {
+    env.built(arguments.pass(env, &mut |args| scalar.0(args))?.unwrap_or_default())
+}
+
+/// The arguments of a call.
+#[derive(Clone, Debug)]
+pub(crate) struct Arguments {
+    pub(crate) function: Arc<str>,
+    /// Each argument, and whether the body takes NULL for it.
+    pub(crate) nodes: Vec<(Node, bool)>,
+}
+
+impl Arguments {
+    /// The most arguments that need no allocation.
+    const INLINE_MAX: usize = 3;
+
+    /// Runs a body on the arguments, unless one is a NULL that the body does not take.
+    pub(crate) fn pass<T>(
+        &self,
+        env: Env<'_, '_>,
+        body: &mut dyn FnMut(Args<'_>) -> Result<T, EvalError>,
+    ) -> Result<Option<T>, EvalError> {
+        let mut inline = [NULL; Self::INLINE_MAX];
+        let mut spilled;
+        let values = match inline.get_mut(..self.nodes.len()) {
+            Some(values) => values,
+            None => {
+                spilled = vec![NULL; self.nodes.len()];
+                &mut spilled[..]
+            }
+        };
+        for (value, (node, nullable)) in values.iter_mut().zip(&self.nodes) {
+            *value = node.eval(env)?;
+            if value.is_null() && !nullable {
+                return Ok(None);
+            }
+            env.read(value)?;
+        }
+        body(Args(values)).map(Some).map_err(|error| error.in_function(&self.function))
+    }
+}

@@ -1,0 +1,168 @@
+//! Arithmetic, comparisons, logic and `LIKE`.
+
+use std::borrow::Cow;
+
+use headwater_formats::{Decimal, Value};
+use headwater_sql_syntax::{ArithmeticOp, CompareOp};
+
+use super::{Env, NULL, Node, Outcome, truth};
+use crate::{EvalError, check_bytes, compare, decimal};
+
+/// The result of arithmetic on NULL. Inside a lambda, ksqlDB gives NULL for the whole call.
+fn on_null<'a>(env: Env<'a, '_>) -> Outcome<'a> {
+    if env.lambda.is_some() { Err("a lambda calculates with NULL".into()) } else { Ok(NULL) }
+}
+
+pub(super) fn negate<'a>(number: &Node, env: Env<'a, '_>) -> Outcome<'a> {
+    env.built(match &*number.eval(env)? {
+        Value::Int32(number) => number.wrapping_neg().into(),
+        Value::Int64(number) => number.wrapping_neg().into(),
+        Value::Float64(number) => (-number).into(),
+        Value::Decimal(number) => decimal::subtract(&Decimal::from(0), number)?.into(),
+        _ => return on_null(env),
+    })
+}
+
+pub(super) fn calculate<'a>(
+    op: ArithmeticOp,
+    scale: i32,
+    [left, right]: &[Node; 2],
+    env: Env<'a, '_>,
+) -> Outcome<'a> {
+    let (left, right) = (left.eval(env)?, right.eval(env)?);
+    if left.is_null() || right.is_null() {
+        return on_null(env);
+    }
+    env.built(arithmetic(op, scale, &left, &right)?)
+}
+
+/// Calculates with two values of one kind. Whole numbers wrap around, as in Java.
+pub(crate) fn arithmetic(
+    op: ArithmeticOp,
+    quotient_scale: i32,
+    left: &Value,
+    right: &Value,
+) -> Result<Value, EvalError> {
+    use ArithmeticOp::*;
+    let whole = |a: i64, b: i64| match op {
+        Divide | Modulo if b == 0 => Err("division by zero"),
+        Add => Ok(a.wrapping_add(b)),
+        Subtract => Ok(a.wrapping_sub(b)),
+        Multiply => Ok(a.wrapping_mul(b)),
+        Divide => Ok(a.wrapping_div(b)),
+        Modulo => Ok(a.wrapping_rem(b)),
+    };
+    Ok(match (left, right) {
+        (Value::Int32(a), Value::Int32(b)) => Value::Int32(whole((*a).into(), (*b).into())? as i32),
+        (Value::Int64(a), Value::Int64(b)) => Value::Int64(whole(*a, *b)?),
+        (Value::Float64(a), Value::Float64(b)) => Value::Float64(match op {
+            Add => a + b,
+            Subtract => a - b,
+            Multiply => a * b,
+            Divide => a / b,
+            Modulo => a % b,
+        }),
+        (Value::Decimal(a), Value::Decimal(b)) => Value::Decimal(match op {
+            Add => decimal::add(a, b),
+            Subtract => decimal::subtract(a, b),
+            Multiply => decimal::multiply(a, b),
+            Divide => decimal::divide(a, b, quotient_scale),
+            Modulo => decimal::remainder(a, b),
+        }?),
+        (Value::String(a), Value::String(b)) => {
+            check_bytes(a.len() + b.len())?;
+            [&**a, &**b].concat().into()
+        }
+        _ => {
+            let (left, right) = (left.type_name(), right.type_name());
+            return Err(format!("cannot calculate with {left} and {right}").into());
+        }
+    })
+}
+
+pub(super) fn comparison<'a>(
+    op: CompareOp,
+    [left, right]: &[Node; 2],
+    env: Env<'a, '_>,
+) -> Outcome<'a> {
+    Ok(Cow::Owned(holds(op, &*left.eval(env)?, &*right.eval(env)?, env)?.into()))
+}
+
+pub(super) fn between<'a>([value, low, high]: &[Node; 3], env: Env<'a, '_>) -> Outcome<'a> {
+    let value = value.eval(env)?;
+    let within = holds(CompareOp::GreaterOrEqual, &value, &*low.eval(env)?, env)?
+        && holds(CompareOp::LessOrEqual, &value, &*high.eval(env)?, env)?;
+    Ok(Cow::Owned(within.into()))
+}
+
+/// Whether `a op b` holds. As in ksqlDB, a comparison with NULL is false and not NULL.
+pub(super) fn holds(
+    op: CompareOp,
+    a: &Value,
+    b: &Value,
+    env: Env<'_, '_>,
+) -> Result<bool, EvalError> {
+    env.read(a)?;
+    let nan = |value: &Value| matches!(value, Value::Float64(number) if number.is_nan());
+    let order = compare(a, b);
+    Ok(match op {
+        CompareOp::Distinct => order.is_ne(),
+        CompareOp::NotDistinct => order.is_eq(),
+        _ if a.is_null() || b.is_null() => false,
+        _ if nan(a) || nan(b) => op == CompareOp::NotEqual,
+        CompareOp::Equal => order.is_eq(),
+        CompareOp::NotEqual => order.is_ne(),
+        CompareOp::Less => order.is_lt(),
+        CompareOp::LessOrEqual => order.is_le(),
+        CompareOp::Greater => order.is_gt(),
+        CompareOp::GreaterOrEqual => order.is_ge(),
+    })
+}
+
+pub(super) fn logic<'a>(decisive: bool, terms: &[Node], env: Env<'a, '_>) -> Outcome<'a> {
+    let mut result = Some(!decisive);
+    for term in terms {
+        match truth(&*term.eval(env)?) {
+            Some(flag) if flag == decisive => return Ok(Cow::Owned(decisive.into())),
+            Some(_) => {}
+            None => result = None,
+        }
+    }
+    Ok(Cow::Owned(result.into()))
+}
+
+pub(super) fn like<'a>(
+    [text, pattern]: &[Node; 2],
+    escape: Option<char>,
+    env: Env<'a, '_>,
+) -> Outcome<'a> {
+    let (text, pattern) = (text.eval(env)?, pattern.eval(env)?);
+    let Some((text, pattern)) = text.as_str().zip(pattern.as_str()) else { return Ok(NULL) };
+    let (mut text, mut pattern) = (text.chars(), pattern.chars());
+    // The place after the last `%`, and the text that this `%` has not swallowed yet.
+    let mut retry = None;
+    let matched = loop {
+        env.charge(1)?;
+        let agrees = match pattern.next() {
+            Some(wanted) if Some(wanted) == escape => {
+                text.next() == Some(pattern.next().unwrap_or(wanted))
+            }
+            Some('%') if pattern.as_str().is_empty() => break true,
+            Some('%') => {
+                retry = Some((pattern.clone(), text.clone()));
+                true
+            }
+            Some(wanted) => text.next().is_some_and(|found| wanted == '_' || wanted == found),
+            None if text.as_str().is_empty() => break true,
+            None => false,
+        };
+        if !agrees {
+            let Some((after, rest)) = &mut retry else { break false };
+            if rest.next().is_none() {
+                break false;
+            }
+            (pattern, text) = (after.clone(), rest.clone());
+        }
+    };
+    Ok(Cow::Owned(matched.into()))
+}
