@@ -111,6 +111,7 @@ fn generate(check: bool) -> Result<()> {
     let page = "the_reference_page_is_fresh";
     for place in [
         ["-p", "headwater-metadata", "--lib"],
+        ["-p", "headwater-sql-expr", "--lib"],
         ["--package=headwater-parts", "--all-features", "--test=reference"],
     ] {
         let mut command = commands::cargo(&[&["test", "--quiet"][..], &place, &[page]].concat())?;
