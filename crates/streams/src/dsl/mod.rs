@@ -8,6 +8,7 @@ mod foreign;
 mod grouped;
 mod joins;
 mod processor;
+mod raw;
 mod stores;
 mod stream;
 mod table;
@@ -16,6 +17,8 @@ mod windows;
 
 pub use grouped::{Cogrouped, Grouped, GroupedTable, Sessions};
 pub use processor::{Context, Processor};
+#[doc(hidden)]
+pub use raw::{Draft, RawTime};
 pub use stores::{KeyValueStore, SessionStore, Store, StoreId, VersionedStore, WindowStore};
 pub use stream::Stream;
 pub use table::{GlobalTable, Table};

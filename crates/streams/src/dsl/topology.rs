@@ -79,7 +79,7 @@ impl Topology {
         GlobalTable { place, store, types: Default::default() }
     }
 
-    fn source(&self, topic: &str, node: Node) -> Place {
+    pub(super) fn source(&self, topic: &str, node: Node) -> Place {
         let mut graph = self.0.graph();
         let (name, role) =
             (graph.name("KSTREAM-SOURCE"), Role::Source(graph.external_topic(topic)));

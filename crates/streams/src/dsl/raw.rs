@@ -1,0 +1,90 @@
+//! Sources and sinks whose formats are chosen at run time. Streaming SQL uses them.
+
+use super::{Stream, Topology};
+use crate::data::{Item, RawRecord};
+use crate::error::{BoxError, TaskError};
+use crate::graph::{Node, Role, step};
+use crate::task::Route;
+use std::sync::Arc;
+
+/// Gives the time of a record before a task processes it, or -1 if the record is bad.
+#[doc(hidden)]
+pub type RawTime = Arc<dyn Fn(RawRecord<'_>) -> i64 + Send + Sync>;
+
+/// A record that a sink's closure fills. It begins without a key and a value.
+#[doc(hidden)]
+#[non_exhaustive]
+pub struct Draft<'a> {
+    /// The key, if `has_key`.
+    pub key: &'a mut Vec<u8>,
+    /// The value, if `has_value`.
+    pub value: &'a mut Vec<u8>,
+    /// Whether the key is not null.
+    pub has_key: bool,
+    /// Whether the value is not null.
+    pub has_value: bool,
+    /// So many bytes at the key's end do not count for the partition.
+    pub suffix_bytes: usize,
+    /// Milliseconds since 1970. It begins as the time of the input.
+    pub timestamp: i64,
+}
+
+impl Topology {
+    /// Reads a topic. `read` gets a record with its partition and offset, and gives a key, a value
+    /// and a timestamp, or `None` to drop the record.
+    #[doc(hidden)]
+    pub fn raw_stream<K: Item, V: Item>(
+        &mut self,
+        topic: &str,
+        time: Option<RawTime>,
+        read: impl Fn(RawRecord<'_>, i32, i64) -> Result<Option<(K, V, i64)>, BoxError>
+        + Send
+        + Sync
+        + 'static,
+    ) -> Stream<K, V> {
+        let step = step(move |cx, ()| {
+            let found = read(cx.origin.record, cx.state.partition, cx.origin.offset);
+            let Some((key, value, time)) = found.map_err(TaskError::returned)? else {
+                return cx.drop_record();
+            };
+            cx.accept(time)?;
+            cx.forward((key, value))
+        });
+        let mut node = Node::new("", step);
+        if let Some(time) = time {
+            node.extract = Some(Arc::new(move |_, _, record| Ok(time(record))));
+        }
+        Stream::new(self.source(topic, node))
+    }
+}
+
+impl<K: Item, V: Item> Stream<K, V> {
+    /// Writes to a topic. `write` fills the record, or gives false to drop it.
+    #[doc(hidden)]
+    pub fn to_raw(
+        &self,
+        topic: &str,
+        write: impl Fn(K, V, &mut Draft<'_>) -> Result<bool, BoxError> + Send + Sync + 'static,
+    ) {
+        let topic = self.place.graph().external_topic(topic);
+        let step = step(move |cx, pair: (K, V)| {
+            cx.with_buffers(|cx, [key, value]| {
+                let (has_key, has_value, timestamp) = (false, false, cx.time);
+                let mut draft =
+                    Draft { key, value, has_key, has_value, suffix_bytes: 0, timestamp };
+                if !write(pair.0, pair.1, &mut draft).map_err(TaskError::returned)? {
+                    return cx.drop_record();
+                }
+                let key = draft.has_key.then_some(draft.key.as_slice());
+                let value = draft.has_value.then_some(draft.value.as_slice());
+                let route = key.map_or(Route::Any, |key| {
+                    Route::Key(&key[..key.len().saturating_sub(draft.suffix_bytes)])
+                });
+                cx.at(draft.timestamp).send_to(topic, route, key, value);
+                Ok(())
+            })
+        });
+        let node = Node::new(self.place.name("KSTREAM-SINK"), step);
+        self.place.child(Node { role: Role::Sink(topic), ..node });
+    }
+}
