@@ -1,0 +1,117 @@
+//! Makes calculations of expressions. A calculation that fails writes to the processing log.
+
+use crate::runtime::cut;
+use crate::{Log, Problem, ProblemKind, Scope, Settings};
+use headwater_formats::Value;
+use headwater_sql_expr::{Bound, Functions, bind, bind_condition};
+use headwater_sql_syntax::{Expr, ExprKind, SqlError, SqlType};
+use std::fmt::Display;
+use std::sync::Arc;
+
+/// A message shows so much of an expression.
+const EXPRESSION_CHARS_MAX: usize = 200;
+
+/// Checks the names and types of expressions.
+#[derive(Clone)]
+pub struct Binder {
+    /// The functions that expressions may call.
+    pub functions: Arc<Functions>,
+    /// The settings that functions may read.
+    pub settings: Settings,
+    /// The processing log.
+    pub log: Log,
+}
+
+/// A checked expression.
+#[derive(Clone)]
+pub struct Calculation {
+    bound: Bound,
+    ty: SqlType,
+    reporter: Reporter,
+}
+
+/// Writes the failures of one expression to the processing log.
+#[derive(Clone)]
+pub(crate) struct Reporter {
+    text: Arc<str>,
+    log: Log,
+}
+
+struct View<'a>(&'a Scope, &'a Settings);
+
+impl Binder {
+    /// A binder for one statement.
+    pub fn new(functions: Arc<Functions>, settings: &Settings, log: Log) -> Self {
+        Self { functions, settings: settings.clone(), log }
+    }
+
+    /// Checks an expression over the rows of a scope.
+    ///
+    /// # Errors
+    /// A name or a type is wrong, or the expression is a `NULL` without a type.
+    pub fn bind(&self, scope: &Scope, expr: &Expr) -> Result<Calculation, SqlError> {
+        let bound = bind(expr, &self.view(scope), &self.functions)?;
+        let ty = bound.ty().cloned().ok_or_else(|| {
+            expr.error("this NULL has no type: write CAST(NULL AS STRING), for example")
+        })?;
+        Ok(Calculation { bound, ty, reporter: self.reporter(expr) })
+    }
+
+    /// Checks a condition over the rows of a scope.
+    ///
+    /// # Errors
+    /// A name or a type is wrong, or the result is not `BOOLEAN`.
+    pub fn condition(&self, scope: &Scope, expr: &Expr) -> Result<Calculation, SqlError> {
+        let bound = bind_condition(expr, &self.view(scope), &self.functions)?;
+        Ok(Calculation { bound, ty: SqlType::Boolean, reporter: self.reporter(expr) })
+    }
+
+    /// The scope as the crate of expressions takes it.
+    pub fn view<'a>(&'a self, scope: &'a Scope) -> impl headwater_sql_expr::Scope + 'a {
+        View(scope, &self.settings)
+    }
+
+    pub(crate) fn reporter(&self, expr: &Expr) -> Reporter {
+        Reporter { text: cut(expr, EXPRESSION_CHARS_MAX).into(), log: self.log.clone() }
+    }
+}
+
+impl headwater_sql_expr::Scope for View<'_> {
+    fn resolve(&self, expr: &Expr) -> Result<Option<(usize, SqlType)>, SqlError> {
+        if !matches!(expr.kind, ExprKind::Column { .. }) {
+            return Ok(None);
+        }
+        self.0.field(expr).map(|(index, field)| Some((index, field.ty.clone())))
+    }
+
+    fn setting(&self, name: &str) -> Option<String> {
+        self.1.get(name).map(str::to_owned)
+    }
+}
+
+impl Calculation {
+    /// The type of the result.
+    pub fn ty(&self) -> &SqlType {
+        &self.ty
+    }
+
+    /// The result for a row. A failure gives `NULL`.
+    pub fn value(&self, row: &[Value]) -> Value {
+        self.bound.eval(row).unwrap_or_else(|error| self.reporter.failed(&error))
+    }
+
+    /// Whether the result for a row is true. `NULL` and a failure are not.
+    pub fn holds(&self, row: &[Value]) -> bool {
+        self.bound.test(row).unwrap_or_else(|error| self.reporter.failed(&error))
+    }
+}
+
+impl Reporter {
+    /// Logs the failure, and gives the result that stands in.
+    #[cold]
+    pub fn failed<T: Default>(&self, error: &dyn Display) -> T {
+        let message = format_args!("{} failed: {error}", self.text);
+        (self.log)(Problem::new(ProblemKind::Calculate, message, None));
+        T::default()
+    }
+}

@@ -1,0 +1,201 @@
+//! The statements that start a lasting query: `CREATE .. AS SELECT` and `INSERT INTO .. SELECT`.
+
+use super::create::exists;
+use super::insert::check_writable;
+use super::properties::is_legal;
+use super::{Decision, NewSchema, Planner, Properties, replace};
+use crate::query::build_into;
+use crate::relation::Context;
+use crate::runtime::refusal;
+use crate::select::{Select, drops_key};
+use crate::settings::{TOPIC_PREFIX, WRAP_SINGLE_VALUES};
+use crate::source::noun;
+use crate::{Catalog, Change, Query, QueryKind, Settings, Source};
+use headwater_sql_formats::{Format, FormatSpec, Part};
+use headwater_sql_syntax::{self as ast, CreateAs, Name, Property, Role, SourceKind, SqlError};
+use headwater_streams::Topology;
+
+const QUERY_ID_BYTES_MAX: usize = 100;
+
+/// The topic of the results. A replaced source keeps its topic, unless the statement names another.
+pub(super) fn sink_topic(create: &CreateAs, catalog: &Catalog, settings: &Settings) -> String {
+    let old = catalog.source(&create.name).ok().map(|old| old.topic.clone());
+    Properties(&create.properties).text("KAFKA_TOPIC").or(old).unwrap_or_else(|| {
+        format!("{}{}", settings.get(TOPIC_PREFIX).unwrap_or_default(), create.name.text)
+    })
+}
+
+impl Planner<'_> {
+    pub(super) fn create_as(&self, create: &CreateAs) -> Result<Decision, SqlError> {
+        let (CreateAs { name, query: select, .. }, environment) = (create, self.environment);
+        let properties = Properties::of_source(&create.properties, &[])?;
+        let old = self.catalog.find_source(name)?;
+        if let Some(old) = old.filter(|_| !create.or_replace) {
+            return exists(old, name, create.if_not_exists);
+        }
+        let (sources, partitions) = environment.inputs(select, self.catalog)?;
+        let at_name = |error: SqlError| error.or_at(name.position);
+        let inputs = Select { query: select, sources: &sources, partitions: &partitions };
+        let sink = self.sink(create, inputs, properties).map_err(at_name)?;
+        let prefix = if sink.kind == SourceKind::Stream { "CSAS" } else { "CTAS" };
+        let mut query = Query {
+            id: self.new_id(prefix, &name.text),
+            kind: QueryKind::Create,
+            sql: sink.sql.clone(),
+            settings: environment.settings.kept(),
+            sources,
+            sink,
+            partitions,
+            paused: false,
+        };
+        if let Some(old) = old {
+            check_writable(old)
+                .and_then(|()| replace::check_source(old, &query.sink))
+                .map_err(at_name)?;
+        }
+        let running = old.and_then(|old| self.catalog.owner(&old.name));
+        match running {
+            Some(running) => {
+                replace::check_query(running, &query, &environment.functions).map_err(at_name)?;
+                (query.id, query.paused) = (running.id.clone(), running.paused);
+            }
+            None => self.check_free(&query.id)?,
+        }
+        let model = query.sources.first().and_then(|from| environment.topics.get(&from.topic));
+        let retention = select.window.and_then(|window| window.retention_ms);
+        let topic = properties.topic(&query.sink, model.copied(), retention, environment)?;
+        let verb = if old.is_some() { "Replaced" } else { "Created" };
+        let decision = Decision {
+            create_topics: Vec::from_iter(topic),
+            changes: vec![Change::source(&query.sink)?],
+            stop: Vec::from_iter(running.map(|running| running.id.clone())),
+            ..Decision::nothing(format!(
+                "{verb} {} with the query {}.",
+                query.sink.title(),
+                query.id
+            ))
+        };
+        self.start_writer(&query, decision).map_err(at_name)
+    }
+
+    /// The stream or table that the results of a `SELECT` make.
+    fn sink(
+        &self,
+        create: &CreateAs,
+        select: Select<'_>,
+        properties: Properties<'_>,
+    ) -> Result<Source, SqlError> {
+        let (settings, runtime) = (self.environment.settings, self.environment.runtime());
+        let kept = settings.kept();
+        let cx = Context::lasting(&runtime, &kept);
+        let mut selected = select.build(&cx, &mut Topology::new("plan"))?;
+        let kind = selected.relation.kind;
+        if kind != create.kind {
+            return Err(SqlError::new(format!(
+                "the result is a {}: write CREATE {kind}",
+                noun(kind)
+            )));
+        }
+        let keys = selected.take_keys(&cx, select.query)?;
+        let values = selected.project(&cx)?.columns;
+        if values.is_empty() {
+            return Err(SqlError::new("the result needs a column beside its key"));
+        }
+        let named = properties.format(Part::Key)?;
+        let mut key_format = selected.relation.key_format.for_sink(named);
+        if drops_key(select.query) {
+            if named.is_some_and(|format| format != Format::None) {
+                return Err(SqlError::new(
+                    "PARTITION BY NULL leaves no key, so its format is NONE",
+                ));
+            }
+            key_format = FormatSpec::new(Format::None);
+        } else if key_format.format == Format::None && named.is_none() && !keys.is_empty() {
+            let default = settings.default_format(Part::Key)?.filter(|it| *it != Format::None);
+            key_format = FormatSpec::new(default.unwrap_or(Format::KEY_DEFAULT));
+        }
+        let from = &self.catalog.source(&select.query.from.name)?.value_format;
+        let value_format = from.for_sink(properties.format(Part::Value)?);
+        let mut value_format = properties.options(Part::Value, value_format)?;
+        value_format.apply_wrap_setting(settings.flag(WRAP_SINGLE_VALUES)?, values.len());
+        let sink = Source {
+            name: create.name.text.clone(),
+            kind,
+            columns: [keys, values].concat(),
+            topic: sink_topic(create, self.catalog, settings),
+            key_format: properties.options(Part::Key, key_format)?,
+            value_format,
+            window: selected.relation.window,
+            timestamp: properties.timestamp()?,
+            read_only: false,
+            sql: self.statement.to_string(),
+        };
+        sink.check()?;
+        Ok(sink)
+    }
+
+    pub(super) fn insert_into(
+        &self,
+        target: &Name,
+        properties: &[Property],
+        select: &ast::Query,
+    ) -> Result<Decision, SqlError> {
+        let (environment, sink) = (self.environment, self.catalog.source(target)?);
+        let at_target = |error: SqlError| error.or_at(target.position);
+        if sink.kind == SourceKind::Table {
+            return Err(
+                target.error(format!("INSERT INTO .. SELECT needs a stream; {target} is a table"))
+            );
+        }
+        check_writable(sink).map_err(at_target)?;
+        if sink.columns.iter().any(|it| matches!(it.role, Role::Headers | Role::Header(_))) {
+            return Err(
+                target.error(format!("a query cannot write the header columns of {target}"))
+            );
+        }
+        environment.topic_of(sink, target)?;
+        let rule = format!("1 to {QUERY_ID_BYTES_MAX} letters, digits, '_' or '-'");
+        let id = Properties::checked(properties, &["QUERY_ID".to_owned()])?.parse(
+            "QUERY_ID",
+            &rule,
+            |id| {
+                let is_valid = is_legal(id) && !id.contains('.') && id.len() <= QUERY_ID_BYTES_MAX;
+                is_valid.then(|| id.to_ascii_uppercase())
+            },
+        )?;
+        let (sources, partitions) = environment.inputs(select, self.catalog)?;
+        let query = Query {
+            id: id.unwrap_or_else(|| self.new_id("INSERTQUERY", "")),
+            kind: QueryKind::Insert,
+            sql: self.statement.to_string(),
+            settings: environment.settings.kept(),
+            sources,
+            sink: sink.clone(),
+            partitions,
+            paused: false,
+        };
+        self.check_free(&query.id)?;
+        // This first pass uses the user's own text, so that an error names the right place.
+        let inputs =
+            Select { query: select, sources: &query.sources, partitions: &query.partitions };
+        let runtime = environment.runtime();
+        let cx = Context::lasting(&runtime, &query.settings);
+        build_into(&cx, inputs, sink, &mut Topology::new("plan"))?;
+        let decision = Decision::nothing(format!("Started the query {}.", query.id));
+        self.start_writer(&query, decision).map_err(at_target)
+    }
+
+    fn start_writer(&self, query: &Query, decision: Decision) -> Result<Decision, SqlError> {
+        let sink = &query.sink;
+        if query.partitions.contains_key(&sink.topic) {
+            let message = format!("the query would read its own results from '{}'", sink.topic);
+            return Err(SqlError::new(message));
+        }
+        for part in [Part::Key, Part::Value] {
+            let registry = &*self.environment.registry;
+            sink.with_layout(part, |layout| layout.check_sink(registry)).map_err(refusal)?;
+        }
+        let (writes, schemas) = (vec![sink.topic.clone()], NewSchema::of(sink, true));
+        self.start(query, Decision { writes, schemas, ..decision })
+    }
+}

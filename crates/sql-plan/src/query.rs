@@ -1,0 +1,182 @@
+//! A lasting query as the catalogue stores it, and the topology that it stands for.
+//!
+//! The record holds all that the topology depends on. Its serde names stay.
+
+use crate::data::{Row, decode};
+use crate::relation::{Context, Stored};
+use crate::select::{Projection, Select};
+use crate::source::columns_text;
+use crate::write::write;
+use crate::{Runtime, Settings, Source};
+use headwater_formats::Value;
+use headwater_sql_formats::Part;
+use headwater_sql_syntax::{
+    self as ast, Column, Identifier, SqlError, Statement, Types, parse_statement,
+};
+use headwater_streams::Topology;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// A query that runs until a statement ends it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Query {
+    /// Upper-case letters, digits, `_` and `-`. `CREATE OR REPLACE` keeps it.
+    pub id: String,
+    /// The statement that made it.
+    pub kind: QueryKind,
+    /// The statement, with its variables and named types replaced.
+    pub sql: String,
+    /// The settings of the statement that concern the query.
+    pub settings: Settings,
+    /// The sources after `FROM` and `JOIN`, as they were at the time.
+    pub sources: Vec<Source>,
+    /// The stream or table of the results, as it was at the time.
+    pub sink: Source,
+    /// The count of partitions of each source's topic, as it was at the time.
+    pub partitions: BTreeMap<String, i32>,
+    /// Whether `PAUSE` has stopped it.
+    pub paused: bool,
+}
+
+/// The origin of a lasting query.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub enum QueryKind {
+    /// `CREATE .. AS SELECT`.
+    Create,
+    /// `INSERT INTO .. SELECT`.
+    Insert,
+    /// `CREATE SOURCE TABLE`. The query fills a store, and writes no topic of results.
+    SourceTable,
+}
+
+impl Query {
+    /// The operators of the query. The same query always gives the same stores and internal topics.
+    ///
+    /// # Errors
+    /// The query calls a function that the runtime lacks, or its record is inconsistent.
+    pub fn topology(&self, application_id: &str, runtime: &Runtime) -> Result<Topology, SqlError> {
+        let mut topology = Topology::new(application_id);
+        self.build(runtime, &mut topology)?;
+        Ok(topology)
+    }
+
+    /// The store that holds the rows of the query's table.
+    ///
+    /// # Errors
+    /// The query makes a stream, or it has no [`topology`](Self::topology).
+    pub fn table_store(&self, runtime: &Runtime) -> Result<TableStore, SqlError> {
+        let stored = self.build(runtime, &mut Topology::new(&self.id))?;
+        let stored = stored.ok_or_else(|| SqlError::new(format!("{} makes no table", self.id)))?;
+        Ok(TableStore {
+            name: stored.name.clone(),
+            is_routed: stored.is_routed,
+            columns_count: self.sink.columns.len(),
+            stored,
+        })
+    }
+
+    fn build(
+        &self,
+        runtime: &Runtime,
+        topology: &mut Topology,
+    ) -> Result<Option<Stored>, SqlError> {
+        let (cx, query) = (Context::lasting(runtime, &self.settings), self.select()?);
+        let select = Select { query: &query, sources: &self.sources, partitions: &self.partitions };
+        let Projection { rows, store, .. } = build_into(&cx, select, &self.sink, topology)?;
+        if self.kind != QueryKind::SourceTable {
+            write(&cx, &rows, &self.sink)?;
+        }
+        Ok(store)
+    }
+
+    pub(crate) fn select(&self) -> Result<Box<ast::Query>, SqlError> {
+        let all_rows = format!("SELECT * FROM {}", Identifier(&self.sink.name));
+        let text = if self.kind == QueryKind::SourceTable { &all_rows } else { &self.sql };
+        match parse_statement(text, &Types::new())? {
+            Statement::Query(query)
+            | Statement::InsertInto { query, .. }
+            | Statement::CreateAs(ast::CreateAs { query, .. })
+                if query.joins.len() + 1 == self.sources.len() =>
+            {
+                Ok(query)
+            }
+            _ => Err(SqlError::new(format!("the record of {} holds no matching SELECT", self.id))),
+        }
+    }
+}
+
+/// Builds a `SELECT` whose result must have the form of `sink`.
+pub(crate) fn build_into(
+    cx: &Context<'_>,
+    select: Select<'_>,
+    sink: &Source,
+    topology: &mut Topology,
+) -> Result<Projection, SqlError> {
+    let mut selected = select.build(cx, topology)?;
+    let keys = selected.take_keys(cx, select.query)?;
+    selected.fit_constants(cx, &sink.part(Part::Value));
+    let projection = selected.project(cx)?;
+    let columns = [keys.as_slice(), &projection.columns].concat();
+    let (relation, title) = (&selected.relation, sink.title());
+    let is_same =
+        |(ours, theirs): (&Column, &Column)| (&ours.name, &ours.ty) == (&theirs.name, &theirs.ty);
+    let reason = if relation.kind != sink.kind {
+        format!(
+            "the result is a {}, so it cannot go to {title}",
+            crate::source::noun(relation.kind)
+        )
+    } else if (keys.len(), columns.len()) != (sink.keys_count(), sink.columns.len())
+        || !columns.iter().zip(&sink.columns).all(is_same)
+    {
+        let (ours, theirs) = (columns_text(&columns), columns_text(&sink.columns));
+        format!("the result has the columns ({ours}), but {title} has ({theirs})")
+    } else if relation.window != sink.window {
+        format!("the keys of the result and of {title} have different windows")
+    } else {
+        return Ok(projection);
+    };
+    Err(select.query.from.name.error(reason))
+}
+
+/// The store from which pull queries read a table.
+#[derive(Clone)]
+pub struct TableStore {
+    /// The name of the store in the query's topology.
+    pub name: String,
+    /// Whether murmur2 of [`key`](Self::key) gives the partition. If not, a reader asks them all.
+    pub is_routed: bool,
+    columns_count: usize,
+    stored: Stored,
+}
+
+impl TableStore {
+    /// The stored bytes of a key, without a window. Each value has the type of its key column.
+    pub fn key(&self, values: &[Value]) -> Vec<u8> {
+        (self.stored.key)(values)
+    }
+
+    /// An entry of the store as a row of the table's [`Scope`](crate::Scope::of). `key` has no window.
+    /// An entry that `HAVING` rejects gives `None`. `ROWPARTITION` and `ROWOFFSET` are `NULL`.
+    ///
+    /// # Errors
+    /// The entry is damaged.
+    pub fn row(
+        &self,
+        key: &[u8],
+        window: Option<(i64, i64)>,
+        value: &[u8],
+        timestamp: i64,
+    ) -> Result<Option<Vec<Value>>, SqlError> {
+        let found = (self.stored.row)(key, window, value).map_err(SqlError::new)?;
+        let Some(Row(values)) = found else { return Ok(None) };
+        let mut row = decode(key).map_err(|error| SqlError::new(error.to_string()))?;
+        row.extend(values);
+        // CREATE OR REPLACE may have added columns since the row was stored.
+        row.resize(self.columns_count, Value::Null);
+        row.extend([timestamp.into(), Value::Null, Value::Null]);
+        row.extend(window.into_iter().flat_map(|(start, end)| [start.into(), end.into()]));
+        Ok(Some(row))
+    }
+}

@@ -1,0 +1,203 @@
+//! Turns the records of a source's topic into rows.
+
+use crate::data::{Key, Row, Rows};
+use crate::runtime::{failure, refusal};
+use crate::settings::{FAIL_ON_BAD_TIME, FAIL_ON_READ};
+use crate::source::{Clock, checked_time};
+use crate::{Log, Problem, ProblemKind, Runtime, Settings, Source, Windowing};
+use bytes::Bytes;
+use headwater_formats::Value;
+use headwater_sql_formats::{Error, Part, RowReader};
+use headwater_sql_syntax::{Role, SourceKind, SqlError};
+use headwater_streams::core::RawRecord;
+use headwater_streams::{Header, RawTime, Topology};
+use std::sync::Arc;
+
+/// The pseudo columns, the bounds of a window, and a field that a later step adds.
+const SPARE_FIELDS: usize = 6;
+
+/// Reads the records of one stream or table.
+pub struct SourceReader {
+    topic: String,
+    kind: SourceKind,
+    keys: RowReader,
+    values: RowReader,
+    keys_count: usize,
+    columns_count: usize,
+    /// The place of each column of headers. `None` stands for all headers.
+    headers: Vec<(usize, Option<String>)>,
+    window: Option<Windowing>,
+    clock: Option<Clock>,
+    fails_on_bad_record: bool,
+    fails_on_bad_time: bool,
+    log: Log,
+}
+
+/// A record without its pseudo columns.
+struct Decoded {
+    key: Key,
+    /// Without a value, only the key's columns.
+    row: Vec<Value>,
+    has_value: bool,
+}
+
+impl SourceReader {
+    /// A reader for the source.
+    ///
+    /// # Errors
+    /// The definition or a setting is not valid.
+    pub fn new(source: &Source, runtime: &Runtime, settings: &Settings) -> Result<Self, SqlError> {
+        let reader = |part| source.with_layout(part, |layout| layout.reader(&runtime.registry));
+        let headers = source.columns.iter().enumerate().filter_map(|(index, it)| match &it.role {
+            Role::Headers => Some((index, None)),
+            Role::Header(name) => Some((index, Some(name.clone()))),
+            Role::Key | Role::Value => None,
+        });
+        Ok(Self {
+            topic: source.topic.clone(),
+            kind: source.kind,
+            keys: reader(Part::Key).map_err(refusal)?,
+            values: reader(Part::Value).map_err(refusal)?,
+            keys_count: source.keys_count(),
+            columns_count: source.columns.len(),
+            headers: headers.collect(),
+            window: source.window,
+            clock: source.clock()?,
+            fails_on_bad_record: settings.flag(FAIL_ON_READ)?.unwrap_or(false),
+            fails_on_bad_time: settings.flag(FAIL_ON_BAD_TIME)?.unwrap_or(false),
+            log: runtime.log.clone(),
+        })
+    }
+
+    /// The row of a record, as [`Scope::of`](crate::Scope::of) describes it. A record without a value
+    /// gives `None`. So does a bad record, which goes to the processing log.
+    ///
+    /// # Errors
+    /// The registry does not answer, or a setting forbids to skip a bad record.
+    pub fn row(
+        &self,
+        record: RawRecord<'_>,
+        partition: i32,
+        offset: i64,
+    ) -> Result<Option<Vec<Value>>, SqlError> {
+        let found = self.read(record, partition, offset).map_err(refusal)?;
+        Ok(found.and_then(|(_, row, _)| Some(row?.0)))
+    }
+
+    pub(crate) fn add_to(self, topology: &mut Topology) -> Rows {
+        let reader = Arc::new(self);
+        let (topic, peeker) = (reader.topic.clone(), reader.clone());
+        let time: RawTime = Arc::new(move |record| {
+            let decoded = peeker.decode(record).ok();
+            decoded.and_then(|decoded| peeker.time(&decoded, record).ok()).unwrap_or(-1)
+        });
+        let time = reader.clock.is_some().then_some(time);
+        topology.raw_stream(&topic, time, move |record, partition, offset| {
+            reader.read(record, partition, offset).map_err(failure)
+        })
+    }
+
+    fn read(
+        &self,
+        record: RawRecord<'_>,
+        partition: i32,
+        offset: i64,
+    ) -> Result<Option<(Key, Option<Row>, i64)>, Error> {
+        let bad = |reason: &str, fails: bool| {
+            let message = format!("offset {offset} of {}-{partition}: {reason}", self.topic);
+            (self.log)(Problem::new(ProblemKind::Read, &message, Some(&self.topic)));
+            if fails { Err(Error::Record(message)) } else { Ok(None) }
+        };
+        let decoded = match self.decode(record) {
+            Err(Error::Record(reason)) => return bad(&reason, self.fails_on_bad_record),
+            other => other?,
+        };
+        if self.kind == SourceKind::Table && decoded.key.is_null() {
+            return bad("a row of a table needs a key", false);
+        }
+        let time = match self.time(&decoded, record) {
+            Ok(time) => time,
+            Err(reason) => return bad(&reason, self.fails_on_bad_time),
+        };
+        let Decoded { key, mut row, has_value } = decoded;
+        row.extend([time.into(), partition.into(), offset.into()]);
+        if self.window.is_some() {
+            let (start, end) = key.window.unzip();
+            row.extend([start.into(), end.into()]);
+        }
+        Ok(Some((key, has_value.then_some(Row(row)), time)))
+    }
+
+    /// A record without a value keeps its own time, unless the timestamp column is in the key.
+    fn time(&self, decoded: &Decoded, record: RawRecord<'_>) -> Result<i64, String> {
+        match &self.clock {
+            Some(clock) if clock.index < decoded.row.len() => {
+                clock.time(decoded.row.get(clock.index))
+            }
+            _ => checked_time(record.timestamp),
+        }
+    }
+
+    fn decode(&self, record: RawRecord<'_>) -> Result<Decoded, Error> {
+        let mut key = Key::default();
+        if let Some(mut bytes) = record.key {
+            if let Some(window) = self.window {
+                let found = take_window(window, &mut bytes);
+                key.window = Some(found.ok_or_else(|| {
+                    Error::Record("the key is too short to hold a window".to_owned())
+                })?);
+            }
+            if self.keys_count > 0 {
+                read_part(Part::Key, &self.keys, bytes, &mut key.values)?;
+            }
+        }
+        let mut row = Vec::with_capacity(self.columns_count + SPARE_FIELDS);
+        row.extend_from_slice(&key.values);
+        row.resize(self.keys_count, Value::Null);
+        let has_value = match record.value {
+            Some(bytes) => read_part(Part::Value, &self.values, bytes, &mut row)?,
+            None => false,
+        };
+        if has_value {
+            for (index, name) in &self.headers {
+                row.insert(row.len().min(*index), header(record.headers, name.as_deref()));
+            }
+        }
+        Ok(Decoded { key, row, has_value })
+    }
+}
+
+fn read_part(
+    part: Part,
+    reader: &RowReader,
+    bytes: &[u8],
+    row: &mut Vec<Value>,
+) -> Result<bool, Error> {
+    reader.read(&Bytes::copy_from_slice(bytes), row).map_err(|error| match error {
+        Error::Record(reason) => Error::Record(format!("the {part} cannot be read: {reason}")),
+        other => other,
+    })
+}
+
+/// Takes the start and the end from the end of a key.
+fn take_window(window: Windowing, key: &mut &[u8]) -> Option<(i64, i64)> {
+    let mut take = || {
+        let (rest, time) = key.split_last_chunk()?;
+        *key = rest;
+        Some(i64::from_be_bytes(*time))
+    };
+    let start = take()?;
+    Some((start, window.size_ms().map(|size| start.saturating_add(size)).or_else(take)?))
+}
+
+/// The last header of a name, or else all headers.
+fn header(headers: &[Header], name: Option<&str>) -> Value {
+    let value = |header: &Header| Value::from(header.value.as_deref().map(Bytes::copy_from_slice));
+    match name {
+        Some(name) => headers.iter().rfind(|header| header.name == name).map_or(Value::Null, value),
+        None => {
+            let entry = |it: &Header| Value::Struct(vec![it.name.as_str().into(), value(it)]);
+            Value::Array(headers.iter().map(entry).collect())
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! The result of one step of a `SELECT`, and what all steps share.
+
+use crate::data::{Row, Rows};
+use crate::{Binder, Runtime, Scope, Settings, Source, Windowing};
+use headwater_formats::Value;
+use headwater_sql_formats::FormatSpec;
+use headwater_sql_syntax::SourceKind;
+use headwater_streams::Store;
+use std::sync::Arc;
+
+/// The records of a stream, or the updates of a table, with their meaning.
+pub(crate) struct Relation {
+    /// A table's update always has a key.
+    pub rows: Rows,
+    pub kind: SourceKind,
+    /// A row has one value for each field.
+    pub scope: Scope,
+    /// For each value of the key: the fields that may stand for it in `SELECT`, the best first.
+    pub keys: Vec<Vec<usize>>,
+    /// The format that a sink inherits.
+    pub key_format: FormatSpec,
+    pub window: Option<Windowing>,
+    /// The store of an aggregation.
+    pub store: Option<Stored>,
+}
+
+/// A source after `FROM` or `JOIN`.
+pub(crate) struct Input {
+    pub relation: Relation,
+    pub source: Source,
+    /// The alias, or else the name.
+    pub label: String,
+    pub partitions: i32,
+}
+
+/// A store from which pull queries can read the rows of a table.
+#[derive(Clone)]
+pub(crate) struct Stored {
+    pub name: String,
+    /// Whether murmur2 of a stored key gives its partition.
+    pub is_routed: bool,
+    pub key: EncodeKey,
+    pub row: DecodeRow,
+}
+
+/// Gives the stored bytes of a key, without a window.
+pub(crate) type EncodeKey = Arc<dyn Fn(&[Value]) -> Vec<u8> + Send + Sync>;
+
+/// Takes a stored key, its window and its value. Gives `None` if the table lacks the row.
+pub(crate) type DecodeRow =
+    Arc<dyn Fn(&[u8], Option<(i64, i64)>, &[u8]) -> Result<Option<Row>, String> + Send + Sync>;
+
+/// The surroundings of one `SELECT`.
+pub(crate) struct Context<'a> {
+    pub binder: Binder,
+    pub runtime: &'a Runtime,
+    pub settings: &'a Settings,
+    /// False for a push query.
+    pub is_lasting: bool,
+}
+
+impl<'a> Context<'a> {
+    pub fn lasting(runtime: &'a Runtime, settings: &'a Settings) -> Self {
+        let binder = Binder::new(runtime.functions.clone(), settings, runtime.log.clone());
+        Self { binder, runtime, settings, is_lasting: true }
+    }
+
+    pub fn store(&self, name: &str) -> Store {
+        if self.runtime.cached { Store::named(name) } else { Store::named(name).uncached() }
+    }
+}

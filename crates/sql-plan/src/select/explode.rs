@@ -1,0 +1,71 @@
+//! Table functions turn one row into many. Several functions advance side by side, and a function
+//! that has ended gives `NULL`.
+
+use super::{is_call, keep};
+use crate::Item;
+use crate::binder::Reporter;
+use crate::data::{Row, encode};
+use crate::relation::{Context, Relation};
+use crate::source::{COLUMNS_MAX, too_many_columns};
+use headwater_formats::Value;
+use headwater_sql_expr::{BoundTable, FunctionKind, bind_table};
+use headwater_sql_syntax::{Expr, SqlError};
+
+/// The results of one row wait in memory, so the copies of its columns have at most so many bytes.
+const COPIED_BYTES_MAX: usize = 128 << 20;
+
+/// Appends a field for each call, and replaces the calls in the items.
+pub(super) fn explode(
+    cx: &Context<'_>,
+    relation: &mut Relation,
+    items: &mut [Item],
+) -> Result<(), SqlError> {
+    let (scope, binder, mut calls) = (&mut relation.scope, &cx.binder, Vec::new());
+    for item in items.iter_mut() {
+        item.expr = item.expr.rewrite(&mut |node| {
+            if !is_call(node, FunctionKind::Table, &binder.functions) {
+                return Ok(None);
+            }
+            if calls.len() == COLUMNS_MAX {
+                return Err(too_many_columns());
+            }
+            let call = bind_table(node, &binder.view(scope), &binder.functions)?;
+            let field = scope.add_hidden(call.ty().clone());
+            calls.push((call, binder.reporter(node)));
+            Ok(Some(Expr { position: node.position, ..field }))
+        })?;
+    }
+    let mut used = vec![false; scope.fields.len()];
+    for node in items.iter().flat_map(|item| item.expr.walk()) {
+        if let Some(used) = scope.find_if_column(node).and_then(|index| used.get_mut(index)) {
+            *used = true;
+        }
+    }
+    relation.rows = relation.rows.flat_map_values(move |row| {
+        row.map(|row| results(row, &calls, &used)).into_iter().flatten()
+    });
+    Ok(())
+}
+
+fn results(
+    row: Row,
+    calls: &[(BoundTable, Reporter)],
+    used: &[bool],
+) -> impl Iterator<Item = Option<Row>> + use<> {
+    let mut lists = Vec::from_iter(calls.iter().map(|(call, reporter)| {
+        call.eval(&row.0).unwrap_or_else(|error| reporter.failed(&error)).into_iter()
+    }));
+    let mut count = lists.iter().map(ExactSizeIterator::len).max().unwrap_or(0);
+    let Row(row) = keep(row, used);
+    if let Some((_, reporter)) = calls.first()
+        && count > 1
+        && count.saturating_mul(encode(&row).len()) > COPIED_BYTES_MAX
+    {
+        let reason = format!("{count} copies of the row exceed {COPIED_BYTES_MAX} bytes");
+        count = reporter.failed(&reason);
+    }
+    (0..count).map(move |_| {
+        let added = lists.iter_mut().map(|list| list.next().unwrap_or(Value::Null));
+        Some(Row(row.iter().cloned().chain(added).collect()))
+    })
+}

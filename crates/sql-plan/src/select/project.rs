@@ -1,0 +1,161 @@
+//! The last step of a `SELECT`: it tells key columns from value columns, and calculates the values.
+
+use crate::data::{Row, Rows, decode, encode_key};
+use crate::relation::{Context, Relation, Stored};
+use crate::settings::OPTIONAL_KEYS;
+use crate::{Calculation, FieldKind, Item};
+use headwater_sql_expr::constant_as;
+use headwater_sql_syntax::{self as ast, Column, ExprKind, Literal, SourceKind, SqlError, SqlType};
+use std::sync::Arc;
+
+/// The store for the rows of a table that no aggregation holds.
+const ROWS_STORE: &str = "rows";
+
+/// A `SELECT` before its projection.
+pub(crate) struct Selected {
+    pub relation: Relation,
+    /// They refer to the relation's scope.
+    pub items: Vec<Item>,
+    /// `WHERE` may have made tombstones for rows that were never in the result.
+    pub is_filtered: bool,
+}
+
+/// The result of a `SELECT`.
+pub(crate) struct Projection {
+    pub rows: Rows,
+    /// One for each value of a row.
+    pub columns: Vec<Column>,
+    /// The store with the rows of a lasting table.
+    pub store: Option<Stored>,
+}
+
+impl Selected {
+    /// Removes the items that stand for the key, and gives them as columns.
+    pub fn take_keys(
+        &mut self,
+        cx: &Context<'_>,
+        query: &ast::Query,
+    ) -> Result<Vec<Column>, SqlError> {
+        let (Relation { scope, keys, kind, .. }, items) = (&self.relation, &mut self.items);
+        let (mut columns, mut missing) = (Vec::new(), None);
+        for (number, fields) in keys.iter().enumerate() {
+            let places = |field: usize| {
+                let same =
+                    |(_, item): &(usize, &Item)| scope.find_if_column(&item.expr) == Some(field);
+                Vec::from_iter(items.iter().enumerate().filter(same).map(|(place, _)| place))
+            };
+            let mut found = fields.iter().map(|field| (scope.fields.get(*field), places(*field)));
+            match found.find(|(_, places)| !places.is_empty()) {
+                Some((Some(field), places)) => {
+                    if let Some(again) = places.get(1).and_then(|place| items.get(*place)) {
+                        return Err(again.expr.error(format!(
+                            "the column {} repeats a column of the key: copy it with AS_VALUE",
+                            again.name
+                        )));
+                    }
+                    let taken = places.into_iter().map(|place| items.remove(place));
+                    columns.extend(taken.map(|item| Column::key(item.name, field.ty.clone())));
+                }
+                _ => missing = missing.or(Some(number)),
+            }
+        }
+        let may_lack_key = columns.is_empty()
+            && *kind == SourceKind::Stream
+            && cx.settings.flag(OPTIONAL_KEYS)? == Some(true);
+        match missing {
+            Some(number) if !may_lack_key => Err(self.missing_key(query, number)),
+            _ => Ok(columns),
+        }
+    }
+
+    fn missing_key(&self, query: &ast::Query, number: usize) -> SqlError {
+        let written = query.group_by.get(number).or(query.partition_by.get(number));
+        let Relation { scope, keys, .. } = &self.relation;
+        let fields = keys.get(number).into_iter().flatten().filter_map(|it| scope.fields.get(*it));
+        let choices = match written {
+            Some(expr) => expr.to_string(),
+            None => Vec::from_iter(fields.map(|field| field.expr().to_string())).join(" or "),
+        };
+        query.from.name.error(format!("the result needs its key: add {choices} after SELECT"))
+    }
+
+    /// Gives `NULL` and plain numbers the types of the columns that they go to.
+    pub fn fit_constants(&mut self, cx: &Context<'_>, targets: &[Column]) {
+        for (Item { expr, .. }, Column { ty, .. }) in self.items.iter_mut().zip(targets) {
+            let fits = match &expr.kind {
+                ExprKind::Literal(Literal::Null) => true,
+                ExprKind::Literal(
+                    Literal::Integer(_) | Literal::BigInt(_) | Literal::Decimal(_),
+                ) => {
+                    matches!(ty, SqlType::Decimal { .. })
+                        && constant_as(expr, ty, &cx.binder.functions).is_ok()
+                }
+                _ => false,
+            };
+            if fits {
+                expr.kind = ExprKind::Cast { value: Box::new(expr.clone()), ty: ty.clone() };
+            }
+        }
+    }
+
+    /// For each item, its place among the key's values, the window's start and the window's end.
+    pub fn places_in_key(&self) -> Vec<Option<usize>> {
+        let Relation { scope, keys, window, .. } = &self.relation;
+        let is_bound =
+            |it: &usize| scope.fields.get(*it).is_some_and(|it| it.kind == FieldKind::Bound);
+        let bounds = Vec::from_iter((0..scope.fields.len()).filter(is_bound));
+        let place = |item: &Item| {
+            let field = scope.find_if_column(&item.expr)?;
+            keys.iter().position(|fields| fields.contains(&field)).or_else(|| {
+                window.and(bounds.iter().position(|it| *it == field)).map(|it| keys.len() + it % 2)
+            })
+        };
+        self.items.iter().map(place).collect()
+    }
+
+    /// Calculates the items.
+    pub fn project(&self, cx: &Context<'_>) -> Result<Projection, SqlError> {
+        let relation = &self.relation;
+        let calculations = self.items.iter().map(|it| cx.binder.bind(&relation.scope, &it.expr));
+        let calculations: Arc<[Calculation]> = calculations.collect::<Result<_, _>>()?;
+        let columns = self.items.iter().zip(calculations.iter());
+        let columns =
+            columns.map(|(item, it)| Column::value(&item.name, it.ty().clone())).collect();
+        let project = move |row: Option<Row>| {
+            row.map(|Row(row)| Row(calculations.iter().map(|it| it.value(&row)).collect()))
+        };
+        let mut rows = relation.rows.map_values(project.clone());
+        let mut store = None;
+        if let Some(groups) = &relation.store {
+            let read = groups.row.clone();
+            store = Some(Stored {
+                row: Arc::new(move |key, window, value| read(key, window, value).map(&project)),
+                ..groups.clone()
+            });
+        } else if relation.kind == SourceKind::Table && (cx.is_lasting || self.is_filtered) {
+            (rows, store) = (self.materialize(cx, &rows), Some(rows_store()));
+        }
+        Ok(Projection { rows, columns, store })
+    }
+
+    fn materialize(&self, cx: &Context<'_>, rows: &Rows) -> Rows {
+        let mut table = rows.assume_partitioned().to_table(cx.store(ROWS_STORE));
+        if self.is_filtered {
+            // A filter drops each tombstone whose key had no row.
+            table = table.filter(|_, _| true);
+        }
+        table.to_stream().map_values(Option::flatten)
+    }
+}
+
+fn rows_store() -> Stored {
+    Stored {
+        name: ROWS_STORE.to_owned(),
+        // The producer of the source's topic chose the partition, by a rule of its own.
+        is_routed: false,
+        key: Arc::new(encode_key),
+        row: Arc::new(|_, _, value| {
+            decode(value).map(|row| Some(Row(row))).map_err(|error| error.to_string())
+        }),
+    }
+}

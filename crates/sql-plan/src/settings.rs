@@ -1,0 +1,92 @@
+//! The settings of a statement, under ksqlDB's names.
+
+use crate::runtime::refusal;
+use headwater_sql_formats::{Format, Part};
+use headwater_sql_syntax::SqlError;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+pub(crate) const WRAP_SINGLE_VALUES: &str = "ksql.persistence.wrap.single.values";
+pub(crate) const TOPIC_PREFIX: &str = "ksql.output.topic.name.prefix";
+pub(crate) const FAIL_ON_BAD_TIME: &str = "ksql.timestamp.throw.on.invalid";
+pub(crate) const FAIL_ON_READ: &str = "ksql.fail.on.deserialization.error";
+pub(crate) const FAIL_ON_WRITE: &str = "ksql.fail.on.production.error";
+/// With this setting, the result of a stream may leave out the key.
+pub(crate) const OPTIONAL_KEYS: &str = "ksql.new.query.planner.enabled";
+
+/// A lasting query keeps these settings, also with `ksql.streams.` before them.
+const KEPT: [&str; 10] = [
+    FAIL_ON_BAD_TIME,
+    FAIL_ON_READ,
+    FAIL_ON_WRITE,
+    OPTIONAL_KEYS,
+    "auto.offset.reset",
+    "cache.max.bytes.buffering",
+    "commit.interval.ms",
+    "max.task.idle.ms",
+    "processing.guarantee",
+    "statestore.cache.max.bytes",
+];
+
+/// Names with their texts.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Settings(BTreeMap<String, String>);
+
+impl Settings {
+    /// Adds or replaces a setting.
+    pub fn set(&mut self, name: &str, value: &str) {
+        self.0.insert(name.to_owned(), value.to_owned());
+    }
+
+    /// Removes a setting.
+    pub fn unset(&mut self, name: &str) {
+        self.0.remove(name);
+    }
+
+    /// The text of a setting.
+    pub fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(String::as_str)
+    }
+
+    /// A setting that is true or false.
+    ///
+    /// # Errors
+    /// The setting has another text.
+    pub fn flag(&self, name: &str) -> Result<Option<bool>, SqlError> {
+        let flag = self.get(name).map(|text| text.trim().to_ascii_lowercase().parse());
+        flag.transpose()
+            .map_err(|_| SqlError::new(format!("the setting '{name}' must be true or false")))
+    }
+
+    /// All settings, by name.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+
+    pub(crate) fn default_format(&self, part: Part) -> Result<Option<Format>, SqlError> {
+        let name = self.get(&format!("ksql.persistence.default.format.{part}"));
+        name.map(str::parse).transpose().map_err(refusal)
+    }
+
+    /// The settings that go into the catalogue. The others may hold secrets.
+    pub(crate) fn kept(&self) -> Self {
+        let is_kept = |name: &str| {
+            KEPT.contains(&name.strip_prefix("ksql.streams.").unwrap_or(name))
+                || (name.starts_with("ksql.functions.") && name.ends_with(".limit"))
+        };
+        self.0.clone().into_iter().filter(|(name, _)| is_kept(name)).collect()
+    }
+}
+
+impl FromIterator<(String, String)> for Settings {
+    fn from_iter<I: IntoIterator<Item = (String, String)>>(pairs: I) -> Self {
+        Self(pairs.into_iter().collect())
+    }
+}
+
+/// It shows only the names, because a value may be a secret.
+impl std::fmt::Debug for Settings {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_set().entries(self.0.keys()).finish()
+    }
+}

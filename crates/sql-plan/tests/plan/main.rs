@@ -1,0 +1,8 @@
+//! Tests of the planner. `service` carries out decisions as a server does, but in memory.
+
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test may panic")]
+
+mod definitions;
+mod queries;
+mod service;
+mod stored;
