@@ -145,7 +145,16 @@ const EDGES: [(&str, &[&str]); 58] = [
     ),
     (
         "headwater-sql-test",
-        &["formats", "sql-expr", "sql-formats", "sql-plan", "sql-query", "sql-syntax", "streams"],
+        &[
+            "formats",
+            "schemas",
+            "sql-expr",
+            "sql-formats",
+            "sql-plan",
+            "sql-query",
+            "sql-syntax",
+            "streams",
+        ],
     ),
     (
         "headwater-sql",
@@ -185,6 +194,7 @@ const EDGES: [(&str, &[&str]); 58] = [
             "registry-client",
             "security",
             "service",
+            "sql-shell",
             "types",
         ],
     ),

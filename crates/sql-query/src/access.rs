@@ -1,0 +1,169 @@
+//! Finds the keys that a `WHERE` clause allows, so that a pull query reads only those.
+//!
+//! The search may allow too much, because the scan applies the whole clause afterwards. It must
+//! never leave out a key that can match.
+
+use crate::Row;
+use headwater_formats::Value;
+use headwater_sql_expr::{compare, key_as};
+use headwater_sql_formats::Part;
+use headwater_sql_plan::{Binder, Source};
+use headwater_sql_syntax::{Column, CompareOp, Expr, ExprKind, Literal, Name, SqlError, SqlType};
+use std::cmp::Ordering;
+
+/// A clause that names more keys than this reads the whole table.
+const KEYS_MAX: usize = 100_000;
+
+const TABLE_SCAN: &str = "ksql.query.pull.table.scan.enabled";
+const RANGE_SCAN: &str = "ksql.query.pull.range.scan.enabled";
+
+/// The rows that the caller must read for a pull query.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Access {
+    /// These keys of a table. Each occurs once, and has a value for each key column.
+    Keys(Vec<Row>),
+    /// All rows of a table.
+    Table,
+    /// A stream's topic, from its start to its end at the time of the query.
+    Stream,
+}
+
+/// A key in which some columns are open.
+type Pattern = Vec<Option<Value>>;
+
+/// Chooses how to read a table, or refuses a scan that a setting forbids.
+pub(crate) fn of_table(
+    table: &Source,
+    name: &Name,
+    filter: Option<&Expr>,
+    binder: &Binder,
+) -> Result<Access, SqlError> {
+    let search = Search { keys: &table.part(Part::Key), binder };
+    let patterns = filter.map_or_else(|| Ok(search.any()), |filter| search.patterns(filter))?;
+    let keys = patterns.into_iter().map(|pattern| pattern.into_iter().collect());
+    if let Some(mut keys) = keys.collect::<Option<Vec<Row>>>().filter(|_| !search.keys.is_empty()) {
+        keys.sort_by(|a, b| compare_rows(a, b));
+        keys.dedup_by(|a, b| compare_rows(a, b).is_eq());
+        return Ok(Access::Keys(keys));
+    }
+    let is_on = |setting| binder.settings.flag(setting).map(|flag| flag.unwrap_or(true));
+    if is_on(TABLE_SCAN)? || is_on(RANGE_SCAN)? && filter.is_some_and(|it| search.is_range(it)) {
+        return Ok(Access::Table);
+    }
+    let keys: Vec<&str> = search.keys.iter().map(|key| key.name.as_str()).collect();
+    Err(name.error(format!(
+        "this query must read all of {name}, and {TABLE_SCAN} is false. \
+         Compare each key column ({}) with a constant, by = or IN.",
+        keys.join(", ")
+    )))
+}
+
+pub(crate) fn compare_rows(a: &[Value], b: &[Value]) -> Ordering {
+    let mut orders = a.iter().zip(b).map(|(a, b)| compare(a, b));
+    orders.find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
+}
+
+struct Search<'a> {
+    keys: &'a [Column],
+    binder: &'a Binder,
+}
+
+impl Search<'_> {
+    /// Each row for which `condition` holds has a key that fits one of the patterns.
+    fn patterns(&self, condition: &Expr) -> Result<Vec<Pattern>, SqlError> {
+        match &condition.kind {
+            ExprKind::And(terms) => terms
+                .iter()
+                .try_fold(self.any(), |so_far, term| Ok(both(so_far, self.patterns(term)?))),
+            ExprKind::Or(terms) => {
+                let mut all = Vec::new();
+                for term in terms {
+                    all.extend(self.patterns(term)?);
+                    if all.len() > KEYS_MAX {
+                        return Ok(self.any());
+                    }
+                }
+                Ok(all)
+            }
+            ExprKind::Compare { op: CompareOp::Equal, left, right } => {
+                let (column, value) = if is_constant(left) { (right, left) } else { (left, right) };
+                let value = std::slice::from_ref(&**value);
+                Ok(self.one_of(column, value).unwrap_or_else(|_| self.any()))
+            }
+            ExprKind::In { value, list } => self.one_of(value, list),
+            _ => Ok(self.any()),
+        }
+    }
+
+    fn one_of(&self, column: &Expr, values: &[Expr]) -> Result<Vec<Pattern>, SqlError> {
+        let Some((index, key)) = self.key(column).filter(|_| values.iter().all(is_constant)) else {
+            return Ok(self.any());
+        };
+        let mut patterns = Vec::new();
+        for value in values {
+            if value.kind == ExprKind::Literal(Literal::Null) {
+                return Err(value.error(format!("the key column {} cannot equal NULL", key.name)));
+            }
+            if let Some(value) = key_as(value, &key.ty, &self.binder.functions)? {
+                let columns = 0..self.keys.len();
+                patterns.push(columns.map(|at| (at == index).then(|| value.clone())).collect());
+            }
+        }
+        Ok(patterns)
+    }
+
+    /// Whether `condition` puts exactly one bound on a key that is one text.
+    fn is_range(&self, condition: &Expr) -> bool {
+        let is_bound = |term: &Expr| match &term.kind {
+            ExprKind::Compare { op, left, right } => {
+                use CompareOp::{Greater, GreaterOrEqual, Less, LessOrEqual};
+                let (column, value) = if is_constant(left) { (right, left) } else { (left, right) };
+                matches!(op, Less | LessOrEqual | Greater | GreaterOrEqual)
+                    && self.key(column).is_some()
+                    && is_constant(value)
+            }
+            _ => false,
+        };
+        let terms = match &condition.kind {
+            ExprKind::And(terms) => terms.as_slice(),
+            _ => std::slice::from_ref(condition),
+        };
+        matches!(self.keys, [Column { ty: SqlType::String, .. }])
+            && terms.iter().filter(|term| is_bound(term)).count() == 1
+    }
+
+    fn key(&self, expr: &Expr) -> Option<(usize, &Column)> {
+        let ExprKind::Column { name, .. } = &expr.kind else { return None };
+        self.keys.iter().enumerate().find(|(_, key)| key.name == *name)
+    }
+
+    fn any(&self) -> Vec<Pattern> {
+        vec![vec![None; self.keys.len()]]
+    }
+}
+
+/// The patterns of `a AND b`. If there are too many pairs, the shorter list stands for them.
+fn both(a: Vec<Pattern>, b: Vec<Pattern>) -> Vec<Pattern> {
+    let is_open = |patterns: &[Pattern]| patterns.iter().any(|it| it.iter().all(Option::is_none));
+    if is_open(&b) {
+        return a;
+    }
+    if is_open(&a) {
+        return b;
+    }
+    if a.len().saturating_mul(b.len()) > KEYS_MAX {
+        return if a.len() < b.len() { a } else { b };
+    }
+    let join = |a: &Pattern, b: &Pattern| -> Option<Pattern> {
+        let column = |pair: (&Option<Value>, &Option<Value>)| match pair {
+            (Some(a), Some(b)) if compare(a, b).is_ne() => None,
+            (a, b) => Some(a.clone().or_else(|| b.clone())),
+        };
+        a.iter().zip(b).map(column).collect()
+    };
+    a.iter().flat_map(|a| b.iter().filter_map(move |b| join(a, b))).collect()
+}
+
+fn is_constant(expr: &Expr) -> bool {
+    !expr.walk().any(|node| matches!(node.kind, ExprKind::Column { .. }))
+}
