@@ -2,7 +2,8 @@
 
 use crate::commands::{
     acl, cluster, completions, config, connector, consume, dev, generate, group, log, manual, node,
-    partition, perf, produce, profile, quorum, quota, schema, streams, topic, transaction, user,
+    partition, perf, produce, profile, quorum, quota, schema, sql, streams, topic, transaction,
+    user,
 };
 use crate::exit::Failures;
 use crate::options::Given;
@@ -69,6 +70,8 @@ pub enum Command {
     Schema(schema::Schema),
     /// Create, show, pause and delete the connectors of a Connect worker
     Connector(connector::Connector),
+    /// Run streaming SQL at a prompt, or from a script
+    Sql(sql::Sql),
     /// Write records: lines, JSON lines or whole files
     Produce(produce::Produce),
     /// Read records and print them
@@ -124,6 +127,7 @@ pub fn run(arguments: Arguments) -> Result<(), Failures> {
         Command::Quota(command) => command.run(&global()?),
         Command::Schema(command) => command.run(&global()?),
         Command::Connector(command) => command.run(&global()?),
+        Command::Sql(command) => command.run(&global()?),
         Command::Produce(command) => command.run(&global()?),
         Command::Consume(command) => command.run(&global()?),
         Command::Perf(command) => perf::run(&global()?, command),
@@ -158,6 +162,7 @@ const NOT_OFFERED: &[(&[&str], &[&str])] = &[
     ),
     (&["profile", "list"], &["bootstrap_server", "profile", "command_config", "timeout"]),
     (&["schema"], &["bootstrap_server"]),
+    (&["sql"], &["bootstrap_server"]),
     (&["profile", "use"], &["bootstrap_server", "profile", "command_config", "output", "timeout"]),
 ];
 

@@ -1,1 +1,36 @@
 //! The shell of streaming SQL: a prompt, scripts and tables.
+//!
+//! This crate is a part of `headwater sql`. Any release may change it.
+//!
+//! The shell knows only ksqlDB's REST API. Start reading at [`Shell`]. All text from the server passes
+//! `printable` or is escaped as JSON, because a terminal obeys control characters.
+//!
+//! ```no_run
+//! use headwater_sql_shell::{Output, Server, Shell};
+//!
+//! let server = Server {
+//!     url: "http://127.0.0.1:8088".to_owned(),
+//!     authorization: None,
+//!     tls: Default::default(),
+//!     timeout: std::time::Duration::from_secs(30),
+//! };
+//! let mut shell = Shell::new(server, Output::Table, |path| std::fs::read_to_string(path))?;
+//! shell.run("LIST STREAMS;", &mut std::io::stdout())?;
+//! # Ok::<(), headwater_sql_shell::ShellError>(())
+//! ```
+
+mod complete;
+mod entities;
+mod error;
+mod history;
+mod output;
+mod prompt;
+mod rows;
+mod server;
+mod shell;
+mod table;
+
+pub use error::ShellError;
+pub use output::Output;
+pub use server::Server;
+pub use shell::Shell;

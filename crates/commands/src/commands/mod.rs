@@ -19,6 +19,7 @@ pub mod profile;
 pub mod quorum;
 pub mod quota;
 pub mod schema;
+pub mod sql;
 pub mod streams;
 pub mod topic;
 pub mod transaction;

@@ -1,11 +1,11 @@
 //! The way to a worker: its address, its login, and its answers as failures.
 
 use crate::exit::Failure;
+use crate::http::Login;
 use crate::options::Global;
-use base64::prelude::{BASE64_STANDARD, Engine};
 use clap::Args;
 use headwater_client::http::Call;
-use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -38,21 +38,11 @@ pub struct Worker<'a> {
 
 impl<'a> Worker<'a> {
     pub fn new(address: Address, global: &'a Global) -> Result<Self, Failure> {
-        let variable = || std::env::var("HEADWATER_CONNECT").ok().filter(|it| !it.is_empty());
-        let address = address.connect.or_else(variable);
-        let address = address.as_deref().unwrap_or(DEFAULT_ADDRESS).trim();
-        let (scheme, rest) = address.split_once("://").unwrap_or(("http", address));
-        let (login, host) = rest.rsplit_once('@').map_or((None, rest), |it| (Some(it.0), it.1));
-        if !["http", "https"].contains(&scheme) || host.is_empty() {
-            return Err(Failure::usage("--connect takes HOST:PORT, or a URL with http or https"));
-        }
-        let basic = |login| BASE64_STANDARD.encode(Vec::from_iter(percent_decode_str(login)));
-        let authorization = login.map(|login| format!("Basic {}", basic(login)));
-        Ok(Self {
-            url: format!("{scheme}://{}", host.trim_end_matches('/')),
-            authorization,
-            global,
-        })
+        let Login { url, authorization } =
+            Login::find(address.connect, "HEADWATER_CONNECT", DEFAULT_ADDRESS).ok_or_else(
+                || Failure::usage("--connect takes HOST:PORT, or a URL with http or https"),
+            )?;
+        Ok(Self { url, authorization, global })
     }
 
     pub async fn get(&self, path: &str) -> Result<Value, Failure> {

@@ -3,6 +3,8 @@
 
 mod store;
 
+pub use store::path;
+
 use crate::client_settings::{ClientSettings, Pairs};
 use crate::exit::{Failure, Failures};
 use crate::options::{Format, Given, Global};
