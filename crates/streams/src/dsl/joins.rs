@@ -114,7 +114,8 @@ impl<K: Data, V: Data> Stream<K, V> {
         window: JoinWindow,
         (kind, join): (JoinKind, Joiner<V, W, R>),
     ) -> Stream<K, R> {
-        let (name, keys, JoinWindow { before, after, grace }) = (&store.name, self.keys, window);
+        let (name, keys) = (&store.name, self.keys);
+        let JoinWindow { before, after, grace, is_eager } = window;
         let lefts = self.by_key(&format!("{name}-left"));
         let rights = lefts.adopt(&other.by_key(&format!("{name}-right")));
         let (this, that, shared) = match kind {
@@ -132,6 +133,7 @@ impl<K: Data, V: Data> Stream<K, V> {
         for store in [left_store, right_store] {
             lefts.graph().stores[store].logs_headers = true;
         }
+        let shared = shared.filter(|_| !is_eager);
         let alone_store =
             shared.map(|suffix| store.add_scanned::<(), ()>(&lefts, suffix, StoreKind::KeyValue));
         let rule = StreamJoin { kind, before, after, grace, left_store, right_store, alone_store };

@@ -207,13 +207,35 @@ impl<K: Data, V: Data> Stream<K, V> {
     /// Moves each record to the partition of its key, through the topic `APP-NAME-repartition`.
     /// As in Java, this drops records without a key, unless a left or outer join follows.
     pub fn repartition(&self, name: &str) -> Self {
-        self.through(name, None)
+        self.through(name, None, &|topic| write::<K, V>(topic, 0))
     }
 
     /// As [`repartition`](Self::repartition), with a fixed count of partitions.
     pub fn repartition_into(&self, name: &str, partitions: i32) -> Self {
         self.place.require(partitions > 0, "a repartition topic needs at least 1 partition");
-        self.through(name, Some(partitions))
+        self.through(name, Some(partitions), &|topic| write::<K, V>(topic, 0))
+    }
+
+    /// As [`repartition`](Self::repartition), but the bytes from `route` choose the partition. A
+    /// record can so reach the task that reads the same key in another format.
+    #[doc(hidden)]
+    pub fn repartition_by(
+        &self,
+        name: &str,
+        route: impl Fn(&K) -> Result<Vec<u8>, BoxError> + Send + Sync + 'static,
+    ) -> Self {
+        let route = Arc::new(route);
+        self.through(name, None, &|topic| {
+            let route = route.clone();
+            step(move |cx, (key, value): (K, V)| {
+                let (bytes, value) = (encode(&key)?, encode(&value)?);
+                let place = bytes.as_bytes().map(|_| route(&key)).transpose();
+                let place = place.map_err(TaskError::returned)?;
+                let route = place.as_deref().map_or(Route::Any, Route::Key);
+                cx.send_to(topic, route, bytes.as_bytes(), value.as_bytes());
+                Ok(())
+            })
+        })
     }
 
     /// Keeps the latest value of each key. A null value deletes its key.
@@ -228,19 +250,23 @@ impl<K: Data, V: Data> Stream<K, V> {
         if self.rekeyed { self.repartition(name).place } else { self.place.clone() }
     }
 
-    fn through(&self, name: &str, partitions: Option<i32>) -> Self {
+    fn through(&self, name: &str, partitions: Option<i32>, write: &dyn Fn(usize) -> Step) -> Self {
         let is_null = null_test::<K>();
         let filter = step(move |cx, pair: (K, V)| {
             if cx.node().keeps_null_keys || !is_null(&pair.0) { cx.forward(pair) } else { Ok(()) }
         });
-        let place = self.place.repartition(
-            name,
-            partitions,
-            filter,
-            write::<K, V>,
-            read::<K, V>(self.keys),
-        );
-        Self::partitioned(place, self.keys)
+        let read = read::<K, V>(self.keys);
+        Self::partitioned(self.place.repartition(name, partitions, filter, write, read), self.keys)
+    }
+}
+
+impl<K: Data, V: Data> Stream<K, Option<V>> {
+    /// As [`to_table`](Self::to_table), for a table whose values lack the `Option`.
+    #[doc(hidden)]
+    pub fn changes_to_table(&self, store: impl Into<Store>) -> Table<K, V> {
+        let store = store.into();
+        let parent = self.by_key(&store.name);
+        Table::of_rows::<K, Option<V>>(&parent, store.name.clone(), &store, self.keys)
     }
 }
 
@@ -250,7 +276,7 @@ impl Place {
         name: &str,
         partitions: Option<i32>,
         filter: Step,
-        write: fn(usize, usize) -> Step,
+        write: &dyn Fn(usize) -> Step,
         read: Step,
     ) -> Self {
         let name = format!("{}-repartition", name.strip_suffix("-repartition").unwrap_or(name));
@@ -267,7 +293,7 @@ impl Place {
             return self.at(filter + 2);
         }
         let topic = self.repartition_topic(&name, partitions);
-        self.child(filter).through(topic, node("sink", write(topic, 0)), node("source", read))
+        self.child(filter).through(topic, node("sink", write(topic)), node("source", read))
     }
 }
 

@@ -82,12 +82,13 @@ pub struct JoinWindow {
     pub(super) before: i64,
     pub(super) after: i64,
     pub(super) grace: i64,
+    pub(super) is_eager: bool,
 }
 
 impl JoinWindow {
     /// The same distance in both directions.
     pub fn of(distance: Duration) -> Self {
-        Self { before: millis(distance), after: millis(distance), grace: 0 }
+        Self { before: millis(distance), after: millis(distance), grace: 0, is_eager: false }
     }
 
     /// The other stream's record may be this much older.
@@ -100,6 +101,14 @@ impl JoinWindow {
     #[must_use]
     pub fn after(self, distance: Duration) -> Self {
         Self { after: millis(distance), ..self }
+    }
+
+    /// A left or outer join emits a record without a partner at once, as Java did before KIP-633.
+    /// A later partner gives a second result.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn eager(self) -> Self {
+        Self { is_eager: true, ..self }
     }
 }
 
