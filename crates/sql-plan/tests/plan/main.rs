@@ -5,4 +5,5 @@
 mod definitions;
 mod queries;
 mod service;
+mod state;
 mod stored;

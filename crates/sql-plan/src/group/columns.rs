@@ -1,0 +1,284 @@
+//! Reads GROUP BY, HAVING and the items of a query with aggregates.
+//!
+//! Outside an aggregate, an expression may use only constants, the expressions of GROUP BY, and in
+//! SELECT the bounds of the window. Each of these becomes a reference to a field of the result.
+
+use super::check_key_type;
+use super::state::Aggregates;
+use crate::data::{Key, Row};
+use crate::relation::{Context, Relation};
+use crate::scope::BOUNDS;
+use crate::{Calculation, Field, FieldKind, Item, Scope, Settings};
+use headwater_formats::Value;
+use headwater_sql_expr::{FunctionKind, bind_aggregate};
+use headwater_sql_syntax::{Expr, ExprKind, Literal, Query, SourceKind, SqlError, SqlType};
+
+/// Planning compares each expression with all keys and aggregates, and a state holds them all.
+const FIELDS_MAX: usize = 1_000;
+
+/// The calculations of a query with aggregates.
+pub(super) struct Columns {
+    pub grouping: Grouping,
+    pub aggregates: Aggregates,
+    pub having: Option<Calculation>,
+    /// The fields of the result.
+    pub scope: Scope,
+}
+
+/// The way from an input row to its group.
+pub(super) struct Grouping {
+    pub keys: Vec<Calculation>,
+    /// The input has the same key, so equal keys already share a partition.
+    pub is_input_key: bool,
+    /// The distinct fields that the aggregates read.
+    arguments: Vec<usize>,
+}
+
+impl Grouping {
+    /// Gives the row's key and the fields for the aggregates. A key with a NULL has no group.
+    pub fn split(&self, Row(mut row): Row) -> Option<(Key, Row)> {
+        let key =
+            self.keys.iter().map(|key| Some(key.value(&row)).filter(|value| !value.is_null()));
+        let key = Key::new(key.collect::<Option<_>>()?);
+        let take = |field: &usize| row.get_mut(*field).map_or(Value::Null, std::mem::take);
+        Some((key, Row(self.arguments.iter().map(take).collect())))
+    }
+}
+
+impl Columns {
+    pub fn read(
+        cx: &Context<'_>,
+        input: &Relation,
+        query: &Query,
+        items: &mut [Item],
+    ) -> Result<Self, SqlError> {
+        let reader = Reader { cx, query, input: &input.scope };
+        let having = query.having.as_ref().map(|having| reader.resolve(having)).transpose()?;
+        let calls = reader.calls(items.iter().map(|item| &item.expr).chain(&having))?;
+        let exprs = reader.keys(&calls)?;
+
+        let (mut keys, mut result) = (Vec::new(), Fields::default());
+        for expr in &exprs {
+            let key = cx.binder.bind(&input.scope, expr)?;
+            check_key_type(expr, key.ty())?;
+            result.add(expr, key.ty());
+            keys.push(key);
+        }
+        let arguments = Arguments::of(&calls, &input.scope, cx.settings)?;
+        let mut aggregates = Aggregates(Vec::new());
+        for call in &calls {
+            let bound = bind_aggregate(call, &arguments, &cx.binder.functions)?;
+            if input.kind == SourceKind::Table && !bound.can_undo() {
+                return Err(call.error(format!(
+                    "{call} needs a stream, because it cannot take back a table's row that changes"
+                )));
+            }
+            result.add(call, bound.ty());
+            aggregates.0.push((bound, cx.binder.reporter(call)));
+        }
+        if query.window.is_some() {
+            result.add_bounds();
+        }
+
+        for item in items {
+            item.expr = result.refer(&item.expr)?;
+        }
+        let having =
+            having.map(|it| cx.binder.condition(&result.scope, &result.refer(&it)?)).transpose()?;
+        let holds = |(expr, fields): (&Expr, &Vec<usize>)| {
+            fields
+                .iter()
+                .filter_map(|field| input.scope.fields.get(*field))
+                .any(|it| it.expr() == *expr)
+        };
+        let is_input_key =
+            exprs.len() == input.keys.len() && exprs.iter().zip(&input.keys).all(holds);
+        let grouping = Grouping { keys, is_input_key, arguments: arguments.fields };
+        Ok(Self { grouping, aggregates, having, scope: result.scope })
+    }
+}
+
+/// Finds the keys and the aggregates, and refuses them in the wrong places.
+struct Reader<'a> {
+    cx: &'a Context<'a>,
+    query: &'a Query,
+    input: &'a Scope,
+}
+
+impl Reader<'_> {
+    fn is_aggregate(&self, expr: &Expr) -> bool {
+        let ExprKind::Call { name, .. } = &expr.kind else { return false };
+        self.cx.binder.functions.kind(name) == Some(FunctionKind::Aggregate)
+    }
+
+    /// The windows come after the groups, so only the finished result has their bounds.
+    fn refuse_bounds(&self, expr: &Expr) -> Result<(), SqlError> {
+        match expr.walk().find(|part| self.query.window.is_some() && bound_of(part).is_some()) {
+            Some(bound) => Err(bound.error(format!(
+                "with a WINDOW, {bound} is known only in SELECT, and there outside of aggregates"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    fn resolve(&self, expr: &Expr) -> Result<Expr, SqlError> {
+        self.refuse_bounds(expr)?;
+        self.input.resolve(expr)
+    }
+
+    /// The distinct calls of aggregates, in the order of the text.
+    fn calls<'e>(&self, exprs: impl Iterator<Item = &'e Expr>) -> Result<Vec<Expr>, SqlError> {
+        let mut calls = Vec::new();
+        for part in exprs.flat_map(Expr::walk) {
+            if let ExprKind::Call { name, .. } = &part.kind
+                && self.cx.binder.functions.kind(name).is_none()
+            {
+                let known = self.cx.binder.functions.iter().map(|function| function.name());
+                return Err(part
+                    .error(format!("there is no function {name}"))
+                    .suggest(name, known));
+            }
+            if !self.is_aggregate(part) || calls.contains(part) {
+                continue;
+            }
+            if let Some(inner) = part.walk().skip(1).find(|inner| self.is_aggregate(inner)) {
+                return Err(
+                    inner.error(format!("the aggregate {inner} cannot stand inside another"))
+                );
+            }
+            if calls.len() == FIELDS_MAX {
+                return Err(part.error(format!("a query can have at most {FIELDS_MAX} aggregates")));
+            }
+            self.refuse_bounds(part)?;
+            calls.push(part.clone());
+        }
+        Ok(calls)
+    }
+
+    /// The expressions of GROUP BY. A push query without them puts all rows in one group.
+    fn keys(&self, calls: &[Expr]) -> Result<Vec<Expr>, SqlError> {
+        let Query { group_by, from, .. } = self.query;
+        match (group_by.first(), calls.first()) {
+            (None, None) => return Err(from.name.error("WINDOW and HAVING need a GROUP BY")),
+            (Some(key), None) => {
+                return Err(
+                    key.error("GROUP BY needs an aggregate such as COUNT(*) in SELECT or HAVING")
+                );
+            }
+            (None, Some(call)) if self.cx.is_lasting => {
+                return Err(
+                    call.error(format!("{call} needs a GROUP BY, because a table needs a key"))
+                );
+            }
+            (None, Some(_)) => {
+                return Ok(vec![Expr::new(ExprKind::Literal(Literal::Boolean(true)))]);
+            }
+            (Some(_), Some(_)) => {}
+        }
+        let mut keys = Vec::new();
+        for key in group_by {
+            let key = self.resolve(key)?;
+            if let Some(call) = key.walk().find(|part| self.is_aggregate(part)) {
+                return Err(call.error(format!("GROUP BY cannot use the aggregate {call}")));
+            }
+            if keys.contains(&key) {
+                return Err(key.error(format!("GROUP BY has {key} twice")));
+            }
+            if keys.len() == FIELDS_MAX {
+                return Err(
+                    key.error(format!("GROUP BY can have at most {FIELDS_MAX} expressions"))
+                );
+            }
+            keys.push(key);
+        }
+        Ok(keys)
+    }
+}
+
+fn bound_of(expr: &Expr) -> Option<&'static str> {
+    let ExprKind::Column { name, .. } = &expr.kind else { return None };
+    BOUNDS.into_iter().find(|bound| bound == name)
+}
+
+/// The fields of the result.
+#[derive(Default)]
+struct Fields {
+    scope: Scope,
+    /// Each key and aggregate, with the reference to its field.
+    known: Vec<(Expr, Expr)>,
+    has_bounds: bool,
+}
+
+impl Fields {
+    /// The field has the expression's text as its name, so that an error can quote it.
+    fn add(&mut self, expr: &Expr, ty: &SqlType) {
+        let field =
+            Field { source: None, name: expr.to_string(), ty: ty.clone(), kind: FieldKind::Hidden };
+        self.known.push((expr.clone(), field.expr()));
+        self.scope.fields.push(field);
+    }
+
+    fn add_bounds(&mut self) {
+        self.has_bounds = true;
+        self.scope.fields.extend(BOUNDS.map(|name| Field {
+            source: None,
+            name: name.to_owned(),
+            ty: SqlType::BigInt,
+            kind: FieldKind::Bound,
+        }));
+    }
+
+    /// Rewrites an expression of the input's columns to one of the result's fields.
+    fn refer(&self, whole: &Expr) -> Result<Expr, SqlError> {
+        whole.rewrite(&mut |part| {
+            // A constant inside an expression stays one, because some functions take no other argument.
+            if matches!(part.kind, ExprKind::Literal(_)) && part != whole {
+                return Ok(None);
+            }
+            let known = self.known.iter().find(|(expr, _)| expr == part).map(|(_, field)| field.clone());
+            let bound = bound_of(part).filter(|_| self.has_bounds).map(|name| Expr::column(None, name));
+            match known.or(bound) {
+                Some(field) => Ok(Some(Expr { position: part.position, ..field })),
+                None if matches!(part.kind, ExprKind::Column { .. }) => Err(part.error(format!(
+                    "{part} can differ within a group; add it to GROUP BY, or use an aggregate of it"
+                ))),
+                None => Ok(None),
+            }
+        })
+    }
+}
+
+/// The narrow row that the aggregates read.
+struct Arguments<'a> {
+    /// The place of each value in the input's row.
+    fields: Vec<usize>,
+    input: &'a Scope,
+    settings: &'a Settings,
+}
+
+impl<'a> Arguments<'a> {
+    fn of(calls: &[Expr], input: &'a Scope, settings: &'a Settings) -> Result<Self, SqlError> {
+        let mut fields = Vec::new();
+        for part in calls.iter().flat_map(Expr::walk) {
+            if let ExprKind::Column { .. } = part.kind {
+                fields.push(input.find(part)?);
+            }
+        }
+        fields.sort_unstable();
+        fields.dedup();
+        Ok(Self { fields, input, settings })
+    }
+}
+
+impl headwater_sql_expr::Scope for Arguments<'_> {
+    fn resolve(&self, expr: &Expr) -> Result<Option<(usize, SqlType)>, SqlError> {
+        let ExprKind::Column { .. } = expr.kind else { return Ok(None) };
+        let field = self.input.find(expr)?;
+        let ty = self.input.fields.get(field).map(|field| field.ty.clone());
+        Ok(self.fields.binary_search(&field).ok().zip(ty))
+    }
+
+    fn setting(&self, name: &str) -> Option<String> {
+        self.settings.get(name).map(str::to_owned)
+    }
+}

@@ -1,0 +1,152 @@
+//! One side of a join, and the moves that bring its rows to the partitions of their partners.
+//!
+//! A producer chooses a partition by the key's bytes in the topic's format. The same key in
+//! another format lies in another partition, so each side remembers which bytes placed its rows.
+
+use crate::data::{Key, Row, Rows};
+use crate::relation::{Context, Input};
+use crate::{Calculation, Scope, Source, Windowing};
+use headwater_sql_formats::{FormatSpec, Part};
+use headwater_sql_syntax::{Expr, SourceKind, SqlError};
+use headwater_streams::{Stream, Table};
+
+/// A source, or the result of the joins so far.
+pub(super) struct Side {
+    pub content: Content,
+    pub kind: SourceKind,
+    pub scope: Scope,
+    /// For each value of the key: the expressions that equal it, the oldest first.
+    pub keys: Vec<Vec<Expr>>,
+    /// The last step was a FULL join, so each of these expressions can be NULL while the key is not.
+    pub is_full: bool,
+    pub key_format: FormatSpec,
+    pub window: Option<Windowing>,
+    /// The name of the first source.
+    pub name: String,
+    pub partitions: i32,
+    /// `None` if the keys carry the id of a schema, because one key can then have several forms.
+    placement: Option<Placement>,
+}
+
+/// The rows of a side.
+pub(super) enum Content {
+    Rows(Rows),
+    /// A join of tables. The next step reads the stores below it, and needs no further one.
+    Table(Table<Key, Row>),
+}
+
+/// The bytes that choose the partition of a key.
+#[derive(Clone)]
+pub(super) enum Placement {
+    /// The bytes of the key in this source's topic, without a window.
+    Topic(Box<Source>),
+    /// The bytes of [`Key`].
+    Internal,
+}
+
+impl PartialEq for Placement {
+    fn eq(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Topic(one), Self::Topic(other)) => one.key_format == other.key_format,
+            (Self::Internal, Self::Internal) => true,
+            _ => false,
+        }
+    }
+}
+
+impl Side {
+    pub fn new(Input { relation, source, partitions, .. }: Input) -> Self {
+        let fields = &relation.scope.fields;
+        let exprs = |holders: &Vec<usize>| {
+            holders.iter().filter_map(|index| Some(fields.get(*index)?.expr())).collect()
+        };
+        Self {
+            content: Content::Rows(relation.rows.assume_partitioned()),
+            kind: relation.kind,
+            keys: relation.keys.iter().map(exprs).collect(),
+            is_full: false,
+            scope: relation.scope,
+            key_format: relation.key_format,
+            window: relation.window,
+            name: source.name.clone(),
+            partitions,
+            placement: (!source.key_format.format.has_registry())
+                .then(|| Placement::Topic(source.into())),
+        }
+    }
+
+    pub fn placement(&self) -> Option<&Placement> {
+        self.placement.as_ref()
+    }
+
+    /// Whether the rows already have this expression as their whole key.
+    pub fn has_key(&self, expr: &Expr) -> bool {
+        let can_be_null = self.is_full && self.kind == SourceKind::Stream;
+        matches!(self.keys.as_slice(), [equals] if equals.contains(expr) && !can_be_null)
+    }
+
+    /// Gives the keys the other side's length of window, because windows match by their start.
+    pub fn take_window(&mut self, other: Option<Windowing>) {
+        let size_of = |window: Option<Windowing>| window?.size_ms();
+        let Some(size_ms) = size_of(other).filter(|size| Some(*size) != size_of(self.window))
+        else {
+            return;
+        };
+        let rows = self.rows().map(move |key: Key, row| {
+            let window = key.window.map(|(start, _)| (start, start.saturating_add(size_ms)));
+            (Key { window, ..key }, row)
+        });
+        self.content = Content::Rows(rows.assume_partitioned());
+    }
+
+    /// Sends the rows through the topic `NAME-repartition`, unless they keep their key and place.
+    pub fn move_to(
+        &mut self,
+        cx: &Context<'_>,
+        name: &str,
+        target: &Placement,
+        new_key: Option<Calculation>,
+    ) -> Result<(), SqlError> {
+        let rows = match new_key {
+            None if self.placement() == Some(target) => return Ok(()),
+            None => self.rows(),
+            Some(key) => {
+                self.stream().map(move |_, row| (Key::new(vec![key.value(&row.0)]), Some(row)))
+            }
+        };
+        self.content = Content::Rows(match target {
+            Placement::Internal => rows.repartition(name),
+            Placement::Topic(source) => {
+                let writer = source
+                    .with_layout(Part::Key, |layout| layout.writer(&cx.runtime.registry))
+                    .map_err(|error| SqlError::new(error.to_string()))?;
+                rows.repartition_by(name, move |key| {
+                    let mut bytes = Vec::new();
+                    writer.write(&key.values, &mut bytes)?;
+                    Ok(bytes)
+                })
+            }
+        });
+        self.placement = Some(target.clone());
+        Ok(())
+    }
+
+    pub fn rows(&self) -> Rows {
+        match &self.content {
+            Content::Rows(rows) => rows.clone(),
+            Content::Table(table) => table.to_stream(),
+        }
+    }
+
+    /// A record without a value takes no part in a join.
+    pub fn stream(&self) -> Stream<Key, Row> {
+        self.rows().flat_map_values(|row| row)
+    }
+
+    pub fn table(&self, cx: &Context<'_>, name: &str) -> Table<Key, Row> {
+        match &self.content {
+            Content::Rows(rows) => rows.changes_to_table(cx.store(name)),
+            Content::Table(table) => table.clone(),
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! The results and the refusals of aggregations.
+
+use super::{check, check_refusals, internal_names, plan_all};
+use headwater_formats::Value;
+
+const SALES: &str = "CREATE STREAM sales (shop STRING KEY, city STRING, n INT) WITH (%l)";
+const SHOPS: &str = "CREATE TABLE shops (shop STRING PRIMARY KEY, city STRING, n INT) WITH (%r)";
+
+fn table(select: &str) -> String {
+    format!("{SALES}; {SHOPS}; CREATE TABLE out AS SELECT {select}")
+}
+
+fn sums(window: &str, end: &str) -> String {
+    table(&format!("shop, SUM(n) FROM sales WINDOW {window} GROUP BY shop {end}"))
+}
+
+#[test]
+fn rows_without_a_whole_key_or_a_value_have_no_group() {
+    let sql =
+        table("UCASE(city), shop, COUNT(*), SUM(n) * 2 FROM sales GROUP BY shop, UCASE(city)");
+    let script = "l a=ulm,1 @5 -> a,ULM=1,2 @5
+                  l a=Ulm,2 @3 -> a,ULM=2,6 @5
+                  l a=,4 @6
+                  l ~=ulm,4 @6
+                  l a=~ @6
+                  l b=ulm, @7 -> b,ULM=1,0 @7";
+    check(&sql, script);
+}
+
+#[test]
+fn having_deletes_only_the_rows_that_it_has_admitted() {
+    let script = "l a=ulm,1 @1
+                  l b=ulm,9 @2 -> ulm=2 @2
+                  l c=ulm,-5 @3 -> ulm=~ @3
+                  l d=ulm,-5 @4";
+    check(&table("city, COUNT(*) FROM sales GROUP BY city HAVING SUM(n) > 9"), script);
+}
+
+#[test]
+fn a_changed_row_of_a_table_leaves_its_old_group() {
+    let script = "r a=ulm,1 @1 -> ulm=1,1 @1
+                  r b=ulm,2 @2 -> ulm=2,3 @2
+                  r b=ulm,5 @3 -> ulm=2,6 @3
+                  r a=hof,1 @4 -> ulm=1,5 @4 | hof=1,1 @4
+                  r a=hof,99 @5 -> hof=0,0 @5
+                  r b=,5 @6 -> ulm=0,0 @6
+                  r b=~ @7";
+    check(&table("city, COUNT(*), SUM(n) FROM shops WHERE n < 10 GROUP BY city"), script);
+}
+
+#[test]
+fn a_row_leaves_the_group_that_it_entered_even_if_the_key_is_random() {
+    let planned = plan_all(&table("UUID(), COUNT(*) FROM shops GROUP BY UUID()"));
+    let mut driver = planned.driver();
+    driver.send("r", "a", "ulm,1", 1).unwrap();
+    driver.send("r", "a", (), 2).unwrap();
+    let results = driver.read::<String, String>("OUT").unwrap();
+    assert_eq!(Vec::from_iter(results.iter().map(|it| &it.value)), ["1", "0"]);
+    assert_eq!(results[0].key, results[1].key);
+}
+
+#[test]
+fn a_window_takes_rows_until_its_grace_ends() {
+    let script = "l a=x,1 @9 -> a[0]=1 @9
+                  l b=x,1 @14 -> b[10]=1 @14
+                  l a=x,2 @0 -> a[0]=3 @9
+                  l b=x,1 @15 -> b[10]=2 @15
+                  l a=x,4 @1";
+    check(&sums("TUMBLING (SIZE 10 MILLISECONDS, GRACE PERIOD 5 MILLISECONDS)", ""), script);
+}
+
+#[test]
+fn without_grace_a_window_is_open_for_a_day_or_for_its_retention() {
+    for (retention, open_ms) in [("", 86_400_000), (", RETENTION 1 SECOND", 1_000)] {
+        let (last, start) = (open_ms - 1, open_ms - 10);
+        let script = format!(
+            "l b=x,1 @{last} -> b[{start}]=1 @{last}
+             l a=x,1 @0 -> a[0]=1 @0
+             l b=x,1 @{open_ms} -> b[{open_ms}]=1 @{open_ms}
+             l a=x,1 @0"
+        );
+        check(&sums(&format!("TUMBLING (SIZE 10 MILLISECONDS{retention})"), ""), &script);
+    }
+}
+
+#[test]
+fn hopping_windows_overlap_and_show_their_bounds() {
+    let sql = table(
+        "shop, WINDOWSTART AS first, sales.WINDOWEND - 1, COUNT(*) FROM sales
+         WINDOW HOPPING (SIZE 10 MILLISECONDS, ADVANCE BY 5 MILLISECONDS) GROUP BY shop",
+    );
+    let script = "l a=x,1 @4 -> a[0]=0,9,1 @4
+                  l a=x,1 @5 -> a[0]=0,9,2 @5 | a[5]=5,14,1 @5";
+    check(&sql, script);
+}
+
+#[test]
+fn a_row_between_two_sessions_merges_them() {
+    let script = "l a=x,1 @0 -> a[0,0]=1 @0
+                  l a=x,2 @20 -> a[20,20]=2 @20
+                  l a=x,4 @10 -> a[0,0]=~ @0 | a[20,20]=~ @20 | a[0,20]=7 @20";
+    check(&sums("SESSION (10 MILLISECONDS)", ""), script);
+}
+
+#[test]
+fn emit_final_gives_each_window_once_however_long_the_pause() {
+    let script = "l a=x,1 @1
+                  l a=x,2 @9
+                  l b=x,1 @2
+                  l b=x,1 @900000 -> a[0]=3 @9
+                  l a=x,5 @3
+                  l b=x,1 @900001
+                  l c=x,0 @900010 -> b[900000]=2 @900001";
+    check(&sums("TUMBLING (SIZE 10 MILLISECONDS)", "HAVING SUM(n) > 1 EMIT FINAL"), script);
+}
+
+#[test]
+fn emit_final_gives_no_session_that_was_merged() {
+    let script = "l a=x,1 @0
+                  l a=x,2 @8
+                  l b=x,1 @17
+                  l b=x,1 @19 -> a[0,8]=3 @8";
+    check(&sums("SESSION (10 MILLISECONDS)", "EMIT FINAL"), script);
+}
+
+#[test]
+fn a_join_feeds_an_aggregation() {
+    let sql = table(
+        "h.city, SUM(s.n * h.n) FROM sales s JOIN shops h ON s.shop = h.shop GROUP BY h.city",
+    );
+    let script = "r a=ulm,10 @1
+                  l a=x,1 @2 -> ulm=10 @2
+                  l b=x,1 @3
+                  l a=x,2 @4 -> ulm=30 @4";
+    check(&sql, script);
+}
+
+#[test]
+fn a_pull_query_reads_the_results_from_the_states() {
+    let window = "TUMBLING (SIZE 10 MILLISECONDS)";
+    let sql = table(&format!(
+        "city, AVG(n) FROM sales WINDOW {window} GROUP BY city HAVING COUNT(*) > 1"
+    ));
+    let planned = plan_all(&sql);
+    let (mut driver, store) =
+        (planned.driver(), planned.query.table_store(&planned.runtime).unwrap());
+    planned.play(&mut driver, "l a=ulm,1 @1\nl b=ulm,2 @2 -> ulm[0]=1.5 @2\nl c=ulm,7 @11");
+    driver.restart().unwrap();
+    let key = store.key(&["ulm".into()]);
+    let states = driver.windows::<Vec<u8>>(&store.name, &key).unwrap();
+    // The version, and then each aggregate's state. Later releases must read these bytes.
+    assert_eq!(states[0].2, [1, 14, 4, 8, 2, 3, 0, 4, 4, 4, 4]);
+    let rows =
+        states.iter().map(|(start, end, state)| store.row(&key, Some((*start, *end)), state, 2));
+    let rows = Vec::from_iter(rows.map(|row| row.unwrap().map(|row| row[..2].to_vec())));
+    assert_eq!(rows, [Some(vec!["ulm".into(), Value::Float64(1.5)]), None]);
+    assert!(store.is_routed);
+}
+
+#[test]
+fn stores_and_topics_keep_their_names() {
+    assert_eq!(
+        internal_names(&table("shop, COUNT(*) FROM sales GROUP BY shop")),
+        ["groups-changelog"]
+    );
+    assert_eq!(
+        internal_names(&table(
+            "city, COUNT(*) FROM sales WINDOW SESSION (1 HOUR) GROUP BY city EMIT FINAL"
+        )),
+        ["groups-changelog", "groups-repartition", "open-windows-store-changelog"]
+    );
+    assert_eq!(
+        internal_names(&table("city, COUNT(*) FROM shops GROUP BY city")),
+        ["groups-changelog", "groups-repartition", "members-changelog"]
+    );
+}
+
+#[test]
+fn wrong_aggregations_are_refused() {
+    let counts = |window| format!("shop, COUNT(*) FROM sales WINDOW {window} GROUP BY shop");
+    let many = |each: fn(usize) -> String| Vec::from_iter((0..=1_000).map(each)).join(", ");
+    let cases = [
+        ("city, COUNT(*) FROM sales GROUP BY shop", "CITY can differ"),
+        ("shop, COUNT(*) FROM sales GROUP BY shop HAVING n > 1", "N can differ"),
+        ("n + 1, n, COUNT(*) FROM sales GROUP BY n + 1", "N can differ"),
+        ("COUNT(*) FROM sales", "needs a GROUP BY"),
+        ("shop, n FROM sales WINDOW SESSION (1 HOUR)", "need a GROUP BY"),
+        ("shop, LEN(shop) FROM sales GROUP BY shop", "needs an aggregate"),
+        ("shop, COUNTT(n) FROM sales GROUP BY shop", "Did you mean COUNT"),
+        ("shop, SUM(MAX(n)) FROM sales GROUP BY shop", "inside another"),
+        ("COUNT(*) FROM sales GROUP BY 1 + SUM(n)", "cannot use the aggregate"),
+        ("shop, COUNT(*) FROM sales GROUP BY shop, sales.shop", "twice"),
+        ("COUNT(*) FROM sales GROUP BY MAP(shop := n)", "MAP"),
+        ("shop, MAX(n) FROM shops GROUP BY shop", "needs a stream"),
+        ("shop, COUNT(*) FROM shops WINDOW SESSION (1 HOUR) GROUP BY shop", "needs a stream"),
+        ("shop, COUNT(*) FROM sales GROUP BY shop EMIT FINAL", "needs a WINDOW"),
+        ("shop, MAX(WINDOWEND) FROM sales WINDOW SESSION (1 HOUR) GROUP BY shop", "only in SELECT"),
+        (
+            &counts("SESSION (1 HOUR)").replace("BY shop", "BY shop HAVING WINDOWEND > 0"),
+            "only in SELECT",
+        ),
+        (&counts("TUMBLING (SIZE 0 SECONDS)"), "between 1 millisecond and 10,000 years"),
+        (&counts("SESSION (1 HOUR, GRACE PERIOD 3660001 DAYS)"), "10,000 years"),
+        (&counts("HOPPING (SIZE 1 HOUR, ADVANCE BY 2 HOURS)"), "ADVANCE BY must"),
+        (&counts("HOPPING (SIZE 1 HOUR, ADVANCE BY 0 HOURS)"), "ADVANCE BY must"),
+        (&counts("HOPPING (SIZE 100001 SECONDS, ADVANCE BY 1 SECOND)"), "more than 100000 windows"),
+        (
+            &counts("TUMBLING (SIZE 1 HOUR, RETENTION 1 HOUR, GRACE PERIOD 1 SECOND)"),
+            "RETENTION must",
+        ),
+        (
+            &format!("ARRAY[{}] FROM sales GROUP BY n", many(|n| format!("COUNT({n})"))),
+            "at most 1000",
+        ),
+        (&format!("COUNT(*) FROM sales GROUP BY {}", many(|n| n.to_string())), "at most 1000"),
+    ]
+    .map(|(select, words)| (format!("CREATE TABLE out AS SELECT {select}"), words));
+    check_refusals(&format!("{SALES}; {SHOPS}"), &cases);
+    plan_all(&table(&counts("HOPPING (SIZE 100000 SECONDS, ADVANCE BY 1 SECOND)")));
+}
