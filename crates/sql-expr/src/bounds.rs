@@ -18,7 +18,7 @@ pub(crate) const WORK_MAX: usize = 256 << 20;
 pub(crate) const FOLD_WORK_MAX: usize = 16 << 10;
 
 /// The most parts of all types within one expression. Each nested lambda can double a type.
-pub(crate) const TYPE_PARTS_MAX: usize = 1 << 20;
+pub(crate) const TYPE_PARTS_MAX: usize = 1 << 21;
 
 /// Refuses a text of more than [`VALUE_BYTES_MAX`].
 pub(crate) fn check_bytes(count: usize) -> Result<(), EvalError> {

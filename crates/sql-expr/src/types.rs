@@ -128,7 +128,9 @@ pub(crate) fn parts_and_depth(ty: &SqlType) -> (usize, usize) {
         SqlType::Struct(fields) => {
             // A long name takes the memory of several types.
             let names: usize = fields.iter().map(|(name, _)| name.len() / 64).sum();
-            fields.iter().map(|(_, ty)| ty).fold((1 + names, 0), add)
+            // Matching the fields of two structs by name takes quadratic time.
+            let matching = fields.len().saturating_mul(fields.len()) / 1024;
+            fields.iter().map(|(_, ty)| ty).fold((1 + names + matching, 0), add)
         }
         _ => (1, 0),
     }

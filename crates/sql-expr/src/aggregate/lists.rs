@@ -123,7 +123,13 @@ impl List {
         Self { keep, limit, nulls: false, single: false }
     }
 
-    fn insert(&self, items: &mut Vec<Value>, value: &Value) -> Result<(), EvalError> {
+    /// Offers a value. `bytes` is the weight of the items, once an earlier call has computed it.
+    fn insert(
+        &self,
+        items: &mut Vec<Value>,
+        bytes: &mut Option<usize>,
+        value: &Value,
+    ) -> Result<(), EvalError> {
         let place = match self.keep {
             Keep::All | Keep::Distinct | Keep::First | Keep::Last => items.len(),
             _ => items.partition_point(|item| compare(sort_key(item), sort_key(value)).is_ge()),
@@ -136,8 +142,9 @@ impl List {
         }
         let full = items.len() >= self.limit;
         let leaves = full.then(|| if self.keep == Keep::Last { 0 } else { items.len() - 1 });
-        let stay = items.iter().enumerate().filter(|(index, _)| Some(*index) != leaves);
-        check_bytes(stay.map(|(_, item)| weight(item)).sum::<usize>() + weight(value))?;
+        let before = bytes.unwrap_or_else(|| items.iter().map(weight).sum());
+        let freed = leaves.and_then(|index| items.get(index)).map_or(0, weight);
+        check_bytes(*bytes.insert(before - freed + weight(value)))?;
         items.insert(place, value.clone());
         if let Some(index) = leaves {
             items.remove(if self.keep == Keep::Last { index } else { index + 1 });
@@ -164,15 +171,21 @@ impl Aggregate for List {
             Value::Null if !self.nulls => Ok(()),
             _ if self.keep == Keep::GreatestRows => {
                 let fields = args.iter().take(args.len() - 1).cloned().collect();
-                self.insert(items(state)?, &Value::Struct(fields))
+                self.insert(items(state)?, &mut None, &Value::Struct(fields))
             }
-            value => self.insert(items(state)?, value),
+            value => self.insert(items(state)?, &mut None, value),
         }
     }
 
     fn merge(&self, state: &mut Value, mut later: Value) -> Result<(), EvalError> {
-        let mut merged = items(state)?.clone();
-        items(&mut later)?.iter().try_for_each(|value| self.insert(&mut merged, value))?;
+        let (mut merged, mut bytes) = (items(state)?.clone(), None);
+        if merged.is_empty() {
+            *state = later;
+            return Ok(());
+        }
+        items(&mut later)?
+            .iter()
+            .try_for_each(|value| self.insert(&mut merged, &mut bytes, value))?;
         *state = Value::Array(merged);
         Ok(())
     }

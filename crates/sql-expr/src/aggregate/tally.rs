@@ -62,6 +62,10 @@ impl Aggregate for Tally {
     }
 
     fn merge(&self, state: &mut Value, mut later: Value) -> Result<(), EvalError> {
+        if *state == self.init() {
+            *state = later;
+            return Ok(());
+        }
         let (counts, more) = parts(&mut later)?;
         let others = parts(state)?.1;
         *others = others.saturating_add(*more);

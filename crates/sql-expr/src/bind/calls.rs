@@ -118,6 +118,7 @@ impl<'a> Binder<'a> {
         let choice = choose(function, &given.collect::<Vec<_>>())?;
         let mut args = Vec::with_capacity(bound.len());
         for ((arg, passing), expr) in bound.into_iter().zip(&choice.args).zip(exprs) {
+            passing.ty.as_ref().map_or(Ok(()), |ty| self.count_parts(ty, 1))?;
             let arg = if let Some(ty) = &passing.ty { arg.convert(ty) } else { arg };
             if passing.constant && arg.as_constant().is_none() {
                 let name = function.name();

@@ -96,11 +96,7 @@ impl<'a> Binder<'a> {
     }
 
     fn finish(&mut self, mut bound: Bound, varying_before: usize) -> Result<Bound, SqlError> {
-        let (parts, depth) = bound.ty().map_or((0, 0), types::parts_and_depth);
-        self.type_parts += parts;
-        if self.type_parts > TYPE_PARTS_MAX || depth > VALUE_DEPTH_MAX {
-            return Err(SqlError::new("The types in this expression are too large."));
-        }
+        bound.ty().map_or(Ok(()), |ty| self.count_parts(ty, 1))?;
         if self.varying == varying_before {
             // A constructor is as large as its parts, which it replaces.
             let collects = matches!(bound.node, Node::Array(_) | Node::Map(_) | Node::Struct(_));
@@ -108,6 +104,16 @@ impl<'a> Binder<'a> {
             self.varying += usize::from(bound.as_constant().is_none());
         }
         Ok(bound)
+    }
+
+    /// Counts copies of a type against the bounds on types.
+    fn count_parts(&mut self, ty: &SqlType, copies: usize) -> Result<(), SqlError> {
+        let (parts, depth) = types::parts_and_depth(ty);
+        self.type_parts = self.type_parts.saturating_add(parts.saturating_mul(copies));
+        if self.type_parts > TYPE_PARTS_MAX || depth > VALUE_DEPTH_MAX {
+            return Err(too_large());
+        }
+        Ok(())
     }
 
     /// Each arm is one call, to keep the frame small: this function recurses once a level.
@@ -244,4 +250,8 @@ fn mismatch(expr: &Expr, expected: &str, found: Option<&SqlType>) -> SqlError {
 
 fn untyped_null(expr: &Expr) -> SqlError {
     expr.error("This NULL needs a type. Write it as CAST(NULL AS type).")
+}
+
+fn too_large() -> SqlError {
+    SqlError::new("The types in this expression are too large.")
 }

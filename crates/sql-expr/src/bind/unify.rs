@@ -6,7 +6,7 @@
 use headwater_formats::{Decimal, Value};
 use headwater_sql_syntax::{DECIMAL_DIGITS_MAX, Expr, SqlError, SqlType};
 
-use super::{Binder, Bound, mismatch};
+use super::{Binder, Bound, mismatch, too_large};
 use crate::bounds::TYPE_PARTS_MAX;
 use crate::cast::{cast, parse_boolean};
 use crate::eval::Node;
@@ -36,11 +36,8 @@ impl Binder<'_> {
             let Some(ty) = bound.ty() else { continue };
             let so_far = shared.as_ref().unwrap_or(ty);
             // Each expression gets a copy of the shared type, and fields for all of its parts.
-            self.type_parts += parts_and_depth(so_far).0;
-            if self.type_parts > TYPE_PARTS_MAX
-                || parts_and_depth(so_far).0 * all.len() > TYPE_PARTS_MAX
-            {
-                return Err(SqlError::new("The types in this expression are too large."));
+            if parts_and_depth(so_far).0.saturating_mul(all.len()) > TYPE_PARTS_MAX {
+                return Err(too_large());
             }
             let wider = match bound.as_constant() {
                 Some(value) => adapt(so_far, ty, value),
@@ -52,6 +49,7 @@ impl Binder<'_> {
         let ty = shared.ok_or_else(|| {
             SqlError::new(format!("{need} that has a type. A NULL gets one by CAST(NULL AS type)."))
         })?;
+        self.count_parts(&ty, all.len())?;
         Ok((all.into_iter().map(|(_, bound)| bound.convert(&ty).node).collect(), ty))
     }
 }

@@ -248,8 +248,8 @@ fn case<'a>(
 fn convert<'a>((value, from, to): &(Node, SqlType, SqlType), env: Env<'a, '_>) -> Outcome<'a> {
     let value = value.eval(env)?;
     env.read(&value)?;
-    if let Value::Array(_) | Value::Map(_) = *value {
-        // Each item may gain fields or their names, so the cost must be known before it is paid.
+    if let Value::Array(_) | Value::Map(_) | Value::Struct(_) = *value {
+        // Each item may gain fields or their names, so the charge comes before the conversion.
         let parts = |ty| crate::types::parts_and_depth(ty).0;
         env.charge(weight(&value).saturating_mul(parts(to).max(parts(from)) / 16))?;
     }

@@ -6,7 +6,8 @@ use headwater_sql_syntax::{SqlError, SqlType};
 
 use super::signature::{Count, Parameter, Pattern};
 use super::{Body, Function, Signature};
-use crate::types::{as_decimal, common, field, rank};
+use crate::bounds::TYPE_PARTS_MAX;
+use crate::types::{as_decimal, common, field, parts_and_depth, rank};
 
 /// The type of an argument.
 #[derive(Clone, Copy)]
@@ -37,7 +38,7 @@ const WIDENING_COST: u32 = 4;
 pub(crate) fn choose<'f>(function: &'f Function, given: &[Given]) -> Result<Choice<'f>, SqlError> {
     let fits = function.overloads.iter().filter_map(|(signature, body)| {
         let parameters = spread(signature, given.len())?;
-        let mut fit = Fit::default();
+        let mut fit = Fit { arguments: given.len(), ..Fit::default() };
         for (parameter, given) in parameters.iter().zip(given) {
             match (&parameter.pattern, given) {
                 (Pattern::Unit, Given::Unit) => {}
@@ -104,6 +105,7 @@ fn spread(signature: &Signature, count: usize) -> Option<Vec<&Parameter>> {
 /// The facts that the arguments so far give about one signature.
 #[derive(Default)]
 struct Fit {
+    arguments: usize,
     cost: u32,
     generics: BTreeMap<char, SqlType>,
     first_decimal: Option<SqlType>,
@@ -125,6 +127,10 @@ impl Fit {
                 let known = self.generics.entry(*letter).or_insert_with(|| ty.clone());
                 self.cost += if known == ty { GENERIC_COST } else { WIDENING_COST };
                 *known = common(known, ty)?;
+                // Each argument gets a copy of this type, and structs can add fields to it.
+                if parts_and_depth(known).0.saturating_mul(self.arguments) > TYPE_PARTS_MAX {
+                    return None;
+                }
             }
             (Pattern::Array(item), SqlType::Array(ty)) => self.add(item, ty)?,
             (Pattern::Map(key, value), SqlType::Map(key_ty, value_ty)) => {

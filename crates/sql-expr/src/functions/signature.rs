@@ -150,7 +150,8 @@ impl<'a> Reader<'a> {
             "INT" => Pattern::Exact(Integer),
             "VARCHAR" => Pattern::Exact(String),
             "DECIMAL" if self.eat("(") => {
-                let digits = |r: &mut Self| r.word().parse::<u32>().map_err(|_| "a number".to_owned());
+                let digits =
+                    |r: &mut Self| r.word().parse::<u32>().map_err(|_| "a number".to_owned());
                 match self.list(")", digits)?[..] {
                     [precision, scale] if precision >= scale.max(1) => {
                         Pattern::Exact(Decimal { precision, scale })

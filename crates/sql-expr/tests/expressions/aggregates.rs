@@ -1,0 +1,167 @@
+//! Aggregates: adding, taking back and merging.
+
+use headwater_formats::Value;
+use headwater_sql_expr::{BoundAggregate, EvalError, Scope, bind_aggregate};
+use headwater_sql_syntax::{Column, Expr, SqlError, SqlType};
+
+use crate::{FUNCTIONS, check_with, expr, shown, ty, value};
+
+/// Rows of one column `X`, in a statement that limits `COLLECT_SET` to two values.
+struct OneColumn(SqlType);
+
+impl Scope for OneColumn {
+    fn resolve(&self, expr: &Expr) -> Result<Option<(usize, SqlType)>, SqlError> {
+        vec![Column::value("X", self.0.clone())].resolve(expr)
+    }
+
+    fn setting(&self, name: &str) -> Option<String> {
+        (name == "ksql.functions.collect_set.limit").then(|| "2".to_owned())
+    }
+}
+
+fn bound(call: &str, column: &str) -> Result<BoundAggregate, SqlError> {
+    bind_aggregate(&expr(call), &OneColumn(ty(column)), &FUNCTIONS)
+}
+
+fn state_of(call: &BoundAggregate, values: &[Value]) -> Result<Value, EvalError> {
+    let mut state = call.init();
+    values.chunks(1).try_for_each(|row| call.add(&mut state, row)).map(|()| state)
+}
+
+/// Runs `call | type | value; value`. Two sessions that split the values must give the same result,
+/// and so must a table that had one more row.
+fn run(line: &str) -> String {
+    let [call, column, values] = line.split('|').collect::<Vec<_>>()[..] else { panic!("{line}") };
+    let values: Vec<_> = values.split(';').map(|text| value(text, &ty(column))).collect();
+    let call = match bound(call, column) {
+        Ok(call) => call,
+        Err(error) => return format!("refused: {error}"),
+    };
+    let result = |state: &Value| match call.result(state).unwrap() {
+        Value::Float64(number) => format!("DOUBLE {number:.4}"),
+        other => shown(&other, call.ty()),
+    };
+    let mut state = match state_of(&call, &values) {
+        Ok(state) => state,
+        Err(error) => return format!("failed: {error}"),
+    };
+    let whole = result(&state);
+    for split in 0..=values.len() {
+        let mut merged = state_of(&call, &values[..split]).unwrap();
+        call.merge(&mut merged, state_of(&call, &values[split..]).unwrap()).unwrap();
+        assert_eq!(result(&merged), whole, "{line}, merged at {split}");
+    }
+    for rows in (0..values.len()).rev().filter(|_| call.can_undo()) {
+        call.undo(&mut state, &values[rows..]).unwrap();
+        let expected = result(&state_of(&call, &values[..rows]).unwrap());
+        assert_eq!(result(&state), expected, "{line}, back at {rows}");
+    }
+    whole
+}
+
+#[test]
+fn numbers() {
+    let table = "count(*) | INT | 4; NULL ==> BIGINT 2
+         count(x) | INT | 4; NULL ==> BIGINT 1
+         count(8 / x) | INT | 4; 0 ==> BIGINT 1
+         sum(x) | INT | 2147483647; NULL; 1 ==> INTEGER -2147483648
+         sum(x) | DECIMAL(3, 1) | NULL ==> DECIMAL(3, 1) 0.0
+         sum(x) | DECIMAL(3, 1) | 60; 0.5 ==> DECIMAL(3, 1) 60.5
+         sum(x) | DECIMAL(3, 1) | 60; 40 ==> failed: too large
+         sum(x) | STRING | 'a' ==> refused: does not take
+         sum(sum(x)) | INT | 1 ==> refused: not allowed here
+         sum_list(x) | ARRAY<BIGINT> | ARRAY[1, NULL]; NULL; ARRAY[2, 3] ==> BIGINT 6
+         avg(x) | BIGINT | 9000000000000000000; 9000000000000000000 ==> DOUBLE 9000000000000000000.0000
+         avg(x) | DOUBLE | 1; NULL; 2 ==> DOUBLE 1.5000
+         min(x) | STRING | NULL; 'b'; 'a'; 'c' ==> STRING a
+         max(x) | DATE | '2031'; '2032'; NULL ==> DATE 2032-01-01
+         max(x) | ARRAY<INT> | NULL ==> refused: no order
+         stddev_sample(x) | INT | 2; 4; NULL; 4; 10 ==> DOUBLE 3.4641
+         stddev_samp(x) | BIGINT | 5000000002; 5000000004; 5000000009 ==> DOUBLE 13.0000
+         correlation(x, x * x) | INT | 1; 2; NULL; 3 ==> DOUBLE 0.9897
+         correlation(x, 1) | INT | 1; 2 ==> DOUBLE NaN";
+    check_with(table, &run);
+}
+
+#[test]
+fn collections() {
+    let table = "collect_list(x) | INT | 4; NULL; 4 ==> ARRAY<INTEGER> [4, null, 4]
+         collect_set(x) | INT | 4; 4; 5; 6 ==> ARRAY<INTEGER> [4, 5]
+         earliest_by_offset(x) | INT | NULL; 4; 5 ==> INTEGER 4
+         earliest_by_offset(x, 2, false) | INT | NULL; 4; 5 ==> ARRAY<INTEGER> [null, 4]
+         latest_by_offset(x, false) | INT | 4; NULL ==> INTEGER null
+         latest_by_offset(x, 2) | INT | 4; 5; 6; NULL ==> ARRAY<INTEGER> [5, 6]
+         latest_by_offset(x, x) | INT | 4 ==> refused: must be a constant
+         topk(x, 3) | INT | 4; 9; NULL; 1; 9; 5 ==> ARRAY<INTEGER> [9, 9, 5]
+         topkdistinct(x, 3) | INT | 4; 9; 1; 9; 5 ==> ARRAY<INTEGER> [9, 5, 4]
+         topk(x / 10, x, 2) | INT | 11; 12; 25 ==> ARRAY<STRUCT<`sort_col` INTEGER, `col0` INTEGER>> [Struct{sort_col=2,col0=25}, Struct{sort_col=1,col0=11}]
+         topk(x, 0) | INT | 4 ==> refused: between 1 and
+         histogram(x) | STRING | 'a'; 'b'; NULL; 'a' ==> MAP<STRING, BIGINT> {a=2, b=1}
+         attr(x) | INT | 4; 4 ==> INTEGER 4
+         attr(x) | INT | 4; NULL; 4 ==> INTEGER null
+         count_distinct(x) | STRING | 'a'; ''; NULL; 'a' ==> BIGINT 2
+         count_distinct(x) | MAP<INT, INT> | MAP(1 := 2, 3 := 4); MAP(3 := 4, 1 := 2); MAP(2 := 1) ==> BIGINT 2";
+    check_with(table, &run);
+}
+
+fn series(range: std::ops::Range<i32>) -> Vec<Value> {
+    range.map(Value::Int32).collect()
+}
+
+#[test]
+fn collections_stop_at_a_thousand_values() {
+    for call in ["collect_list(x)", "histogram(CAST(x AS STRING))"] {
+        let call = bound(call, "INT").unwrap();
+        match call.result(&state_of(&call, &series(0..1001)).unwrap()).unwrap() {
+            Value::Array(items) => assert_eq!(items, series(0..1000)),
+            Value::Map(entries) => assert_eq!(entries.len(), 1000),
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+#[test]
+fn a_list_of_large_values_refuses_to_grow() {
+    let call = bound("collect_list(x)", "STRING").unwrap();
+    let row = [Value::from("x".repeat(6 << 20))];
+    let mut state = state_of(&call, &[row[0].clone(), row[0].clone()]).unwrap();
+    assert!(call.add(&mut state, &row).unwrap_err().to_string().contains("bytes"));
+    assert!(matches!(state, Value::Array(items) if items.len() == 2));
+}
+
+#[test]
+fn count_distinct_estimates_many_values_in_a_small_state() {
+    let call = bound("count_distinct(x)", "INT").unwrap();
+    let count = |state: &Value| call.result(state).unwrap().as_i64().unwrap();
+    let few = state_of(&call, &series(0..2047)).unwrap();
+    assert_eq!(count(&few), 2047);
+    let mut many = state_of(&call, &series(1000..20_000)).unwrap();
+    call.merge(&mut many, few).unwrap();
+    assert!((19_500..20_500).contains(&count(&many)), "{}", count(&many));
+    series(0..100_000).chunks(1).for_each(|row| call.add(&mut many, row).unwrap());
+    assert!((97_500..102_500).contains(&count(&many)), "{}", count(&many));
+    assert!(matches!(many, Value::Bytes(bytes) if bytes.len() == 16 << 10));
+}
+
+/// Stores hold these states, so a release must not change them.
+#[test]
+fn states_keep_their_shapes() {
+    let state = |call: &str| {
+        let call = bound(call, "INT").unwrap();
+        if call.ty() != &SqlType::Integer {
+            assert!(call.add(&mut Value::Boolean(true), &[3.into()]).is_err());
+        }
+        format!("{:?}", state_of(&call, &[3.into()]).unwrap())
+    };
+    let table = r#"count(x) ==> Int64(1)
+         sum(x) ==> Int32(3)
+         min(x) ==> Int32(3)
+         avg(x) ==> Struct([Decimal(3e0), Int64(1)])
+         stddev_sample(x) ==> Struct([Float64(1.0), Float64(3.0), Float64(0.0)])
+         correlation(x, 2) ==> Struct([Float64(1.0), Float64(3.0), Float64(2.0), Float64(9.0), Float64(4.0), Float64(6.0)])
+         latest_by_offset(x) ==> Array([Int32(3)])
+         attr(x) ==> Struct([Map([(Int32(3), Int64(1))]), Int64(0)])
+         count_distinct(x) ==> Bytes(b"\xb7\x03\x91\xd5\x19u\x1a\x15")
+         count_distinct('a longer text') ==> Bytes(b"\x07D\xa5\xe1\x0fZ\xb8\x97")"#;
+    check_with(table, &state);
+}
