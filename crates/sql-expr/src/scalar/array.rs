@@ -14,7 +14,7 @@ pub(super) fn register(f: &mut Functions) {
     let array = Category::Array;
     f.define("ARRAY_LENGTH", array, "Counts the items of an array.")
         .scalar("(array ARRAY<T>) -> INT", |a| Ok(count(a.array(0)?.len())));
-    f.define("ARRAY_CONTAINS", array, "Tells whether an array holds a value.")
+    f.define("ARRAY_CONTAINS", array, "Tells whether an array holds a value, which may be NULL.")
         .scalar("(array ARRAY<T>?, value T?) -> BOOLEAN", |a| {
             Ok(a.array(0).is_ok_and(|items| items.iter().any(|it| equal(it, a.get(1)))).into())
         });
@@ -22,14 +22,12 @@ pub(super) fn register(f: &mut Functions) {
         .scalar("(array ARRAY<T>) -> T", |a| Ok(extreme(a.array(0)?.iter(), Ordering::Greater)));
     f.define("ARRAY_MIN", array, "Returns the smallest item that is not NULL.")
         .scalar("(array ARRAY<T>) -> T", |a| Ok(extreme(a.array(0)?.iter(), Ordering::Less)));
-    f.define("ARRAY_REMOVE", array, "Removes all items that equal a value.").scalar(
-        "(array ARRAY<T>, value T?) -> ARRAY<T>",
-        |a| {
+    f.define("ARRAY_REMOVE", array, "Removes all items that equal a value, which may be NULL.")
+        .scalar("(array ARRAY<T>, value T?) -> ARRAY<T>", |a| {
             Ok(Value::Array(
                 a.array(0)?.iter().filter(|it| !equal(it, a.get(1))).cloned().collect(),
             ))
-        },
-    );
+        });
     f.define("ARRAY_CONCAT", array, "Appends the second array to the first; NULL counts as empty.")
         .scalar("(first ARRAY<T>?, second ARRAY<T>?) -> ARRAY<T>", |a| {
             if a.iter().all(Value::is_null) {
@@ -65,7 +63,7 @@ pub(super) fn register(f: &mut Functions) {
     f.define(
         "SLICE",
         array,
-        "Returns the items between two positions, both included; 1 is the first and -1 the last.",
+        "Returns the items between two positions, both included; -1 is the last, and NULL an open end.",
     )
     .scalar("(array ARRAY<T>, from INT?, to INT?) -> ARRAY<T>", |a| {
         let items = a.array(0)?;

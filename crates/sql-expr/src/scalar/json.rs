@@ -59,7 +59,7 @@ pub(super) fn register(f: &mut Functions) {
         .scalar("(json STRING) -> MAP<STRING, STRING>", |a| records(a, |it| it.value()));
     f.define("JSON_CONCAT", json, "Merges JSON objects, or else joins JSON values to one array.")
         .scalar("(first STRING, others STRING...) -> STRING", concat);
-    f.define("TO_JSON_STRING", json, "Writes a value as JSON.").prepared(
+    f.define("TO_JSON_STRING", json, "Writes a value as JSON, and NULL as `null`.").prepared(
         "(value ANY?) -> STRING",
         |call| {
             let ty = call.ty(0).cloned().unwrap_or(SqlType::String);

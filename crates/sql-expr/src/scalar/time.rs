@@ -31,13 +31,13 @@ const WITH_PATTERN: [(&str, &str, WithPattern, &str); 10] = [
         "PARSE_DATE",
         "(text STRING, pattern STRING) -> DATE",
         |a, pattern, _| {
-            let parsed = pattern.parse(a.str(0)?)?;
+            let (parsed, _) = pattern.parse_start(a.str(0)?)?;
             if parsed.has_time() {
                 return Err("the pattern has a time of day; use PARSE_TIMESTAMP".into());
             }
             Ok(Value::Date(days(parsed.local_millis()?)?))
         },
-        "Reads a date.",
+        "Reads the date at the start of a text, and ignores the rest.",
     ),
     (
         "PARSE_TIME",
@@ -67,7 +67,7 @@ const WITH_PATTERN: [(&str, &str, WithPattern, &str); 10] = [
         "STRINGTODATE",
         "(text STRING, pattern STRING) -> INT",
         |a, pattern, _| Ok(days(pattern.parse(a.str(0)?)?.local_millis()?)?.into()),
-        "Works as PARSE_DATE, and returns days since 1970.",
+        "Reads a whole text as a date, and returns the days since 1970.",
     ),
     (
         "TIMESTAMPTOSTRING",

@@ -20,13 +20,26 @@ pub(in crate::scalar) struct Parsed {
 
 impl TimePattern {
     pub(in crate::scalar) fn parse(&self, text: &str) -> Result<Parsed, String> {
-        let (mut parsed, mut rest) = (Parsed::default(), text);
-        if parsed.read_all(&self.0, &mut rest).is_some() && rest.is_empty() {
-            return Ok(parsed);
+        match self.parse_start(text)? {
+            (parsed, "") => Ok(parsed),
+            (_, rest) => Err(misfit(text, rest)),
         }
-        let place = text.chars().count() - rest.chars().count() + 1;
-        Err(format!("the text does not fit the time pattern at character {place}"))
     }
+
+    /// Reads the start of a text, and returns the rest.
+    pub(in crate::scalar) fn parse_start<'a>(
+        &self,
+        text: &'a str,
+    ) -> Result<(Parsed, &'a str), String> {
+        let (mut parsed, mut rest) = (Parsed::default(), text);
+        parsed.read_all(&self.0, &mut rest).ok_or_else(|| misfit(text, rest))?;
+        Ok((parsed, rest))
+    }
+}
+
+fn misfit(text: &str, rest: &str) -> String {
+    let place = text.chars().count() - rest.chars().count() + 1;
+    format!("the text does not fit the time pattern at character {place}")
 }
 
 impl Parsed {
@@ -47,7 +60,8 @@ impl Parsed {
                 let text = negative.unwrap_or(text);
                 // In `yyyyMMdd` the year leaves four digits to the fields after it.
                 let reserved: usize = later.iter().map_while(fixed_digits).sum();
-                let found = text.bytes().take_while(u8::is_ascii_digit).count();
+                let found =
+                    text.bytes().take(max + reserved).take_while(u8::is_ascii_digit).count();
                 let (number, rest) = digits(text, found.saturating_sub(reserved).clamp(min, max))?;
                 (field, (if negative.is_some() { -number } else { number }, rest))
             }

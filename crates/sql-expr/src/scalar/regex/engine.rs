@@ -3,14 +3,19 @@
 //! The bounds count steps and not time, so a row has the same result on every server.
 
 use crate::EvalError;
-use fancy_regex::{Captures, Error, Regex, RegexBuilder, RuntimeError};
+use fancy_regex::{
+    Assertion, Captures, Error, Expr, LookAround, Regex, RegexBuilder, RuntimeError,
+};
 use std::sync::OnceLock;
 
 /// The most bytes of a pattern.
 const PATTERN_BYTES_MAX: usize = 4096;
 
-/// The most bytes of each automaton of a pattern, and of its cache.
-const AUTOMATON_BYTES_MAX: usize = 1 << 20;
+/// The most bytes of the automata of a pattern, and of their caches.
+const AUTOMATA_BYTES_MAX: usize = 1 << 20;
+
+/// A pattern that backtracks has many automata. Each may have this many bytes beyond its share.
+const AUTOMATON_BYTES_BASE: usize = 4 << 10;
 
 /// The most instructions of a pattern that backtracks.
 const INSTRUCTIONS_MAX: usize = 10_000;
@@ -31,6 +36,7 @@ pub(super) struct Pattern {
     first: Regex,
     /// The same pattern with the further bounds of [`BACKTRACKS`].
     further: [OnceLock<Result<Regex, String>>; BACKTRACKS.len() - 1],
+    automaton_bytes: usize,
     looks_ahead: bool,
 }
 
@@ -39,10 +45,19 @@ impl Pattern {
         if pattern.len() > PATTERN_BYTES_MAX {
             return Err(format!("a regular expression may have {PATTERN_BYTES_MAX} bytes at most"));
         }
+        let pattern = translate(pattern)?;
+        let tree = Expr::parse_tree(&pattern).map_err(refusal)?.expr;
+        // Only counts such as `{9}` and classes such as `\p{L}` make an automaton large.
+        let large = pattern.matches('{').count().max(1);
+        let shares = if tree.has_descendant_or_self(backtracks) { large } else { 1 };
+        let automaton_bytes = AUTOMATON_BYTES_BASE + AUTOMATA_BYTES_MAX / shares;
         Ok(Self {
-            first: compile(&translate(pattern)?, BACKTRACKS[0])?,
+            first: compile(&pattern, BACKTRACKS[0], automaton_bytes)?,
             further: Default::default(),
-            looks_ahead: ["(?=", "(?!"].iter().any(|it| pattern.contains(it)),
+            automaton_bytes,
+            looks_ahead: tree.has_descendant_or_self(|it| {
+                matches!(it, Expr::LookAround(_, LookAround::LookAhead | LookAround::LookAheadNeg))
+            }),
         })
     }
 
@@ -95,24 +110,45 @@ impl Pattern {
             let Some((cell, bound)) = further.next().filter(|_| *wasted < BACKTRACKS_MAX) else {
                 break;
             };
-            let compiled = cell.get_or_init(|| compile(self.first.as_str(), bound));
+            let compiled =
+                cell.get_or_init(|| compile(self.first.as_str(), bound, self.automaton_bytes));
             regex = compiled.as_ref().map_err(String::as_str)?;
         }
         Err("the regular expression backtracks too much on this text".into())
     }
 }
 
-fn compile(pattern: &str, backtracks: usize) -> Result<Regex, String> {
-    let built = RegexBuilder::new(pattern)
+/// Whether a part is more than an automaton can match.
+fn backtracks(part: &Expr) -> bool {
+    !matches!(
+        part,
+        Expr::Empty
+            | Expr::Any { .. }
+            | Expr::Literal { .. }
+            | Expr::Delegate { .. }
+            | Expr::Concat(_)
+            | Expr::Alt(_)
+            | Expr::Group(_)
+            | Expr::Repeat { .. }
+            | Expr::Assertion(Assertion::StartText | Assertion::EndText)
+    )
+}
+
+fn compile(pattern: &str, backtracks: usize, automaton_bytes: usize) -> Result<Regex, String> {
+    RegexBuilder::new(pattern)
         .backtrack_limit(backtracks)
-        .delegate_size_limit(AUTOMATON_BYTES_MAX)
-        .delegate_dfa_size_limit(AUTOMATON_BYTES_MAX)
+        .delegate_size_limit(automaton_bytes)
+        .delegate_dfa_size_limit(automaton_bytes)
         .max_prog_size(INSTRUCTIONS_MAX)
-        .build();
-    built.map_err(|error| match error {
+        .build()
+        .map_err(refusal)
+}
+
+fn refusal(error: Error) -> String {
+    match error {
         Error::ParseError(_, reason) => format!("the regular expression is not valid: {reason}"),
         _ => "the regular expression is too large, or has a part that is not supported".into(),
-    })
+    }
 }
 
 /// Rewrites the syntax to which the two engines give different meanings.

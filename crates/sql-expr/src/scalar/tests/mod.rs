@@ -68,8 +68,8 @@ fn each_row_gets_its_own_uuid() {
 #[test]
 fn no_function_panics_on_extreme_arguments() {
     let samples = |ty: &str| -> &[&str] {
-        match ty.trim_end_matches('?') {
-            "INT" | "INTEGER" => &["-2147483647 - 1", "-1", "0", "2", "2147483647"],
+        match ty {
+            "INT" => &["-2147483647 - 1", "-1", "0", "2", "2147483647"],
             "BIGINT" => &["-9223372036854775807 - 1", "9223372036854775807"],
             "DOUBLE" => &["LN(-1)", "LN(0)", "1.7e308", "4.9e-324"],
             "DECIMAL" => &["-0.5", "99999999999999999999999999999999999999999.9"],
