@@ -1,8 +1,9 @@
 //! The formats and their options. The catalogue stores a [`FormatSpec`], so its serde names stay.
 
 use crate::Error;
-use headwater_formats::ProtobufNulls;
+use headwater_formats::{ProtobufNulls, Value};
 use headwater_schemas::SchemaType;
+use headwater_sql_syntax::SqlType;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
@@ -243,12 +244,46 @@ impl FormatSpec {
         columns_count == 1 && self.format.allows_wrap(false) && !self.wrap.unwrap_or(default)
     }
 
+    /// Changes `value` to the value that a reader finds after a write. Only Protobuf changes
+    /// anything: a null list is empty, and without a form of nulls a null scalar is zero.
+    pub fn fill_nulls(&self, value: &mut Value, ty: &SqlType) {
+        match (&mut *value, ty) {
+            _ if !self.format.is_protobuf() => {}
+            (Value::Null, SqlType::Array(_)) => *value = Value::Array(Vec::new()),
+            (Value::Null, SqlType::Map(..)) => *value = Value::Map(Vec::new()),
+            (Value::Null, _) if self.nulls.is_none() => *value = zero(ty),
+            (Value::Array(items), SqlType::Array(ty)) => {
+                items.iter_mut().for_each(|item| self.fill_nulls(item, ty));
+            }
+            (Value::Map(entries), SqlType::Map(_, ty)) => {
+                entries.iter_mut().for_each(|(_, value)| self.fill_nulls(value, ty));
+            }
+            (Value::Struct(values), SqlType::Struct(fields)) => {
+                values.iter_mut().zip(fields).for_each(|(it, (_, ty))| self.fill_nulls(it, ty));
+            }
+            _ => {}
+        }
+    }
+
     pub(crate) fn protobuf_nulls(&self) -> ProtobufNulls {
         match self.nulls {
             None => ProtobufNulls::Zero,
             Some(NullForm::Optional) => ProtobufNulls::Optional,
             Some(NullForm::Wrapper) => ProtobufNulls::Wrapper,
         }
+    }
+}
+
+/// Protobuf's value of a missing field. The other types are messages, which can be null.
+fn zero(ty: &SqlType) -> Value {
+    match ty {
+        SqlType::Boolean => Value::Boolean(false),
+        SqlType::Integer => Value::Int32(0),
+        SqlType::BigInt => Value::Int64(0),
+        SqlType::Double => Value::Float64(0.0),
+        SqlType::String => "".into(),
+        SqlType::Bytes => Value::Bytes(bytes::Bytes::new()),
+        _ => Value::Null,
     }
 }
 

@@ -7,6 +7,7 @@ use headwater_sql_syntax::SqlType;
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 use proptest::sample::Index;
+use proptest::strategy::ValueTree;
 use proptest::test_runner::{Config, TestRunner};
 
 const FLAT: &str = "a STRING, b BOOLEAN, c INT, d BIGINT, e DOUBLE, f DECIMAL(12,3), g BYTES, \
@@ -90,6 +91,24 @@ fn a_bare_key_of_each_type_survives_the_formats_with_schemas() {
             let keys = Topic::keys(format, column);
             let row = [value(&keys.columns[0].ty).new_tree(&mut runner).unwrap().current()];
             assert_eq!(keys.row(keys.bytes(&row)), row, "{format} {column}");
+        }
+    }
+}
+
+#[test]
+fn filling_nulls_gives_the_row_that_protobuf_reads_back() {
+    let mut runner = TestRunner::deterministic();
+    for nulls in [None, Some(NullForm::Optional), Some(NullForm::Wrapper)] {
+        let mut topic = Topic::values(Format::ProtobufNosr, &format!("{FLAT}, {NESTED}"));
+        topic.spec.nulls = nulls;
+        let rows = row(topic.columns.iter().map(|it| &it.ty));
+        let mut rows =
+            Vec::from_iter((0..5).map(|_| rows.new_tree(&mut runner).unwrap().current()));
+        rows.push(vec![Value::Null; topic.columns.len()]);
+        for mut row in rows {
+            let read = topic.row(topic.bytes(&row));
+            row.iter_mut().zip(&topic.columns).for_each(|(it, c)| topic.spec.fill_nulls(it, &c.ty));
+            assert_eq!(read, row, "{nulls:?}");
         }
     }
 }
