@@ -9,9 +9,9 @@ use crate::source::columns_text;
 use crate::write::write;
 use crate::{Runtime, Settings, Source};
 use headwater_formats::Value;
-use headwater_sql_formats::Part;
+use headwater_sql_formats::{FormatSpec, Part};
 use headwater_sql_syntax::{
-    self as ast, Column, Identifier, SqlError, Statement, Types, parse_statement,
+    self as ast, Column, Identifier, Role, SqlError, Statement, Types, parse_statement,
 };
 use headwater_streams::Topology;
 use serde::{Deserialize, Serialize};
@@ -72,7 +72,8 @@ impl Query {
         Ok(TableStore {
             name: stored.name.clone(),
             is_routed: stored.is_routed,
-            columns_count: self.sink.columns.len(),
+            columns: self.sink.columns.clone(),
+            value_format: self.sink.value_format.clone(),
             stored,
         })
     }
@@ -147,7 +148,8 @@ pub struct TableStore {
     pub name: String,
     /// Whether murmur2 of [`key`](Self::key) gives the partition. If not, a reader asks them all.
     pub is_routed: bool,
-    columns_count: usize,
+    columns: Vec<Column>,
+    value_format: FormatSpec,
     stored: Stored,
 }
 
@@ -174,7 +176,10 @@ impl TableStore {
         let mut row = decode(key).map_err(|error| SqlError::new(error.to_string()))?;
         row.extend(values);
         // CREATE OR REPLACE may have added columns since the row was stored.
-        row.resize(self.columns_count, Value::Null);
+        row.resize(self.columns.len(), Value::Null);
+        // A pull query must give the values that the table's topic holds.
+        let values = row.iter_mut().zip(&self.columns).filter(|(_, it)| it.role == Role::Value);
+        values.for_each(|(value, column)| self.value_format.fill_nulls(value, &column.ty));
         row.extend([timestamp.into(), Value::Null, Value::Null]);
         row.extend(window.into_iter().flat_map(|(start, end)| [start.into(), end.into()]));
         Ok(Some(row))
