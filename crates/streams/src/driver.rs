@@ -6,7 +6,7 @@ use crate::data::{Data, Header, RawRecord};
 use crate::dsl::Topology;
 use crate::error::{StoreError, TaskError, TopologyError};
 use crate::graph::Plan;
-use crate::store::{ByteStore, Found, MemoryStore};
+use crate::store::{ByteStore, Found, MemoryStore, StoreSpec};
 use crate::task::{Host, Route, Task};
 use crate::typed::{FormatError, Serialize};
 use std::collections::VecDeque;
@@ -197,6 +197,13 @@ impl TestDriver {
         rows.map(|((start, end), value)| Ok((start, end, V::deserialize(Some(&value))?))).collect()
     }
 
+    /// Gives all keys of a store with their rows.
+    #[doc(hidden)]
+    pub fn scan(&mut self, name: &str) -> Result<Vec<(Vec<u8>, Found)>, DriverError> {
+        let (spec, store) = self.store(name)?;
+        Ok(spec.scan(store, &[], usize::MAX)?.rows)
+    }
+
     /// Moves the wall clock, and runs its timers. Only records move stream time.
     pub fn advance(&mut self, time: Duration) -> Result<(), DriverError> {
         self.now = self.now.saturating_add(time.as_millis().try_into().unwrap_or(i64::MAX));
@@ -239,10 +246,14 @@ impl TestDriver {
             .ok_or_else(|| DriverError::Unknown(format!("topic {name:?}")))
     }
 
-    fn find(&mut self, name: &str, key: &dyn Serialize) -> Result<Vec<Found>, DriverError> {
+    fn store(&mut self, name: &str) -> Result<(&StoreSpec, &mut MemoryStore), DriverError> {
         let store =
             self.plan.stores.iter().zip(&mut self.world.stores).find(|(spec, _)| spec.name == name);
-        let (spec, store) = store.ok_or_else(|| DriverError::Unknown(format!("store {name:?}")))?;
+        store.ok_or_else(|| DriverError::Unknown(format!("store {name:?}")))
+    }
+
+    fn find(&mut self, name: &str, key: &dyn Serialize) -> Result<Vec<Found>, DriverError> {
+        let (spec, store) = self.store(name)?;
         Ok(spec.read(store, key.serialize()?.as_bytes().unwrap_or_default())?)
     }
 

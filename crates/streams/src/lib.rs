@@ -55,7 +55,11 @@ pub mod core {
     pub use crate::data::{Data, Header, RawRecord};
     pub use crate::error::{StoreError, TaskError};
     pub use crate::graph::{Plan, Subtopology, TopicKind, TopicSpec};
-    pub use crate::store::{ByteStore, Found, MemoryStore, STORE_FORMAT, StoreKind, StoreSpec};
+    #[cfg(feature = "net")]
+    pub use crate::runtime::inputs::{Inputs, Next};
+    pub use crate::store::{
+        ByteStore, Found, MemoryStore, Page, STORE_FORMAT, StoreKind, StoreSpec,
+    };
     pub use crate::task::{Host, Route, Task};
 }
 

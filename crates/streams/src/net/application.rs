@@ -6,7 +6,7 @@ use super::memory::{Memory, Tenant};
 use super::metrics::Report;
 use super::state::{Folder, State};
 use super::{ReadError, StreamsError};
-use crate::core::{Found, Plan, Subtopology, TopicKind};
+use crate::core::{Page, Plan, Subtopology, TopicKind};
 use crate::runtime::assignor::Tasks;
 use crate::runtime::layout::{Layout, TaskKey};
 use headwater_client::Client;
@@ -113,8 +113,18 @@ impl Assignment {
 pub(super) struct Query {
     pub task: TaskKey,
     pub store: usize,
-    pub key: Vec<u8>,
-    pub reply: oneshot::Sender<Result<Vec<Found>, ReadError>>,
+    pub lookup: Lookup,
+    pub reply: oneshot::Sender<Result<Page, ReadError>>,
+}
+
+/// The rows that a read asks for.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub enum Lookup {
+    /// The value or the windows of a key. The page does not repeat the key.
+    Key(Vec<u8>),
+    /// The page that begins at this place. The first place is empty.
+    From(Vec<u8>),
 }
 
 #[derive(Default)]

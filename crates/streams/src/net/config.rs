@@ -45,6 +45,7 @@ const WITHOUT_EFFECT: [&str; 10] = [
 pub struct StreamsConfig {
     values: BTreeMap<String, String>,
     security: Option<Arc<Security>>,
+    starts: BTreeMap<String, Vec<i64>>,
 }
 
 impl StreamsConfig {
@@ -60,7 +61,7 @@ impl StreamsConfig {
         let values = properties
             .into_iter()
             .map(|(name, value)| (name.as_ref().into(), value.as_ref().into()));
-        Self { values: values.collect(), security: None }
+        Self { values: values.collect(), security: None, starts: BTreeMap::new() }
     }
 
     /// Any setting of Kafka Streams or of its clients. The prefixes `consumer.`, `producer.` and `topic.` work as in Java.
@@ -98,6 +99,14 @@ impl StreamsConfig {
     #[must_use]
     pub fn security(self, security: Security) -> Self {
         Self { security: Some(Arc::new(security)), ..self }
+    }
+
+    /// The offset in each partition of a topic where the application starts if its group has none.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn start_at(mut self, topic: &str, offsets: Vec<i64>) -> Self {
+        self.starts.insert(topic.to_owned(), offsets);
+        self
     }
 
     /// A new client with these settings, for a program that also creates topics, writes or reads.
@@ -201,6 +210,7 @@ impl StreamsConfig {
             endpoint: endpoint.transpose()?,
             http_listener: values.text("http.listener"),
             topic_configs: values.with_prefix("topic.").collect(),
+            starts: self.starts.clone(),
             client: ClientConfig::new(Vec::new()),
             group: GroupSettings::new(application),
             consumer: headwater_consumer::Settings::default(),
@@ -256,6 +266,7 @@ pub(super) struct Settings {
     pub endpoint: Option<Address>,
     pub http_listener: Option<String>,
     pub topic_configs: BTreeMap<String, String>,
+    pub starts: BTreeMap<String, Vec<i64>>,
     pub client: ClientConfig,
     pub group: GroupSettings,
     /// Without a group: the application commits for itself.

@@ -1,10 +1,10 @@
 //! The view of a running application from outside: its state, its tasks, and reads of its stores.
 
 use super::ReadError;
-use super::application::{Application, Query};
+use super::application::{Application, Lookup, Query};
 use super::worker::partition_of;
-use crate::core::Found;
-use crate::runtime::layout::TaskKey;
+use crate::core::{Found, Page, Subtopology};
+use crate::runtime::layout::{Layout, TaskKey};
 use headwater_client::Address;
 use headwater_client::metrics::Metrics;
 use headwater_client::typed::{Deserialize, Serialize};
@@ -197,7 +197,28 @@ impl StreamsHandle {
     }
 
     pub(super) async fn read(&self, store: &str, key: Vec<u8>) -> Result<Vec<Found>, ReadError> {
-        let answer = self.ask(store, key)?;
+        let page = self.look_up(store, None, Lookup::Key(key)).await?;
+        Ok(page.rows.into_iter().map(|(_, found)| found).collect())
+    }
+
+    /// The number of a store's partitions.
+    #[doc(hidden)]
+    pub fn partitions(&self, store: &str) -> Result<i32, ReadError> {
+        let application = self.application.upgrade().ok_or(ReadError::Unavailable)?;
+        let (layout, (_, one)) = (application.layout(), find(&application, store)?);
+        let count = one.map_or(1, |one| layout.count(widest(&application, &layout, one)));
+        Some(count).filter(|count| *count > 0).ok_or(ReadError::Unavailable)
+    }
+
+    /// Reads committed rows of one partition. Without a partition, the key chooses it.
+    #[doc(hidden)]
+    pub async fn look_up(
+        &self,
+        store: &str,
+        partition: Option<i32>,
+        lookup: Lookup,
+    ) -> Result<Page, ReadError> {
+        let answer = self.ask(store, partition, lookup)?;
         tokio::select! {
             biased;
             answer = tokio::time::timeout(QUERY_TIME_MAX, answer) => answer.ok().and_then(Result::ok).unwrap_or(Err(ReadError::Unavailable)),
@@ -208,29 +229,23 @@ impl StreamsHandle {
     fn ask(
         &self,
         name: &str,
-        key: Vec<u8>,
-    ) -> Result<oneshot::Receiver<Result<Vec<Found>, ReadError>>, ReadError> {
+        partition: Option<i32>,
+        lookup: Lookup,
+    ) -> Result<oneshot::Receiver<Result<Page, ReadError>>, ReadError> {
         let application = self.application.upgrade().ok_or(ReadError::Unavailable)?;
-        let (plan, layout, (reply, answer)) =
-            (&application.plan, application.layout(), oneshot::channel());
-        let store = plan
-            .stores
-            .iter()
-            .position(|store| store.name == name)
-            .ok_or_else(|| ReadError::UnknownStore(name.to_owned()))?;
-        let Some(one) = plan.subtopologies.iter().find(|one| one.stores.contains(&store)) else {
-            drop(reply.send(
-                application.global.lock().as_mut().ok_or(ReadError::Unavailable)?.read(store, &key),
-            ));
+        let (layout, (reply, answer)) = (application.layout(), oneshot::channel());
+        let (store, one) = find(&application, name)?;
+        let Some(one) = one else {
+            let mut tables = application.global.lock();
+            drop(reply.send(tables.as_mut().ok_or(ReadError::Unavailable)?.read(store, &lookup)));
             return Ok(answer);
         };
-        let topic = one
-            .sources
-            .iter()
-            .map(|topic| application.topic(*topic))
-            .max_by_key(|topic| layout.count(topic))
-            .unwrap_or_default();
-        let partition = partition_of(&key, layout.count(topic)).ok_or(ReadError::Unavailable)?;
+        let topic = widest(&application, &layout, one);
+        let partition = partition.or_else(|| match &lookup {
+            Lookup::Key(key) => partition_of(key, layout.count(topic)),
+            Lookup::From(_) => None,
+        });
+        let partition = partition.ok_or(ReadError::Unavailable)?;
         let task = TaskKey { subtopology: one.id as usize, partition };
         let Some(link) =
             application.links.iter().find(|link| link.assignment.lock().active.contains(&task))
@@ -254,10 +269,26 @@ impl StreamsHandle {
         if queries.len() >= QUERIES_MAX {
             return Err(ReadError::Unavailable);
         }
-        queries.push(Query { task, store, key, reply });
+        queries.push(Query { task, store, lookup, reply });
         link.worker.notify_one();
         Ok(answer)
     }
+}
+
+/// A store's index, and its subtopology unless the store is global.
+fn find<'a>(
+    Application { plan, .. }: &'a Application,
+    name: &str,
+) -> Result<(usize, Option<&'a Subtopology>), ReadError> {
+    let store = plan.stores.iter().position(|store| store.name == name);
+    let store = store.ok_or_else(|| ReadError::UnknownStore(name.to_owned()))?;
+    Ok((store, plan.subtopologies.iter().find(|one| one.stores.contains(&store))))
+}
+
+/// The source with the most partitions.
+fn widest<'a>(application: &'a Application, layout: &Layout, one: &Subtopology) -> &'a str {
+    let topics = one.sources.iter().map(|topic| application.topic(*topic));
+    topics.max_by_key(|topic| layout.count(topic)).unwrap_or_default()
 }
 
 fn key_bytes(key: &(impl Serialize + ?Sized)) -> Result<Vec<u8>, ReadError> {

@@ -21,6 +21,8 @@ mod threads;
 mod topics;
 mod worker;
 
+#[doc(hidden)]
+pub use application::Lookup;
 pub use config::StreamsConfig;
 pub use error::{ReadError, StreamsError};
 pub use handle::{StreamsHandle, StreamsState, TaskPhase, TaskStatus};

@@ -260,8 +260,8 @@ impl std::fmt::Debug for Streams {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::net::ReadError;
     use crate::net::state::State;
+    use crate::net::{Lookup, ReadError};
 
     #[tokio::test]
     async fn a_global_table_answers_no_read_after_a_failed_save() {
@@ -273,9 +273,10 @@ mod tests {
         let claim = application.folder.claim("global".into()).unwrap();
         let mut tables = State::open(&application, claim, &[0], None).unwrap();
         tables.store(0).unwrap().put(b"key", Some(&[0; 9])).unwrap();
-        assert_eq!(tables.read(0, b"key").unwrap().len(), 1);
+        let key = Lookup::Key(b"key".into());
+        assert_eq!(tables.read(0, &key).unwrap().rows.len(), 1);
         std::fs::create_dir(folder.path().join("shop/global.state")).unwrap();
         assert!(matches!(tables.save(), Err(StreamsError::Disk { .. })));
-        assert!(matches!(tables.read(0, b"key"), Err(ReadError::Unavailable)));
+        assert!(matches!(tables.read(0, &key), Err(ReadError::Unavailable)));
     }
 }

@@ -5,7 +5,8 @@ use base64::engine::general_purpose::STANDARD;
 use std::collections::VecDeque;
 
 /// The records of one partition.
-pub(crate) struct Queue<R> {
+#[doc(hidden)]
+pub struct Queue<R> {
     pub records: VecDeque<R>,
     /// Whether the broker has no records beside these, as of its last answer.
     pub is_caught_up: bool,
@@ -15,7 +16,8 @@ pub(crate) struct Queue<R> {
     idle_since_ms: Option<u64>,
 }
 
-pub(crate) struct Inputs<R> {
+#[doc(hidden)]
+pub struct Inputs<R> {
     pub queues: Vec<Queue<R>>,
     /// `max.task.idle.ms`; `None` stands for -1.
     idle_ms_max: Option<u64>,
@@ -24,7 +26,8 @@ pub(crate) struct Inputs<R> {
 }
 
 #[derive(Debug, PartialEq)]
-pub(crate) enum Next<R> {
+#[doc(hidden)]
+pub enum Next<R> {
     /// A record with the index of its queue.
     Record(usize, R),
     /// Nothing before that time, unless records come.
@@ -32,6 +35,7 @@ pub(crate) enum Next<R> {
 }
 
 impl<R> Inputs<R> {
+    /// One queue for each partition, with the time that the partition has reached.
     pub fn new(times: impl IntoIterator<Item = i64>, idle_ms_max: Option<u64>) -> Self {
         let queue = |time| Queue {
             records: VecDeque::new(),

@@ -6,10 +6,12 @@
 pub(crate) mod buffer;
 mod bytes;
 mod open;
+mod scan;
 mod versioned;
 
 pub use bytes::{ByteStore, MemoryStore};
 pub(crate) use open::{Marks, Open, Put, WindowRow};
+pub use scan::Page;
 
 use crate::data::{Data, RawRecord};
 use crate::error::StoreError;

@@ -101,7 +101,7 @@ impl Task {
     }
 
     /// Starts one task for all subtopologies, as Java's test driver does.
-    pub(crate) fn whole(
+    pub fn whole(
         plan: &Arc<Plan>,
         stream_time: i64,
         now: i64,
@@ -135,6 +135,11 @@ impl Task {
         }
         cx.finish()?;
         Ok(Self { plan: plan.clone(), state })
+    }
+
+    /// Names the partition of the next records, for a task that reads all partitions.
+    pub fn set_partition(&mut self, partition: i32) {
+        self.state.partition = partition;
     }
 
     /// Gives the time of a partition's next record, or -1 if the record is bad.

@@ -15,10 +15,10 @@ pub(super) use restore::{
     Bounds, bounds, consumer, headers_of, list_offsets, out_of_range, poll_batch, raw,
 };
 
-use super::application::Application;
+use super::application::{Application, Lookup};
 use super::memory::{Account, Usage};
 use super::{ReadError, StreamsError, wall_ms};
-use crate::core::{ByteStore, Found, Plan, STORE_FORMAT};
+use crate::core::{ByteStore, Page, Plan, STORE_FORMAT};
 use crate::runtime::hashed::Hashed;
 use crate::runtime::memtable::Memtable;
 use headwater_client::environment;
@@ -36,6 +36,9 @@ const OFFSETS: TableDefinition<'_, &str, i64> = TableDefinition::new("/offsets")
 
 /// An application saves before its files lag by so many changelog records, which bounds the restoration after a crash.
 const UNSAVED_RECORDS_MAX: i64 = 4_000_000;
+
+/// A scan lets its task work again after so many bytes.
+const PAGE_BYTES_MAX: usize = 4 << 20;
 
 /// A state is rebuilt so often before its disk counts as broken.
 pub(super) const REBUILDS_MAX: u32 = 3;
@@ -158,11 +161,17 @@ impl State {
         self.stores.iter_mut().find(|entry| entry.index == index).map(|entry| &mut entry.store as _)
     }
 
-    pub fn read(&mut self, index: usize, key: &[u8]) -> Result<Vec<Found>, ReadError> {
+    pub fn read(&mut self, index: usize, lookup: &Lookup) -> Result<Page, ReadError> {
         let plan = Arc::clone(&self.plan);
         let (spec, store) =
             plan.stores.get(index).zip(self.store(index)).ok_or(ReadError::Unavailable)?;
-        Ok(spec.read(store, key)?)
+        Ok(match lookup {
+            Lookup::Key(key) => {
+                let rows = spec.read(store, key)?.into_iter().map(|found| (Vec::new(), found));
+                Page { rows: rows.collect(), next: None }
+            }
+            Lookup::From(place) => spec.scan(store, place, PAGE_BYTES_MAX)?,
+        })
     }
 
     pub fn is_damaged(&self) -> bool {

@@ -396,7 +396,7 @@ impl Worker {
             else {
                 continue;
             };
-            match slot.state.read(query.store, &query.key) {
+            match slot.state.read(query.store, &query.lookup) {
                 Err(ReadError::Store(error)) if slot.state.is_damaged() => return Err(error),
                 found => drop(query.reply.send(found)),
             }

@@ -22,6 +22,8 @@ pub(super) struct Source {
     pub topic: usize,
     pub partition: TopicPartition,
     /// The start if the group has no offset.
+    pub start: Option<i64>,
+    /// The start if there is no other.
     pub reset: OffsetReset,
     /// The offset of the next record to process.
     pub next: Option<i64>,

@@ -189,10 +189,15 @@ impl Slot {
             .filter(|_| self.is_active)
             .into_iter()
             .flat_map(|(_, one)| &one.sources);
+        let start = |topic| {
+            let offsets = application.settings.starts.get(application.topic(topic))?;
+            offsets.get(usize::try_from(self.key.partition).ok()?).copied()
+        };
         let source = |&topic| Source {
             topic,
             partition: TopicPartition::new(application.topic(topic), self.key.partition),
             reset: application.offset_reset(application.topic(topic)),
+            start: start(topic),
             next: None,
             committed: None,
             time: -1,
@@ -249,6 +254,10 @@ async fn find_starts(
         if let Some(found) = committed.remove(&source.key()).transpose()?.flatten() {
             (source.next, source.committed, source.time) =
                 (Some(found.offset), Some(found.offset), decode_time(&found.metadata));
+            continue;
+        }
+        if let Some(start) = source.start {
+            source.next = Some(start.min(end));
             continue;
         }
         let start = match source.reset {
