@@ -2,9 +2,9 @@
 
 use crate::endpoint::Endpoint;
 use crate::limits::LINGER_PAUSE;
-use crate::request;
 use crate::server::{Shared, Stopping};
 use crate::socket::Socket;
+use crate::{http2, request};
 use headwater_security::Principal;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -33,11 +33,22 @@ pub(crate) struct Caller {
     pub place: Arc<OwnedSemaphorePermit>,
 }
 
-pub(crate) async fn serve(mut stream: TcpStream, caller: Caller) {
+pub(crate) async fn serve(mut stream: TcpStream, mut caller: Caller) {
     let limits = caller.shared.settings.limits;
     let _place = Arc::clone(&caller.place);
     // Without the option the connection is only slower.
     let _ = stream.set_nodelay(true);
+    if caller.shared.service.speaks_http2 && !caller.listener.uses_tls() {
+        let is_http2 = tokio::select! {
+            is_http2 = timeout(limits.idle, http2::is_begun(&stream)) => is_http2,
+            _ = caller.stopping.wait_for(|stops| *stops) => return,
+        };
+        match is_http2 {
+            Ok(true) => return http2::talk(Socket::new(&mut stream, limits.idle), caller).await,
+            Ok(false) => {}
+            Err(_) => return,
+        }
+    }
     match secure_and_talk(Socket::new(&mut stream, limits.idle), caller).await {
         Ok(Rest::None) => {}
         Ok(Rest::Unread) => drop(timeout(limits.body_time, discard(stream)).await),
@@ -57,13 +68,21 @@ async fn secure_and_talk(socket: Socket<'_>, mut caller: Caller) -> io::Result<R
     let Some(tls) = tls.map(|tls| tls.current.get()) else { return talk(socket, caller).await };
     // The box keeps the state of TLS out of the task of a plain connection.
     Box::pin(async move {
-        let handshake = TlsAcceptor::from(tls.server_config()).accept(socket);
+        let mut config = tls.server_config();
+        if caller.shared.service.speaks_http2 {
+            Arc::make_mut(&mut config).alpn_protocols = vec![http2::ALPN.into(), "http/1.1".into()];
+        }
+        let handshake = TlsAcceptor::from(config).accept(socket);
         let stream = tokio::select! {
             stream = timeout(caller.shared.settings.limits.idle, handshake) => stream??,
             _ = caller.stopping.wait_for(|stops| *stops) => return Ok(Rest::None),
         };
         let chain = stream.get_ref().1.peer_certificates();
         caller.principal = tls.principal(chain).map_err(io::Error::other)?;
+        if stream.get_ref().1.alpn_protocol() == Some(http2::ALPN.as_bytes()) {
+            http2::talk(stream, caller).await;
+            return Ok(Rest::None);
+        }
         talk(stream, caller).await
     })
     .await

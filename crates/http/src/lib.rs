@@ -27,6 +27,7 @@ mod connection;
 mod endpoint;
 mod files;
 mod forward;
+mod http2;
 mod limits;
 mod login;
 mod metrics;

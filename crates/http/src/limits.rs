@@ -17,6 +17,9 @@ pub(crate) const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 /// The longest key store or JAAS file. A store with all public authorities has about 250 KiB.
 pub(crate) const FILE_BYTES_MAX: u64 = 16 << 20;
 
+/// The requests that one connection of HTTP/2 may have under way.
+pub(crate) const STREAMS_MAX: u32 = 100;
+
 /// hyper cannot work with a smaller buffer.
 const HEAD_BYTES_MIN: usize = 8192;
 /// The greatest value of any limit. It is the greatest `int` of Java.

@@ -20,6 +20,7 @@ pub struct Service {
     pub(crate) ready: Ready,
     pub(crate) metrics: Metrics,
     pub(crate) errors: Errors,
+    pub(crate) speaks_http2: bool,
 }
 
 impl Service {
@@ -33,7 +34,14 @@ impl Service {
             ready: Box::new(|| Ok(())),
             metrics: Box::new(|_| {}),
             errors: Box::new(|status, message| (status, format!("{message}\n")).into_response()),
+            speaks_http2: false,
         }
+    }
+
+    /// Also serves HTTP/2: with TLS by ALPN, and without TLS to clients that begin with it.
+    #[must_use]
+    pub fn with_http2(self) -> Service {
+        Service { speaks_http2: true, ..self }
     }
 
     /// Decides the answer to `/readyz`. An error names the obstacle. Callers without a login can read it.

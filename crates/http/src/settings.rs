@@ -146,6 +146,11 @@ impl HttpSettings {
         }
     }
 
+    /// Whether the server learns the names of callers, by their passwords or their certificates.
+    pub fn names_callers(&self) -> bool {
+        self.login.is_some() || self.tls.as_ref().is_some_and(|tls| tls.asks_for_certificate)
+    }
+
     /// The listeners as the settings name them. A port may be 0.
     pub fn listeners(&self) -> &[Endpoint] {
         &self.listeners

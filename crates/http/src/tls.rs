@@ -40,6 +40,7 @@ pub(crate) const SETTINGS: [&str; 18] = [
 pub(crate) struct Tls {
     pub current: CurrentTls,
     pub requires_certificate: bool,
+    pub asks_for_certificate: bool,
     /// Under Kafka's names.
     settings: BTreeMap<&'static str, Secret>,
     stores: Watched,
@@ -76,7 +77,8 @@ impl Tls {
         }
         loaded.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
         let (current, requires_certificate) = (CurrentTls::new(loaded), client_auth == "required");
-        Ok(Some(Tls { current, requires_certificate, settings, stores }))
+        let asks_for_certificate = client_auth != "none";
+        Ok(Some(Tls { current, requires_certificate, asks_for_certificate, settings, stores }))
     }
 
     /// Reads the stores again if they have changed. It blocks.

@@ -4,6 +4,7 @@
 
 mod browsers;
 mod forwarding;
+mod http2;
 mod limits;
 mod login;
 mod serving;

@@ -113,6 +113,7 @@ pub async fn start(lines: &str) -> Running {
         .route("/panic", any(bug))
         .fallback(who);
     let service = Service::new("test", router)
+        .with_http2()
         .ready(|| Err("still loading".to_owned()))
         .metrics(|out| out.push_str("own_metric 7\n"))
         .errors(|status, message| (status, format!("<{message}>")).into_response());
