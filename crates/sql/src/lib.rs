@@ -1,1 +1,48 @@
 //! A server for streaming SQL that speaks the language and the REST API of ksqlDB.
+//!
+//! `headwater-platform` has this server. A program that embeds it can add functions:
+//!
+//! ```no_run
+//! use headwater_sql::{SqlConfig, SqlServer, Value};
+//!
+//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//! let settings = [("bootstrap.servers".to_owned(), "localhost:9092".to_owned())];
+//! let config = SqlConfig::from_properties(settings.into())?.function(
+//!     "GROSS",
+//!     "(net DOUBLE) -> DOUBLE",
+//!     "Adds the tax to a price.",
+//!     |arguments| match arguments {
+//!         [Value::Float64(net)] => Ok(Value::Float64(net * 1.19)),
+//!         _ => Err("the price is no number".to_owned()),
+//!     },
+//! )?;
+//! let server = SqlServer::start(config).await?;
+//! println!("listening on {}", server.url());
+//! Err(server.failed().await.into())
+//! # }
+//! ```
+//!
+//! A request enters in `api`. `statements` changes the `catalogue`, which all servers of a service follow. `lasting`
+//! runs the queries of the catalogue, and `questions` answers pull and push queries.
+
+#![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
+
+mod api;
+mod catalogue;
+mod config;
+mod lasting;
+mod limits;
+mod log;
+mod questions;
+mod refusal;
+mod registry;
+mod rights;
+mod server;
+mod session;
+mod shared;
+mod statements;
+mod topics;
+
+pub use config::{ConfigError, SqlConfig};
+pub use headwater_formats::Value;
+pub use server::{SqlServer, StartError};

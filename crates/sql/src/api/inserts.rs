@@ -1,0 +1,125 @@
+//! `/inserts-stream`: a line that names the target, and then one object for each row.
+//!
+//! The server writes the rows in their order, and stops at the first one that it cannot read.
+
+use super::{Caller, Server, read};
+use crate::limits::INSERTS_UNDER_WAY_MAX;
+use crate::questions::{Layout, Reply};
+use crate::refusal::{Outcome, Refusal};
+use crate::rights::Rights;
+use crate::session::Session;
+use crate::shared::{Shared, blocking, now_ms};
+use crate::statements::borrowed;
+use crate::topics;
+use axum::extract::State;
+use axum::http::request::Parts;
+use axum::response::Response;
+use bytes::Bytes;
+use headwater_client::acl::Operation;
+use headwater_sql_formats::rest::ObjectReader;
+use headwater_sql_plan::{Inserter, NewRecord};
+use headwater_sql_query::Form;
+use headwater_sql_syntax::{Name, parse_name};
+use serde_json::json;
+use serde_json::value::RawValue;
+use std::sync::Arc;
+
+#[derive(serde::Deserialize)]
+struct Head {
+    target: String,
+}
+
+pub(super) async fn handle(
+    State(shared): Server,
+    caller: Caller,
+    head: Parts,
+    mut body: Bytes,
+) -> Outcome<Response> {
+    if !shared.config.guards.allows_inserts {
+        return Err(Refusal::bad_statement("ksql.insert.into.values.enabled is false"));
+    }
+    let Head { target } = read(&next(&mut body).transpose()?.unwrap_or_default())?;
+    let name = Name::new(parse_name(&target)?);
+    if shared.catalogue.now().catalog.source(&name).is_err() {
+        shared.catalogue.catch_up().await;
+    }
+    let source = shared.catalogue.now().catalog.source(&name)?.clone();
+    let session = Session::new(&shared, caller.0);
+    Rights::of(&shared, &session).await?.need(Operation::Write, &source.topic)?;
+    topics::existing(
+        &topics::find(&shared.admin, vec![source.topic.clone()]).await?,
+        &source.topic,
+    )?;
+    let registry = Arc::clone(&shared.registry);
+    let inserter = Arc::new(blocking(move || Ok(Inserter::new(&source, &registry)?)).await?);
+    let (mut reply, response) =
+        Reply::new(Layout { form: Form::QueryStream, ..super::layout(&head) });
+    tokio::spawn(async move {
+        let mut done = 0;
+        let outcome = tokio::select! {
+            outcome = insert(&shared, &inserter, body, &mut reply, &mut done) => outcome,
+            () = shared.stopped() => Err(Refusal::unavailable("the server stops")),
+        };
+        if let Err(Refusal { code, message }) = outcome {
+            let line =
+                json!({"status": "error", "seq": done, "error_code": code, "message": message});
+            reply.add(line.to_string());
+        }
+        reply.end(Ok(None)).await;
+    });
+    response.await
+}
+
+/// Cuts the first JSON value off the body.
+fn next(body: &mut Bytes) -> Option<Outcome<Bytes>> {
+    let mut values = serde_json::Deserializer::from_slice(body).into_iter::<&RawValue>();
+    let outcome = values.next()?.map(drop).map_err(Refusal::bad_request);
+    let end = values.byte_offset();
+    Some(outcome.map(|()| body.split_to(end)))
+}
+
+/// `done` counts the rows that the brokers have acknowledged. A client that leaves does not stop the work.
+async fn insert(
+    shared: &Shared,
+    inserter: &Arc<Inserter>,
+    mut body: Bytes,
+    reply: &mut Reply,
+    done: &mut u64,
+) -> Outcome {
+    while !body.trim_ascii_start().is_empty() {
+        let (inserter, mut rest) = (Arc::clone(inserter), body);
+        let encode = move || Ok((encode(&inserter, &mut rest), rest));
+        let ((records, outcome), rest) = blocking(encode).await?;
+        body = rest;
+        let (mut deliveries, mut sent) = (Vec::new(), Ok(()));
+        for record in &records {
+            match shared.producer.send(borrowed(record)).await {
+                Ok(delivery) => deliveries.push(delivery),
+                Err(error) => {
+                    sent = Err(Refusal::failed(error));
+                    break;
+                }
+            }
+        }
+        for delivery in deliveries {
+            delivery.await.map_err(Refusal::failed)?;
+            reply.add(json!({"status": "ok", "seq": *done}).to_string());
+            *done += 1;
+        }
+        sent.and(outcome)?;
+        reply.flush().await;
+    }
+    Ok(())
+}
+
+/// The records of the next rows, and the reason if a bad row follows them.
+fn encode(inserter: &Inserter, body: &mut Bytes) -> (Vec<NewRecord>, Outcome) {
+    let (reader, mut records) = (ObjectReader::new(inserter.columns()), Vec::new());
+    let outcome =
+        std::iter::from_fn(|| next(body)).take(INSERTS_UNDER_WAY_MAX).try_for_each(|json| {
+            let row = reader.read(&json?).map_err(Refusal::bad_request)?;
+            records.push(inserter.record(&row, now_ms())?);
+            Ok(())
+        });
+    (records, outcome)
+}

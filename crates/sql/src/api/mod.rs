@@ -1,0 +1,191 @@
+//! The routes of ksqlDB's REST API.
+
+mod inserts;
+
+use crate::limits::{CATCH_UP_TIME_MAX, TOPICS_INTERVAL};
+use crate::questions::{self, Layout};
+use crate::refusal::{Outcome, Refusal, as_json};
+use crate::session::{Request, Session};
+use crate::shared::Shared;
+use crate::statements::Script;
+use axum::extract::{Path, State};
+use axum::http::request::Parts;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use axum::{Extension, Router};
+use bytes::Bytes;
+use headwater_client::admin::DescribeCluster;
+use headwater_http::{Principal, Service};
+use headwater_sql_query::Form;
+use serde::de::DeserializeOwned;
+use serde_json::{Map, json};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use tokio::time::timeout;
+
+/// The release of ksqlDB whose API the server has. Clients choose their requests by it.
+const API_VERSION: &str = "0.29.0";
+
+type Server = State<Arc<Shared>>;
+type Caller = Extension<Principal>;
+
+pub(crate) fn service(shared: &Arc<Shared>) -> Service {
+    let router = Router::new()
+        .route("/", get(info))
+        .route("/info", get(info))
+        .route("/healthcheck", get(health))
+        .route("/status", get(statuses))
+        .route("/status/{*id}", get(status))
+        .route("/ksql", post(statements))
+        .route("/query", post(query))
+        .route("/query-stream", post(query))
+        .route("/close-query", post(close_query))
+        .route("/inserts-stream", post(inserts::handle))
+        .route(questions::PEER_PATH, post(for_peer))
+        .fallback(async || Refusal::new(40400, "the server has no such path"))
+        .with_state(Arc::clone(shared));
+    let measured = Arc::clone(shared);
+    Service::new("sql", router)
+        .with_http2()
+        .metrics(move |page| metrics(&measured, page))
+        .errors(|status, text| Refusal::new(u32::from(status.as_u16()) * 100, text).into_response())
+}
+
+fn read<T: DeserializeOwned>(body: &[u8]) -> Outcome<T> {
+    serde_json::from_slice(body)
+        .map_err(|error| Refusal::bad_request(format_args!("the body is not as expected: {error}")))
+}
+
+/// Reads a request, and waits for the command that it names.
+async fn begin(shared: &Shared, caller: Principal, body: &[u8]) -> Outcome<(String, Session)> {
+    let request: Request = read(body)?;
+    if let Some(number) = request.command_sequence_number.and_then(|it| u64::try_from(it).ok()) {
+        let mut content = shared.catalogue.content.clone();
+        let reached = async { content.wait_for(|it| it.sequence >= number).await.is_ok() };
+        if timeout(CATCH_UP_TIME_MAX, reached).await != Ok(true) {
+            let message = format!("the server has not reached commandSequenceNumber {number}");
+            return Err(Refusal::new(50301, message));
+        }
+    }
+    let session = Session::of(shared, caller, &request)?;
+    Ok((request.sql, session))
+}
+
+async fn statements(
+    State(shared): Server,
+    caller: Caller,
+    head: Parts,
+    body: Bytes,
+) -> Outcome<Response> {
+    let (script, session) = begin(&shared, caller.0, &body).await?;
+    let authorization = head.headers.get(header::AUTHORIZATION);
+    Ok(Script { shared: &shared, session, authorization }.run(&script).await)
+}
+
+async fn query(
+    State(shared): Server,
+    caller: Caller,
+    head: Parts,
+    body: Bytes,
+) -> Outcome<Response> {
+    let (sql, session) = begin(&shared, caller.0, &body).await?;
+    let layout = layout(&head);
+    let answer = questions::ask(shared, session, head, &sql, layout).await;
+    Ok(answer.unwrap_or_else(|refusal| refusal.of_statement(&sql, Vec::new())))
+}
+
+/// The path and the header `Accept` choose the form of an answer.
+fn layout(head: &Parts) -> Layout {
+    let accept =
+        head.headers.get(header::ACCEPT).and_then(|it| it.to_str().ok()).unwrap_or_default();
+    let usual = if head.uri.path() == "/query" { Form::Query } else { Form::QueryStream };
+    let (form, is_array) = match accept.split([',', ';']).next().unwrap_or_default().trim() {
+        "application/vnd.ksql.v1+protobuf" => (Form::Protobuf, true),
+        "application/vnd.ksql.v1+json" => (Form::Query, true),
+        "application/json" => (usual, true),
+        questions::LINES => (usual, false),
+        _ => (usual, usual == Form::Query),
+    };
+    Layout { form, is_array }
+}
+
+async fn for_peer(State(shared): Server, caller: Caller, body: Bytes) -> Outcome<Response> {
+    let (sql, session) = begin(&shared, caller.0, &body).await?;
+    questions::answer_peer(shared, session, &sql, read(&body)?).await
+}
+
+async fn close_query(State(shared): Server, caller: Caller, body: Bytes) -> Outcome<Response> {
+    #[derive(serde::Deserialize)]
+    struct Close {
+        #[serde(rename = "queryId")]
+        id: String,
+    }
+    let Close { id } = read(&body)?;
+    match shared.pushes.close(&id, &caller.0) {
+        true => Ok(StatusCode::OK.into_response()),
+        false => {
+            Err(Refusal::bad_request(format_args!("you have no push query {id} on this server")))
+        }
+    }
+}
+
+async fn info(State(shared): Server) -> Response {
+    let info = json!({
+        "version": API_VERSION,
+        "headwaterVersion": env!("CARGO_PKG_VERSION"),
+        "kafkaClusterId": shared.cluster_id,
+        "ksqlServiceId": shared.config.service_id,
+        "serverStatus": "RUNNING",
+    });
+    as_json(StatusCode::OK, &json!({"KsqlServerInfo": info}))
+}
+
+async fn health(State(shared): Server) -> Response {
+    let cluster =
+        timeout(TOPICS_INTERVAL, shared.admin.describe_cluster(DescribeCluster::default()));
+    let (cluster, follows) = tokio::join!(cluster, shared.catalogue.catch_up());
+    let has_kafka = matches!(cluster, Ok(Ok(_)));
+    let details = json!({
+        "metastore": {"isHealthy": true},
+        "kafka": {"isHealthy": has_kafka},
+        "commandRunner": {"isHealthy": follows},
+    });
+    let is_healthy = has_kafka && follows;
+    let status = if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    as_json(status, &json!({"isHealthy": is_healthy, "details": details}))
+}
+
+async fn statuses(State(shared): Server) -> Response {
+    let all: Map<_, _> =
+        shared.commands.all().into_keys().map(|id| (id, "SUCCESS".into())).collect();
+    as_json(StatusCode::OK, &json!({"commandStatuses": all}))
+}
+
+async fn status(State(shared): Server, Path(id): Path<String>) -> Outcome<Response> {
+    let found =
+        shared.commands.all().into_iter().find(|it| it.0.replace('`', "") == id.replace('`', ""));
+    let (_, message) =
+        found.ok_or_else(|| Refusal::new(40400, "this server ran no such command"))?;
+    Ok(as_json(StatusCode::OK, &json!({"status": "SUCCESS", "message": message})))
+}
+
+fn metrics(shared: &Shared, page: &mut String) {
+    let content = shared.catalogue.now();
+    let mut counts = BTreeMap::from([("RUNNING", 0), ("PAUSED", 0), ("ERROR", 0)]);
+    for slot in content.catalog.queries().filter_map(|query| shared.queries.slot(&query.id)) {
+        *counts.entry(slot.state()).or_default() += 1;
+    }
+    *page += "# TYPE headwater_sql_queries gauge\n";
+    for (state, count) in counts {
+        *page += &format!("headwater_sql_queries{{state=\"{state}\"}} {count}\n");
+    }
+    for (name, kind, value) in [
+        ("push_queries", "gauge", shared.pushes.count() as u64),
+        ("damaged_objects", "gauge", content.catalog.damaged().count() as u64),
+        ("bad_rows_total", "counter", shared.log.count.load(Ordering::Relaxed)),
+    ] {
+        *page += &format!("# TYPE headwater_sql_{name} {kind}\nheadwater_sql_{name} {value}\n");
+    }
+}

@@ -1,0 +1,173 @@
+//! The catalogue topic, which all servers of a service follow.
+//!
+//! It has one record for each stream, table, type and query. The record `run/ID` says how a query runs, and becomes
+//! `ended/APPLICATION` until the query's topics are deleted.
+//!
+//! A server decides a change from the whole topic, and commits it only if no other server has begun to write since.
+//! The transactional id of the writers ensures this.
+
+use crate::config::SqlConfig;
+use crate::limits::{CATCH_UP_TIME_MAX, CHANGE_TIME_MAX};
+use crate::refusal::{Outcome, Refusal};
+use headwater_sql_plan::{Catalog, Change};
+use headwater_state_topic::{
+    Entry, Fencing, OpenError, State, StateTopic, TopicSpec, WriteError, Writer,
+};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tokio::sync::{Mutex, MutexGuard, watch};
+use tokio::time::timeout;
+
+pub(crate) const QUERY: &str = "query/";
+pub(crate) const RUN: &str = "run/";
+pub(crate) const ENDED: &str = "ended/";
+
+pub(crate) const RUN_VERSION: u32 = 1;
+
+/// The facts of a query that stay the same from its creation to its end.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Run {
+    pub version: u32,
+    /// The name of the group. No later query gets it.
+    pub application: String,
+    pub internal_topics: Vec<String>,
+    /// By topic. The query reads any other topic from its beginning.
+    pub starts: BTreeMap<String, Start>,
+}
+
+/// The ends of a topic's partitions when the query was created.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Start {
+    pub topic_id: String,
+    pub offsets: Vec<i64>,
+}
+
+impl Run {
+    pub fn record(&self, key: String) -> Outcome<Change> {
+        Ok(Change { key, value: Some(serde_json::to_vec(self).map_err(Refusal::failed)?) })
+    }
+
+    fn read(key: &str, value: &[u8]) -> Option<Self> {
+        let run = serde_json::from_slice::<Self>(value).ok().filter(|it| it.version == RUN_VERSION);
+        if run.is_none() {
+            tracing::warn!(key, "a record of the catalogue is damaged, or of a later release");
+        }
+        run
+    }
+}
+
+/// The content of the topic up to an offset.
+#[derive(Clone, Default)]
+pub(crate) struct Content {
+    pub catalog: Catalog,
+    /// By query.
+    pub runs: BTreeMap<String, Run>,
+    /// By application.
+    pub ended: BTreeMap<String, Run>,
+    /// The offset behind the last record.
+    pub sequence: u64,
+}
+
+struct Follower(watch::Sender<Arc<Content>>);
+
+impl State for Follower {
+    fn apply(&mut self, record: &Entry<'_>) {
+        self.0.send_modify(|content| {
+            let content = Arc::make_mut(content);
+            content.sequence = record.offset.unsigned_abs() + 1;
+            let Some(key) = record.key.and_then(|key| str::from_utf8(key).ok()) else { return };
+            let (runs, name) = match (key.strip_prefix(RUN), key.strip_prefix(ENDED)) {
+                (Some(id), _) => (&mut content.runs, id),
+                (_, Some(application)) => (&mut content.ended, application),
+                _ => return content.catalog.apply(key, record.value),
+            };
+            match record.value.and_then(|value| Run::read(key, value)) {
+                Some(run) => runs.insert(name.to_owned(), run),
+                None => runs.remove(name),
+            };
+        });
+    }
+}
+
+pub(crate) struct Catalogue {
+    topic: StateTopic<Follower>,
+    pub content: watch::Receiver<Arc<Content>>,
+    name: String,
+    writer: Mutex<Option<Writer>>,
+}
+
+/// The right to write on this server.
+pub(crate) struct Turn<'a> {
+    catalogue: &'a Catalogue,
+    writer: MutexGuard<'a, Option<Writer>>,
+}
+
+impl Catalogue {
+    pub async fn open(config: &SqlConfig) -> Result<Self, OpenError> {
+        let (name, (sender, content)) =
+            (config.own_name("_catalog"), watch::channel(Arc::default()));
+        let spec = TopicSpec::new(&name)
+            .replication_factor(config.catalogue_replicas)
+            .timeout(CHANGE_TIME_MAX);
+        let topic = StateTopic::open(config.cluster.clone(), spec, Follower(sender)).await?;
+        if topic.lost_records() > 0 {
+            tracing::warn!(topic = name, "the brokers have deleted records of the catalogue");
+        }
+        Ok(Self { topic, content, name, writer: Mutex::default() })
+    }
+
+    pub fn now(&self) -> Arc<Content> {
+        Arc::clone(&self.content.borrow())
+    }
+
+    /// Waits a little for the changes that other servers have committed. Returns whether it has them.
+    pub async fn catch_up(&self) -> bool {
+        matches!(timeout(CATCH_UP_TIME_MAX, self.topic.catch_up()).await, Ok(Ok(())))
+    }
+
+    pub async fn turn(&self) -> Turn<'_> {
+        Turn { catalogue: self, writer: self.writer.lock().await }
+    }
+
+    pub async fn failed(&self) -> headwater_state_topic::Error {
+        self.topic.failed().await
+    }
+
+    pub async fn close(&self) {
+        self.topic.close().await;
+    }
+}
+
+impl Turn<'_> {
+    /// The content from which to decide the next write.
+    pub async fn begin(&mut self) -> Outcome<Arc<Content>> {
+        let Catalogue { topic, name, .. } = self.catalogue;
+        let is_usable = self.writer.as_ref().is_some_and(Writer::is_settled);
+        // A new writer also ends the open transaction of a server that has died.
+        if !is_usable || !self.catalogue.catch_up().await {
+            *self.writer = None;
+            let writer = topic.writer(Fencing::transactional_id(name)).await;
+            *self.writer = Some(writer.map_err(Refusal::unavailable)?);
+        }
+        Ok(self.catalogue.now())
+    }
+
+    /// Writes all changes or none. Returns false if another server has begun to write; the caller then decides anew.
+    pub async fn commit(&mut self, changes: Vec<Change>) -> Outcome<bool> {
+        let Some(writer) = self.writer.as_mut() else { return Ok(false) };
+        let records = changes.into_iter().map(|it| (it.key.into(), it.value.map(Into::into)));
+        match writer.write(records.collect()).await {
+            Ok(()) => Ok(true),
+            Err(WriteError::Fenced) => Ok(false),
+            Err(error) if error.is_too_large() => Err(Refusal::bad_statement(error)),
+            // A writer that another has fenced may also meet a refusal of its records.
+            Err(WriteError::Refused(error)) => {
+                tracing::warn!(%error, "the catalogue has not taken a change");
+                *self.writer = None;
+                Err(Refusal::unavailable(error))
+            }
+            Err(error) => Err(Refusal::failed(error)),
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! The folder with the state of all queries. The changelogs can rebuild everything in it.
+
+use crate::config::{PREFIX, SqlConfig};
+use crate::limits::DEFAULT_FOLDERS_MAX;
+use std::collections::BTreeSet;
+use std::fs::{self, DirBuilder, File, TryLockError};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::path::{Path, PathBuf};
+
+pub(super) struct Folder {
+    pub path: PathBuf,
+    _lock: File,
+}
+
+impl Folder {
+    /// Without a `state.dir` each server takes the first free one of the user's temporary folders.
+    pub fn open(config: &SqlConfig) -> Result<Self, String> {
+        let (name, user) = (config.own_name(""), rustix::process::geteuid().as_raw());
+        let usual = || std::env::temp_dir().join(format!("headwater-sql-{user}"));
+        let root = config.state_dir.clone().unwrap_or_else(usual);
+        let first_free = || {
+            create(&root)?;
+            if config.state_dir.is_some() {
+                return Self::lock(root.join(&name));
+            }
+            if root.symlink_metadata()?.uid() != user {
+                return Err(io::Error::other("another user owns it"));
+            }
+            let paths = (1..=DEFAULT_FOLDERS_MAX).map(|it| root.join(&name).join(it.to_string()));
+            paths.map(Self::lock).find_map(Result::transpose).transpose()
+        };
+        let folder =
+            first_free().and_then(|it| it.ok_or(io::Error::other("another server uses it")));
+        folder.map_err(|error| {
+            format!("cannot use {}: {error}; set ksql.streams.state.dir", root.display())
+        })
+    }
+
+    fn lock(path: PathBuf) -> io::Result<Option<Self>> {
+        let lock = create(&path).and_then(|()| File::open(&path))?;
+        match lock.try_lock() {
+            Ok(()) => Ok(Some(Self { path, _lock: lock })),
+            Err(TryLockError::WouldBlock) => Ok(None),
+            Err(TryLockError::Error(error)) => Err(error),
+        }
+    }
+
+    /// Deletes the state of the queries that have ended while the server was away.
+    pub fn keep_only<'a>(&self, applications: impl Iterator<Item = &'a str>) {
+        let kept: BTreeSet<_> = applications.collect();
+        let entries = fs::read_dir(&self.path).into_iter().flatten().flatten();
+        let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
+        names.filter(|name| !kept.contains(&**name)).for_each(|name| self.remove(&name));
+    }
+
+    pub fn remove(&self, application: &str) {
+        // The name may come from a record that another program has written.
+        if !application.starts_with(PREFIX) || application.contains('/') {
+            return;
+        }
+        match fs::remove_dir_all(self.path.join(application)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                tracing::warn!(application, %error, "the server cannot delete the state of a query");
+            }
+            _ => {}
+        }
+    }
+}
+
+fn create(path: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(path)
+}

@@ -1,0 +1,187 @@
+//! The task that keeps one query running: it starts the application, watches its topics, and restarts it.
+
+use super::{Slot, Wanted};
+use crate::limits::{FAILURES_MAX, RESTART_PAUSE_MAX, RESTART_PAUSE_MIN, TOPICS_INTERVAL};
+use crate::refusal::{Outcome, Refusal};
+use crate::session::OF_STREAMS;
+use crate::shared::{Shared, blocking};
+use crate::topics::{self, Topics};
+use headwater_sql_plan::{Query, QueryKind, Runtime};
+use headwater_streams::{Streams, StreamsConfig, StreamsState};
+use std::pin::pin;
+use std::sync::Arc;
+use tokio::time::{Instant, sleep, timeout};
+
+/// A fetch that waits delays a join, which pauses and resumes its partitions. Other queries lose nothing by it.
+const FETCH_WAIT_MS: u32 = 1_000;
+
+pub(super) async fn keep(shared: Arc<Shared>, id: String, slot: Arc<Slot>) {
+    loop {
+        let wanted = {
+            let mut tasks = shared.queries.tasks.lock();
+            let Some(wanted) = slot.wanted() else {
+                tasks.slots.remove(&id);
+                return;
+            };
+            wanted
+        };
+        let keeper = Keeper { shared: &shared, slot: &slot, wanted: &wanted };
+        match wanted.query.paused {
+            true => keeper.outdated().await,
+            false => keeper.run_and_restart().await,
+        }
+        slot.status.send_modify(|status| status.has_failed = false);
+        let application = |it: &Wanted| Some(it.run.as_ref()?.application.clone());
+        let next = slot.wanted().and_then(|next| application(&next));
+        let is_closed = shared.queries.tasks.lock().is_closed;
+        if let Some(application) = application(&wanted).filter(|it| Some(it) != next.as_ref())
+            && !is_closed
+        {
+            let shared = Arc::clone(&shared);
+            drop(
+                tokio::task::spawn_blocking(move || shared.queries.folder.remove(&application))
+                    .await,
+            );
+        }
+    }
+}
+
+/// The settings of a query's application, apart from its start and its folder.
+pub(crate) fn streams_config(shared: &Shared, query: &Query) -> StreamsConfig {
+    let own = OF_STREAMS.iter().filter_map(|name| Some((name, query.settings.get(name)?)));
+    let config = own.fold(shared.config.streams.clone(), |it, (name, value)| it.set(name, value));
+    let config = match query.sources.len() {
+        1 => config.set("fetch.max.wait.ms", FETCH_WAIT_MS),
+        _ => config,
+    };
+    config
+        .set("main.consumer.auto.offset.reset", "earliest")
+        .set("application.server", &shared.address)
+        .set("http.listener", "none")
+}
+
+struct Keeper<'a> {
+    shared: &'a Arc<Shared>,
+    slot: &'a Slot,
+    wanted: &'a Arc<Wanted>,
+}
+
+impl Keeper<'_> {
+    /// Waits until the catalogue wants something else.
+    async fn outdated(&self) {
+        let is_other =
+            |now: &Option<_>| !now.as_ref().is_some_and(|it| Arc::ptr_eq(it, self.wanted));
+        drop(self.slot.wanted.subscribe().wait_for(is_other).await);
+    }
+
+    async fn run_and_restart(&self) {
+        let (mut pause, mut known) = (RESTART_PAUSE_MIN, Topics::new());
+        loop {
+            let began = Instant::now();
+            let outcome = self.run(&mut known).await;
+            self.slot.status.send_modify(|status| {
+                status.handle = None;
+                let Err(Refusal { message, .. }) = &outcome else { return };
+                status.has_failed = true;
+                if status.failures.back() != Some(message) {
+                    status
+                        .failures
+                        .drain(..(status.failures.len() + 1).saturating_sub(FAILURES_MAX));
+                    status.failures.push_back(message.clone());
+                }
+            });
+            let Err(error) = outcome else { return };
+            if began.elapsed() > RESTART_PAUSE_MAX * 2 {
+                pause = RESTART_PAUSE_MIN;
+            }
+            let query = &self.wanted.query.id;
+            tracing::warn!(query, %error, ?pause, "a query has failed; it restarts after a pause");
+            if timeout(pause, self.outdated()).await.is_ok() {
+                return;
+            }
+            pause = RESTART_PAUSE_MAX.min(pause * 2);
+        }
+    }
+
+    /// Runs the application until it fails or is outdated. `known` has the topics that the query has seen.
+    async fn run(&self, known: &mut Topics) -> Outcome {
+        let streams = tokio::select! {
+            biased;
+            () = self.outdated() => return Ok(()),
+            streams = self.prepare(known) => streams?,
+        };
+        let handle = streams.handle();
+        self.slot.status.send_modify(|status| status.handle = Some(handle.clone()));
+        let mut running = pin!(streams.run());
+        let reason = tokio::select! {
+            biased;
+            ended = &mut running => return ended.map_err(Refusal::failed),
+            () = self.outdated() => Ok(()),
+            deleted = self.watch(known) => Err(deleted),
+        };
+        handle.close();
+        let ended = running.await;
+        reason.and(ended.map_err(Refusal::failed))
+    }
+
+    async fn prepare(&self, known: &mut Topics) -> Outcome<Streams> {
+        let Wanted { query, run: Some(run), .. } = &**self.wanted else {
+            let reason = "the catalogue's record of its run is damaged; terminate the query";
+            return Err(Refusal::failed(reason));
+        };
+        let now = topics::find(&self.shared.admin, self.topics()).await?;
+        // A new source is read from its beginning. A new sink or changelog would lack the earlier results.
+        known.retain(|name, _| query.sources.iter().all(|source| source.topic != *name));
+        if let Some(topic) = topics::deleted(known, &now) {
+            return Err(Refusal::failed(format_args!(
+                "the topic {topic} was deleted; to go on without its records, PAUSE and RESUME the query"
+            )));
+        }
+        for topic in self.topics().iter().filter(|it| !run.internal_topics.contains(it)) {
+            topics::existing(&now, topic)?;
+        }
+        let mut config =
+            streams_config(self.shared, query).state_dir(&self.shared.queries.folder.path);
+        for (name, start) in &run.starts {
+            if now.get(name).is_some_and(|topic| topic.id.to_string() == start.topic_id) {
+                config = config.start_at(name, start.offsets.clone());
+            }
+        }
+        *known = now;
+        let (shared, wanted) = (Arc::clone(self.shared), Arc::clone(self.wanted));
+        let application = run.application.clone();
+        blocking(move || {
+            let registry = Arc::clone(&shared.queries.registry);
+            let runtime = Runtime { registry, cached: true, ..shared.runtime(&wanted.query.id) };
+            let topology = wanted.query.topology(&application, &runtime)?;
+            Streams::on(&shared.queries.threads, topology, config).map_err(Refusal::failed)
+        })
+        .await
+    }
+
+    /// Waits until a topic is deleted. The broker might create a deleted sink again, so the ids count.
+    async fn watch(&self, known: &mut Topics) -> Refusal {
+        loop {
+            sleep(TOPICS_INTERVAL).await;
+            if self.slot.handle().is_some_and(|it| it.state() == StreamsState::Running) {
+                self.slot.status.send_modify(|status| status.has_failed = false);
+            }
+            let Ok(now) = topics::find(&self.shared.admin, self.topics()).await else { continue };
+            if let Some(topic) = topics::deleted(known, &now) {
+                return Refusal::failed(format_args!("the topic {topic} was deleted"));
+            }
+            *known = now;
+        }
+    }
+
+    fn topics(&self) -> Vec<String> {
+        let Wanted { query, run, .. } = &**self.wanted;
+        let sink = Some(&query.sink).filter(|_| !matches!(query.kind, QueryKind::SourceTable));
+        let external = query.sources.iter().chain(sink).map(|source| &source.topic);
+        let mut names: Vec<_> =
+            external.chain(run.iter().flat_map(|run| &run.internal_topics)).cloned().collect();
+        names.sort();
+        names.dedup();
+        names
+    }
+}

@@ -1,0 +1,166 @@
+//! The lasting queries on this server. Each server runs all of them, and their groups share the partitions.
+//!
+//! [`Queries::reconcile`] tells each query's task what the catalogue wants, and `keeper` is that task.
+
+mod cleanup;
+mod folder;
+mod keeper;
+
+pub(crate) use cleanup::{clean_up, remove_ended};
+pub(crate) use keeper::streams_config;
+
+use crate::catalogue::Run;
+use crate::config::SqlConfig;
+use crate::shared::Shared;
+use folder::Folder;
+use headwater_sql_formats::Registry;
+use headwater_sql_plan::{Query, TableStore};
+use headwater_streams::{StreamThreads, StreamsHandle, StreamsState};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, OnceLock};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+pub(crate) struct Queries {
+    threads: StreamThreads,
+    /// It gives up soon, because the queries share their threads.
+    registry: Arc<dyn Registry>,
+    tasks: Mutex<Tasks>,
+    folder: Folder,
+}
+
+#[derive(Default)]
+struct Tasks {
+    /// By the query's id.
+    slots: BTreeMap<String, Arc<Slot>>,
+    keepers: JoinSet<()>,
+    is_closed: bool,
+}
+
+/// A query as the catalogue has it.
+pub(crate) struct Wanted {
+    pub query: Query,
+    /// `None` if its record is damaged.
+    run: Option<Run>,
+    pub store: OnceLock<TableStore>,
+}
+
+/// The link between a query's task and the rest of the server.
+#[derive(Default)]
+pub(crate) struct Slot {
+    /// `None` ends the task.
+    wanted: watch::Sender<Option<Arc<Wanted>>>,
+    status: watch::Sender<Status>,
+}
+
+#[derive(Default)]
+struct Status {
+    /// Present while the application runs.
+    handle: Option<StreamsHandle>,
+    /// The application has not run well since its last failure.
+    has_failed: bool,
+    /// The newest comes last.
+    failures: VecDeque<String>,
+}
+
+impl Queries {
+    pub fn new(config: &SqlConfig, registry: Arc<dyn Registry>) -> Result<Self, String> {
+        let folder = Folder::open(config)?;
+        let threads = StreamThreads::new(&config.streams).map_err(|error| error.to_string())?;
+        Ok(Self { threads, registry, tasks: Mutex::default(), folder })
+    }
+
+    /// Starts, replaces and stops queries, so that they are those of the catalogue. It does not wait for them.
+    pub fn reconcile(shared: &Arc<Shared>) {
+        let Tasks { slots, keepers, is_closed } = &mut *shared.queries.tasks.lock();
+        if *is_closed {
+            return;
+        }
+        while keepers.try_join_next().is_some() {}
+        let content = shared.catalogue.now();
+        let queries: BTreeMap<_, _> = content.catalog.queries().map(|it| (&it.id, it)).collect();
+        for (_, slot) in slots.iter().filter(|(id, _)| !queries.contains_key(id)) {
+            slot.wanted.send_if_modified(|wanted| wanted.take().is_some());
+        }
+        for (id, query) in queries {
+            let slot = slots.entry(id.clone()).or_insert_with(|| {
+                let slot = Arc::<Slot>::default();
+                keepers.spawn(keeper::keep(Arc::clone(shared), id.clone(), Arc::clone(&slot)));
+                slot
+            });
+            let run = content.runs.get(id);
+            if !slot.wanted().is_some_and(|it| it.query == *query && it.run.as_ref() == run) {
+                let (query, run, store) = (query.clone(), run.cloned(), OnceLock::new());
+                slot.wanted.send_replace(Some(Arc::new(Wanted { query, run, store })));
+            }
+        }
+    }
+
+    pub fn slot(&self, id: &str) -> Option<Arc<Slot>> {
+        self.tasks.lock().slots.get(id).cloned()
+    }
+
+    /// Has all queries commit and leave their groups. They keep their files.
+    pub async fn close(&self) {
+        let mut keepers = {
+            let mut tasks = self.tasks.lock();
+            tasks.is_closed = true;
+            tasks.slots.values().for_each(|slot| drop(slot.wanted.send_replace(None)));
+            std::mem::take(&mut tasks.keepers)
+        };
+        while keepers.join_next().await.is_some() {}
+    }
+
+    pub fn abort(&self) {
+        let mut tasks = self.tasks.lock();
+        tasks.is_closed = true;
+        tasks.keepers.abort_all();
+    }
+}
+
+impl Slot {
+    pub fn wanted(&self) -> Option<Arc<Wanted>> {
+        self.wanted.borrow().clone()
+    }
+
+    pub fn handle(&self) -> Option<StreamsHandle> {
+        self.status.borrow().handle.clone()
+    }
+
+    /// The state by ksqlDB's name.
+    pub fn state(&self) -> &'static str {
+        let is_paused = self.wanted().is_some_and(|it| it.query.paused);
+        let status = self.status.borrow();
+        let runs = status.handle.as_ref().is_some_and(|it| it.state() == StreamsState::Running);
+        match () {
+            () if is_paused => "PAUSED",
+            () if status.has_failed && !runs => "ERROR",
+            () => "RUNNING",
+        }
+    }
+
+    pub fn failures(&self) -> Vec<String> {
+        self.status.borrow().failures.iter().cloned().collect()
+    }
+
+    /// Waits until the application that runs now has ended, if the catalogue no longer wants it to run.
+    pub async fn stopped(&self) {
+        let is_unwanted = || self.wanted().is_none_or(|it| it.query.paused);
+        drop(self.status.subscribe().wait_for(|it| it.handle.is_none() || !is_unwanted()).await);
+    }
+}
+
+/// Keeps the queries in step with the catalogue.
+pub(crate) async fn follow(shared: Arc<Shared>) {
+    let mut content = shared.catalogue.content.clone();
+    let now = Arc::clone(&content.borrow_and_update());
+    shared.queries.folder.keep_only(now.runs.values().map(|run| run.application.as_str()));
+    drop(now);
+    loop {
+        Queries::reconcile(&shared);
+        if content.changed().await.is_err() {
+            return;
+        }
+    }
+}

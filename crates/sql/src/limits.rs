@@ -1,0 +1,72 @@
+//! The bounds and intervals of the server.
+
+use std::time::Duration;
+
+/// The defaults of `ksql.max.push.queries` and `ksql.query.persistent.active.limit`.
+pub const PUSH_QUERIES_MAX: usize = 100;
+pub const LASTING_QUERIES_MAX: usize = 1_000;
+
+/// The stores of all push queries together.
+pub const PUSH_STORE_BYTES_MAX: usize = 256 << 20;
+
+/// Pull queries that read a whole table or stream at one time. Further ones wait.
+pub const SCANS_MAX: usize = 4;
+
+/// The answers to one request to `/ksql`.
+pub const ANSWER_BYTES_MAX: usize = 64 << 20;
+
+/// An answer goes to its client in parts of this size. One part may wait while the next is made.
+pub const REPLY_BYTES: usize = 64 << 10;
+
+/// A push query fetches so many bytes ahead, and pauses a partition that has so many records waiting.
+pub const PREFETCH_BYTES: usize = 2 << 20;
+pub const QUEUED_RECORDS_MAX: usize = 1_000;
+
+/// Rows of `/inserts-stream` that the brokers have not acknowledged.
+pub const INSERTS_UNDER_WAY_MAX: usize = 1_000;
+
+/// Lines that wait for the processing log. The server counts further lines, and drops them.
+pub const LOG_LINES_MAX: usize = 10_000;
+pub const LOG_MESSAGE_CHARS_MAX: usize = 2_000;
+
+/// The failures that the server remembers of a query, and the commands that `/status` remembers.
+pub const FAILURES_MAX: usize = 10;
+pub const COMMANDS_MAX: usize = 1_000;
+
+/// Servers on one machine without a `state.dir`.
+pub const DEFAULT_FOLDERS_MAX: usize = 256;
+
+/// A statement competes with other servers for the catalogue for so long.
+pub const CHANGE_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// A request waits so long for the newest records of the catalogue. Then it uses the records that the server has.
+pub const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// A statement waits so long until all servers have stopped a query. Later the cleanup goes on without it.
+pub const CLEANUP_TIME_MAX: Duration = Duration::from_secs(10);
+pub const CLEANUP_INTERVAL: Duration = Duration::from_secs(15);
+
+/// The longest `TIMEOUT` of an `ASSERT`.
+pub const ASSERT_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// A statement waits so long for the registry or for Connect.
+pub const SERVICE_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// A lasting query waits so long for the registry, because it holds up the other queries of its thread.
+pub const REGISTRY_STALL_MAX: Duration = Duration::from_secs(3);
+
+/// The pause before a failed query restarts doubles between these bounds.
+pub const RESTART_PAUSE_MIN: Duration = Duration::from_millis(500);
+pub const RESTART_PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// A query looks so often whether its topics still exist.
+pub const TOPICS_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The server reads the ACLs again after this time.
+pub const ACLS_AGE_MAX: Duration = Duration::from_secs(5);
+
+/// The pause before the server asks again.
+pub const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// The time for the last commits and requests.
+pub const STOP_TIME_MAX: Duration = Duration::from_secs(75);

@@ -1,0 +1,86 @@
+//! The processing log: a topic with one record for each row that a query could not read, calculate or write.
+//!
+//! The log never holds a query up. It is not a part of the queries' transactions, so a line may repeat or be lost.
+
+use crate::limits::{LOG_LINES_MAX, LOG_MESSAGE_CHARS_MAX, TOPICS_INTERVAL};
+use crate::shared::now_ms;
+use headwater_producer::{Producer, Record};
+use headwater_sql_plan::{Log, Problem, ProblemKind};
+use headwater_sql_syntax::Text;
+use serde_json::json;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+const COLUMNS: &str = "logger STRING, level STRING, time BIGINT, message STRUCT<type INT, \
+    deserializationError STRUCT<target STRING, errorMessage STRING, recordB64 STRING, cause ARRAY<STRING>, `topic` STRING>, \
+    recordProcessingError STRUCT<errorMessage STRING, record STRING, cause ARRAY<STRING>>, \
+    productionError STRUCT<errorMessage STRING>, \
+    serializationError STRUCT<target STRING, errorMessage STRING, record STRING, cause ARRAY<STRING>, `topic` STRING>>";
+
+/// The statement that makes the log a stream.
+pub(crate) fn statement(stream: &str, topic: &str) -> String {
+    let topic = Text(topic);
+    format!(
+        "CREATE STREAM IF NOT EXISTS {stream} ({COLUMNS}) WITH (KAFKA_TOPIC={topic}, KEY_FORMAT='KAFKA', VALUE_FORMAT='JSON');"
+    )
+}
+
+pub(crate) struct Line {
+    query: Arc<str>,
+    problem: Problem,
+}
+
+#[derive(Clone)]
+pub(crate) struct ProcessingLog {
+    lines: mpsc::Sender<Line>,
+    /// All problems, also those whose lines were dropped.
+    pub count: Arc<AtomicU64>,
+}
+
+impl ProcessingLog {
+    pub fn new() -> (Self, mpsc::Receiver<Line>) {
+        let (lines, waiting) = mpsc::channel(LOG_LINES_MAX);
+        (Self { lines, count: Arc::default() }, waiting)
+    }
+
+    pub fn of(&self, query: &str) -> Log {
+        let (log, query) = (self.clone(), Arc::<str>::from(query));
+        Arc::new(move |mut problem: Problem| {
+            log.count.fetch_add(1, Ordering::Relaxed);
+            if let Ok(place) = log.lines.try_reserve() {
+                problem.message = problem.message.chars().take(LOG_MESSAGE_CHARS_MAX).collect();
+                place.send(Line { query: Arc::clone(&query), problem });
+            }
+        })
+    }
+}
+
+/// Writes the lines to the topic. Without a topic the server's own log only names the query.
+pub(crate) async fn write(mut lines: mpsc::Receiver<Line>, to: Option<(Producer, String)>) {
+    let mut warned: Option<Instant> = None;
+    while let Some(Line { query, problem }) = lines.recv().await {
+        if warned.is_none_or(|at| at.elapsed() >= TOPICS_INTERVAL) {
+            // The message may quote a record, so only the topic gets it.
+            tracing::warn!(%query, "a query has met a bad row; see the processing log");
+            warned = Some(Instant::now());
+        }
+        let Some((producer, topic)) = &to else { continue };
+        let (number, name) = match problem.kind {
+            ProblemKind::Read => (0, "deserializationError"),
+            ProblemKind::Calculate => (1, "recordProcessingError"),
+            ProblemKind::Write => (3, "serializationError"),
+        };
+        let details = json!({"errorMessage": problem.message, "cause": [], "topic": problem.topic});
+        let line = json!({
+            "level": "ERROR",
+            "logger": format!("processing.{query}"),
+            "time": now_ms(),
+            "message": {"type": number, name: details},
+        });
+        if let Err(error) = producer.send(Record::to(topic).value(&line.to_string())).await {
+            tracing::warn!(%error, "the server cannot write the processing log");
+        }
+    }
+}

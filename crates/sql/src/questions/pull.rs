@@ -1,0 +1,323 @@
+//! Pull queries. The server reads a table's partitions where they are, and a stream from its topic.
+//!
+//! The owner of a partition filters its rows, and checks the caller's rights again. A query that cannot read a
+//! partition fails, so an answer never lacks rows without saying so.
+
+use super::reader::{Reader, with_raw};
+use super::{Reply, attended, on_own_thread, parse};
+use crate::limits::RETRY_PAUSE;
+use crate::refusal::{Outcome, Refusal, as_json};
+use crate::rights::Rights;
+use crate::session::Session;
+use crate::shared::{Shared, blocking};
+use axum::http::request::Parts;
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use headwater_client::acl::Operation;
+use headwater_client::admin::OffsetSpec;
+use headwater_client::environment;
+use headwater_consumer::Record;
+use headwater_sql_plan::{Binder, SourceReader, TableStore};
+use headwater_sql_query::{Access, Ending, Merge, PULL_TIME_MAX, PullQuery, Row};
+use headwater_sql_syntax::{Query, Statement};
+use headwater_streams::core::Page;
+use headwater_streams::{Lookup, ReadError, StreamsHandle};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use serde_json::{Value as Json, json};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tokio::time::{Instant, sleep, timeout_at};
+
+/// The path at which servers ask each other. The number is the version of the exchange.
+pub(crate) const PEER_PATH: &str = "/headwater/1/rows";
+
+/// One read of a store. Both texts are Base64.
+#[derive(Deserialize)]
+pub(crate) struct Read {
+    /// Without it, the key chooses the partition.
+    partition: Option<i32>,
+    key: Option<String>,
+    /// The place of the page, if there is no key.
+    from: String,
+}
+
+/// The parts of a page, and the place of the next page.
+type Found = (Vec<Row>, Option<String>);
+
+struct Pull {
+    shared: Arc<Shared>,
+    session: Session,
+    query: Query,
+    plan: PullQuery,
+}
+
+pub(super) async fn start(
+    shared: Arc<Shared>,
+    session: Session,
+    head: Parts,
+    query: Query,
+    mut reply: Reply,
+) -> Outcome {
+    let pull = Pull::plan(shared, session, query).await?;
+    let is_scan = !matches!(pull.plan.access(), Access::Keys(_));
+    let deadline = Instant::now() + PULL_TIME_MAX;
+    let turn =
+        timeout_at(deadline, Arc::clone(&pull.shared.scans).acquire_many_owned(is_scan.into()));
+    let turn = turn.await.map_err(|_| Refusal::new(42900, "the server runs too many scans"))?;
+    let work = async move {
+        let mut obstacle = None;
+        let left = reply.left();
+        let run = attended(&pull.shared, left, pull.run(&head, &mut reply, &mut obstacle));
+        let outcome = timeout_at(deadline, run).await.unwrap_or_else(|_| {
+            let (most, cure) = (PULL_TIME_MAX.as_secs(), "ask for fewer rows".to_owned());
+            let cure = obstacle.unwrap_or(cure);
+            Err(Refusal::unavailable(format_args!("a pull query may take {most} s: {cure}")))
+        });
+        drop(turn);
+        reply.end(outcome).await;
+    };
+    if is_scan {
+        return on_own_thread(work);
+    }
+    tokio::spawn(work);
+    Ok(())
+}
+
+/// Answers the read of another server. It never asks a third one.
+pub(crate) async fn answer_peer(
+    shared: Arc<Shared>,
+    session: Session,
+    sql: &str,
+    read: Read,
+) -> Outcome<Response> {
+    let Statement::Query(query) = parse(&shared, &session, sql)? else {
+        return Err(Refusal::bad_statement("the statement is no pull query"));
+    };
+    let pull = Pull::plan(shared, session, *query).await?;
+    let (store, handle) = pull.store()?;
+    let page = handle.look_up(&store.name, read.partition, read.lookup()?).await.map_err(unread)?;
+    let is_scan = read.key.is_none();
+    let answer = move || {
+        let (parts, next) = pull.filter(&store, &read, page)?;
+        let text = |part: &Row| {
+            let mut text = Vec::new();
+            pull.plan.write_part(part, &mut text);
+            serde_json::from_slice::<Json>(&text).map_err(Refusal::failed)
+        };
+        let parts = parts.iter().map(text).collect::<Outcome<Json>>()?;
+        Ok(as_json(StatusCode::OK, &json!([parts, next])))
+    };
+    if is_scan { blocking(answer).await } else { answer() }
+}
+
+impl Read {
+    fn lookup(&self) -> Outcome<Lookup> {
+        let bytes = STANDARD.decode(self.key.as_ref().unwrap_or(&self.from));
+        let bytes = bytes.map_err(Refusal::bad_request)?;
+        Ok(if self.key.is_some() { Lookup::Key(bytes) } else { Lookup::From(bytes) })
+    }
+}
+
+fn unread(error: ReadError) -> Refusal {
+    match error {
+        ReadError::Unavailable | ReadError::Elsewhere { .. } => {
+            Refusal::unavailable("the table's query is starting or moving; try again")
+        }
+        error => Refusal::failed(error),
+    }
+}
+
+impl Pull {
+    async fn plan(shared: Arc<Shared>, session: Session, query: Query) -> Outcome<Self> {
+        if shared.catalogue.now().catalog.source(&query.from.name).is_err() {
+            shared.catalogue.catch_up().await;
+        }
+        let content = shared.catalogue.now();
+        let topic = &content.catalog.source(&query.from.name)?.topic;
+        Rights::of(&shared, &session).await?.need(Operation::Read, topic)?;
+        let functions = Arc::clone(&shared.config.functions);
+        let binder = Binder::new(functions, &session.settings, shared.log.of("pull"));
+        let plan = PullQuery::plan(&query, &content.catalog, &binder)?;
+        Ok(Self { shared, session, query, plan })
+    }
+
+    /// `obstacle` has the reason while the query waits for a partition.
+    async fn run(
+        &self,
+        head: &Parts,
+        reply: &mut Reply,
+        obstacle: &mut Option<String>,
+    ) -> Outcome<Option<Ending>> {
+        reply.begin_pull(&format!("query_{}", environment::seed() >> 16), self.plan.columns())?;
+        let mut merge = self.plan.merge();
+        match self.plan.access() {
+            Access::Stream => self.read_stream(&mut merge, reply).await?,
+            _ => self.read_table(head, &mut merge, reply, obstacle).await?,
+        }
+        let (rows, ending) = merge.finish()?;
+        for row in rows {
+            reply.row(&row, false).await?;
+        }
+        Ok(ending)
+    }
+
+    async fn read_stream(&self, merge: &mut Merge<'_>, reply: &mut Reply) -> Outcome {
+        let (source, mut scan) = (self.plan.source(), self.plan.scan());
+        let rows = SourceReader::new(source, &self.shared.runtime("pull"), &self.session.settings)?;
+        let starts = [(source.topic.clone(), OffsetSpec::Earliest)];
+        let mut reader = Reader::open(&self.shared.admin, starts.into()).await?;
+        reader.is_bounded = true;
+        while !merge.is_full() && !reader.has_ended() {
+            let Some(record) = reader.next(Record::timestamp) else {
+                reader.fill().await?;
+                continue;
+            };
+            let row = with_raw(&record, |raw| rows.row(raw, record.partition(), record.offset()))?;
+            pass(row.and_then(|row| scan.push(&row)), merge, reply).await?;
+        }
+        Ok(())
+    }
+
+    async fn read_table(
+        &self,
+        head: &Parts,
+        merge: &mut Merge<'_>,
+        reply: &mut Reply,
+        obstacle: &mut Option<String>,
+    ) -> Outcome {
+        let (store, count) = loop {
+            let found = self.store().and_then(|(store, handle)| {
+                Ok((handle.partitions(&store.name).map_err(unread)?, store))
+            });
+            if let Some((count, store)) = settled(found, obstacle).await? {
+                break (store, count);
+            }
+        };
+        let keys = match self.plan.access() {
+            Access::Keys(keys) => {
+                keys.iter().map(|key| Some(STANDARD.encode(store.key(key)))).collect()
+            }
+            _ => vec![None],
+        };
+        for key in keys {
+            let is_routed = key.is_some() && store.is_routed;
+            for partition in 0..if is_routed { 1 } else { count } {
+                let (partition, mut next) =
+                    ((!is_routed).then_some(partition), Some(String::new()));
+                while let Some(from) = next.clone().filter(|_| !merge.is_full()) {
+                    let found = self.read(head, Read { partition, key: key.clone(), from }).await;
+                    let Some((parts, further)) = settled(found, obstacle).await? else { continue };
+                    next = further;
+                    for part in parts {
+                        pass(Some(part), merge, reply).await?;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The table's store, and the application that keeps it.
+    fn store(&self) -> Outcome<(TableStore, StreamsHandle)> {
+        let id = self.plan.keeper().unwrap_or_default();
+        let slot = self.shared.queries.slot(id).ok_or_else(|| unread(ReadError::Unavailable))?;
+        let wanted = slot.wanted().ok_or_else(|| unread(ReadError::Unavailable))?;
+        if wanted.query.paused {
+            return Err(Refusal::bad_statement(format_args!(
+                "the query {id} is paused; RESUME it"
+            )));
+        }
+        let handle = slot.handle().ok_or_else(|| match slot.failures().pop() {
+            Some(reason) => {
+                Refusal::unavailable(format_args!("the query {id} has failed: {reason}"))
+            }
+            None => unread(ReadError::Unavailable),
+        })?;
+        // A replaced query has other columns, and its record may come before or after that of its table.
+        if wanted.query.sink.columns != self.plan.source().columns {
+            return Err(Refusal::unavailable("the table has just been replaced; ask again"));
+        }
+        let store = match wanted.store.get() {
+            Some(store) => store,
+            None => {
+                let store = wanted.query.table_store(&self.shared.runtime(id))?;
+                wanted.store.get_or_init(|| store)
+            }
+        };
+        Ok((store.clone(), handle))
+    }
+
+    async fn read(&self, head: &Parts, read: Read) -> Outcome<Found> {
+        let (store, handle) = self.store()?;
+        match handle.look_up(&store.name, read.partition, read.lookup()?).await {
+            Err(ReadError::Elsewhere { endpoint: Some(owner) }) => {
+                self.ask(&owner, head, &read).await
+            }
+            page => self.filter(&store, &read, page.map_err(unread)?),
+        }
+    }
+
+    fn filter(&self, store: &TableStore, read: &Read, page: Page) -> Outcome<Found> {
+        let (mut scan, mut parts, lookup) = (self.plan.scan(), Vec::new(), read.lookup()?);
+        for (key, found) in &page.rows {
+            let key = if let Lookup::Key(key) = &lookup { key } else { key };
+            let row = store.row(key, found.window, &found.value, found.timestamp)?;
+            parts.extend(row.and_then(|row| scan.push(&row)));
+            if scan.is_full() {
+                break;
+            }
+        }
+        Ok((parts, page.next.map(|next| STANDARD.encode(next))))
+    }
+
+    async fn ask(&self, owner: &str, head: &Parts, read: &Read) -> Outcome<Found> {
+        let Shared { forwarder, scheme, config, .. } = &*self.shared;
+        let is_own = |(name, value): &(&str, &str)| config.settings.get(name) != Some(value);
+        let properties: BTreeMap<_, _> = self.session.settings.iter().filter(is_own).collect();
+        let Read { partition, key, from } = read;
+        let body = json!({
+            "sql": self.query.to_string(),
+            "properties": properties,
+            "partition": partition,
+            "key": key,
+            "from": from,
+        });
+        let (mut head, url) = (head.clone(), format!("{scheme}://{owner}"));
+        head.uri = Uri::from_static(PEER_PATH);
+        let answer = forwarder.forward(&url, &head, body.to_string().into(), PULL_TIME_MAX).await;
+        let (head, body) = answer.map_err(Refusal::unavailable)?.into_parts();
+        let body = axum::body::to_bytes(body, usize::MAX).await.map_err(Refusal::unavailable)?;
+        if head.status != StatusCode::OK {
+            let error: Json = serde_json::from_slice(&body).unwrap_or_default();
+            let reason = error.get("message").and_then(Json::as_str).unwrap_or("no reason");
+            let code = u32::from(head.status.as_u16().max(400)) * 100;
+            return Err(Refusal::new(code, format_args!("{url} answers: {reason}")));
+        }
+        let (parts, next): (Vec<&RawValue>, _) =
+            serde_json::from_slice(&body).map_err(Refusal::failed)?;
+        let parts = parts.iter().map(|part| Ok(self.plan.read_part(part.get().as_bytes())?));
+        Ok((parts.collect::<Outcome<_>>()?, next))
+    }
+}
+
+/// Gives `None` after a pause if the caller should try again.
+async fn settled<T>(outcome: Outcome<T>, obstacle: &mut Option<String>) -> Outcome<Option<T>> {
+    *obstacle = outcome.as_ref().err().filter(|it| it.is_unavailable()).map(Refusal::to_string);
+    if obstacle.is_none() {
+        return outcome.map(Some);
+    }
+    sleep(RETRY_PAUSE).await;
+    Ok(None)
+}
+
+async fn pass(part: Option<Row>, merge: &mut Merge<'_>, reply: &mut Reply) -> Outcome {
+    if let Some(row) = part.map(|part| merge.push(part)).transpose()?.flatten() {
+        reply.row(&row, false).await?;
+    }
+    // The time limit can end the query only where it waits.
+    tokio::task::consume_budget().await;
+    Ok(())
+}

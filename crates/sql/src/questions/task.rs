@@ -1,0 +1,156 @@
+//! Runs the topology of a push query as one task for all partitions. Its stores and repartition topics stay in memory.
+
+use super::reader::with_raw;
+use crate::limits::PUSH_STORE_BYTES_MAX;
+use crate::refusal::{Outcome, Refusal};
+use crate::shared::now_ms;
+use headwater_consumer::Record;
+use headwater_streams::core::{
+    ByteStore, Host, MemoryStore, Plan, RawRecord, Route, StoreError, Task, TopicKind,
+};
+use headwater_streams::{Header, Topology};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// The memory of an entry beside its key and its value.
+const ENTRY_BYTES: usize = 96;
+
+pub(super) struct LocalTask {
+    task: Task,
+    world: World,
+    /// The offset of the next record of any repartition topic.
+    moved_count: i64,
+}
+
+struct World {
+    plan: Arc<Plan>,
+    stores: Vec<Store>,
+    moving: VecDeque<Moving>,
+}
+
+/// A record in a repartition topic.
+struct Moving {
+    topic: usize,
+    key: Option<Vec<u8>>,
+    value: Option<Vec<u8>>,
+    timestamp: i64,
+    headers: Vec<Header>,
+}
+
+impl LocalTask {
+    /// `used` counts the bytes of the stores of all push queries.
+    pub fn new(topology: &Topology, used: &Arc<AtomicUsize>) -> Outcome<Self> {
+        let plan = topology.plan().map_err(Refusal::bad_statement)?;
+        let store = |_| Store { entries: MemoryStore::default(), bytes: 0, used: Arc::clone(used) };
+        let stores = plan.stores.iter().map(store).collect();
+        let mut world = World { plan: Arc::clone(&plan), stores, moving: VecDeque::new() };
+        let task = Task::whole(&plan, -1, now_ms(), &mut world).map_err(Refusal::failed)?;
+        Ok(Self { task, world, moved_count: 0 })
+    }
+
+    pub fn time_of(&mut self, record: &Record) -> i64 {
+        let Some(topic) = self.topic_of(record) else { return -1 };
+        with_raw(record, |raw| self.task.timestamp(topic, record.offset(), raw))
+    }
+
+    /// Processes a record, and all that follows from it.
+    pub fn process(&mut self, record: &Record) -> Outcome {
+        let Some(topic) = self.topic_of(record) else { return Ok(()) };
+        let Self { task, world, moved_count } = self;
+        task.set_partition(record.partition());
+        with_raw(record, |raw| task.process(topic, record.offset(), raw, world))
+            .map_err(Refusal::failed)?;
+        loop {
+            task.flush(world).map_err(Refusal::failed)?;
+            let Some(next) = world.moving.pop_front() else { return Ok(()) };
+            let (key, value) = (next.key.as_deref(), next.value.as_deref());
+            let raw = RawRecord { key, value, timestamp: next.timestamp, headers: &next.headers };
+            *moved_count += 1;
+            task.process(next.topic, *moved_count, raw, world).map_err(Refusal::failed)?;
+        }
+    }
+
+    fn topic_of(&self, record: &Record) -> Option<usize> {
+        self.world.plan.topics.iter().position(|topic| topic.name == record.topic())
+    }
+}
+
+impl Host for World {
+    #[expect(clippy::indexing_slicing, reason = "the plan hands out the indexes of stores")]
+    fn store(&mut self, store: usize) -> &mut dyn ByteStore {
+        &mut self.stores[store]
+    }
+
+    fn send(&mut self, topic: usize, _: Route<'_>, record: RawRecord<'_>) {
+        if self.plan.topics.get(topic).is_some_and(|it| it.kind == TopicKind::Repartition) {
+            let RawRecord { key, value, timestamp, headers } = record;
+            let (key, value, headers) =
+                (key.map(Vec::from), value.map(Vec::from), headers.to_vec());
+            self.moving.push_back(Moving { topic, key, value, timestamp, headers });
+        }
+    }
+}
+
+/// A store that counts its bytes.
+struct Store {
+    entries: MemoryStore,
+    bytes: usize,
+    used: Arc<AtomicUsize>,
+}
+
+impl Store {
+    fn release(&mut self, bytes: usize) {
+        self.bytes -= bytes;
+        self.used.fetch_sub(bytes, Ordering::Relaxed);
+    }
+}
+
+impl ByteStore for Store {
+    fn get(&mut self, key: &[u8], value: &mut Vec<u8>) -> Result<bool, StoreError> {
+        self.entries.get(key, value)
+    }
+
+    fn put(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), StoreError> {
+        let mut old = Vec::new();
+        if self.entries.get(key, &mut old)? {
+            self.release(ENTRY_BYTES + key.len() + old.len());
+        }
+        let bytes = value.map_or(0, |value| ENTRY_BYTES + key.len() + value.len());
+        self.bytes += bytes;
+        let used = self.used.fetch_add(bytes, Ordering::Relaxed) + bytes;
+        self.entries.put(key, value)?;
+        if used <= PUSH_STORE_BYTES_MAX {
+            return Ok(());
+        }
+        Err(StoreError::new(format_args!(
+            "the push queries of this server need more than {} MiB; keep the result in a table",
+            PUSH_STORE_BYTES_MAX >> 20
+        )))
+    }
+
+    fn scan(
+        &mut self,
+        from: &[u8],
+        to: Option<&[u8]>,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<(), StoreError> {
+        self.entries.scan(from, to, visit)
+    }
+
+    fn expire(&mut self, below: &[u8]) -> Result<(), StoreError> {
+        let mut bytes = 0;
+        self.entries.scan(&[], Some(below), &mut |key, value| {
+            bytes += ENTRY_BYTES + key.len() + value.len();
+            true
+        })?;
+        self.release(bytes);
+        self.entries.expire(below)
+    }
+}
+
+impl Drop for Store {
+    fn drop(&mut self) {
+        self.release(self.bytes);
+    }
+}

@@ -1,0 +1,174 @@
+//! A running server: its start and its stop.
+
+use crate::catalogue::Catalogue;
+use crate::config::{LogConfig, SqlConfig};
+use crate::lasting::{self, Queries};
+use crate::limits::{REGISTRY_STALL_MAX, SCANS_MAX, SERVICE_TIME_MAX, STOP_TIME_MAX};
+use crate::log::{self, ProcessingLog};
+use crate::refusal::Outcome;
+use crate::registry::{self, Remote};
+use crate::shared::Shared;
+use crate::{api, statements, topics};
+use headwater_client::AdminClient;
+use headwater_client::admin::{DescribeCluster, NewTopic};
+use headwater_http::Server;
+use headwater_producer::{Producer, ProducerConfig};
+use std::fmt::{self, Display};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Semaphore, watch};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+/// A server could not start, or cannot go on.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{message}")]
+pub struct StartError {
+    message: String,
+    is_permanent: bool,
+}
+
+impl StartError {
+    fn new(cause: impl Display, is_permanent: bool) -> Self {
+        Self { message: cause.to_string(), is_permanent }
+    }
+
+    fn permanent(cause: impl Display) -> Self {
+        Self::new(cause, true)
+    }
+
+    /// Whether a person must act before another start can succeed. Otherwise the brokers have not answered.
+    pub fn is_permanent(&self) -> bool {
+        self.is_permanent
+    }
+}
+
+/// A SQL server in this process. If it is dropped, it ends as in a crash.
+pub struct SqlServer {
+    url: String,
+    shared: Arc<Shared>,
+    stop: watch::Sender<bool>,
+    /// It ends after `stop`.
+    http: JoinSet<()>,
+    chores: JoinSet<()>,
+}
+
+impl SqlServer {
+    /// Loads the catalogue, starts its queries, and serves.
+    ///
+    /// # Errors
+    /// The port or the state folder is in use, or the cluster does not answer or refuses the server.
+    pub async fn start(config: SqlConfig) -> Result<Self, StartError> {
+        let server = Server::bind(config.http.clone()).await.map_err(StartError::permanent)?;
+        let own = server.advertised(config.host_name.as_deref(), None);
+        let url = server.urls().first().unwrap_or(&own).reachable().to_string();
+        let (scheme, address) = config.advertised.clone().unwrap_or_else(|| {
+            let address = headwater_client::Address { host: own.host.clone(), port: own.port };
+            (own.scheme.to_owned(), address.to_string())
+        });
+        let link = registry::link(config.registry.clone()).map_err(StartError::permanent)?;
+        let queries = Queries::new(&config, Remote::shared(&link, REGISTRY_STALL_MAX));
+        let queries = queries.map_err(StartError::permanent)?;
+        let catalogue = Catalogue::open(&config).await;
+        let catalogue = catalogue.map_err(|error| StartError::new(&error, !error.is_timeout()))?;
+        let client = config.cluster.client();
+        let producer = ProducerConfig { linger: Duration::ZERO, ..ProducerConfig::new("") };
+        let producer = Producer::on(client.with_own_connections(), producer);
+        let admin = AdminClient::on(client);
+        let cluster = admin.describe_cluster(DescribeCluster::default()).await;
+        let cluster = cluster.map_err(|error| StartError::new(error, false))?;
+        let ((stop, stopping), (log, lines)) = (watch::channel(false), ProcessingLog::new());
+        let shared = Arc::new(Shared {
+            config,
+            admin,
+            producer: producer.map_err(StartError::permanent)?,
+            cluster_id: cluster.cluster_id.unwrap_or_default(),
+            catalogue,
+            queries,
+            pushes: Default::default(),
+            scans: Arc::new(Semaphore::new(SCANS_MAX)),
+            commands: Default::default(),
+            rules: Default::default(),
+            log,
+            registry: Remote::shared(&link, SERVICE_TIME_MAX),
+            forwarder: server.forwarder(),
+            scheme,
+            address,
+            stopping,
+        });
+        let log_topic = prepare_log(&shared).await.unwrap_or_else(|error| {
+            tracing::warn!(%error, "the server cannot create the processing log");
+            Some(shared.config.log.topic.clone())
+        });
+        let (mut http, mut chores) = (JoinSet::new(), JoinSet::new());
+        chores.spawn(log::write(lines, log_topic.map(|topic| (shared.producer.clone(), topic))));
+        chores.spawn(lasting::follow(Arc::clone(&shared)));
+        chores.spawn(lasting::clean_up(Arc::clone(&shared)));
+        let (service, watched) = (api::service(&shared), Arc::clone(&shared));
+        http.spawn(server.serve(service, async move { watched.stopped().await }));
+        let content = shared.catalogue.now();
+        for (key, reason) in content.catalog.damaged() {
+            tracing::warn!(key, reason, "an object of the catalogue is damaged");
+        }
+        tracing::info!(
+            url,
+            queries = content.runs.len(),
+            "the SQL server has loaded its catalogue"
+        );
+        Ok(Self { url, shared, stop, http, chores })
+    }
+
+    /// The URL of its first listener, for a client on this machine.
+    pub fn url(&self) -> String {
+        self.url.clone()
+    }
+
+    /// Waits until the server cannot follow its catalogue any more. A new server must then load it again.
+    pub async fn failed(&self) -> StartError {
+        StartError::new(self.shared.catalogue.failed().await, false)
+    }
+
+    /// Ends the requests, commits the work of the queries, and hands their partitions to the other servers.
+    pub async fn shutdown(mut self) {
+        self.stop.send_replace(true);
+        let ended = async {
+            while self.http.join_next().await.is_some() {}
+            self.shared.queries.close().await;
+            self.chores.shutdown().await;
+            self.shared.producer.flush().await;
+        };
+        if timeout(STOP_TIME_MAX, ended).await.is_err() {
+            tracing::warn!("the SQL server stops before its last commit has ended");
+        }
+        self.shared.catalogue.close().await;
+    }
+}
+
+/// Creates the topic and the stream of the processing log. Gives the topic, if it exists.
+async fn prepare_log(shared: &Arc<Shared>) -> Outcome<Option<String>> {
+    let LogConfig { topic, creates_topic, partitions, replicas, stream } = &shared.config.log;
+    if topics::find(&shared.admin, vec![topic.clone()]).await?.is_empty() {
+        if !creates_topic {
+            return Ok(None);
+        }
+        let (partitions, replication_factor) = (Some(*partitions), *replicas);
+        let new = NewTopic { partitions, replication_factor, ..Default::default() };
+        topics::create(&shared.admin, topic, new).await?;
+    }
+    if let Some(stream) = stream {
+        statements::create_once(shared, &log::statement(stream, topic)).await?;
+    }
+    Ok(Some(topic.clone()))
+}
+
+impl Drop for SqlServer {
+    fn drop(&mut self) {
+        self.shared.queries.abort();
+    }
+}
+
+impl fmt::Debug for SqlServer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SqlServer").field("url", &self.url).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,116 @@
+//! The caller of one request, with the settings and the variables of the request.
+
+use crate::config::STREAMS;
+use crate::refusal::{Outcome, Refusal};
+use crate::shared::Shared;
+use headwater_client::Security;
+use headwater_http::Principal;
+use headwater_sql_plan::Settings;
+use headwater_sql_syntax::{SourceKind, Variables, nearest};
+use serde::Deserialize;
+use serde_json::Value as Json;
+use std::collections::BTreeMap;
+
+pub(crate) const OFFSET_RESET: &str = "auto.offset.reset";
+
+/// The settings of Kafka Streams that a query may have for itself, besides [`OFFSET_RESET`].
+pub(crate) const OF_STREAMS: [&str; 5] = [
+    "processing.guarantee",
+    "commit.interval.ms",
+    "max.task.idle.ms",
+    "cache.max.bytes.buffering",
+    "statestore.cache.max.bytes",
+];
+
+/// No request may set these.
+const OF_SERVER: [&str; 3] = ["bootstrap.servers", "ksql.service.id", "ksql.pull.queries.enable"];
+
+/// The body of a request to `/ksql`, `/query` or `/query-stream`.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Request {
+    #[serde(alias = "ksql")]
+    pub sql: String,
+    #[serde(alias = "streamsProperties")]
+    properties: Option<BTreeMap<String, Json>>,
+    session_variables: Option<BTreeMap<String, Json>>,
+    pub command_sequence_number: Option<i64>,
+}
+
+#[derive(Clone)]
+pub(crate) struct Session {
+    pub caller: Principal,
+    /// The server itself is the caller, so only the brokers check its rights.
+    pub is_server: bool,
+    pub settings: Settings,
+    pub variables: Variables,
+}
+
+impl Session {
+    pub fn new(shared: &Shared, caller: Principal) -> Self {
+        let settings = shared.config.settings.clone();
+        Self { caller, is_server: false, settings, variables: Variables::default() }
+    }
+
+    pub fn of(shared: &Shared, caller: Principal, request: &Request) -> Outcome<Self> {
+        let text = |value: &Json| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        let mut session = Self::new(shared, caller);
+        for (name, value) in request.properties.iter().flatten().filter(|it| !it.1.is_null()) {
+            session.set(shared, name, &text(value))?;
+        }
+        for (name, value) in request.session_variables.iter().flatten() {
+            session.variables.define(name, &text(value));
+        }
+        Ok(session)
+    }
+
+    pub fn set(&mut self, shared: &Shared, name: &str, value: &str) -> Outcome {
+        let name = short(name);
+        let is_fixed = shared.config.guards.fixed_settings.iter().any(|it| it == name);
+        if is_fixed || Security::reads(name) || OF_SERVER.contains(&name) {
+            return Err(Refusal::bad_statement(format_args!("only the server may set {name}")));
+        }
+        let known = OF_STREAMS.into_iter().chain([OFFSET_RESET]);
+        if let Some(meant) = nearest(name, known).filter(|meant| is_slip(name, meant)) {
+            let message = format!("there is no setting {name}. Did you mean {meant}?");
+            return Err(Refusal::bad_statement(message));
+        }
+        self.settings.set(name, value);
+        check_reset(&self.settings)
+    }
+
+    /// Returns to the server's value.
+    pub fn unset(&mut self, shared: &Shared, name: &str) {
+        match shared.config.settings.get(short(name)) {
+            Some(value) => self.settings.set(short(name), value),
+            None => self.settings.unset(short(name)),
+        }
+    }
+}
+
+/// Other settings of Kafka are near to ours too, but they differ in a whole word.
+fn is_slip(name: &str, meant: &str) -> bool {
+    let differing = name.split('.').zip(meant.split('.')).filter(|(one, other)| one != other);
+    name != meant && differing.into_iter().all(|(one, other)| nearest(one, [other]).is_some())
+}
+
+/// The name of a setting without the prefixes that mean nothing.
+pub(crate) fn short(name: &str) -> &str {
+    let name = name.trim();
+    let name = name.strip_prefix(STREAMS).unwrap_or(name);
+    name.strip_prefix("consumer.").unwrap_or(name)
+}
+
+pub(crate) fn check_reset(settings: &Settings) -> Outcome {
+    let is_known = |it: &str| ["earliest", "latest"].contains(&&*it.to_ascii_lowercase());
+    match settings.get(OFFSET_RESET).is_none_or(is_known) {
+        true => Ok(()),
+        false => Err(Refusal::bad_statement("auto.offset.reset must be earliest or latest")),
+    }
+}
+
+/// Whether a new query leaves out the records that a source has already. By default it reads all of a table.
+pub(crate) fn starts_at_end(settings: &Settings, kind: SourceKind) -> bool {
+    let is_latest = |reset: &str| reset.eq_ignore_ascii_case("latest");
+    settings.get(OFFSET_RESET).map_or(kind == SourceKind::Stream, is_latest)
+}

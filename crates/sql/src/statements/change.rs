@@ -1,0 +1,264 @@
+//! Carries out a statement that changes something: plan, check the rights, create topics, commit, clean up.
+//!
+//! The server creates nothing for a statement that it refuses. It deletes a topic only after the commit.
+
+use crate::catalogue::{Content, ENDED, QUERY, RUN, RUN_VERSION, Run, Start};
+use crate::lasting::{self, Queries};
+use crate::limits::{CHANGE_TIME_MAX, CLEANUP_TIME_MAX, RETRY_PAUSE};
+use crate::refusal::{Outcome, Refusal};
+use crate::rights::Rights;
+use crate::session::{Session, starts_at_end};
+use crate::shared::{Shared, blocking};
+use crate::topics::{self, Topics};
+use headwater_client::acl::Operation;
+use headwater_client::admin::{NewTopic, OffsetSpec};
+use headwater_client::environment;
+use headwater_producer::Record;
+use headwater_registry_client::Deletion;
+use headwater_sql_formats::Part;
+use headwater_sql_plan::{
+    Catalog, Change, Decision, NewRecord, Query, QueryKind, Source, plan, topics_named,
+};
+use headwater_sql_syntax::{Name, Statement};
+use headwater_streams::core::TopicKind;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tokio::time::{Instant, sleep, timeout};
+
+/// Gives the decision, and the sequence number from which on a server has the change.
+pub(super) async fn apply(
+    shared: &Arc<Shared>,
+    session: &Session,
+    statement: &Statement,
+) -> Outcome<(Decision, u64)> {
+    if let Statement::Terminate(Some(id)) = statement
+        && shared.pushes.close(&id.text, &session.caller)
+    {
+        let message = format!("The push query {} has ended.", id.text);
+        return Ok((Decision { message, ..Decision::default() }, shared.catalogue.now().sequence));
+    }
+    let (mut turn, began) = (shared.catalogue.turn().await, Instant::now());
+    let (before, decision) = loop {
+        let before = turn.begin().await?;
+        let (decision, changes) = prepare(shared, session, statement, &before).await?;
+        if changes.is_empty() || turn.commit(changes).await? {
+            break (before, decision);
+        }
+        if began.elapsed() > CHANGE_TIME_MAX {
+            return Err(Refusal::unavailable("other servers keep writing to the catalogue"));
+        }
+        sleep(RETRY_PAUSE * (environment::seed() % 8) as u32).await;
+    };
+    drop(turn);
+    Queries::reconcile(shared);
+    let after = shared.catalogue.now();
+    // After the time limit the queries stop all the same, and a chore of each server cleans up.
+    drop(timeout(CLEANUP_TIME_MAX, wind_up(shared, &decision, &before, &after)).await);
+    if !decision.delete_topics.is_empty() {
+        delete_topics(shared, &decision, &before.catalog).await.map_err(|error| {
+            Refusal::failed(format_args!("the source is dropped, but its cleanup failed: {error}"))
+        })?;
+    }
+    Ok((decision, after.sequence))
+}
+
+/// `INSERT INTO .. VALUES` returns when the brokers have the record.
+pub(super) async fn insert(
+    shared: &Arc<Shared>,
+    session: &Session,
+    statement: Statement,
+) -> Outcome {
+    if !shared.config.guards.allows_inserts {
+        return Err(Refusal::bad_statement("ksql.insert.into.values.enabled is false"));
+    }
+    let (decision, topics) = decide(shared, session, &statement, &shared.catalogue.now()).await?;
+    let rights = Rights::of(shared, session).await?;
+    for topic in &decision.writes {
+        rights.need(Operation::Write, topic)?;
+        topics::existing(&topics, topic)?;
+    }
+    let registry = Arc::clone(&shared.registry);
+    let encode = move || decision.records.iter().map(|row| Ok(row.encode(&registry)?)).collect();
+    for record in blocking::<Vec<_>>(encode).await? {
+        let delivery = shared.producer.send(borrowed(&record)).await.map_err(Refusal::failed)?;
+        delivery.await.map_err(Refusal::failed)?;
+    }
+    Ok(())
+}
+
+pub(crate) fn borrowed(NewRecord { topic, key, value, timestamp }: &NewRecord) -> Record<'_> {
+    let (key, value) = (key.as_deref(), value.as_deref());
+    Record { key, value, timestamp_ms: Some(*timestamp), ..Record::to(topic) }
+}
+
+async fn decide(
+    shared: &Arc<Shared>,
+    session: &Session,
+    statement: &Statement,
+    content: &Arc<Content>,
+) -> Outcome<(Decision, Topics)> {
+    let names = topics_named(statement, &content.catalog, &session.settings);
+    let topics = topics::find(&shared.admin, names).await?;
+    let (shared, session) = (Arc::clone(shared), session.clone());
+    let (statement, content) = (statement.clone(), Arc::clone(content));
+    blocking(move || {
+        let decision = shared.with_environment(&session, &topics, content.sequence, |it| {
+            plan(&statement, &content.catalog, it)
+        });
+        Ok((decision?, topics))
+    })
+    .await
+}
+
+/// Does all that comes before the commit, and gives the records for it. A repeat does no harm.
+async fn prepare(
+    shared: &Arc<Shared>,
+    session: &Session,
+    statement: &Statement,
+    before: &Arc<Content>,
+) -> Outcome<(Decision, Vec<Change>)> {
+    let (mut decision, topics) = decide(shared, session, statement, before).await?;
+    let mut after = before.catalog.clone();
+    decision.changes.iter().for_each(|it| after.apply(&it.key, it.value.as_deref()));
+    check_rights(&Rights::of(shared, session).await?, &decision, &before.catalog, &after)?;
+    let (count, count_max) = (after.queries().count(), shared.config.guards.lasting_queries_max);
+    if count > count_max.max(before.catalog.queries().count()) {
+        return Err(Refusal::bad_statement(format_args!(
+            "the service may have {count_max} lasting queries (ksql.query.persistent.active.limit)"
+        )));
+    }
+    // A server must know a query's run before the query, and longer than the query.
+    let (mut changes, mut last) = (Vec::new(), Vec::new());
+    for id in changed_queries(&decision) {
+        match (after.query(&Name::new(id)), before.runs.get(id)) {
+            (Ok(_), _) if matches!(statement, Statement::Pause(_) | Statement::Resume(_)) => {}
+            (Ok(query), run) => {
+                let run = run_of(shared, query, run, &topics, before.sequence).await?;
+                changes.push(run.record(format!("{RUN}{id}"))?);
+            }
+            (Err(_), run) => {
+                last.push(Change { key: format!("{RUN}{id}"), value: None });
+                last.extend(
+                    run.map(|it| it.record(format!("{ENDED}{}", it.application))).transpose()?,
+                );
+            }
+        }
+    }
+    for topic in &decision.create_topics {
+        let new = NewTopic {
+            partitions: Some(topic.partitions),
+            replication_factor: topic.replicas,
+            configs: topic.configs.iter().cloned().collect(),
+            ..Default::default()
+        };
+        topics::create(&shared.admin, &topic.name, new).await?;
+    }
+    let (schemas, registry) = (std::mem::take(&mut decision.schemas), Arc::clone(&shared.registry));
+    blocking(move || Ok(schemas.iter().try_for_each(|schema| schema.register(&*registry))?))
+        .await?;
+    let own =
+        decision.changes.iter().map(|it| Change { key: it.key.clone(), value: it.value.clone() });
+    changes.extend(own.chain(last));
+    Ok((decision, changes))
+}
+
+fn changed_queries(decision: &Decision) -> impl Iterator<Item = &str> {
+    decision.changes.iter().filter_map(|change| change.key.strip_prefix(QUERY))
+}
+
+/// A caller who changes or removes an object needs the rights with which one creates it.
+fn check_rights(
+    rights: &Rights,
+    decision: &Decision,
+    before: &Catalog,
+    after: &Catalog,
+) -> Outcome {
+    let need = |operation, topics: &[String]| {
+        topics.iter().try_for_each(|topic| rights.need(operation, topic))
+    };
+    need(Operation::Read, &decision.reads)?;
+    need(Operation::Write, &decision.writes)?;
+    need(Operation::Delete, &decision.delete_topics)?;
+    decision.create_topics.iter().try_for_each(|it| rights.need(Operation::Create, &it.name))?;
+    for query in changed_queries(decision).filter_map(|id| before.query(&Name::new(id)).ok()) {
+        query.sources.iter().try_for_each(|it| rights.need(Operation::Read, &it.topic))?;
+        if !matches!(query.kind, QueryKind::SourceTable) {
+            rights.need_own(Operation::Write, &query.sink.topic)?;
+        }
+    }
+    let is_changed = |it: &&Source| after.source(&Name::new(&it.name)).ok() != Some(*it);
+    before.sources().filter(is_changed).try_for_each(|it| rights.need(Operation::Read, &it.topic))
+}
+
+/// The run of a new or replaced query. It also proves that the query has a topology and good settings.
+async fn run_of(
+    shared: &Arc<Shared>,
+    query: &Query,
+    old: Option<&Run>,
+    topics: &Topics,
+    sequence: u64,
+) -> Outcome<Run> {
+    let mut run = match old {
+        Some(old) => old.clone(),
+        None => {
+            let (id, number) = (&query.id, format!("_{sequence}"));
+            let name = format!("query_{}{number}", id.strip_suffix(&number).unwrap_or(id));
+            let (application, starts) = (shared.config.own_name(&name), BTreeMap::new());
+            Run { version: RUN_VERSION, application, internal_topics: Vec::new(), starts }
+        }
+    };
+    // With fixed starts the query gets every record that is written after the statement has returned.
+    let may_skip = old.is_none() && !matches!(query.kind, QueryKind::SourceTable);
+    for source in
+        query.sources.iter().filter(|it| may_skip && starts_at_end(&query.settings, it.kind))
+    {
+        let topic = topics::existing(topics, &source.topic)?;
+        let offsets =
+            topics::offsets(&shared.admin, &source.topic, topic, OffsetSpec::Latest).await?;
+        run.starts.insert(source.topic.clone(), Start { topic_id: topic.id.to_string(), offsets });
+    }
+    let (shared, query) = (Arc::clone(shared), query.clone());
+    blocking(move || {
+        lasting::streams_config(&shared, &query).client().map_err(Refusal::bad_statement)?;
+        let topology = query.topology(&run.application, &shared.runtime(&query.id))?;
+        let plan = topology.plan().map_err(Refusal::bad_statement)?;
+        let internal = plan.topics.iter().filter(|topic| topic.kind != TopicKind::External);
+        run.internal_topics.extend(internal.map(|topic| topic.name.clone()));
+        run.internal_topics.sort();
+        run.internal_topics.dedup();
+        Ok(run)
+    })
+    .await
+}
+
+/// Waits until the paused and the ended queries have stopped, and deletes the internal topics of the ended ones.
+async fn wind_up(shared: &Shared, decision: &Decision, before: &Content, after: &Content) {
+    for id in changed_queries(decision) {
+        if let Some(slot) = shared.queries.slot(id) {
+            slot.stopped().await;
+        }
+        let run = before.runs.get(id).filter(|run| after.ended.contains_key(&run.application));
+        let Some(run) = run else { continue };
+        while lasting::remove_ended(shared, run).await.is_err() {
+            sleep(RETRY_PAUSE * 4).await;
+        }
+    }
+}
+
+/// Deletes the topics with their subjects. The schemas stay readable by their ids.
+async fn delete_topics(shared: &Shared, decision: &Decision, before: &Catalog) -> Outcome {
+    topics::delete(&shared.admin, &decision.delete_topics).await?;
+    let Some(registry) = &shared.config.registry else { return Ok(()) };
+    for source in before.sources().filter(|it| decision.delete_topics.contains(&it.topic)) {
+        for part in [Part::Key, Part::Value] {
+            if source.format(part).format.has_registry()
+                && let Err(error) =
+                    registry.delete_subject(&part.subject(&source.topic), Deletion::Soft).await
+                && !error.is_not_found()
+            {
+                return Err(Refusal::failed(error));
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,192 @@
+//! The statements about connectors, which go to the REST API of Kafka Connect. No answer shows a connector's settings.
+
+use super::Script;
+use super::cluster::Entity;
+use crate::config::{ConfigError, Given, plain};
+use crate::limits::{ANSWER_BYTES_MAX, SERVICE_TIME_MAX};
+use crate::refusal::{Outcome, Refusal};
+use crate::rights::Rights;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use headwater_client::acl::Operation;
+use headwater_client::http::Call;
+use headwater_client::{Security, read_properties};
+use headwater_sql_syntax::{ConnectorKind, Describe, Listing, Name, Property, Statement};
+use serde_json::{Map, Value as Json, json};
+
+const URL: &str = "ksql.connect.url";
+const LOGIN_FILE: &str = "ksql.connect.basic.auth.credentials.file";
+
+/// The way to Connect. It has no `Debug`, because it holds the login.
+#[derive(Clone)]
+pub(crate) struct ConnectApi {
+    url: String,
+    /// Without a login of its own, the server passes on that of its caller.
+    authorization: Option<String>,
+    tls: Option<Security>,
+}
+
+impl ConnectApi {
+    pub fn from_settings(given: &mut Given) -> Result<Option<Self>, ConfigError> {
+        let mut tls = given.take("ksql.connect.ssl.", "ksql.connect.");
+        let source = given.text("ksql.connect.basic.auth.credentials.source");
+        let file = given.text(LOGIN_FILE);
+        let Some(url) = given.text(URL) else { return Ok(None) };
+        let is_https = url.starts_with("https://");
+        if url.contains('@') || !(is_https || (url.starts_with("http://") && tls.is_empty())) {
+            let rule = "must be http://HOST:PORT, or https://HOST:PORT as ksql.connect.ssl.* needs";
+            return Err(ConfigError(format!("{URL} {rule}")));
+        }
+        tls.insert("security.protocol".to_owned(), "SSL".to_owned());
+        let login = || {
+            let wrong = || ConfigError(format!("{LOGIN_FILE} must have a username and a password"));
+            let entries = read_properties(file.ok_or_else(wrong)?).map_err(plain)?;
+            let get =
+                |name| entries.iter().find(|it| it.0 == name).map(|it| &it.1).ok_or_else(wrong);
+            let login = STANDARD.encode(format!("{}:{}", get("username")?, get("password")?));
+            Ok(format!("Basic {login}"))
+        };
+        let has_login = source.is_some_and(|it| !it.eq_ignore_ascii_case("none"));
+        Ok(Some(Self {
+            url: url.trim_end_matches('/').to_owned(),
+            authorization: has_login.then(login).transpose()?,
+            tls: is_https.then(|| Security::from_properties(tls)).transpose().map_err(plain)?,
+        }))
+    }
+}
+
+impl Script<'_> {
+    pub(super) async fn ask_connect(&self, statement: &Statement) -> Outcome<Entity> {
+        // A connector works with the rights of Connect, on any topic.
+        let operation = match statement {
+            Statement::List(_) | Statement::Describe(_) => Operation::Describe,
+            _ => Operation::Alter,
+        };
+        if !Rights::of(self.shared, &self.session).await?.has_on_cluster(operation) {
+            let caller = &self.session.caller;
+            let message = format!("{caller} lacks the right {operation} on the cluster");
+            return Err(Refusal::forbidden(message));
+        }
+        let warning = |name: &Name, state| {
+            Ok(("warning_entity", json!({"message": format!("The connector {name} {state}.")})))
+        };
+        match statement {
+            Statement::CreateConnector { name, if_not_exists, properties, .. } => {
+                match self.create(name, properties).await {
+                    Err(error) if *if_not_exists && error.code == 40900 => warning(name, "exists"),
+                    outcome => outcome,
+                }
+            }
+            Statement::DropConnector { name, if_exists } => {
+                match self.call("DELETE", &path(name), None).await {
+                    Err(error) if *if_exists && error.code == 40400 => {
+                        warning(name, "does not exist")
+                    }
+                    outcome => {
+                        outcome.map(|_| ("drop_connector", json!({"connectorName": name.text})))
+                    }
+                }
+            }
+            Statement::Describe(Describe::Connector(name)) => self.describe_connector(name).await,
+            Statement::List(Listing::Connectors(kind)) => self.list(*kind).await,
+            _ => {
+                let plugins = self.call("GET", "/connector-plugins", None).await?;
+                let each = plugins.as_array().into_iter().flatten().map(|it| {
+                    let (class, version) = (it.get("class"), it.get("version"));
+                    json!({"className": class, "type": it.get("type"), "version": version})
+                });
+                Ok(("connector_plugins_list", json!({"connectorsPlugins": each.collect::<Json>()})))
+            }
+        }
+    }
+
+    async fn create(&self, name: &Name, properties: &[Property]) -> Outcome<Entity> {
+        let config: Map<_, _> =
+            properties.iter().map(|it| (it.name.text.clone(), it.value.text().into())).collect();
+        let body = json!({"name": name.text, "config": config});
+        let created = self.call("POST", "/connectors", Some(body)).await?;
+        let info =
+            json!({"name": name.text, "config": {}, "tasks": [], "type": created.get("type")});
+        Ok(("connector_info", json!({"info": info})))
+    }
+
+    async fn describe_connector(&self, name: &Name) -> Outcome<Entity> {
+        let path = path(name);
+        let info = self.call("GET", &path, None).await?;
+        let status = self.call("GET", &format!("{path}/status"), None).await?;
+        // Connect may not track topics.
+        let topics = self.call("GET", &format!("{path}/topics"), None).await.unwrap_or_default();
+        let topics = topics.get(&name.text).and_then(|it| it.get("topics")?.as_array());
+        let members = json!({
+            "connectorClass": info.pointer("/config/connector.class"),
+            "status": status,
+            "sources": [],
+            "topics": topics.cloned().unwrap_or_default(),
+        });
+        Ok(("connector_description", members))
+    }
+
+    async fn list(&self, kind: Option<ConnectorKind>) -> Outcome<Entity> {
+        let all = self.call("GET", "/connectors?expand=info&expand=status", None).await?;
+        let wanted = kind.map(|kind| kind.to_string().to_lowercase());
+        let listed = |(name, it): (&String, &Json)| {
+            let text = |path| it.pointer(path).and_then(Json::as_str).unwrap_or("unknown");
+            let tasks = it.pointer("/status/tasks").and_then(Json::as_array).into_iter().flatten();
+            let count = tasks.clone().count();
+            let running = tasks.filter(|task| task.get("state").is_some_and(|it| it == "RUNNING"));
+            let (state, running) = (text("/status/connector/state"), running.count());
+            wanted.as_ref().is_none_or(|wanted| wanted == text("/status/type")).then(|| {
+                json!({
+                    "name": name,
+                    "type": text("/status/type"),
+                    "className": text("/info/config/connector.class"),
+                    "state": format!("{state} ({running}/{count} tasks RUNNING)"),
+                })
+            })
+        };
+        let each = all.as_object().into_iter().flatten().filter_map(listed);
+        Ok(("connector_list", json!({"connectors": each.collect::<Json>()})))
+    }
+
+    async fn call(&self, method: &str, path: &str, body: Option<Json>) -> Outcome<Json> {
+        let missing = || Refusal::bad_statement(format_args!("connectors need the setting {URL}"));
+        let api = self.shared.config.connect.as_ref().ok_or_else(missing)?;
+        let callers = || Some(self.authorization?.to_str().ok()?.to_owned());
+        let login = api.authorization.clone().or_else(callers).map(|it| ("authorization", it));
+        let url = format!("{}{path}", api.url);
+        let call = Call {
+            method,
+            headers: login
+                .into_iter()
+                .chain([("content-type", "application/json".into())])
+                .collect(),
+            body: body.map(|body| body.to_string().into()).unwrap_or_default(),
+            tls: api.tls.as_ref(),
+            timeout: SERVICE_TIME_MAX,
+            bytes_max: ANSWER_BYTES_MAX,
+            ..Call::get(&url)
+        };
+        let answer = call.send().await.map_err(|error| {
+            Refusal::unavailable(format_args!("Connect at {} does not answer: {error}", api.url))
+        })?;
+        let body: Json = serde_json::from_slice(&answer.body).unwrap_or_default();
+        let message = body.get("message").and_then(Json::as_str).unwrap_or("it names no reason");
+        let code = match answer.status {
+            200..300 => return Ok(body),
+            401 => 40301,
+            // A rebalance has this status too.
+            409 if !message.contains("already exists") => 50300,
+            status @ 400..600 => u32::from(status) * 100,
+            _ => 50000,
+        };
+        Err(Refusal::new(code, format_args!("Connect refuses the statement: {message}")))
+    }
+}
+
+fn path(connector: &Name) -> String {
+    let encoded = connector.text.bytes().map(|byte| match byte.is_ascii_alphanumeric() {
+        true => char::from(byte).to_string(),
+        false => format!("%{byte:02X}"),
+    });
+    format!("/connectors/{}", encoded.collect::<String>())
+}

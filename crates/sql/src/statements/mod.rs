@@ -1,0 +1,204 @@
+//! Runs the statements of one request to `/ksql`, in their order, until one fails.
+
+mod change;
+mod cluster;
+mod connectors;
+
+pub(crate) use change::borrowed;
+pub(crate) use connectors::ConnectApi;
+
+use crate::limits::{ANSWER_BYTES_MAX, COMMANDS_MAX};
+use crate::refusal::{Outcome, Refusal, as_json};
+use crate::session::Session;
+use crate::shared::{Shared, blocking};
+use crate::topics::{self, Topics};
+use axum::http::{HeaderValue, StatusCode};
+use axum::response::{IntoResponse, Response};
+use headwater_http::Principal;
+use headwater_sql_plan::topics_named;
+use headwater_sql_query::entity::{self, Live, entity};
+use headwater_sql_syntax::{Describe, Listing, Piece, Statement, parse_statement, split};
+use parking_lot::Mutex;
+use serde_json::{Value as Json, json};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+/// The ids and the messages of the last commands on this server.
+#[derive(Default)]
+pub(crate) struct Commands(Mutex<VecDeque<(String, String)>>);
+
+impl Commands {
+    fn note(&self, statement: &Statement, message: &str) {
+        let mut commands = self.0.lock();
+        if commands.len() == COMMANDS_MAX {
+            commands.pop_front();
+        }
+        commands.push_back((entity::command_id(statement), message.to_owned()));
+    }
+
+    pub fn all(&self) -> BTreeMap<String, String> {
+        self.0.lock().iter().cloned().collect()
+    }
+}
+
+/// One request at work.
+pub(crate) struct Script<'a> {
+    pub shared: &'a Arc<Shared>,
+    pub session: Session,
+    /// The caller's credentials, for Connect.
+    pub authorization: Option<&'a HeaderValue>,
+}
+
+impl Script<'_> {
+    pub async fn run(mut self, script: &str) -> Response {
+        let pieces = match split(script) {
+            Ok(pieces) => pieces,
+            Err(error) => return Refusal::from(error).into_response(),
+        };
+        self.shared.catalogue.catch_up().await;
+        let (mut entities, mut bytes) = (Vec::new(), 0);
+        for piece in pieces {
+            let text = without_secrets(piece.text);
+            if bytes > ANSWER_BYTES_MAX {
+                let reason =
+                    "the answer is too long; send the remaining statements in another request";
+                return Refusal::bad_statement(reason).of_statement(text, entities);
+            }
+            match self.run_one(&piece).await {
+                Ok(None) => {}
+                Ok(Some(entity)) => {
+                    bytes += entity.to_string().len();
+                    entities.push(entity);
+                }
+                Err(refusal) => return refusal.of_statement(text, entities),
+            }
+            tokio::task::yield_now().await;
+        }
+        as_json(StatusCode::OK, &entities.into())
+    }
+
+    async fn run_one(&mut self, piece: &Piece<'_>) -> Outcome<Option<Json>> {
+        let (shared, session) = (self.shared, &mut self.session);
+        let statement = piece.parse(shared.catalogue.now().catalog.types(), &session.variables)?;
+        let text = without_secrets(piece.text);
+        match &statement {
+            Statement::Set { name, value } => session.set(shared, name, value)?,
+            Statement::Unset(name) => session.unset(shared, name),
+            Statement::Define { name, value } => session.variables.define(name, value),
+            Statement::Undefine(name) => session.variables.undefine(name),
+            Statement::InsertValues { .. } => change::insert(shared, session, statement).await?,
+            _ => return self.answer(statement, text).await.map(Some),
+        }
+        Ok(None)
+    }
+
+    async fn answer(&self, statement: Statement, text: &str) -> Outcome<Json> {
+        let Self { shared, session, .. } = self;
+        let (kind, members) = match &statement {
+            Statement::Query(_) | Statement::Print { .. } => {
+                return Err(Refusal::new(
+                    40002,
+                    "send SELECT and PRINT to /query or /query-stream",
+                ));
+            }
+            Statement::RunScript(_) => {
+                let reason = "only a client can read the file of RUN SCRIPT; send its statements";
+                return Err(Refusal::bad_statement(reason));
+            }
+            Statement::List(Listing::Variables) => {
+                let each = session.variables.iter().map(|it| json!({"name": it.0, "value": it.1}));
+                ("variables", json!({"variables": each.collect::<Json>()}))
+            }
+            Statement::List(Listing::Properties) => cluster::properties(shared, session),
+            Statement::List(Listing::Topics { all, .. }) => {
+                cluster::list_topics(shared, session, *all).await?
+            }
+            Statement::AssertTopic { .. } | Statement::AssertSchema { .. } => {
+                cluster::assert(shared, session, &statement).await?
+            }
+            Statement::CreateConnector { .. }
+            | Statement::DropConnector { .. }
+            | Statement::List(Listing::Connectors(_) | Listing::ConnectorPlugins)
+            | Statement::Describe(Describe::Connector(_)) => self.ask_connect(&statement).await?,
+            Statement::List(_)
+            | Statement::Describe(_)
+            | Statement::Explain(_)
+            | Statement::ExplainQuery(_) => return self.describe(statement, text).await,
+            _ => {
+                let (decision, sequence) = change::apply(shared, session, &statement).await?;
+                shared.commands.note(&statement, &decision.message);
+                return Ok(entity::current_status(text, &statement, &decision, sequence));
+            }
+        };
+        Ok(entity(kind, text, members))
+    }
+
+    async fn describe(&self, statement: Statement, text: &str) -> Outcome<Json> {
+        let (shared, session) = (Arc::clone(self.shared), self.session.clone());
+        let (content, text) = (shared.catalogue.now(), text.to_owned());
+        let names = match &statement {
+            Statement::Explain(inner) => topics_named(inner, &content.catalog, &session.settings),
+            Statement::Describe(Describe::Source { name, .. }) => {
+                vec![content.catalog.source(name)?.topic.clone()]
+            }
+            _ => Vec::new(),
+        };
+        let topics = topics::find(&shared.admin, names).await?;
+        blocking(move || {
+            let (catalog, runtime) = (&content.catalog, shared.runtime("explain"));
+            if let Statement::Explain(inner) = &statement {
+                return Ok(shared.with_environment(&session, &topics, content.sequence, |it| {
+                    entity::explain(&text, inner, catalog, it, &runtime)
+                })?);
+            }
+            let live = Here { shared: &shared, topics };
+            let answer = entity::from_catalog(&statement, &text, catalog, &runtime, &live);
+            let mut answer =
+                answer.ok_or_else(|| Refusal::failed("the statement has no answer"))??;
+            if let Some(Json::Array(queries)) = answer.get_mut("queries") {
+                queries.extend(shared.pushes.list(&session.caller));
+            }
+            Ok(answer)
+        })
+        .await
+    }
+}
+
+/// The server runs a statement of its own, unless its object exists.
+pub(crate) async fn create_once(shared: &Arc<Shared>, text: &str) -> Outcome {
+    let content = shared.catalogue.now();
+    let statement = parse_statement(text, content.catalog.types())?;
+    if matches!(&statement, Statement::Create(it) if content.catalog.source(&it.name).is_ok()) {
+        return Ok(());
+    }
+    let session = Session { is_server: true, ..Session::new(shared, Principal::anonymous()) };
+    change::apply(shared, &session, &statement).await.map(drop)
+}
+
+/// The text of a statement for an answer. The settings of a connector hold passwords.
+fn without_secrets(text: &str) -> &str {
+    let upper = text.to_ascii_uppercase();
+    let settings = upper.find("CONNECTOR").and_then(|at| Some(at + upper.get(at..)?.find("WITH")?));
+    settings.and_then(|at| text.get(..at)).unwrap_or(text)
+}
+
+/// The queries as this server sees them.
+struct Here<'a> {
+    shared: &'a Shared,
+    topics: Topics,
+}
+
+impl Live for Here<'_> {
+    fn query_states(&self, id: &str) -> Vec<(String, String)> {
+        let state = self.shared.queries.slot(id).map_or("RUNNING", |slot| slot.state());
+        vec![(self.shared.address.clone(), state.to_owned())]
+    }
+
+    fn query_errors(&self, id: &str) -> Vec<String> {
+        self.shared.queries.slot(id).map(|slot| slot.failures()).unwrap_or_default()
+    }
+
+    fn topic_size(&self, topic: &str) -> Option<(i32, i32)> {
+        self.topics.get(topic).map(|it| (it.size.partitions, it.size.replicas.into()))
+    }
+}

@@ -1,0 +1,10 @@
+//! The server as its clients meet it, with a broker in the process. Every listener is on a free loopback port.
+
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "helpers of tests")]
+
+mod failures;
+mod questions;
+mod rights;
+mod servers;
+mod settings;
+mod support;

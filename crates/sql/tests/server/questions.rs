@@ -1,0 +1,116 @@
+//! Push queries, `PRINT`, inserts, and the shapes of answers.
+
+use crate::support::*;
+use serde_json::{Value as Json, json};
+
+#[tokio::test]
+async fn push_queries_are_bounded_and_end_by_limit_request_or_departure() {
+    let cluster = Cluster::start();
+    let (_server, client) = cluster.server("a", &[("ksql.max.push.queries", "2")]).await;
+    client.run(ORDERS).await;
+    client.order(&["early"]).await;
+    let sql = "SELECT city, COUNT(*) AS n FROM orders GROUP BY city EMIT CHANGES;";
+    let mut counts = client.open("/query-stream", json!({"sql": sql})).await;
+    let header = counts.json().await;
+    assert_eq!(header["columnTypes"], json!(["STRING", "BIGINT"]));
+    let waiting = client.open("/query", json!({"ksql": "PRINT orders;"})).await;
+    client.refused("/query", sql, 429, "ksql.max.push.queries").await;
+    client.order(&["Ulm", "Ulm"]).await;
+    assert_eq!([counts.json().await, counts.json().await], [json!(["Ulm", 1]), json!(["Ulm", 2])]);
+    let close = json!({"queryId": header["queryId"]}).to_string();
+    assert_eq!(client.send("POST", "/close-query", close).await.0, 200);
+    assert_eq!(counts.line().await, None);
+    drop(waiting);
+    until(json!([]), async || client.run("LIST QUERIES;").await["queries"].take()).await;
+
+    let request = json!({
+        "ksql": "SELECT city FROM orders WHERE city = '${city}' EMIT CHANGES LIMIT 1;",
+        "streamsProperties": {"ksql.streams.auto.offset.reset": "earliest"},
+        "sessionVariables": {"city": "early"},
+    });
+    let answer: Json =
+        serde_json::from_str(&client.open("/query", request).await.rest().await).unwrap();
+    assert_eq!(answer[0]["header"]["schema"], "`CITY` STRING");
+    assert_eq!(answer[1]["row"]["columns"], json!(["early"]));
+    assert!(answer[2]["finalMessage"].is_string());
+    let printed = client.post("/query", "PRINT orders FROM BEGINNING LIMIT 3;").await.1;
+    assert!(
+        printed.contains("format: JSON") && printed.matches("rowtime: 2").count() == 3,
+        "{printed}"
+    );
+}
+
+#[tokio::test]
+async fn a_push_query_joins_the_whole_table_and_ends_with_its_topic() {
+    let cluster = Cluster::start();
+    let (_server, client) = cluster.server("a", &[]).await;
+    let cities = "CREATE TABLE cities (name STRING PRIMARY KEY, land STRING) \
+                  WITH (kafka_topic='cities', value_format='json', partitions=4); \
+                  INSERT INTO cities (ROWTIME, name, land) VALUES (1, 'Ulm', 'BW');";
+    client.run(&format!("{ORDERS} {cities}")).await;
+    let sql = "SELECT land, o.ROWOFFSET FROM orders o JOIN cities ON city = name EMIT CHANGES;";
+    let mut joined = client.open("/query-stream", json!({"sql": sql})).await;
+    joined.json().await;
+    client.order(&["Ulm"]).await;
+    assert_eq!(joined.json().await, json!(["BW", 0]));
+    cluster.delete("cities").await;
+    assert!(joined.rest().await.contains("cities"));
+}
+
+#[tokio::test]
+async fn inserts_stop_at_a_bad_row_and_errors_name_their_statement() {
+    let cluster = Cluster::start();
+    let (_server, client) = cluster.server("a", &[]).await;
+    client.run(ORDERS).await;
+    let body =
+        "{\"target\": \"orders\"}\n{\"id\": 1, \"city\": \"Ulm\"}\n{\"id\": \"x\"}\n{\"id\": 3}";
+    let (_, text) = client.send("POST", "/inserts-stream", body.to_owned()).await;
+    let lines: Vec<Json> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let brief: Vec<_> =
+        lines.iter().map(|line| format!("{} {}", line["seq"], line["status"])).collect();
+    assert_eq!(brief, [r#"0 "ok""#, r#"1 "error""#]);
+    client.expect("SELECT id, city FROM orders;", json!([[1, "Ulm"]])).await;
+
+    let (status, text) = client.post("/ksql", "LIST TOPICS;\nDESCRIBE ordres; LIST TABLES;").await;
+    let error: Json = serde_json::from_str(&text).unwrap();
+    assert_eq!((status, &error["statementText"]), (400, &json!("DESCRIBE ordres;")));
+    assert!(text.contains("line 2") && text.contains("ORDERS"), "{text}");
+    assert_eq!(
+        error["entities"][0]["topics"][1],
+        json!({"name": "orders", "replicaInfo": [1, 1, 1, 1]})
+    );
+    for (path, sql, status, reason) in [
+        ("/ksql", "SELECT * FROM orders;", 400, "40002"),
+        ("/query", "LIST TABLES;", 400, "/ksql"),
+        ("/query", "SELECT nothing FROM orders EMIT CHANGES;", 400, "NOTHING"),
+        ("/ksql", "SET 'auto.offset.rest' = 'earliest';", 400, "auto.offset.reset"),
+        ("/ksql", "SET 'sasl.jaas.config' = '';", 400, "only the server"),
+        (
+            "/ksql",
+            "SET 'commit.interval.ms' = 'x'; CREATE STREAM never AS SELECT * FROM orders;",
+            400,
+            "commit",
+        ),
+        (
+            "/ksql",
+            "ASSERT TOPIC orders WITH (partitions=3) TIMEOUT 0 SECONDS;",
+            417,
+            "4 partitions",
+        ),
+        (
+            "/ksql",
+            "CREATE STREAM never WITH (kafka_topic='_schemas') AS SELECT * FROM orders;",
+            400,
+            "read-only",
+        ),
+        ("/ksql", "RUN SCRIPT 'a.sql';", 400, "client"),
+        ("/ksql", "LIST CONNECTORS;", 400, "ksql.connect.url"),
+    ] {
+        client.refused(path, sql, status, reason).await;
+    }
+    client.run("ASSERT NOT EXISTS TOPIC NEVER; ASSERT TOPIC orders WITH (partitions=4);").await;
+    for (path, part) in [("/status/stream/ORDERS/create", "SUCCESS"), ("/info", "KsqlServerInfo")] {
+        assert!(client.send("GET", path, String::new()).await.1.contains(part), "{path}");
+    }
+    until(200, async || client.send("GET", "/healthcheck", String::new()).await.0).await;
+}

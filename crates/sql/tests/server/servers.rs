@@ -1,0 +1,111 @@
+//! The life of lasting queries, on one server and on two.
+
+use crate::support::*;
+use headwater_sql::Value;
+use serde_json::json;
+
+#[tokio::test]
+async fn a_windowed_count_outlives_a_restart_and_leaves_nothing_behind() {
+    let cluster = Cluster::start();
+    let (server, client) = cluster.server("a", &[]).await;
+    client.run(ORDERS).await;
+    let order = |time| {
+        format!("INSERT INTO orders (ROWTIME, id, city, total) VALUES ({time}, 1, 'Bremen', 2.5);")
+    };
+    // A new query leaves out the older records of a stream.
+    client.run(&order(5)).await;
+    let id = client
+        .create(
+            "CREATE TABLE per_city AS SELECT city, COUNT(*) AS n, SUM(total) AS total
+             FROM orders WINDOW TUMBLING (SIZE 1 HOUR) GROUP BY city EMIT CHANGES;",
+        )
+        .await;
+    client.run(&(order(10) + &order(20))).await;
+    let pull = "SELECT * FROM per_city WHERE city = 'Bremen';";
+    client.expect(pull, json!([["Bremen", 0, 3_600_000, 2, 5.0]])).await;
+    client.run(&format!("PAUSE {id}; {}", order(30))).await;
+    client.refused("/query", pull, 400, "paused").await;
+    server.shutdown().await;
+
+    let (_server, client) = cluster.server("a", &[]).await;
+    client.await_state(&id, "PAUSED", "").await;
+    client.run(&format!("RESUME {id};")).await;
+    client.expect("SELECT * FROM per_city;", json!([["Bremen", 0, 3_600_000, 3, 7.5]])).await;
+    let state = cluster.folder.path().join("a/_headwater-sql-default_");
+    let traces =
+        async || (cluster.topics("PER_CITY").await.len(), state.read_dir().unwrap().count());
+    assert_eq!(traces().await, (3, 1));
+    client.run("DROP TABLE per_city DELETE TOPIC;").await;
+    until((0, 0), traces).await;
+}
+
+#[tokio::test]
+async fn two_servers_share_a_table_and_agree_on_conflicting_statements() {
+    let cluster = Cluster::start();
+    let ((first, a), (_second, b)) =
+        tokio::join!(cluster.server("a", &[]), cluster.server("b", &[]));
+    for round in 0..4 {
+        let create = |ty| format!("CREATE TYPE t{round} AS {ty};");
+        let (int, text) = (create("INT"), create("STRING"));
+        let (one, other) = tokio::join!(a.post("/ksql", &int), b.post("/ksql", &text));
+        let winner = match (one.0, other.0) {
+            (200, 400) => "INTEGER",
+            (400, 200) => "STRING",
+            _ => panic!("{one:?} {other:?}"),
+        };
+        for client in [&a, &b] {
+            until(json!(winner), async || {
+                client.run("LIST TYPES;").await["types"][format!("T{round}")]["type"].take()
+            })
+            .await;
+        }
+    }
+    a.run(ORDERS).await;
+    b.run(PER_CITY).await;
+    let cities = ["a", "b", "c", "d", "e", "f", "g", "h"];
+    a.order(&cities).await;
+    // Each server has some partitions of the table when it has asked the other one.
+    let all = "SELECT city, n FROM per_city ORDER BY city;";
+    let counts = |count| cities.iter().map(|city| json!([city, count])).collect();
+    for (client, other) in [(&a, &b), (&b, &a)] {
+        let answers = async || {
+            let page = other.send("GET", "/metrics", String::new()).await.1;
+            let lines =
+                page.lines().filter(|it| it.contains("requests_total") && it.contains("\"2"));
+            lines.map(|it| it.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum::<u64>()
+        };
+        let has_asked = async || {
+            let before = answers().await;
+            client.expect(all, counts(1)).await;
+            answers().await > before + 1
+        };
+        until(true, has_asked).await;
+        for city in cities {
+            client
+                .expect(&format!("SELECT n FROM per_city WHERE city = '{city}';"), json!([[1]]))
+                .await;
+        }
+    }
+    first.shutdown().await;
+    b.order(&cities).await;
+    b.expect(all, counts(2)).await;
+}
+
+#[tokio::test]
+async fn a_program_adds_a_function() {
+    let cluster = Cluster::start();
+    let twice = |arguments: &[Value]| match arguments {
+        [Value::Float64(net)] => Ok(Value::Float64(net * 2.0)),
+        _ => Err("no number".to_owned()),
+    };
+    let with = |signature| cluster.config("a", &[]).function("TWICE", signature, "Doubles.", twice);
+    assert!(with("(DOUBLE").is_err());
+    let (_server, client) = start(with("(net DOUBLE) -> DOUBLE").unwrap()).await;
+    client
+        .run(&format!(
+            "{ORDERS} CREATE STREAM doubled AS SELECT id, TWICE(total) AS t FROM orders;"
+        ))
+        .await;
+    client.order(&["Ulm"]).await;
+    client.expect("SELECT * FROM doubled;", json!([[0, 5.0]])).await;
+}
