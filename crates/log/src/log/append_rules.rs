@@ -151,8 +151,13 @@ impl Rules<'_> {
             self.check_size(&batch)?;
         } else if self.must_scan(&head) {
             let mut check = RecordCheck::new(self, &head);
-            let summary = batch.scan(DECOMPRESSED_BYTES_MAX, |record| check.visit(record));
-            max_timestamp = check.end(summary)?;
+            max_timestamp = match check.pass_at_once(&batch) {
+                Some(latest) => latest,
+                None => {
+                    let summary = batch.scan(DECOMPRESSED_BYTES_MAX, |record| check.visit(record));
+                    check.end(summary)?
+                }
+            };
         }
         let mut checked = Checked::new(batch)?;
         match timestamp_type {
@@ -303,6 +308,13 @@ impl<'a> RecordCheck<'a> {
             allowed_times: rules.allowed_times(),
             refused: Refused::default(),
         }
+    }
+
+    /// The largest timestamp, if the bounds of the batch show that all records are good.
+    fn pass_at_once(&self, batch: &ValidBatch) -> Option<i64> {
+        let ((times, have_keys), (earliest, latest)) = (batch.plain_bounds()?, self.allowed_times);
+        let is_good = earliest <= *times.start() && *times.end() <= latest;
+        (is_good && (have_keys || !self.needs_keys)).then(|| NO_TIMESTAMP.max(*times.end()))
     }
 
     #[inline(always)]

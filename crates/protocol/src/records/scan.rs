@@ -12,6 +12,7 @@ use super::{
 };
 use crate::wire::{DecodeError, take_zigzag, take_zigzag_long};
 use headwater_types::Offset;
+use std::ops::RangeInclusive;
 
 /// Bytes of the longest varint.
 const VARINT_BYTES_MAX: usize = 10;
@@ -50,6 +51,29 @@ impl ValidBatch {
             scan(self.header(), unpacked, visit)
         })
         .map_err(|source| BatchError::compression(codec, source))?
+    }
+
+    /// The earliest and the latest time of the records, and whether all have keys. `None` unless the batch is sound and
+    /// uncompressed, and its records are plain and have their own times. [`ValidBatch::scan`] reads the others.
+    #[doc(hidden)]
+    pub fn plain_bounds(&self) -> Option<(RangeInclusive<i64>, bool)> {
+        let (header, payload) = (self.header(), self.payload());
+        let has_own_times = header.attributes.timestamp_type() == TimestampType::CreateTime;
+        if self.codec() != Codec::None || !has_own_times || header.records_count < 1 {
+            return None;
+        }
+        let (mut rest, mut have_keys) = (payload.as_ref(), true);
+        let (mut earliest, mut latest) = (i64::MAX, i64::MIN);
+        for index in 0..header.records_count {
+            let (record, behind) =
+                plain_record(rest).filter(|(one, _)| one.offset_delta == index)?;
+            earliest = earliest.min(record.timestamp_delta);
+            latest = latest.max(record.timestamp_delta);
+            have_keys &= record.has_key;
+            rest = behind;
+        }
+        let time = |delta| header.base_timestamp.checked_add(delta);
+        rest.is_empty().then_some((time(earliest)?..=time(latest)?, have_keys))
     }
 }
 
@@ -152,8 +176,8 @@ fn scan(
             return Err(BatchError::RecordsCount { found: index + 1, claimed });
         }
         let record = match plain_record(scanner.pieces.ready()) {
-            Some((record, bytes)) => {
-                scanner.pass(bytes);
+            Some((record, behind)) => {
+                scanner.pass(scanner.pieces.ready().len() - behind.len());
                 record
             }
             None => scanner.record().map_err(|stop| failed(index, stop))?,
@@ -197,41 +221,47 @@ impl<S> From<Fields<S>> for Scanned {
     }
 }
 
-/// The record at the front and its size, if it is of the common kind: whole, sound, without headers and with short
-/// varints. This takes a third of the instructions of [`Scanner::record`], which reads all others and names their faults.
+/// The record at the front and the bytes behind it, if it is plain: whole, sound, without headers and with short
+/// varints. [`Scanner::record`] takes far more instructions, but reads all others and names their faults.
 #[inline(always)]
-fn plain_record(bytes: &[u8]) -> Option<(Scanned, usize)> {
+fn plain_record(bytes: &[u8]) -> Option<(Scanned, &[u8])> {
     let (length, rest) = short_varint(bytes)?;
-    let (record, behind) = rest.split_at_checked(usize::try_from(length).ok()?)?;
-    let (_attributes, rest) = record.split_first()?;
+    let (record, behind) = split(rest, length)?;
+    let [_attributes, rest @ .., 0] = record else { return None };
     let (timestamp_delta, rest) = short_varint(rest)?;
     let (offset_delta, rest) = short_varint(rest)?;
-    let (has_key, rest) = pass_nullable(rest)?;
-    let (_, headers) = pass_nullable(rest)?;
-    let scanned = Scanned { timestamp_delta: timestamp_delta.into(), offset_delta, has_key };
-    matches!(headers, [0]).then_some((scanned, bytes.len() - behind.len()))
-}
-
-/// Whether a key or a value is present, and the bytes behind it.
-#[inline(always)]
-fn pass_nullable(bytes: &[u8]) -> Option<(bool, &[u8])> {
-    match short_varint(bytes)? {
-        (-1, rest) => Some((false, rest)),
-        (length, rest) => Some((true, rest.get(usize::try_from(length).ok()?..)?)),
-    }
-}
-
-/// A zigzag varint of up to three bytes, and the bytes behind it.
-#[inline(always)]
-fn short_varint(bytes: &[u8]) -> Option<(i32, &[u8])> {
-    let bits = |byte: &u8| i32::from(byte & 0x7f);
-    let (value, rest) = match bytes {
-        [a @ ..0x80, rest @ ..] => (bits(a), rest),
-        [a, b @ ..0x80, rest @ ..] => (bits(a) | bits(b) << 7, rest),
-        [a, b, c @ ..0x80, rest @ ..] => (bits(a) | bits(b) << 7 | bits(c) << 14, rest),
-        _ => return None,
+    let (key, rest) = short_varint(rest)?;
+    let rest = if key == NULL { rest } else { split(rest, key)?.1 };
+    let (value, rest) = short_varint(rest)?;
+    let is_whole = value as usize == rest.len() << 1 || value == NULL && rest.is_empty();
+    let signed = |bits: u32| ((bits >> 1) ^ (bits & 1).wrapping_neg()) as i32;
+    let scanned = Scanned {
+        timestamp_delta: signed(timestamp_delta).into(),
+        offset_delta: signed(offset_delta),
+        has_key: key != NULL,
     };
-    Some(((value >> 1) ^ (value & 1).wrapping_neg(), rest))
+    is_whole.then_some((scanned, behind))
+}
+
+/// The bits of the length -1. Those of all negative numbers are odd.
+const NULL: u32 = 1;
+
+/// Splits behind as many bytes as the bits of a length say.
+#[inline(always)]
+fn split(bytes: &[u8], bits: u32) -> Option<(&[u8], &[u8])> {
+    bytes.split_at_checked(bits as usize >> 1).filter(|_| bits & 1 == 0)
+}
+
+/// The bits of a varint of up to three bytes, and the bytes behind it.
+#[inline(always)]
+fn short_varint(bytes: &[u8]) -> Option<(u32, &[u8])> {
+    let bits = |byte: &u8| u32::from(byte & 0x7f);
+    match bytes {
+        [a @ ..0x80, rest @ ..] => Some((bits(a), rest)),
+        [a, b @ ..0x80, rest @ ..] => Some((bits(a) | bits(b) << 7, rest)),
+        [a, b, c @ ..0x80, rest @ ..] => Some((bits(a) | bits(b) << 7 | bits(c) << 14, rest)),
+        _ => None,
+    }
 }
 
 struct Scanner<P> {
@@ -343,6 +373,7 @@ impl<P: Pieces> Source for Scanner<P> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::records::{BatchBuilder, BatchOptions, HEADER_BYTES, NewRecord};
     use crate::wire::{put_zigzag, put_zigzag_long};
     use proptest::prelude::*;
 
@@ -360,6 +391,33 @@ mod tests {
         [record, body].concat()
     }
 
+    /// A batch of these bytes that claims three records.
+    fn batch(records: &[u8]) -> ValidBatch {
+        let mut builder = BatchBuilder::new(BatchOptions::default());
+        for _ in 0..3 {
+            builder.push(NewRecord { timestamp: 500, ..NewRecord::default() }).unwrap();
+        }
+        let sound = builder.finish().unwrap();
+        let bytes = [&sound.bytes()[..HEADER_BYTES], records].concat();
+        let header = BatchHeader { batch_length: bytes.len() as i32 - 12, ..*sound.header() };
+        ValidBatch::proven(header, bytes.into())
+    }
+
+    #[test]
+    fn only_a_sound_batch_has_plain_bounds() {
+        let bounds = |records: &[(i64, i32, Option<usize>)]| {
+            let bytes =
+                records.iter().flat_map(|&(time, offset, key)| record(time, offset, key, None));
+            batch(&bytes.collect::<Vec<_>>()).plain_bounds()
+        };
+        let [a, b, c] = [(0, 0, Some(1)), (-7, 1, Some(0)), (9, 2, Some(2))];
+        assert_eq!(bounds(&[a, b, c]), Some((493..=509, true)));
+        assert_eq!(bounds(&[a, (0, 1, None), c]), Some((500..=509, false)));
+        for wrong in [&[a, b][..], &[a, c, b], &[a, b, c, (0, 3, None)]] {
+            assert_eq!(bounds(wrong), None, "{wrong:?}");
+        }
+    }
+
     proptest! {
         #[test]
         fn the_short_way_reads_what_the_long_way_does(
@@ -371,10 +429,10 @@ mod tests {
             let mut bytes = [record(time, offset, key, value), vec![0; 14]].concat();
             prop_assert!(plain_record(&bytes).is_some());
             damage.into_iter().for_each(|(at, byte)| bytes[at] = byte);
-            if let Some((short, size)) = plain_record(&bytes) {
+            if let Some((short, behind)) = plain_record(&bytes) {
                 let mut scanner = Scanner { pieces: bytes.as_slice(), position: 0 };
                 prop_assert_eq!(scanner.record().ok(), Some(short));
-                prop_assert_eq!(scanner.position, size);
+                prop_assert_eq!(scanner.pieces, behind);
             }
         }
     }
