@@ -51,6 +51,8 @@ const FOLDER_BYTES_MAX: usize = 64 << 20;
 #[derive(Debug, Default)]
 pub(crate) struct Tail {
     batches: VecDeque<TailBatch>,
+    /// So many of the oldest have no bytes, at least.
+    released: usize,
     held_bytes: usize,
     block: BytesMut,
     block_bytes: usize,
@@ -61,6 +63,7 @@ impl Tail {
     pub fn new(budget: &Arc<TailBudget>) -> Self {
         Self {
             batches: VecDeque::new(),
+            released: 0,
             held_bytes: 0,
             block: BytesMut::new(),
             block_bytes: 0,
@@ -96,6 +99,7 @@ impl Tail {
         });
         if self.batches.len() > BATCHES_MAX {
             let oldest = self.batches.pop_front().and_then(|oldest| oldest.bytes);
+            self.released = self.released.saturating_sub(1);
             self.give_back(oldest.map_or(0, |bytes| bytes.len()));
         }
         if self.held_bytes > HELD_BYTES_MAX {
@@ -105,14 +109,14 @@ impl Tail {
 
     /// Lets go of the bytes of the oldest batches.
     fn let_go_of(&mut self, bytes_min: usize) {
-        let mut released = 0;
-        for batch in &mut self.batches {
-            if released >= bytes_min {
-                break;
-            }
-            released += batch.bytes.take().map_or(0, |bytes| bytes.len());
+        let mut bytes = 0;
+        while bytes < bytes_min
+            && let Some(batch) = self.batches.get_mut(self.released)
+        {
+            bytes += batch.bytes.take().map_or(0, |bytes| bytes.len());
+            self.released += 1;
         }
-        self.give_back(released);
+        self.give_back(bytes);
     }
 
     fn reserve(&mut self, bytes: usize) -> bool {
@@ -134,12 +138,18 @@ impl Tail {
     /// the offset is before the tail.
     pub fn from(&self, offset: i64) -> Option<impl Iterator<Item = &TailBatch>> {
         self.batches.front().filter(|first| first.base <= offset)?;
-        let skip = self.batches.partition_point(|batch| batch.last < offset);
+        // Most readers want the newest batch or the next one, and a search would touch cold memory.
+        let skip = match self.batches.back() {
+            Some(newest) if newest.last < offset => self.batches.len(),
+            Some(newest) if newest.base <= offset => self.batches.len() - 1,
+            _ => self.batches.partition_point(|batch| batch.last < offset),
+        };
         Some(self.batches.range(skip..))
     }
 
     pub fn clear(&mut self) {
         self.batches.clear();
+        self.released = 0;
         self.give_back(self.held_bytes);
     }
 
