@@ -3,7 +3,7 @@
 use super::replay::{SYNCS_FEW, sync_file_system};
 use super::unsynced::{Extent, Journalable};
 use super::{Entry, Fact, JOURNALED_ALONE_BYTES_MAX, Journal, Sync, Vouch, key_of, sync_folders};
-use crate::disk::{DiskError, DiskFile, DiskTask};
+use crate::disk::{DiskError, DiskFile, DiskTask, NO_TOKEN};
 use crate::log::SyncPlan;
 use bytes::Bytes;
 use headwater_types::EndOffset;
@@ -12,6 +12,9 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+
+/// Journaled bytes of one segment after which it is synced in the background.
+const WRITE_BACK_BYTES: u64 = 2 << 20;
 
 /// Where to make something durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,13 +35,16 @@ pub struct Commit {
     choice: Choice,
 }
 
-/// Syncing what a file of the journal vouches for that is not being written.
+/// Syncing what a file of the journal vouches for that is not being written, or the files of one busy log.
 #[derive(Clone, Debug)]
-pub struct Reclaim(Arc<Journal>);
+pub struct Reclaim {
+    journal: Arc<Journal>,
+    busy: Option<Vec<Arc<dyn DiskFile>>>,
+}
 
 impl Reclaim {
     pub(super) fn of(journal: &Arc<Journal>) -> Self {
-        Self(Arc::clone(journal))
+        Self { journal: Arc::clone(journal), busy: None }
     }
 
     /// Does it, on this thread.
@@ -46,7 +52,10 @@ impl Reclaim {
     /// # Errors
     /// When a sync fails; the journal takes nothing more then.
     pub(crate) fn run(&self) -> Result<(), DiskError> {
-        self.0.reclaim()
+        let Some(files) = &self.busy else { return self.journal.reclaim() };
+        let synced = self.journal.sync(files.clone(), &[]);
+        self.journal.is_writing_back.store(false, Ordering::Relaxed);
+        synced
     }
 }
 
@@ -211,7 +220,27 @@ impl Commit {
         let written = self.journal.write(&mut writer, &entries, Sync::Now);
         drop(writer);
         self.journal.after_write(written?);
+        self.write_back(&entries);
         Ok(())
+    }
+
+    /// Has another thread sync a log whose segment has grown by [`WRITE_BACK_BYTES`]. Otherwise producers would wait for all
+    /// those bytes at the log's next checkpoint. One such task runs at a time, so that commits find a free thread.
+    fn write_back(&self, entries: &[(Entry<'_>, Vouch<'_>)]) {
+        let is_busy = |entry: &Entry<'_>| {
+            let bytes: usize = entry.data.iter().map(Bytes::len).sum();
+            matches!(entry.fact, Fact::Appended { position, .. }
+                if position % WRITE_BACK_BYTES + bytes as u64 >= WRITE_BACK_BYTES)
+        };
+        let is_writing_back = &self.journal.is_writing_back;
+        if let Some((_, vouch)) = entries.iter().find(|(entry, _)| is_busy(entry))
+            && !is_writing_back.swap(true, Ordering::Relaxed)
+        {
+            let task = Reclaim { busy: Some(vouch.files.to_vec()), ..Reclaim::of(&self.journal) };
+            if self.journal.disk.submit(NO_TOKEN, DiskTask::Reclaim(task)).is_err() {
+                is_writing_back.store(false, Ordering::Relaxed);
+            }
+        }
     }
 
     /// Whether a log is still what it was when its sync was begun.

@@ -40,7 +40,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 /// What an unsynced set of one log may hold to be journaled: writing more twice costs more than a
@@ -104,6 +104,8 @@ pub(crate) struct Journal {
     books: Mutex<Books>,
     /// One at a time syncs what a file vouches for.
     reclaiming: Mutex<()>,
+    /// Whether a task syncs the files of a busy log.
+    is_writing_back: AtomicBool,
     /// Bytes that wait for a sync in all logs.
     retained_bytes: Arc<AtomicUsize>,
     /// Why nothing is taken any more.
@@ -211,6 +213,7 @@ impl Journal {
             writer: Mutex::default(),
             books: Mutex::default(),
             reclaiming: Mutex::default(),
+            is_writing_back: AtomicBool::new(false),
             retained_bytes: Arc::default(),
             failure: OnceLock::new(),
         }

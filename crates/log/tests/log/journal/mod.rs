@@ -116,19 +116,68 @@ fn what_was_journaled_of_old_segments_stays_out_of_a_compacted_one() {
 }
 
 #[test]
-fn a_log_that_is_dirty_alone_is_synced_in_its_own_file() {
+fn a_log_that_is_dirty_alone_is_synced_in_its_own_file_unless_it_has_little() {
     let mut world = World::new(2, FolderOptions::JOURNAL_BYTES);
     world.append_to_all();
     world.commit();
     // Its name was only in the journal until now: folder, log folder, and their small files.
+    world.append(0, 300 * 1024);
+    world.commit();
+    for (value_bytes, journaled) in [(70_000, 0..200), (60_000, 60_000..61_000)] {
+        world.append(0, value_bytes);
+        let journal = world.files_length(".headwater-journal");
+        assert_eq!(world.commit(), 1);
+        let noted = world.files_length(".headwater-journal") - journal;
+        assert!(journaled.contains(&noted), "{noted} bytes were journaled");
+    }
+    assert_eq!(world.after(Fate::Lost).ends(), [4, 1]);
+}
+
+#[test]
+fn a_busy_log_is_synced_in_the_background_by_one_task_at_a_time() {
+    let mut world = World::new(1, FolderOptions::JOURNAL_BYTES);
     world.append(0, 100);
     world.commit();
-    world.append(0, 100);
-    let journal = world.files_length(".headwater-journal");
-    assert_eq!(world.commit(), 1);
-    let noted = world.files_length(".headwater-journal") - journal;
-    assert!(noted < 100, "{noted} bytes were journaled");
-    assert_eq!(world.after(Fate::Lost).ends(), [3, 1]);
+    for megabytes in [5, 3] {
+        while world.disk.run_submitted().is_some() {}
+        for _ in 0..megabytes * 20 {
+            world.append(0, 50_000);
+            world.commit();
+        }
+        let syncs = world.disk.syncs();
+        world.disk.run_submitted().unwrap().result.unwrap();
+        assert!(world.disk.syncs() > syncs);
+        assert!(world.disk.take_submitted().is_none());
+    }
+}
+
+#[test]
+fn zeros_behind_the_frames_of_a_real_journal_are_no_damage() {
+    let place = tempfile::tempdir().unwrap();
+    let open = || {
+        let disk = Arc::new(RealDisk::start(DiskOptions::default()).unwrap());
+        let options = FolderOptions::new(BrokerId(1), None, Uuid([9; 16]));
+        let folder = LogFolder::open(disk, place.path(), options).unwrap();
+        let config = Arc::new(LogConfig { segment_bytes: 1 << 30, ..small() });
+        let log = folder.open_log(of(0), config, T0).unwrap();
+        (folder, log)
+    };
+    let (folder, mut log) = open();
+    for _ in 0..5 {
+        append(&mut log, &records(1, 30_000)).unwrap();
+        let plan = log.begin_sync().unwrap();
+        let result = folder.disk().run(&folder.commit_task([&plan]));
+        log.complete_sync(plan, result).unwrap();
+    }
+    let journal = std::fs::read(place.path().join(".headwater-journal-0")).unwrap();
+    assert!(journal.ends_with(&[0; 10_000]));
+    let (written, segment) =
+        (read_all(&log, Offset(0)), log.folder().join("00000000000000000000.log"));
+    drop((log, folder));
+    std::fs::write(segment, b"").unwrap();
+    let (folder, log) = open();
+    assert!(folder.damaged_files().is_empty());
+    assert_eq!((log.log_end(), read_all(&log, Offset(0))), (EndOffset(5), written));
 }
 
 #[test]
