@@ -36,6 +36,7 @@ struct ConnectPart {
     warnings: Facts,
     /// The embedded registry's URL.
     registry: Option<Arc<OnceLock<String>>>,
+    url: Arc<OnceLock<String>>,
     /// A caller of the REST API must not silence the log of another part, so only a worker alone has it.
     log_level: Option<Arc<logging::Level>>,
 }
@@ -58,6 +59,7 @@ fn prepare(matches: &ArgMatches, context: &mut Context) -> Result<Arc<dyn Part>,
         connectors: Vec::new(),
         warnings: Vec::new(),
         registry,
+        url: Arc::clone(context.connect.insert(Arc::default())),
         log_level,
     };
     let config = part.config()?;
@@ -154,6 +156,7 @@ impl Part for ConnectPart {
                 () = stop.wished() => return Ok(()),
             };
             self.properties.keep_port(&worker.url());
+            self.url.get_or_init(|| worker.url());
             // The supervisor is gone only if the program ends.
             let _ =
                 started.send([vec![("listens on", worker.url())], self.warnings.clone()].concat());

@@ -10,7 +10,7 @@
 //! ```
 
 #![cfg_attr(
-    not(all(feature = "broker", feature = "registry", feature = "connect")),
+    not(all(feature = "broker", feature = "registry", feature = "connect", feature = "sql")),
     allow(dead_code, reason = "the missing parts would use it")
 )]
 
@@ -23,6 +23,8 @@ mod part;
 mod program;
 #[cfg(feature = "registry")]
 mod registry;
+#[cfg(feature = "sql")]
+mod sql;
 mod supervisor;
 mod variables;
 
@@ -36,4 +38,6 @@ const KINDS: &[part::Kind] = &[
     registry::KIND,
     #[cfg(feature = "connect")]
     connect::KIND,
+    #[cfg(feature = "sql")]
+    sql::KIND,
 ];

@@ -34,6 +34,8 @@ pub(crate) struct Context {
     pub embedded: Option<Arc<Embedded>>,
     /// The URL of the embedded registry. Its first start sets it.
     pub registry: Option<Arc<OnceLock<String>>>,
+    /// The same for the embedded worker of Connect.
+    pub connect: Option<Arc<OnceLock<String>>>,
 }
 
 /// The embedded broker, as its clients see it.

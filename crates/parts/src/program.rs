@@ -20,11 +20,13 @@ Without a command all parts run in this process. docs/platform.md explains the s
 
 Examples:
   headwater-platform
-  headwater-platform --broker-listen 127.0.0.1:19092 --registry-listen 18081 --connect-listen 18083
+  headwater-platform --broker-listen 127.0.0.1:19092 --registry-listen 18081 --sql-listen 18088
   headwater-platform registry --bootstrap-server kafka:9092 --listen 127.0.0.1:8081
   headwater-platform registry schema-registry.properties --check
   headwater-platform connect connect-distributed.properties
   headwater-platform connect connect-standalone.properties orders.json
+  headwater-platform sql ksql-server.properties
+  headwater-platform sql test orders-test.json
 
 Exit codes: 0 stopped cleanly; 1 stopped, but not cleanly; 2 wrong command line or configuration;
 3 could not start; 130 stopped at once on a second signal.";
@@ -45,7 +47,12 @@ type Parts = Vec<(&'static str, Arc<dyn Part>)>;
 /// Runs the program with the arguments and the environment of this process.
 pub fn main() -> ExitCode {
     // clap exits with 2 after a mistake, and with 0 after `--help` and `--version`.
-    match run(&command().get_matches()) {
+    let all = command().get_matches();
+    #[cfg(feature = "sql")]
+    if let Some(code) = crate::sql::test(&all) {
+        return code;
+    }
+    match run(&all) {
         Ok(()) => ExitCode::SUCCESS,
         Err((exit, text)) => {
             for line in text.lines() {
@@ -95,7 +102,7 @@ fn run(all: &ArgMatches) -> Result<(), Failure> {
     let (mode, matches, kinds) = choose(all).map_err(bad)?;
     let level = matches.get_one::<String>("log-level").map_or("", String::as_str);
     let log_level = Arc::new(logging::start(level).map_err(|error| bad(error.to_string()))?);
-    let mut context = Context { mode, log_level, embedded: None, registry: None };
+    let mut context = Context { mode, log_level, embedded: None, registry: None, connect: None };
     let mut parts = Parts::new();
     for kind in kinds {
         let part = (kind.prepare)(matches, &mut context);

@@ -30,7 +30,7 @@ fn await_copy(worker: &str, folder: &TempDir, expected: &str) {
 fn a_standalone_worker_runs_its_files_and_goes_on_at_its_offsets() {
     let files = [("worker", STANDALONE), ("source", SOURCE), ("sink", SINK), ("in", "a\n")];
     let folder = folder_with(&files);
-    let line = format!("{BROKER} --without registry,connect");
+    let line = format!("{BROKER} --without registry,connect,sql");
     let mut broker = Running::start(&mut program(&folder, &line));
     let mut command = program(&folder, "connect worker source sink --listen 0");
     command.env("CONNECT_BOOTSTRAP_SERVERS", broker.broker());
@@ -47,7 +47,8 @@ fn a_standalone_worker_runs_its_files_and_goes_on_at_its_offsets() {
 #[test]
 fn only_a_worker_alone_changes_the_log_level() {
     let folder = folder_with(&[("worker", STANDALONE)]);
-    let mut all = Running::start(&mut program(&folder, &format!("{BROKER} --without registry")));
+    let line = format!("{BROKER} --without registry,sql");
+    let mut all = Running::start(&mut program(&folder, &line));
     assert_eq!(ask(&all.connect(), "GET /admin/loggers", "", "").0, 404);
     let line = format!("connect worker --listen 0 --log off --bootstrap-server {}", all.broker());
     let mut worker = Running::start(&mut program(&folder, &line));

@@ -1,9 +1,10 @@
 //! The program as its user meets it. Every listener is on a free loopback port.
 
-#![cfg(all(feature = "broker", feature = "registry", feature = "connect"))]
+#![cfg(all(feature = "broker", feature = "registry", feature = "connect", feature = "sql"))]
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "helpers of tests")]
 
 mod connect;
 mod running;
 mod settings;
+mod sql;
 mod support;

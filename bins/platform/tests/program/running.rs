@@ -20,10 +20,11 @@ fn all_parts_run_stop_in_reverse_order_and_keep_their_data() {
     assert_eq!(ask(&registry, REGISTER, "", SCHEMA).0, 200);
     assert_eq!(ask(&registry, "GET /readyz", "", "").0, 200);
     assert_eq!(ask(&all.connect(), "GET /connectors", "", ""), (200, "[]".to_owned()));
+    assert_eq!(ask(&all.sql(), "GET /info", "", "").0, 200);
     let (code, said) = all.stop();
     assert_eq!(code, 0, "{said}");
     let stopped = |part| said.find(&format!("stopped part=\"{part}\"")).unwrap();
-    assert!(["connect", "registry", "broker"].map(stopped).is_sorted(), "{said}");
+    assert!(["sql", "connect", "registry", "broker"].map(stopped).is_sorted(), "{said}");
     assert!(!said.contains("fewer replicas"), "{said}");
     systemd.set_nonblocking(true).unwrap();
     for state in ["READY=1", "STOPPING=1"] {
@@ -52,7 +53,7 @@ fn a_failed_broker_restarts_on_its_port_while_the_registry_serves() {
     let folder = TempDir::new().unwrap();
     // The metadata log begins a new file after each command.
     let snapshots = "--set metadata.log.max.record.bytes.between.snapshots=1";
-    let line = format!("{BROKER} {snapshots} --registry-listen 0");
+    let line = format!("{BROKER} {snapshots} --registry-listen 0 --without sql");
     let mut all = Running::start(&mut program(&folder, &line));
     let (broker, registry) = (all.broker(), all.registry());
     assert_eq!(ask(&registry, REGISTER, "", SCHEMA).0, 200);
@@ -78,7 +79,8 @@ fn a_failed_broker_restarts_on_its_port_while_the_registry_serves() {
 #[test]
 fn a_registry_alone_takes_the_variables_of_confluents_image() {
     let folder = TempDir::new().unwrap();
-    let mut broker = Running::start(&mut program(&folder, &format!("{BROKER} --without registry")));
+    let line = format!("{BROKER} --without registry,sql");
+    let mut broker = Running::start(&mut program(&folder, &line));
     std::fs::write(folder.path().join("users"), "a: b,admin").unwrap();
     let module = "org.eclipse.jetty.security.jaas.spi.PropertyFileLoginModule";
     std::fs::write(folder.path().join("jaas"), format!("R {{ {module} required file=users; }};"))
@@ -118,7 +120,7 @@ fn a_registry_logs_in_at_a_secured_embedded_broker() {
     );
     std::fs::write(folder.path().join("broker"), broker).unwrap();
     std::fs::write(folder.path().join("registry"), registry).unwrap();
-    let line = "--config broker --registry-listen 0 --without connect";
+    let line = "--config broker --registry-listen 0 --without connect,sql";
     let (code, said) = finish(&mut program(&folder, line));
     assert_eq!(code, 2, "{said}");
     assert!(said.contains("kafkastore.security.protocol=SASL_PLAINTEXT"), "{said}");

@@ -11,8 +11,9 @@ use tempfile::TempDir;
 /// Only a failing test waits for this long.
 pub const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Options for a broker and a worker beside others.
+/// Options for a broker, a worker and a SQL server beside others.
 pub const BROKER: &str = "--broker-listen 0 --connect-listen 0 --set metrics.listener= \
+                          --sql-listen 0 --sql-set ksql.streams.state.dir=sql-state \
                           --set group.initial.rebalance.delay.ms=0";
 
 const LIMITS: [&str; 3] = [
@@ -85,6 +86,10 @@ impl Running {
 
     pub fn connect(&mut self) -> String {
         self.after("connect   listens on  http://")
+    }
+
+    pub fn sql(&mut self) -> String {
+        self.after("sql       listens on  http://")
     }
 
     /// Sends SIGTERM. Gives the exit code and all output.
