@@ -151,8 +151,8 @@ fn method(
 /// The window is a part of the key, so both sides need windows that can be equal.
 fn check_windows(clause: &Join, left: &Side, right: &Side, by_keys: bool) -> Result<(), SqlError> {
     let is_session = |window| window == Windowing::Session;
-    // Keys with a schema's id pass a repartition topic in any case, and lose their format there.
-    let both_move = [left, right].iter().any(|side| side.key_format.format.has_registry());
+    // ksqlDB joins windows of different lengths only if a key's format has a registry.
+    let may_differ = [left, right].iter().any(|side| side.key_format.format.has_registry());
     let rule = match (left.window, right.window) {
         (None, None) => return Ok(()),
         (Some(one), Some(other)) if is_session(one) != is_session(other) => {
@@ -160,7 +160,7 @@ fn check_windows(clause: &Join, left: &Side, right: &Side, by_keys: bool) -> Res
         }
         (Some(_), Some(_)) if !by_keys => "sources with windows only join by their keys",
         (Some(one), Some(other))
-            if !both_move && (one, &left.key_format) != (other, &right.key_format) =>
+            if !may_differ && (one, &left.key_format) != (other, &right.key_format) =>
         {
             "their windows and key formats must be the same"
         }

@@ -16,7 +16,7 @@ use crate::relation::{Context, Input, Relation};
 use crate::{Field, FieldKind, Scope};
 use headwater_formats::Value;
 use headwater_sql_formats::Format;
-use headwater_sql_syntax::{Join, JoinKind, Query, SqlError, SqlType, Within};
+use headwater_sql_syntax::{Expr, Join, JoinKind, Query, SqlError, SqlType, Within};
 use headwater_streams::{DAY, JoinWindow};
 use std::time::Duration;
 
@@ -188,12 +188,9 @@ fn join_window(before_ms: i64, after_ms: i64, grace_ms: Option<i64>) -> JoinWind
 fn finish(side: Side, key_type: Option<SqlType>) -> Relation {
     let mut rows = side.rows();
     let Side { kind, mut scope, keys, is_full, key_format, window, .. } = side;
-    let holders = |equals: &Vec<_>| -> Vec<usize> {
-        let field_of = |expr: &headwater_sql_syntax::Expr| {
-            scope.fields.iter().position(|field| field.expr() == *expr)
-        };
+    let holders = |equals: &Vec<Expr>| -> Vec<usize> {
         let mut fields = Vec::new();
-        for field in equals.iter().filter(|_| !is_full).filter_map(field_of) {
+        for field in equals.iter().filter(|_| !is_full).filter_map(|it| scope.find_if_column(it)) {
             if !fields.contains(&field) {
                 fields.push(field);
             }

@@ -1,7 +1,8 @@
 //! The results and the refusals of aggregations.
 
-use super::{check, check_refusals, internal_names, plan_all};
+use super::{check, check_refusals, internal_names, plan_all, run_all};
 use headwater_formats::Value;
+use headwater_sql_plan::ProblemKind;
 
 const SALES: &str = "CREATE STREAM sales (shop STRING KEY, city STRING, n INT) WITH (%l)";
 const SHOPS: &str = "CREATE TABLE shops (shop STRING PRIMARY KEY, city STRING, n INT) WITH (%r)";
@@ -133,6 +134,39 @@ fn a_join_feeds_an_aggregation() {
                   l b=x,1 @3
                   l a=x,2 @4 -> ulm=30 @4";
     check(&sql, script);
+}
+
+#[test]
+fn equal_decimals_form_one_group() {
+    let sql = "CREATE STREAM prices (p DECIMAL(4, 2), n INT) WITH (%l);
+               CREATE TABLE out AS SELECT CASE WHEN n = 0 THEN 1.5 ELSE p END AS price, COUNT(*)
+               FROM prices GROUP BY CASE WHEN n = 0 THEN 1.5 ELSE p END";
+    let script = "l ~=1.5,1 @1 -> 1.50=1 @1
+                  l ~=1.50,1 @2 -> 1.50=2 @2
+                  l ~=9,0 @3 -> 1.50=3 @3";
+    check(sql, script);
+}
+
+#[test]
+fn a_push_query_without_group_by_has_one_group() {
+    let (mut driver, rows) = run_all(SALES).0.push("SELECT SUM(n) FROM sales EMIT CHANGES");
+    driver.send("l", "a", "ulm,1", 1).unwrap();
+    driver.send("l", (), "hof,2", 2).unwrap();
+    let sums = Vec::from_iter(rows.lock().unwrap().iter().map(|row| row.values.clone()));
+    assert_eq!(sums, [[Value::Int32(1)], [Value::Int32(3)]]);
+}
+
+#[test]
+fn a_sum_that_was_too_large_is_right_again_when_the_row_leaves() {
+    let planned = plan_all(
+        "CREATE TABLE debts (id STRING PRIMARY KEY, d DECIMAL(2, 1)) WITH (%l);
+         CREATE TABLE out AS SELECT 'all', COUNT(*), SUM(d) FROM debts GROUP BY 'all'",
+    );
+    let script = "l a=2.0 @1 -> all=1,2.0 @1
+                  l b=9.0 @2 -> all=2, @2
+                  l b=~ @3 -> all=1,2.0 @3";
+    planned.play(&mut planned.driver(), script);
+    assert_eq!(planned.service.problem_kinds(), [ProblemKind::Calculate]);
 }
 
 #[test]

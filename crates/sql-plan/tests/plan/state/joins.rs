@@ -129,6 +129,20 @@ fn a_third_table_joins_the_result_of_a_foreign_key() {
 }
 
 #[test]
+fn the_longest_chain_of_joins_runs() {
+    let tables = String::from_iter((0..=64).map(|n| {
+        format!(
+            "CREATE TABLE t{n} (k STRING PRIMARY KEY, v INT)
+             WITH (kafka_topic='t{n}', format='delimited', partitions=1);"
+        )
+    }));
+    let joins = String::from_iter((1..=64).map(|n| format!(" LEFT JOIN t{n} ON t0.k = t{n}.k")));
+    let planned =
+        plan_all(&format!("{tables} CREATE TABLE out AS SELECT t0.k, t0.v, t64.v FROM t0 {joins}"));
+    planned.play(&mut planned.driver(), "t0 k=1 @1 -> k=1, @1\nt64 k=2 @2 -> k=1,2 @2");
+}
+
+#[test]
 fn windows_of_sources_are_a_part_of_the_key() {
     let window = "window_type='tumbling', window_size='10 milliseconds'";
     let sql = format!(
