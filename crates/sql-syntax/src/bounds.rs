@@ -25,5 +25,8 @@ pub(crate) const JOINS_MAX: usize = 64;
 /// The parameters of one lambda.
 pub(crate) const PARAMETERS_MAX: usize = 8;
 
+/// The calls of functions with regular expressions in one statement. Each call can hold some MB of automata.
+pub(crate) const REGEXP_CALLS_MAX: usize = 128;
+
 /// The characters of a user's word that an error repeats.
 pub(crate) const SHOWN_CHARS_MAX: usize = 40;

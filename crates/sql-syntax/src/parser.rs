@@ -98,6 +98,7 @@ struct Parser<'a> {
     bare_alias: Option<Token<'a>>,
     types: &'a Types,
     named_types_bytes: usize,
+    regexp_calls: usize,
     /// The parameters of the enclosing lambdas.
     parameters: Vec<String>,
     /// The levels of the expression that are begun and not finished.
@@ -129,6 +130,7 @@ impl<'a> Parser<'a> {
             bare_alias: None,
             types,
             named_types_bytes: 0,
+            regexp_calls: 0,
             parameters: Vec::new(),
             nesting: 0,
             brackets: 0,

@@ -5,7 +5,7 @@
 //! the stack.
 
 use super::{Distinct, Parsed, Parser, is_name, literal, types};
-use crate::bounds::PARAMETERS_MAX;
+use crate::bounds::{PARAMETERS_MAX, REGEXP_CALLS_MAX};
 use crate::lexer::Token;
 use crate::print::Level;
 use crate::{ArithmeticOp, CompareOp, DEPTH_MAX, Expr, ExprKind, Position, SqlError};
@@ -272,7 +272,7 @@ impl Parser<'_> {
     }
 
     fn call(&mut self) -> Parsed<ExprKind> {
-        let name = self.any_name("a function")?.text.to_ascii_uppercase();
+        let name = self.function_name()?;
         self.advance();
         if self.peek().is("*") && self.ahead(1).is(")") {
             self.advance();
@@ -281,6 +281,18 @@ impl Parser<'_> {
         let args =
             self.list_until(")", &mut |parser| parser.argument(std::mem::take(&mut unit_allowed)))?;
         Ok(ExprKind::Call { name, args })
+    }
+
+    fn function_name(&mut self) -> Parsed<String> {
+        let mut name = self.any_name("a function")?;
+        name.text.make_ascii_uppercase();
+        self.regexp_calls += usize::from(name.text.starts_with("REGEXP_"));
+        if self.regexp_calls > REGEXP_CALLS_MAX {
+            return Err(name.error(format!(
+                "A statement may have at most {REGEXP_CALLS_MAX} calls with regular expressions."
+            )));
+        }
+        Ok(name.text)
     }
 
     fn argument(&mut self, unit_allowed: bool) -> Parsed<Expr> {

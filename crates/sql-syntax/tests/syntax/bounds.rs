@@ -97,7 +97,7 @@ fn a_statement_has_a_size_also_after_its_variables() {
 }
 
 #[test]
-fn joins_parameters_and_digits_are_counted() {
+fn joins_parameters_digits_and_patterns_are_counted() {
     let joins = |count| format!("SELECT a FROM t{}", " JOIN u ON a".repeat(count));
     let lambda = |count: usize| {
         format!(
@@ -105,10 +105,14 @@ fn joins_parameters_and_digits_are_counted() {
             ["a", "b", "c", "d", "e", "f", "g", "h", "i"][..count].join(",")
         )
     };
+    let patterns = |count| format!("SELECT {}1 FROM t", "regexp_extract('a', b), ".repeat(count));
     let digits = |count| format!("SELECT .{} FROM t", "1".repeat(count));
-    for (most, too_many) in
-        [(joins(64), joins(65)), (lambda(8), lambda(9)), (digits(1_000), digits(1_001))]
-    {
+    for (most, too_many) in [
+        (joins(64), joins(65)),
+        (lambda(8), lambda(9)),
+        (patterns(128), patterns(129)),
+        (digits(1_000), digits(1_001)),
+    ] {
         assert!(parse_statement(&most, &Types::new()).is_ok());
         assert!(parse_statement(&too_many, &Types::new()).unwrap_err().message.contains("at most"));
     }
