@@ -1,12 +1,13 @@
 //! Dates and times as text, in the forms that literals and `CAST` use.
 
+use jiff::SignedDuration;
 use jiff::civil::{Date, Time};
-use jiff::tz::Offset;
-use jiff::{SignedDuration, Timestamp};
 
 use crate::EvalError;
 
 pub(crate) const DAY_MS: i64 = 86_400_000;
+
+const EPOCH: Date = Date::constant(1970, 1, 1);
 
 /// Reads `2030-04-09T17:05:09.250+02:00` as milliseconds since 1970.
 ///
@@ -18,8 +19,13 @@ pub fn parse_timestamp(text: &str) -> Result<i64, EvalError> {
     let read = || {
         let (date, rest) = text.split_once(['T', ' ']).unwrap_or((text, ""));
         let (time, offset) = rest.split_at(rest.find(['+', '-', 'Z']).unwrap_or(rest.len()));
-        let time = if time.is_empty() { 0 } else { time_ms(time)? };
-        Some(i64::from(days(date)?) * DAY_MS + i64::from(time) - offset_ms(offset)?)
+        let time = match time.strip_prefix("24") {
+            // ISO 8601 writes the end of a day as 24:00.
+            Some(rest) => (time_ms(&format!("00{rest}"))? == 0).then_some(DAY_MS)?,
+            None if time.is_empty() => 0,
+            None => time_ms(time)?.into(),
+        };
+        Some(i64::from(days(date)?) * DAY_MS + time - offset_ms(offset)?)
     };
     read().ok_or_else(|| "the text is not a timestamp such as 2030-04-09T17:05:09.250".into())
 }
@@ -49,7 +55,7 @@ fn days(text: &str) -> Option<i32> {
     let year = number(fields.next()?, 4)?;
     let date =
         Date::new(year, two_digits(fields.next(), 1)?, two_digits(fields.next(), 1)?).ok()?;
-    (date.duration_since(Date::constant(1970, 1, 1)).as_hours() / 24).try_into().ok()
+    (date.duration_since(EPOCH).as_hours() / 24).try_into().ok()
 }
 
 fn time_ms(text: &str) -> Option<i32> {
@@ -78,8 +84,8 @@ fn offset_ms(text: &str) -> Option<i64> {
 
 /// Writes milliseconds since 1970 in UTC. A year of five digits leaves the plain number.
 pub(crate) fn format(millis: i64, pattern: &str) -> String {
-    match Timestamp::from_duration(SignedDuration::from_millis(millis)) {
-        Ok(instant) => Offset::UTC.to_datetime(instant).strftime(pattern).to_string(),
+    match EPOCH.at(0, 0, 0, 0).checked_add(SignedDuration::from_millis(millis)) {
+        Ok(civil) => civil.strftime(pattern).to_string(),
         Err(_) => millis.to_string(),
     }
 }

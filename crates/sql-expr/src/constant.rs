@@ -12,8 +12,10 @@ use crate::{EvalError, Functions, bind, cast, equal};
 /// The value and the type of an expression without columns, unless it is the NULL literal.
 fn evaluate(expr: &Expr, functions: &Functions) -> Result<Option<(Value, SqlType)>, SqlError> {
     let bound = bind(expr, &Vec::<Column>::new(), functions)?;
-    let value = bound.eval(&[]).map_err(|error| expr.error(error.to_string()))?;
-    Ok(bound.ty().map(|ty| (value, ty.clone())))
+    match bound.eval_or_null(&[]) {
+        (value, None) => Ok(bound.ty().map(|ty| (value, ty.clone()))),
+        (_, Some(error)) => Err(expr.error(error.to_string())),
+    }
 }
 
 /// The value of an expression without columns, converted to a column's type.

@@ -52,7 +52,7 @@ impl BoundTable {
         let run = Run::new(WORK_MAX);
         match self.arguments.pass(run.on(row), &mut |args| (self.rows)(args))? {
             Some(values) => Ok(values),
-            None => run.into_hidden_error().map_or(Ok(Vec::new()), Err),
+            None => run.into_error(&Value::Null).map_or(Ok(Vec::new()), Err),
         }
     }
 }

@@ -97,7 +97,9 @@ impl Calculation {
 
     /// The result for a row. A failure gives `NULL`.
     pub fn value(&self, row: &[Value]) -> Value {
-        self.bound.eval(row).unwrap_or_else(|error| self.reporter.failed(&error))
+        let (value, error) = self.bound.eval_or_null(row);
+        error.iter().for_each(|error| self.reporter.failed(error));
+        value
     }
 
     /// Whether the result for a row is true. `NULL` and a failure are not.

@@ -68,7 +68,7 @@ fn sum(call: &Call<'_>, terms: Terms) -> Prepared {
     Ok(Box::new(Sum { ty: call.result.clone().ok_or("the argument has no type")?, terms }))
 }
 
-/// The state is the sum.
+/// The state is the sum. A decimal may be too large for its type, since later rows can lower it.
 struct Sum {
     ty: SqlType,
     terms: Terms,
@@ -83,20 +83,9 @@ enum Terms {
 }
 
 impl Sum {
-    fn change(
-        &self,
-        state: &mut Value,
-        op: ArithmeticOp,
-        terms: &[Value],
-    ) -> Result<(), EvalError> {
+    fn change(state: &mut Value, op: ArithmeticOp, terms: &[Value]) -> Result<(), EvalError> {
         let mut terms = terms.iter().filter(|term| !term.is_null());
-        let sum = terms.try_fold(state.clone(), |sum, term| arithmetic(op, 0, &sum, term))?;
-        *state = match (sum, &self.ty) {
-            (Value::Decimal(sum), &SqlType::Decimal { precision, scale }) => {
-                decimal::fit(&sum, precision, scale)?.into()
-            }
-            (sum, _) => sum,
-        };
+        *state = terms.try_fold(state.clone(), |sum, term| arithmetic(op, 0, &sum, term))?;
         Ok(())
     }
 
@@ -115,11 +104,20 @@ impl Aggregate for Sum {
     }
 
     fn add(&self, state: &mut Value, args: Args<'_>) -> Result<(), EvalError> {
-        self.change(state, ArithmeticOp::Add, self.terms(args)?)
+        Self::change(state, ArithmeticOp::Add, self.terms(args)?)
     }
 
     fn merge(&self, state: &mut Value, later: Value) -> Result<(), EvalError> {
-        self.change(state, ArithmeticOp::Add, &[later])
+        Self::change(state, ArithmeticOp::Add, &[later])
+    }
+
+    fn result(&self, state: &Value) -> Result<Value, EvalError> {
+        match (state, &self.ty) {
+            (Value::Decimal(sum), &SqlType::Decimal { precision, scale }) => {
+                Ok(decimal::fit(sum, precision, scale)?.into())
+            }
+            _ => Ok(state.clone()),
+        }
     }
 
     fn can_undo(&self) -> bool {
@@ -127,7 +125,7 @@ impl Aggregate for Sum {
     }
 
     fn undo(&self, state: &mut Value, args: Args<'_>) -> Result<(), EvalError> {
-        self.change(state, ArithmeticOp::Subtract, self.terms(args)?)
+        Self::change(state, ArithmeticOp::Subtract, self.terms(args)?)
     }
 }
 

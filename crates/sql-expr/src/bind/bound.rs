@@ -44,16 +44,30 @@ impl Bound {
     /// # Errors
     /// As for [`eval`](Self::eval).
     pub fn eval_ref<'a>(&'a self, row: &'a [Value]) -> Result<Cow<'a, Value>, EvalError> {
-        self.eval_within(row, WORK_MAX)
+        match self.eval_within(row, WORK_MAX) {
+            (value, Some(error)) if value.is_null() => Err(error),
+            (value, _) => Ok(value),
+        }
     }
 
-    fn eval_within<'a>(&'a self, row: &'a [Value], work: usize) -> crate::eval::Outcome<'a> {
+    /// The value for a row, with NULL for each part that has failed, and the error for the log.
+    pub fn eval_or_null(&self, row: &[Value]) -> (Value, Option<EvalError>) {
+        let (value, error) = self.eval_within(row, WORK_MAX);
+        (value.into_owned(), error)
+    }
+
+    fn eval_within<'a>(
+        &'a self,
+        row: &'a [Value],
+        work: usize,
+    ) -> (Cow<'a, Value>, Option<EvalError>) {
         let run = Run::new(work);
-        let value = self.node.eval(run.on(row))?;
-        // If a failed argument has made the result NULL, the log should say why.
-        match run.into_hidden_error() {
-            Some(error) if value.is_null() => Err(error),
-            _ => Ok(value),
+        match self.node.eval(run.on(row)) {
+            Ok(value) => {
+                let error = run.into_error(&value);
+                (value, error)
+            }
+            Err(error) => (Cow::Owned(Value::Null), Some(error)),
         }
     }
 
@@ -104,9 +118,9 @@ impl Bound {
     /// Replaces an expression without inputs by its value. If it fails, it will fail for each row.
     pub(super) fn fold(&mut self, work: usize) {
         if self.as_constant().is_none()
-            && let Ok(value) = self.eval_within(&[], work).map(Cow::into_owned)
+            && let (value, None) = self.eval_within(&[], work)
         {
-            self.node = Node::Constant(value);
+            self.node = Node::Constant(value.into_owned());
         }
     }
 }

@@ -42,18 +42,11 @@ impl Chosen<'_> {
         let aggregates = self.function.kind() == FunctionKind::Aggregate;
         let guard = |arg: Bound| match arg.node {
             node @ (Node::Column(_) | Node::Constant(_)) => node,
-            node if aggregates || is_call(&node) => Node::OrNull(node.into()),
+            node if aggregates || node.is_call() => Node::OrNull(node.into()),
             node => node,
         };
         let nodes = self.args.into_iter().map(guard).zip(self.nullable).collect();
         Ok((Arguments { function, nodes }, ty))
-    }
-}
-
-fn is_call(node: &Node) -> bool {
-    match node {
-        Node::Cast(parts) => is_call(&parts.0),
-        other => matches!(other, Node::Call(..) | Node::Lambda(_)),
     }
 }
 

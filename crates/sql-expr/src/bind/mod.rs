@@ -200,14 +200,14 @@ impl<'a> Binder<'a> {
 
     fn array(&mut self, items: &[Expr]) -> Result<Bound, SqlError> {
         let (items, ty) = self.unified(items.iter().collect(), "An array needs an item")?;
-        Ok(Bound::new(Node::Array(items), SqlType::array(ty)))
+        Ok(Bound::new(Node::Array(items.into_iter().map(part).collect()), SqlType::array(ty)))
     }
 
     fn map(&mut self, entries: &[(Expr, Expr)]) -> Result<Bound, SqlError> {
         let (keys, values) = entries.iter().map(|(key, value)| (key, value)).unzip();
         let (keys, key_ty) = self.unified(keys, "A map needs a key")?;
         let (values, value_ty) = self.unified(values, "A map needs a value")?;
-        let entries = keys.into_iter().zip(values).collect();
+        let entries = keys.into_iter().zip(values.into_iter().map(part)).collect();
         Ok(Bound::new(Node::Map(entries), SqlType::map(key_ty, value_ty)))
     }
 
@@ -216,7 +216,7 @@ impl<'a> Binder<'a> {
         for (name, value) in fields {
             let Bound { node, ty } = self.bind(value)?;
             types.push((name.clone(), ty.ok_or_else(|| untyped_null(value))?));
-            nodes.push(node);
+            nodes.push(part(node));
         }
         Ok(Bound::new(Node::Struct(nodes), SqlType::Struct(types)))
     }
@@ -237,6 +237,11 @@ fn constant(literal: &Literal) -> Result<Bound, SqlError> {
         }
     };
     Ok(Bound::new(Node::Constant(value), ty))
+}
+
+/// As in ksqlDB, a call that fails inside a constructor leaves the other parts intact.
+fn part(node: Node) -> Node {
+    if node.is_call() { Node::OrGap(node.into()) } else { node }
 }
 
 fn boolean(node: Node) -> Bound {

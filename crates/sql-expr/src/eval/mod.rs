@@ -71,6 +71,8 @@ pub(crate) enum Node {
     Call(Arguments, Scalar),
     /// An argument whose failure counts as NULL.
     OrNull(Box<Node>),
+    /// A part of a new array, map or struct whose failure leaves a NULL in it.
+    OrGap(Box<Node>),
     Lambda(Box<Lambda>),
 }
 
@@ -79,19 +81,23 @@ pub(crate) struct Run {
     work_left: Cell<usize>,
     /// The last error that [`Node::OrNull`] has turned into NULL.
     hidden: Cell<Option<EvalError>>,
+    /// The same for [`Node::OrGap`].
+    gap: Cell<Option<EvalError>>,
 }
 
 impl Run {
     pub(crate) fn new(work: usize) -> Self {
-        Self { work_left: Cell::new(work), hidden: Cell::new(None) }
+        Self { work_left: Cell::new(work), hidden: Cell::new(None), gap: Cell::new(None) }
     }
 
     pub(crate) fn on<'a>(&self, row: &'a [Value]) -> Env<'a, '_> {
         Env { row, lambda: None, run: self }
     }
 
-    pub(crate) fn into_hidden_error(self) -> Option<EvalError> {
-        self.hidden.into_inner()
+    /// The error that the log should get beside a result. A function such as `IFNULL` has handled a
+    /// failed argument if the result is not NULL.
+    pub(crate) fn into_error(self, result: &Value) -> Option<EvalError> {
+        self.gap.into_inner().or(self.hidden.into_inner().filter(|_| result.is_null()))
     }
 }
 
@@ -170,11 +176,24 @@ impl Node {
             Self::Struct(fields) => list(fields, Value::Struct, env),
             Self::Map(entries) => map(entries, env),
             Self::Call(arguments, scalar) => call(arguments, scalar, env),
-            Self::OrNull(argument) => argument.eval(env).or_else(|error| {
-                env.run.hidden.set(Some(error));
-                env.charge(1).map(|()| NULL)
-            }),
+            Self::OrNull(argument) => argument.or_null(&env.run.hidden, env),
+            Self::OrGap(part) => part.or_null(&env.run.gap, env),
             Self::Lambda(lambda) => lambda.eval(env),
+        }
+    }
+
+    fn or_null<'a>(&'a self, noted: &Cell<Option<EvalError>>, env: Env<'a, '_>) -> Outcome<'a> {
+        self.eval(env).or_else(|error| {
+            noted.set(Some(error));
+            env.charge(1).map(|()| NULL)
+        })
+    }
+
+    /// Whether this is the call of a function, perhaps inside casts.
+    pub(crate) fn is_call(&self) -> bool {
+        match self {
+            Self::Cast(parts) => parts.0.is_call(),
+            other => matches!(other, Self::Call(..) | Self::Lambda(_)),
         }
     }
 

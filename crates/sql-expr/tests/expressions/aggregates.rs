@@ -37,14 +37,12 @@ fn run(line: &str) -> String {
         Ok(call) => call,
         Err(error) => return format!("refused: {error}"),
     };
-    let result = |state: &Value| match call.result(state).unwrap() {
-        Value::Float64(number) => format!("DOUBLE {number:.4}"),
-        other => shown(&other, call.ty()),
+    let result = |state: &Value| match call.result(state) {
+        Ok(Value::Float64(number)) => format!("DOUBLE {number:.4}"),
+        Ok(other) => shown(&other, call.ty()),
+        Err(error) => format!("failed: {error}"),
     };
-    let mut state = match state_of(&call, &values) {
-        Ok(state) => state,
-        Err(error) => return format!("failed: {error}"),
-    };
+    let mut state = state_of(&call, &values).unwrap();
     let whole = result(&state);
     for split in 0..=values.len() {
         let mut merged = state_of(&call, &values[..split]).unwrap();
@@ -68,6 +66,7 @@ fn numbers() {
          sum(x) | DECIMAL(3, 1) | NULL ==> DECIMAL(3, 1) 0.0
          sum(x) | DECIMAL(3, 1) | 60; 0.5 ==> DECIMAL(3, 1) 60.5
          sum(x) | DECIMAL(3, 1) | 60; 40 ==> failed: too large
+         sum(x) | DECIMAL(3, 1) | 60; 40; -1 ==> DECIMAL(3, 1) 99.0
          sum(x) | STRING | 'a' ==> refused: does not take
          sum(sum(x)) | INT | 1 ==> refused: not allowed here
          sum_list(x) | ARRAY<BIGINT> | ARRAY[1, NULL]; NULL; ARRAY[2, 3] ==> BIGINT 6

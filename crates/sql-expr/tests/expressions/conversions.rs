@@ -48,6 +48,9 @@ fn times_convert_in_utc() {
          CAST(CAST('1969-12-31T23:59' AS TIMESTAMP) AS DATE) ==> DATE 1969-12-31
          CAST('2031-03-04 05:06:07.5-0130' AS TIMESTAMP) ==> TIMESTAMP 2031-03-04T06:36:07.500
          CAST('2031-03-04T05:06:07.123456Z' AS TIMESTAMP) ==> TIMESTAMP 2031-03-04T05:06:07.123
+         CAST('2031-03-04T24:00' AS TIMESTAMP) ==> TIMESTAMP 2031-03-05T00:00:00.000
+         CAST('2031-03-04T24:01' AS TIMESTAMP) ==> failed: not a timestamp
+         CAST('9999-12-31' AS DATE) ==> DATE 9999-12-31
          CAST('2031-03' AS DATE) ==> DATE 2031-03-01
          CAST('23:59' AS TIME) ==> TIME 23:59:00
          CAST('2031-02-29' AS DATE) ==> failed: not a date
@@ -76,6 +79,7 @@ fn an_inserted_value_loses_nothing() {
          5000000000 INTO INT ==> refused: its type is BIGINT
          '1' INTO INT ==> refused: its type is STRING
          '?' INTO BYTES ==> refused: Base64
+         ARRAY[PARSE_DATE('x', 'yyyy')] INTO ARRAY<DATE> ==> refused: PARSE_DATE
          1 / 0 INTO INT ==> refused: division by zero
          seats INTO INT ==> refused: no column SEATS";
     check_with(table, &insert);

@@ -63,10 +63,22 @@ fn a_call_takes_the_signature_with_the_least_widening() {
          any_of(broken(seats), 5) ==> INTEGER 5
          wide(broken(seats)) ==> failed: BROKEN: no
          any_of(seats / 0, 5) ==> failed: division by zero
+         ARRAY[1, broken(1)] ==> ARRAY<INTEGER> [1, null]
+         MAP(1 := broken(1), 2 := 2)[2] ==> INTEGER 2
          whitch(1) ==> refused: Did you mean WHICH?
          sum(seats) ==> refused: GROUP BY
          explode(stops) ==> refused: table function";
     check_with(table, &|text| outcome(&functions, text));
+}
+
+#[test]
+fn a_failure_reaches_the_log_unless_a_function_handles_it() {
+    let functions = own();
+    let run = |text| bind(&expr(text), &ROW.0, &functions).unwrap().eval_or_null(&[]);
+    let error = Some(EvalError::new("BROKEN: no"));
+    assert_eq!(run("STRUCT(a := broken(1))"), (Value::Struct(vec![Value::Null]), error.clone()));
+    assert_eq!(run("broken(1)"), (Value::Null, error));
+    assert_eq!(run("any_of(broken(1), 2)"), (2.into(), None));
 }
 
 #[test]
