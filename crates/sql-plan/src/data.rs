@@ -91,8 +91,8 @@ impl Deserialize<'_> for Row {
     }
 }
 
-/// The bytes of a row.
-pub(crate) fn encode(values: &[Value]) -> Vec<u8> {
+/// The bytes of a row. They describe their own types.
+pub fn encode(values: &[Value]) -> Vec<u8> {
     encode_with(values, |number| number)
 }
 
@@ -101,7 +101,8 @@ pub(crate) fn encode_key(values: &[Value]) -> Vec<u8> {
     encode_with(values, |number| if number.is_nan() { f64::NAN } else { number + 0.0 })
 }
 
-pub(crate) fn decode(bytes: &[u8]) -> Result<Vec<Value>, FormatError> {
+/// Reads the bytes of a row. An error means that they are damaged.
+pub fn decode(bytes: &[u8]) -> Result<Vec<Value>, FormatError> {
     let (values, rest) = Reader::values(bytes)?;
     if rest.0.is_empty() { Ok(values) } else { Err(damaged()) }
 }

@@ -6,6 +6,9 @@ use crate::{Binder, Field, FieldKind, Scope};
 use headwater_sql_syntax::{Expr, ExprKind, Identifier, SelectItem, SqlError, SqlType};
 use std::collections::BTreeSet;
 
+/// `->*` copies its operand for each field. The copies have at most so many nodes.
+const EXPANDED_NODES_MAX: usize = 10 * COLUMNS_MAX;
+
 /// A column of a result.
 #[derive(Clone, Debug)]
 pub struct Item {
@@ -42,6 +45,7 @@ impl Binder {
         select: &[SelectItem],
     ) -> Result<Vec<Item>, SqlError> {
         let (mut names, mut items) = (Names::new(scope), Vec::new());
+        let mut seen = BTreeSet::new();
         for item in select {
             match item {
                 SelectItem::All(label) => {
@@ -62,11 +66,11 @@ impl Binder {
             if items.len() > COLUMNS_MAX {
                 return Err(too_many_columns());
             }
-        }
-        let mut seen = BTreeSet::new();
-        if let Some(Item { expr, name }) = items.iter().find(|item| !seen.insert(&item.name)) {
-            let name = Identifier(name);
-            return Err(expr.error(format!("two columns have the name {name}: rename one with AS")));
+            let mut added = items.iter().skip(seen.len());
+            if let Some(Item { expr, name }) = added.find(|it| !seen.insert(it.name.clone())) {
+                let message = format!("two columns have the name {}", Identifier(name));
+                return Err(expr.error(message + ": rename one with AS"));
+            }
         }
         Ok(items)
     }
@@ -89,9 +93,6 @@ impl Binder {
         Ok(fields.iter().map(item).collect())
     }
 }
-
-/// `->*` copies its operand for each field. The copies have at most so many nodes.
-const EXPANDED_NODES_MAX: usize = 10 * COLUMNS_MAX;
 
 fn resolve(shape: Shape<'_>, scope: &Scope, expr: &Expr) -> Result<Expr, SqlError> {
     expr.rewrite(&mut |node| match (&node.kind, scope.resolve_node(node)) {

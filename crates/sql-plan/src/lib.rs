@@ -49,6 +49,7 @@ mod write;
 
 pub use binder::{Binder, Calculation};
 pub use catalog::{Catalog, Change};
+pub use data::{decode as decode_row, encode as encode_row};
 pub use decide::{
     Decision, Environment, Inserter, NewRecord, NewRow, NewSchema, NewTopic, TopicInfo, plan,
     topics_named,

@@ -29,7 +29,7 @@ pub struct Push {
 /// A result of a push query.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PushRow {
-    /// One for each column. If the record has no value, only the columns of the key are set.
+    /// One for each column. A tombstone has only the columns of the key.
     pub values: Vec<Value>,
     /// Whether the key has left a table.
     pub tombstone: bool,
@@ -63,7 +63,8 @@ impl Push {
         Ok(push)
     }
 
-    /// The operators of the query. They give each result to `take`.
+    /// The operators of the query. They give each result to `take`. A stream's record without a
+    /// value gives none.
     ///
     /// # Errors
     /// The query calls a function that the runtime lacks.
@@ -91,13 +92,14 @@ impl Push {
         let (kind, keys_count) = (selected.relation.kind, selected.relation.keys.len());
         projection.rows.for_each(move |Key { mut values, window }, row| match row {
             Some(Row(values)) => take(PushRow { values, tombstone: false }),
+            None if kind == SourceKind::Stream => {}
             None => {
                 values.resize(keys_count, Value::Null);
                 values
                     .extend(window.into_iter().flat_map(|(start, end)| [start.into(), end.into()]));
                 let value = |place: &Option<usize>| values.get((*place)?).cloned();
                 let values = places.iter().map(|place| value(place).unwrap_or_default()).collect();
-                take(PushRow { values, tombstone: kind == SourceKind::Table });
+                take(PushRow { values, tombstone: true });
             }
         });
         Ok(projection.columns)

@@ -92,7 +92,9 @@ impl Planner<'_> {
     fn infer(&self, source: &Source, part: Part) -> Result<Vec<Column>, SqlError> {
         let spec = source.format(part);
         if !source.part(part).is_empty() {
-            let Some(_) = spec.schema_id else { return Ok(Vec::new()) };
+            if spec.schema_id.is_none() {
+                return Ok(Vec::new());
+            }
             return Err(SqlError::new(format!(
                 "{}_SCHEMA_ID supplies the columns of the {part}, so the statement must not list any",
                 part.prefix()

@@ -13,12 +13,16 @@ pub(crate) use project::{Projection, Selected};
 use crate::data::Row;
 use crate::items::Shape;
 use crate::relation::{Context, Input, Relation};
+use crate::source::COLUMNS_MAX;
 use crate::{FieldKind, Scope, Source, SourceReader, group, join};
 use headwater_formats::Value;
 use headwater_sql_expr::{FunctionKind, Functions};
 use headwater_sql_syntax::{self as ast, Emit, Expr, ExprKind, SelectItem, SourceKind, SqlError};
 use headwater_streams::Topology;
 use std::collections::{BTreeMap, BTreeSet};
+
+/// The search for a name passes all columns of all sources, so their sum is bounded.
+const JOINED_COLUMNS_MAX: usize = 2 * COLUMNS_MAX;
 
 /// A `SELECT` with the facts about its sources.
 #[derive(Clone, Copy)]
@@ -76,6 +80,11 @@ impl Select<'_> {
     fn check(self, cx: &Context<'_>) -> Result<(), SqlError> {
         if let Some(order) = self.query.order_by.first() {
             return Err(order.expr.error("only a pull query on a table can have ORDER BY"));
+        }
+        if self.sources.iter().map(|it| it.columns.len()).sum::<usize>() > JOINED_COLUMNS_MAX {
+            let message =
+                format!("the sources have more than {JOINED_COLUMNS_MAX} columns together");
+            return Err(self.query.from.name.error(message));
         }
         if !cx.is_lasting {
             return Ok(());

@@ -36,28 +36,25 @@ impl Selected {
         cx: &Context<'_>,
         query: &ast::Query,
     ) -> Result<Vec<Column>, SqlError> {
-        let (Relation { scope, keys, kind, .. }, items) = (&self.relation, &mut self.items);
+        let Relation { scope, keys, kind, .. } = &self.relation;
+        let mut shown = Vec::from_iter(self.items.iter().map(|it| scope.find_if_column(&it.expr)));
         let (mut columns, mut missing) = (Vec::new(), None);
         for (number, fields) in keys.iter().enumerate() {
-            let places = |field: usize| {
-                let same =
-                    |(_, item): &(usize, &Item)| scope.find_if_column(&item.expr) == Some(field);
-                Vec::from_iter(items.iter().enumerate().filter(same).map(|(place, _)| place))
+            let found = fields.iter().find_map(|index| {
+                Some((shown.iter().position(|it| *it == Some(*index))?, scope.fields.get(*index)?))
+            });
+            let Some((place, field)) = found else {
+                missing = missing.or(Some(number));
+                continue;
             };
-            let mut found = fields.iter().map(|field| (scope.fields.get(*field), places(*field)));
-            match found.find(|(_, places)| !places.is_empty()) {
-                Some((Some(field), places)) => {
-                    if let Some(again) = places.get(1).and_then(|place| items.get(*place)) {
-                        return Err(again.expr.error(format!(
-                            "the column {} repeats a column of the key: copy it with AS_VALUE",
-                            again.name
-                        )));
-                    }
-                    let taken = places.into_iter().map(|place| items.remove(place));
-                    columns.extend(taken.map(|item| Column::key(item.name, field.ty.clone())));
-                }
-                _ => missing = missing.or(Some(number)),
+            let (index, item) = (shown.remove(place), self.items.remove(place));
+            if let Some((_, again)) = shown.iter().zip(&self.items).find(|(it, _)| **it == index) {
+                return Err(again.expr.error(format!(
+                    "the column {} repeats a column of the key: copy it with AS_VALUE",
+                    again.name
+                )));
             }
+            columns.push(Column::key(item.name, field.ty.clone()));
         }
         let may_lack_key = columns.is_empty()
             && *kind == SourceKind::Stream

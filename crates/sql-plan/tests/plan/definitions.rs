@@ -36,7 +36,10 @@ fn the_count_of_columns_is_bounded() {
     let mut service = Service::with(&[]);
     service.refuses(&[(&create(2_001), "at most 2000 columns")]);
     service.run(&create(2_000));
-    service.refuses(&[("CREATE STREAM t AS SELECT *, * FROM s", "at most 2000 columns")]);
+    service.refuses(&[
+        ("CREATE STREAM t AS SELECT *, 1 FROM s", "at most 2000 columns"),
+        ("CREATE STREAM t AS SELECT 1 FROM s JOIN s a ON 1 = 1 JOIN s b ON 1 = 1", "4000 columns"),
+    ]);
 }
 
 #[test]

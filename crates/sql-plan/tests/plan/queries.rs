@@ -173,3 +173,11 @@ fn a_push_query_shows_the_key_of_a_tombstone() {
     let row = |charge, tombstone| PushRow { values: vec![charge, "b1".into()], tombstone };
     assert_eq!(*rows.lock().unwrap(), [row(4.into(), false), row(Value::Null, true)]);
 }
+
+#[test]
+fn a_push_query_skips_a_record_of_a_stream_without_a_value() {
+    let (mut driver, rows) = Service::with(&[TRIPS]).push("SELECT km FROM trips EMIT CHANGES");
+    driver.send("trips", "ada", NOTHING, 1).unwrap();
+    driver.send("trips", NOTHING, "{}", 1).unwrap();
+    assert_eq!(*rows.lock().unwrap(), [PushRow { values: vec![Value::Null], tombstone: false }]);
+}

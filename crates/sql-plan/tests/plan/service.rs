@@ -77,7 +77,8 @@ impl Service {
     /// Each statement is refused, and its error holds the given words.
     pub fn refuses(&self, cases: &[(&str, &str)]) {
         for (text, words) in cases {
-            let error = self.plan(text).expect_err(text).to_string();
+            let error =
+                self.plan(text).err().unwrap_or_else(|| panic!("{text} passed")).to_string();
             assert!(error.contains(words), "{text}: {error}");
         }
     }
