@@ -9,10 +9,12 @@ use headwater_sql_expr::{compare, key_as};
 use headwater_sql_formats::Part;
 use headwater_sql_plan::{Binder, Source};
 use headwater_sql_syntax::{Column, CompareOp, Expr, ExprKind, Literal, Name, SqlError, SqlType};
+use std::cell::Cell;
 use std::cmp::Ordering;
 
-/// A clause that names more keys than this reads the whole table.
-const KEYS_MAX: usize = 100_000;
+/// The search of one clause combines at most so many pairs of keys, because each `AND` can
+/// multiply them. Beyond that, the query reads more rows.
+const PAIRS_MAX: usize = 100_000;
 
 const TABLE_SCAN: &str = "ksql.query.pull.table.scan.enabled";
 const RANGE_SCAN: &str = "ksql.query.pull.range.scan.enabled";
@@ -28,7 +30,7 @@ pub enum Access {
     Stream,
 }
 
-/// A key in which some columns are open.
+/// A key in which some columns are open. If all are open, the pattern is alone in its list.
 type Pattern = Vec<Option<Value>>;
 
 /// Chooses how to read a table, or refuses a scan that a setting forbids.
@@ -38,7 +40,7 @@ pub(crate) fn of_table(
     filter: Option<&Expr>,
     binder: &Binder,
 ) -> Result<Access, SqlError> {
-    let search = Search { keys: &table.part(Part::Key), binder };
+    let search = Search { keys: &table.part(Part::Key), binder, pairs_left: Cell::new(PAIRS_MAX) };
     let patterns = filter.map_or_else(|| Ok(search.any()), |filter| search.patterns(filter))?;
     let keys = patterns.into_iter().map(|pattern| pattern.into_iter().collect());
     if let Some(mut keys) = keys.collect::<Option<Vec<Row>>>().filter(|_| !search.keys.is_empty()) {
@@ -66,6 +68,7 @@ pub(crate) fn compare_rows(a: &[Value], b: &[Value]) -> Ordering {
 struct Search<'a> {
     keys: &'a [Column],
     binder: &'a Binder,
+    pairs_left: Cell<usize>,
 }
 
 impl Search<'_> {
@@ -74,14 +77,15 @@ impl Search<'_> {
         match &condition.kind {
             ExprKind::And(terms) => terms
                 .iter()
-                .try_fold(self.any(), |so_far, term| Ok(both(so_far, self.patterns(term)?))),
+                .try_fold(self.any(), |so_far, term| Ok(self.both(so_far, self.patterns(term)?))),
             ExprKind::Or(terms) => {
                 let mut all = Vec::new();
                 for term in terms {
-                    all.extend(self.patterns(term)?);
-                    if all.len() > KEYS_MAX {
-                        return Ok(self.any());
+                    let patterns = self.patterns(term)?;
+                    if is_open(&patterns) {
+                        return Ok(patterns);
                     }
+                    all.extend(patterns);
                 }
                 Ok(all)
             }
@@ -93,6 +97,28 @@ impl Search<'_> {
             ExprKind::In { value, list } => self.one_of(value, list),
             _ => Ok(self.any()),
         }
+    }
+
+    /// The patterns of `a AND b`. If there are too many pairs, the shorter list stands for them.
+    fn both(&self, a: Vec<Pattern>, b: Vec<Pattern>) -> Vec<Pattern> {
+        if is_open(&b) {
+            return a;
+        }
+        if is_open(&a) {
+            return b;
+        }
+        let Some(left) = self.pairs_left.get().checked_sub(a.len().saturating_mul(b.len())) else {
+            return if a.len() < b.len() { a } else { b };
+        };
+        self.pairs_left.set(left);
+        let join = |a: &Pattern, b: &Pattern| -> Option<Pattern> {
+            let column = |pair: (&Option<Value>, &Option<Value>)| match pair {
+                (Some(a), Some(b)) if compare(a, b).is_ne() => None,
+                (a, b) => Some(a.clone().or_else(|| b.clone())),
+            };
+            a.iter().zip(b).map(column).collect()
+        };
+        a.iter().flat_map(|a| b.iter().filter_map(move |b| join(a, b))).collect()
     }
 
     fn one_of(&self, column: &Expr, values: &[Expr]) -> Result<Vec<Pattern>, SqlError> {
@@ -142,26 +168,8 @@ impl Search<'_> {
     }
 }
 
-/// The patterns of `a AND b`. If there are too many pairs, the shorter list stands for them.
-fn both(a: Vec<Pattern>, b: Vec<Pattern>) -> Vec<Pattern> {
-    let is_open = |patterns: &[Pattern]| patterns.iter().any(|it| it.iter().all(Option::is_none));
-    if is_open(&b) {
-        return a;
-    }
-    if is_open(&a) {
-        return b;
-    }
-    if a.len().saturating_mul(b.len()) > KEYS_MAX {
-        return if a.len() < b.len() { a } else { b };
-    }
-    let join = |a: &Pattern, b: &Pattern| -> Option<Pattern> {
-        let column = |pair: (&Option<Value>, &Option<Value>)| match pair {
-            (Some(a), Some(b)) if compare(a, b).is_ne() => None,
-            (a, b) => Some(a.clone().or_else(|| b.clone())),
-        };
-        a.iter().zip(b).map(column).collect()
-    };
-    a.iter().flat_map(|a| b.iter().filter_map(move |b| join(a, b))).collect()
+fn is_open(patterns: &[Pattern]) -> bool {
+    matches!(patterns, [only] if only.iter().all(Option::is_none))
 }
 
 fn is_constant(expr: &Expr) -> bool {
