@@ -3,11 +3,12 @@
 use crate::Stop;
 use crate::cluster::Running;
 use crate::session::Session;
-use headwater_formats::Value;
 use headwater_sql_expr::compare;
+use headwater_sql_formats::Part;
 use headwater_sql_plan::{Binder, Push, PushRow, SourceReader};
 use headwater_sql_query::{Access, Ending, PullQuery, Row, push_id_prefix};
 use headwater_sql_syntax::{Column, Query};
+use std::cmp::Ordering;
 use std::sync::{Arc, mpsc};
 
 /// The whole answer of a query.
@@ -52,7 +53,11 @@ impl Session<'_> {
         let runtime = &self.cluster.runtime;
         let binder = Binder::new(runtime.functions.clone(), &self.settings, runtime.log.clone());
         let pull = PullQuery::plan(query, &self.catalog, &binder)?;
-        if self.meets_limit_of_ksqldb(query, &pull) {
+        // Only Headwater answers these clauses, so a test that expects ksqlDB's refusal is void.
+        let class = self.case.expected_error.and_then(|error| error.get("type")?.as_str());
+        if class.is_some_and(|class| class.starts_with("io.confluent."))
+            && !(query.group_by.is_empty() && query.order_by.is_empty())
+        {
             return Err(Stop::Skipped);
         }
         self.send_inputs()?;
@@ -69,16 +74,6 @@ impl Session<'_> {
         let rows = rows.into_iter().chain(rest).map(|values| PushRow { values, tombstone: false });
         let columns = pull.columns().to_vec();
         Ok(Rows { id: "query_0".to_owned(), columns, rows: rows.collect(), ending })
-    }
-
-    /// Whether the test expects ksqlDB's refusal of a query that only Headwater can answer.
-    fn meets_limit_of_ksqldb(&self, query: &Query, pull: &PullQuery) -> bool {
-        let class = self.case.expected_error.and_then(|error| error.get("type")?.as_str());
-        class.is_some_and(|class| class.starts_with("io.confluent."))
-            && (!query.group_by.is_empty()
-                || !query.order_by.is_empty()
-                || matches!(pull.access(), Access::Keys(_))
-                    && self.settings.get("ksql.query.pull.table.scan.enabled") == Some("false"))
     }
 
     /// The rows of a stream in the order of its topic, or those of a table in the order of its keys.
@@ -103,8 +98,10 @@ impl Session<'_> {
             let row = store.row(&key, found.window, &found.value, found.timestamp);
             rows.extend(row.map_err(|error| error.to_string())?);
         }
+        let keys_count = pull.source().part(Part::Key).len();
         rows.sort_by(|a, b| {
-            compare(a.first().unwrap_or(&Value::Null), b.first().unwrap_or(&Value::Null))
+            let mut orders = a.iter().zip(b).take(keys_count).map(|(a, b)| compare(a, b));
+            orders.find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
         });
         Ok(rows)
     }

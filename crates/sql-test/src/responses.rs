@@ -12,7 +12,7 @@ use headwater_sql_query::{Answer, Form};
 
 pub(crate) enum Response {
     /// The JSON of `/ksql`.
-    Admin(String),
+    Admin(serde_json::Value),
     Query(Rows),
 }
 
@@ -25,8 +25,8 @@ pub(crate) fn check(expected: &[Json], actual: &[Response]) -> Result<(), String
         };
         let next = if kind == "queryProto" { queries.next() } else { all.next() };
         let checked = match (kind.as_str(), next) {
-            ("admin", Some(Response::Admin(text))) => {
-                parse(text).and_then(|it| check_members(content, &it))
+            ("admin", Some(Response::Admin(entity))) => {
+                parse(&entity.to_string()).and_then(|it| check_members(content, &it))
             }
             ("query", Some(Response::Query(rows))) => {
                 check_rows(list(expected, kind)?, rows, Form::Query)

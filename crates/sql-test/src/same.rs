@@ -25,10 +25,13 @@ pub(crate) fn same(expected: &Json, actual: &Json, ty: Option<&SqlType>) -> bool
                 let place = place(name).or_else(|| place(&name.to_uppercase()))?;
                 Some(left.swap_remove(place))
             };
+            // A missing member counts as null, on either side.
             expected.len() == actual.len()
-                && expected.iter().all(|(name, expected)| {
-                    take(name).is_some_and(|(name, it)| same(expected, it, member_type(ty, name)))
+                && expected.iter().all(|(name, expected)| match take(name) {
+                    Some((name, actual)) => same(expected, actual, member_type(ty, name)),
+                    None => expected.is_null(),
                 })
+                && left.iter().all(|(_, actual)| actual.is_null())
         }
         (Json::Number(expected) | Json::String(expected), Json::Number(actual))
             if matches!(ty, Some(SqlType::Decimal { .. })) =>

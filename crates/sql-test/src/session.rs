@@ -11,9 +11,7 @@ use headwater_sql_expr::Functions;
 use headwater_sql_formats::Part;
 use headwater_sql_plan::{Catalog, Environment, Settings, TopicInfo, plan, topics_named};
 use headwater_sql_query::entity;
-use headwater_sql_syntax::{
-    Expr, ExprKind, Property, SelectItem, SqlError, Statement, Variables, split,
-};
+use headwater_sql_syntax::{Expr, ExprKind, SelectItem, SqlError, Statement, Variables, split};
 use std::sync::Arc;
 
 /// The partitions of a topic for which the test names no count.
@@ -108,24 +106,26 @@ impl Session<'_> {
     }
 
     fn run_statement(&mut self, statement: &Statement, text: &str) -> Result<(), Stop> {
-        let entity = match statement {
-            Statement::Set { name, value } => return Ok(self.settings.set(name, value)),
-            Statement::Unset(name) => return Ok(self.settings.unset(name)),
-            Statement::Define { name, value } => return Ok(self.variables.define(name, value)),
-            Statement::Undefine(name) => return Ok(self.variables.undefine(name)),
+        match statement {
+            Statement::Set { name, value } => self.settings.set(name, value),
+            Statement::Unset(name) => self.settings.unset(name),
+            Statement::Define { name, value } => self.variables.define(name, value),
+            Statement::Undefine(name) => self.variables.undefine(name),
             Statement::RunScript(_) => {
                 return Err(SqlError::new("only the shell runs scripts from files").into());
             }
             Statement::Query(query) => {
                 let result =
                     if query.emit.is_some() { self.push(query)? } else { self.pull(query)? };
-                return Ok(self.responses.push(Response::Query(result)));
+                self.responses.push(Response::Query(result));
             }
             Statement::Explain(inner) => {
                 let runtime = &self.cluster.runtime;
-                entity::explain(text, inner, &self.catalog, &self.environment(), runtime)?
+                let entity =
+                    entity::explain(text, inner, &self.catalog, &self.environment(), runtime)?;
+                self.responses.push(Response::Admin(entity));
             }
-            Statement::InsertValues { .. } => return self.change(statement, text).map(drop),
+            Statement::InsertValues { .. } => drop(self.change(statement, text)?),
             Statement::Create(_)
             | Statement::CreateAs(_)
             | Statement::InsertInto { .. }
@@ -135,13 +135,23 @@ impl Session<'_> {
             | Statement::DropType { .. }
             | Statement::Pause(_)
             | Statement::Resume(_)
-            | Statement::Terminate(_) => self.change(statement, text)?,
-            _ => entity::from_catalog(statement, text, &self.catalog, &self.cluster.runtime, &())
-                .ok_or_else(|| {
-                    "this statement needs a server, so a test cannot run it".to_owned()
-                })??,
-        };
-        self.responses.push(Response::Admin(entity.to_string()));
+            | Statement::Terminate(_) => {
+                let entity = self.change(statement, text)?;
+                self.responses.push(Response::Admin(entity));
+            }
+            _ => {
+                let entity = entity::from_catalog(
+                    statement,
+                    text,
+                    &self.catalog,
+                    &self.cluster.runtime,
+                    &(),
+                );
+                let needs_server =
+                    || "this statement needs a server, so a test cannot run it".to_owned();
+                self.responses.push(Response::Admin(entity.ok_or_else(needs_server)??));
+            }
+        }
         Ok(())
     }
 
@@ -191,9 +201,11 @@ impl Session<'_> {
     ///
     /// A topic's schemas are registered only now, so their ids follow the order of the statements.
     fn prepare_topics(&mut self, statement: &Statement) -> Result<(), String> {
-        let properties: &[Property] = match statement {
-            Statement::Create(create) => &create.properties,
-            Statement::CreateAs(create) => &create.properties,
+        let (properties, source) = match statement {
+            Statement::Create(it) => (&it.properties, None),
+            Statement::CreateAs(it) => {
+                (&it.properties, self.catalog.source(&it.query.from.name).ok().cloned())
+            }
             _ => return Ok(()),
         };
         let property = |name: &str| {
@@ -214,7 +226,9 @@ impl Session<'_> {
             let has_id = ["keySchemaId", "valueSchemaId"].iter().any(|it| topic.get(it).is_some());
             if names.iter().any(|it| it == name) || names_id && has_id {
                 let format = |part: Part| {
-                    property(&format!("{}_FORMAT", part.prefix())).or(property("FORMAT"))
+                    let named =
+                        property(&format!("{}_FORMAT", part.prefix())).or(property("FORMAT"));
+                    named.or_else(|| Some(source.as_ref()?.format(part).format.to_string()))
                 };
                 let created = self.create_topic(name, topic, wanted, &format);
                 created.map_err(|why| format!("the topic {name}: {why}"))?;
@@ -265,11 +279,8 @@ impl Session<'_> {
             for (input, number) in self.case.inputs.iter().zip(1..) {
                 let place = |why| format!(r#"record {number} of "inputs": {why}"#);
                 self.cluster.append(input).map_err(place)?;
-                if std::env::var_os("BATCH").is_none() {
-                    self.cluster.settle()?;
-                }
+                self.cluster.settle()?;
             }
-            self.cluster.settle()?;
         }
         Ok(())
     }

@@ -31,9 +31,9 @@ fn run_one(statement: &str, members: &str) -> String {
 
 #[test]
 fn right_expectations_pass() {
-    assert_eq!(run_text(ORDERS), "5 passed, 0 failed, 0 skipped\n");
+    assert_eq!(run_text(ORDERS), "6 passed, 0 failed, 0 skipped\n");
     let from_windows = format!("\u{feff}// A comment\n{ORDERS}").replace('\n', "\r\n");
-    assert_eq!(run_text(from_windows), "5 passed, 0 failed, 0 skipped\n");
+    assert_eq!(run_text(from_windows), "6 passed, 0 failed, 0 skipped\n");
 }
 
 #[test]
@@ -47,7 +47,7 @@ fn each_kind_of_wrong_expectation_fails() {
         ("41.00", "41.0", "record 1 of LARGE"),
         ("0.3333333", "0.33333", "record 1 of LARGE"),
         (r#", "third": null"#, "", "record 2 of LARGE"),
-        (r#""third": null"#, r#""other": null"#, "record 2 of LARGE"),
+        (r#""THIRD": 0.3333333"#, r#""OTHER": null"#, "record 1 of LARGE"),
         (r#"3}, "timestamp": 70"#, r#"3}, "timestamp": 71"#, "timestamp 71"),
         (
             r#""d2Vi"}]},
