@@ -323,6 +323,10 @@ fn fields(columns: &[Column]) -> Json {
 
 fn schema(ty: &SqlType) -> Json {
     let members = match ty {
+        // ksqlDB's answer has no place for the type of the keys, so its clients assume text.
+        SqlType::Map(key, member) if **key != SqlType::String => {
+            json!({"keySchema": schema(key), "memberSchema": schema(member)})
+        }
         SqlType::Array(member) | SqlType::Map(_, member) => json!({"memberSchema": schema(member)}),
         SqlType::Struct(fields) => {
             let field =
