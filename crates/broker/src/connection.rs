@@ -339,7 +339,7 @@ impl Connection<'_> {
     async fn round(&mut self) -> Result<Next, End> {
         self.collect_answers(WorkerShell::elapsed_us);
         self.bear_interference(Duration::ZERO).await?;
-        if self.flush()? == Flushed::Blocked {
+        if self.has_to_flush() && self.flush()? == Flushed::Blocked {
             return Ok(Next::Wait);
         }
         if self.frames.is_empty()
@@ -375,6 +375,11 @@ impl Connection<'_> {
         if is_cut() { Err(End::Cut) } else { Ok(()) }
     }
 
+    fn has_to_flush(&self) -> bool {
+        // TLS may have records of its own to send.
+        !self.sending.is_empty() || self.answered > 0 || self.tls.is_some()
+    }
+
     fn flush(&mut self) -> io::Result<Flushed> {
         let before = self.sending.bytes();
         let flushed = match &mut self.tls {
@@ -384,11 +389,12 @@ impl Connection<'_> {
         match flushed {
             Flushed::All => {
                 self.stalled_since_ms = None;
+                let (now_us, answered) =
+                    (self.shell.elapsed_us(), std::mem::take(&mut self.answered));
                 if before > 0 {
-                    self.answered_ms = self.shell.elapsed_ms();
+                    self.answered_ms = now_us / 1_000;
                 }
-                let answered = std::mem::take(&mut self.answered);
-                self.shell.count_answered(self.under_way.drain(..answered));
+                self.shell.count_answered(self.under_way.drain(..answered), now_us);
             }
             Flushed::Blocked if self.sending.bytes() < before => {
                 self.stalled_since_ms = Some(self.shell.elapsed_ms());
@@ -493,10 +499,8 @@ impl Connection<'_> {
 
     /// Takes the answers whose turn it is; `now_us` is asked only where there are some.
     fn collect_answers(&mut self, now_us: impl FnOnce(&WorkerShell) -> u64) {
-        while let Some(reply) = self.shell.pop_ready(self.id) {
-            self.sending.extend(reply.into_parts());
-        }
-        let left = self.shell.in_flight(self.id);
+        let (left, is_closing) =
+            self.shell.take_answers(self.id, |reply| self.sending.extend(reply.into_parts()));
         let answered = self.under_way.len().saturating_sub(left).max(self.answered);
         if answered > self.answered {
             let ready_us = now_us(self.shell);
@@ -508,7 +512,7 @@ impl Connection<'_> {
         }
         let over = if self.shell.is_stopping() {
             End::Stopping
-        } else if self.shell.is_closing(self.id) {
+        } else if is_closing {
             End::Unanswered
         } else {
             return;

@@ -79,9 +79,20 @@ pub(crate) struct Shared {
 impl Shared {
     /// Does what a step of the node asked for, and what comes of that, until nothing is due.
     pub fn deliver(self: &Arc<Self>, out: &mut Outbox) {
+        self.deliver_on(None, out);
+    }
+
+    /// The same on the thread of a worker. Its own requests are not woken by mail, but returned.
+    pub fn deliver_on(
+        self: &Arc<Self>,
+        worker: Option<u16>,
+        out: &mut Outbox,
+    ) -> Vec<(Ticket, Wake)> {
+        let mut own = Vec::new();
         // Any number of groups may be due, one after the other.
         while !out.is_empty() {
-            let mut round = Round { shared: self, wakes: BTreeMap::new(), due: Vec::new() };
+            let (wakes, due) = (BTreeMap::new(), Vec::new());
+            let mut round = Round { shared: self, worker, own: &mut own, wakes, due };
             out.deliver(&mut round);
             for (worker, messages) in round.wakes {
                 if let Some(mailbox) = self.mailboxes.get(usize::from(worker)) {
@@ -92,6 +103,7 @@ impl Shared {
                 self.node.run_due(due, self.clock.now(), out);
             }
         }
+        own
     }
 
     /// A connection was refused, or ended because of what came over it.
@@ -139,6 +151,9 @@ impl Shared {
 /// One delivery of an outbox.
 struct Round<'a> {
     shared: &'a Arc<Shared>,
+    /// The worker on whose thread it happens, and its wakes.
+    worker: Option<u16>,
+    own: &'a mut Vec<(Ticket, Wake)>,
     /// By worker, so that each is woken once.
     wakes: BTreeMap<u16, Vec<Message>>,
     /// Work that the node is to do now.
@@ -147,6 +162,9 @@ struct Round<'a> {
 
 impl Shell for Round<'_> {
     fn wake(&mut self, ticket: Ticket, wake: Wake) {
+        if self.worker == Some(ticket.worker.0) {
+            return self.own.push((ticket, wake));
+        }
         self.wakes.entry(ticket.worker.0).or_default().push(Message::Resume(ticket, wake));
     }
 

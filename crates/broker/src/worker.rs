@@ -254,15 +254,26 @@ impl WorkerShell {
 
     /// Ends a round of requests: what was written is synced, what was asked for is done.
     pub fn end_round(&self) {
+        let own = self.deliver(u16::try_from(self.index).ok());
+        if !own.is_empty() {
+            own.into_iter().for_each(|(ticket, wake)| self.resume(ticket, wake));
+            // What follows from these goes by mail, so that other connections get their turn.
+            self.deliver(None);
+        }
+    }
+
+    /// Returns the wakes for the worker with this number.
+    fn deliver(&self, worker: Option<u16>) -> Vec<(Ticket, Wake)> {
         let ended = catch_unwind(AssertUnwindSafe(|| {
             let mut out = self.out.borrow_mut();
             self.shared.node.end_round(&mut out);
-            self.shared.deliver(&mut out);
+            self.shared.deliver_on(worker, &mut out)
         }));
-        if ended.is_err() {
+        ended.unwrap_or_else(|_| {
             // Nobody knows what was left undone, a sync perhaps.
             self.shared.cannot_go_on("a round of requests could not be ended");
-        }
+            Vec::new()
+        })
     }
 
     /// Resumes a request. One that panics costs its connection and nothing else.
@@ -325,8 +336,13 @@ impl WorkerShell {
         self.bells.borrow().get(&id).cloned()
     }
 
-    pub fn pop_ready(&self, id: ConnectionId) -> Option<Reply> {
-        self.worker.borrow_mut().connection(id)?.pop_ready()
+    /// Hands over the answers whose turn it is. Returns how many requests are left, and whether the node wants the
+    /// connection closed, because one of its requests has no answer.
+    pub fn take_answers(&self, id: ConnectionId, take: impl FnMut(Reply)) -> (usize, bool) {
+        let mut worker = self.worker.borrow_mut();
+        let Some(connection) = worker.connection(id) else { return (0, false) };
+        std::iter::from_fn(|| connection.pop_ready()).for_each(take);
+        (connection.in_flight(), connection.is_closing())
     }
 
     /// Whether another request may be read.
@@ -338,11 +354,6 @@ impl WorkerShell {
     pub fn may_begin(&self, id: ConnectionId, frame: &[u8]) -> bool {
         let mut worker = self.worker.borrow_mut();
         worker.connection(id).is_some_and(|connection| connection.may_begin(frame))
-    }
-
-    /// Whether the node wants the connection closed: one of its requests has no answer.
-    pub fn is_closing(&self, id: ConnectionId) -> bool {
-        self.worker.borrow_mut().connection(id).is_some_and(|connection| connection.is_closing())
     }
 
     /// The largest frame of a connection that has yet to log in.
@@ -393,11 +404,8 @@ impl WorkerShell {
     }
 
     /// Counts how long requests took that have just been answered.
-    pub fn count_answered(&self, answered: impl ExactSizeIterator<Item = Taken>) {
-        if answered.len() > 0
-            && let Some(latencies) = self.shared.latencies.get(self.index)
-        {
-            let now_us = self.elapsed_us();
+    pub fn count_answered(&self, answered: impl Iterator<Item = Taken>, now_us: u64) {
+        if let Some(latencies) = self.shared.latencies.get(self.index) {
             answered.for_each(|request| latencies.count(request, now_us));
         }
     }
