@@ -60,17 +60,18 @@ struct Segments {
 impl Segments {
     fn add(&mut self, base: i64, extent: Extent) {
         self.cut(base, extent.position);
-        self.by_base.entry(base).or_default().push(extent);
+        self.by_base.entry(base).or_default().extend(Some(extent).filter(|one| one.bytes > 0));
     }
 
     /// Drops what stands in a segment from a position on, and all segments behind it.
     fn cut(&mut self, base: i64, position: u64) {
         self.by_base.retain(|at, _| *at <= base);
         let Some(extents) = self.by_base.get_mut(&base) else { return };
-        extents.retain_mut(|extent| {
-            extent.bytes = extent.bytes.min(position.saturating_sub(extent.position));
-            extent.bytes > 0
-        });
+        // They ascend without overlap, and each frame asks for this.
+        while extents.pop_if(|last| last.position >= position).is_some() {}
+        if let Some(last) = extents.last_mut() {
+            last.bytes = last.bytes.min(position - last.position);
+        }
     }
 }
 
@@ -477,4 +478,21 @@ fn copy(source: &dyn DiskFile, extent: &Extent, segment: &dyn DiskFile) -> Resul
         done += wanted.len() as u64;
     }
     Ok(restored)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A walk over all extents for each frame would take hours here.
+    #[test]
+    fn a_cut_looks_only_at_the_last_of_very_many_extents() {
+        let mut segments = Segments::default();
+        for position in (0..10_000_000).step_by(10) {
+            segments.add(0, Extent { position, file: Half::First, at: 0, bytes: 10 });
+        }
+        segments.cut(0, 24);
+        let left = segments.by_base[&0].iter().map(|extent| (extent.position, extent.bytes));
+        assert_eq!(left.collect::<Vec<_>>(), [(0, 10), (10, 10), (20, 4)]);
+    }
 }
