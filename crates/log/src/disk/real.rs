@@ -406,6 +406,8 @@ struct RealFile {
     path: PathBuf,
     common: Arc<Common>,
     syncs: Arc<Syncs>,
+    /// The first sync that failed. It is locked during a sync, because the system tells only one caller of an error.
+    failure: Mutex<Option<DiskError>>,
 }
 
 impl Drop for RealFile {
@@ -434,7 +436,8 @@ impl RealFile {
             Ok(file) => {
                 common.handles.fetch_add(1, Ordering::Relaxed);
                 let (syncs, common) = (common.syncs_of(&file), Arc::clone(common));
-                Ok(Arc::new(Self { file, path: path.to_owned(), common, syncs }))
+                let (path, failure) = (path.to_owned(), Mutex::default());
+                Ok(Arc::new(Self { file, path, common, syncs, failure }))
             }
             Err(error) => Err(DiskError::new("open", path, error)),
         }
@@ -513,11 +516,15 @@ impl DiskFile for RealFile {
     }
 
     fn sync(&self) -> Result<(), DiskError> {
+        let mut failure = self.failure.lock();
+        if let Some(failure) = &*failure {
+            return Err(failure.clone());
+        }
         let number = self.common.syncs_begun.fetch_add(1, Ordering::Relaxed);
         self.common.syncing.lock().insert(number, self.path.clone());
         let synced = self.syncs.note(|| platform::sync(&self.file));
         self.common.syncing.lock().remove(&number);
-        synced.map_err(|error| self.error("sync", error))
+        synced.map_err(|error| failure.insert(self.error("sync", error)).clone())
     }
 
     fn set_length(&self, length: u64) -> Result<(), DiskError> {
@@ -639,6 +646,16 @@ mod tests {
         file.write_zeros(1, 100_000);
         file.write_zeros(0, 2);
         assert_eq!(fs::read(&path).unwrap(), [b"kept".as_slice(), &vec![0; 99_996]].concat());
+    }
+
+    #[test]
+    fn a_failed_sync_of_a_file_stays_failed() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = RealFile::open(&folder.path().join("f"), OpenMode::Create, &Arc::default());
+        let file = file.unwrap();
+        file.sync().unwrap();
+        *file.failure.lock() = Some(file.error("sync", Errno::IO));
+        assert!(file.sync().unwrap_err().is_of_sync());
     }
 
     #[test]
