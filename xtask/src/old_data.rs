@@ -75,7 +75,7 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     let archive = format!("bins/cli/tests/old-data/format-{format}.tar.gz");
     let archive = commands::root()?.join(archive);
     std::fs::create_dir_all(archive.parent().context("it lies in a folder")?)?;
-    // The journal is preallocated: its zeros are holes in the archive, too.
+    // The holes of a preallocated file stay holes in the archive.
     let mut tar = Command::new("tar");
     tar.args(["--create", "--gzip", "--sparse", "--sort=name", "--owner=0", "--group=0", "--file"]);
     tar.arg(&archive).arg("--directory").arg(out.path());

@@ -2,7 +2,10 @@
 
 use super::replay::{SYNCS_FEW, sync_file_system};
 use super::unsynced::{Extent, Journalable};
-use super::{Entry, Fact, JOURNALED_ALONE_BYTES_MAX, Journal, Sync, Vouch, key_of, sync_folders};
+use super::{
+    Entry, Fact, JOURNALED_ALONE_BYTES_MAX, JOURNALED_ALONE_SETS_MIN, Journal, Sync, Vouch, key_of,
+    sync_folders,
+};
 use crate::disk::{DiskError, DiskFile, DiskTask, NO_TOKEN};
 use crate::log::SyncPlan;
 use bytes::Bytes;
@@ -103,12 +106,14 @@ impl Commit {
     fn divide(&self) -> (Vec<&SyncPlan>, Vec<&SyncPlan>) {
         let of_proof = usize::from(proof_for(&self.plans) == Sync::Now);
         let syncs = of_proof + self.plans.iter().map(SyncPlan::syncs_count).sum::<usize>();
-        let mut room = usize::try_from(self.journal.file_bytes / 2).unwrap_or(usize::MAX);
+        let file_bytes = usize::try_from(self.journal.file_bytes).unwrap_or(usize::MAX);
+        let alone_max = JOURNALED_ALONE_BYTES_MAX.min(file_bytes / JOURNALED_ALONE_SETS_MIN);
+        let mut room = file_bytes / 2;
         self.plans.iter().partition(|plan| {
             let extents = plan.journalable.as_deref().and_then(|of| of.extents.as_ref());
             let Some(extents) = extents else { return false };
             let bytes: usize = extents.iter().map(|extent| extent.bytes).sum();
-            let is_cheaper = syncs > 1 || (1..=JOURNALED_ALONE_BYTES_MAX).contains(&bytes);
+            let is_cheaper = syncs > 1 || (1..=alone_max).contains(&bytes);
             let journal = self.choice == Choice::Cheapest && is_cheaper && bytes <= room;
             if journal {
                 room -= bytes;

@@ -1,4 +1,4 @@
-//! A log folder's journal: one sync makes small appends to many logs durable at once.
+//! A log folder's journal: one sync makes small appends to many logs durable at once, and it changes no metadata.
 //!
 //! A set of batches is written to its segment, buffered, and for the sync a second time to the
 //! journal, with where it stands in its segment. Then only the journal is synced. What the segments
@@ -48,6 +48,8 @@ use std::sync::{Arc, OnceLock};
 pub(crate) const JOURNALED_BYTES_MAX: usize = 256 * 1024;
 /// The same where the log's own file would take only one sync too. That file grows, so its sync also writes metadata.
 const JOURNALED_ALONE_BYTES_MAX: usize = 64 * 1024;
+/// So many such sets must fit into a file, because each change of the file costs syncs.
+const JOURNALED_ALONE_SETS_MIN: usize = 128;
 /// Bytes of a file: see [`FolderOptions`](crate::FolderOptions).
 pub(crate) const FILE_BYTES_DEFAULT: u64 = 32 << 20;
 /// A file takes at least one journaled set.

@@ -21,6 +21,12 @@ pub(super) fn damage(broker: &Broker, batch_bytes: usize) {
     file.write_at(&[&[byte[0] ^ 4]], at).expect("written");
 }
 
+/// Otherwise the next start would mend damage from the journal.
+fn empty_the_journal(broker: &mut Broker) {
+    broker.node.close().expect("closed");
+    broker.kill_and_restart();
+}
+
 /// Error, values and high watermark of a fetch, which must be answered at once.
 fn fetched(broker: &mut Broker, partition: i32, offset: i64) -> (i16, usize, i64) {
     broker.send(12, &fetch_request(&[(partition, offset)]));
@@ -51,7 +57,7 @@ fn damage_takes_only_itself_out_of_service() {
     produce(&mut broker, "t", 0, 3);
     produce(&mut broker, "t", 0, 3);
     produce(&mut broker, "t", 1, 3);
-    broker.node.write_checkpoints().expect("written");
+    empty_the_journal(&mut broker);
     damage(&broker, batch_bytes);
     broker.kill_and_restart();
     // Consumers tell their application of this one, and retry the other in silence.
@@ -75,11 +81,21 @@ fn damage_takes_only_itself_out_of_service() {
 }
 
 #[test]
+fn damage_in_records_that_the_journal_holds_is_mended() {
+    let mut broker = broker_with_topic(&[]);
+    let batch_bytes = produce(&mut broker, "t", 0, 3);
+    produce(&mut broker, "t", 0, 3);
+    damage(&broker, batch_bytes);
+    broker.kill_and_restart();
+    assert_eq!(fetched(&mut broker, 0, 0), (0, 6, 6));
+}
+
+#[test]
 fn a_clean_stop_does_not_hide_damage() {
     let mut broker = broker_with_topic(&[]);
     let batch_bytes = produce(&mut broker, "t", 0, 3);
     produce(&mut broker, "t", 0, 3);
-    broker.node.write_checkpoints().expect("written");
+    empty_the_journal(&mut broker);
     damage(&broker, batch_bytes);
     broker.kill_and_restart();
     for _ in 0..2 {
