@@ -343,7 +343,7 @@ mod tests {
 
     #[test]
     fn a_new_crate_needs_its_line_in_the_table() {
-        let findings = with("headwater-sql", Kind::Normal, false, "headwater-types");
+        let findings = with("headwater-unknown", Kind::Normal, false, "headwater-types");
         assert!(findings[0].message.contains("no place in the layering table"));
     }
 
