@@ -1,7 +1,7 @@
 //! The server's settings, under the names of `ksql-server.properties`.
 
 use crate::limits::{LASTING_QUERIES_MAX, PUSH_QUERIES_MAX};
-use crate::session::OFFSET_RESET;
+use crate::session::{OF_STREAMS, OFFSET_RESET};
 use crate::statements::ConnectApi;
 use crate::topics::Patterns;
 use headwater_client::{CLIENT_SETTINGS, Security};
@@ -40,6 +40,10 @@ const REFUSED: [(&str, &str); 9] = [
     ("ksql.query.pull.max.hourly.bandwidth.megabytes", "the server has no limit on rates"),
     ("ksql.query.pull.max.concurrent.requests", "set server.connection.limit"),
 ];
+
+/// Files for ksqlDB often name these settings of Kafka Streams without `ksql.streams.`, as they do those of a query.
+const ALSO_WITHOUT_PREFIX: [&str; 4] =
+    ["num.stream.threads", "num.standby.replicas", "replication.factor", "compression.type"];
 
 /// These settings of TLS concern only the listeners.
 const OF_LISTENERS: [&str; 4] =
@@ -162,7 +166,12 @@ impl SqlConfig {
         let reset = given.text("ksql.streams.auto.offset.reset").or(given.text(OFFSET_RESET));
         let client = client(&mut given);
         let cluster = Connect::from_properties(&client).map_err(plain)?;
-        let streams = given.take(STREAMS, STREAMS);
+        let mut streams = given.take(STREAMS, STREAMS);
+        for name in OF_STREAMS.into_iter().chain(ALSO_WITHOUT_PREFIX) {
+            if let Some(value) = given.text(name) {
+                streams.entry(name.to_owned()).or_insert(value);
+            }
+        }
         let streams = StreamsConfig::from_properties(client.iter().chain(&streams));
         streams.client().map_err(|error| ConfigError(format!("{STREAMS}*: {error}")))?;
         let registry = given.take("ksql.schema.registry.", "ksql.");

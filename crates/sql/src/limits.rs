@@ -12,6 +12,12 @@ pub const PUSH_STORE_BYTES_MAX: usize = 256 << 20;
 /// Pull queries that read a whole table or stream at one time. Further ones wait.
 pub const SCANS_MAX: usize = 4;
 
+/// The lookups that one pull query has under way.
+pub const LOOKUPS_MAX: usize = 16;
+
+/// A client has so long to take the acknowledgements of its inserts, or the end of an answer.
+pub const READ_TIME_MAX: Duration = Duration::from_secs(60);
+
 /// The answers to one request to `/ksql`.
 pub const ANSWER_BYTES_MAX: usize = 64 << 20;
 

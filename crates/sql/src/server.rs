@@ -71,6 +71,7 @@ impl SqlServer {
         let queries = queries.map_err(StartError::permanent)?;
         let catalogue = Catalogue::open(&config).await;
         let catalogue = catalogue.map_err(|error| StartError::new(&error, !error.is_timeout()))?;
+        queries.sweep(&catalogue.now());
         let client = config.cluster.client();
         let producer = ProducerConfig { linger: Duration::ZERO, ..ProducerConfig::new("") };
         let producer = Producer::on(client.with_own_connections(), producer);
@@ -96,14 +97,22 @@ impl SqlServer {
             address,
             stopping,
         });
+        // From here on, a caller that drops this future also ends the queries.
+        let mut own = Self {
+            url,
+            shared: Arc::clone(&shared),
+            stop,
+            http: JoinSet::new(),
+            chores: JoinSet::new(),
+        };
+        let Self { url, http, chores, .. } = &mut own;
+        chores.spawn(lasting::follow(Arc::clone(&shared)));
+        chores.spawn(lasting::clean_up(Arc::clone(&shared)));
         let log_topic = prepare_log(&shared).await.unwrap_or_else(|error| {
             tracing::warn!(%error, "the server cannot create the processing log");
             Some(shared.config.log.topic.clone())
         });
-        let (mut http, mut chores) = (JoinSet::new(), JoinSet::new());
         chores.spawn(log::write(lines, log_topic.map(|topic| (shared.producer.clone(), topic))));
-        chores.spawn(lasting::follow(Arc::clone(&shared)));
-        chores.spawn(lasting::clean_up(Arc::clone(&shared)));
         let (service, watched) = (api::service(&shared), Arc::clone(&shared));
         http.spawn(server.serve(service, async move { watched.stopped().await }));
         let content = shared.catalogue.now();
@@ -115,7 +124,7 @@ impl SqlServer {
             queries = content.runs.len(),
             "the SQL server has loaded its catalogue"
         );
-        Ok(Self { url, shared, stop, http, chores })
+        Ok(own)
     }
 
     /// The URL of its first listener, for a client on this machine.

@@ -3,7 +3,7 @@
 //! The server writes the rows in their order, and stops at the first one that it cannot read.
 
 use super::{Caller, Server, read};
-use crate::limits::INSERTS_UNDER_WAY_MAX;
+use crate::limits::{INSERTS_UNDER_WAY_MAX, READ_TIME_MAX};
 use crate::questions::{Layout, Reply};
 use crate::refusal::{Outcome, Refusal};
 use crate::rights::Rights;
@@ -23,6 +23,7 @@ use headwater_sql_syntax::{Name, parse_name};
 use serde_json::json;
 use serde_json::value::RawValue;
 use std::sync::Arc;
+use tokio::time::timeout;
 
 #[derive(serde::Deserialize)]
 struct Head {
@@ -107,7 +108,8 @@ async fn insert(
             *done += 1;
         }
         sent.and(outcome)?;
-        reply.flush().await;
+        let unread = |_| Refusal::bad_request("the client does not read the answer");
+        timeout(READ_TIME_MAX, reply.flush()).await.map_err(unread)?;
     }
     Ok(())
 }

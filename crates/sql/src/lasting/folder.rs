@@ -46,7 +46,6 @@ impl Folder {
         }
     }
 
-    /// Deletes the state of the queries that have ended while the server was away.
     pub fn keep_only<'a>(&self, applications: impl Iterator<Item = &'a str>) {
         let kept: BTreeSet<_> = applications.collect();
         let entries = fs::read_dir(&self.path).into_iter().flatten().flatten();

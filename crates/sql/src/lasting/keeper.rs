@@ -80,7 +80,7 @@ impl Keeper<'_> {
             let began = Instant::now();
             let outcome = self.run(&mut known).await;
             self.slot.status.send_modify(|status| {
-                status.handle = None;
+                status.running = None;
                 let Err(Refusal { message, .. }) = &outcome else { return };
                 status.has_failed = true;
                 if status.failures.back() != Some(message) {
@@ -111,7 +111,8 @@ impl Keeper<'_> {
             streams = self.prepare(known) => streams?,
         };
         let handle = streams.handle();
-        self.slot.status.send_modify(|status| status.handle = Some(handle.clone()));
+        let own = (handle.clone(), Arc::clone(self.wanted));
+        self.slot.status.send_modify(|status| status.running = Some(own));
         let mut running = pin!(streams.run());
         let reason = tokio::select! {
             biased;

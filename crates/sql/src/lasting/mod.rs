@@ -9,7 +9,7 @@ mod keeper;
 pub(crate) use cleanup::{clean_up, remove_ended};
 pub(crate) use keeper::streams_config;
 
-use crate::catalogue::Run;
+use crate::catalogue::{Content, Run};
 use crate::config::SqlConfig;
 use crate::shared::Shared;
 use folder::Folder;
@@ -56,8 +56,8 @@ pub(crate) struct Slot {
 
 #[derive(Default)]
 struct Status {
-    /// Present while the application runs.
-    handle: Option<StreamsHandle>,
+    /// The application that runs, with its query.
+    running: Option<(StreamsHandle, Arc<Wanted>)>,
     /// The application has not run well since its last failure.
     has_failed: bool,
     /// The newest comes last.
@@ -69,6 +69,11 @@ impl Queries {
         let folder = Folder::open(config)?;
         let threads = StreamThreads::new(&config.streams).map_err(|error| error.to_string())?;
         Ok(Self { threads, registry, tasks: Mutex::default(), folder })
+    }
+
+    /// Deletes the state of the queries that have ended while the server was away. No query may run yet.
+    pub fn sweep(&self, content: &Content) {
+        self.folder.keep_only(content.runs.values().map(|run| run.application.as_str()));
     }
 
     /// Starts, replaces and stops queries, so that they are those of the catalogue. It does not wait for them.
@@ -125,14 +130,14 @@ impl Slot {
     }
 
     pub fn handle(&self) -> Option<StreamsHandle> {
-        self.status.borrow().handle.clone()
+        self.status.borrow().running.as_ref().map(|it| it.0.clone())
     }
 
     /// The state by ksqlDB's name.
     pub fn state(&self) -> &'static str {
         let is_paused = self.wanted().is_some_and(|it| it.query.paused);
         let status = self.status.borrow();
-        let runs = status.handle.as_ref().is_some_and(|it| it.state() == StreamsState::Running);
+        let runs = status.running.as_ref().is_some_and(|it| it.0.state() == StreamsState::Running);
         match () {
             () if is_paused => "PAUSED",
             () if status.has_failed && !runs => "ERROR",
@@ -144,19 +149,17 @@ impl Slot {
         self.status.borrow().failures.iter().cloned().collect()
     }
 
-    /// Waits until the application that runs now has ended, if the catalogue no longer wants it to run.
+    /// Waits until no application runs that the catalogue no longer wants.
     pub async fn stopped(&self) {
-        let is_unwanted = || self.wanted().is_none_or(|it| it.query.paused);
-        drop(self.status.subscribe().wait_for(|it| it.handle.is_none() || !is_unwanted()).await);
+        let is_wanted = |ran: &Arc<Wanted>| self.wanted().is_some_and(|it| Arc::ptr_eq(&it, ran));
+        let is_so = |status: &Status| status.running.as_ref().is_none_or(|it| is_wanted(&it.1));
+        drop(self.status.subscribe().wait_for(is_so).await);
     }
 }
 
 /// Keeps the queries in step with the catalogue.
 pub(crate) async fn follow(shared: Arc<Shared>) {
     let mut content = shared.catalogue.content.clone();
-    let now = Arc::clone(&content.borrow_and_update());
-    shared.queries.folder.keep_only(now.runs.values().map(|run| run.application.as_str()));
-    drop(now);
     loop {
         Queries::reconcile(&shared);
         if content.changed().await.is_err() {

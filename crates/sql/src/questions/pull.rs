@@ -5,7 +5,7 @@
 
 use super::reader::{Reader, with_raw};
 use super::{Reply, attended, on_own_thread, parse};
-use crate::limits::RETRY_PAUSE;
+use crate::limits::{LOOKUPS_MAX, RETRY_PAUSE};
 use crate::refusal::{Outcome, Refusal, as_json};
 use crate::rights::Rights;
 use crate::session::Session;
@@ -15,6 +15,7 @@ use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use futures_util::future::try_join_all;
 use headwater_client::acl::Operation;
 use headwater_client::admin::OffsetSpec;
 use headwater_client::environment;
@@ -24,11 +25,13 @@ use headwater_sql_query::{Access, Ending, Merge, PULL_TIME_MAX, PullQuery, Row};
 use headwater_sql_syntax::{Query, Statement};
 use headwater_streams::core::Page;
 use headwater_streams::{Lookup, ReadError, StreamsHandle};
+use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tokio::task::consume_budget;
 use tokio::time::{Instant, sleep, timeout_at};
 
 /// The path at which servers ask each other. The number is the version of the exchange.
@@ -52,6 +55,8 @@ struct Pull {
     session: Session,
     query: Query,
     plan: PullQuery,
+    /// The last reason why the query had to wait for a partition.
+    obstacle: Mutex<Option<Refusal>>,
 }
 
 pub(super) async fn start(
@@ -68,12 +73,10 @@ pub(super) async fn start(
         timeout_at(deadline, Arc::clone(&pull.shared.scans).acquire_many_owned(is_scan.into()));
     let turn = turn.await.map_err(|_| Refusal::new(42900, "the server runs too many scans"))?;
     let work = async move {
-        let mut obstacle = None;
-        let left = reply.left();
-        let run = attended(&pull.shared, left, pull.run(&head, &mut reply, &mut obstacle));
+        let run = attended(&pull.shared, reply.left(), pull.run(&head, &mut reply));
         let outcome = timeout_at(deadline, run).await.unwrap_or_else(|_| {
-            let (most, cure) = (PULL_TIME_MAX.as_secs(), "ask for fewer rows".to_owned());
-            let cure = obstacle.unwrap_or(cure);
+            let (most, obstacle) = (PULL_TIME_MAX.as_secs(), pull.obstacle.lock().take());
+            let cure = obstacle.as_ref().map_or("ask for fewer rows", |it| &it.message);
             Err(Refusal::unavailable(format_args!("a pull query may take {most} s: {cure}")))
         });
         drop(turn);
@@ -141,21 +144,15 @@ impl Pull {
         let functions = Arc::clone(&shared.config.functions);
         let binder = Binder::new(functions, &session.settings, shared.log.of("pull"));
         let plan = PullQuery::plan(&query, &content.catalog, &binder)?;
-        Ok(Self { shared, session, query, plan })
+        Ok(Self { shared, session, query, plan, obstacle: Mutex::default() })
     }
 
-    /// `obstacle` has the reason while the query waits for a partition.
-    async fn run(
-        &self,
-        head: &Parts,
-        reply: &mut Reply,
-        obstacle: &mut Option<String>,
-    ) -> Outcome<Option<Ending>> {
+    async fn run(&self, head: &Parts, reply: &mut Reply) -> Outcome<Option<Ending>> {
         reply.begin_pull(&format!("query_{}", environment::seed() >> 16), self.plan.columns())?;
         let mut merge = self.plan.merge();
         match self.plan.access() {
             Access::Stream => self.read_stream(&mut merge, reply).await?,
-            _ => self.read_table(head, &mut merge, reply, obstacle).await?,
+            _ => self.read_table(head, &mut merge, reply).await?,
         }
         let (rows, ending) = merge.finish()?;
         for row in rows {
@@ -181,43 +178,61 @@ impl Pull {
         Ok(())
     }
 
-    async fn read_table(
-        &self,
-        head: &Parts,
-        merge: &mut Merge<'_>,
-        reply: &mut Reply,
-        obstacle: &mut Option<String>,
-    ) -> Outcome {
+    async fn read_table(&self, head: &Parts, merge: &mut Merge<'_>, reply: &mut Reply) -> Outcome {
         let (store, count) = loop {
             let found = self.store().and_then(|(store, handle)| {
                 Ok((handle.partitions(&store.name).map_err(unread)?, store))
             });
-            if let Some((count, store)) = settled(found, obstacle).await? {
+            if let Some((count, store)) = self.settled(found).await? {
                 break (store, count);
             }
         };
-        let keys = match self.plan.access() {
-            Access::Keys(keys) => {
-                keys.iter().map(|key| Some(STANDARD.encode(store.key(key)))).collect()
-            }
-            _ => vec![None],
-        };
-        for key in keys {
-            let is_routed = key.is_some() && store.is_routed;
-            for partition in 0..if is_routed { 1 } else { count } {
-                let (partition, mut next) =
-                    ((!is_routed).then_some(partition), Some(String::new()));
-                while let Some(from) = next.clone().filter(|_| !merge.is_full()) {
-                    let found = self.read(head, Read { partition, key: key.clone(), from }).await;
-                    let Some((parts, further)) = settled(found, obstacle).await? else { continue };
+        let Access::Keys(keys) = self.plan.access() else {
+            for partition in (0..count).map(Some) {
+                let mut next = Some(String::new());
+                while let Some(from) = next.filter(|_| !merge.is_full()) {
+                    let (parts, further) =
+                        self.read(head, Read { partition, key: None, from }).await?;
+                    pass(parts, merge, reply).await?;
                     next = further;
-                    for part in parts {
-                        pass(Some(part), merge, reply).await?;
-                    }
+                }
+            }
+            return Ok(());
+        };
+        // Where the key's bytes do not tell the partition, each partition gets the question.
+        let partitions: Vec<_> =
+            if store.is_routed { vec![None] } else { (0..count).map(Some).collect() };
+        for keys in keys.chunks(LOOKUPS_MAX / partitions.len().clamp(1, LOOKUPS_MAX)) {
+            for partitions in partitions.chunks(LOOKUPS_MAX) {
+                if merge.is_full() {
+                    return Ok(());
+                }
+                let mut reads = Vec::new();
+                for key in keys.iter().map(|key| STANDARD.encode(store.key(key))) {
+                    let read = |&partition| Read {
+                        partition,
+                        key: Some(key.clone()),
+                        from: String::new(),
+                    };
+                    reads.extend(partitions.iter().map(|it| self.read(head, read(it))));
+                }
+                for (parts, _) in try_join_all(reads).await? {
+                    pass(parts, merge, reply).await?;
                 }
             }
         }
         Ok(())
+    }
+
+    /// Gives `None` after a pause if the caller should try again.
+    async fn settled<T>(&self, outcome: Outcome<T>) -> Outcome<Option<T>> {
+        let obstacle = outcome.as_ref().err().filter(|it| it.is_unavailable()).cloned();
+        if obstacle.is_none() {
+            return outcome.map(Some);
+        }
+        *self.obstacle.lock() = obstacle;
+        sleep(RETRY_PAUSE).await;
+        Ok(None)
     }
 
     /// The table's store, and the application that keeps it.
@@ -251,12 +266,20 @@ impl Pull {
     }
 
     async fn read(&self, head: &Parts, read: Read) -> Outcome<Found> {
+        loop {
+            if let Some(found) = self.settled(self.read_once(head, &read).await).await? {
+                return Ok(found);
+            }
+        }
+    }
+
+    async fn read_once(&self, head: &Parts, read: &Read) -> Outcome<Found> {
         let (store, handle) = self.store()?;
         match handle.look_up(&store.name, read.partition, read.lookup()?).await {
             Err(ReadError::Elsewhere { endpoint: Some(owner) }) => {
-                self.ask(&owner, head, &read).await
+                self.ask(&owner, head, read).await
             }
-            page => self.filter(&store, &read, page.map_err(unread)?),
+            page => self.filter(&store, read, page.map_err(unread)?),
         }
     }
 
@@ -303,21 +326,18 @@ impl Pull {
     }
 }
 
-/// Gives `None` after a pause if the caller should try again.
-async fn settled<T>(outcome: Outcome<T>, obstacle: &mut Option<String>) -> Outcome<Option<T>> {
-    *obstacle = outcome.as_ref().err().filter(|it| it.is_unavailable()).map(Refusal::to_string);
-    if obstacle.is_none() {
-        return outcome.map(Some);
-    }
-    sleep(RETRY_PAUSE).await;
-    Ok(None)
-}
-
-async fn pass(part: Option<Row>, merge: &mut Merge<'_>, reply: &mut Reply) -> Outcome {
-    if let Some(row) = part.map(|part| merge.push(part)).transpose()?.flatten() {
-        reply.row(&row, false).await?;
-    }
+async fn pass(
+    parts: impl IntoIterator<Item = Row>,
+    merge: &mut Merge<'_>,
+    reply: &mut Reply,
+) -> Outcome {
     // The time limit can end the query only where it waits.
-    tokio::task::consume_budget().await;
+    consume_budget().await;
+    for part in parts {
+        if let Some(row) = merge.push(part)? {
+            reply.row(&row, false).await?;
+        }
+        consume_budget().await;
+    }
     Ok(())
 }

@@ -2,7 +2,7 @@
 //!
 //! An error before the first part becomes the HTTP status. A later one becomes the last value of the answer.
 
-use crate::limits::{REPLY_BYTES, STOP_TIME_MAX};
+use crate::limits::{READ_TIME_MAX, REPLY_BYTES};
 use crate::refusal::{Outcome, Refusal};
 use axum::body::Body;
 use axum::http::header;
@@ -137,7 +137,7 @@ impl Reply {
             (None, true) => self.waiting.push(if self.has_values { "]\n" } else { "[]\n" }.into()),
             (None, false) => {}
         }
-        drop(timeout(STOP_TIME_MAX, self.flush()).await);
+        drop(timeout(READ_TIME_MAX, self.flush()).await);
     }
 
     fn put(&mut self, value: &str, after: &str) {

@@ -231,7 +231,7 @@ async fn run_of(
     .await
 }
 
-/// Waits until the paused and the ended queries have stopped, and deletes the internal topics of the ended ones.
+/// Waits until the old form of each changed query has stopped here, and deletes the internal topics of the ended ones.
 async fn wind_up(shared: &Shared, decision: &Decision, before: &Content, after: &Content) {
     for id in changed_queries(decision) {
         if let Some(slot) = shared.queries.slot(id) {

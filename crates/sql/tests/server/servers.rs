@@ -109,3 +109,24 @@ async fn a_program_adds_a_function() {
     client.order(&["Ulm"]).await;
     client.expect("SELECT * FROM doubled;", json!([[0, 5.0]])).await;
 }
+
+#[tokio::test]
+async fn a_replaced_query_keeps_its_state_and_a_source_table_answers_many_keys() {
+    let cluster = Cluster::start();
+    let (_server, client) = cluster.server("a", &[]).await;
+    let counts = "TABLE counts AS SELECT id, COUNT(*) AS n FROM orders";
+    let id =
+        client.create(&format!("{ORDERS} CREATE {counts} WHERE city <> 'x' GROUP BY id;")).await;
+    client.order(&["Ulm"; 9]).await;
+    client.expect("SELECT SUM(n) FROM counts;", json!([[9]])).await;
+    let replaced = client
+        .create(&format!("CREATE OR REPLACE {counts} WHERE city <> 'Ulm' GROUP BY id;"))
+        .await;
+    assert_eq!(replaced, id);
+    client.order(&["Ulm", "x"]).await;
+    client.expect("SELECT id FROM counts WHERE n > 1;", json!([[1]])).await;
+
+    client.run("CREATE SOURCE TABLE last (id BIGINT PRIMARY KEY, city STRING) WITH (kafka_topic='orders', value_format='json');").await;
+    let many = "SELECT COUNT(*) FROM last WHERE id IN (0, 1, 2, 3, 4, 5, 6, 7, 8, 9);";
+    client.expect(many, json!([[9]])).await;
+}
