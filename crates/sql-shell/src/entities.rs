@@ -183,8 +183,10 @@ fn type_at(object: &Value, member: &str) -> String {
 fn type_name(schema: &Value) -> String {
     match text(schema, "/type").as_str() {
         "ARRAY" => format!("ARRAY<{}>", type_at(schema, "memberSchema")),
-        // The answer does not name the type of the keys.
-        "MAP" => format!("MAP<STRING, {}>", type_at(schema, "memberSchema")),
+        "MAP" => {
+            let key = schema.get("keySchema").map_or("STRING".to_owned(), type_name);
+            format!("MAP<{key}, {}>", type_at(schema, "memberSchema"))
+        }
         "STRUCT" => {
             let field = |field| format!("{} {}", text(field, "/name"), type_at(field, "schema"));
             format!(
