@@ -55,10 +55,10 @@ mod tests {
     fn inner_crates_are_named_by_their_exact_version() {
         let path = crate::commands::root().unwrap().join("Cargo.toml");
         let manifest = std::fs::read_to_string(path).unwrap();
-        let inner = ["headwater-schemas = {", "headwater-debezium = {", "headwater-sql-"];
-        for name in inner {
+        let inner = ["schemas =", "formats =", "streams =", "debezium =", "sql-"];
+        for name in inner.map(|name| format!("headwater-{name}")) {
             let mut lines =
-                manifest.lines().filter(|line| line.starts_with(name) && line.contains("path"));
+                manifest.lines().filter(|line| line.starts_with(&name) && line.contains("path"));
             assert!(lines.clone().count() > 0, "{name}");
             assert_eq!(lines.find(|line| !line.contains(r#"version = "="#)), None);
         }
