@@ -71,7 +71,9 @@ impl Run {
         let brokers = [(OURS, &ours[..]), (REPLICATED, &replicated), (KAFKA, &kafka)];
         // Each node of a cluster stores all the data.
         let scale = self.scale / f64::from(nodes).sqrt();
-        let cpu = self.compare(&brokers, self.cells.as_deref().unwrap_or(all), scale, self.warm)?;
+        // Each node of Kafka compiles its own code, and they share the cores.
+        let warm = self.warm.saturating_mul(nodes.into());
+        let cpu = self.compare(&brokers, self.cells.as_deref().unwrap_or(all), scale, warm)?;
         let mut sections = vec![figures::cpu(nodes, &cpu)];
         sections.extend(start_ms.map(|ms| figures::footprint(idle, memory("VmHWM"), ms)));
         stop(replicated)?;

@@ -29,7 +29,7 @@ cargo xtask bench [OPTIONS]
   --cells A,B     cells of the comparison of CPU time (default: all)
   --pairs N       pairs a cell (default 3)
   --scale F       multiplies the amount of data (default 0.5)
-  --warm S        seconds of load on Apache Kafka before measuring (default 60)
+  --warm S        seconds of load on Apache Kafka before measuring, for each node (default 60)
   --idle          only ours: what 10,000 idle partitions cost each node
   --power-cut GB  only ours: how soon nodes with so much data each serve after all were killed
   --coordinator-kills N
