@@ -7,7 +7,7 @@
 //! The transactional id of the writers ensures this.
 
 use crate::config::SqlConfig;
-use crate::limits::{CATCH_UP_TIME_MAX, CHANGE_TIME_MAX};
+use crate::limits::{CATCH_UP_TIME_MAX, CHANGE_TIME_MAX, REFUSALS_MAX};
 use crate::refusal::{Outcome, Refusal};
 use headwater_sql_plan::{Catalog, Change};
 use headwater_state_topic::{
@@ -101,6 +101,7 @@ pub(crate) struct Catalogue {
 pub(crate) struct Turn<'a> {
     catalogue: &'a Catalogue,
     writer: MutexGuard<'a, Option<Writer>>,
+    refusals: u32,
 }
 
 impl Catalogue {
@@ -127,7 +128,7 @@ impl Catalogue {
     }
 
     pub async fn turn(&self) -> Turn<'_> {
-        Turn { catalogue: self, writer: self.writer.lock().await }
+        Turn { catalogue: self, writer: self.writer.lock().await, refusals: 0 }
     }
 
     pub async fn failed(&self) -> headwater_state_topic::Error {
@@ -161,11 +162,14 @@ impl Turn<'_> {
             Ok(()) => Ok(true),
             Err(WriteError::Fenced) => Ok(false),
             Err(error) if error.is_too_large() => Err(Refusal::bad_statement(error)),
-            // A writer that another has fenced may also meet a refusal of its records.
+            // While another writer starts, the coordinator may refuse the commit instead of naming the fence.
             Err(WriteError::Refused(error)) => {
-                tracing::warn!(%error, "the catalogue has not taken a change");
-                *self.writer = None;
-                Err(Refusal::unavailable(error))
+                (*self.writer, self.refusals) = (None, self.refusals + 1);
+                if self.refusals < REFUSALS_MAX {
+                    Ok(false)
+                } else {
+                    Err(Refusal::unavailable(error))
+                }
             }
             Err(error) => Err(Refusal::failed(error)),
         }

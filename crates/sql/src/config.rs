@@ -215,7 +215,7 @@ impl SqlConfig {
     /// Adds a scalar function, or a further signature of one. All servers of a service need the same functions.
     ///
     /// A signature reads like `(text STRING, count INT) -> STRING`. If an argument is NULL, the result is NULL and
-    /// `run` is not called, unless the argument's type ends with `?`. An error gives NULL, and a line in the
+    /// `run` is not called, unless the argument's type ends with `?`. An error or a panic gives NULL, and a line in the
     /// processing log. `run` must not block, because the queries share their threads.
     ///
     /// # Errors
@@ -228,7 +228,9 @@ impl SqlConfig {
         run: impl Fn(&[Value]) -> Result<Value, String> + Send + Sync + 'static,
     ) -> Result<Self, ConfigError> {
         let functions = Arc::make_mut(&mut self.functions);
-        functions.define(name, Category::Other, description).scalar(signature, move |arguments| {
+        let function = functions.define(name, Category::Other, description);
+        // The planner must not take a call with constant arguments for a constant.
+        function.volatile().scalar(signature, move |arguments| {
             Ok(run(&arguments.iter().cloned().collect::<Vec<_>>())?)
         });
         functions.check().map_err(plain)?;

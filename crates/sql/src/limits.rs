@@ -45,6 +45,9 @@ pub const DEFAULT_FOLDERS_MAX: usize = 256;
 /// A statement competes with other servers for the catalogue for so long.
 pub const CHANGE_TIME_MAX: Duration = Duration::from_secs(60);
 
+/// A statement gives up when the brokers have refused its change so often.
+pub const REFUSALS_MAX: u32 = 5;
+
 /// A request waits so long for the newest records of the catalogue. Then it uses the records that the server has.
 pub const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(5);
 

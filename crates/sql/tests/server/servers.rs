@@ -3,14 +3,22 @@
 use crate::support::*;
 use headwater_sql::Value;
 use serde_json::json;
+use std::time::UNIX_EPOCH;
+
+const HOUR_MS: u64 = 3_600_000;
 
 #[tokio::test]
 async fn a_windowed_count_outlives_a_restart_and_leaves_nothing_behind() {
     let cluster = Cluster::start();
     let (server, client) = cluster.server("a", &[]).await;
     client.run(ORDERS).await;
-    let order = |time| {
-        format!("INSERT INTO orders (ROWTIME, id, city, total) VALUES ({time}, 1, 'Bremen', 2.5);")
+    // The broker would delete records that are much older.
+    let hour = UNIX_EPOCH.elapsed().unwrap().as_secs() / 3_600 * HOUR_MS;
+    let order = |ms: u64| {
+        format!(
+            "INSERT INTO orders (ROWTIME, id, city, total) VALUES ({}, 1, 'Bremen', 2.5);",
+            hour + ms
+        )
     };
     // A new query leaves out the older records of a stream.
     client.run(&order(5)).await;
@@ -22,7 +30,7 @@ async fn a_windowed_count_outlives_a_restart_and_leaves_nothing_behind() {
         .await;
     client.run(&(order(10) + &order(20))).await;
     let pull = "SELECT * FROM per_city WHERE city = 'Bremen';";
-    client.expect(pull, json!([["Bremen", 0, 3_600_000, 2, 5.0]])).await;
+    client.expect(pull, json!([["Bremen", hour, hour + HOUR_MS, 2, 5.0]])).await;
     client.run(&format!("PAUSE {id}; {}", order(30))).await;
     client.refused("/query", pull, 400, "paused").await;
     server.shutdown().await;
@@ -30,7 +38,9 @@ async fn a_windowed_count_outlives_a_restart_and_leaves_nothing_behind() {
     let (_server, client) = cluster.server("a", &[]).await;
     client.await_state(&id, "PAUSED", "").await;
     client.run(&format!("RESUME {id};")).await;
-    client.expect("SELECT * FROM per_city;", json!([["Bremen", 0, 3_600_000, 3, 7.5]])).await;
+    client
+        .expect("SELECT * FROM per_city;", json!([["Bremen", hour, hour + HOUR_MS, 3, 7.5]]))
+        .await;
     let state = cluster.folder.path().join("a/_headwater-sql-default_");
     let traces =
         async || (cluster.topics("PER_CITY").await.len(), state.read_dir().unwrap().count());
