@@ -20,6 +20,12 @@ pub(crate) const FOLD_WORK_MAX: usize = 16 << 10;
 /// The most parts of all types within one expression. Each nested lambda can double a type.
 pub(crate) const TYPE_PARTS_MAX: usize = 1 << 21;
 
+/// The same for all expressions of one statement.
+pub(crate) const STATEMENT_PARTS_MAX: usize = 2 * TYPE_PARTS_MAX;
+
+/// A constant counts as one such part for so many of its bytes.
+pub(crate) const PART_BYTES: usize = 64;
+
 /// Refuses a text of more than [`VALUE_BYTES_MAX`].
 pub(crate) fn check_bytes(count: usize) -> Result<(), EvalError> {
     if count > VALUE_BYTES_MAX {

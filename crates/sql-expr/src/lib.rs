@@ -47,7 +47,7 @@ pub use clock::parse_timestamp;
 pub use constant::{constant_as, key_as};
 pub use error::EvalError;
 pub use functions::{Args, Call, Category, Function, FunctionKind, Functions, Scalar, Signature};
-pub use order::{compare, equal};
+pub use order::{compare, compare_rows, equal};
 pub use scalar::TimePattern;
 pub use table::{BoundTable, bind_table};
 pub use text::{double_text, to_text};

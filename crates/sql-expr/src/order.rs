@@ -27,6 +27,11 @@ pub fn compare(a: &Value, b: &Value) -> Ordering {
     }
 }
 
+/// The order of two rows by their first values that differ.
+pub fn compare_rows(a: &[Value], b: &[Value]) -> Ordering {
+    compare_lists(a.iter(), b.iter())
+}
+
 /// Whether [`compare`] finds no difference.
 pub fn equal(a: &Value, b: &Value) -> bool {
     compare(a, b).is_eq()

@@ -1,9 +1,9 @@
 //! The format DELIMITED: one line of CSV by RFC 4180. An empty field is null.
 
 use crate::scalar::{self, Outcome};
-use bytes::Bytes;
+
 use headwater_formats::{FormatError, Value};
-use headwater_sql_syntax::{Column, SqlType};
+use headwater_sql_syntax::Column;
 use std::borrow::Cow;
 
 pub(crate) struct Delimited {
@@ -13,7 +13,7 @@ pub(crate) struct Delimited {
 
 impl Delimited {
     /// Appends the values. After an error the caller must cut `row`.
-    pub fn read(&self, bytes: &Bytes, row: &mut Vec<Value>) -> Outcome {
+    pub fn read(&self, bytes: &[u8], row: &mut Vec<Value>) -> Outcome {
         let line = crate::kafka::text(bytes);
         let wrong_count = |found: &str| {
             let count = self.columns.len();
@@ -22,10 +22,8 @@ impl Delimited {
         let mut rest = Some(&*line);
         for column in &self.columns {
             let field = self.field(rest.ok_or_else(|| wrong_count("fewer"))?, &mut rest);
-            let value = field.and_then(|field| match (field, &column.ty) {
-                (field, _) if field.is_empty() => Ok(Value::Null),
-                (Cow::Borrowed(text), SqlType::String) => Ok(Value::String(line.slice_ref(text))),
-                (field, ty) => scalar::parse(&field, ty),
+            let value = field.and_then(|field| {
+                if field.is_empty() { Ok(Value::Null) } else { scalar::parse(&field, &column.ty) }
             });
             row.push(value.map_err(|error| error.in_field(&column.name))?);
         }

@@ -2,19 +2,20 @@
 
 use crate::scalar::{self, Outcome, mismatch};
 use bytes::Bytes;
-use bytestring::ByteString;
+
 use headwater_formats::{FormatError, Value};
 use headwater_sql_syntax::SqlType;
+use std::borrow::Cow;
 
 pub(crate) fn holds(ty: &SqlType) -> bool {
     use SqlType::{BigInt, Bytes, Date, Double, Integer, String, Time, Timestamp};
     matches!(ty, Integer | BigInt | Double | String | Bytes | Date | Time | Timestamp)
 }
 
-pub(crate) fn read(bytes: &Bytes, ty: &SqlType) -> Outcome<Value> {
+pub(crate) fn read(bytes: &[u8], ty: &SqlType) -> Outcome<Value> {
     match ty {
-        SqlType::String => Ok(Value::String(text(bytes))),
-        SqlType::Bytes => Ok(Value::Bytes(bytes.clone())),
+        SqlType::String => Ok(Value::from(&*text(bytes))),
+        SqlType::Bytes => Ok(Value::Bytes(Bytes::copy_from_slice(bytes))),
         SqlType::Double => Ok(Value::Float64(f64::from_be_bytes(exactly(bytes, ty)?))),
         SqlType::BigInt | SqlType::Timestamp => {
             scalar::whole(i64::from_be_bytes(exactly(bytes, ty)?), ty)
@@ -24,9 +25,9 @@ pub(crate) fn read(bytes: &Bytes, ty: &SqlType) -> Outcome<Value> {
 }
 
 /// As in Java, bytes that are not UTF-8 become U+FFFD.
-pub(crate) fn text(bytes: &Bytes) -> ByteString {
-    ByteString::try_from(bytes.clone())
-        .unwrap_or_else(|_| String::from_utf8_lossy(bytes).into_owned().into())
+pub(crate) fn text(bytes: &[u8]) -> Cow<'_, str> {
+    // The strict check is the faster one.
+    str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed)
 }
 
 fn exactly<const N: usize>(bytes: &[u8], ty: &SqlType) -> Outcome<[u8; N]> {

@@ -17,7 +17,7 @@
 //! let layout = Layout { topic: "orders", part: Part::Value, spec: &spec, columns: &columns };
 //!
 //! let mut row = Vec::new();
-//! layout.reader(&registry)?.read(&r#"{"n": "7", "city": "Bremen"}"#.into(), &mut row)?;
+//! layout.reader(&registry)?.read(br#"{"n": "7", "city": "Bremen"}"#, &mut row)?;
 //! assert_eq!(row, ["Bremen".into(), Value::Int64(7)]);
 //! let bytes = layout.writer(&registry)?.to_bytes(&row)?;
 //! assert_eq!(bytes, Some(r#"{"CITY":"Bremen","N":7}"#.into()));

@@ -86,6 +86,13 @@ fn needs_schema(ty: &SqlType) -> bool {
 }
 
 impl RowReader {
+    /// Lets the reader save work on the columns at these indexes. They may then read as null.
+    pub fn ignore(&mut self, is_unused: &dyn Fn(usize) -> bool) {
+        if let Kind::Json(json) | Kind::FramedJson(json) = &mut self.0 {
+            json.skip_texts(is_unused);
+        }
+    }
+
     /// Appends one value for each column, and returns true. If the bytes say null, it appends
     /// nothing and returns false: such a record equals one without bytes.
     ///
@@ -93,20 +100,21 @@ impl RowReader {
     ///
     /// The record is damaged or does not fit the columns ([`Error::Record`]), or the registry gave
     /// no answer. An error leaves `row` as it was.
-    pub fn read(&self, bytes: &Bytes, row: &mut Vec<Value>) -> Result<bool, Error> {
+    pub fn read(&self, bytes: &[u8], row: &mut Vec<Value>) -> Result<bool, Error> {
         let start = row.len();
         self.append(bytes, row).inspect_err(|_| row.truncate(start))
     }
 
-    fn append(&self, bytes: &Bytes, row: &mut Vec<Value>) -> Result<bool, Error> {
+    fn append(&self, bytes: &[u8], row: &mut Vec<Value>) -> Result<bool, Error> {
+        let owned = || Bytes::copy_from_slice(bytes);
         match &self.0 {
             Kind::Nothing => {}
             Kind::Json(json) => return Ok(json.read(bytes, row)?),
-            Kind::FramedJson(json) => return Ok(json.read(&framing::read(bytes)?.1, row)?),
+            Kind::FramedJson(json) => return Ok(json.read(&framing::read(&owned())?.1, row)?),
             Kind::Delimited(delimited) => delimited.read(bytes, row)?,
             Kind::Kafka(ty) => row.push(kafka::read(bytes, ty)?),
-            Kind::Plain(decoder) => return decoder.read(bytes.clone(), row),
-            Kind::Framed(framed) => return framed.read(bytes, row),
+            Kind::Plain(decoder) => return decoder.read(owned(), row),
+            Kind::Framed(framed) => return framed.read(&owned(), row),
         }
         Ok(true)
     }

@@ -72,6 +72,11 @@ impl MemoryRegistry {
         }
         id
     }
+
+    /// Deletes a subject. Its schemas keep their ids.
+    pub fn remove(&self, subject: &str) {
+        self.0.lock().subjects.remove(subject);
+    }
 }
 
 impl Registry for MemoryRegistry {

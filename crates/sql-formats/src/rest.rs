@@ -7,17 +7,7 @@ use crate::json::{self, Dialect, JsonReader};
 use crate::scalar::mismatch;
 use bytes::Bytes;
 use headwater_formats::Value;
-use headwater_sql_syntax::{Column, SqlType};
-
-/// Appends one value. An error leaves `out` as it was.
-///
-/// # Errors
-///
-/// The value does not have the type `ty`.
-pub fn write_value(value: &Value, ty: &SqlType, out: &mut Vec<u8>) -> Result<(), Error> {
-    let start = out.len();
-    Ok(json::write_value(value, ty, Dialect::Rest, out).inspect_err(|_| out.truncate(start))?)
-}
+use headwater_sql_syntax::Column;
 
 /// Appends a row as an array. An error leaves `out` as it was.
 ///
@@ -29,23 +19,13 @@ pub fn write_row(row: &[Value], columns: &[Column], out: &mut Vec<u8>) -> Result
     let start = out.len();
     out.push(b'[');
     for (value, column) in row.iter().zip(columns) {
-        write_value(value, &column.ty, out).inspect_err(|_| out.truncate(start))?;
+        json::write_value(value, &column.ty, Dialect::Rest, out)
+            .inspect_err(|_| out.truncate(start))?;
         out.push(b',');
     }
     out.pop_if(|last| *last == b',');
     out.push(b']');
     Ok(())
-}
-
-/// Reads one value of the type `ty`.
-///
-/// # Errors
-///
-/// The text is not JSON, or it does not fit the type.
-pub fn read_value(json: &[u8], ty: &SqlType) -> Result<Value, Error> {
-    let mut row = Vec::new();
-    JsonReader::of_value(ty, Dialect::Rest).read(&Bytes::copy_from_slice(json), &mut row)?;
-    Ok(row.pop().unwrap_or_default())
 }
 
 /// Reads objects whose members are columns, as `/inserts-stream` takes them.

@@ -3,16 +3,20 @@
 use crate::runtime::cut;
 use crate::{Log, Problem, ProblemKind, Scope, Settings};
 use headwater_formats::Value;
-use headwater_sql_expr::{Bound, Functions, bind, bind_condition};
+use headwater_sql_expr::{Bound, Functions, bind, bind_condition, weight};
 use headwater_sql_syntax::{Expr, ExprKind, SqlError, SqlType};
+use std::cell::Cell;
 use std::fmt::Display;
 use std::sync::Arc;
 
 /// A message shows so much of an expression.
 const EXPRESSION_CHARS_MAX: usize = 200;
 
-/// Checks the names and types of expressions.
-#[derive(Clone)]
+/// The values that a query calculates for one row. The bounds of single expressions are not enough,
+/// because a query can have thousands of them.
+pub(crate) const ROW_BYTES_MAX: usize = 128 << 20;
+
+/// Checks the names and types of the expressions of one statement.
 pub struct Binder {
     /// The functions that expressions may call.
     pub functions: Arc<Functions>,
@@ -20,6 +24,7 @@ pub struct Binder {
     pub settings: Settings,
     /// The processing log.
     pub log: Log,
+    pub(crate) statement_size: Cell<usize>,
 }
 
 /// A checked expression.
@@ -37,12 +42,16 @@ pub(crate) struct Reporter {
     log: Log,
 }
 
-struct View<'a>(&'a Scope, &'a Settings);
+/// Counts the bytes of the values that a query calculates for one row.
+#[derive(Default)]
+pub struct RowSize(usize);
+
+struct View<'a>(&'a Scope, &'a Binder);
 
 impl Binder {
     /// A binder for one statement.
     pub fn new(functions: Arc<Functions>, settings: &Settings, log: Log) -> Self {
-        Self { functions, settings: settings.clone(), log }
+        Self { functions, settings: settings.clone(), log, statement_size: Cell::new(0) }
     }
 
     /// Checks an expression over the rows of a scope.
@@ -68,7 +77,7 @@ impl Binder {
 
     /// The scope as the crate of expressions takes it.
     pub fn view<'a>(&'a self, scope: &'a Scope) -> impl headwater_sql_expr::Scope + 'a {
-        View(scope, &self.settings)
+        View(scope, self)
     }
 
     pub(crate) fn reporter(&self, expr: &Expr) -> Reporter {
@@ -85,7 +94,11 @@ impl headwater_sql_expr::Scope for View<'_> {
     }
 
     fn setting(&self, name: &str) -> Option<String> {
-        self.1.get(name).map(str::to_owned)
+        self.1.settings.get(name).map(str::to_owned)
+    }
+
+    fn statement_size(&self) -> Option<&Cell<usize>> {
+        Some(&self.1.statement_size)
     }
 }
 
@@ -102,9 +115,35 @@ impl Calculation {
         value
     }
 
+    /// The result as one of many for a row. If the row grows too large, the further results are `NULL`.
+    pub fn value_within(&self, row: &[Value], size: &mut RowSize) -> Value {
+        if size.is_full() {
+            return Value::Null;
+        }
+        let value = self.value(row);
+        if size.add(weight(&value), &self.reporter) { value } else { Value::Null }
+    }
+
+    /// The index in the row, if the expression is only a column.
+    pub(crate) fn as_column(&self) -> Option<usize> {
+        self.bound.as_column()
+    }
+
     /// Whether the result for a row is true. `NULL` and a failure are not.
     pub fn holds(&self, row: &[Value]) -> bool {
         self.bound.test(row).unwrap_or_else(|error| self.reporter.failed(&error))
+    }
+}
+
+impl RowSize {
+    pub(crate) fn is_full(&self) -> bool {
+        self.0 > ROW_BYTES_MAX
+    }
+
+    /// Gives false, and writes to the log, if the bytes do not fit.
+    pub(crate) fn add(&mut self, bytes: usize, reporter: &Reporter) -> bool {
+        self.0 = self.0.saturating_add(bytes);
+        !self.is_full() || reporter.failed(&format_args!("the row exceeds {ROW_BYTES_MAX} bytes"))
     }
 }
 

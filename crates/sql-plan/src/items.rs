@@ -3,11 +3,17 @@
 use crate::scope::{BOUNDS, is_reserved};
 use crate::source::{COLUMNS_MAX, too_many_columns};
 use crate::{Binder, Field, FieldKind, Scope};
-use headwater_sql_syntax::{Expr, ExprKind, Identifier, SelectItem, SqlError, SqlType};
+use headwater_sql_expr::Category;
+use headwater_sql_syntax::{
+    Expr, ExprKind, Identifier, STATEMENT_BYTES_MAX, SelectItem, SqlError, SqlType,
+};
 use std::collections::BTreeSet;
 
-/// `->*` copies its operand for each field. The copies have at most so many nodes.
-const EXPANDED_NODES_MAX: usize = 10 * COLUMNS_MAX;
+/// `->*` copies its operand for each field. All copies in a query have at most so many bytes of text.
+const COPIED_BYTES_MAX: usize = STATEMENT_BYTES_MAX;
+
+/// A call with a regular expression counts as so many bytes more, because it can hold large automata.
+const REGEXP_BYTES: usize = COPIED_BYTES_MAX / 128;
 
 /// A column of a result.
 #[derive(Clone, Debug)]
@@ -45,7 +51,7 @@ impl Binder {
         select: &[SelectItem],
     ) -> Result<Vec<Item>, SqlError> {
         let (mut names, mut items) = (Names::new(scope), Vec::new());
-        let mut seen = BTreeSet::new();
+        let (mut seen, mut copied_bytes) = (BTreeSet::new(), 0);
         for item in select {
             match item {
                 SelectItem::All(label) => {
@@ -55,7 +61,9 @@ impl Binder {
                     let label = label.as_ref().map(|label| label.text.as_str());
                     items.extend(star(shape, &mut names, label));
                 }
-                SelectItem::Fields(base) => items.extend(self.fields(scope, base)?),
+                SelectItem::Fields(base) => {
+                    items.extend(self.fields(scope, base, &mut copied_bytes)?)
+                }
                 SelectItem::Expr { expr, alias } => {
                     let expr = resolve(shape, scope, expr)?;
                     let name = alias.clone().unwrap_or_else(|| names.of(&expr));
@@ -75,13 +83,24 @@ impl Binder {
         Ok(items)
     }
 
-    fn fields(&self, scope: &Scope, base: &Expr) -> Result<Vec<Item>, SqlError> {
+    fn fields(
+        &self,
+        scope: &Scope,
+        base: &Expr,
+        copied_bytes: &mut usize,
+    ) -> Result<Vec<Item>, SqlError> {
         let base = scope.resolve(base)?;
         let calculation = self.bind(scope, &base)?;
         let SqlType::Struct(fields) = calculation.ty() else {
             return Err(base.error(format!("->* needs a STRUCT, not {}", calculation.ty())));
         };
-        if fields.len().saturating_mul(base.walk().count()) > EXPANDED_NODES_MAX {
+        let is_regexp = |node: &&Expr| {
+            let ExprKind::Call { name, .. } = &node.kind else { return false };
+            self.functions.get(name).is_some_and(|it| it.category() == Category::RegularExpression)
+        };
+        let bytes = base.to_string().len() + REGEXP_BYTES * base.walk().filter(is_regexp).count();
+        *copied_bytes = copied_bytes.saturating_add(bytes.saturating_mul(fields.len()));
+        if *copied_bytes > COPIED_BYTES_MAX {
             return Err(
                 base.error("the expression before ->* is too large to repeat for each field")
             );

@@ -47,7 +47,7 @@ mod settings;
 mod source;
 mod write;
 
-pub use binder::{Binder, Calculation};
+pub use binder::{Binder, Calculation, RowSize};
 pub use catalog::{Catalog, Change};
 pub use data::{decode as decode_row, encode as encode_row};
 pub use decide::{

@@ -1,6 +1,7 @@
 //! Turns the records of a source's topic into rows.
 
 use crate::data::{Key, Row, Rows};
+use crate::relation::Context;
 use crate::runtime::{failure, refusal};
 use crate::settings::{FAIL_ON_BAD_TIME, FAIL_ON_READ};
 use crate::source::{Clock, checked_time};
@@ -16,6 +17,30 @@ use std::sync::Arc;
 /// The pseudo columns, the bounds of a window, and a field that a later step adds.
 const SPARE_FIELDS: usize = 6;
 
+/// Adds a source to a topology. A column that is not `used` may be `NULL` in the rows.
+pub(crate) fn rows(
+    cx: &Context<'_>,
+    source: &Source,
+    used: &[bool],
+    topology: &mut Topology,
+) -> Result<Rows, SqlError> {
+    let new =
+        |used| SourceReader::new(source, cx.runtime, cx.settings).map(|it| it.only(source, used));
+    let reader = new(used)?;
+    let mut time: Option<RawTime> = None;
+    if reader.clock.is_some() {
+        // A task asks for the time first, to choose among its partitions. It also commits that time.
+        let peeker = new(&[])?;
+        time = Some(Arc::new(move |record| {
+            let decoded = peeker.decode(record).ok().filter(|it| !peeker.lacks_key(it));
+            decoded.and_then(|decoded| peeker.time(&decoded, record).ok()).unwrap_or(-1)
+        }));
+    }
+    Ok(topology.raw_stream(&source.topic, time, move |record, partition, offset| {
+        reader.read(record, partition, offset).map_err(failure)
+    }))
+}
+
 /// Reads the records of one stream or table.
 pub struct SourceReader {
     topic: String,
@@ -23,6 +48,8 @@ pub struct SourceReader {
     keys: RowReader,
     values: RowReader,
     keys_count: usize,
+    /// Whether a row needs a copy of the key's values.
+    copies_key: bool,
     columns_count: usize,
     /// The place of each column of headers. `None` stands for all headers.
     headers: Vec<(usize, Option<String>)>,
@@ -59,6 +86,7 @@ impl SourceReader {
             keys: reader(Part::Key).map_err(refusal)?,
             values: reader(Part::Value).map_err(refusal)?,
             keys_count: source.keys_count(),
+            copies_key: true,
             columns_count: source.columns.len(),
             headers: headers.collect(),
             window: source.window,
@@ -84,17 +112,19 @@ impl SourceReader {
         Ok(found.and_then(|(_, row, _)| Some(row?.0)))
     }
 
-    pub(crate) fn add_to(self, topology: &mut Topology) -> Rows {
-        let reader = Arc::new(self);
-        let (topic, peeker) = (reader.topic.clone(), reader.clone());
-        let time: RawTime = Arc::new(move |record| {
-            let decoded = peeker.decode(record).ok();
-            decoded.and_then(|decoded| peeker.time(&decoded, record).ok()).unwrap_or(-1)
-        });
-        let time = reader.clock.is_some().then_some(time);
-        topology.raw_stream(&topic, time, move |record, partition, offset| {
-            reader.read(record, partition, offset).map_err(failure)
-        })
+    /// Saves the work on the columns that neither the query nor the clock reads.
+    fn only(mut self, source: &Source, used: &[bool]) -> Self {
+        let clock = self.clock.as_ref().map(|clock| clock.index);
+        let is_used = |index: usize| used.get(index) == Some(&true) || clock == Some(index);
+        let values = source.columns.iter().enumerate().filter(|(_, it)| it.role == Role::Value);
+        let values = Vec::from_iter(values.map(|(index, _)| is_used(index)));
+        self.values.ignore(&|index| values.get(index) == Some(&false));
+        self.copies_key = (0..self.keys_count).any(is_used);
+        self
+    }
+
+    fn lacks_key(&self, decoded: &Decoded) -> bool {
+        self.kind == SourceKind::Table && decoded.key.is_null()
     }
 
     fn read(
@@ -112,7 +142,7 @@ impl SourceReader {
             Err(Error::Record(reason)) => return bad(&reason, self.fails_on_bad_record),
             other => other?,
         };
-        if self.kind == SourceKind::Table && decoded.key.is_null() {
+        if self.lacks_key(&decoded) {
             return bad("a row of a table needs a key", false);
         }
         let time = match self.time(&decoded, record) {
@@ -142,7 +172,7 @@ impl SourceReader {
         let mut key = Key::default();
         if let Some(mut bytes) = record.key {
             if let Some(window) = self.window {
-                let found = take_window(window, &mut bytes);
+                let found = window.take_from(&mut bytes);
                 key.window = Some(found.ok_or_else(|| {
                     Error::Record("the key is too short to hold a window".to_owned())
                 })?);
@@ -152,7 +182,9 @@ impl SourceReader {
             }
         }
         let mut row = Vec::with_capacity(self.columns_count + SPARE_FIELDS);
-        row.extend_from_slice(&key.values);
+        if self.copies_key {
+            row.extend_from_slice(&key.values);
+        }
         row.resize(self.keys_count, Value::Null);
         let has_value = match record.value {
             Some(bytes) => read_part(Part::Value, &self.values, bytes, &mut row)?,
@@ -173,21 +205,10 @@ fn read_part(
     bytes: &[u8],
     row: &mut Vec<Value>,
 ) -> Result<bool, Error> {
-    reader.read(&Bytes::copy_from_slice(bytes), row).map_err(|error| match error {
+    reader.read(bytes, row).map_err(|error| match error {
         Error::Record(reason) => Error::Record(format!("the {part} cannot be read: {reason}")),
         other => other,
     })
-}
-
-/// Takes the start and the end from the end of a key.
-fn take_window(window: Windowing, key: &mut &[u8]) -> Option<(i64, i64)> {
-    let mut take = || {
-        let (rest, time) = key.split_last_chunk()?;
-        *key = rest;
-        Some(i64::from_be_bytes(*time))
-    };
-    let start = take()?;
-    Some((start, window.size_ms().map(|size| start.saturating_add(size)).or_else(take)?))
 }
 
 /// The last header of a name, or else all headers.

@@ -85,6 +85,17 @@ impl Windowing {
             Self::Session => None,
         }
     }
+
+    /// Takes the start and the end of the window from the end of a key.
+    pub fn take_from(self, key: &mut &[u8]) -> Option<(i64, i64)> {
+        let mut take = || {
+            let (rest, time) = key.split_last_chunk()?;
+            *key = rest;
+            Some(i64::from_be_bytes(*time))
+        };
+        let start = take()?;
+        Some((start, self.size_ms().map(|size| start.saturating_add(size)).or_else(take)?))
+    }
 }
 
 impl Source {

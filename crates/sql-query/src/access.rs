@@ -5,12 +5,11 @@
 
 use crate::Row;
 use headwater_formats::Value;
-use headwater_sql_expr::{compare, key_as};
+use headwater_sql_expr::{compare, compare_rows, key_as};
 use headwater_sql_formats::Part;
 use headwater_sql_plan::{Binder, Source};
 use headwater_sql_syntax::{Column, CompareOp, Expr, ExprKind, Literal, Name, SqlError, SqlType};
 use std::cell::Cell;
-use std::cmp::Ordering;
 
 /// The search of one clause combines at most so many pairs of keys, because each `AND` can
 /// multiply them. Beyond that, the query reads more rows.
@@ -58,11 +57,6 @@ pub(crate) fn of_table(
          Compare each key column ({}) with a constant, by = or IN.",
         keys.join(", ")
     )))
-}
-
-pub(crate) fn compare_rows(a: &[Value], b: &[Value]) -> Ordering {
-    let mut orders = a.iter().zip(b).map(|(a, b)| compare(a, b));
-    orders.find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
 }
 
 struct Search<'a> {

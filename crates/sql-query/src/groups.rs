@@ -2,12 +2,12 @@
 //!
 //! The row of a group holds the values of `GROUP BY`, and then the result of each aggregate.
 
-use crate::access::compare_rows;
-use crate::merge::bytes_of;
-use crate::{PullError, Row};
+use crate::merge::{ROW_BYTES, bytes_of};
+use crate::pull::check_count;
+use crate::{PULL_BYTES_MAX, PullError, Row};
 use headwater_formats::Value;
-use headwater_sql_expr::{BoundAggregate, FunctionKind, bind_aggregate};
-use headwater_sql_plan::{Binder, Calculation, Scope};
+use headwater_sql_expr::{BoundAggregate, FunctionKind, bind_aggregate, compare_rows, weight};
+use headwater_sql_plan::{Binder, Calculation, RowSize, Scope};
 use headwater_sql_syntax::{Expr, ExprKind, Query, SqlError};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -47,6 +47,7 @@ impl Grouping {
             if matches!(expr.kind, ExprKind::Literal(_)) {
                 return Err(expr.error("GROUP BY expects a column or an expression with columns"));
             }
+            check_count(keys.len(), expr, "expressions in GROUP BY")?;
             let key = binder.bind(scope, expr)?;
             known.push((scope.resolve(expr)?, group.add_hidden(key.ty().clone())));
             keys.push(key);
@@ -58,6 +59,7 @@ impl Grouping {
                     return Ok(Some(reference.clone()));
                 }
                 if is_aggregate(node) {
+                    check_count(aggregates.len(), node, "aggregates")?;
                     let aggregate = bind_aggregate(node, &binder.view(scope), &binder.functions)?;
                     let reference = group.add_hidden(aggregate.ty().clone());
                     known.push((node.clone(), reference.clone()));
@@ -110,7 +112,8 @@ pub(crate) struct Groups {
 
 impl Groups {
     pub fn add(&mut self, grouping: &Grouping, part: &[Value]) -> Result<(), PullError> {
-        let key = GroupKey(grouping.keys.iter().map(|key| key.value(part)).collect());
+        let size = &mut RowSize::default();
+        let key = GroupKey(grouping.keys.iter().map(|key| key.value_within(part, size)).collect());
         let (states, bytes) = match self.states.entry(key) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => {
@@ -118,11 +121,14 @@ impl Groups {
                 entry.insert((grouping.first_states(), 0))
             }
         };
+        self.bytes -= std::mem::replace(bytes, ROW_BYTES);
         for (aggregate, state) in grouping.aggregates.iter().zip(states.iter_mut()) {
-            aggregate.add(state, part).map_err(PullError::new)?;
+            // The caller ends a query that has passed the bound.
+            if self.bytes + *bytes <= PULL_BYTES_MAX {
+                aggregate.add(state, part).map_err(PullError::new)?;
+            }
+            *bytes += weight(state);
         }
-        self.bytes -= *bytes;
-        *bytes = bytes_of(states);
         self.bytes += *bytes;
         Ok(())
     }

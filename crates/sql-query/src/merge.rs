@@ -7,7 +7,7 @@ use headwater_sql_expr::{compare, weight};
 use std::cmp::Ordering;
 
 /// The cost of a row beside its values: the vector, its allocation, and spare room around it.
-const ROW_BYTES: usize = 64;
+pub(crate) const ROW_BYTES: usize = 64;
 
 /// Makes the rows of the answer from the parts of all scans.
 pub struct Merge<'a> {
@@ -80,12 +80,13 @@ impl<'a> Merge<'a> {
     }
 
     fn sort_and_cut(&mut self) {
-        let (query, count) = (self.query, self.query.columns().len());
+        let query = self.query;
         self.kept.sort_by(|a, b| {
-            let keys = a.iter().zip(b).skip(count).zip(&query.descending);
-            keys.map(|((a, b), descending)| if *descending { compare(b, a) } else { compare(a, b) })
-                .find(|order| order.is_ne())
-                .unwrap_or(Ordering::Equal)
+            let pairs = query.order.iter().filter_map(|key| {
+                let (a, b) = a.get(key.index).zip(b.get(key.index))?;
+                Some(if key.descending { (b, a) } else { (a, b) })
+            });
+            pairs.map(|(a, b)| compare(a, b)).find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
         });
         self.kept.truncate(query.limit);
         self.kept_bytes = self.kept.iter().map(|row| bytes_of(row)).sum();

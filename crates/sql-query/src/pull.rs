@@ -1,7 +1,7 @@
 //! Plans a pull query, and runs the half of it that filters the rows of a source.
 //!
 //! A scan turns a row into a part. Without groups, a part holds the values of `SELECT` and then
-//! those of `ORDER BY`. With groups, it is the source's row with NULL in each unused column.
+//! the others of `ORDER BY`. With groups, it is the source's row with NULL in each unused column.
 
 use crate::access::{self, Access};
 use crate::groups::Grouping;
@@ -11,9 +11,12 @@ use base64::engine::general_purpose::STANDARD;
 use headwater_formats::Value;
 use headwater_sql_expr::FunctionKind;
 use headwater_sql_plan::{
-    Binder, Calculation, Catalog, FieldKind, Item, Scope, Source, decode_row, encode_row,
+    Binder, Calculation, Catalog, FieldKind, Item, RowSize, Scope, Source, decode_row, encode_row,
 };
 use headwater_sql_syntax::{Column, Expr, ExprKind, Literal, Query, Role, SourceKind, SqlError};
+
+/// The most sort keys, the most group keys, and the most aggregates. Planning compares them in pairs.
+const EXPRESSIONS_MAX: usize = 1_000;
 
 /// A planned pull query. Each server plans the same text for itself.
 pub struct PullQuery {
@@ -23,11 +26,17 @@ pub struct PullQuery {
     columns: Vec<Column>,
     filter: Option<Calculation>,
     pub(crate) grouping: Option<Grouping>,
-    /// The items of `SELECT`, then those of `ORDER BY`. They read a group's row, if there are groups.
+    /// The items of `SELECT`, then other sort keys. They read a group's row, if there are groups.
     results: Vec<Calculation>,
-    /// For each item of `ORDER BY`, whether it has `DESC`.
-    pub(crate) descending: Vec<bool>,
+    pub(crate) order: Vec<SortKey>,
     pub(crate) limit: usize,
+}
+
+/// An item of `ORDER BY`.
+pub(crate) struct SortKey {
+    /// The place among the results.
+    pub index: usize,
+    pub descending: bool,
 }
 
 impl PullQuery {
@@ -48,8 +57,14 @@ impl PullQuery {
         let mut scope = Scope::of(source, query.from.label());
         let items = binder.items(&scope, &query.select)?;
         let mut results: Vec<Expr> = items.iter().map(|item| item.expr.clone()).collect();
-        for order in &query.order_by {
-            results.push(sort_key(&order.expr, &items, &scope)?);
+        let mut order = Vec::new();
+        for key in &query.order_by {
+            check_count(order.len(), &key.expr, "expressions in ORDER BY")?;
+            let index = selected(&key.expr, &items)?.unwrap_or(results.len());
+            if index == results.len() {
+                results.push(scope.resolve(&key.expr)?);
+            }
+            order.push(SortKey { index, descending: key.descending });
         }
         let all = results.iter().chain(&query.filter).chain(&query.group_by).chain(&query.having);
         all.flat_map(Expr::walk).try_for_each(|node| check_node(node, &scope, binder))?;
@@ -80,7 +95,7 @@ impl PullQuery {
             filter,
             grouping,
             results,
-            descending: query.order_by.iter().map(|order| order.descending).collect(),
+            order,
             limit: query.limit.and_then(|limit| limit.try_into().ok()).unwrap_or(usize::MAX),
         })
     }
@@ -136,12 +151,13 @@ impl PullQuery {
     }
 
     pub(crate) fn project(&self, row: &[Value]) -> Row {
-        self.results.iter().map(|result| result.value(row)).collect()
+        let size = &mut RowSize::default();
+        self.results.iter().map(|result| result.value_within(row, size)).collect()
     }
 
     /// Whether the first row of the answer depends on the last row of the source.
     pub(crate) fn needs_all_rows(&self) -> bool {
-        self.limit > 0 && (self.grouping.is_some() || !self.descending.is_empty())
+        self.limit > 0 && (self.grouping.is_some() || !self.order.is_empty())
     }
 }
 
@@ -215,17 +231,24 @@ fn check_node(node: &Expr, scope: &Scope, binder: &Binder) -> Result<(), SqlErro
     })
 }
 
-/// An item of `ORDER BY` is the name or the number of a selected column, or else an expression.
-fn sort_key(expr: &Expr, items: &[Item], scope: &Scope) -> Result<Expr, SqlError> {
-    let item = match &expr.kind {
-        ExprKind::Column { source: None, name } => items.iter().find(|item| item.name == *name),
+/// Refuses `next` if a list has its most expressions already.
+pub(crate) fn check_count(count: usize, next: &Expr, what: &str) -> Result<(), SqlError> {
+    if count >= EXPRESSIONS_MAX {
+        return Err(next.error(format!("a query can have at most {EXPRESSIONS_MAX} {what}")));
+    }
+    Ok(())
+}
+
+/// The index of the selected column whose name or number an item of `ORDER BY` is.
+fn selected(expr: &Expr, items: &[Item]) -> Result<Option<usize>, SqlError> {
+    Ok(match &expr.kind {
+        ExprKind::Column { source: None, name } => items.iter().position(|item| item.name == *name),
         ExprKind::Literal(Literal::Integer(number)) => {
-            let item = usize::try_from(*number).ok().and_then(|it| items.get(it.checked_sub(1)?));
             let count = items.len();
+            let number = usize::try_from(*number).ok().filter(|it| (1..=count).contains(it));
             let wrong = || format!("ORDER BY expects the number of a column, from 1 to {count}");
-            Some(item.ok_or_else(|| expr.error(wrong()))?)
+            Some(number.ok_or_else(|| expr.error(wrong()))? - 1)
         }
         _ => None,
-    };
-    item.map_or_else(|| scope.resolve(expr), |item| Ok(item.expr.clone()))
+    })
 }

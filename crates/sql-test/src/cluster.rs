@@ -147,6 +147,11 @@ impl Cluster {
 
     pub fn delete_topic(&mut self, topic: &str) {
         self.topics.remove(topic);
+        for part in [Part::Key, Part::Value] {
+            if self.formats.get(topic).is_some_and(|it| it.format(part).format.has_registry()) {
+                self.registry.remove(&part.subject(topic));
+            }
+        }
         // The queries keep their positions in the log.
         self.log.iter_mut().filter(|it| it.topic == topic).for_each(|it| it.topic.clear());
     }

@@ -70,7 +70,6 @@ fn compare(
     Err(format!("expected {}, but found {}", show(expected), short(actual)))
 }
 
-/// The bytes of a windowed key end with the start. A session has its end before that.
 fn split_window(
     key: Option<&Bytes>,
     source: &Source,
@@ -78,18 +77,10 @@ fn split_window(
     let (Some(key), Some(windowing)) = (key, source.window) else {
         return Ok((key.cloned(), None));
     };
-    let mut key = key.clone();
-    let mut pop = || {
-        let time = key.last_chunk().copied().ok_or("its key has no window")?;
-        key.truncate(key.len() - 8);
-        Ok::<_, String>(i64::from_be_bytes(time))
-    };
-    let start = pop()?;
-    let window = match windowing.size_ms() {
-        Some(size) => Window { start, end: start.saturating_add(size), is_session: false },
-        None => Window { start, end: pop()?, is_session: true },
-    };
-    Ok((Some(key), Some(window)))
+    let mut rest = &key[..];
+    let (start, end) = windowing.take_from(&mut rest).ok_or("its key has no window")?;
+    let is_session = windowing.size_ms().is_none();
+    Ok((Some(key.slice_ref(rest)), Some(Window { start, end, is_session })))
 }
 
 fn type_of(source: &Source, part: Part) -> SqlType {

@@ -3,12 +3,12 @@
 use crate::Stop;
 use crate::cluster::Running;
 use crate::session::Session;
-use headwater_sql_expr::compare;
+use headwater_sql_expr::compare_rows;
 use headwater_sql_formats::Part;
 use headwater_sql_plan::{Binder, Push, PushRow, SourceReader};
 use headwater_sql_query::{Access, Ending, PullQuery, Row, push_id_prefix};
 use headwater_sql_syntax::{Column, Query};
-use std::cmp::Ordering;
+
 use std::sync::{Arc, mpsc};
 
 /// The whole answer of a query.
@@ -99,10 +99,8 @@ impl Session<'_> {
             rows.extend(row.map_err(|error| error.to_string())?);
         }
         let keys_count = pull.source().part(Part::Key).len();
-        rows.sort_by(|a, b| {
-            let mut orders = a.iter().zip(b).take(keys_count).map(|(a, b)| compare(a, b));
-            orders.find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
-        });
+        let key: fn(&Row, usize) -> &[_] = |row, count| row.get(..count).unwrap_or(row);
+        rows.sort_by(|a, b| compare_rows(key(a, keys_count), key(b, keys_count)));
         Ok(rows)
     }
 }

@@ -6,6 +6,8 @@ mod lambda;
 mod operators;
 mod unify;
 
+use std::cell::Cell;
+
 use headwater_formats::limits::VALUE_DEPTH_MAX;
 use headwater_formats::{Decimal, Value};
 use headwater_sql_syntax::{Column, Expr, ExprKind, Literal, SqlError, SqlType};
@@ -15,9 +17,9 @@ pub(crate) use calls::bind_call;
 pub(crate) use lambda::register as register_lambdas;
 pub(crate) use operators::comparison_type;
 
-use crate::bounds::{FOLD_WORK_MAX, TYPE_PARTS_MAX, WORK_MAX};
+use crate::bounds::{FOLD_WORK_MAX, PART_BYTES, STATEMENT_PARTS_MAX, TYPE_PARTS_MAX, WORK_MAX};
 use crate::eval::Node;
-use crate::{Functions, types};
+use crate::{Functions, types, weight};
 
 /// The meaning of the names in an expression.
 pub trait Scope {
@@ -32,6 +34,12 @@ pub trait Scope {
 
     /// A property of the statement, such as `ksql.functions.collect_list.limit`.
     fn setting(&self, _name: &str) -> Option<String> {
+        None
+    }
+
+    /// A counter that all expressions of one statement share. The binder adds the size of their types
+    /// and constants to it, and refuses a statement that would take too much memory.
+    fn statement_size(&self) -> Option<&Cell<usize>> {
         None
     }
 }
@@ -101,7 +109,10 @@ impl<'a> Binder<'a> {
             // A constructor is as large as its parts, which it replaces.
             let collects = matches!(bound.node, Node::Array(_) | Node::Map(_) | Node::Struct(_));
             bound.fold(if collects { WORK_MAX } else { FOLD_WORK_MAX });
-            self.varying += usize::from(bound.as_constant().is_none());
+            match bound.as_constant() {
+                Some(value) => self.count(weight(value) / PART_BYTES)?,
+                None => self.varying += 1,
+            }
         }
         Ok(bound)
     }
@@ -109,8 +120,19 @@ impl<'a> Binder<'a> {
     /// Counts copies of a type against the bounds on types.
     fn count_parts(&mut self, ty: &SqlType, copies: usize) -> Result<(), SqlError> {
         let (parts, depth) = types::parts_and_depth(ty);
-        self.type_parts = self.type_parts.saturating_add(parts.saturating_mul(copies));
-        if self.type_parts > TYPE_PARTS_MAX || depth > VALUE_DEPTH_MAX {
+        if depth > VALUE_DEPTH_MAX {
+            return Err(too_large());
+        }
+        self.count(parts.saturating_mul(copies))
+    }
+
+    fn count(&mut self, parts: usize) -> Result<(), SqlError> {
+        self.type_parts = self.type_parts.saturating_add(parts);
+        let in_statement = self.scope.statement_size().map_or(0, |size| {
+            size.set(size.get().saturating_add(parts));
+            size.get()
+        });
+        if self.type_parts > TYPE_PARTS_MAX || in_statement > STATEMENT_PARTS_MAX {
             return Err(too_large());
         }
         Ok(())
@@ -258,5 +280,5 @@ fn untyped_null(expr: &Expr) -> SqlError {
 }
 
 fn too_large() -> SqlError {
-    SqlError::new("The types in this expression are too large.")
+    SqlError::new("The types or the constants of this statement are too large.")
 }

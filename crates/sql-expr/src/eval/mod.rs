@@ -8,6 +8,7 @@ mod operators;
 
 use std::borrow::Cow;
 use std::cell::Cell;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use headwater_formats::Value;
@@ -324,6 +325,9 @@ impl Arguments {
             }
             env.read(value)?;
         }
-        body(Args(values)).map(Some).map_err(|error| error.in_function(&self.function))
+        // A program's own function may panic. The caller can be a query, a request or the planner.
+        let result = catch_unwind(AssertUnwindSafe(|| body(Args(values))));
+        let result = result.unwrap_or_else(|_| Err("the function panicked".into()));
+        result.map(Some).map_err(|error| error.in_function(&self.function))
     }
 }

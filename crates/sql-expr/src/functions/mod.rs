@@ -53,16 +53,6 @@ impl Functions {
         })
     }
 
-    /// Adds another name for a function, with the signatures that it has now.
-    pub fn alias(&mut self, alias: &str, name: &str) {
-        let original = self.get(name).cloned();
-        let function = self.define(alias, Category::Other, "");
-        match original {
-            Some(original) => *function = Function { name: function.name.clone(), ..original },
-            None => function.mistake = Some(format!("there is no function {name}")),
-        }
-    }
-
     /// Checks the definitions. A statement cannot call a function that has a mistake.
     ///
     /// # Errors

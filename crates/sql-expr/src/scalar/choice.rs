@@ -1,7 +1,7 @@
 //! Functions that return one of their arguments.
 
 use super::{Result, count};
-use crate::types::common;
+use crate::types::{common, is_time};
 use crate::{Args, Call, Category, Functions, Scalar, cast, compare, equal};
 use headwater_formats::Value;
 use headwater_sql_syntax::SqlType;
@@ -49,7 +49,7 @@ pub(super) fn extreme<'a>(values: impl Iterator<Item = &'a Value>, wanted: Order
 /// Texts may stand among dates, times or timestamps, as they may in a comparison.
 fn among(call: &mut Call<'_>, wanted: Ordering) -> Result<Scalar> {
     let types: Vec<_> = (0..call.len()).map(|index| call.ty(index).cloned()).collect();
-    let is_time = |it: &SqlType| matches!(it, SqlType::Date | SqlType::Time | SqlType::Timestamp);
+
     let has_time = types.iter().flatten().any(is_time);
     let mut deciding = types.iter().flatten().filter(|it| !has_time || **it != SqlType::String);
     let first = deciding.next().cloned();

@@ -33,7 +33,7 @@ fn own() -> Functions {
         call.returns(SqlType::Decimal { precision: 9, scale: scale as u32 });
         Ok(Scalar::new(|args| Ok(headwater_formats::Decimal::new(0, args.int(0)?)?.into())))
     });
-    functions.alias("broad", "wide");
+    functions.define("FRAIL", Category::Other, "").scalar("(INT) -> INT", |_| panic!("a bug"));
     functions
 }
 
@@ -47,7 +47,9 @@ fn a_call_takes_the_signature_with_the_least_widening() {
          which(city) ==> STRING STRING, [INT]
          which(city, 1) ==> STRING STRING, [INT]
          which(city, miles) ==> refused: WHICH does not take (STRING, BIGINT). Expected WHICH(T)
-         broad(seats) ==> DOUBLE 7.0
+         wide(seats) ==> DOUBLE 7.0
+         frail(seats) ==> failed: FRAIL: the function panicked
+         frail(1) ==> failed: FRAIL: the function panicked
          wide(no_int) ==> DOUBLE null
          wide(NULL) ==> DOUBLE null
          exact(seats) ==> DECIMAL(10, 0) 7

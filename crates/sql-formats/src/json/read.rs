@@ -1,12 +1,11 @@
-//! Reads JSON straight into a row, without a tree. A string without escapes shares the buffer.
+//! Reads JSON straight into a row, without a tree. A row does not refer to the record.
 //!
 //! A key fills the field of the same name, or else the field with its name in upper case.
 
 use super::{Dialect, time};
 use crate::convert::without_repeated_keys;
 use crate::scalar::{self, Outcome, mismatch};
-use bytes::Bytes;
-use bytestring::ByteString;
+
 use headwater_formats::json::compact;
 use headwater_formats::json::scan::{Scanner, Token, not_utf8};
 use headwater_formats::limits::{JSON_FILLED_BASE_MAX, JSON_FILLED_PER_BYTE_MAX};
@@ -27,6 +26,8 @@ enum Root {
 
 enum Node {
     Scalar(SqlType),
+    /// A text that no one reads. It becomes null.
+    Skipped,
     Array(Box<Node>),
     /// The type of the keys, and the fields `KEY` and `VALUE` of an entry.
     Map(SqlType, Fields),
@@ -52,12 +53,21 @@ impl JsonReader {
         Self { root: Root::Bare(Node::new(ty)), dialect }
     }
 
+    /// Leaves the texts of these columns null. Any JSON fits a text, so the same records pass.
+    pub fn skip_texts(&mut self, is_unused: &dyn Fn(usize) -> bool) {
+        let Root::Columns(fields) = &mut self.root else { return };
+        for (index, (_, node)) in fields.list.iter_mut().enumerate() {
+            if matches!(node, Node::Scalar(SqlType::String)) && is_unused(index) {
+                *node = Node::Skipped;
+            }
+        }
+    }
+
     /// Appends the values, unless the JSON is `null`. After an error the caller must cut `row`.
-    pub fn read(&self, json: &Bytes, row: &mut Vec<Value>) -> Outcome<bool> {
-        let text = ByteString::try_from(json.clone()).map_err(|error| not_utf8(&error))?;
+    pub fn read(&self, json: &[u8], row: &mut Vec<Value>) -> Outcome<bool> {
+        let text = str::from_utf8(json).map_err(|error| not_utf8(&error))?;
         let mut reading = Reading {
-            text: &text,
-            scanner: Scanner::new(&text),
+            scanner: Scanner::new(text),
             dialect: self.dialect,
             slots_left: JSON_FILLED_BASE_MAX
                 .saturating_add(text.len().saturating_mul(JSON_FILLED_PER_BYTE_MAX)),
@@ -131,7 +141,6 @@ impl Fields {
 }
 
 struct Reading<'a> {
-    text: &'a ByteString,
     scanner: Scanner<'a>,
     dialect: Dialect,
     /// The fields that structs may still take. A missing field takes memory and no byte.
@@ -169,6 +178,7 @@ impl<'a> Reading<'a> {
         match (node, self.scanner.peek()?) {
             (_, Token::Null) => self.scanner.null().map(|()| Value::Null),
             (Node::Scalar(ty), token) => self.scalar(ty, token, depth),
+            (Node::Skipped, _) => self.scanner.skip(depth).map(|_| Value::Null),
             (_, token) => self.nested(node, token, depth),
         }
     }
@@ -194,7 +204,7 @@ impl<'a> Reading<'a> {
                     self.member(key, entry, depth + 1).map(|entry| entries.push(entry))
                 }
                 Node::Map(_, entry) => self.entry(entry, depth + 1).map(|it| entries.push(it)),
-                Node::Scalar(_) | Node::Struct(_) => Ok(()),
+                Node::Scalar(_) | Node::Skipped | Node::Struct(_) => Ok(()),
             };
             read.map_err(|error| error.at_index(index))?;
             more = self.scanner.more(close)?;
@@ -238,10 +248,7 @@ impl<'a> Reading<'a> {
                 compact(self.scanner.skip(depth)?.as_bytes(), &mut text)?;
                 String::from_utf8(text).map(Value::from).map_err(FormatError::data)
             }
-            (SqlType::String, _) => {
-                let text = self.scanner.skip(depth)?;
-                Ok(Value::String(self.text.slice_ref(text)))
-            }
+            (SqlType::String, _) => self.scanner.skip(depth).map(Value::from),
             (SqlType::Boolean | SqlType::Bytes, _) => Err(mismatch(ty, token.name())),
             (SqlType::Double | SqlType::Decimal { .. }, Token::Number) => {
                 scalar::parse(self.scanner.number()?, ty)
@@ -257,8 +264,7 @@ impl<'a> Reading<'a> {
     #[inline]
     fn text_as(&self, text: Cow<'a, str>, ty: &SqlType) -> Outcome<Value> {
         match (ty, text) {
-            (SqlType::String, Cow::Borrowed(text)) => Ok(Value::String(self.text.slice_ref(text))),
-            (SqlType::String, Cow::Owned(text)) => Ok(text.into()),
+            (SqlType::String, text) => Ok(Value::from(&*text)),
             (_, text) => match (self.dialect == Dialect::Rest).then(|| time::parse(&text, ty)) {
                 Some(Some(time)) => Ok(time),
                 _ => scalar::parse(&text, ty),

@@ -1,10 +1,9 @@
 //! JSON in records and in the REST API.
 
 use crate::{Topic, columns, decimal};
-use bytes::Bytes;
 use headwater_formats::Value::{self, Array, Map, Null, Struct};
 use headwater_sql_formats::{Format, rest};
-use headwater_sql_syntax::SqlType;
+use headwater_sql_syntax::{Column, SqlType};
 
 fn topic(columns: &str) -> Topic {
     Topic::values(Format::Json, columns)
@@ -71,11 +70,14 @@ fn deep_and_wasteful_records_are_refused() {
 }
 
 #[test]
-fn a_string_shares_the_buffer_of_its_record() {
-    let (trips, record, mut row) =
-        (topic("city STRING"), Bytes::from(r#"{"city":"Kiel"}"#), vec![]);
-    trips.layout().reader(&trips.registry).unwrap().read(&record, &mut row).unwrap();
-    assert_eq!(row[0].as_str().unwrap().as_ptr(), record[9..].as_ptr());
+fn an_ignored_column_must_still_fit() {
+    let (trips, mut row) = (topic("city STRING, note STRING, km INT"), vec![]);
+    let mut reader = trips.layout().reader(&trips.registry).unwrap();
+    reader.ignore(&|index| index > 0);
+    reader.read(br#"{"city":"Kiel","note":[1],"km":2}"#, &mut row).unwrap();
+    assert_eq!(row, ["Kiel".into(), Null, 2.into()]);
+    assert!(reader.read(br#"{"km":"far"}"#, &mut row).is_err());
+    assert!(reader.read(br#"{"note":"\x"}"#, &mut row).is_err());
 }
 
 #[test]
@@ -122,13 +124,18 @@ fn the_rest_api_spells_times_as_text_in_both_directions() {
         r#""aGk=",{"4":"Infinity"}]"#
     );
     assert_eq!(String::from_utf8(out).unwrap(), expected);
-    for (value, column) in row.iter().zip(&columns) {
+    let read = |json: &[u8], column: &Column| {
+        let object = format!(r#"{{"{}":{}}}"#, column.name, str::from_utf8(json).unwrap());
+        rest::ObjectReader::new(std::slice::from_ref(column)).read(&object.into()).unwrap()
+    };
+    for (value, column) in row.chunks(1).zip(columns.chunks(1)) {
         let mut json = Vec::new();
-        rest::write_value(value, &column.ty, &mut json).unwrap();
-        assert_eq!(&rest::read_value(&json, &column.ty).unwrap(), value);
+        rest::write_row(value, column, &mut json).unwrap();
+        assert_eq!(read(&json[1..json.len() - 1], &column[0]), value);
     }
-    let with_offset = rest::read_value(br#""1970-01-01T01:00:01+01:00""#, &SqlType::Timestamp);
-    assert_eq!(with_offset, Ok(Value::Timestamp(1000)));
+    let with_offset =
+        read(br#""1970-01-01T01:00:01+01:00""#, &Column::value("AT", SqlType::Timestamp));
+    assert_eq!(with_offset, [Value::Timestamp(1000)]);
 }
 
 #[test]

@@ -53,7 +53,7 @@ impl Topic {
     fn read(&self, bytes: impl AsRef<[u8]>) -> Result<Option<Vec<Value>>, Error> {
         let mut row = vec![Value::from("before")];
         let reader = self.layout().reader(&self.registry)?;
-        let outcome = reader.read(&Bytes::copy_from_slice(bytes.as_ref()), &mut row);
+        let outcome = reader.read(bytes.as_ref(), &mut row);
         assert_eq!(row.len(), 1 + if outcome == Ok(true) { self.columns.len() } else { 0 });
         Ok(outcome?.then(|| row.split_off(1)))
     }

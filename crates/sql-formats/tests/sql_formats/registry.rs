@@ -126,8 +126,8 @@ fn the_indexes_of_a_record_choose_the_protobuf_message() {
     let trips = Topic::values(Format::Protobuf, "name STRING, seats INT");
     trips.add_schema(SchemaType::Protobuf, TWO_MESSAGES);
     let (reader, mut row) = (trips.layout().reader(&trips.registry).unwrap(), Vec::new());
-    reader.read(&b"\0\0\0\0\x01\0\x0a\x02Jo"[..].into(), &mut row).unwrap();
-    reader.read(&b"\0\0\0\0\x01\x02\x02\x08\x04"[..].into(), &mut row).unwrap();
+    reader.read(b"\0\0\0\0\x01\0\x0a\x02Jo", &mut row).unwrap();
+    reader.read(b"\0\0\0\0\x01\x02\x02\x08\x04", &mut row).unwrap();
     assert_eq!(row, ["Jo".into(), Null, Null, 4.into()]);
 }
 

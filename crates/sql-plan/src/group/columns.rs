@@ -8,10 +8,11 @@ use super::state::Aggregates;
 use crate::data::{Key, Row};
 use crate::relation::{Context, Relation};
 use crate::scope::BOUNDS;
-use crate::{Calculation, Field, FieldKind, Item, Scope, Settings};
+use crate::{Binder, Calculation, Field, FieldKind, Item, RowSize, Scope};
 use headwater_formats::Value;
 use headwater_sql_expr::{FunctionKind, bind_aggregate};
 use headwater_sql_syntax::{Expr, ExprKind, Literal, Query, SourceKind, SqlError, SqlType};
+use std::cell::Cell;
 
 /// Planning compares each expression with all keys and aggregates, and a state holds them all.
 const FIELDS_MAX: usize = 1_000;
@@ -36,10 +37,14 @@ pub(super) struct Grouping {
 
 impl Grouping {
     /// Gives the row's key and the fields for the aggregates. A key with a NULL has no group.
-    pub fn split(&self, Row(mut row): Row) -> Option<(Key, Row)> {
-        let key =
-            self.keys.iter().map(|key| Some(key.value(&row)).filter(|value| !value.is_null()));
-        let key = Key::new(key.collect::<Option<_>>()?);
+    ///
+    /// The new key reuses the memory of `old`.
+    pub fn split(&self, old: Key, Row(mut row): Row) -> Option<(Key, Row)> {
+        let (mut key, size) = (Key::new(old.values), &mut RowSize::default());
+        key.values.clear();
+        for calculation in &self.keys {
+            key.values.push(Some(calculation.value_within(&row, size)).filter(|it| !it.is_null())?);
+        }
         let take = |field: &usize| row.get_mut(*field).map_or(Value::Null, std::mem::take);
         Some((key, Row(self.arguments.iter().map(take).collect())))
     }
@@ -64,7 +69,7 @@ impl Columns {
             result.add(expr, key.ty());
             keys.push(key);
         }
-        let arguments = Arguments::of(&calls, &input.scope, cx.settings)?;
+        let arguments = Arguments::of(&calls, &input.scope, &cx.binder)?;
         let mut aggregates = Aggregates(Vec::new());
         for call in &calls {
             let bound = bind_aggregate(call, &arguments, &cx.binder.functions)?;
@@ -253,11 +258,11 @@ struct Arguments<'a> {
     /// The place of each value in the input's row.
     fields: Vec<usize>,
     input: &'a Scope,
-    settings: &'a Settings,
+    binder: &'a Binder,
 }
 
 impl<'a> Arguments<'a> {
-    fn of(calls: &[Expr], input: &'a Scope, settings: &'a Settings) -> Result<Self, SqlError> {
+    fn of(calls: &[Expr], input: &'a Scope, binder: &'a Binder) -> Result<Self, SqlError> {
         let mut fields = Vec::new();
         for part in calls.iter().flat_map(Expr::walk) {
             if let ExprKind::Column { .. } = part.kind {
@@ -266,7 +271,7 @@ impl<'a> Arguments<'a> {
         }
         fields.sort_unstable();
         fields.dedup();
-        Ok(Self { fields, input, settings })
+        Ok(Self { fields, input, binder })
     }
 }
 
@@ -279,6 +284,10 @@ impl headwater_sql_expr::Scope for Arguments<'_> {
     }
 
     fn setting(&self, name: &str) -> Option<String> {
-        self.settings.get(name).map(str::to_owned)
+        self.binder.settings.get(name).map(str::to_owned)
+    }
+
+    fn statement_size(&self) -> Option<&Cell<usize>> {
+        Some(&self.binder.statement_size)
     }
 }

@@ -82,7 +82,7 @@ fn of_stream(
     shape: Shape,
     end: &End<'_>,
 ) -> Rows {
-    let rows = rows.flat_map(move |_, row| grouping.split(row?));
+    let rows = rows.flat_map(move |key, row| grouping.split(key, row?));
     let groups =
         if stays { rows.assume_partitioned() } else { rows.repartition(GROUPS) }.group_by_key();
     let (first, merger, store) = (aggregates.clone(), aggregates.clone(), end.cx.store(GROUPS));
@@ -107,7 +107,7 @@ fn of_table(rows: &Rows, grouping: Grouping, aggregates: Arc<Aggregates>, end: &
     // The store keeps each row's group. A second calculation could name another, as RANDOM() would.
     let keys_count = grouping.keys.len();
     let members = rows.map_values(move |row| {
-        let (key, mut row) = grouping.split(row?)?;
+        let (key, mut row) = grouping.split(Key::default(), row?)?;
         row.0.extend(key.values);
         Some(row)
     });

@@ -4,10 +4,10 @@
 //! SELECT and HAVING. A result has the key's values, the aggregates, and the bounds of the window.
 
 use crate::Calculation;
-use crate::binder::Reporter;
+use crate::binder::{Reporter, RowSize};
 use crate::data::{Key, Row};
 use headwater_formats::Value;
-use headwater_sql_expr::{BoundAggregate, EvalError};
+use headwater_sql_expr::{BoundAggregate, EvalError, weight};
 use std::sync::Arc;
 
 /// The aggregates of a query. If one fails, it keeps its state, and the log gets a line.
@@ -39,8 +39,12 @@ impl Aggregates {
         mut state: Row,
         mut change: impl FnMut(&BoundAggregate, &mut Value) -> Result<(), EvalError>,
     ) -> Row {
+        let mut size = RowSize::default();
         for ((call, reporter), state) in self.0.iter().zip(&mut state.0) {
             change(call, state).unwrap_or_else(|error| reporter.failed(&error));
+            if !size.add(weight(state), reporter) {
+                break;
+            }
         }
         state
     }

@@ -3,16 +3,13 @@
 
 use super::{is_call, keep};
 use crate::Item;
-use crate::binder::Reporter;
+use crate::binder::{ROW_BYTES_MAX, Reporter, RowSize};
 use crate::data::{Row, encode};
 use crate::relation::{Context, Relation};
 use crate::source::{COLUMNS_MAX, too_many_columns};
 use headwater_formats::Value;
-use headwater_sql_expr::{BoundTable, FunctionKind, bind_table};
+use headwater_sql_expr::{BoundTable, FunctionKind, bind_table, weight};
 use headwater_sql_syntax::{Expr, SqlError};
-
-/// The results of one row wait in memory, so the copies of its columns have at most so many bytes.
-const COPIED_BYTES_MAX: usize = 128 << 20;
 
 /// Appends a field for each call, and replaces the calls in the items.
 pub(super) fn explode(
@@ -52,16 +49,25 @@ fn results(
     calls: &[(BoundTable, Reporter)],
     used: &[bool],
 ) -> impl Iterator<Item = Option<Row>> + use<> {
-    let mut lists = Vec::from_iter(calls.iter().map(|(call, reporter)| {
-        call.eval(&row.0).unwrap_or_else(|error| reporter.failed(&error)).into_iter()
-    }));
+    let mut size = RowSize::default();
+    let mut lists = Vec::with_capacity(calls.len());
+    for (call, reporter) in calls {
+        let list: Vec<Value> = call.eval(&row.0).unwrap_or_else(|error| reporter.failed(&error));
+        let fits = size.add(list.iter().map(weight).sum(), reporter);
+        if !fits {
+            lists.clear();
+            break;
+        }
+        lists.push(list.into_iter());
+    }
     let mut count = lists.iter().map(ExactSizeIterator::len).max().unwrap_or(0);
     let Row(row) = keep(row, used);
+    // The results wait in memory, each with a copy of the columns.
     if let Some((_, reporter)) = calls.first()
         && count > 1
-        && count.saturating_mul(encode(&row).len()) > COPIED_BYTES_MAX
+        && count.saturating_mul(encode(&row).len()) > ROW_BYTES_MAX
     {
-        let reason = format!("{count} copies of the row exceed {COPIED_BYTES_MAX} bytes");
+        let reason = format!("{count} copies of the row exceed {ROW_BYTES_MAX} bytes");
         count = reporter.failed(&reason);
     }
     (0..count).map(move |_| {

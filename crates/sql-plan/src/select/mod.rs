@@ -14,7 +14,7 @@ use crate::data::Row;
 use crate::items::Shape;
 use crate::relation::{Context, Input, Relation};
 use crate::source::COLUMNS_MAX;
-use crate::{FieldKind, Scope, Source, SourceReader, group, join};
+use crate::{FieldKind, Scope, Source, group, join, read};
 use headwater_formats::Value;
 use headwater_sql_expr::{FunctionKind, Functions};
 use headwater_sql_syntax::{self as ast, Emit, Expr, ExprKind, SelectItem, SourceKind, SqlError};
@@ -122,17 +122,18 @@ impl Select<'_> {
                     "the query reads the topic '{topic}' twice: copy one side to another topic"
                 )));
             }
+            let scope = Scope::of(source, &label);
+            let used = self.read_fields(cx, &scope);
             let mut relation = Relation {
-                rows: SourceReader::new(source, cx.runtime, cx.settings)?.add_to(topology),
+                rows: read::rows(cx, source, &used, topology)?,
                 kind: source.kind,
-                scope: Scope::of(source, &label),
+                scope,
                 keys: (0..source.keys_count()).map(|index| vec![index]).collect(),
                 key_format: source.key_format.clone(),
                 window: source.window,
                 store: None,
             };
             if !self.query.joins.is_empty() {
-                let used = used_fields(self.query, &relation.scope);
                 relation.rows = relation.rows.map_values(move |row| Some(keep(row?, &used)));
             }
             let partitions = self.partitions.get(topic).copied().unwrap_or(1);
@@ -142,6 +143,27 @@ impl Select<'_> {
             Ok([only]) => Ok(only.relation),
             Err(inputs) => join::join(cx, inputs, self.query),
         }
+    }
+
+    /// For each field of a source, whether a row must hold it. If a lasting query only selects a key
+    /// column, its sink takes the value from the key.
+    fn read_fields(self, cx: &Context<'_>, scope: &Scope) -> Vec<bool> {
+        let (query, mut used) = (self.query, used_fields(self.query, scope));
+        if cx.is_lasting
+            && query.joins.is_empty()
+            && query.group_by.is_empty()
+            && query.partition_by.is_empty()
+        {
+            let calculated = query.select.iter().filter_map(|item| match item {
+                SelectItem::Expr { expr: Expr { kind: ExprKind::Column { .. }, .. }, .. } => None,
+                item => expression(item),
+            });
+            let names = column_names(calculated.chain(&query.filter));
+            for (field, used) in scope.fields.iter().zip(&mut used) {
+                *used &= field.kind != FieldKind::Key || names.contains(&field.name);
+            }
+        }
+        used
     }
 }
 
@@ -166,9 +188,7 @@ fn keep(mut row: Row, used: &[bool]) -> Row {
 
 /// For each field of a source, whether the query may read it.
 pub(crate) fn used_fields(query: &ast::Query, scope: &Scope) -> Vec<bool> {
-    let names = BTreeSet::from_iter(expressions(query).flat_map(Expr::walk).filter_map(|node| {
-        if let ExprKind::Column { name, .. } = &node.kind { Some(name) } else { None }
-    }));
+    let names = column_names(expressions(query));
     let has_star = query.select.iter().any(|item| matches!(item, SelectItem::All(_)));
     let used = scope.fields.iter().map(|field| match field.kind {
         FieldKind::Key | FieldKind::Bound => true,
@@ -178,13 +198,26 @@ pub(crate) fn used_fields(query: &ast::Query, scope: &Scope) -> Vec<bool> {
     used.collect()
 }
 
-/// The expressions of all clauses, those of `SELECT` first.
-pub(crate) fn expressions(query: &ast::Query) -> impl Iterator<Item = &Expr> {
-    let items = query.select.iter().filter_map(|item| match item {
+fn column_names<'a>(exprs: impl Iterator<Item = &'a Expr>) -> BTreeSet<&'a String> {
+    let name = |node: &'a Expr| {
+        if let ExprKind::Column { name, .. } = &node.kind { Some(name) } else { None }
+    };
+    exprs.flat_map(Expr::walk).filter_map(name).collect()
+}
+
+fn expression(item: &SelectItem) -> Option<&Expr> {
+    match item {
         SelectItem::All(_) => None,
         SelectItem::Fields(expr) | SelectItem::Expr { expr, .. } => Some(expr),
-    });
-    items
+    }
+}
+
+/// The expressions of all clauses, those of `SELECT` first.
+pub(crate) fn expressions(query: &ast::Query) -> impl Iterator<Item = &Expr> {
+    query
+        .select
+        .iter()
+        .filter_map(expression)
         .chain(query.joins.iter().map(|join| &join.on))
         .chain(&query.filter)
         .chain(&query.group_by)

@@ -3,7 +3,7 @@
 use crate::data::{Key, Row};
 use crate::relation::{Context, Relation};
 use crate::source::{COLUMNS_MAX, too_many_columns};
-use crate::{Calculation, Item};
+use crate::{Calculation, Item, RowSize};
 use headwater_formats::Value;
 use headwater_sql_syntax::{self as ast, Expr, ExprKind, Literal, SourceKind, SqlError};
 
@@ -63,22 +63,23 @@ pub(super) fn partition(
     }
     relation.keys = (width..scope.fields.len()).map(|field| vec![field]).collect();
     relation.window = None;
-    relation.rows = relation.rows.map(move |key, row| match row {
-        Some(Row(mut row)) => {
-            let values = Vec::from_iter(parts.iter().map(|part| part.calculation.value(&row)));
+    relation.rows = relation.rows.map(move |key, row| {
+        let size = &mut RowSize::default();
+        if let Some(Row(mut row)) = row {
+            let values =
+                Vec::from_iter(parts.iter().map(|it| it.calculation.value_within(&row, size)));
             row.extend_from_slice(&values);
-            (Key::new(values), Some(Row(row)))
+            return (Key::new(values), Some(Row(row)));
         }
-        None => {
-            let mut row = vec![Value::Null; width];
-            for (field, value) in old_keys.iter().zip(key.values) {
-                if let Some(place) = row.get_mut(*field) {
-                    *place = value;
-                }
+        let mut row = vec![Value::Null; width];
+        for (field, value) in old_keys.iter().zip(key.values) {
+            if let Some(place) = row.get_mut(*field) {
+                *place = value;
             }
-            let value = |it: &Part| (!it.needs_value).then(|| it.calculation.value(&row)).into();
-            (Key::new(parts.iter().map(value).collect()), None)
         }
+        let value =
+            |it: &Part| (!it.needs_value).then(|| it.calculation.value_within(&row, size)).into();
+        (Key::new(parts.iter().map(value).collect()), None)
     });
     Ok(())
 }

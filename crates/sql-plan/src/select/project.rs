@@ -3,9 +3,11 @@
 use crate::data::{Row, Rows, decode, encode_key};
 use crate::relation::{Context, Relation, Stored};
 use crate::settings::OPTIONAL_KEYS;
-use crate::{Calculation, FieldKind, Item};
+use crate::{Calculation, FieldKind, Item, RowSize};
+use headwater_formats::Value;
 use headwater_sql_expr::constant_as;
 use headwater_sql_syntax::{self as ast, Column, ExprKind, Literal, SourceKind, SqlError, SqlType};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The store for the rows of a table that no aggregation holds.
@@ -114,13 +116,12 @@ impl Selected {
     pub fn project(&self, cx: &Context<'_>) -> Result<Projection, SqlError> {
         let relation = &self.relation;
         let calculations = self.items.iter().map(|it| cx.binder.bind(&relation.scope, &it.expr));
-        let calculations: Arc<[Calculation]> = calculations.collect::<Result<_, _>>()?;
-        let columns = self.items.iter().zip(calculations.iter());
+        let calculations: Vec<Calculation> = calculations.collect::<Result<_, _>>()?;
+        let columns = self.items.iter().zip(&calculations);
         let columns =
             columns.map(|(item, it)| Column::value(&item.name, it.ty().clone())).collect();
-        let project = move |row: Option<Row>| {
-            row.map(|Row(row)| Row(calculations.iter().map(|it| it.value(&row)).collect()))
-        };
+        let outputs = Arc::new(Outputs::new(calculations));
+        let project = move |row: Option<Row>| row.map(|row| outputs.of(row));
         let mut rows = relation.rows.map_values(project.clone());
         let mut store = None;
         if let Some(groups) = &relation.store {
@@ -142,6 +143,42 @@ impl Selected {
             table = table.filter(|_, _| true);
         }
         table.to_stream().map_values(Option::flatten)
+    }
+}
+
+/// The values of a result. The first item that is only a column takes its value out of the row,
+/// which costs less than a copy.
+struct Outputs(Vec<Output>);
+
+enum Output {
+    Moved(usize),
+    Calculated(Calculation),
+}
+
+impl Outputs {
+    fn new(calculations: Vec<Calculation>) -> Self {
+        let mut moved = BTreeSet::new();
+        let output = |it: Calculation| match it.as_column() {
+            Some(field) if moved.insert(field) => Output::Moved(field),
+            _ => Output::Calculated(it),
+        };
+        Self(calculations.into_iter().map(output).collect())
+    }
+
+    fn of(&self, Row(mut row): Row) -> Row {
+        let size = &mut RowSize::default();
+        let mut values = Vec::from_iter(self.0.iter().map(|output| match output {
+            Output::Calculated(calculation) => calculation.value_within(&row, size),
+            Output::Moved(_) => Value::Null,
+        }));
+        for (output, value) in self.0.iter().zip(&mut values) {
+            if let Output::Moved(field) = output
+                && let Some(field) = row.get_mut(*field)
+            {
+                std::mem::swap(value, field);
+            }
+        }
+        Row(values)
     }
 }
 

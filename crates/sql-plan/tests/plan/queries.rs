@@ -181,3 +181,81 @@ fn a_push_query_skips_a_record_of_a_stream_without_a_value() {
     driver.send("trips", NOTHING, "{}", 1).unwrap();
     assert_eq!(*rows.lock().unwrap(), [PushRow { values: vec![Value::Null], tombstone: false }]);
 }
+
+#[test]
+fn a_small_statement_cannot_grow_without_bound() {
+    let items =
+        |count, item: &dyn Fn(usize) -> String| Vec::from_iter((0..count).map(item)).join(", ");
+    let stream = |select: String| format!("CREATE STREAM s AS SELECT rider, {select} FROM trips");
+    let wide = format!("STRUCT<{}>", items(200, &|n| format!("f{n} STRING")));
+    let doubled = (0..16).fold("ARRAY[km]".to_owned(), |inner, _| {
+        format!("TRANSFORM({inner}, x => STRUCT(a := x, b := x))")
+    });
+    Service::with(&[TRIPS]).refuses(&[
+        (
+            &stream(format!("CAST(STRUCT(f0 := REGEXP_EXTRACT('a', town)) AS {wide})->*")),
+            "too large to repeat",
+        ),
+        (
+            &stream(format!("CAST(STRUCT(f0 := '{}') AS {wide})->*", "x".repeat(9_000))),
+            "too large to repeat",
+        ),
+        (&stream(items(20, &|n| format!("{doubled} IS NULL AS c{n}"))), "statement are too large"),
+    ]);
+}
+
+#[test]
+fn the_values_of_one_row_are_bounded_together() {
+    let mut service = Service::with(&[TRIPS]);
+    let copies = Vec::from_iter((0..200).map(|n| format!("town AS t{n}"))).join(", ");
+    let (mut driver, rows) = service.push(&format!("SELECT {copies} FROM trips"));
+    driver.send("trips", "ada", format!(r#"{{"town":"{}"}}"#, "x".repeat(1 << 20)), 1).unwrap();
+    assert_eq!(rows.lock().unwrap()[0].values.iter().filter(|it| !it.is_null()).count(), 128);
+    assert_eq!(service.problem_kinds(), [ProblemKind::Calculate]);
+
+    let mut driver = service.start("CREATE STREAM s AS SELECT rider, town, LEN(town) AS n, town AS again, UCASE(rider) AS up FROM trips");
+    driver.send("trips", "ada", r#"{"town":"Ulm"}"#, 1).unwrap();
+    assert_eq!(lines(&mut driver, "S"), [r#"ada {"TOWN":"Ulm","N":3,"AGAIN":"Ulm","UP":"ADA"}"#]);
+}
+
+#[test]
+fn a_rounded_number_that_outgrows_its_type_stops_no_query() {
+    let marks = "CREATE STREAM marks (m DECIMAL(2, 1)) WITH (kafka_topic='marks', format='json', partitions=1)";
+    for (create, expected) in [
+        (
+            "STREAM s AS SELECT ROUND(m) AS r, ARRAY[CEIL(m)] AS c FROM marks",
+            &[r#"- {"R":null,"C":[null]}"#, r#"- {"R":1,"C":[2.0]}"#][..],
+        ),
+        (
+            "TABLE s AS SELECT ROUND(m) AS r, COUNT(*) AS n FROM marks GROUP BY ROUND(m)",
+            &[r#"1 {"N":1}"#],
+        ),
+        (
+            "STREAM s AS SELECT CAST(ROUND(m) AS INT) AS r FROM marks",
+            &[r#"- {"R":10}"#, r#"- {"R":1}"#],
+        ),
+    ] {
+        let mut service = Service::with(&[marks]);
+        let mut driver = service.start(&format!("CREATE {create}"));
+        for value in [r#"{"m":9.9}"#, r#"{"m":1.2}"#] {
+            driver.send("marks", NOTHING, value, 1).unwrap();
+        }
+        assert_eq!(lines(&mut driver, "S"), expected);
+        assert_eq!(service.problem_kinds().is_empty(), create.contains("CAST"));
+    }
+}
+
+#[test]
+fn an_expression_can_read_the_key() {
+    let doors = "CREATE STREAM doors (door STRUCT<floor INT> KEY, n INT) WITH (kafka_topic='doors', format='json', partitions=1)";
+    for (rest, value) in [
+        ("door->* FROM doors", r#"{"FLOOR":2}"#),
+        ("door->floor + n AS sum FROM doors", r#"{"SUM":3}"#),
+        ("n FROM doors WHERE door->floor = 2", r#"{"N":1}"#),
+    ] {
+        let mut driver =
+            Service::with(&[doors]).start(&format!("CREATE STREAM s AS SELECT door, {rest}"));
+        driver.send("doors", r#"{"FLOOR":2}"#, r#"{"n":1}"#, 1).unwrap();
+        assert_eq!(lines(&mut driver, "S"), [format!(r#"{{"FLOOR":2}} {value}"#)]);
+    }
+}

@@ -177,3 +177,25 @@ fn each_form_has_its_header_and_its_end() {
     let error = parse(protobuf.error(50_000, "gone"));
     assert_eq!(error.pointer("/errorMessage/message").unwrap(), "gone");
 }
+
+#[test]
+fn a_sort_key_is_the_selected_value_itself() {
+    let query = plan_with("SELECT UUID() AS id FROM sales ORDER BY id;", "").unwrap();
+    let (mut scan, mut merge) = (query.scan(), query.merge());
+    for _ in 0..30 {
+        merge.push(scan.push(&row("Ulm", 1, None)).unwrap()).unwrap();
+    }
+    let (rows, _) = merge.finish().unwrap();
+    assert!(rows.is_sorted_by_key(|row| row.first().and_then(Value::as_str)));
+}
+
+#[test]
+fn the_lists_of_a_query_are_bounded() {
+    for (clause, item, between) in
+        [("ORDER BY", "n + @", ","), ("GROUP BY", "n + @", ","), ("HAVING", "SUM(@) > 0", " OR ")]
+    {
+        let items = Vec::from_iter((0..=1000).map(|n| item.replace('@', &n.to_string())));
+        let sql = format!("SELECT COUNT(*) FROM sales {clause} {};", items.join(between));
+        assert!(plan_with(&sql, "").err().unwrap().contains("at most 1000"), "{clause}");
+    }
+}

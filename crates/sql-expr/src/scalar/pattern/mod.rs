@@ -91,15 +91,6 @@ impl TimePattern {
     pub fn parse_millis(&self, text: &str) -> Result<i64, String> {
         self.parse(text)?.millis(&Zone::UTC)
     }
-
-    /// As [`parse_millis`](Self::parse_millis), but a text without a zone is in `zone`.
-    ///
-    /// # Errors
-    ///
-    /// Also if the zone is unknown.
-    pub fn parse_millis_in(&self, text: &str, zone: &str) -> Result<i64, String> {
-        self.parse(text)?.millis(&Zone::new(zone)?)
-    }
 }
 
 fn section(rest: &mut Peekable<Chars>, depth: usize) -> Result<Vec<Piece>, String> {

@@ -98,7 +98,12 @@ fn no_function_panics_on_extreme_arguments() {
                 calls = longer.collect();
             }
             let calls = calls.iter().map(|it| format!("{}({})", function.name(), it.join(", ")));
-            values += calls.filter(|sql| run(&functions, sql).is_ok()).count();
+            for sql in calls {
+                match run(&functions, &sql) {
+                    Ok(_) => values += 1,
+                    Err(error) => assert!(!error.contains("panicked"), "{sql}"),
+                }
+            }
         }
     }
     assert!(values > 500, "only {values} calls gave a value");
