@@ -14,22 +14,11 @@ from folders import command_line
 from harness import case, equal, main
 from java_tools import SCRATCH
 from under_fire import say
-from workloads import PARTITIONS, site_with, wait_for
+from workloads import PARTITIONS, cpu_seconds, site_with, wait_for
 
 RECORDS = int(os.environ.get("RECORDS", "10000000"))
 SIDES = os.environ.get("SIDES", "ours,java").split(",")
 KEYS = 1_000_000
-
-
-def cpu_seconds(system):
-    """User and system time, without Java's compilers."""
-    def ticks(stat):
-        return sum(map(int, stat.rsplit(")", 1)[1].split()[11:13]))
-
-    process = Path(f"/proc/{system.process.pid}")
-    threads = [stat.read_text() for stat in process.glob("task/*/stat")]
-    compilers = sum(ticks(stat) for stat in threads if "CompilerThre" in stat)
-    return (ticks((process / "stat").read_text()) - compilers) / os.sysconf("SC_CLK_TCK")
 
 
 def results_of(site, workload):

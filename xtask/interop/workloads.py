@@ -2,6 +2,7 @@
 
 HEADWATER_WORKLOADS names a build of the example `workloads`. Without it, cargo builds one.
 """
+import functools
 import os
 import time
 from contextlib import ExitStack, contextmanager
@@ -23,6 +24,7 @@ GROUPS = ["group.streams.initial.rebalance.delay.ms=0", "group.streams.num.stand
           "group.streams.min.heartbeat.interval.ms=500", "group.streams.heartbeat.interval.ms=500"]
 
 
+@functools.cache
 def our_program():
     if "HEADWATER_WORKLOADS" in os.environ:
         return os.environ["HEADWATER_WORKLOADS"]
@@ -38,15 +40,15 @@ class Site:
         self.at, self.folder, self.at_end = at, folder, at_end
         # The optimising compiler stays on, because these programs run for long.
         self.java = [word for word in java(self, "rust-streams") if not word.startswith("-XX:")]
-        self.programs = {"java": [*self.java, "Workloads"], "ours": [our_program()]}
         self.hour_ms = int(time.time() * 1000) // HOUR_MS * HOUR_MS - HOUR_MS
 
-    def load(self, topic, records, keys, value_bytes=100):
-        run([*self.java, "Load", self.at, topic, *map(str, [records, keys, value_bytes, self.hour_ms])], timeout=600)
+    def load(self, topic, records, keys, value_bytes=100, form="text"):
+        run([*self.java, "Load", self.at, topic, *map(str, [records, keys, value_bytes, self.hour_ms]), form], timeout=600)
 
     def start(self, side, workload, application, *settings, copy=0):
         state = f"state.dir={self.folder}/state-{side}-{copy}"
-        return System(self, [*self.programs[side], workload, self.at, application, state, *settings], None)
+        program = [*self.java, "Workloads"] if side == "java" else [our_program()]
+        return System(self, [*program, workload, self.at, application, state, *settings], None)
 
     def end(self, topic):
         """Adds up the topic's high watermarks."""
@@ -69,6 +71,17 @@ def site_with(*topics):
         for topic in topics:
             command_line("-b", broker.at, "topic", "create", topic, "-p", PARTITIONS)
         yield Site(broker.at, Path(folder), at_end)
+
+
+def cpu_seconds(system):
+    """User and system time, without Java's compilers."""
+    def ticks(stat):
+        return sum(map(int, stat.rsplit(")", 1)[1].split()[11:13]))
+
+    process = Path(f"/proc/{system.process.pid}")
+    threads = [stat.read_text() for stat in process.glob("task/*/stat")]
+    compilers = sum(ticks(stat) for stat in threads if "CompilerThre" in stat)
+    return (ticks((process / "stat").read_text()) - compilers) / os.sysconf("SC_CLK_TCK")
 
 
 def wait_for(system, progress, goal):

@@ -244,6 +244,27 @@ pub const ROUNDS: &[Round] = &[
         ..BASE
     },
     Round {
+        name: "sql",
+        // A group soon gives up a killed server.
+        settings: &[
+            ("group.streams.initial.rebalance.delay.ms", "0"),
+            ("group.streams.min.session.timeout.ms", "6000"),
+            ("group.streams.session.timeout.ms", "6000"),
+            ("group.streams.min.heartbeat.interval.ms", "500"),
+            ("group.streams.heartbeat.interval.ms", "500"),
+        ],
+        program: Program::Registry { script: "round_sql.py" },
+        limit_s: 900,
+        ..BASE
+    },
+    Round {
+        name: "sql-costs",
+        bounded: false,
+        program: Program::Registry { script: "round_sql_costs.py" },
+        limit_s: 2_400,
+        ..BASE
+    },
+    Round {
         name: "security",
         program: Program::Clients { script: "round_security.py" },
         limit_s: 600,

@@ -8,7 +8,7 @@ import org.apache.kafka.common.serialization.StringSerializer;
 /**
  * Writes random texts, ten for each millisecond of record time. It goes round the keys in a scattered order.
  *
- * <p>Arguments: BOOTSTRAP TOPIC RECORDS KEYS VALUE_BYTES FIRST_TIME_MS
+ * <p>Arguments: BOOTSTRAP TOPIC RECORDS KEYS VALUE_BYTES FIRST_TIME_MS text|json
  */
 public class Load {
     static final long PRIME = 618_031;
@@ -21,7 +21,11 @@ public class Load {
         try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {
             for (long i = 0; i < records; i++) {
                 random.nextBytes(bytes);
-                var record = new ProducerRecord<>(words[1], null, firstMs + i / 10, "key-" + i * PRIME % keys, HexFormat.of().formatHex(bytes));
+                var value = HexFormat.of().formatHex(bytes);
+                if (words[6].equals("json")) {
+                    value = "{\"id\":" + i + ",\"city\":\"city-" + i % 100 + "\",\"cents\":" + i % 1_000 + ",\"note\":\"" + value + "\"}";
+                }
+                var record = new ProducerRecord<>(words[1], null, firstMs + i / 10, "key-" + i * PRIME % keys, value);
                 producer.send(record, (place, error) -> {
                     if (error != null) {
                         error.printStackTrace();

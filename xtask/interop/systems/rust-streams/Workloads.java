@@ -1,3 +1,5 @@
+import com.fasterxml.jackson.databind.JsonNode;
+import com.fasterxml.jackson.databind.ObjectMapper;
 import java.time.Duration;
 import java.util.Properties;
 import org.apache.kafka.common.serialization.Serdes;
@@ -13,17 +15,33 @@ import org.apache.kafka.streams.kstream.TimeWindows;
 import org.apache.kafka.streams.state.Stores;
 
 /**
- * The twins of the topologies in `crates/streams/examples/workloads.rs`.
+ * The twins of the topologies in `crates/streams/examples/workloads.rs`, and of the queries in `round_sql_costs.py`.
  *
  * <p>Arguments: WORKLOAD BOOTSTRAP APPLICATION_ID [SETTING=VALUE ...]
  */
 public class Workloads {
+    static final ObjectMapper JSON = new ObjectMapper();
+
+    static JsonNode read(String text) {
+        try {
+            return JSON.readTree(text);
+        } catch (java.io.IOException error) {
+            throw new java.io.UncheckedIOException(error);
+        }
+    }
+
     public static void main(String[] words) {
         var builder = new StreamsBuilder();
         KStream<String, String> input = builder.stream(words[0].equals("join") ? "left" : "input");
         var counts = Produced.with(Serdes.String(), Serdes.Long());
         switch (words[0]) {
             case "map" -> input.filter((key, value) -> !key.endsWith("0")).mapValues(value -> value.toUpperCase()).to("output");
+            case "json-filter" -> input.mapValues(Workloads::read).filter((key, order) -> order.get("cents").asLong() >= 100)
+                    .mapValues(order -> JSON.createObjectNode().put("ID", order.get("id").asLong())
+                            .put("CITY", order.get("city").asText()).toString())
+                    .to("output");
+            case "json-count" -> input.mapValues(Workloads::read).groupByKey().count(Materialized.as("counts")).toStream()
+                    .mapValues(count -> JSON.createObjectNode().put("N", count).toString()).to("output");
             case "count" -> input.groupByKey().count(Materialized.as("counts")).toStream().to("output", counts);
             case "count-in-memory" -> input.groupByKey().count(Materialized.as(Stores.inMemoryKeyValueStore("counts")))
                     .toStream().to("output", counts);

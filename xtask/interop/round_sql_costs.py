@@ -1,0 +1,117 @@
+"""Measures the SQL server: CPU beside Kafka Streams, the memory of many queries, and the time of pull queries. It judges no figure.
+
+Both sides run exactly once, on one thread, with their defaults. RECORDS in the environment shortens a run.
+"""
+import asyncio
+import json
+import os
+import re
+import time
+import zlib
+from pathlib import Path
+
+from brokers import kcat
+from folders import command_line
+from harness import bootstrap, case, equal, main, topic
+from java_tools import SCRATCH
+from sql.process import Server
+from under_fire import say
+from workloads import PARTITIONS, cpu_seconds, site_with, wait_for
+
+RECORDS = int(os.environ.get("RECORDS", "3000000"))
+KEYS = 1_000_000
+QUERIES = 200
+PULLS_A_SECOND, PULL_SECONDS, CONNECTIONS = 5_000, 10, 16
+
+INPUT = """SET 'auto.offset.reset' = 'earliest';
+CREATE STREAM input (k STRING KEY, id BIGINT, city STRING, cents BIGINT, note STRING) WITH (kafka_topic='input', value_format='json');"""
+# Workloads.java has the twins.
+WORKLOADS = {
+    "json-filter": "CREATE STREAM output WITH (kafka_topic='output') AS SELECT k, id, city FROM input WHERE cents >= 100;",
+    "json-count": "CREATE TABLE output WITH (kafka_topic='output') AS SELECT k, COUNT(*) AS n FROM input GROUP BY k;",
+}
+
+
+def results(site) -> tuple[int, int]:
+    """The count and a checksum of the last values in one partition of the output, which it then deletes."""
+    lines = kcat(site.at, "-C", "-t", "output", "-p", "0", "-e", "-q", "-f", "%k %s\\n", timeout=300).splitlines()
+    last = dict(line.split(" ", 1) for line in lines)
+    assert last, "the output is empty"
+    command_line("-b", site.at, "topic", "delete", "output")
+    return len(last), sum(zlib.crc32(f"{key} {value}".encode()) for key, value in last.items())
+
+
+@case
+def cpu_beside_kafka_streams() -> None:
+    with site_with("input") as site:
+        site.load("input", RECORDS, KEYS, value_bytes=50, form="json")
+        for workload, query in WORKLOADS.items():
+            command_line("-b", site.at, "topic", "create", "output", "-p", PARTITIONS)
+            java, progress = site.start("java", workload, workload), site.progress(workload, "input")
+            first, before = wait_for(java, progress, RECORDS // 5), cpu_seconds(java)
+            wait_for(java, progress, RECORDS)
+            java_us = (cpu_seconds(java) - before) / (RECORDS - first) * 1e6
+            java.kill()
+            expected = results(site)
+            with Server(site.at, workload, 0) as server:
+                name = server.serving().run(INPUT + query)[-1]["commandStatus"]["queryId"]
+                wait_for(server, site.progress(f"_headwater-sql-{workload}query_{name}", "input"), RECORDS)
+                own_us = cpu_seconds(server) / RECORDS * 1e6
+            say(f"figure: {workload}: {own_us:.2f} µs of CPU a record, Java {java_us:.2f}, ratio {own_us / java_us:.2f}")
+            equal(results(site), expected, "the results")
+
+
+def fill(server: Server, name: str, keys: int) -> None:
+    server.run(f"CREATE STREAM orders (id INT KEY, city STRING) WITH (kafka_topic='{name}', value_format='json', partitions=4);")
+    rows = "".join(json.dumps({"id": key, "city": f"city {key}"}) for key in range(keys))
+    connection = server.connect()
+    connection.request("POST", "/inserts-stream", '{"target": "orders"}' + rows)
+    equal(connection.getresponse().read().count(b'"ok"'), keys, "the inserted rows")
+
+
+@case
+def the_memory_of_many_queries() -> None:
+    """Half of them filter, and half of them count behind a repartition topic."""
+    name = topic()
+    with Server(bootstrap(), name, 0, "ksql.streams.auto.offset.reset=earliest", f"ksql.output.topic.name.prefix={name}") as server:
+        fill(server.serving(), name, 1_000)
+        for number in range(QUERIES // 2):
+            server.run(f"CREATE STREAM s{number} AS SELECT * FROM orders WHERE id >= {number};"
+                       f"CREATE TABLE t{number} AS SELECT city, COUNT(*) AS n FROM orders GROUP BY city;")
+        for number in range(QUERIES // 2):
+            server.expect(f"SELECT SUM(n) FROM t{number};", [[1_000]])
+        before = cpu_seconds(server)
+        time.sleep(35)
+        process = Path(f"/proc/{server.process.pid}")
+        peak_kb = int(re.findall(r"VmHWM:\s+(\d+)", (process / "status").read_text())[0])
+        say(f"figure: {QUERIES} queries: at most {peak_kb // 1024} MiB, {len(list((process / 'fd').iterdir()))} open files, "
+            f"{(cpu_seconds(server) - before) / 35:.2f} cores at rest")
+
+
+@case
+async def the_time_of_pull_queries() -> None:
+    name, times = topic(), []
+
+    async def ask(port: int, first: int) -> None:
+        reader, writer = await asyncio.open_connection("127.0.0.1", port)
+        for number in range(first, PULLS_A_SECOND * PULL_SECONDS, CONNECTIONS):
+            await asyncio.sleep(began + number / PULLS_A_SECOND - time.monotonic())
+            body = json.dumps({"sql": f"SELECT * FROM n WHERE id = {number % 10_000};"})
+            sent = time.monotonic()
+            writer.write(f"POST /query-stream HTTP/1.1\r\ncontent-length: {len(body)}\r\n\r\n{body}".encode())
+            assert b",1]" in await reader.readuntil(b"\r\n0\r\n\r\n"), "the answer lacks the row"
+            times.append(time.monotonic() - sent)
+
+    with Server(bootstrap(), name, 0, "ksql.streams.auto.offset.reset=earliest") as server:
+        fill(server.serving(), name, 10_000)
+        server.run(f"CREATE TABLE n WITH (kafka_topic='{name}-n') AS SELECT id, COUNT(*) AS n FROM orders GROUP BY id;")
+        server.expect("SELECT SUM(n) FROM n;", [[10_000]])
+        began, before = time.monotonic(), cpu_seconds(server)
+        await asyncio.gather(*(ask(server.port, first) for first in range(CONNECTIONS)))
+        times.sort()
+        say(f"figure: {len(times) / (time.monotonic() - began):.0f} pull queries a second: median {times[len(times) // 2] * 1e3:.2f} ms, "
+            f"p99 {times[len(times) * 99 // 100] * 1e3:.2f} ms, {(cpu_seconds(server) - before) / len(times) * 1e6:.0f} µs of CPU each")
+
+
+if __name__ == "__main__":
+    main(SCRATCH.cleanup)
