@@ -101,12 +101,7 @@ impl Task {
     }
 
     /// Starts one task for all subtopologies, as Java's test driver does.
-    pub fn whole(
-        plan: &Arc<Plan>,
-        stream_time: i64,
-        now: i64,
-        host: &mut dyn Host,
-    ) -> Flow<Self> {
+    pub fn whole(plan: &Arc<Plan>, stream_time: i64, now: i64, host: &mut dyn Host) -> Flow<Self> {
         let stores = (0..plan.stores.len()).collect();
         let state = State { stream_time, wall_time: now, stores, ..State::default() };
         Self::start(plan, &Vec::from_iter(0..plan.nodes.len()), state, host)
