@@ -257,7 +257,7 @@ impl WorkerShell {
         let own = self.deliver(u16::try_from(self.index).ok());
         if !own.is_empty() {
             own.into_iter().for_each(|(ticket, wake)| self.resume(ticket, wake));
-            // What follows from these goes by mail, so that other connections get their turn.
+            // The worker mails the wake-ups that these cause, so that other connections get their turn.
             self.deliver(None);
         }
     }

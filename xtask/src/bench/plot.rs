@@ -14,7 +14,7 @@ const COLOURS: [&str; 2] = ["#0b6fa4", "#e69f00"];
 /// Groups of two bars. No text may hold markup.
 pub struct Plot {
     pub title: String,
-    /// What the first and the second bar of each group stand for.
+    /// The labels of the first and the second bar of each group.
     pub series: [&'static str; 2],
     pub groups: Vec<(String, [f64; 2])>,
 }
