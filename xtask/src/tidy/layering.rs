@@ -5,7 +5,7 @@ use super::Finding;
 use super::packages::{Kind, Package};
 
 /// Each crate and the crates of ours that it may depend on. What a test needs is not asked about.
-const EDGES: [(&str, &[&str]); 58] = [
+const EDGES: [(&str, &[&str]); 60] = [
     ("headwater-types", &[]),
     ("headwater-history", &["types"]),
     (
@@ -96,12 +96,14 @@ const EDGES: [(&str, &[&str]); 58] = [
             "broker",
             "client",
             "connect",
+            "console",
             "launch",
             "mongodb-source",
             "mysql-source",
             "postgres-sink",
             "postgres-source",
             "registry",
+            "rest",
             "s3-sink",
             "search-sink",
             "service",
@@ -176,6 +178,37 @@ const EDGES: [(&str, &[&str]); 58] = [
         ],
     ),
     ("headwater-sql-shell", &["client", "sql-syntax"]),
+    (
+        "headwater-rest",
+        &[
+            "client",
+            "consumer",
+            "formats",
+            "http",
+            "operations",
+            "producer",
+            "protocol",
+            "registry-client",
+            "types",
+        ],
+    ),
+    (
+        "headwater-console",
+        &[
+            "client",
+            "consumer",
+            "formats",
+            "http",
+            "operations",
+            "producer",
+            "protocol",
+            "registry-client",
+            "security",
+            "sql-expr",
+            "sql-syntax",
+            "types",
+        ],
+    ),
     ("headwater-platform", &["parts"]),
     ("headwater-cli", &["commands"]),
     (
