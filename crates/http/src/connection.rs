@@ -11,7 +11,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use std::convert::Infallible;
 use std::io;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
@@ -89,34 +89,42 @@ async fn secure_and_talk(socket: Socket<'_>, mut caller: Caller) -> io::Result<R
 }
 
 async fn talk(stream: impl AsyncRead + AsyncWrite + Unpin, caller: Caller) -> io::Result<Rest> {
-    let (limits, mut stopping) = (caller.shared.settings.limits, caller.stopping.clone());
+    let (limits, stopping) = (caller.shared.settings.limits, caller.stopping.clone());
     let caller = Arc::new(caller);
     let service = service_fn(|request| {
         let answer = request::answer(Arc::clone(&caller), request);
         async { Ok::<_, Infallible>(answer.await) }
     });
-    let mut connection = pin!(
+    let connection = pin!(
         http1::Builder::new()
             .timer(TokioTimer::new())
             .header_read_timeout(limits.idle)
             .max_buf_size(limits.head_bytes)
             .serve_connection(TokioIo::new(stream), service)
     );
-    let stops = async { drop(stopping.wait_for(|stops| *stops).await) };
-    let ended = tokio::select! {
-        biased;
-        ended = &mut connection => ended,
-        () = stops => {
-            connection.as_mut().graceful_shutdown();
-            connection.await
-        }
-    };
-    match ended {
+    match until_stopped(connection, stopping, http1::Connection::graceful_shutdown).await {
         _ if caller.has_unread.load(Relaxed) => Ok(Rest::Unread),
         // hyper has answered with 400, 414 or 431.
         Err(error) if error.is_parse() => Ok(Rest::Unread),
         Err(error) => Err(io::Error::other(error)),
         Ok(()) => Ok(Rest::None),
+    }
+}
+
+/// Runs a connection to its end. When the server stops, `shut_down` lets it finish the requests under way.
+pub(crate) async fn until_stopped<C: Future>(
+    mut connection: Pin<&mut C>,
+    mut stopping: Stopping,
+    shut_down: fn(Pin<&mut C>),
+) -> C::Output {
+    let stops = async { drop(stopping.wait_for(|stops| *stops).await) };
+    tokio::select! {
+        biased;
+        ended = &mut connection => ended,
+        () = stops => {
+            shut_down(connection.as_mut());
+            connection.await
+        }
     }
 }
 

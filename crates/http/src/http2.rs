@@ -1,7 +1,7 @@
 //! One connection of HTTP/2. Each request takes the place of a connection, so the limit on connections bounds the
 //! requests under way as it does with HTTP/1.1.
 
-use crate::connection::Caller;
+use crate::connection::{Caller, until_stopped};
 use crate::limits::STREAMS_MAX;
 use crate::request;
 use axum::extract::Request;
@@ -25,7 +25,7 @@ pub(crate) async fn is_begun(stream: &TcpStream) -> bool {
 }
 
 pub(crate) async fn talk(stream: impl AsyncRead + AsyncWrite + Unpin, caller: Caller) {
-    let (limits, mut stopping) = (caller.shared.settings.limits, caller.stopping.clone());
+    let (limits, stopping) = (caller.shared.settings.limits, caller.stopping.clone());
     let caller = Arc::new(caller);
     let service = service_fn(|request| {
         let answer = answer(Arc::clone(&caller), request);
@@ -41,15 +41,8 @@ pub(crate) async fn talk(stream: impl AsyncRead + AsyncWrite + Unpin, caller: Ca
             .max_header_list_size(u32::try_from(limits.head_bytes).unwrap_or(u32::MAX))
             .serve_connection(TokioIo::new(stream), service),
     );
-    let stops = async { drop(stopping.wait_for(|stops| *stops).await) };
-    let ended = tokio::select! {
-        biased;
-        ended = &mut connection => ended,
-        () = stops => {
-            connection.as_mut().graceful_shutdown();
-            connection.await
-        }
-    };
+    let shut_down = http2::Connection::graceful_shutdown;
+    let ended = until_stopped(connection.as_mut(), stopping, shut_down).await;
     if let Err(error) = ended {
         tracing::debug!(%error, "an HTTP connection has failed");
     }
