@@ -1,6 +1,6 @@
 //! Typed expressions and the functions of streaming SQL.
 //!
-//! This crate is a part of `headwater-sql`. Any release may change it.
+//! This crate is a part of `headwater-sql`. Its items are hidden, because any release may change them.
 //!
 //! [`bind`] checks the types of an expression once. The result, a [`Bound`], computes a value for
 //! each row. [`Functions`] is the one table of scalar, aggregate and table functions.
@@ -38,16 +38,28 @@ mod table;
 mod text;
 mod types;
 
+#[doc(hidden)]
 pub use aggregate::{Aggregate, BoundAggregate, bind_aggregate};
+#[doc(hidden)]
 pub use bind::{Bound, Scope, bind, bind_condition};
+#[doc(hidden)]
 pub use bounds::{ITEMS_MAX, VALUE_BYTES_MAX, weight};
 pub(crate) use bounds::{check_bytes, check_items};
+#[doc(hidden)]
 pub use cast::cast;
+#[doc(hidden)]
 pub use clock::parse_timestamp;
+#[doc(hidden)]
 pub use constant::{constant_as, key_as};
+#[doc(hidden)]
 pub use error::EvalError;
+#[doc(hidden)]
 pub use functions::{Args, Call, Category, Function, FunctionKind, Functions, Scalar, Signature};
+#[doc(hidden)]
 pub use order::{compare, compare_rows, equal};
+#[doc(hidden)]
 pub use scalar::TimePattern;
+#[doc(hidden)]
 pub use table::{BoundTable, bind_table};
+#[doc(hidden)]
 pub use text::{double_text, to_text};

@@ -1,6 +1,6 @@
 //! How streaming SQL reads and writes the rows of topics.
 //!
-//! This crate is a part of `headwater-sql`. Any release may change it.
+//! This crate is a part of `headwater-sql`. Its items are hidden, because any release may change them.
 //!
 //! A [`Layout`] names the format and the columns of a topic's keys or values. It makes a
 //! [`RowReader`] and a [`RowWriter`]. The crate does no I/O: the caller supplies a [`Registry`].
@@ -35,18 +35,29 @@ mod kafka;
 mod layout;
 mod reader;
 mod registry;
+#[doc(hidden)]
 pub mod rest;
 mod scalar;
 mod spec;
 mod writer;
 
+#[doc(hidden)]
 pub use error::Error;
+#[doc(hidden)]
 pub use guess::Guesser;
+#[doc(hidden)]
 pub use headwater_formats::framing::SchemaId;
+#[doc(hidden)]
 pub use headwater_schemas::{Import, ParsedSchema, SchemaType};
+#[doc(hidden)]
 pub use infer::infer_columns;
+#[doc(hidden)]
 pub use layout::Layout;
+#[doc(hidden)]
 pub use reader::RowReader;
+#[doc(hidden)]
 pub use registry::{MemoryRegistry, Registry};
+#[doc(hidden)]
 pub use spec::{Format, FormatSpec, NullForm, Part};
+#[doc(hidden)]
 pub use writer::RowWriter;

@@ -1,6 +1,6 @@
 //! The catalogue of streaming SQL, and the planner that makes topologies of statements.
 //!
-//! This crate is a part of `headwater-sql`. Any release may change it.
+//! This crate is a part of `headwater-sql`. Its items are hidden, because any release may change them.
 //!
 //! The crate does no I/O of its own. [`plan`] decides what a statement means, the caller records the
 //! [`Change`]s, and [`Catalog::apply`] applies them. A stored [`Query`] gives its topology.
@@ -47,18 +47,30 @@ mod settings;
 mod source;
 mod write;
 
+#[doc(hidden)]
 pub use binder::{Binder, Calculation, RowSize};
+#[doc(hidden)]
 pub use catalog::{Catalog, Change};
+#[doc(hidden)]
 pub use data::{decode as decode_row, encode as encode_row};
+#[doc(hidden)]
 pub use decide::{
     Decision, Environment, Inserter, NewRecord, NewRow, NewSchema, NewTopic, TopicInfo, plan,
     topics_named,
 };
+#[doc(hidden)]
 pub use items::Item;
+#[doc(hidden)]
 pub use push::{Push, PushRow};
+#[doc(hidden)]
 pub use query::{Query, QueryKind, TableStore};
+#[doc(hidden)]
 pub use read::SourceReader;
+#[doc(hidden)]
 pub use runtime::{Log, Problem, ProblemKind, Runtime};
+#[doc(hidden)]
 pub use scope::{Field, FieldKind, Scope};
+#[doc(hidden)]
 pub use settings::Settings;
+#[doc(hidden)]
 pub use source::{Source, TimeColumn, Windowing};

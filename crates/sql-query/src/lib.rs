@@ -1,6 +1,6 @@
 //! The pull queries of streaming SQL, and the JSON forms of the server's answers.
 //!
-//! This crate is a part of `headwater-sql`. Any release may change it.
+//! This crate is a part of `headwater-sql`. Its items are hidden, because any release may change them.
 //!
 //! The crate has no I/O and no clock, so the server and the test runner share it. A [`PullQuery`]
 //! has two halves. A [`Scan`] filters rows where their partitions are, and one [`Merge`] groups,
@@ -18,30 +18,39 @@
 
 mod access;
 mod answer;
+#[doc(hidden)]
 pub mod entity;
 mod groups;
 mod merge;
 mod pull;
 
+#[doc(hidden)]
 pub use access::Access;
+#[doc(hidden)]
 pub use answer::{Answer, Ending, Form, push_id_prefix};
+#[doc(hidden)]
 pub use merge::Merge;
+#[doc(hidden)]
 pub use pull::{PullQuery, Scan};
 
 use std::fmt;
 use std::time::Duration;
 
 /// The most memory that one pull query holds for `ORDER BY` and `GROUP BY`.
+#[doc(hidden)]
 pub const PULL_BYTES_MAX: usize = 256 << 20;
 
 /// The longest time for one pull query. The caller has the clock, and ends the query.
+#[doc(hidden)]
 pub const PULL_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// One value for each column.
+#[doc(hidden)]
 pub type Row = Vec<headwater_formats::Value>;
 
 /// The reason why a query ended early.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
 pub struct PullError(String);
 
 impl PullError {

@@ -1,6 +1,6 @@
 //! The shell of streaming SQL: a prompt, scripts and tables.
 //!
-//! This crate is a part of `headwater sql`. Any release may change it.
+//! This crate is a part of `headwater sql`. Its items are hidden, because any release may change them.
 //!
 //! The shell knows only ksqlDB's REST API. Start reading at [`Shell`]. All text from the server passes
 //! `printable` or is escaped as JSON, because a terminal obeys control characters.
@@ -30,7 +30,11 @@ mod server;
 mod shell;
 mod table;
 
+#[doc(hidden)]
 pub use error::ShellError;
+#[doc(hidden)]
 pub use output::Output;
+#[doc(hidden)]
 pub use server::Server;
+#[doc(hidden)]
 pub use shell::Shell;

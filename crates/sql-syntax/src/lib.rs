@@ -1,6 +1,6 @@
 //! The syntax of streaming SQL: types, the tree of a statement, and the parser.
 //!
-//! This crate is a part of `headwater-sql`. Any release may change it.
+//! This crate is a part of `headwater-sql`. Its items are hidden, because any release may change them.
 //!
 //! [`split`] cuts a script into statements, and [`Piece::parse`] parses one of them. The two steps are
 //! separate because a statement may use the types and variables that earlier ones define.
@@ -31,14 +31,23 @@ mod script;
 mod types;
 mod variables;
 
+#[doc(hidden)]
 pub use ast::*;
+#[doc(hidden)]
 pub use bounds::{DECIMAL_DIGITS_MAX, DEPTH_MAX, STATEMENT_BYTES_MAX};
+#[doc(hidden)]
 pub use error::{Position, SqlError, nearest};
+#[doc(hidden)]
 pub use keywords::keywords;
+#[doc(hidden)]
 pub use parser::{
     parse_columns, parse_duration_ms, parse_expr, parse_name, parse_statement, parse_type,
 };
+#[doc(hidden)]
 pub use print::{Identifier, Quoted, Text};
+#[doc(hidden)]
 pub use script::{Piece, is_complete, split};
+#[doc(hidden)]
 pub use types::{Column, Role, SqlType, Types};
+#[doc(hidden)]
 pub use variables::Variables;
