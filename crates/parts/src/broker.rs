@@ -1,5 +1,6 @@
 //! The embedded broker as a part. It takes its settings as `headwater-broker` does.
 
+use crate::demo;
 use crate::options::listener;
 use crate::part::{
     Context, Embedded, EmbeddedListener, Facts, Fault, Kind, Mode, Part, Run, Running,
@@ -9,7 +10,7 @@ use headwater_broker::{Broker, BrokerOptions, ServerConfig};
 use headwater_launch::{BrokerArguments, Loaded, check_folders, check_new_folders, with_remedy};
 use headwater_service::logging;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 pub(crate) const KIND: Kind =
@@ -21,6 +22,7 @@ struct BrokerPart {
     loaded: Loaded,
     embedded: Arc<Embedded>,
     log_level: Arc<logging::Level>,
+    is_demo: bool,
     /// The listeners of the first start. A restart keeps their ports, because clients know them.
     first_addresses: OnceLock<Vec<(String, SocketAddr)>>,
 }
@@ -39,11 +41,27 @@ fn prepare(matches: &ArgMatches, context: &mut Context) -> Result<Arc<dyn Part>,
     if let Some(address) = matches.get_one::<String>(LISTEN) {
         arguments.set.push(format!("listeners={}", listener("PLAINTEXT", address)));
     }
+    if let Some(temporary) = &context.demo {
+        // A later default wins, so those of the user stay behind.
+        arguments.default.splice(..0, demo::broker_defaults(temporary));
+    }
     let loaded = headwater_launch::load(&arguments)?;
     let embedded = Arc::new(describe(&loaded.server));
+    let is_demo = context.demo.is_some();
+    if is_demo {
+        if !embedded.is_alone {
+            return Err("--demo writes to no other cluster: remove controller.quorum.*".to_owned());
+        }
+        folders(&loaded.server).try_for_each(demo::check_log_folder)?;
+    }
     context.embedded = Some(Arc::clone(&embedded));
     let log_level = Arc::clone(&context.log_level);
-    Ok(Arc::new(BrokerPart { loaded, embedded, log_level, first_addresses: OnceLock::new() }))
+    let first_addresses = OnceLock::new();
+    Ok(Arc::new(BrokerPart { loaded, embedded, log_level, is_demo, first_addresses }))
+}
+
+fn folders(server: &ServerConfig) -> impl Iterator<Item = &Path> {
+    server.log_dirs.iter().chain([&server.metadata_log_dir]).map(PathBuf::as_path)
 }
 
 fn describe(server: &ServerConfig) -> Embedded {
@@ -129,6 +147,12 @@ impl Part for BrokerPart {
             let broker = Broker::start_until(self.options(), stop.wished()).await;
             let broker = broker.map_err(|error| Fault::permanent(with_remedy(&error, server)))?;
             let Some(mut broker) = broker else { return Ok(()) };
+            let mut of_demo = folders(server).filter(|_| self.is_demo);
+            if let Err(fault) = of_demo.try_for_each(demo::mark_log_folder) {
+                // The first fault says more than one of the stop.
+                let _ = broker.shutdown().await;
+                return Err(fault);
+            }
             self.publish(&broker);
             // The supervisor is gone only if the program ends.
             let _ = started.send(self.facts(&broker));

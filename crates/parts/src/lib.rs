@@ -18,6 +18,9 @@
 mod broker;
 #[cfg(feature = "connect")]
 mod connect;
+#[cfg(feature = "console")]
+mod console;
+mod demo;
 mod options;
 mod part;
 mod program;
@@ -40,4 +43,6 @@ const KINDS: &[part::Kind] = &[
     connect::KIND,
     #[cfg(feature = "sql")]
     sql::KIND,
+    #[cfg(feature = "console")]
+    console::KIND,
 ];

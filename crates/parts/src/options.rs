@@ -96,6 +96,9 @@ impl Names {
         if let Some(servers) = matches.get_one::<String>(BOOTSTRAP_SERVER) {
             given.insert(bootstrap.clone(), servers.clone());
         }
+        if let Some(temporary) = &context.demo {
+            crate::demo::confine(self.part, &mut given, temporary)?;
+        }
         if !self.has_providers {
             refuse_providers(&given)?;
         }

@@ -2,6 +2,7 @@
 
 use clap::{ArgMatches, Command};
 use headwater_service::logging;
+use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::{oneshot, watch};
@@ -31,11 +32,15 @@ pub(crate) enum Mode {
 pub(crate) struct Context {
     pub mode: Mode,
     pub log_level: Arc<logging::Level>,
+    /// The temporary folder of `--demo`.
+    pub demo: Option<PathBuf>,
     pub embedded: Option<Arc<Embedded>>,
     /// The URL of the embedded registry. Its first start sets it.
     pub registry: Option<Arc<OnceLock<String>>>,
     /// The same for the embedded worker of Connect.
     pub connect: Option<Arc<OnceLock<String>>>,
+    /// The same for the embedded server of SQL.
+    pub sql: Option<Arc<OnceLock<String>>>,
 }
 
 /// The embedded broker, as its clients see it.

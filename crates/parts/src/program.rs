@@ -3,12 +3,14 @@
 //! Addresses go to standard output. The log and the reason for an early end go to standard error.
 
 use crate::KINDS;
+use crate::demo::{self, Demo};
 use crate::options::{BOOTSTRAP_SERVER, bootstrap_server};
 use crate::part::{Context, Facts, Kind, Mode, Part};
 use crate::supervisor::Supervisor;
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use headwater_service::{Signals, logging, open_files, systemd};
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -16,9 +18,11 @@ use std::sync::Arc;
 const NAME: &str = "headwater-platform";
 
 const AFTER_HELP: &str = "\
-Without a command all parts run in this process. docs/platform.md explains the settings.
+Without a command all parts run in this process: the broker on 9092, the registry on 8081, the REST
+proxy on 8082, Connect on 8083, SQL on 8088 and the console on 9021. docs/platform.md explains the settings.
 
 Examples:
+  headwater-platform --demo
   headwater-platform
   headwater-platform --broker-listen 127.0.0.1:19092 --registry-listen 18081 --sql-listen 18088
   headwater-platform registry --bootstrap-server kafka:9092 --listen 127.0.0.1:8081
@@ -27,6 +31,8 @@ Examples:
   headwater-platform connect connect-standalone.properties orders.json
   headwater-platform sql ksql-server.properties
   headwater-platform sql test orders-test.json
+  headwater-platform rest kafka-rest.properties
+  headwater-platform console --bootstrap-server kafka:9092
 
 Exit codes: 0 stopped cleanly; 1 stopped, but not cleanly; 2 wrong command line or configuration;
 3 could not start; 130 stopped at once on a second signal.";
@@ -87,7 +93,7 @@ fn command() -> Command {
         .version(headwater_service::VERSION)
         .after_help(AFTER_HELP)
         .args_conflicts_with_subcommands(true)
-        .args([without, bootstrap_server(), check.clone(), log_level.clone()]);
+        .args([demo::option(), without, bootstrap_server(), check.clone(), log_level.clone()]);
     for kind in KINDS {
         let alone = (kind.options)(Command::new(kind.name), Mode::Alone).about(kind.about);
         command = (kind.options)(command.next_help_heading(kind.name), Mode::Together)
@@ -102,7 +108,13 @@ fn run(all: &ArgMatches) -> Result<(), Failure> {
     let (mode, matches, kinds) = choose(all).map_err(bad)?;
     let level = matches.get_one::<String>("log-level").map_or("", String::as_str);
     let log_level = Arc::new(logging::start(level).map_err(|error| bad(error.to_string()))?);
-    let mut context = Context { mode, log_level, embedded: None, registry: None, connect: None };
+    let names: Vec<&str> = kinds.iter().map(|kind| kind.name).collect();
+    let is_demo = all.get_flag(demo::NAME);
+    // The folder goes at the end of this function, after the parts have stopped.
+    let temporary = is_demo.then(|| demo::folder(&names)).transpose().map_err(bad)?;
+    let demo = temporary.as_ref().map(|folder| folder.path().to_owned());
+    let mut context =
+        Context { mode, log_level, demo, embedded: None, registry: None, connect: None, sql: None };
     let mut parts = Parts::new();
     for kind in kinds {
         let part = (kind.prepare)(matches, &mut context);
@@ -119,7 +131,7 @@ fn run(all: &ArgMatches) -> Result<(), Failure> {
     open_files::raise_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.map_err(|error| (Exit::CannotStart, format!("no threads: {error}")))?;
-    let outcome = runtime.block_on(serve(parts));
+    let outcome = runtime.block_on(serve(parts, is_demo));
     // A lookup of a name that hangs must not hold up the exit.
     runtime.shutdown_background();
     outcome
@@ -136,23 +148,23 @@ fn choose(all: &ArgMatches) -> Result<(Mode, &ArgMatches, Vec<&'static Kind>), S
     if kinds.is_empty() {
         return Err("no part is left to run".to_owned());
     }
+    if all.contains_id(BOOTSTRAP_SERVER) && all.get_flag(demo::NAME) {
+        return Err("--demo writes to no other cluster: remove --bootstrap-server".to_owned());
+    }
     if all.contains_id(BOOTSTRAP_SERVER) && kinds.iter().any(|kind| kind.name == "broker") {
         return Err("--bootstrap-server names another cluster: add --without broker".to_owned());
     }
     Ok((Mode::Together, all, kinds))
 }
 
-async fn serve(parts: Parts) -> Result<(), Failure> {
+async fn serve(parts: Parts, is_demo: bool) -> Result<(), Failure> {
     // The program listens before the first start, so it loses no signal.
     let mut signals = Signals::for_server()
         .map_err(|error| (Exit::CannotStart, format!("signals cannot be received: {error}")))?;
     let mut supervisor = Supervisor::default();
     let start_all = async {
-        for (name, part) in parts {
-            match supervisor.start(name, part).await {
-                Ok(facts) => say(name, &facts),
-                Err(fault) => return of_part(name, &fault.text),
-            }
+        if let Err(refusal) = start(&mut supervisor, parts, is_demo).await {
+            return refusal;
         }
         systemd::notify("READY=1");
         std::future::pending().await
@@ -175,6 +187,26 @@ async fn serve(parts: Parts) -> Result<(), Failure> {
         None if faults.is_empty() => Ok(()),
         None => Err((Exit::UncleanStop, faults.join("\n"))),
     }
+}
+
+/// Starts the parts in their order, and the demo behind them. An error is a text for the user.
+async fn start(supervisor: &mut Supervisor, parts: Parts, is_demo: bool) -> Result<(), String> {
+    let mut start_one = async |name, part| {
+        let facts = supervisor.start(name, part).await;
+        facts.inspect(|facts| say(name, facts)).map_err(|fault| of_part(name, &fault.text))
+    };
+    let mut started = BTreeMap::new();
+    for (name, part) in parts {
+        started.insert(name, start_one(name, part).await?);
+    }
+    if is_demo {
+        let demo = Demo::new(&started);
+        let invitation = demo.invitation();
+        start_one(demo::NAME, Arc::new(demo)).await?;
+        // Somebody may have closed the output, which is no reason to stop.
+        let _ = writeln!(io::stdout(), "\n{invitation}");
+    }
+    Ok(())
 }
 
 fn of_part(name: &str, text: &str) -> String {
