@@ -1,7 +1,7 @@
 //! The catalogue topic, which all servers of a service follow.
 //!
 //! It has one record for each stream, table, type and query. The record `run/ID` says how a query runs, and becomes
-//! `ended/APPLICATION` until the query's topics are deleted.
+//! `ended/APPLICATION` until the query's topics are deleted. The record `progress/ID` comes when the query has committed.
 //!
 //! A server decides a change from the whole topic, and commits it only if no other server has begun to write since.
 //! The transactional id of the writers ensures this.
@@ -13,8 +13,9 @@ use headwater_sql_plan::{Catalog, Change};
 use headwater_state_topic::{
     Entry, Fencing, OpenError, State, StateTopic, TopicSpec, WriteError, Writer,
 };
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::{Mutex, MutexGuard, watch};
 use tokio::time::timeout;
@@ -22,8 +23,10 @@ use tokio::time::timeout;
 pub(crate) const QUERY: &str = "query/";
 pub(crate) const RUN: &str = "run/";
 pub(crate) const ENDED: &str = "ended/";
+pub(crate) const PROGRESS: &str = "progress/";
 
 pub(crate) const RUN_VERSION: u32 = 1;
+pub(crate) const PROGRESS_VERSION: u32 = 1;
 
 /// The facts of a query that stay the same from its creation to its end.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -47,13 +50,43 @@ impl Run {
     pub fn record(&self, key: String) -> Outcome<Change> {
         Ok(Change { key, value: Some(serde_json::to_vec(self).map_err(Refusal::failed)?) })
     }
+}
 
-    fn read(key: &str, value: &[u8]) -> Option<Self> {
-        let run = serde_json::from_slice::<Self>(value).ok().filter(|it| it.version == RUN_VERSION);
-        if run.is_none() {
-            tracing::warn!(key, "a record of the catalogue is damaged, or of a later release");
+/// The sources and the internal topics with which a query has committed.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Progress {
+    pub version: u32,
+    pub topics: BTreeMap<String, Used>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Used {
+    pub topic_id: String,
+    /// The query has committed an offset for these.
+    pub partitions: BTreeSet<i32>,
+}
+
+impl Progress {
+    pub fn record(&self, query: &str) -> Outcome<Change> {
+        let value = Some(serde_json::to_vec(self).map_err(Refusal::failed)?);
+        Ok(Change { key: format!("{PROGRESS}{query}"), value })
+    }
+}
+
+/// Keeps the value of a record under `name`. A record that the server cannot read counts as a removal.
+fn put<T: DeserializeOwned>(
+    all: &mut BTreeMap<String, T>,
+    name: &str,
+    value: Option<&[u8]>,
+    is_known: fn(&T) -> bool,
+) {
+    all.remove(name);
+    match value.map(|value| serde_json::from_slice(value).ok().filter(is_known)) {
+        Some(Some(read)) => drop(all.insert(name.to_owned(), read)),
+        Some(None) => {
+            tracing::warn!(name, "a record of the catalogue is damaged, or of a later release");
         }
-        run
+        None => {}
     }
 }
 
@@ -65,6 +98,8 @@ pub(crate) struct Content {
     pub runs: BTreeMap<String, Run>,
     /// By application.
     pub ended: BTreeMap<String, Run>,
+    /// By query.
+    pub progress: BTreeMap<String, Progress>,
     /// The offset behind the last record.
     pub sequence: u64,
 }
@@ -77,15 +112,16 @@ impl State for Follower {
             let content = Arc::make_mut(content);
             content.sequence = record.offset.unsigned_abs() + 1;
             let Some(key) = record.key.and_then(|key| str::from_utf8(key).ok()) else { return };
+            if let Some(id) = key.strip_prefix(PROGRESS) {
+                let is_known = |it: &Progress| it.version == PROGRESS_VERSION;
+                return put(&mut content.progress, id, record.value, is_known);
+            }
             let (runs, name) = match (key.strip_prefix(RUN), key.strip_prefix(ENDED)) {
                 (Some(id), _) => (&mut content.runs, id),
                 (_, Some(application)) => (&mut content.ended, application),
                 _ => return content.catalog.apply(key, record.value),
             };
-            match record.value.and_then(|value| Run::read(key, value)) {
-                Some(run) => runs.insert(name.to_owned(), run),
-                None => runs.remove(name),
-            };
+            put(runs, name, record.value, |run| run.version == RUN_VERSION);
         });
     }
 }

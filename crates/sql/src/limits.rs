@@ -71,6 +71,12 @@ pub const RESTART_PAUSE_MAX: Duration = Duration::from_secs(30);
 /// A query looks so often whether its topics still exist.
 pub const TOPICS_INTERVAL: Duration = Duration::from_secs(5);
 
+/// The server commits the offsets of paused queries again so often.
+pub const RENEWAL_INTERVAL: Duration = Duration::from_secs(600);
+
+/// A renewal of offsets, and the last note of a query's progress, may each take so long.
+pub const RENEWAL_TIME_MAX: Duration = Duration::from_secs(5);
+
 /// The server reads the ACLs again after this time.
 pub const ACLS_AGE_MAX: Duration = Duration::from_secs(5);
 

@@ -108,6 +108,7 @@ impl SqlServer {
         let Self { url, http, chores, .. } = &mut own;
         chores.spawn(lasting::follow(Arc::clone(&shared)));
         chores.spawn(lasting::clean_up(Arc::clone(&shared)));
+        chores.spawn(lasting::renew_paused(Arc::clone(&shared)));
         let log_topic = prepare_log(&shared).await.unwrap_or_else(|error| {
             tracing::warn!(%error, "the server cannot create the processing log");
             Some(shared.config.log.topic.clone())

@@ -1,7 +1,9 @@
 //! The task that keeps one query running: it starts the application, watches its topics, and restarts it.
 
-use super::{Slot, Wanted};
-use crate::limits::{FAILURES_MAX, RESTART_PAUSE_MAX, RESTART_PAUSE_MIN, TOPICS_INTERVAL};
+use super::{Slot, Wanted, progress};
+use crate::limits::{
+    FAILURES_MAX, RENEWAL_TIME_MAX, RESTART_PAUSE_MAX, RESTART_PAUSE_MIN, TOPICS_INTERVAL,
+};
 use crate::refusal::{Outcome, Refusal};
 use crate::session::OF_STREAMS;
 use crate::shared::{Shared, blocking};
@@ -122,7 +124,32 @@ impl Keeper<'_> {
         };
         handle.close();
         let ended = running.await;
+        if reason.is_ok() {
+            self.put_aside().await;
+        }
         reason.and(ended.map_err(Refusal::failed))
+    }
+
+    /// Prepares a query that has stopped for a long rest. The offset of a quiet partition may be old already.
+    async fn put_aside(&self) {
+        let Wanted { query, run: Some(run), .. } = &**self.wanted else { return };
+        if !self.shared.catalogue.now().runs.contains_key(&query.id) {
+            return;
+        }
+        let note = async {
+            if let Ok(now) = topics::find(&self.shared.admin, self.topics()).await {
+                self.note(&now).await;
+            }
+        };
+        let renew = progress::renew(self.shared, [&*run.application].into());
+        let _ = tokio::join!(timeout(RENEWAL_TIME_MAX, note), renew);
+    }
+
+    async fn note(&self, now: &Topics) {
+        let Wanted { query, run: Some(run), .. } = &**self.wanted else { return };
+        if let Err(error) = progress::note(self.shared, query, run, now).await {
+            tracing::info!(query = query.id, %error, "the note of a query's progress must wait");
+        }
     }
 
     async fn prepare(&self, known: &mut Topics) -> Outcome<Streams> {
@@ -130,8 +157,9 @@ impl Keeper<'_> {
             let reason = "the catalogue's record of its run is damaged; terminate the query";
             return Err(Refusal::failed(reason));
         };
+        progress::check(self.shared, query, run).await?;
         let now = topics::find(&self.shared.admin, self.topics()).await?;
-        // A new source is read from its beginning. A new sink or changelog would lack the earlier results.
+        // A new source is read from its beginning. A new sink would lack the earlier results.
         known.retain(|name, _| query.sources.iter().all(|source| source.topic != *name));
         if let Some(topic) = topics::deleted(known, &now) {
             return Err(Refusal::failed(format_args!(
@@ -172,6 +200,7 @@ impl Keeper<'_> {
                 return Refusal::failed(format_args!("the topic {topic} was deleted"));
             }
             *known = now;
+            self.note(known).await;
         }
     }
 

@@ -5,9 +5,11 @@
 mod cleanup;
 mod folder;
 mod keeper;
+mod progress;
 
 pub(crate) use cleanup::{clean_up, remove_ended};
 pub(crate) use keeper::streams_config;
+pub(crate) use progress::{check as check_progress, renew_paused};
 
 use crate::catalogue::{Content, Run};
 use crate::config::SqlConfig;

@@ -2,7 +2,7 @@
 //!
 //! The server creates nothing for a statement that it refuses. It deletes a topic only after the commit.
 
-use crate::catalogue::{Content, ENDED, QUERY, RUN, RUN_VERSION, Run, Start};
+use crate::catalogue::{Content, ENDED, PROGRESS, QUERY, RUN, RUN_VERSION, Run, Start};
 use crate::lasting::{self, Queries};
 use crate::limits::{CHANGE_TIME_MAX, CLEANUP_TIME_MAX, RETRY_PAUSE};
 use crate::refusal::{Outcome, Refusal};
@@ -131,6 +131,9 @@ async fn prepare(
     let (mut changes, mut last) = (Vec::new(), Vec::new());
     for id in changed_queries(&decision) {
         match (after.query(&Name::new(id)), before.runs.get(id)) {
+            (Ok(query), Some(run)) if matches!(statement, Statement::Resume(_)) => {
+                lasting::check_progress(shared, query, run).await?;
+            }
             (Ok(_), _) if matches!(statement, Statement::Pause(_) | Statement::Resume(_)) => {}
             (Ok(query), run) => {
                 let run = run_of(shared, query, run, &topics, before.sequence).await?;
@@ -138,6 +141,7 @@ async fn prepare(
             }
             (Err(_), run) => {
                 last.push(Change { key: format!("{RUN}{id}"), value: None });
+                last.push(Change { key: format!("{PROGRESS}{id}"), value: None });
                 last.extend(
                     run.map(|it| it.record(format!("{ENDED}{}", it.application))).transpose()?,
                 );

@@ -1,0 +1,155 @@
+//! Keeps a query from going on without its offsets or its state, which would give wrong results.
+//!
+//! The brokers delete the offsets of a group without members after a while. A query without offsets looks like a new
+//! one, and a changelog that was created again looks like an unused one. So the catalogue notes what a query has had.
+
+use crate::catalogue::{PROGRESS_VERSION, Progress, Run, Used};
+use crate::limits::{RENEWAL_INTERVAL, RENEWAL_TIME_MAX};
+use crate::refusal::{Outcome, Refusal};
+use crate::shared::Shared;
+use crate::topics::{self, Topics};
+use futures_util::future::join_all;
+use headwater_client::admin::{
+    AlterGroupOffsets, GroupOffsets, GroupState, ListGroupOffsets, OffsetSpec, PartitionKey,
+};
+use headwater_sql_plan::Query;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use tokio::time::sleep;
+
+/// Refuses a query that has lost an internal topic, or an offset before which a record may lie.
+pub(crate) async fn check(shared: &Shared, query: &Query, run: &Run) -> Outcome {
+    let content = shared.catalogue.now();
+    let Some(Progress { topics: used, .. }) = content.progress.get(&query.id) else {
+        return Ok(());
+    };
+    let now = topics::find(&shared.admin, used.keys().cloned().collect()).await?;
+    let (id, group) = (&query.id, &run.application);
+    let (offsets, mut options) = (committed(shared, group, false).await?, String::new());
+    for (name, Used { topic_id, partitions }) in used {
+        let Some(topic) = now.get(name).filter(|topic| topic.id.to_string() == *topic_id) else {
+            if run.internal_topics.contains(name) {
+                return Err(Refusal::bad_statement(format_args!(
+                    "the query {id} has lost its state, because the topic {name} was deleted; \
+                     TERMINATE the query or DROP its stream or table, and create it again"
+                )));
+            }
+            continue;
+        };
+        let is_lost = |it: &i32| !offsets.contains_key(&PartitionKey::new(name, *it));
+        if !partitions.iter().any(is_lost) {
+            continue;
+        }
+        let firsts = topics::offsets(&shared.admin, name, topic, OffsetSpec::Earliest).await?;
+        let ends = topics::offsets(&shared.admin, name, topic, OffsetSpec::Latest).await?;
+        let filled = (0..).zip(firsts.iter().zip(&ends)).filter(|(_, (first, end))| first < end);
+        let lost = filled.map(|it| it.0).filter(|it| partitions.contains(it) && is_lost(it));
+        let lost = Vec::from_iter(lost.map(|it| it.to_string())).join(",");
+        if !lost.is_empty() {
+            options += &format!(" --topic {name}:{lost}");
+        }
+    }
+    if options.is_empty() {
+        return Ok(());
+    }
+    Err(Refusal::bad_statement(format_args!(
+        "the query {id} has lost its offsets (offsets.retention.minutes), and would read records \
+         again; say where it goes on with `headwater group reset-offsets {group}{options}`, or \
+         TERMINATE the query and create it again"
+    )))
+}
+
+/// Notes the topics of a query that has committed, and the partitions that have an offset. `now` has its topics.
+pub(super) async fn note(shared: &Shared, query: &Query, run: &Run, now: &Topics) -> Outcome {
+    let is_source = |name: &String| query.sources.iter().any(|it| it.topic == *name);
+    let own = || now.iter().filter(|it| is_source(it.0) || run.internal_topics.contains(it.0));
+    let is_noted = |noted: &Progress| {
+        own().all(|(name, topic)| {
+            let used = noted.topics.get(name).filter(|it| it.topic_id == topic.id.to_string());
+            // Nobody commits an offset of a changelog.
+            let is_whole = |it: &Used| {
+                (name.ends_with("-changelog") && !is_source(name))
+                    || (0..topic.size.partitions).all(|number| it.partitions.contains(&number))
+            };
+            used.is_some_and(is_whole)
+        })
+    };
+    if shared.catalogue.now().progress.get(&query.id).is_some_and(is_noted) {
+        return Ok(());
+    }
+    let offsets = committed(shared, &run.application, false).await?;
+    let extended = |old: Option<&Progress>| {
+        let mut topics = old.map(|it| it.topics.clone()).unwrap_or_default();
+        for (name, topic) in own() {
+            let new = Used { topic_id: topic.id.to_string(), partitions: BTreeSet::new() };
+            let used = topics.entry(name.clone()).or_insert_with(|| new.clone());
+            // A source may be created again. An internal topic keeps its first id, so that `check` sees the loss.
+            if is_source(name) && used.topic_id != new.topic_id {
+                *used = new;
+            }
+            let keys = offsets.keys().filter(|key| key.topic == *name);
+            used.partitions.extend(keys.map(|key| key.partition));
+        }
+        Some(Progress { version: PROGRESS_VERSION, topics }).filter(|new| Some(new) != old)
+    };
+    if offsets.is_empty() || extended(shared.catalogue.now().progress.get(&query.id)).is_none() {
+        return Ok(());
+    }
+    let mut turn = shared.catalogue.turn().await;
+    let content = turn.begin().await?;
+    let runs = content.runs.get(&query.id).is_some_and(|it| it.application == run.application);
+    let Some(new) = extended(content.progress.get(&query.id)).filter(|_| runs) else {
+        return Ok(());
+    };
+    // If another server writes, the next look tries again.
+    turn.commit(vec![new.record(&query.id)?]).await.map(drop)
+}
+
+/// Keeps the offsets of the paused queries from expiring.
+pub(crate) async fn renew_paused(shared: Arc<Shared>) {
+    loop {
+        let content = shared.catalogue.now();
+        let paused = content.catalog.queries().filter(|query| query.paused);
+        let groups = paused.filter_map(|query| Some(&*content.runs.get(&query.id)?.application));
+        renew(&shared, groups.collect()).await;
+        drop(content);
+        sleep(RENEWAL_INTERVAL).await;
+    }
+}
+
+/// Commits the offsets of these groups again, because an offset ages from its last commit.
+///
+/// It leaves out a group with members, whose offsets may still move. For the same reason it gives up soon.
+pub(super) async fn renew(shared: &Shared, groups: BTreeSet<&str>) {
+    if groups.is_empty() {
+        return;
+    }
+    let all = async {
+        let empty = shared.admin.list_groups(vec![GroupState::Empty], Vec::new()).await?;
+        let mut own = Vec::new();
+        for listed in empty.into_values().flatten().flatten() {
+            own.extend(groups.get(&*listed.group).map(|group| commit_again(shared, group)));
+        }
+        join_all(own).await.into_iter().collect::<Outcome>()
+    };
+    let outcome = tokio::select! {
+        biased;
+        () = sleep(RENEWAL_TIME_MAX) => Err(Refusal::unavailable("the brokers are slow")),
+        outcome = all => outcome,
+    };
+    if let Err(error) = outcome {
+        tracing::info!(%error, "the server has not renewed the offsets of stopped queries");
+    }
+}
+
+async fn commit_again(shared: &Shared, group: &str) -> Outcome {
+    let offsets = committed(shared, group, true).await?;
+    let call = AlterGroupOffsets { group: group.to_owned(), offsets };
+    Ok(shared.admin.alter_group_offsets(call).await.into_values().try_for_each(|it| it)?)
+}
+
+async fn committed(shared: &Shared, group: &str, require_stable: bool) -> Outcome<GroupOffsets> {
+    let call = ListGroupOffsets { groups: vec![group.to_owned()], require_stable };
+    let found = shared.admin.list_group_offsets(call).await.into_values().next();
+    Ok(found.transpose()?.unwrap_or_default())
+}
