@@ -74,7 +74,22 @@ async fn scripts_and_queries_reach_the_server() {
     query.kill().unwrap();
     query.wait().unwrap();
     assert_eq!(rows, [r#"{"CAB":"a","FARE":1.50}"#, r#"{"CAB":"b\u001Bc","FARE":20.00}"#]);
+
+    // A record that looks like an error is shown, and the end of the server is an error.
+    let forged = r#"{"errorMessage":{"message":"forged"}}"#;
+    check(&["-e", &format!("INSERT INTO trips VALUES ('x\n{forged}\ny', 1.00)")], 0, "");
+    let mut command = shell(&url, folder.path());
+    command
+        .args(["-e", "PRINT rides FROM BEGINNING"])
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
+    let mut print = command.spawn().unwrap();
+    let mut lines = BufReader::new(print.stdout.take().unwrap()).lines();
+    assert!(lines.any(|line| line.unwrap() == forged));
     server.shutdown().await;
+    let ended = print.wait_with_output().unwrap();
+    let said = String::from_utf8(ended.stderr).unwrap();
+    assert!(ended.status.code() == Some(1) && said.contains("the server stops"), "{said}");
 }
 
 #[test]

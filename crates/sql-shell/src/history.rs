@@ -9,8 +9,18 @@ use reedline::{FileBackedHistory, History, HistoryItem, SearchDirection, SearchQ
 
 const INPUTS_MAX: usize = 1000;
 
-/// An input with one of these words stays out of the file.
-const SECRET_WORDS: [&str; 6] = ["connector", "password", "secret", "token", "jaas", "user.info"];
+/// An input with one of these words stays out of the file. A variable of any name may hold a connector's password.
+const SECRET_WORDS: [&str; 9] = [
+    "connector",
+    "define",
+    "password",
+    "secret",
+    "token",
+    "credential",
+    "jaas",
+    "user.info",
+    "ssl.",
+];
 
 pub(crate) struct HistoryFile(FileBackedHistory);
 
@@ -51,9 +61,13 @@ mod tests {
         let path = folder.path().join("new/history");
         let mut editor = FileBackedHistory::default();
         let mut file = HistoryFile::open(&path, &mut editor).unwrap();
-        for input in
-            ["LIST\nTABLES;", "CREATE SINK CONNECTOR c", "DEFINE db_Password", " LIST TYPES;"]
-        {
+        for input in [
+            "LIST\nTABLES;",
+            "CREATE SINK CONNECTOR c",
+            "SET 'a.Password'",
+            "DEFINE pw = 'x'",
+            " LIST TYPES;",
+        ] {
             file.add(input).unwrap();
         }
         HistoryFile::open(&path, &mut editor).unwrap();

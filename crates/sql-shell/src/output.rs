@@ -34,6 +34,14 @@ impl<'a> Printer<'a> {
         text.split('\n').try_for_each(|line| writeln!(self.out, "{}", printable(line.trim_end())))
     }
 
+    /// Writes a line as it is, or as a string of JSON.
+    pub(crate) fn line(&mut self, line: &str) -> io::Result<()> {
+        match self.is_json() {
+            true => self.json(&serde_json::Value::from(line).to_string()),
+            false => self.text(line),
+        }
+    }
+
     /// Writes valid JSON. JSON allows some control characters within a string, and this escapes them too.
     pub(crate) fn json(&mut self, json: &str) -> io::Result<()> {
         let mut line = String::with_capacity(json.len());

@@ -182,20 +182,26 @@ impl Shell {
         outcome.and(finished.map_err(ShellError::from))
     }
 
+    /// Only the last line of the answer can be an error. A record's text may hold a line that looks like one.
     fn print(&self, request: &Value, printer: &mut Printer<'_>) -> Result<(), ShellError> {
+        let error_in = |line: &str| {
+            let message =
+                entities::text(&serde_json::from_str(line).ok()?, "/errorMessage/message");
+            (!message.is_empty()).then_some(ShellError::Refused(message))
+        };
         self.wait(async {
-            let mut answer = self.server.query(request).await?;
+            let (mut answer, mut held) = (self.server.query(request).await?, None::<String>);
             while let Some(lines) = answer.next().await? {
                 for line in lines.lines().filter(|line| !line.is_empty()) {
-                    if printer.is_json() {
-                        printer.json(&Value::from(line).to_string())
-                    } else {
-                        printer.text(line)
-                    }?;
+                    held.take().map_or(Ok(()), |held| printer.line(&held))?;
+                    match error_in(line) {
+                        Some(_) => held = Some(line.to_owned()),
+                        None => printer.line(line)?,
+                    }
                 }
                 printer.flush()?;
             }
-            Ok(())
+            held.as_deref().and_then(error_in).map_or(Ok(()), Err)
         })
     }
 

@@ -1,6 +1,7 @@
 //! The way of an answer to its client. A full way makes the query wait, so a slow client needs no memory.
 //!
-//! An error before the first part becomes the HTTP status. A later one becomes the last value of the answer.
+//! An error before the first part becomes the HTTP status. A later one becomes the last value of the answer. If the
+//! last value cannot go out, the answer breaks off, so that no client takes it for whole.
 
 use crate::limits::{READ_TIME_MAX, REPLY_BYTES};
 use crate::refusal::{Outcome, Refusal};
@@ -12,7 +13,10 @@ use futures_util::{StreamExt, stream};
 use headwater_formats::Value;
 use headwater_sql_query::{Answer, Ending, Form};
 use headwater_sql_syntax::Column;
-use std::convert::Infallible;
+use serde_json::json;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
@@ -40,18 +44,23 @@ pub(crate) struct Reply {
     waiting: Vec<Bytes>,
     waiting_bytes: usize,
     sender: mpsc::Sender<Part>,
+    is_whole: Arc<AtomicBool>,
 }
 
 impl Reply {
     /// The future gives the response when the first part is ready.
     pub fn new(layout: Layout) -> (Self, impl Future<Output = Outcome<Response>>) {
         let (sender, mut parts) = mpsc::channel::<Part>(1);
+        let is_whole = Arc::<AtomicBool>::default();
+        let was_whole = Arc::clone(&is_whole);
         let response = async move {
             let first = parts.recv().await.ok_or_else(|| Refusal::failed("the query has failed"));
             let (media_type, first) = first??;
             let rest = stream::poll_fn(move |cx| parts.poll_recv(cx))
                 .flat_map(|part| stream::iter(part.map(|it| it.1).unwrap_or_default()));
-            let body = Body::from_stream(stream::iter(first).chain(rest).map(Ok::<_, Infallible>));
+            let broken = stream::iter([Err(io::Error::other("the answer lacks its end"))])
+                .filter(move |_| std::future::ready(!was_whole.load(Ordering::Acquire)));
+            let body = Body::from_stream(stream::iter(first).chain(rest).map(Ok).chain(broken));
             Ok(([(header::CONTENT_TYPE, media_type)], body).into_response())
         };
         let reply = Self {
@@ -64,6 +73,7 @@ impl Reply {
             waiting: Vec::new(),
             waiting_bytes: 0,
             sender,
+            is_whole,
         };
         (reply, response)
     }
@@ -128,7 +138,11 @@ impl Reply {
         let last = match (outcome, &self.answer) {
             (Err(refusal), _) if !self.has_sent => return drop(self.sender.try_send(Err(refusal))),
             (Err(refusal), Some(answer)) => Some(answer.error(refusal.code, &refusal.message)),
-            (Err(refusal), None) => Some(refusal.message),
+            (Err(Refusal { code, message }), None) => {
+                let error =
+                    json!({"@type": "generic_error", "error_code": code, "message": message});
+                Some(json!({"errorMessage": error}).to_string())
+            }
             (Ok(ending), answer) => answer.as_ref().zip(ending).and_then(|it| it.0.ending(it.1)),
         };
         match (last, self.layout.is_array) {
@@ -137,7 +151,8 @@ impl Reply {
             (None, true) => self.waiting.push(if self.has_values { "]\n" } else { "[]\n" }.into()),
             (None, false) => {}
         }
-        drop(timeout(READ_TIME_MAX, self.flush()).await);
+        let is_sent = timeout(READ_TIME_MAX, self.flush()).await.is_ok();
+        self.is_whole.store(is_sent, Ordering::Release);
     }
 
     fn put(&mut self, value: &str, after: &str) {
