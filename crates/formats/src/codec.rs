@@ -167,6 +167,35 @@ impl Codec {
         all_or_nothing(out, |out| dispatch!(self, codec => codec.from_json(json, out)))
     }
 
+    /// As [`to_json`](Self::to_json), but Avro has the JSON encoding of its specification: unions have
+    /// wrappers, each character stands for a byte, and logical types do not count.
+    ///
+    /// # Errors
+    ///
+    /// The body is damaged.
+    pub fn to_standard_json(&self, body: &Bytes, out: &mut Vec<u8>) -> Result<(), FormatError> {
+        #[cfg(feature = "avro")]
+        #[allow(irrefutable_let_patterns, reason = "a build may have only this format")]
+        if let Format::Avro(codec) = &self.0 {
+            return all_or_nothing(out, |out| codec.to_standard_json(body, out));
+        }
+        self.to_json(body, out)
+    }
+
+    /// Appends the body for JSON in the form that [`to_standard_json`](Self::to_standard_json) writes.
+    ///
+    /// # Errors
+    ///
+    /// The text is not JSON, or it does not follow the schema.
+    pub fn from_standard_json(&self, json: &[u8], out: &mut Vec<u8>) -> Result<(), FormatError> {
+        #[cfg(feature = "avro")]
+        #[allow(irrefutable_let_patterns, reason = "a build may have only this format")]
+        if let Format::Avro(codec) = &self.0 {
+            return all_or_nothing(out, |out| codec.encode_standard_json(json, out));
+        }
+        self.from_json(json, out)
+    }
+
     /// The message indexes for the framing. Only Protobuf has them.
     pub fn indexes(&self) -> Option<&[u32]> {
         #[cfg(feature = "protobuf")]

@@ -176,6 +176,14 @@ impl Framed {
         self.codec.to_json(&self.body, &mut out).map_err(RegistryError::record)?;
         String::from_utf8(out).map_err(RegistryError::record)
     }
+
+    /// Appends it as JSON in the form of [`Codec::to_standard_json`].
+    ///
+    /// # Errors
+    /// The bytes do not follow the schema.
+    pub fn write_standard_json(&self, out: &mut Vec<u8>) -> Result<(), RegistryError> {
+        self.codec.to_standard_json(&self.body, out).map_err(RegistryError::record)
+    }
 }
 
 /// Writes keys or values with one schema. It needs the registry only at its start.
@@ -254,6 +262,14 @@ impl RecordWriter {
     /// The text is no JSON, or does not fit the schema. The error names the field.
     pub fn encode_json(&self, json: &[u8]) -> Result<Vec<u8>, RegistryError> {
         self.write(|out| self.codec.from_json(json, out))
+    }
+
+    /// The framed bytes of a JSON text in the form of [`Codec::to_standard_json`].
+    ///
+    /// # Errors
+    /// The text is no JSON, or does not fit the schema. The error names the field.
+    pub fn encode_standard_json(&self, json: &[u8]) -> Result<Vec<u8>, RegistryError> {
+        self.write(|out| self.codec.from_standard_json(json, out))
     }
 
     fn write(

@@ -1,4 +1,4 @@
-//! Writes a body from JSON: from the form that `to_json` writes, or from a default of a schema.
+//! Writes a body from JSON: from the forms that `to_json` writes, or from a default of a schema.
 
 use super::plan::{Op, Plan};
 use super::to_json::usual_token;
@@ -15,15 +15,17 @@ use std::collections::BTreeMap;
 /// The bytes of a text that count as one step.
 const STEP_BYTES: usize = 16;
 
-pub(super) fn from_json(plan: &Plan, json: &[u8], out: &mut Vec<u8>) -> Result {
+pub(super) fn from_json(plan: &Plan, json: &[u8], dialect: Dialect, out: &mut Vec<u8>) -> Result {
     let text = std::str::from_utf8(json).map_err(|error| not_utf8(&error))?;
     let tree = Json::parse(text).map_err(FormatError::data)?;
-    JsonEncoder::new(plan, json.len()).value(plan.root, &tree, Dialect::People, 0, out)
+    JsonEncoder::new(plan, json.len()).value(plan.root, &tree, dialect, 0, out)
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum Dialect {
+pub(super) enum Dialect {
     People,
+    /// The JSON encoding of Avro's specification: each character stands for a byte.
+    Standard,
     /// A default has no wrappers and no logical types, and each character stands for a byte.
     Default,
 }
@@ -113,9 +115,13 @@ impl<'a> JsonEncoder<'a> {
             }
             (Op::String, Json::String(text)) => put_bytes(text.as_bytes(), None, out)?,
             (Op::Enum(symbols), Json::String(symbol)) => put_count(symbols.position(symbol)?, out),
-            (Op::Bytes { size } | Op::Decimal { size, .. }, _) if dialect == Dialect::Default => {
+            (Op::Bytes { size } | Op::Decimal { size, .. }, _) if dialect != Dialect::People => {
                 let latin = |text: &str| text.chars().map(|it| u8::try_from(it).ok()).collect();
-                let bytes: Vec<u8> = json.as_str().and_then(latin).ok_or_else(mismatch)?;
+                let refusal = || match dialect {
+                    Dialect::Standard => FormatError::data("expected one character for each byte"),
+                    _ => mismatch(),
+                };
+                let bytes: Vec<u8> = json.as_str().and_then(latin).ok_or_else(refusal)?;
                 put_bytes(&bytes, *size, out)?;
             }
             (Op::Bytes { size }, Json::String(text)) => {
@@ -151,7 +157,7 @@ impl<'a> JsonEncoder<'a> {
         let mut unused: BTreeMap<_, _> =
             members.iter().map(|(key, it)| (key.as_str(), it)).collect();
         let given: Vec<_> = fields.iter().map(|field| unused.remove(field.name.as_str())).collect();
-        if let Some(unknown) = unused.into_keys().next().filter(|_| dialect == Dialect::People) {
+        if let Some(unknown) = unused.into_keys().next().filter(|_| dialect != Dialect::Default) {
             self.spend(fields.len() / STEP_BYTES)?;
             return Err(FormatError::data("the schema has no such field").in_field(unknown));
         }
@@ -181,7 +187,7 @@ impl<'a> JsonEncoder<'a> {
         self.spend(branches.len() / STEP_BYTES)?;
         let mut trials: Vec<_> = branches.iter().copied().enumerate().collect();
         let token = token(json);
-        if dialect == Dialect::People {
+        if dialect != Dialect::Default {
             if let Some([(key, inner)]) = json.as_object()
                 && let Some((at, branch)) =
                     trials.iter().find(|(_, branch)| self.types.kind(*branch).full_name() == key)

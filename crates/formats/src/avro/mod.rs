@@ -17,6 +17,7 @@ mod wire;
 
 pub(crate) use from_connect::schema_text;
 
+use self::from_json::Dialect;
 use self::plan::Plan;
 use self::resolve::Resolution;
 use crate::{FormatError, Schema, Value};
@@ -78,12 +79,20 @@ impl AvroCodec {
     }
 
     pub fn to_json(&self, body: &Bytes, out: &mut Vec<u8>) -> Result<(), FormatError> {
-        to_json::to_json(&self.plan, &self.for_reader(body)?, out)
+        to_json::to_json(&self.plan, &self.for_reader(body)?, Dialect::People, out)
+    }
+
+    pub fn to_standard_json(&self, body: &Bytes, out: &mut Vec<u8>) -> Result<(), FormatError> {
+        to_json::to_json(&self.plan, &self.for_reader(body)?, Dialect::Standard, out)
+    }
+
+    pub fn encode_standard_json(&self, json: &[u8], out: &mut Vec<u8>) -> Result<(), FormatError> {
+        from_json::from_json(&self.plan, json, Dialect::Standard, out)
     }
 
     #[allow(clippy::wrong_self_convention, reason = "the name mirrors `to_json`")]
     pub fn from_json(&self, json: &[u8], out: &mut Vec<u8>) -> Result<(), FormatError> {
-        from_json::from_json(&self.plan, json, out)
+        from_json::from_json(&self.plan, json, Dialect::People, out)
     }
 
     pub fn transcode(&self, body: &[u8], out: &mut Vec<u8>) -> Result<(), FormatError> {

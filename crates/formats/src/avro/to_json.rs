@@ -2,7 +2,9 @@
 //!
 //! Decimals, dates and times are strings, and bytes are Base64. The value of a union has Avro's
 //! wrapper `{"type": value}` only where a reader could otherwise take it for another branch.
+//! The standard dialect has none of these comforts.
 
+use super::from_json::Dialect;
 use super::plan::{Op, Plan};
 use super::wire::{Input, Result, check_output, deeper};
 use crate::json::print;
@@ -13,8 +15,9 @@ use headwater_schemas::avro::model::{Field, Kind, NodeId, Types};
 /// The branches of a union that count as one value of the allowance.
 const BRANCHES_PER_VALUE: usize = 64;
 
-pub(super) fn to_json(plan: &Plan, body: &[u8], out: &mut Vec<u8>) -> Result {
-    let mut printer = Printer { plan, types: plan.types(), start: out.len(), out };
+pub(super) fn to_json(plan: &Plan, body: &[u8], dialect: Dialect, out: &mut Vec<u8>) -> Result {
+    let is_standard = dialect == Dialect::Standard;
+    let mut printer = Printer { plan, types: plan.types(), is_standard, start: out.len(), out };
     printer.value(&mut Input::new(body), plan.root, 0)
 }
 
@@ -34,6 +37,7 @@ pub(super) fn usual_token(plan: &Plan, id: NodeId) -> Token {
 struct Printer<'a> {
     plan: &'a Plan,
     types: &'a Types,
+    is_standard: bool,
     /// The length of `out` before this record.
     start: usize,
     out: &'a mut Vec<u8>,
@@ -64,6 +68,10 @@ impl Printer<'_> {
             Op::Float64 => print::float64(f64::from_le_bytes(input.array()?), out),
             Op::String => string(input.text()?, out),
             Op::Enum(symbols) => string(input.choice(&symbols.list)?, out),
+            Op::Bytes { size } | Op::Decimal { size, .. } if self.is_standard => {
+                let text: String = input.bytes(*size)?.iter().copied().map(char::from).collect();
+                string(&text, out);
+            }
             Op::Bytes { size } => print::base64(input.bytes(*size)?, out),
             Op::Decimal { scale, size } => {
                 string(&Decimal::from_be_bytes(input.bytes(*size)?, *scale)?.to_string(), out);
@@ -73,7 +81,8 @@ impl Printer<'_> {
                     Op::Int64 | Op::Timestamp => input.long()?,
                     _ => input.int::<i32>()?.into(),
                 };
-                match self.plan.clock(id).and_then(|clock| clock.text(number)) {
+                let clock = self.plan.clock(id).filter(|_| !self.is_standard);
+                match clock.and_then(|clock| clock.text(number)) {
                     Some(text) => string(&text, out),
                     None => print::integer(number, out),
                 }
@@ -131,6 +140,7 @@ impl Printer<'_> {
         let usual = usual_token(self.plan, chosen);
         let actual = match written.first() {
             Some(b'n') => return false,
+            _ if self.is_standard => return true,
             Some(b'"') => Token::String,
             Some(b'-' | b'0'..=b'9') => Token::Number,
             _ => usual,
