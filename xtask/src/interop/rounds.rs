@@ -258,10 +258,23 @@ pub const ROUNDS: &[Round] = &[
         ..BASE
     },
     Round {
+        name: "tutorial",
+        program: Program::Connectors { script: "round_tutorial.py" },
+        ..CONNECTORS
+    },
+    Round {
         name: "sql-costs",
         bounded: false,
         program: Program::Registry { script: "round_sql_costs.py" },
         limit_s: 2_400,
+        ..BASE
+    },
+    Round { name: "rest", program: Program::Registry { script: "round_rest.py" }, ..BASE },
+    Round {
+        name: "rest-costs",
+        bounded: false,
+        program: Program::Registry { script: "round_rest_costs.py" },
+        limit_s: 600,
         ..BASE
     },
     Round {
