@@ -117,7 +117,7 @@ class Broker(Program):
     def __init__(self, platform: str, folder: Path, port: int) -> None:
         self.at = f"127.0.0.1:{port}"
         settings = ["metrics.listener=", "group.initial.rebalance.delay.ms=0", "group.min.session.timeout.ms=1000"]
-        command = [platform, "--without", "registry,connect", "--broker-listen", str(port), *(f"--set={it}" for it in settings)]
+        command = [platform, "broker", "--listen", str(port), *(f"--set={it}" for it in settings)]
         super().__init__("the broker", command, folder, port)
 
 
