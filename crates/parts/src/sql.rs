@@ -31,6 +31,7 @@ struct SqlPart {
     properties: Properties,
     /// The settings that name an embedded part, with its URL.
     embedded: [(&'static str, Option<Arc<OnceLock<String>>>); 2],
+    url: Arc<OnceLock<String>>,
 }
 
 fn options(command: Command, mode: Mode) -> Command {
@@ -59,7 +60,8 @@ fn prepare(matches: &ArgMatches, context: &mut Context) -> Result<Arc<dyn Part>,
         ("ksql.schema.registry.url", context.registry.clone()),
         ("ksql.connect.url", context.connect.clone()),
     ];
-    let part = SqlPart { properties: NAMES.gather(matches, context)?, embedded };
+    let url = Arc::clone(context.sql.insert(Arc::default()));
+    let part = SqlPart { properties: NAMES.gather(matches, context)?, embedded, url };
     part.config()?;
     Ok(Arc::new(part))
 }
@@ -94,6 +96,7 @@ impl Part for SqlPart {
                 () = stop.wished() => return Ok(()),
             };
             self.properties.keep_port(&server.url());
+            self.url.get_or_init(|| server.url());
             // The supervisor is gone only if the program ends.
             let _ = started.send(vec![("listens on", server.url())]);
             let outcome = tokio::select! {

@@ -1,0 +1,132 @@
+//! The console's settings.
+
+use crate::services::{Kind, Link};
+use headwater_client::{ClientConfig, Security};
+use headwater_http::HttpSettings;
+use headwater_registry_client::RegistryClient;
+use std::collections::BTreeMap;
+use std::fmt::{self, Display};
+
+const DEFAULT_PORT: u16 = 9021;
+const BOOTSTRAP: &str = "bootstrap.servers";
+const READ_ONLY: &str = "read.only";
+const METHOD: &str = "authentication.method";
+
+/// The settings that give the console a login of its own at the brokers.
+const OWN_LOGIN: [&str; 3] =
+    ["sasl.jaas.config", "sasl.username", "sasl.oauthbearer.token.endpoint.url"];
+
+/// A console cannot start with these settings. The text names the setting, and holds no secret.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct ConfigError(pub(crate) String);
+
+/// The checked settings of a [`Console`](crate::Console).
+#[derive(Clone)]
+pub struct ConsoleConfig {
+    pub(crate) http: HttpSettings,
+    /// The settings of Kafka clients, without their prefix.
+    pub(crate) client: BTreeMap<String, String>,
+    /// People log in with their Kafka credentials.
+    pub(crate) has_login: bool,
+    pub(crate) is_read_only: bool,
+    pub(crate) registry: Option<Link>,
+    pub(crate) connect: Option<Link>,
+    pub(crate) sql: Option<Link>,
+}
+
+impl ConsoleConfig {
+    /// Reads the settings of `docs/console.md`, and the files that they name.
+    ///
+    /// # Errors
+    /// A setting is unknown or wrong, or other machines could use the console without a login.
+    pub fn from_properties(mut given: BTreeMap<String, String>) -> Result<Self, ConfigError> {
+        let mut client = take(&mut given, "client.");
+        let bootstrap = given.remove(BOOTSTRAP).unwrap_or_else(|| "localhost:9092".to_owned());
+        client.entry(BOOTSTRAP.to_owned()).or_insert(bootstrap);
+        client.entry("client.id".to_owned()).or_insert_with(|| "headwater-console".to_owned());
+        let protocol = client.get("security.protocol").map(|it| it.trim().to_ascii_uppercase());
+        let has_login = protocol.is_some_and(|it| it.starts_with("SASL"))
+            && !OWN_LOGIN.iter().any(|name| client.contains_key(*name));
+        let is_read_only = match given.remove(READ_ONLY).map(|it| it.trim().to_ascii_lowercase()) {
+            None => false,
+            Some(text) => text.parse().map_err(|_| plain("read.only must be true or false"))?,
+        };
+        let registry = Link::from_settings(Kind::Registry, &mut given)?;
+        let connect = Link::from_settings(Kind::Connect, &mut given)?;
+        let sql = Link::from_settings(Kind::Sql, &mut given)?;
+        // A misspelt `read.only` or `client.ssl.*` must not pass.
+        let is_unknown = |name: &&String| !HttpSettings::knows(name) && *name != "host.name";
+        if let Some(name) = given.keys().find(is_unknown) {
+            let advice =
+                if Security::reads(name) { "; for the brokers, put client. in front" } else { "" };
+            return Err(plain(format!("the console has no setting {name}{advice}")));
+        }
+        let http = http(given, has_login)?;
+        let config = Self { http, client, has_login, is_read_only, registry, connect, sql };
+        config.clients(has_login.then_some(("check", "check")))?;
+        config.registry_client(None)?;
+        Ok(config)
+    }
+
+    /// The settings of one user's connections to brokers.
+    pub(crate) fn clients(
+        &self,
+        login: Option<(&str, &str)>,
+    ) -> Result<(Security, ClientConfig), ConfigError> {
+        let login =
+            login.map(|(user, password)| [("sasl.username", user), ("sasl.password", password)]);
+        let settings = self.client.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        Security::with_config(
+            settings.chain(login.into_iter().flatten()),
+            ClientConfig::from_properties,
+        )
+        .map_err(|error| plain(format!("client.*: {error}")))
+    }
+
+    pub(crate) fn registry_client(
+        &self,
+        login: Option<(&str, &str)>,
+    ) -> Result<Option<RegistryClient>, ConfigError> {
+        self.registry.as_ref().map(|link| link.registry_client(login)).transpose()
+    }
+}
+
+fn http(mut given: BTreeMap<String, String>, has_login: bool) -> Result<HttpSettings, ConfigError> {
+    let method = given.get(METHOD).map(|it| it.trim().to_ascii_uppercase());
+    if method.as_deref() == Some("OPEN") {
+        return Err(plain(
+            "authentication.method=OPEN: without a login the console serves loopback only",
+        ));
+    }
+    // The console's own login guards the calls then.
+    if has_login
+        && method.is_none_or(|it| it == "NONE")
+        && !given.contains_key("authentication.users.file")
+    {
+        given.insert(METHOD.to_owned(), "OPEN".to_owned());
+    }
+    HttpSettings::from_properties(&given, DEFAULT_PORT).map_err(|error| {
+        let kafka = "set client.security.protocol=SASL_SSL, so that people log in with their Kafka credentials";
+        plain(error.to_string().replace("let everybody in with authentication.method=OPEN", kafka))
+    })
+}
+
+/// Takes the settings that begin with `prefix`, and cuts it off their names.
+pub(crate) fn take(given: &mut BTreeMap<String, String>, prefix: &str) -> BTreeMap<String, String> {
+    let mut taken = BTreeMap::new();
+    given.retain(|name, value| {
+        name.strip_prefix(prefix).map(|rest| taken.insert(rest.to_owned(), value.clone())).is_none()
+    });
+    taken
+}
+
+pub(crate) fn plain(error: impl Display) -> ConfigError {
+    ConfigError(error.to_string())
+}
+
+impl fmt::Debug for ConsoleConfig {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("ConsoleConfig").finish_non_exhaustive()
+    }
+}

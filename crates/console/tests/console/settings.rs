@@ -1,0 +1,41 @@
+//! The settings that guard a console.
+
+use headwater_console::{ConfigError, ConsoleConfig};
+
+const EXPOSED: &str = "listeners=http://0.0.0.0:9021";
+const SASL: &str = "client.security.protocol=SASL_PLAINTEXT client.sasl.mechanism=PLAIN";
+
+fn read(settings: &str) -> Result<ConsoleConfig, ConfigError> {
+    let pairs = settings.split(' ').map(|pair| pair.split_once('=').unwrap());
+    ConsoleConfig::from_properties(pairs.map(|(name, value)| (name.into(), value.into())).collect())
+}
+
+fn refusal(settings: &str) -> String {
+    read(settings).unwrap_err().to_string()
+}
+
+#[test]
+fn without_a_login_it_serves_loopback_only() {
+    assert!(read("listeners=http://127.0.0.1:9021").is_ok());
+    assert!(read(&format!("{EXPOSED} {SASL}")).is_ok());
+    assert!(refusal(EXPOSED).contains("log in with their Kafka credentials"));
+    assert!(refusal(&format!("{EXPOSED} authentication.method=open")).contains("loopback only"));
+    // Everybody would act with the console's own login.
+    let own = format!("{EXPOSED} {SASL} client.sasl.username=console client.sasl.password=secret");
+    assert!(refusal(&own).contains("asks for no login"));
+}
+
+#[test]
+fn a_misspelt_protection_refuses_the_start() {
+    assert_eq!(refusal("readonly=true"), "the console has no setting readonly");
+    assert_eq!(refusal("read.only=yes"), "read.only must be true or false");
+    assert!(refusal("security.protocol=SASL_SSL").contains("put client. in front"));
+    assert!(
+        refusal("connect.url=http://localhost connect.ssl.truststore.location=x").contains("https")
+    );
+}
+
+#[test]
+fn an_error_shows_no_password() {
+    assert!(!refusal("sql.url=http://alice:secret@localhost").contains("secret"));
+}
