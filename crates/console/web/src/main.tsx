@@ -1,0 +1,116 @@
+// The frame around all pages: the login, the navigation, the theme and announcements.
+import { type JSX, render } from "preact";
+import { useEffect, useErrorBoundary, useRef, useState } from "preact/hooks";
+import { AboutContext } from "./about";
+import { followLink, usePath } from "./address";
+import { Failed, call, reload, useRead } from "./api";
+import logo from "./logo.svg";
+import { Login } from "./pages/login";
+import { SECTIONS } from "./sections";
+import "./style.css";
+import type { About } from "./types";
+import { Badge, Page } from "./ui/layout";
+import { Empty, Loaded, Problem } from "./ui/states";
+
+const ANNOUNCEMENT_MS = 6000;
+
+function App(): JSX.Element {
+  const about = useRead("about", {});
+  if (about.error?.status === 401) return <Login />;
+  return <Loaded of={about}>{(about) => <Frame about={about} />}</Loaded>;
+}
+
+function Frame({ about }: { about: About }): JSX.Element {
+  const [name = "", ...path] = usePath();
+  const [isOpen, setOpen] = useState(false);
+  const main = useRef<HTMLElement>(null);
+  const place = `${name}/${path[0] ?? ""}`;
+  const last = useRef(place);
+  useEffect(() => {
+    // The keyboard and a screen reader go on at the new page.
+    if (last.current !== place) main.current?.focus();
+    last.current = place;
+    setOpen(false);
+    scrollTo(0, 0);
+  }, [place]);
+  useEffect(() => {
+    addEventListener("login", reload);
+    return () => removeEventListener("login", reload);
+  }, []);
+  return (
+    <AboutContext.Provider value={about}>
+      <a class="skip" href="#main">Skip to the content</a>
+      <aside class={isOpen ? "open" : ""}>
+        <div class="brand">
+          <a href="/"><img src={logo} alt="" />Headwater</a>
+          <button type="button" aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>Menu</button>
+        </div>
+        <nav aria-label="Main">
+          {SECTIONS.map((sections, index) => (
+            <div key={index}>
+              {sections.map((it) => <a key={it.name} href={`/${it.name}`} aria-current={it.name === name && "page"}>{it.title}</a>)}
+            </div>
+          ))}
+        </nav>
+        <div class="foot stack">
+          {about.is_read_only && <div><Badge tone="warn">Read-only</Badge></div>}
+          <div class="muted">{about.bootstrap}{about.user && <div>as <strong>{about.user}</strong></div>}</div>
+          <div class="row">
+            <Theme />
+            {about.user && <button type="button" onClick={() => call("session.logout", {}).then(reload, reload)}>Log out</button>}
+          </div>
+        </div>
+      </aside>
+      <main id="main" class="stack" ref={main} tabIndex={-1}>
+        <Content key={place} name={name} path={path} />
+      </main>
+      <Announcements />
+    </AboutContext.Provider>
+  );
+}
+
+function Content({ name, path }: { name: string; path: string[] }): JSX.Element {
+  const [error, retry] = useErrorBoundary();
+  const section = SECTIONS.flat().find((it) => it.name === name);
+  if (error) return <Problem error={new Failed(`This page has failed: ${error}`, "Please report this fault.")} retry={retry} />;
+  if (section) return <section.View path={path} />;
+  return (
+    <Page title="Not found">
+      <Empty title="The console has no page at this address">Go to the <a href="/">overview</a>.</Empty>
+    </Page>
+  );
+}
+
+function Theme(): JSX.Element {
+  const [theme, setTheme] = useState(localStorage.getItem("theme") ?? "light dark");
+  useEffect(() => {
+    document.documentElement.style.colorScheme = theme;
+    localStorage.setItem("theme", theme);
+    dispatchEvent(new Event("theme"));
+  }, [theme]);
+  return (
+    <select aria-label="Theme" value={theme} onChange={(event) => setTheme(event.currentTarget.value)}>
+      <option value="light dark">System</option>
+      <option value="light">Light</option>
+      <option value="dark">Dark</option>
+    </select>
+  );
+}
+
+function Announcements(): JSX.Element {
+  const [text, setText] = useState("");
+  useEffect(() => {
+    let timer: number | undefined;
+    const show = (event: Event): void => {
+      setText((event as CustomEvent<string>).detail);
+      clearTimeout(timer);
+      timer = window.setTimeout(() => setText(""), ANNOUNCEMENT_MS);
+    };
+    addEventListener("announce", show);
+    return () => removeEventListener("announce", show);
+  }, []);
+  return <div class="announcement" role="status">{text}</div>;
+}
+
+addEventListener("click", followLink);
+render(<App />, document.getElementById("app") ?? document.body);

@@ -1,0 +1,95 @@
+// Each change goes through a dialog that shows the equal command. A deletion asks for the name.
+import { type ComponentChildren, type JSX, createContext } from "preact";
+import { useContext, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useAbout } from "../about";
+import { type Failed, failed, reload } from "../api";
+import { Field } from "./fields";
+import { Code } from "./layout";
+import { Problem } from "./states";
+
+const Close = createContext<() => void>(() => {});
+
+interface ActionProps {
+  label: string;
+  /** The dialog's title, if the label does not say enough. */
+  title?: string;
+  tone?: "primary" | "danger";
+  /** A component that renders a `Form`. It exists only while the dialog is open, so each opening starts afresh. */
+  children: ComponentChildren;
+}
+
+/** A button that opens a dialog. A console that is read-only shows none. */
+export function Action({ label, title = label, tone, children }: ActionProps): JSX.Element | null {
+  const [isOpen, setOpen] = useState(false);
+  if (useAbout().is_read_only) return null;
+  return (
+    <>
+      <button type="button" class={tone} onClick={() => setOpen(true)}>{label}</button>
+      {isOpen && <Dialog title={title} closed={() => setOpen(false)}>{children}</Dialog>}
+    </>
+  );
+}
+
+export function Dialog({ title, closed, children }: { title: string; closed: () => void; children: ComponentChildren }): JSX.Element {
+  const dialog = useRef<HTMLDialogElement>(null);
+  const id = useId();
+  useLayoutEffect(() => dialog.current?.showModal(), []);
+  return (
+    <dialog ref={dialog} onClose={closed} aria-labelledby={id}>
+      <h2 id={id}>{title}</h2>
+      <Close.Provider value={() => dialog.current?.close()}>{children}</Close.Provider>
+    </dialog>
+  );
+}
+
+interface FormProps {
+  submit: string;
+  /** The equal command. */
+  command: string;
+  /** The name that the user must type first. */
+  confirm?: string;
+  disabled?: boolean;
+  /** Makes the change, and gives a sentence that tells of it. */
+  run: () => Promise<string>;
+  children?: ComponentChildren;
+}
+
+export function Form({ submit, command, confirm, disabled, run, children }: FormProps): JSX.Element {
+  const close = useContext(Close);
+  const [typed, setTyped] = useState("");
+  const [isBusy, setBusy] = useState(false);
+  const [error, setError] = useState<Failed>();
+  const isReady = !isBusy && !disabled && (confirm === undefined || typed === confirm);
+  const send = async (event: Event): Promise<void> => {
+    event.preventDefault();
+    if (!isReady) return;
+    setBusy(true);
+    setError(undefined);
+    try {
+      announce(await run());
+      close();
+      reload();
+    } catch (error) {
+      setError(failed(error));
+    }
+    setBusy(false);
+  };
+  return (
+    <form class="stack" onSubmit={send}>
+      {children}
+      {confirm !== undefined && <Field label="Type the name to confirm" hint={<code>{confirm}</code>} value={typed} set={setTyped} />}
+      <div class="field">
+        <small class="muted">The same on the command line</small>
+        <Code text={command} />
+      </div>
+      {error && <Problem error={error} />}
+      <div class="row end">
+        <button type="button" onClick={close}>Cancel</button>
+        <button type="submit" class={confirm === undefined ? "primary" : "danger"} disabled={!isReady}>{isBusy ? "Working…" : submit}</button>
+      </div>
+    </form>
+  );
+}
+
+/** Shows a sentence for some seconds. */
+export const announce = (text: string): void => void dispatchEvent(new CustomEvent("announce", { detail: text }));

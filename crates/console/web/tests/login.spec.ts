@@ -1,0 +1,90 @@
+import { readFileSync } from "node:fs";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { expect, inspect, logIn, test } from "./fixtures";
+import { startConsole } from "./platform";
+
+/** The names of all calls of one kind, so that a new call is checked too. */
+function calls(kind: string): string[] {
+  const types = readFileSync(new URL("../src/types.ts", import.meta.url), "utf8");
+  const block = types.split(`export type ${kind} = {\n`)[1]?.split("\n};")[0] ?? "";
+  const names = [...block.matchAll(/^ {2}"(.+?)"/gm)].map((it) => it[1] ?? "").filter((it) => !it.startsWith("session."));
+  expect(names.length).toBeGreaterThan(0);
+  return names;
+}
+
+test("a wrong password is refused, and a login keeps the address", async ({ page, secured }) => {
+  await page.goto(`${secured.url}/topics`);
+  await page.getByLabel("User").fill("admin");
+  await page.getByLabel("Password").fill("wrong");
+  await page.keyboard.press("Enter");
+  await expect(page.getByRole("alert")).toContainText("The name or the password is wrong");
+  await inspect(page, "login");
+  await logIn(page, secured, "admin", "/topics");
+  await expect(page.getByRole("heading", { level: 1 })).toHaveText("Topics");
+  expect(await page.evaluate(() => document.cookie)).toBe("");
+});
+
+test("a logout ends the login in the server", async ({ page, secured, request }) => {
+  await logIn(page, secured, "admin");
+  const [cookie] = await page.context().cookies();
+  expect(cookie).toMatchObject({ httpOnly: true, sameSite: "Strict" });
+  const headers = { cookie: `${cookie?.name}=${cookie?.value}` };
+  const status = async () => (await request.post(`${secured.url}/api/about`, { data: {}, headers })).status();
+  expect(await status()).toBe(200);
+  await page.getByRole("button", { name: "Log out" }).click();
+  await expect(page.getByLabel("Password")).toBeVisible();
+  expect(await status()).toBe(401);
+});
+
+test("no call works without a login", async ({ secured, request }) => {
+  for (const name of ["Reads", "Changes", "Streams"].flatMap(calls)) {
+    expect((await request.post(`${secured.url}/api/${name}`, { data: {} })).status(), name).toBe(401);
+  }
+});
+
+test("a console that is read-only refuses each change", async ({ readOnly, request }) => {
+  for (const name of calls("Changes")) {
+    const answer = await request.post(`${readOnly.url}/api/${name}`, { data: {} });
+    expect([answer.status(), (await answer.json()).message], name).toEqual([403, "This console is read-only"]);
+  }
+});
+
+test("a page of another site cannot act in the user's name", async ({ page, secured }) => {
+  await logIn(page, secured, "admin");
+  // Another port of the same host gets the cookie sent along, so this is the hardest case.
+  const other = createServer((_, answer) => answer.end("another site"));
+  await new Promise<void>((ready) => other.listen(0, "127.0.0.1", ready));
+  const foreign = await page.context().newPage();
+  await foreign.goto(`http://127.0.0.1:${(other.address() as AddressInfo).port}`);
+  const answer = foreign.waitForResponse(`${secured.url}/api/session.logout`);
+  await foreign.evaluate((action) => {
+    document.body.appendChild(Object.assign(document.createElement("form"), { action, method: "POST" })).submit();
+  }, `${secured.url}/api/session.logout`);
+  expect((await answer).status()).toBe(403);
+  await foreign.close();
+  other.close();
+  await page.reload();
+  await expect(page.getByRole("button", { name: "Log out" })).toBeVisible();
+});
+
+test("the keyboard reaches the pages, and the theme lasts", async ({ page, demo }) => {
+  await page.goto(`${demo.url}/no/such/page`);
+  await expect(page.getByText("The console has no page at this address")).toBeVisible();
+  await page.keyboard.press("Tab");
+  await expect(page.getByRole("link", { name: "Skip to the content" })).toBeFocused();
+  await page.getByRole("link", { name: "Topics", exact: true }).press("Enter");
+  await expect(page.getByRole("main")).toBeFocused();
+  await page.getByLabel("Theme").selectOption("dark");
+  await expect(page.locator("body")).toHaveCSS("background-color", "rgb(14, 20, 26)");
+  await page.reload();
+  await expect(page.locator("body")).toHaveCSS("background-color", "rgb(14, 20, 26)");
+});
+
+test("a page says so when its server is gone", async ({ page, demo }) => {
+  const own = await startConsole(demo.parts);
+  await page.goto(`${own.url}/topics`);
+  await expect(page.getByRole("table")).toBeVisible();
+  await own.stop();
+  await expect(page.getByRole("alert")).toContainText("The console's server does not answer");
+});
