@@ -190,11 +190,17 @@ fn foreign_steps() -> Result<Vec<Step>> {
     ignored.args(["--", "--ignored", "--skip", "answers_are_those_of_apache_kafka"]);
     ignored.envs([SHORT_LIVED_JAVA]);
     let lint = Command::new(commands::root()?.join("xtask/lint/run"));
+    let mut browser = Command::new("npm");
+    browser.args(["test", "--silent"]).current_dir(commands::root()?.join("crates/console/web"));
+    browser
+        .envs([("PLATFORM", path("debug/headwater-platform")?), ("CLI", path("debug/headwater")?)]);
+    browser.envs([SHORT_LIVED_JAVA]);
     let needed = &["foreign tools", "optimised build", "test build"];
     Ok(vec![
         step("foreign tools", Lane::Clients, &[], install),
         step("scripts", Lane::Clients, &["foreign tools"], lint),
         step("tests on Kafka", Lane::Tests, &["foreign tools", "test build"], ignored),
+        step("console", Lane::Tests, &["foreign tools", "test build"], browser),
         step("foreign clients", Lane::Clients, needed, interop),
         step("instructions", Lane::Clients, needed, instructions),
     ])
