@@ -1,0 +1,192 @@
+//! Groups of all kinds: the list, one group with its offsets and members, and the deletions.
+
+use super::topics::only;
+use crate::calls::{Calls, Long, Named, Nothing};
+use crate::failure::{Failure, Outcome};
+use crate::history::{self, GroupSample, Point, Series};
+use crate::session::Session;
+use axum::http::StatusCode;
+use headwater_client::admin::{DeleteGroupOffsets, DeleteGroups, GroupMember, ListGroupOffsets};
+use headwater_operations::groups::lag;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use ts_rs::TS;
+
+/// A page shows at most so many errors of single partitions.
+const GAPS_MAX: usize = 3;
+
+#[derive(Serialize, TS)]
+struct GroupList {
+    groups: Vec<GroupRow>,
+    gaps: Vec<String>,
+}
+
+#[derive(Serialize, TS)]
+struct GroupRow {
+    name: String,
+    kind: String,
+    state: String,
+    members: usize,
+    topics: Vec<String>,
+    lag: Option<Long>,
+    rate: Option<f64>,
+}
+
+#[derive(Default, Serialize, TS)]
+struct GroupDetails {
+    kind: String,
+    state: String,
+    assignor: Option<String>,
+    coordinator: Option<i32>,
+    lag: Option<Long>,
+    rate: Option<f64>,
+    past_lag: Vec<Point>,
+    topics: Vec<GroupTopic>,
+    offsets: Vec<GroupOffset>,
+    members: Vec<GroupMemberRow>,
+    gaps: Vec<String>,
+}
+
+#[derive(Serialize, TS)]
+struct GroupTopic {
+    topic: String,
+    partitions: usize,
+    lag: Option<Long>,
+    /// Records a second.
+    written: Option<f64>,
+    read: Option<f64>,
+}
+
+#[derive(Serialize, TS)]
+struct GroupOffset {
+    topic: String,
+    partition: i32,
+    committed: Option<Long>,
+    end: Option<Long>,
+    lag: Option<Long>,
+    client_id: Option<String>,
+    host: Option<String>,
+}
+
+#[derive(Serialize, TS)]
+struct GroupMemberRow {
+    id: String,
+    instance_id: Option<String>,
+    client_id: String,
+    host: String,
+    /// The partitions, by topic.
+    assignment: BTreeMap<String, Vec<i32>>,
+}
+
+#[derive(Deserialize, TS)]
+struct GroupAndTopic {
+    group: String,
+    topic: String,
+}
+
+pub(super) fn add(calls: &mut Calls) {
+    calls.read("groups.list", list);
+    calls.read("groups.describe", describe);
+    calls.change("groups.delete", delete);
+    calls.change("groups.delete_offsets", delete_offsets);
+}
+
+async fn list(session: Arc<Session>, _: Nothing) -> Outcome<GroupList> {
+    let sample = history::latest(&session).await?;
+    let row = |(name, group): (&String, &GroupSample)| GroupRow {
+        name: name.clone(),
+        kind: group.kind.clone(),
+        state: group.state.clone(),
+        members: group.members,
+        topics: group.topics.keys().cloned().collect(),
+        lag: group.lag.map(Long),
+        rate: group.rate(),
+    };
+    Ok(GroupList { groups: sample.groups.iter().map(row).collect(), gaps: sample.gaps.clone() })
+}
+
+async fn describe(session: Arc<Session>, Named { name }: Named) -> Outcome<GroupDetails> {
+    let sample = history::latest(&session).await?;
+    let sampled = sample.groups.get(&name);
+    let (described, report) = tokio::join!(
+        session.admin.describe_groups([name.clone()]),
+        lag::describe(&session.admin, std::slice::from_ref(&name)),
+    );
+    let described = match (only(described), sampled) {
+        (Err(failure), Some(GroupSample { kind, state, .. }))
+            if failure.status == StatusCode::NOT_FOUND && kind == "share" =>
+        {
+            let gaps =
+                vec!["The console cannot show the members and offsets of a share group.".into()];
+            let (kind, state) = (kind.clone(), state.clone());
+            return Ok(GroupDetails { kind, state, gaps, ..Default::default() });
+        }
+        (outcome, _) => outcome?,
+    };
+    let mut report = report?;
+    let group = report.groups.pop().unwrap_or_default();
+    let topic = |partitions: &[lag::Partition]| {
+        let topic = &partitions.first()?.topic;
+        Some(GroupTopic {
+            topic: topic.clone(),
+            partitions: partitions.len(),
+            lag: partitions.iter().filter_map(|it| it.lag).reduce(i64::saturating_add).map(Long),
+            written: sample.topics.get(topic).and_then(|it| it.rate),
+            read: sampled.and_then(|it| it.topics.get(topic)?.rate),
+        })
+    };
+    let by_topic = group.partitions.chunk_by(|one, other| one.topic == other.topic);
+    Ok(GroupDetails {
+        kind: history::kind_of(&described.kind, &described.protocol_type),
+        state: described.state.to_string(),
+        assignor: group.assignor,
+        coordinator: group.coordinator,
+        lag: group.lag.map(Long),
+        rate: sampled.and_then(GroupSample::rate),
+        past_lag: history::series(&session, Series::GroupLag(&name)),
+        topics: by_topic.filter_map(topic).collect(),
+        offsets: group.partitions.into_iter().map(offset).collect(),
+        members: described.members.into_iter().map(member).collect(),
+        gaps: report.errors.iter().take(GAPS_MAX).map(ToString::to_string).collect(),
+    })
+}
+
+fn offset(partition: lag::Partition) -> GroupOffset {
+    GroupOffset {
+        topic: partition.topic,
+        partition: partition.partition,
+        committed: partition.committed.map(Long),
+        end: partition.end.map(Long),
+        lag: partition.lag.map(Long),
+        client_id: partition.client_id,
+        host: partition.host,
+    }
+}
+
+fn member(member: GroupMember) -> GroupMemberRow {
+    let GroupMember { id, instance_id, client_id, host, assignment: mut keys, .. } = member;
+    let mut assignment = BTreeMap::<_, Vec<_>>::new();
+    keys.sort();
+    for key in keys {
+        assignment.entry(key.topic).or_default().push(key.partition);
+    }
+    GroupMemberRow { id, instance_id, client_id, host, assignment }
+}
+
+async fn delete(session: Arc<Session>, Named { name }: Named) -> Outcome<()> {
+    only(session.admin.delete_groups(DeleteGroups { groups: vec![name] }).await)
+}
+
+async fn delete_offsets(session: Arc<Session>, input: GroupAndTopic) -> Outcome<()> {
+    let GroupAndTopic { group, topic } = input;
+    let call = ListGroupOffsets { groups: vec![group.clone()], require_stable: false };
+    let committed = only(session.admin.list_group_offsets(call).await)?;
+    let partitions: Vec<_> = committed.into_keys().filter(|key| key.topic == topic).collect();
+    if partitions.is_empty() {
+        return Err(Failure::missing(format!("Group {group} has no offsets in topic {topic}")));
+    }
+    let outcomes =
+        session.admin.delete_group_offsets(DeleteGroupOffsets { group, partitions }).await;
+    Ok(outcomes.into_values().collect::<Result<(), _>>()?)
+}

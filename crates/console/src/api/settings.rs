@@ -1,0 +1,99 @@
+//! The settings of a topic or a broker.
+
+use super::topics::only;
+use crate::calls::Calls;
+use crate::failure::Outcome;
+use crate::session::Session;
+use headwater_client::BrokerId;
+use headwater_client::admin::{
+    AlterConfigs, ConfigChange, ConfigEntry, ConfigOperation, ConfigResource, ConfigSource,
+    DescribeConfigs,
+};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use ts_rs::TS;
+
+#[derive(Deserialize, TS)]
+#[serde(rename_all = "lowercase")]
+enum SettingsOwner {
+    Topic(String),
+    Broker(i32),
+}
+
+#[derive(Serialize, TS)]
+struct SettingRow {
+    name: String,
+    value: Option<String>,
+    source: String,
+    /// Whether the value was set on this very topic or broker, so that it can be reset.
+    is_own: bool,
+    /// The value that holds without an own one.
+    default: Option<String>,
+    kind: String,
+    is_read_only: bool,
+    is_secret: bool,
+    documentation: Option<String>,
+}
+
+#[derive(Deserialize, TS)]
+struct SettingChange {
+    owner: SettingsOwner,
+    name: String,
+    /// `None` resets the setting.
+    value: Option<String>,
+}
+
+pub(super) fn add(calls: &mut Calls) {
+    calls.read("settings.list", list);
+    calls.change("settings.alter", alter);
+}
+
+impl SettingsOwner {
+    /// The resource, and the source of its own values.
+    fn resource(self) -> (ConfigResource, ConfigSource) {
+        match self {
+            Self::Topic(name) => (ConfigResource::topic(name), ConfigSource::DynamicTopic),
+            Self::Broker(id) => (ConfigResource::broker(BrokerId(id)), ConfigSource::DynamicBroker),
+        }
+    }
+}
+
+async fn list(session: Arc<Session>, owner: SettingsOwner) -> Outcome<Vec<SettingRow>> {
+    let (resource, own) = owner.resource();
+    let resources = [(resource, None)].into();
+    let call = DescribeConfigs { resources, synonyms: true, documentation: true };
+    let entries = only(session.admin.describe_configs(call).await)?;
+    let mut rows: Vec<_> = entries.into_iter().map(|entry| row(entry, own)).collect();
+    rows.sort_by(|one, other| (!one.is_own, &one.name).cmp(&(!other.is_own, &other.name)));
+    Ok(rows)
+}
+
+fn row(entry: ConfigEntry, own: ConfigSource) -> SettingRow {
+    let is_own = entry.source == own;
+    // A synonym may count in another unit than the setting, and then only its name makes it clear.
+    let unit = |name: &str| name.rsplit('.').next().map(str::to_owned);
+    let below = entry.synonyms.into_iter().find(|it| it.source != own).and_then(|it| {
+        let value = it.value?;
+        let is_other_unit = matches!(unit(&it.name).as_deref(), Some("hours" | "minutes"))
+            && unit(&it.name) != unit(&entry.name);
+        Some(if is_other_unit { format!("{}={value}", it.name) } else { value })
+    });
+    SettingRow {
+        default: if is_own { below } else { entry.value.clone() },
+        name: entry.name,
+        value: entry.value,
+        source: entry.source.to_string(),
+        is_own,
+        kind: entry.kind.to_string(),
+        is_read_only: entry.read_only,
+        is_secret: entry.sensitive,
+        documentation: entry.documentation,
+    }
+}
+
+async fn alter(session: Arc<Session>, input: SettingChange) -> Outcome<()> {
+    let operation = input.value.map_or(ConfigOperation::Delete, ConfigOperation::Set);
+    let changes = vec![ConfigChange { name: input.name, operation }];
+    let resources = [(input.owner.resource().0, changes)].into();
+    only(session.admin.alter_configs(AlterConfigs { resources, validate_only: false }).await)
+}

@@ -1,0 +1,227 @@
+//! Topics: the list, one topic with its partitions and readers, and the changes.
+
+use crate::calls::{Calls, Long, Named, Nothing};
+use crate::failure::{Failure, Outcome};
+use crate::history::{self, Point, Sample, Series, TopicSample};
+use crate::session::Session;
+use headwater_client::admin::{
+    CreatePartitions, CreateTopics, DeleteTopics, MorePartitions, NewTopic, PartitionDescription,
+    TopicDescription, TopicKey,
+};
+use headwater_client::{BrokerId, Outcomes};
+use headwater_operations::PROBE_TIMEOUT;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use ts_rs::TS;
+
+/// How often a change asks whether the brokers know of it.
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+
+#[derive(Serialize, TS)]
+struct TopicList {
+    topics: Vec<TopicRow>,
+    gaps: Vec<String>,
+}
+
+#[derive(Serialize, TS)]
+struct TopicRow {
+    name: String,
+    is_internal: bool,
+    partitions: usize,
+    replicas: usize,
+    records: Option<Long>,
+    bytes: Option<i64>,
+    rate: Option<f64>,
+    under_replicated: usize,
+    offline: usize,
+}
+
+#[derive(Serialize, TS)]
+struct TopicPartitionList {
+    partitions: Vec<TopicPartitionRow>,
+    rate: Vec<Point>,
+    gaps: Vec<String>,
+}
+
+#[derive(Serialize, TS)]
+struct TopicPartitionRow {
+    partition: i32,
+    leader: Option<i32>,
+    replicas: Vec<i32>,
+    in_sync: Vec<i32>,
+    start: Option<Long>,
+    end: Option<Long>,
+    bytes: Option<i64>,
+    rate: Option<f64>,
+}
+
+/// A group, with its lag and its rate in one topic.
+#[derive(Serialize, TS)]
+struct TopicReader {
+    group: String,
+    kind: String,
+    state: String,
+    members: usize,
+    lag: Option<Long>,
+    rate: Option<f64>,
+}
+
+#[derive(Deserialize, TS)]
+struct TopicToCreate {
+    name: String,
+    /// `None` takes the cluster's default, here and in `replicas`.
+    partitions: Option<i32>,
+    replicas: Option<i16>,
+    settings: BTreeMap<String, String>,
+}
+
+#[derive(Deserialize, TS)]
+struct TopicGrowth {
+    name: String,
+    /// The number of partitions afterwards.
+    total: i32,
+}
+
+pub(super) fn add(calls: &mut Calls) {
+    calls.read("topics.list", list);
+    calls.read("topics.describe", describe);
+    calls.read("topics.partitions", partitions);
+    calls.read("topics.readers", readers);
+    calls.change("topics.create", create);
+    calls.change("topics.grow", grow);
+    calls.change("topics.delete", delete);
+}
+
+/// The outcome of an admin call about one thing.
+pub(super) fn only<K, V>(outcomes: Outcomes<K, V>) -> Outcome<V> {
+    let outcome = outcomes.into_values().next();
+    Ok(outcome.ok_or_else(|| Failure::unavailable("The broker's answer is empty"))??)
+}
+
+fn row(name: &str, topic: &TopicSample) -> TopicRow {
+    TopicRow {
+        name: name.to_owned(),
+        is_internal: topic.internal,
+        partitions: topic.partitions,
+        replicas: topic.replicas,
+        records: topic.logs.iter().any(|log| log.end.is_some()).then_some(Long(topic.records)),
+        bytes: topic.bytes,
+        rate: topic.rate,
+        under_replicated: topic.under_replicated,
+        offline: topic.offline,
+    }
+}
+
+async fn list(session: Arc<Session>, _: Nothing) -> Outcome<TopicList> {
+    let sample = history::latest(&session).await?;
+    let topics = sample.topics.iter().map(|(name, topic)| row(name, topic)).collect();
+    Ok(TopicList { topics, gaps: sample.gaps.clone() })
+}
+
+async fn described(session: &Session, name: &str) -> Outcome<TopicDescription> {
+    only(session.admin.describe_topics([name.to_owned()]).await)
+}
+
+/// A sample that has the topic, even if another client has just created it. Otherwise the broker tells why not.
+async fn sample_with(session: &Arc<Session>, name: &str) -> Outcome<Arc<Sample>> {
+    let sample = history::latest(session).await?;
+    if sample.topics.contains_key(name) {
+        return Ok(sample);
+    }
+    described(session, name).await?;
+    session.history.invalidate();
+    history::latest(session).await
+}
+
+async fn describe(session: Arc<Session>, Named { name }: Named) -> Outcome<TopicRow> {
+    let sample = sample_with(&session, &name).await?;
+    let topic = sample.topics.get(&name).map(|topic| row(&name, topic));
+    topic.ok_or_else(|| Failure::missing(format!("Topic {name} does not exist")))
+}
+
+async fn partitions(session: Arc<Session>, Named { name }: Named) -> Outcome<TopicPartitionList> {
+    let sample = sample_with(&session, &name).await?;
+    let (topic, sampled) = (described(&session, &name).await?, sample.topics.get(&name));
+    let ids = |brokers: &[BrokerId]| brokers.iter().map(|broker| broker.0).collect();
+    let row = |partition: &PartitionDescription| {
+        let log = sampled.and_then(|it| it.log(partition.index)).cloned().unwrap_or_default();
+        TopicPartitionRow {
+            partition: partition.index,
+            leader: partition.leader.map(|broker| broker.0),
+            replicas: ids(&partition.replicas),
+            in_sync: ids(&partition.in_sync),
+            start: log.start.map(Long),
+            end: log.end.map(Long),
+            bytes: log.bytes,
+            rate: log.rate,
+        }
+    };
+    Ok(TopicPartitionList {
+        partitions: topic.partitions.iter().map(row).collect(),
+        rate: history::series(&session, Series::TopicRate(&name)),
+        gaps: sample.gaps.clone(),
+    })
+}
+
+async fn readers(session: Arc<Session>, Named { name }: Named) -> Outcome<Vec<TopicReader>> {
+    let sample = history::latest(&session).await?;
+    let readers = sample.groups.iter().filter_map(|(id, group)| {
+        let reading = group.topics.get(&name)?;
+        Some(TopicReader {
+            group: id.clone(),
+            kind: group.kind.clone(),
+            state: group.state.clone(),
+            members: group.members,
+            lag: reading.lag.map(Long),
+            rate: reading.rate,
+        })
+    });
+    Ok(readers.collect())
+}
+
+async fn create(session: Arc<Session>, input: TopicToCreate) -> Outcome<()> {
+    let TopicToCreate { name, partitions, replicas: replication_factor, settings: configs } = input;
+    let topic = NewTopic { partitions, replication_factor, configs, ..Default::default() };
+    let call = CreateTopics { topics: [(name.clone(), topic)].into(), ..Default::default() };
+    only(session.admin.create_topics(call).await)?;
+    settle(&session, &name, |partitions| partitions > 0).await;
+    Ok(())
+}
+
+async fn grow(session: Arc<Session>, TopicGrowth { name, total }: TopicGrowth) -> Outcome<()> {
+    let topics = [(name.clone(), MorePartitions { total, assignment: None })].into();
+    only(session.admin.create_partitions(CreatePartitions { topics, ..Default::default() }).await)?;
+    settle(&session, &name, |partitions| partitions >= usize::try_from(total).unwrap_or(0)).await;
+    Ok(())
+}
+
+async fn delete(session: Arc<Session>, Named { name }: Named) -> Outcome<()> {
+    if described(&session, &name).await?.internal {
+        return Err(Failure::bad(format!("The brokers keep their own state in topic {name}"))
+            .remedy("`headwater topic delete --force` deletes it, and that state is lost."));
+    }
+    let call = DeleteTopics { topics: vec![TopicKey::Name(name.clone())], ..Default::default() };
+    only(session.admin.delete_topics(call).await)?;
+    settle(&session, &name, |partitions| partitions == 0).await;
+    Ok(())
+}
+
+/// Waits a moment until a broker tells the new number of partitions. Brokers learn of a change after the controller.
+async fn settle(session: &Session, name: &str, is_new: impl Fn(usize) -> bool) {
+    let wait = async {
+        loop {
+            let partitions = match described(session, name).await {
+                Ok(topic) => topic.partitions.len(),
+                Err(failure) if failure.status == axum::http::StatusCode::NOT_FOUND => 0,
+                Err(_) => return,
+            };
+            if is_new(partitions) {
+                return;
+            }
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+    };
+    tokio::time::timeout(PROBE_TIMEOUT, wait).await.ok();
+}

@@ -1,0 +1,192 @@
+//! The groups of a sample, from the broker that coordinates them.
+
+use super::sample::soon;
+use super::topics::TopicSample;
+use crate::failure::{Failure, Outcome};
+use headwater_client::admin::{
+    GroupOffsets, GroupState, GroupType, ListGroupOffsets, ListGroups, PartitionKey,
+};
+use headwater_client::core::{Advice, Answers, Operation, Refusal};
+use headwater_client::protocol::messages::offset_fetch::{
+    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse,
+};
+use headwater_client::{AdminClient, BrokerId, Destination, Outcomes, Subject};
+use std::collections::BTreeMap;
+
+/// The first version of `OffsetFetch` that takes many groups. Apache Kafka has it since 3.0.
+const BATCH_VERSION: i16 = 8;
+/// Consumers commit only every few seconds, so their rate is a mean over about so many.
+const SMOOTHING_SECONDS: f64 = 6.0;
+/// A mean below this counts as zero.
+const RATE_MIN: f64 = 0.05;
+
+pub(crate) struct GroupSample {
+    /// See [`kind_of`].
+    pub kind: String,
+    /// Kafka's name of the state.
+    pub state: String,
+    pub members: usize,
+    /// `None` if the group has committed nothing.
+    pub lag: Option<i64>,
+    /// The topics in which the group has offsets or assignments.
+    pub topics: BTreeMap<String, Reading>,
+}
+
+/// One group in one topic.
+#[derive(Default)]
+pub(crate) struct Reading {
+    pub lag: Option<i64>,
+    /// Records a second, by the committed offsets.
+    pub rate: Option<f64>,
+    committed: BTreeMap<i32, i64>,
+}
+
+/// `classic`, `consumer`, `streams` or `share`. A classic group of others than consumers has its protocol's name,
+/// such as `connect`.
+pub(crate) fn kind_of(kind: &GroupType, protocol: &str) -> String {
+    match (kind.name(), protocol) {
+        ("classic" | "", "consumer" | "") => "classic",
+        ("classic" | "", other) | (other, _) => other,
+    }
+    .to_owned()
+}
+
+impl GroupSample {
+    /// The records a second that the group reads from all topics.
+    pub fn rate(&self) -> Option<f64> {
+        self.topics.values().filter_map(|topic| topic.rate).reduce(|sum, rate| sum + rate)
+    }
+
+    /// Without `seconds` the old rates stay.
+    pub(super) fn add_rates(&mut self, old: &GroupSample, seconds: Option<f64>) {
+        for (name, new) in &mut self.topics {
+            if let Some(old) = old.topics.get(name) {
+                new.rate = seconds.map_or(old.rate, |seconds| Some(new.rate_since(old, seconds)));
+            }
+        }
+    }
+}
+
+impl Reading {
+    fn rate_since(&self, old: &Reading, seconds: f64) -> f64 {
+        let read = self.committed.iter().filter_map(|(partition, new)| {
+            Some(new.saturating_sub(*old.committed.get(partition)?).max(0) as f64)
+        });
+        let now = read.sum::<f64>() / seconds;
+        let mean = now + (old.rate.unwrap_or(now) - now) * (-seconds / SMOOTHING_SECONDS).exp();
+        if mean < RATE_MIN { 0.0 } else { mean }
+    }
+}
+
+/// A group whose lag is not known yet.
+pub(super) struct Found(String, GroupSample);
+
+impl Found {
+    pub fn measured(self, topics: &BTreeMap<String, TopicSample>) -> (String, GroupSample) {
+        let Found(name, mut group) = self;
+        for (topic, reading) in &mut group.topics {
+            let Some(topic) = topics.get(topic) else { continue };
+            let lags = reading.committed.iter().filter_map(|(&partition, &offset)| {
+                Some(topic.log(partition)?.end?.saturating_sub(offset).max(0))
+            });
+            reading.lag = lags.reduce(i64::saturating_add);
+        }
+        group.lag = group.topics.values().filter_map(|it| it.lag).reduce(i64::saturating_add);
+        (name, group)
+    }
+}
+
+pub(super) async fn ask(admin: &AdminClient, broker: BrokerId) -> Outcome<Vec<Found>> {
+    let list = async {
+        let call = ListGroups { brokers: vec![broker], ..Default::default() };
+        admin.run(call).await.into_values().next().transpose()
+    };
+    let listed = soon(list).await?.unwrap_or_default();
+    let all = listed.iter().map(|it| it.group.clone()).collect();
+    let active = listed.iter().filter(|it| it.state != GroupState::Empty);
+    let active: Vec<_> = active.map(|it| it.group.clone()).collect();
+    let details = async {
+        let offsets = committed(admin, broker, all).await?;
+        Ok::<_, Failure>((offsets, admin.describe_groups(active).await))
+    };
+    let (mut offsets, mut described) = soon(details).await?;
+
+    let found = listed.into_iter().map(|listing| {
+        let described = described.remove(&listing.group).and_then(Result::ok);
+        let (state, members) =
+            described.map_or((listing.state, Vec::new()), |it| (it.state, it.members));
+        let mut topics = BTreeMap::<String, Reading>::new();
+        for key in members.iter().flat_map(|member| &member.assignment) {
+            topics.entry(key.topic.clone()).or_default();
+        }
+        let offsets = offsets.remove(&listing.group).and_then(Result::ok).unwrap_or_default();
+        for (PartitionKey { topic, partition }, place) in offsets {
+            topics.entry(topic).or_default().committed.insert(partition, place.offset);
+        }
+        let kind = kind_of(&listing.kind, &listing.protocol_type);
+        let (state, members) = (state.to_string(), members.len());
+        Found(listing.group, GroupSample { kind, state, members, lag: None, topics })
+    });
+    Ok(found.collect())
+}
+
+async fn committed(
+    admin: &AdminClient,
+    broker: BrokerId,
+    groups: Vec<String>,
+) -> Outcome<Outcomes<String, GroupOffsets>> {
+    let connection = admin.client().connection_to(&Destination::Broker(broker)).await?;
+    let call = ListGroupOffsets { groups, require_stable: false };
+    Ok(match connection.versions().best::<OffsetFetchRequest>() {
+        Ok(BATCH_VERSION..) => admin.run(Batched(broker, call)).await,
+        _ => admin.list_group_offsets(call).await,
+    })
+}
+
+/// [`ListGroupOffsets`] with one request for many groups of one coordinator.
+struct Batched(BrokerId, ListGroupOffsets);
+
+impl Operation for Batched {
+    type Key = String;
+    type Value = GroupOffsets;
+    type Request = OffsetFetchRequest;
+
+    fn keys(&self) -> Vec<String> {
+        self.1.keys()
+    }
+
+    fn subject(&self, key: &String) -> Subject {
+        self.1.subject(key)
+    }
+
+    fn destination(&self, _: &String) -> Destination {
+        Destination::Broker(self.0)
+    }
+
+    fn version_max(&self) -> i16 {
+        self.1.version_max()
+    }
+
+    fn request(&self, keys: &[String], _: i16) -> Result<OffsetFetchRequest, &'static str> {
+        let groups = keys.iter().map(|group| OffsetFetchRequestGroup {
+            group_id: group.as_str().into(),
+            topics: None,
+            ..Default::default()
+        });
+        Ok(OffsetFetchRequest { groups: groups.collect(), ..Default::default() })
+    }
+
+    fn answered(&self, _: &[String], response: OffsetFetchResponse, version: i16) -> Answers<Self> {
+        let alone = |group| OffsetFetchResponse { groups: vec![group], ..Default::default() };
+        response
+            .groups
+            .into_iter()
+            .flat_map(|it| self.1.answered(&[], alone(it), version))
+            .collect()
+    }
+
+    /// The next sample finds a group that has moved.
+    fn advice(&self, _: &Refusal) -> Advice {
+        Advice::GiveUp
+    }
+}

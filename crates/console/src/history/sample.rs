@@ -1,0 +1,113 @@
+//! One look at all topics and groups. Each broker gets a few requests, however many there are of both.
+
+use super::SPAN_MIN;
+use super::groups::{self, GroupSample};
+use super::topics::{self, TopicSample};
+use crate::failure::{Failure, Outcome};
+use crate::session::Session;
+use futures_util::future::join_all;
+use headwater_client::acl::Operation;
+use headwater_client::protocol::messages::metadata::MetadataRequest;
+use headwater_client::{AdminClient, BrokerId, Destination};
+use headwater_operations::PROBE_TIMEOUT;
+use std::collections::BTreeMap;
+use tokio::time::{Instant, timeout};
+
+/// The topics and groups that a user may describe.
+pub(crate) struct Sample {
+    taken: Instant,
+    pub topics: BTreeMap<String, TopicSample>,
+    pub groups: BTreeMap<String, GroupSample>,
+    /// A sentence for each broker whose numbers are missing.
+    pub gaps: Vec<String>,
+}
+
+impl Sample {
+    /// Asks the cluster. The rates cover the time since `base`.
+    pub(super) async fn take(
+        session: &Session,
+        admin: &AdminClient,
+        base: Option<&Sample>,
+    ) -> Outcome<Sample> {
+        let request = MetadataRequest {
+            topics: None,
+            allow_auto_topic_creation: false,
+            ..Default::default()
+        };
+        let (metadata, has_sizes) = tokio::join!(
+            soon(admin.client().call(&Destination::AnyBroker, &request)),
+            // A refused request every few seconds would fill the broker's log of denials.
+            soon(session.may_on_cluster(Operation::Describe)),
+        );
+        let (metadata, has_sizes) = (metadata?, has_sizes.unwrap_or(false));
+        admin.client().update_cluster(|cluster| Some(cluster.after_all_topics(&metadata)));
+
+        let (taken, metadata) = (Instant::now(), &metadata);
+        let ask = |broker: BrokerId| async move {
+            let logs = topics::ask(admin, broker, metadata, has_sizes);
+            (broker, tokio::join!(logs, groups::ask(admin, broker)))
+        };
+        let answers = join_all(metadata.brokers.iter().map(|it| ask(BrokerId(it.node_id)))).await;
+
+        let topics = topics::listed(metadata);
+        let mut sample = Sample { taken, topics, groups: BTreeMap::new(), gaps: Vec::new() };
+        let mut found = Vec::new();
+        for (broker, (logs, groups)) in answers {
+            let logs = logs.map(|logs| logs.add_to(&mut sample.topics));
+            if let Err(failure) = groups.map(|groups| found.extend(groups)).and(logs) {
+                let reason = failure.message;
+                sample.gaps.push(format!("Numbers of broker {broker} are missing: {reason}"));
+            }
+        }
+        sample.groups = found.into_iter().map(|group| group.measured(&sample.topics)).collect();
+        if let Some(base) = base {
+            sample.add_rates(base);
+        }
+        Ok(sample)
+    }
+
+    /// The records a second that all topics get, except the internal ones.
+    pub fn rate(&self) -> Option<f64> {
+        let topics = self.topics.values().filter(|topic| !topic.internal);
+        topics.filter_map(|topic| topic.rate).reduce(|sum, rate| sum + rate)
+    }
+
+    /// The lag of all groups.
+    pub fn lag(&self) -> i64 {
+        self.groups.values().filter_map(|group| group.lag).fold(0, i64::saturating_add)
+    }
+
+    /// `None` if the time is too short for a rate.
+    pub(super) fn seconds_since(&self, base: &Sample) -> Option<f64> {
+        let span = self.taken.duration_since(base.taken);
+        (span >= SPAN_MIN).then_some(span.as_secs_f64())
+    }
+
+    fn add_rates(&mut self, base: &Sample) {
+        let seconds = self.seconds_since(base);
+        for (name, topic) in &mut self.topics {
+            if let Some(old) = base.topics.get(name) {
+                topic.add_rate(old, seconds);
+            }
+        }
+        for (name, group) in &mut self.groups {
+            if let Some(old) = base.groups.get(name) {
+                group.add_rates(old, seconds);
+            }
+        }
+    }
+}
+
+/// Gives up early, because the next sample asks again anyway.
+pub(super) async fn soon<T, E: Into<Failure>>(
+    call: impl Future<Output = Result<T, E>>,
+) -> Outcome<T> {
+    match timeout(PROBE_TIMEOUT, call).await {
+        Ok(outcome) => outcome.map_err(Into::into),
+        Err(_) => {
+            let seconds = PROBE_TIMEOUT.as_secs();
+            Err(Failure::unavailable(format!("The cluster gave no answer in {seconds} seconds"))
+                .remedy("Check that the brokers run, and that the console can reach them."))
+        }
+    }
+}
