@@ -1,9 +1,7 @@
 //! Turns the errors of `headwater_operations` into failures that name the command or option that helps.
 
 use crate::exit::{Failure, Failures};
-use crate::output::joined;
 use headwater_operations::Error;
-use headwater_operations::elect::unclean_commands;
 
 /// The failures of a report's items.
 pub fn failures_of(errors: &[Error]) -> Vec<Failure> {
@@ -21,54 +19,7 @@ impl From<Error> for Failure {
         match error {
             Error::Admin(error) => error.into(),
             Error::InvalidReplicas(_) => Self::usage(error),
-            _ => Self::failed(&error).with_better_remedy(remedy(&error)),
+            _ => Self::failed(&error).with_better_remedy(error.remedy()),
         }
     }
-}
-
-fn remedy(error: &Error) -> Option<String> {
-    let text = match error {
-        Error::NoSuchNode(_) => "`headwater cluster describe --fenced` lists the brokers",
-        Error::TooFewBrokers { found: 0, .. } => "add a broker",
-        Error::TooFewBrokers { partition, found, .. } => &format!(
-            "add a broker, or see the plan for fewer replicas: `headwater partition reassign {} --replication-factor {found}`",
-            partition.topic
-        ),
-        Error::EmptyWinner { empty, .. } => {
-            &format!("stop broker {empty}, run the command again, and start the broker")
-        }
-        Error::NothingMoves => {
-            "give --throttle to `headwater partition reassign` or `headwater cluster drain`"
-        }
-        Error::HoldsReplicas { broker, stranded, .. } if !stranded.is_empty() => &format!(
-            "some have no leader to copy from. If broker {broker} is lost for good, run \
-             `headwater cluster drain {broker} --execute --no-wait`, and then give up the records that only it had: {}",
-            unclean_commands(stranded)
-        ),
-        Error::HoldsReplicas { broker, .. } => {
-            &format!("`headwater cluster drain {broker}` moves them away")
-        }
-        Error::BrokerRuns(id) => {
-            &format!("stop it once `headwater cluster health --before-stop {id}` agrees")
-        }
-        Error::VoterRuns(id) => &format!("stop it first, or run `headwater quorum remove {id}`"),
-        Error::StalePlan => "run the command again",
-        Error::SeparateClusters(_) => "name the servers of one cluster with --bootstrap-server",
-        Error::NoSuchTransactionalId(_) => "`headwater transaction list` shows the ids",
-        Error::NoSuchGroup(_) | Error::NoOffsets(_) => {
-            "`headwater group list` shows the groups; --topic names topics to begin with"
-        }
-        Error::GroupHasMembers { .. } => "stop its members first",
-        Error::ApplicationRuns(_) => {
-            "stop all instances, and wait until their sessions have ended; `headwater group members GROUP` shows them"
-        }
-        Error::AmbiguousTopic { candidates, .. } => &format!(
-            "give --keep-internal-topics, or name each topic to delete with --internal-topic; the candidates are {}",
-            joined(candidates)
-        ),
-        Error::UnsteadyCoordinator(_) => "try again when `headwater cluster health` is content",
-        Error::ProducerMayLive(_) => "if you may describe all transactional ids, give --force",
-        _ => return None,
-    };
-    Some(text.to_owned())
 }

@@ -39,8 +39,8 @@ impl Layout {
         Ok(Self { moving, ..Self::read_without_controller(admin).await? })
     }
 
-    /// Asks for all but the reassignments, which only an active controller can tell.
-    pub async fn read_without_controller(admin: &AdminClient) -> Result<Self, Error> {
+    /// Asks only for the brokers.
+    pub async fn read_brokers(admin: &AdminClient) -> Result<Self, Error> {
         let cluster = match admin.describe_cluster(DescribeCluster { include_fenced: true }).await {
             // Apache Kafka before 4.0 does not list fenced brokers.
             Err(error) if !error.is_unreachable() => {
@@ -48,6 +48,13 @@ impl Layout {
             }
             outcome => outcome?,
         };
+        let brokers = cluster.brokers.into_iter().map(|broker| (broker.id, broker)).collect();
+        Ok(Self { brokers, ..Self::default() })
+    }
+
+    /// Asks for all but the reassignments, which only an active controller can tell.
+    pub async fn read_without_controller(admin: &AdminClient) -> Result<Self, Error> {
+        let Self { brokers, .. } = Self::read_brokers(admin).await?;
         let names: Vec<_> =
             admin.list_topics().await?.into_iter().map(|topic| topic.name).collect();
         let mut partitions = BTreeMap::new();
@@ -56,7 +63,6 @@ impl Layout {
             let keyed = |one: PartitionDescription| (PartitionKey::new(&name, one.index), one);
             partitions.extend(topic.partitions.into_iter().map(keyed));
         }
-        let brokers = cluster.brokers.into_iter().map(|broker| (broker.id, broker)).collect();
         Ok(Self { brokers, partitions, moving: Moving::new() })
     }
 

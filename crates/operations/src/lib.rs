@@ -20,12 +20,14 @@
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
+pub mod access;
 pub mod cluster;
 pub mod elect;
 mod error;
 pub mod groups;
 mod layout;
 pub mod reassign;
+mod remedies;
 mod report;
 mod selection;
 pub mod topics;

@@ -6,8 +6,9 @@ use crate::options::{Format, Global};
 use crate::output::{JsonError, Table, conclude, joined, noted, print, printable};
 use crate::password;
 use clap::{Args, Subcommand};
+use headwater_client::AdminClient;
 use headwater_client::admin::ScramHash;
-use headwater_client::{AdminClient, ErrorCode};
+use headwater_operations::access;
 use serde::Serialize;
 use std::path::PathBuf;
 
@@ -146,18 +147,8 @@ impl Delete {
     async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
         let (mut users, mut failures) = (Vec::new(), Vec::new());
         for user in self.users {
-            let (mut found, mut missing, mut failed) = (false, None, None);
-            for hash in self.mechanisms.chosen() {
-                match admin.delete_scram_password(&user, hash).await {
-                    Ok(()) => found = true,
-                    Err(error) if error.error_code() == Some(ErrorCode::ResourceNotFound) => {
-                        missing = Some(error)
-                    }
-                    Err(error) => failed = Some(error),
-                }
-            }
-            let error =
-                failed.or(missing.filter(|_| !found)).map(|error| noted(&mut failures, error));
+            let outcome = access::delete_user(admin, &user, self.mechanisms.chosen()).await;
+            let error = outcome.err().map(|error| noted(&mut failures, error));
             users.push(Deleted { user, deleted: error.is_none(), error });
         }
         conclude(format, failures, &Report { users }, |report, out| {

@@ -13,6 +13,7 @@ use headwater_client::core::admin::{
 use headwater_types::BrokerId;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
 /// Looks in a row that must find a partition at rest on other brokers than planned. One is not enough, because a
 /// broker's metadata may be a moment behind.
@@ -29,6 +30,7 @@ pub struct Plan {
     moves: BTreeMap<PartitionKey, Move>,
     cordon: Option<BrokerId>,
     throttle: Option<i64>,
+    patience: Duration,
     errors: Vec<Error>,
 }
 
@@ -55,7 +57,8 @@ impl Plan {
             Some((key, Move { from, to, status, bytes_left: None, looks_astray: 0, error: None }))
         });
         let moves = moves.collect();
-        let mut plan = Self { layout, moves, cordon: None, throttle: None, errors: Vec::new() };
+        let (patience, errors) = (Duration::ZERO, Vec::new());
+        let mut plan = Self { layout, moves, cordon: None, throttle: None, patience, errors };
         plan.measure(admin).await;
         plan
     }
@@ -69,6 +72,13 @@ impl Plan {
     #[must_use]
     pub fn throttled(self, bytes_per_second: i64) -> Self {
         Self { throttle: Some(bytes_per_second), ..self }
+    }
+
+    /// Lets [`Plan::execute`] wait at least so long for a cluster that has stopped answering. A caller that nobody
+    /// watches needs this, because a wait that ends early leaves the throttle set.
+    #[must_use]
+    pub fn patient(self, patience: Duration) -> Self {
+        Self { patience, ..self }
     }
 
     /// The moves of the plan.
@@ -117,7 +127,7 @@ impl Plan {
         self.begin(admin).await?;
         progress(&self.report());
         loop {
-            self.layout = look(admin).await?;
+            self.layout = look(admin, self.patience).await?;
             self.settle();
             if self.with(Status::Moving).next().is_none() {
                 break;
@@ -224,8 +234,9 @@ impl Plan {
 }
 
 /// Reads the layout. A failover of the controller must not end a wait of hours.
-async fn look(admin: &AdminClient) -> Result<Layout, Error> {
-    for _ in 1..LOOKS_FAILED_MAX {
+async fn look(admin: &AdminClient, patience: Duration) -> Result<Layout, Error> {
+    let began = Instant::now();
+    for _ in (1..).take_while(|&look| look < LOOKS_FAILED_MAX || began.elapsed() < patience) {
         if let Ok(layout) = Layout::read(admin).await {
             return Ok(layout);
         }

@@ -1,14 +1,13 @@
 //! `headwater acl add` and `headwater acl remove`. Both print the ACLs that they have changed.
 
 use super::list::show;
-use super::words::{self, choices, word};
+use super::words;
 use crate::exit::{Failure, Failures};
 use crate::options::Format;
 use clap::Args;
 use headwater_client::AdminClient;
-use headwater_client::acl::{
-    Acl, AclFilter, Operation, PatternType, Resource, ResourceType, WILDCARD,
-};
+use headwater_client::acl::{Acl, AclFilter, Operation, Resource, ResourceType};
+use headwater_operations::access;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
@@ -129,29 +128,7 @@ impl Named {
     }
 }
 
-/// Refuses an ACL that a broker would store, and that would never apply.
 fn check_effect(acl: &Acl) -> Result<(), Failure> {
-    let (Resource { kind, name, pattern, .. }, operation) = (acl.resource(), acl.operation());
-    // Kafka's list lacks DELETE on the cluster, but DeleteTopics asks for it.
-    let is_unlisted = operation == Operation::All
-        || (kind, operation) == (ResourceType::Cluster, Operation::Delete);
-    if !is_unlisted && !kind.operations().contains(&operation) {
-        let text = format!("a {} has no operation {}", word(kind), word(operation));
-        return Err(
-            Failure::usage(text).with_remedy(format!("it has {}", choices(kind.operations())))
-        );
-    }
-    if kind == ResourceType::Topic
-        && name.contains(WILDCARD)
-        && (name, pattern) != (WILDCARD, PatternType::Literal)
-    {
-        let remedy = "give '*' alone for all topics, or the beginning of the names with --prefix";
-        return Err(Failure::usage(format!("{name} would match no topic")).with_remedy(remedy));
-    }
-    match acl.principal().split_once(':') {
-        Some((kind, name)) if kind != "User" && kind.eq_ignore_ascii_case("User") => {
-            Err(Failure::usage(format!("case matters in a principal: write User:{name}")))
-        }
-        _ => Ok(()),
-    }
+    access::check_effect(acl)
+        .map_err(|idle| Failure::usage(idle.message).with_better_remedy(idle.remedy))
 }

@@ -2,16 +2,9 @@
 
 use crate::exit::Failure;
 use headwater_client::acl::{CLUSTER, Operation, ResourceType};
-use std::fmt::Display;
+use headwater_operations::access::choices;
 
-/// `DESCRIBE_CONFIGS` becomes `describe-configs`.
-pub fn word(value: impl Display) -> String {
-    value.to_string().to_ascii_lowercase().replace('_', "-")
-}
-
-pub fn choices(values: &[impl Display]) -> String {
-    values.iter().map(word).collect::<Vec<_>>().join(", ")
-}
+pub use headwater_operations::access::word;
 
 pub fn principal(text: &str) -> Result<String, String> {
     match text.contains(':') {

@@ -1,0 +1,78 @@
+//! Checks ACLs before they are stored, and deletes users.
+
+use headwater_client::acl::{Acl, Operation, PatternType, Resource, ResourceType, WILDCARD};
+use headwater_client::admin::ScramHash;
+use headwater_client::{AdminClient, AdminError, ErrorCode};
+use std::fmt::Display;
+
+/// The reason why an ACL would never apply.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+#[non_exhaustive]
+pub struct NoEffect {
+    /// The reason in words.
+    pub message: String,
+    /// The step that may help.
+    pub remedy: Option<String>,
+}
+
+/// A part of an ACL as the command line writes it: `DESCRIBE_CONFIGS` becomes `describe-configs`.
+pub fn word(value: impl Display) -> String {
+    value.to_string().to_ascii_lowercase().replace('_', "-")
+}
+
+/// Several such words, for a sentence.
+pub fn choices(values: &[impl Display]) -> String {
+    values.iter().map(word).collect::<Vec<_>>().join(", ")
+}
+
+/// Checks an ACL that is about to be added.
+///
+/// # Errors
+/// A broker would store the ACL, and it would never apply.
+pub fn check_effect(acl: &Acl) -> Result<(), NoEffect> {
+    let (Resource { kind, name, pattern, .. }, operation) = (acl.resource(), acl.operation());
+    let refuse = |message, remedy| Err(NoEffect { message, remedy });
+    // Kafka's list lacks DELETE on the cluster, but DeleteTopics asks for it.
+    let is_unlisted = operation == Operation::All
+        || (kind, operation) == (ResourceType::Cluster, Operation::Delete);
+    if !is_unlisted && !kind.operations().contains(&operation) {
+        let text = format!("a {} has no operation {}", word(kind), word(operation));
+        return refuse(text, Some(format!("it has {}", choices(kind.operations()))));
+    }
+    if kind == ResourceType::Topic
+        && name.contains(WILDCARD)
+        && (name, pattern) != (WILDCARD, PatternType::Literal)
+    {
+        let remedy = "give '*' alone for all topics, or the beginning of the names with --prefix";
+        return refuse(format!("{name} would match no topic"), Some(remedy.to_owned()));
+    }
+    match acl.principal().split_once(':') {
+        Some((kind, name)) if kind != "User" && kind.eq_ignore_ascii_case("User") => {
+            refuse(format!("case matters in a principal: write User:{name}"), None)
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Deletes a user's passwords for some mechanisms.
+///
+/// # Errors
+/// The user has none of them, or the cluster refuses or does not answer.
+pub async fn delete_user(
+    admin: &AdminClient,
+    user: &str,
+    hashes: impl IntoIterator<Item = ScramHash>,
+) -> Result<(), AdminError> {
+    let (mut found, mut missing, mut failed) = (false, None, None);
+    for hash in hashes {
+        match admin.delete_scram_password(user, hash).await {
+            Ok(()) => found = true,
+            Err(error) if error.error_code() == Some(ErrorCode::ResourceNotFound) => {
+                missing = Some(error)
+            }
+            Err(error) => failed = Some(error),
+        }
+    }
+    failed.or(missing.filter(|_| !found)).map_or(Ok(()), Err)
+}
