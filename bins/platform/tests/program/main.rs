@@ -1,9 +1,12 @@
 //! The program as its user meets it. Every listener is on a free loopback port.
 
 #![cfg(all(feature = "broker", feature = "registry", feature = "connect", feature = "sql"))]
+#![cfg(all(feature = "rest", feature = "console"))]
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "helpers of tests")]
 
 mod connect;
+mod demo;
+mod packaging;
 mod running;
 mod settings;
 mod sql;

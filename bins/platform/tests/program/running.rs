@@ -21,10 +21,13 @@ fn all_parts_run_stop_in_reverse_order_and_keep_their_data() {
     assert_eq!(ask(&registry, "GET /readyz", "", "").0, 200);
     assert_eq!(ask(&all.connect(), "GET /connectors", "", ""), (200, "[]".to_owned()));
     assert_eq!(ask(&all.sql(), "GET /info", "", "").0, 200);
+    for part in ["rest      listens on  http://", "console   listens on  http://"] {
+        assert_eq!(ask(&all.after(part), "GET /healthz", "", "").0, 200);
+    }
     let (code, said) = all.stop();
     assert_eq!(code, 0, "{said}");
     let stopped = |part| said.find(&format!("stopped part=\"{part}\"")).unwrap();
-    assert!(["sql", "connect", "registry", "broker"].map(stopped).is_sorted(), "{said}");
+    assert!(PARTS.map(stopped).iter().rev().is_sorted(), "{said}");
     assert!(!said.contains("fewer replicas"), "{said}");
     systemd.set_nonblocking(true).unwrap();
     for state in ["READY=1", "STOPPING=1"] {
@@ -105,7 +108,7 @@ fn a_registry_alone_takes_the_variables_of_confluents_image() {
 }
 
 #[test]
-fn a_registry_logs_in_at_a_secured_embedded_broker() {
+fn the_parts_log_in_at_a_secured_embedded_broker() {
     let folder = TempDir::new().unwrap();
     let module = "org.apache.kafka.common.security.plain.PlainLoginModule required";
     let broker = format!(
@@ -120,7 +123,12 @@ fn a_registry_logs_in_at_a_secured_embedded_broker() {
     );
     std::fs::write(folder.path().join("broker"), broker).unwrap();
     std::fs::write(folder.path().join("registry"), registry).unwrap();
-    let line = "--config broker --registry-listen 0 --without connect,sql";
+    let client = "client.security.protocol=SASL_PLAINTEXT\nclient.sasl.mechanism=PLAIN\n";
+    let rest = format!("{client}client.sasl.jaas.config={module} username=a password=b;");
+    std::fs::write(folder.path().join("rest"), rest).unwrap();
+    std::fs::write(folder.path().join("console"), client).unwrap();
+    let line = "--config broker --registry-listen 0 --without connect,sql \
+                --rest-listen 0 --rest-config rest --console-listen 0 --console-config console";
     let (code, said) = finish(&mut program(&folder, line));
     assert_eq!(code, 2, "{said}");
     assert!(said.contains("kafkastore.security.protocol=SASL_PLAINTEXT"), "{said}");
@@ -129,6 +137,8 @@ fn a_registry_logs_in_at_a_secured_embedded_broker() {
 
     let mut all = Running::start(program(&folder, line).args(["--registry-config", "registry"]));
     assert_eq!(ask(&all.registry(), REGISTER, "", SCHEMA).0, 200);
+    assert_eq!(ask(&all.after("rest      listens on  http://"), "GET /topics", "", "").0, 200);
+    assert_eq!(ask(&all.after("console   listens on  http://"), "GET /", "", "").0, 200);
 }
 
 #[test]

@@ -29,10 +29,7 @@ fn the_broker_takes_its_variables_and_a_check_writes_nothing() {
     let folder = TempDir::new().unwrap();
     let (code, said) = finish(program(&folder, "--check").env("HEADWATER_LOG_DIRS", "elsewhere"));
     assert!(code == 0 && said.contains("/elsewhere broker settings good"), "{said}");
-    assert!(
-        said.ends_with("registry settings good connect settings good sql settings good"),
-        "{said}"
-    );
+    assert!(said.ends_with(&PARTS.map(|part| format!("{part} settings good")).join(" ")), "{said}");
     assert_eq!(std::fs::read_dir(&folder).unwrap().count(), 0);
 }
 
@@ -52,8 +49,8 @@ fn a_mistake_is_named_and_gives_exit_code_2() {
         ("--sql-set ksql.queries.file=a.sql", "sql: ksql.queries.file cannot be honoured"),
         ("--set num.partitions=many", "broker: "),
         ("--set a=b registry", "registry"),
-        ("--without console", "broker, registry"),
-        ("--without broker,registry,connect,sql", "no part"),
+        ("--without zookeeper", "broker, registry"),
+        ("--without broker,registry,connect,sql,rest,console", "no part"),
         ("--bootstrap-server kafka:9092", "--without broker"),
     ] {
         let (code, said) = finish(program(&folder, line).arg("--check"));

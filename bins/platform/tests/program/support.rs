@@ -11,9 +11,13 @@ use tempfile::TempDir;
 /// Only a failing test waits for this long.
 pub const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Options for a broker, a worker and a SQL server beside others.
+/// The parts in the order of their start.
+pub const PARTS: [&str; 6] = ["broker", "registry", "connect", "sql", "rest", "console"];
+
+/// Options for free ports of all parts but the registry.
 pub const BROKER: &str = "--broker-listen 0 --connect-listen 0 --set metrics.listener= \
                           --sql-listen 0 --sql-set ksql.streams.state.dir=sql-state \
+                          --rest-listen 0 --console-listen 0 \
                           --set group.initial.rebalance.delay.ms=0";
 
 const LIMITS: [&str; 3] = [

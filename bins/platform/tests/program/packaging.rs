@@ -1,0 +1,84 @@
+//! The platform's image and compose file start the program as they promise.
+
+use crate::support::*;
+use std::path::Path;
+use std::process::Command;
+use tempfile::TempDir;
+
+fn packaged(name: &str) -> String {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../packaging");
+    std::fs::read_to_string(folder.join(name)).unwrap()
+}
+
+/// The program with the image's arguments. `place` changes the addresses in a value.
+fn image(folder: &TempDir, place: fn(&str) -> String) -> Command {
+    let file = packaged("Containerfile");
+    let start = "ENTRYPOINT [\"/headwater-platform\", ";
+    let line = file.lines().find_map(|line| line.strip_prefix(start)).unwrap();
+    let words = line.trim_end_matches(']').split(", ").map(|word| word.trim_matches('"'));
+    let mut command = program(folder, "--strict");
+    command.args(words.map(|word| place(&word.replace("=/data", "=data"))));
+    command.env("TMPDIR", folder.path());
+    command
+}
+
+/// The same with the variables and the users of the compose file. The password is `b`.
+fn compose(folder: &TempDir, place: fn(&str) -> String) -> Command {
+    let file = packaged("compose-platform.yaml");
+    let users = file.split_once("content: |\n").unwrap().1;
+    let user = users.split_once("${ADMIN_PASSWORD:?").unwrap().0.trim_start();
+    std::fs::write(folder.path().join("console-users"), format!("{user}b\n")).unwrap();
+    let lines = file.split_once("environment:\n").unwrap().1.lines();
+    let mut command = image(folder, place);
+    for (name, value) in lines.map_while(|line| line.trim().split_once(": ")) {
+        command.env(name, place(&value.replace("/console-users", "console-users")));
+    }
+    command
+}
+
+/// Moves each `HOST:PORT` to a free loopback port.
+fn on_loopback(value: &str) -> String {
+    let moved = value.split(',').map(|one| match one.rsplit_once(':') {
+        Some((front, port)) if port.parse::<u16>().is_ok() => {
+            format!("{}127.0.0.1:0", front.trim_end_matches(|it| it != '/' && it != '='))
+        }
+        _ => one.to_owned(),
+    });
+    moved.collect::<Vec<_>>().join(",")
+}
+
+#[test]
+fn the_settings_are_good_as_they_stand() {
+    let folder = TempDir::new().unwrap();
+    let (code, said) = finish(image(&folder, str::to_owned).arg("--check"));
+    assert!(code == 0 && !said.contains("WARN"), "{said}");
+    let (code, said) = finish(compose(&folder, str::to_owned).arg("--check"));
+    assert!(code == 0 && !said.contains("WARN"), "{said}");
+
+    let file = packaged("compose-platform.yaml");
+    let ports = file.split_once("ports:\n").unwrap().1.lines();
+    let ports: Vec<&str> = ports.map_while(|line| line.trim().strip_prefix("- ")).collect();
+    assert_eq!(ports.len(), 6);
+    assert!(ports.iter().all(|port| port.starts_with("\"127.0.0.1:")), "{ports:?}");
+    for port in [8081, 8082, 8083, 8088, 9021] {
+        assert!(said.contains(&format!("listeners http://0.0.0.0:{port}")), "{port}: {said}");
+    }
+
+    let mut without_users = compose(&folder, str::to_owned);
+    let (code, said) =
+        finish(without_users.env_remove("CONSOLE_AUTHENTICATION_USERS_FILE").arg("--check"));
+    assert!(code == 2 && said.contains("console: "), "{said}");
+}
+
+#[test]
+fn the_compose_file_runs_the_demo_behind_the_consoles_login() {
+    let folder = TempDir::new().unwrap();
+    let mut all = Running::start(compose(&folder, on_loopback).arg("--demo"));
+    let console = all.after("open http://");
+    assert!(all.after("broker    stores in").ends_with("/data"));
+    assert_eq!(ask(&console, "GET /", "", "").0, 401);
+    assert_eq!(ask(&console, "GET /", "authorization: Basic YWRtaW46Yg==\r\n", "").0, 200);
+    assert_eq!(ask(&all.connect(), "GET /connectors", "host: platform:8083\r\n", "").0, 200);
+    let (code, said) = all.stop();
+    assert_eq!(code, 0, "{said}");
+}
