@@ -24,6 +24,8 @@ const PART_LIMIT: Duration = Duration::from_secs(24 * 60 * 60);
 const PARTS: &[(&str, &str)] = &[
     ("gate", ".ci/run"),
     ("clients", "xtask/interop/install && cargo xtask interop"),
+    ("install-package", "xtask/tools/installed package release target/installed"),
+    ("install-git", "xtask/tools/installed git release target/installed"),
     ("crash", "cargo xtask crash --seconds 3600 --flips 1000000 --operations 50000"),
     ("crash-mutants", "cargo xtask crash --mutants"),
     ("chaos", "cargo xtask chaos --single --rounds 200 --dump"),
