@@ -26,6 +26,8 @@ mod part;
 mod program;
 #[cfg(feature = "registry")]
 mod registry;
+#[cfg(feature = "rest")]
+mod rest;
 #[cfg(feature = "sql")]
 mod sql;
 mod supervisor;
@@ -43,6 +45,8 @@ const KINDS: &[part::Kind] = &[
     connect::KIND,
     #[cfg(feature = "sql")]
     sql::KIND,
+    #[cfg(feature = "rest")]
+    rest::KIND,
     #[cfg(feature = "console")]
     console::KIND,
 ];

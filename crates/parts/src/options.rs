@@ -92,7 +92,8 @@ impl Names {
         if !urls.is_empty() {
             given.insert(LISTENERS.to_owned(), urls.join(","));
         }
-        let bootstrap = format!("{}bootstrap.servers", self.client);
+        // Confluent's REST proxy has its prefix before all settings of its clients but this one.
+        let bootstrap = format!("{}bootstrap.servers", self.client.trim_start_matches("client."));
         if let Some(servers) = matches.get_one::<String>(BOOTSTRAP_SERVER) {
             given.insert(bootstrap.clone(), servers.clone());
         }

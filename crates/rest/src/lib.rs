@@ -1,1 +1,34 @@
-//! To come.
+//! A REST proxy for Kafka that speaks versions 2 and 3 of Confluent's API.
+//!
+//! The proxy is an ordinary client of the cluster, and it stores nothing. `v2` and `v3` list the routes. Each handler
+//! takes a `Call` and gives an answer or a `Refusal`.
+//!
+//! ```no_run
+//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//! use headwater_rest::{RestConfig, RestProxy};
+//!
+//! let settings = [("bootstrap.servers".to_owned(), "localhost:9092".to_owned())];
+//! let proxy = RestProxy::start(RestConfig::from_properties(settings.into())?).await?;
+//! println!("curl {}/topics", proxy.url());
+//! proxy.shutdown().await;
+//! # Ok(())
+//! # }
+//! ```
+
+#![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
+
+mod call;
+mod config;
+mod decode;
+mod encode;
+mod format;
+mod limits;
+mod lookup;
+mod refusal;
+mod send;
+mod server;
+mod v2;
+mod v3;
+
+pub use config::{ConfigError, RestConfig};
+pub use server::{RestProxy, StartError};

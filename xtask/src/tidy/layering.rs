@@ -180,17 +180,7 @@ const EDGES: [(&str, &[&str]); 60] = [
     ("headwater-sql-shell", &["client", "sql-syntax"]),
     (
         "headwater-rest",
-        &[
-            "client",
-            "consumer",
-            "formats",
-            "http",
-            "operations",
-            "producer",
-            "protocol",
-            "registry-client",
-            "types",
-        ],
+        &["client", "consumer", "http", "operations", "producer", "registry-client"],
     ),
     (
         "headwater-console",

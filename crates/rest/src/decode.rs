@@ -1,0 +1,120 @@
+//! Writes the key or the value of a record as JSON.
+
+use crate::call::write;
+use crate::format::{BASE64, Format, compact};
+use base64::Engine;
+use bytes::Bytes;
+use headwater_consumer::Record;
+use headwater_registry_client::formats::framing::SchemaId;
+use headwater_registry_client::{Part, RecordReader, RegistryClient, RegistryError};
+use serde_json::value::RawValue;
+
+pub(crate) enum Undecoded {
+    /// The bytes are not in the format.
+    Record(String),
+    /// The registry has failed, so a later attempt may succeed.
+    Registry(String),
+}
+
+/// The format in which a key or a value was written, and its schema.
+pub(crate) type Decoded = (Format, Option<SchemaId>);
+
+/// The registry, with a reader for keys and one for values.
+pub(crate) struct Decoders(Option<(RegistryClient, RecordReader, RecordReader)>);
+
+impl Decoders {
+    pub fn new(registry: Option<&RegistryClient>) -> Self {
+        let reader = RecordReader::new;
+        Self(registry.map(|it| (it.clone(), reader(it, Part::Key), reader(it, Part::Value))))
+    }
+
+    /// Appends one JSON value, or nothing after an error. Without a format it takes the first that fits: a schema, a JSON
+    /// object or array, text, or base64.
+    pub async fn append(
+        &self,
+        record: &Record,
+        part: Part,
+        format: Option<Format>,
+        out: &mut Vec<u8>,
+    ) -> Result<Decoded, Undecoded> {
+        let Some(bytes) = bytes_of(record, part) else {
+            out.extend_from_slice(b"null");
+            return Ok((format.unwrap_or(Format::Binary), None));
+        };
+        let format = match format {
+            Some(format) if format.schema_type().is_none() => format,
+            _ => match self.append_framed(record, part, format, out).await {
+                Err(Undecoded::Record(_)) if format.is_none() => guess(bytes),
+                outcome => return outcome,
+            },
+        };
+        let unfit = |error: &dyn std::error::Error| {
+            Undecoded::Record(format!("the {part} is not in the format {}: {error}", format.name()))
+        };
+        match format {
+            Format::Json => {
+                let json = serde_json::from_slice::<&RawValue>(bytes);
+                compact(json.map_err(|error| unfit(&error))?.get(), out);
+            }
+            Format::String => write(str::from_utf8(bytes).map_err(|error| unfit(&error))?, out),
+            _ => append_base64(bytes, out),
+        }
+        Ok((format, None))
+    }
+
+    async fn append_framed(
+        &self,
+        record: &Record,
+        part: Part,
+        wanted: Option<Format>,
+        out: &mut Vec<u8>,
+    ) -> Result<Decoded, Undecoded> {
+        let unframed = || Undecoded::Record(format!("the {part} names no schema of the registry"));
+        let failed = |error: RegistryError| match error {
+            RegistryError::Record(_) | RegistryError::Schema(_) => {
+                Undecoded::Record(format!("the {part} cannot be decoded: {error}"))
+            }
+            _ => Undecoded::Registry(error.to_string()),
+        };
+        let (registry, keys, values) = self.0.as_ref().ok_or_else(unframed)?;
+        let (key, value) = record.clone().into_parts();
+        let (reader, payload): (_, Option<Bytes>) =
+            if part == Part::Key { (keys, key) } else { (values, value) };
+        let header = record.header(reader.header());
+        // Binary values often only look framed. The reader of keys remembers unknown ids, and so spares the registry.
+        let reader = if wanted.is_none() { keys } else { reader };
+        let framed = reader.open(payload.unwrap_or_default(), header).await;
+        let framed = framed.map_err(failed)?.ok_or_else(unframed)?;
+        let schema = registry.schema(framed.id()).await.map_err(failed)?;
+        let format = Format::of_schema(schema.schema_type());
+        if let Some(wanted) = wanted.filter(|wanted| *wanted != format) {
+            let (found, wanted) = (format.name(), wanted.name());
+            return Err(Undecoded::Record(format!("the {part} is {found}, not {wanted}")));
+        }
+        framed.write_standard_json(out).map_err(failed)?;
+        Ok((format, Some(framed.id())))
+    }
+}
+
+pub(crate) fn bytes_of(record: &Record, part: Part) -> Option<&[u8]> {
+    if part == Part::Key { record.key() } else { record.value() }
+}
+
+pub(crate) fn append_base64(bytes: &[u8], out: &mut Vec<u8>) {
+    out.push(b'"');
+    out.extend_from_slice(BASE64.encode(bytes).as_bytes());
+    out.push(b'"');
+}
+
+fn guess(bytes: &[u8]) -> Format {
+    let is_plain = |letter: char| !letter.is_control() || letter.is_ascii_whitespace();
+    match str::from_utf8(bytes) {
+        Ok(text)
+            if text.starts_with(['{', '[']) && serde_json::from_str::<&RawValue>(text).is_ok() =>
+        {
+            Format::Json
+        }
+        Ok(text) if text.chars().all(is_plain) => Format::String,
+        _ => Format::Binary,
+    }
+}

@@ -1,0 +1,182 @@
+//! Starts and stops the proxy, and holds the state that its handlers share.
+
+use crate::config::RestConfig;
+use crate::decode::Decoders;
+use crate::encode::Encoders;
+use crate::limits::STOP_TIME_MAX;
+use crate::refusal::Refusal;
+use crate::v2::{self, Instances};
+use crate::v3;
+use axum::Router;
+use axum::http::StatusCode;
+use axum::response::IntoResponse;
+use axum::routing::MethodRouter;
+use headwater_client::AdminClient;
+use headwater_client::admin::DescribeCluster;
+use headwater_http::{Endpoint, Server, Service};
+use headwater_producer::Producer;
+use std::fmt::{self, Display, Write};
+use std::sync::Arc;
+use tokio::sync::{Semaphore, watch};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+/// The paths of one version, each with its handlers.
+pub(crate) type Routes = Vec<(&'static str, MethodRouter<Arc<Shared>>)>;
+
+pub(crate) struct Shared {
+    pub config: RestConfig,
+    pub cluster_id: String,
+    /// The listeners with their real ports.
+    pub listeners: Vec<Endpoint>,
+    /// The beginning of links, for a request that names no host.
+    pub own_url: String,
+    pub admin: AdminClient,
+    pub producer: Producer,
+    pub encoders: Encoders,
+    pub decoders: Decoders,
+    pub instances: Instances,
+    /// One permit for each stream of records.
+    pub readers: Arc<Semaphore>,
+    stopping: watch::Receiver<bool>,
+}
+
+impl Shared {
+    /// Waits until the proxy begins to stop, or is dropped.
+    pub async fn stopped(&self) {
+        let _ = self.stopping.clone().wait_for(|is_stopping| *is_stopping).await;
+    }
+}
+
+/// A proxy could not start.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{message}")]
+pub struct StartError {
+    message: String,
+    is_permanent: bool,
+}
+
+impl StartError {
+    fn permanent(cause: impl Display) -> Self {
+        Self { message: cause.to_string(), is_permanent: true }
+    }
+
+    /// Whether a person must act before another start can succeed. Otherwise the brokers have not answered.
+    pub fn is_permanent(&self) -> bool {
+        self.is_permanent
+    }
+}
+
+/// A REST proxy in this process. If it is dropped, it ends as in a crash.
+pub struct RestProxy {
+    url: String,
+    shared: Arc<Shared>,
+    stop: watch::Sender<bool>,
+    /// They end after `stop`.
+    tasks: JoinSet<()>,
+}
+
+impl RestProxy {
+    /// Asks the cluster for its id, and serves.
+    ///
+    /// # Errors
+    /// The port is in use, or the cluster does not answer or refuses the proxy.
+    pub async fn start(config: RestConfig) -> Result<Self, StartError> {
+        let server = Server::bind(config.http.clone()).await.map_err(StartError::permanent)?;
+        let own = server.advertised(config.host_name.as_deref(), None);
+        let url = server.urls().first().unwrap_or(&own).reachable().to_string();
+        let admin = AdminClient::with_security(config.admin.1.clone(), config.admin.0.clone());
+        let cluster = admin.describe_cluster(DescribeCluster::default()).await;
+        let cluster = cluster
+            .map_err(|error| StartError { message: error.to_string(), is_permanent: false })?;
+        let producer =
+            Producer::with_security(config.producer.1.clone(), config.producer.0.clone());
+        let (stop, stopping) = watch::channel(false);
+        let shared = Arc::new(Shared {
+            cluster_id: cluster.cluster_id.unwrap_or_default(),
+            listeners: server.urls().to_vec(),
+            own_url: config.advertised.clone().unwrap_or_else(|| own.to_string()),
+            admin,
+            producer: producer.map_err(StartError::permanent)?,
+            encoders: Encoders::default(),
+            decoders: Decoders::new(config.registry.as_ref()),
+            instances: Instances::default(),
+            readers: Arc::new(Semaphore::new(config.readers_max)),
+            stopping,
+            config,
+        });
+        let (mut tasks, watched) = (JoinSet::new(), Arc::clone(&shared));
+        tasks.spawn(server.serve(service(&shared), async move { watched.stopped().await }));
+        tasks.spawn(v2::expire(Arc::clone(&shared)));
+        Ok(Self { url, shared, stop, tasks })
+    }
+
+    /// The URL of its first listener, for a client on this machine.
+    pub fn url(&self) -> String {
+        self.url.clone()
+    }
+
+    /// Ends the requests, lets the consumer instances leave their groups, and sends the records that wait.
+    pub async fn shutdown(mut self) {
+        self.stop.send_replace(true);
+        while self.tasks.join_next().await.is_some() {}
+        let consumers = timeout(STOP_TIME_MAX, self.shared.instances.close_all());
+        let (left, sent) = tokio::join!(consumers, self.shared.producer.close(STOP_TIME_MAX));
+        if left.is_err() {
+            tracing::warn!("the REST proxy stops before all consumers have left their groups");
+        }
+        if let Err(error) = sent {
+            tracing::warn!(%error, "the REST proxy stops with unacknowledged records");
+        }
+    }
+}
+
+fn service(shared: &Arc<Shared>) -> Service {
+    let mut router = Router::new();
+    if shared.config.serves_v2 {
+        router = router.merge(routed("", v2::routes()).layer(axum::middleware::from_fn(v2::label)));
+    }
+    if shared.config.serves_v3 {
+        router = router.merge(routed("/v3/clusters", v3::routes()));
+    }
+    let router = router
+        .fallback(async || Refusal::new(404, "HTTP 404 Not Found"))
+        .method_not_allowed_fallback(async || Refusal::new(405, "HTTP 405 Method Not Allowed"));
+    let counted = Arc::clone(shared);
+    Service::new("rest", router.with_state(Arc::clone(shared)))
+        .errors(|status: StatusCode, text| {
+            Refusal::new(status.as_u16().into(), text).into_response()
+        })
+        .metrics(move |page| metrics(&counted, page))
+}
+
+/// Clients rely on Java's tolerance of a slash at the end.
+fn routed(prefix: &str, routes: Routes) -> Router<Arc<Shared>> {
+    routes.into_iter().fold(Router::new(), |router, (path, handlers)| {
+        let router = router.route(&format!("{prefix}{path}/"), handlers.clone());
+        match format!("{prefix}{path}") {
+            root if root.is_empty() => router,
+            path => router.route(&path, handlers),
+        }
+    })
+}
+
+fn metrics(shared: &Shared, page: &mut String) {
+    let readers = shared.config.readers_max - shared.readers.available_permits();
+    let gauges = [
+        ("consumer_instances", "Consumer instances of version 2.", shared.instances.count()),
+        ("stream_readers", "Open streams of records.", readers),
+    ];
+    for (name, help, value) in gauges {
+        let name = format!("headwater_rest_{name}");
+        // Writing to a string cannot fail.
+        let _ = writeln!(page, "# HELP {name} {help}\n# TYPE {name} gauge\n{name} {value}");
+    }
+    let _ = write!(page, "{}", shared.producer.metrics());
+}
+
+impl fmt::Debug for RestProxy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RestProxy").field("url", &self.url).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,288 @@
+//! The requests that create, steer and delete a consumer instance. `fetch` reads its records.
+
+use super::instances::{Instance, Source};
+use crate::call::{Call, answer, escaped, no_content};
+use crate::format::Format;
+use crate::limits::{NAME_BYTES_MAX, SOURCES_MAX};
+use crate::lookup::is_topic_name;
+use crate::refusal::{Outcome, Refusal, code};
+use headwater_consumer::{CommittedOffset, Consumer, OffsetReset, StartAt, TopicPartition};
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+use std::str::FromStr;
+use std::time::Duration;
+use tokio::time::Instant;
+
+#[derive(Deserialize)]
+struct Subscription {
+    topics: Option<Vec<String>>,
+    topic_pattern: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Partitions {
+    partitions: Vec<Place>,
+}
+
+/// A misspelt `offsets` must not commit everything, so other fields are errors.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Offsets {
+    #[serde(default)]
+    offsets: Vec<Place>,
+    #[serde(default)]
+    timestamps: Vec<Place>,
+}
+
+#[derive(Deserialize)]
+struct Place {
+    topic: String,
+    partition: i32,
+    offset: Option<i64>,
+    timestamp: Option<String>,
+    metadata: Option<String>,
+}
+
+impl Place {
+    fn partition(&self) -> Outcome<TopicPartition> {
+        match is_topic_name(&self.topic) && self.partition >= 0 {
+            true => Ok(TopicPartition::new(self.topic.as_str(), self.partition)),
+            false => Err(Refusal::new(422, "A topic's name or a partition's number is invalid")),
+        }
+    }
+
+    fn offset(&self) -> Outcome<i64> {
+        self.offset.ok_or_else(|| Refusal::new(422, "An entry lacks its offset"))
+    }
+}
+
+pub(super) async fn create(call: Call) -> Outcome {
+    let (settings, config) = (Settings(call.json()?), &call.shared.config);
+    let name = match settings.text("id").or_else(|| settings.text("name")) {
+        Some(name) => name,
+        None => {
+            let number = getrandom::u64().map_err(|error| Refusal::new(500, error))?;
+            format!("rest-consumer-{number:016x}")
+        }
+    };
+    let group = call.name("group");
+    if [group, &name].iter().any(|it| !(1..=NAME_BYTES_MAX).contains(&it.len())) {
+        let message = format!("A group and an instance need names of 1 to {NAME_BYTES_MAX} bytes");
+        return Err(Refusal::new(code::CONSUMER_CONFIG, message));
+    }
+    let format = settings.read("format", Format::of_name)?.unwrap_or(Format::Binary);
+    if format.schema_type().is_some() {
+        call.shared.registry()?;
+    }
+    let mut own = config.consumer.1.clone().group(group);
+    let commits_by_default = own.settings.auto_commit_ms.take().is_some();
+    let reset = settings.read("auto.offset.reset", |value| match value {
+        "earliest" | "smallest" => Some(OffsetReset::Earliest),
+        "latest" | "largest" => Some(OffsetReset::Latest),
+        "none" => Some(OffsetReset::None),
+        _ => None,
+    })?;
+    own.settings.offset_reset = reset.unwrap_or(own.settings.offset_reset);
+    let commits = settings.parsed("auto.commit.enable")?.or(settings.parsed("enable.auto.commit")?);
+    let wait = settings.parsed("consumer.request.timeout.ms")?.map(Duration::from_millis);
+    let bytes_min = settings.parsed("fetch.min.bytes")?.unwrap_or(config.fetch_bytes_min);
+    call.shared.instances.insert(&call, &name, || {
+        let consumer = Consumer::with_security(own, config.consumer.0.clone());
+        Ok(Instance {
+            consumer: consumer.map_err(|error| Refusal::new(code::CONSUMER_CONFIG, error))?,
+            format,
+            source: Source::Nothing,
+            commits: commits.unwrap_or(commits_by_default),
+            fetch_wait: wait.unwrap_or(config.fetch_wait),
+            fetch_bytes_min: usize::try_from(bytes_min).unwrap_or_default(),
+            unreported: None,
+            used: Instant::now(),
+        })
+    })?;
+    let url =
+        format!("{}/consumers/{}/instances/{}", call.base_url(), escaped(group), escaped(&name));
+    Ok(answer(&json!({ "instance_id": name, "base_uri": url })))
+}
+
+/// Clients give numbers and flags as strings, or as they are.
+struct Settings(Map<String, Value>);
+
+impl Settings {
+    fn text(&self, name: &str) -> Option<String> {
+        match self.0.get(name)? {
+            Value::Null => None,
+            Value::String(text) => Some(text.clone()),
+            other => Some(other.to_string()),
+        }
+    }
+
+    fn read<T>(&self, name: &str, read: fn(&str) -> Option<T>) -> Outcome<Option<T>> {
+        let Some(text) = self.text(name) else { return Ok(None) };
+        let wrong = || Refusal::new(code::CONSUMER_CONFIG, format_args!("{name} cannot be {text}"));
+        read(&text.to_ascii_lowercase()).map(Some).ok_or_else(wrong)
+    }
+
+    fn parsed<T: FromStr>(&self, name: &str) -> Outcome<Option<T>> {
+        self.read(name, |text| text.parse().ok())
+    }
+}
+
+pub(super) async fn delete(call: Call) -> Outcome {
+    let mut instance = call.shared.instances.remove(&call).await?;
+    instance.commit_before_leaving().await;
+    instance.consumer.close().await?;
+    Ok(no_content())
+}
+
+impl Instance {
+    /// After a failed commit the group reads some records again, as with Java's automatic commits.
+    async fn commit_before_leaving(&mut self) {
+        self.unreported = None;
+        if self.commits
+            && let Err(error) = self.consumer.commit().await
+        {
+            tracing::warn!(%error, "a consumer instance could not commit its offsets");
+        }
+    }
+}
+
+fn exclusive() -> Refusal {
+    let message = "An instance has topics, a pattern or partitions, and only one of them";
+    Refusal::new(code::ILLEGAL_STATE, message)
+}
+
+fn check_count(count: usize) -> Outcome<()> {
+    let refusal = || Refusal::new(422, format_args!("A list may have {SOURCES_MAX} entries"));
+    (count <= SOURCES_MAX).then_some(()).ok_or_else(refusal)
+}
+
+pub(super) async fn subscribe(call: Call) -> Outcome {
+    let (wanted, mut instance) = (call.json::<Subscription>()?, call.instance().await?);
+    match (wanted.topics, wanted.topic_pattern, &instance.source) {
+        (None, None, _) => return Err(Refusal::new(422, "Give topics or a topic_pattern")),
+        (Some(topics), None, Source::Nothing | Source::Topics(_)) => {
+            check_count(topics.len())?;
+            if let Some(wrong) = topics.iter().find(|name| !is_topic_name(name)) {
+                return Err(Refusal::new(422, format_args!("No topic can have the name {wrong}")));
+            }
+            instance.consumer.subscribe(topics.iter().map(String::as_str))?;
+            instance.source = Source::Topics(topics);
+        }
+        (None, Some(pattern), Source::Nothing | Source::Pattern) => {
+            instance.consumer.subscribe_pattern(&pattern)?;
+            instance.source = Source::Pattern;
+        }
+        _ => return Err(exclusive()),
+    }
+    Ok(no_content())
+}
+
+pub(super) async fn subscription(call: Call) -> Outcome {
+    let instance = call.instance().await?;
+    let mut topics = match &instance.source {
+        Source::Topics(topics) => topics.clone(),
+        Source::Pattern => {
+            instance.consumer.assignment().into_keys().map(|it| it.topic.to_string()).collect()
+        }
+        Source::Nothing | Source::Partitions => Vec::new(),
+    };
+    topics.dedup();
+    Ok(answer(&json!({ "topics": topics })))
+}
+
+pub(super) async fn unsubscribe(call: Call) -> Outcome {
+    let mut instance = call.instance().await?;
+    instance.commit_before_leaving().await;
+    instance.consumer.unsubscribe();
+    instance.source = Source::Nothing;
+    Ok(no_content())
+}
+
+fn partitions(call: &Call) -> Outcome<Vec<TopicPartition>> {
+    let Partitions { partitions } = call.json()?;
+    check_count(partitions.len())?;
+    partitions.iter().map(Place::partition).collect()
+}
+
+pub(super) async fn assign(call: Call) -> Outcome {
+    let (wanted, mut instance) = (partitions(&call)?, call.instance().await?);
+    if matches!(instance.source, Source::Topics(_) | Source::Pattern) {
+        return Err(exclusive());
+    }
+    instance.commit_before_leaving().await;
+    // As in Java, a partition that stays keeps its position.
+    let before = instance.consumer.assignment();
+    for gone in before.keys().filter(|partition| !wanted.contains(partition)) {
+        instance.consumer.unassign(gone);
+    }
+    instance.source = if wanted.is_empty() { Source::Nothing } else { Source::Partitions };
+    let new = wanted.into_iter().filter(|partition| !before.contains_key(partition));
+    instance.consumer.assign_more(new.map(|partition| (partition, StartAt::Committed)));
+    Ok(no_content())
+}
+
+pub(super) async fn assignment(call: Call) -> Outcome {
+    let assigned = call.instance().await?.consumer.assignment().into_keys();
+    let assigned = assigned.map(|it| json!({ "topic": &*it.topic, "partition": it.partition }));
+    Ok(answer(&json!({ "partitions": assigned.collect::<Value>() })))
+}
+
+pub(super) async fn seek(call: Call) -> Outcome {
+    let Offsets { offsets, timestamps } = call.json()?;
+    let mut places = Vec::new();
+    for place in offsets {
+        places.push((place.partition()?, StartAt::Offset(place.offset()?)));
+    }
+    for place in timestamps {
+        let time = place.timestamp.as_deref().unwrap_or_default().parse::<jiff::Timestamp>();
+        let time = time.map_err(|error| Refusal::new(422, format_args!("timestamp: {error}")))?;
+        places.push((place.partition()?, StartAt::Timestamp(time.as_millisecond().max(0))));
+    }
+    go_to(&call, places).await
+}
+
+pub(super) async fn seek_to_beginning(call: Call) -> Outcome {
+    go_to(&call, partitions(&call)?.into_iter().map(|it| (it, StartAt::Earliest)).collect()).await
+}
+
+pub(super) async fn seek_to_end(call: Call) -> Outcome {
+    go_to(&call, partitions(&call)?.into_iter().map(|it| (it, StartAt::Latest)).collect()).await
+}
+
+async fn go_to(call: &Call, places: Vec<(TopicPartition, StartAt)>) -> Outcome {
+    let mut instance = call.instance().await?;
+    for (partition, to) in places {
+        instance.consumer.seek(&partition, to)?;
+    }
+    instance.unreported = None;
+    Ok(no_content())
+}
+
+/// A client names the last record that it has read. Kafka stores the offset behind it.
+pub(super) async fn commit(call: Call) -> Outcome {
+    let Offsets { offsets, .. } = call.json()?;
+    let mut next = Vec::new();
+    for place in offsets {
+        let (partition, offset) = (place.partition()?, place.offset()?.saturating_add(1));
+        let metadata = place.metadata.unwrap_or_default();
+        next.push((partition, CommittedOffset { offset, leader_epoch: -1, metadata }));
+    }
+    let mut instance = call.instance().await?;
+    match next.is_empty() {
+        true => instance.consumer.commit(),
+        false => instance.consumer.commit_offsets(next),
+    }
+    .await?;
+    Ok(answer(&json!([])))
+}
+
+pub(super) async fn committed(call: Call) -> Outcome {
+    let (wanted, instance) = (partitions(&call)?, call.instance().await?);
+    let found = instance.consumer.handle().committed(wanted).await?;
+    let offsets = found.into_iter().filter_map(|(at, committed)| {
+        let CommittedOffset { offset, metadata, .. } = committed?;
+        let (topic, partition) = (&*at.topic, at.partition);
+        Some(json!({ "topic": topic, "partition": partition, "offset": offset, "metadata": metadata }))
+    });
+    Ok(answer(&json!({ "offsets": offsets.collect::<Value>() })))
+}

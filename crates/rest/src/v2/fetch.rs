@@ -1,0 +1,180 @@
+//! Reads the records of a consumer instance.
+//!
+//! The consumer goes back to each record that the answer does not carry, so no commit can cover that record. This
+//! holds for a full answer, for a record that cannot be decoded, and for a client that leaves early.
+
+use super::instances::Instance;
+use crate::call::{Call, typed, write};
+use crate::decode::{Decoders, Undecoded};
+use crate::format::Format;
+use crate::limits::{FETCH_WAIT_MAX, GATHER_WAIT};
+use crate::refusal::{Outcome, Refusal, code};
+use axum::http::Method;
+use headwater_consumer::{Batch, ConsumerHandle, Part, Record, StartAt, TopicPartition};
+use serde::Deserialize;
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
+
+/// A negative number means the default.
+#[derive(Deserialize)]
+struct Wishes {
+    timeout: Option<i64>,
+    max_bytes: Option<i64>,
+}
+
+/// The first undelivered offset of each partition. The consumer seeks there when this is dropped.
+struct Rewind(ConsumerHandle, BTreeMap<TopicPartition, i64>);
+
+impl Drop for Rewind {
+    fn drop(&mut self) {
+        for (partition, offset) in &self.1 {
+            // The next owner of a lost partition begins at the group's offset.
+            let _ = self.0.seek(partition, StartAt::Offset(*offset));
+        }
+    }
+}
+
+/// An answer that grows.
+struct Page<'a> {
+    decoders: &'a Decoders,
+    format: Format,
+    /// The records so far, each with a comma behind it, behind a bracket.
+    text: Vec<u8>,
+    text_bytes_max: usize,
+    count: usize,
+    /// The bytes of the keys and values in Kafka.
+    bytes: usize,
+    bytes_max: usize,
+}
+
+pub(super) async fn records(call: Call) -> Outcome {
+    check_sender(&call)?;
+    let (wishes, mut turn) = (call.query::<Wishes>()?, call.instance().await?);
+    let (instance, shared): (&mut Instance, _) = (&mut turn, &call.shared);
+    check_accept(&call, instance.format)?;
+    if let Some(refusal) = instance.unreported.take() {
+        return Err(refusal);
+    }
+    if instance.commits {
+        // A client that asks for more has received the last answer. Partitions go to other members only in a poll.
+        instance.consumer.commit().in_background();
+    }
+    let wait = wishes.timeout.and_then(|ms| u64::try_from(ms).ok()).map(Duration::from_millis);
+    let deadline = Instant::now() + wait.unwrap_or(instance.fetch_wait).min(FETCH_WAIT_MAX);
+    let mut page = Page {
+        decoders: &shared.decoders,
+        format: instance.format,
+        text: vec![b'['],
+        text_bytes_max: shared.config.answer_bytes_max,
+        count: 0,
+        bytes: 0,
+        bytes_max: wishes.max_bytes.and_then(|it| it.try_into().ok()).unwrap_or(usize::MAX),
+    };
+    let mut rewind = Rewind(instance.consumer.handle(), BTreeMap::new());
+    let mut rest = None;
+    let failure = loop {
+        let has_enough = page.count > 0 && page.bytes >= instance.fetch_bytes_min;
+        let until = if has_enough { deadline.min(Instant::now() + GATHER_WAIT) } else { deadline };
+        let polled = tokio::select! {
+            polled = timeout_at(until, instance.consumer.poll_batch()) => polled.ok(),
+            () = shared.stopped() => None,
+        };
+        let batch = match polled {
+            Some(Ok(batch)) => batch,
+            Some(Err(error)) if page.count == 0 => return Err(error.into()),
+            Some(Err(error)) => {
+                instance.unreported = Some(error.into());
+                break None;
+            }
+            None => break None,
+        };
+        if let Some(first) = batch.first() {
+            rewind.1.entry(batch.source().clone()).or_insert(first.offset());
+        }
+        if let Some((offset, failure)) = page.add_all(&batch).await {
+            rest = Some((batch.source().clone(), offset));
+            break failure;
+        }
+    };
+    rewind.1 = rest.into_iter().collect();
+    // Behind other records a bad one waits for the next request, which meets it again.
+    if let Some(refusal) = failure.filter(|_| page.count == 0) {
+        return Err(refusal);
+    }
+    page.text.pop_if(|last| *last == b',');
+    page.text.push(b']');
+    Ok(typed(page.format.media_type(), page.text))
+}
+
+/// This `GET` changes positions. So it must not be a `HEAD`, which drops the answer, or come from a foreign page.
+fn check_sender(call: &Call) -> Outcome<()> {
+    let is_foreign = matches!(call.header("sec-fetch-site"), Some("cross-site" | "same-site"));
+    if is_foreign && !call.shared.config.allows_other_sites {
+        return Err(Refusal::new(403, "A page of another site needs access.control.allow.origin"));
+    }
+    match call.head.method == Method::GET {
+        true => Ok(()),
+        false => Err(Refusal::new(405, "Only GET reads records")),
+    }
+}
+
+fn check_accept(call: &Call, format: Format) -> Outcome<()> {
+    let named: Vec<_> = call.media_types("accept").filter_map(Format::of_media_type).collect();
+    if named.is_empty() || named.contains(&format) {
+        return Ok(());
+    }
+    let message = format!("The format of this instance needs Accept: {}", format.media_type());
+    Err(Refusal::new(code::FORMAT_MISMATCH, message))
+}
+
+impl Page<'_> {
+    /// Gives the offset of the first record that it has left out, with the error if that record has one.
+    ///
+    /// An empty page takes a record of any size, because the consumer could never pass it otherwise.
+    async fn add_all(&mut self, batch: &Batch) -> Option<(i64, Option<Refusal>)> {
+        for record in batch {
+            let bytes =
+                [record.key(), record.value()].iter().flatten().map(|it| it.len()).sum::<usize>();
+            let is_full = self.bytes + bytes > self.bytes_max
+                || self.text.len() + bytes > self.text_bytes_max;
+            if is_full && self.count > 0 {
+                return Some((record.offset(), None));
+            }
+            let start = self.text.len();
+            if let Err(error) = self.add(record).await {
+                self.text.truncate(start);
+                let refusal = match error {
+                    Undecoded::Record(why) => Refusal::new(
+                        code::KAFKA,
+                        format_args!("{why}. To skip the record, set the position behind it"),
+                    ),
+                    Undecoded::Registry(why) => Refusal::new(code::KAFKA_RETRIABLE, why),
+                };
+                let (source, offset) = (record.source(), record.offset());
+                return Some((
+                    offset,
+                    Some(refusal.at(format_args!("{source} at offset {offset}"))),
+                ));
+            }
+            self.count += 1;
+            self.bytes += bytes;
+        }
+        None
+    }
+
+    async fn add(&mut self, record: &Record) -> Result<(), Undecoded> {
+        let (text, format) = (&mut self.text, Some(self.format));
+        text.extend_from_slice(br#"{"topic":"#);
+        write(record.topic(), text);
+        text.extend_from_slice(br#","key":"#);
+        self.decoders.append(record, Part::Key, format, text).await?;
+        text.extend_from_slice(br#","value":"#);
+        self.decoders.append(record, Part::Value, format, text).await?;
+        // Writing to a vector cannot fail.
+        let _ =
+            write!(text, r#","partition":{},"offset":{}}},"#, record.partition(), record.offset());
+        Ok(())
+    }
+}

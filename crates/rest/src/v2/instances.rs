@@ -1,0 +1,145 @@
+//! The consumer instances of version 2, and their expiry.
+//!
+//! A consumer never commits by itself. The proxy commits only at a client's request, under the instance's lock. At
+//! that time the consumer's positions lie behind exactly the records that answers have carried.
+
+use crate::call::Call;
+use crate::format::Format;
+use crate::limits::EXPIRY_INTERVAL;
+use crate::refusal::{Outcome, Refusal, code};
+use crate::server::Shared;
+use headwater_consumer::Consumer;
+use headwater_http::Principal;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Mutex as Turns, OwnedMappedMutexGuard, OwnedMutexGuard};
+use tokio::time::Instant;
+
+pub(super) struct Instance {
+    pub consumer: Consumer,
+    pub format: Format,
+    pub source: Source,
+    /// Whether a request for more records commits the earlier ones.
+    pub commits: bool,
+    pub fetch_wait: Duration,
+    pub fetch_bytes_min: usize,
+    /// An error that came behind the records of the last answer. The next fetch reports it.
+    pub unreported: Option<Refusal>,
+    pub used: Instant,
+}
+
+pub(super) enum Source {
+    Nothing,
+    Topics(Vec<String>),
+    Pattern,
+    Partitions,
+}
+
+/// The caller, the group and the name. One user cannot reach the instances of another.
+type Key = (Option<Principal>, String, String);
+/// It is empty for a request that has waited while the instance ended.
+type Slot = Arc<Turns<Option<Instance>>>;
+
+#[derive(Default)]
+pub(crate) struct Instances(Mutex<BTreeMap<Key, Slot>>);
+
+/// The sole use of an instance. Its idle time begins when this is dropped.
+pub(super) struct Turn(OwnedMappedMutexGuard<Option<Instance>, Instance>);
+
+impl Instances {
+    pub fn count(&self) -> usize {
+        self.0.lock().len()
+    }
+
+    pub(super) fn insert(
+        &self,
+        call: &Call,
+        name: &str,
+        create: impl FnOnce() -> Outcome<Instance>,
+    ) -> Outcome<()> {
+        let (key, most) = (key(call, name), call.shared.config.instances_max);
+        let mut all = self.0.lock();
+        if all.contains_key(&key) {
+            let message = format!("The consumer instance {name} exists already");
+            return Err(Refusal::new(code::INSTANCE_EXISTS, message));
+        }
+        if all.len() >= most {
+            let message =
+                format!("The proxy has {most} consumer instances (consumer.instances.max)");
+            return Err(Refusal::new(429, message));
+        }
+        all.insert(key, Arc::new(Turns::new(Some(create()?))));
+        Ok(())
+    }
+
+    pub(super) async fn remove(&self, call: &Call) -> Outcome<Instance> {
+        let slot = self.0.lock().remove(&key(call, call.name("instance")));
+        slot.ok_or_else(missing)?.lock().await.take().ok_or_else(missing)
+    }
+
+    /// Lets all consumers leave their groups. It commits nothing, because the last answers may not have arrived.
+    pub async fn close_all(&self) {
+        let slots = std::mem::take(&mut *self.0.lock());
+        let closing = slots.into_values().map(async |slot| {
+            if let Some(instance) = slot.lock().await.take() {
+                // Only a commit could fail.
+                let _ = instance.consumer.close().await;
+            }
+        });
+        futures_util::future::join_all(closing).await;
+    }
+}
+
+impl Call {
+    /// Waits for the earlier requests to the path's instance.
+    pub(super) async fn instance(&self) -> Outcome<Turn> {
+        let slot = self.shared.instances.0.lock().get(&key(self, self.name("instance"))).cloned();
+        let guard = slot.ok_or_else(missing)?.lock_owned().await;
+        OwnedMutexGuard::try_map(guard, Option::as_mut).map(Turn).map_err(|_| missing())
+    }
+}
+
+/// Drops the instances that their clients have forgotten. It commits nothing, because the last answer may not have arrived.
+pub(crate) async fn expire(shared: Arc<Shared>) {
+    while tokio::time::timeout(EXPIRY_INTERVAL, shared.stopped()).await.is_err() {
+        shared.instances.0.lock().retain(|(_, group, name), slot| {
+            let Ok(mut instance) = slot.try_lock() else { return true };
+            if instance.take_if(|it| it.used.elapsed() >= shared.config.instance_timeout).is_some()
+            {
+                tracing::info!(?group, ?name, "a consumer instance has expired");
+            }
+            instance.is_some()
+        });
+    }
+}
+
+fn key(call: &Call, name: &str) -> Key {
+    (call.head.extensions.get().cloned(), call.name("group").to_owned(), name.to_owned())
+}
+
+fn missing() -> Refusal {
+    Refusal::new(code::NO_INSTANCE, "Consumer instance not found.")
+}
+
+impl Deref for Turn {
+    type Target = Instance;
+
+    fn deref(&self) -> &Instance {
+        &self.0
+    }
+}
+
+impl DerefMut for Turn {
+    fn deref_mut(&mut self) -> &mut Instance {
+        &mut self.0
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        self.0.used = Instant::now();
+    }
+}

@@ -1,0 +1,212 @@
+//! Consumer groups, with their members, assignments and lags.
+
+use super::resource::{Resource, collection};
+use crate::call::{Call, answer};
+use crate::lookup::only;
+use crate::refusal::{Outcome, Refusal, code};
+use headwater_client::admin::{GroupDescription, GroupMember, GroupState, GroupType, PartitionKey};
+use headwater_operations::Error;
+use headwater_operations::groups::lag::{self, Partition};
+use serde_json::{Value, json};
+
+fn missing(thing: &str) -> Refusal {
+    Refusal::new(404, format_args!("There is no such {thing}"))
+}
+
+fn group_at(cluster: &Resource, id: &str) -> Resource {
+    cluster.child("consumer-groups", "consumer-group", "consumer_group_id", id)
+}
+
+fn consumer_at(group: &Resource, id: &str) -> Resource {
+    group.child("consumers", "consumer", "consumer_id", id)
+}
+
+fn lag_at(group: &Resource, topic: &str, partition: i32) -> Resource {
+    group.child("lags", "lag", "topic_name", topic).partition(partition)
+}
+
+/// The path's group, and its place.
+async fn find(call: &Call) -> Outcome<(GroupDescription, Resource)> {
+    let id = call.name("group");
+    let group = only(call.shared.admin.describe_groups([id.to_owned()]).await)?;
+    match group.state {
+        GroupState::Dead => Err(missing("consumer group")),
+        _ => Ok((group, group_at(&Resource::cluster(call), id))),
+    }
+}
+
+pub(super) async fn list(call: Call) -> Outcome {
+    let (admin, mut ids) = (&call.shared.admin, Vec::new());
+    for listed in admin.list_groups(Vec::new(), Vec::new()).await?.into_values() {
+        let consumers =
+            listed?.into_iter().filter(|it| ["", "consumer"].contains(&&*it.protocol_type));
+        ids.extend(consumers.map(|it| it.group));
+    }
+    let mut groups = Vec::new();
+    for group in admin.describe_groups(ids).await.into_values() {
+        match group.map_err(Refusal::from) {
+            Err(deleted) if deleted.error_code == 404 => {}
+            group => groups.push(describe(&call, &group?)),
+        }
+    }
+    Ok(collection(&call, "KafkaConsumerGroup", groups.into_iter()))
+}
+
+pub(super) async fn one(call: Call) -> Outcome {
+    Ok(answer(&describe(&call, &find(&call).await?.0)))
+}
+
+fn describe(call: &Call, group: &GroupDescription) -> Value {
+    let cluster = Resource::cluster(call);
+    let own = group_at(&cluster, &group.group);
+    let coordinator = call.shared.admin.client().cluster().coordinator(&group.group);
+    let state = match group.state {
+        GroupState::PreparingRebalance => "PREPARING_REBALANCE".to_owned(),
+        GroupState::CompletingRebalance => "COMPLETING_REBALANCE".to_owned(),
+        GroupState::Other(_) => "UNKNOWN".to_owned(),
+        _ => group.state.name().to_uppercase(),
+    };
+    let kind = if let GroupType::Other(_) = group.kind { "unknown" } else { group.kind.name() };
+    let fields = json!({
+        "is_simple": group.protocol_type.is_empty(),
+        "partition_assignor": group.assignor,
+        "state": state,
+        "type": kind.to_uppercase(),
+        "coordinator": coordinator.map(|id| cluster.broker(id.0).link()),
+        "consumers": own.link_to("/consumers"),
+        "lag_summary": own.link_to("/lag-summary"),
+    });
+    own.describe("KafkaConsumerGroup", fields)
+}
+
+pub(super) async fn consumers(call: Call) -> Outcome {
+    let (group, own) = find(&call).await?;
+    Ok(collection(&call, "KafkaConsumer", group.members.iter().map(|it| describe_member(&own, it))))
+}
+
+/// The path's member, and the place of its group.
+async fn find_member(call: &Call) -> Outcome<(GroupMember, Resource)> {
+    let (group, own) = find(call).await?;
+    let member = group.members.into_iter().find(|member| member.id == call.name("consumer"));
+    Ok((member.ok_or_else(|| missing("consumer"))?, own))
+}
+
+pub(super) async fn consumer(call: Call) -> Outcome {
+    let (member, group) = find_member(&call).await?;
+    Ok(answer(&describe_member(&group, &member)))
+}
+
+fn describe_member(group: &Resource, member: &GroupMember) -> Value {
+    let own = consumer_at(group, &member.id);
+    let fields = json!({
+        "instance_id": member.instance_id,
+        "client_id": member.client_id,
+        "assignments": own.link_to("/assignments"),
+    });
+    own.describe("KafkaConsumer", fields)
+}
+
+pub(super) async fn assignments(call: Call) -> Outcome {
+    let (member, group) = find_member(&call).await?;
+    let described = member.assignment.iter().map(|key| describe_assignment(&call, &group, key));
+    Ok(collection(&call, "KafkaConsumerAssignment", described))
+}
+
+pub(super) async fn assignment(call: Call) -> Outcome {
+    let key = PartitionKey::new(call.name("topic"), call.number("partition")?);
+    match find_member(&call).await? {
+        (member, group) if member.assignment.contains(&key) => {
+            Ok(answer(&describe_assignment(&call, &group, &key)))
+        }
+        _ => Err(missing("assignment")),
+    }
+}
+
+fn describe_assignment(call: &Call, group: &Resource, key: &PartitionKey) -> Value {
+    let PartitionKey { topic, partition } = key;
+    let fields = json!({
+        "partition": Resource::cluster(call).topic(topic).partition(*partition).link(),
+        "lag": lag_at(group, topic, *partition).link(),
+    });
+    let consumer = consumer_at(group, call.name("consumer"));
+    let own = consumer.child("assignments", "assignment", "topic_name", topic.as_str());
+    own.partition(*partition).describe("KafkaConsumerAssignment", fields)
+}
+
+/// The partitions in which a group has committed an offset, with the largest lag first.
+struct Lags {
+    group: GroupDescription,
+    own: Resource,
+    rows: Vec<Partition>,
+}
+
+impl Lags {
+    async fn of(call: &Call) -> Outcome<Self> {
+        let (group, own) = find(call).await?;
+        let refusal = |error| match error {
+            Error::Admin(cause) => Refusal::from(cause),
+            other => Refusal::new(code::KAFKA, other),
+        };
+        let ids = [group.group.clone()];
+        let report = lag::describe(&call.shared.admin, &ids).await.map_err(refusal)?;
+        // A sum without some partitions would look better than it is. A deleted topic has no lag.
+        let mut errors = report.errors.into_iter().map(refusal);
+        if let Some(error) = errors.find(|it| it.error_code != code::UNKNOWN_TOPIC_OR_PARTITION) {
+            return Err(error);
+        }
+        let rows = report.groups.into_iter().flat_map(|group| group.partitions);
+        let mut rows: Vec<_> = rows.filter(|row| row.lag.is_some()).collect();
+        rows.sort_by_key(|row| std::cmp::Reverse(row.lag));
+        Ok(Self { group, own, rows })
+    }
+
+    /// The owner's id, its instance id and its client id. The first and the last are empty without an owner.
+    fn owner<'a>(&'a self, row: &'a Partition) -> (&'a str, Option<&'a str>, &'a str) {
+        let id = row.member.as_deref().unwrap_or_default();
+        let member = self.group.members.iter().find(|member| member.id == id);
+        let instance = member.and_then(|member| member.instance_id.as_deref());
+        (id, instance, row.client_id.as_deref().unwrap_or_default())
+    }
+
+    fn describe(&self, row: &Partition) -> Value {
+        let (consumer, instance, client) = self.owner(row);
+        let fields = json!({
+            "current_offset": row.committed,
+            "log_end_offset": row.end,
+            "lag": row.lag,
+            "consumer_id": consumer,
+            "instance_id": instance,
+            "client_id": client,
+        });
+        lag_at(&self.own, &row.topic, row.partition).describe("KafkaConsumerLag", fields)
+    }
+}
+
+pub(super) async fn lags(call: Call) -> Outcome {
+    let lags = Lags::of(&call).await?;
+    Ok(collection(&call, "KafkaConsumerLag", lags.rows.iter().map(|row| lags.describe(row))))
+}
+
+pub(super) async fn lag(call: Call) -> Outcome {
+    let (index, lags) = (call.number("partition")?, Lags::of(&call).await?);
+    let row = lags.rows.iter().find(|it| it.topic == call.name("topic") && it.partition == index);
+    Ok(answer(&lags.describe(row.ok_or_else(|| missing("committed offset"))?)))
+}
+
+pub(super) async fn lag_summary(call: Call) -> Outcome {
+    let lags = Lags::of(&call).await?;
+    let worst = lags.rows.first().ok_or_else(|| missing("committed offset"))?;
+    let (consumer, instance, client) = lags.owner(worst);
+    let fields = json!({
+        "max_lag_consumer_id": consumer,
+        "max_lag_instance_id": instance,
+        "max_lag_client_id": client,
+        "max_lag_topic_name": worst.topic,
+        "max_lag_partition_id": worst.partition,
+        "max_lag": worst.lag,
+        "total_lag": lags.rows.iter().filter_map(|row| row.lag).fold(0, i64::saturating_add),
+        "max_lag_consumer": consumer_at(&lags.own, consumer).link(),
+        "max_lag_partition": Resource::cluster(&call).topic(&worst.topic).partition(worst.partition).link(),
+    });
+    Ok(answer(&lags.own.single("lag-summary").describe("KafkaConsumerGroupLagSummary", fields)))
+}

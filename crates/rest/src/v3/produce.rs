@@ -1,0 +1,222 @@
+//! Produces the records of version 3. A body holds one JSON request or several in a row.
+//!
+//! Each request gets a report of its own, in the same order. A bad one does not stop the others.
+
+use crate::call::{Call, JSON, typed, write};
+use crate::encode::{Choice, Encoder, Strategy, decode_base64};
+use crate::format::Format;
+use crate::limits::{Bounded, ITEMS_MAX};
+use crate::refusal::{Outcome, Refusal, code};
+use crate::send::{Sender, delivered};
+use headwater_producer::{Delivery, Header, Part, Record};
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use std::sync::Arc;
+
+/// A misspelt `value` or `data` must not become a tombstone, so other fields are errors.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Request<'a> {
+    partition_id: Option<i32>,
+    headers: Option<Bounded<NamedBytes>>,
+    #[serde(borrow)]
+    key: Option<Data<'a>>,
+    #[serde(borrow)]
+    value: Option<Data<'a>>,
+    /// Milliseconds since 1970, or RFC 3339.
+    #[serde(borrow)]
+    timestamp: Option<&'a RawValue>,
+}
+
+#[derive(Deserialize)]
+struct NamedBytes {
+    name: String,
+    value: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Data<'a> {
+    #[serde(rename = "type")]
+    format: Option<Format>,
+    subject: Option<String>,
+    subject_name_strategy: Option<Strategy>,
+    schema_id: Option<i32>,
+    schema_version: Option<i32>,
+    schema: Option<String>,
+    #[serde(borrow)]
+    data: Option<&'a RawValue>,
+}
+
+#[derive(Serialize)]
+struct Report<'a> {
+    error_code: u32,
+    cluster_id: &'a str,
+    topic_name: &'a str,
+    partition_id: i32,
+    offset: i64,
+    timestamp: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key: Option<Encoded<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<Encoded<'a>>,
+}
+
+#[derive(Serialize)]
+struct Encoded<'a> {
+    #[serde(flatten)]
+    encoder: &'a Encoder,
+    size: usize,
+}
+
+/// The encoder of a key or a value that was given, and the length of its bytes.
+type Used = Option<(Arc<Encoder>, usize)>;
+
+/// Encodes the keys or the values of one body.
+struct Half {
+    part: Part,
+    /// The records of a body mostly make the same choice, and a failed one must not cost a call for each of them.
+    last: Option<(Choice, Outcome<Arc<Encoder>>)>,
+    bytes: Vec<u8>,
+}
+
+pub(super) async fn produce(call: Call) -> Outcome {
+    let mut requests = Vec::new();
+    for request in serde_json::Deserializer::from_slice(&call.body).into_iter::<&RawValue>() {
+        if requests.len() == ITEMS_MAX {
+            return Err(Refusal::new(413, format_args!("A body may have {ITEMS_MAX} records")));
+        }
+        let is_torn = request.is_err();
+        requests.push(request.map_err(Refusal::from));
+        if is_torn {
+            break;
+        }
+    }
+    if let Some(Err(torn)) = requests.first() {
+        return Err(torn.clone());
+    }
+    if requests.is_empty() {
+        return Err(Refusal::new(422, "The body has no record"));
+    }
+
+    let mut sender = Sender::new(&call).await?;
+    let mut halves =
+        [Part::Key, Part::Value].map(|part| Half { part, last: None, bytes: Vec::new() });
+    let mut sent = Vec::with_capacity(requests.len());
+    for request in requests {
+        sent.push(send(&call, &mut sender, &mut halves, request).await);
+    }
+    sender.finish();
+
+    let mut text = Vec::new();
+    for one in sent {
+        if let Err(mut refusal) = report(&call, one, &mut text).await {
+            // Version 3 has one code for all faults of a request.
+            if matches!(refusal.error_code, 422 | code::CONVERSION | code::INVALID_SCHEMA) {
+                refusal.error_code = 400;
+            }
+            write(&refusal, &mut text);
+        }
+        text.extend_from_slice(b"\r\n");
+    }
+    Ok(typed(JSON, text))
+}
+
+async fn send(
+    call: &Call,
+    sender: &mut Sender<'_>,
+    [keys, values]: &mut [Half; 2],
+    request: Outcome<&RawValue>,
+) -> Outcome<(Delivery, [Used; 2])> {
+    tokio::task::coop::consume_budget().await;
+    let request: Request<'_> = serde_json::from_str(request?.get())?;
+    if request.partition_id.is_some_and(|partition| partition < 0) {
+        return Err(Refusal::new(400, "partition_id is negative"));
+    }
+    let timestamp_ms = request.timestamp.map(milliseconds).transpose()?;
+    let mut decoded = Vec::new();
+    for NamedBytes { name, value } in request.headers.into_iter().flat_map(|all| all.0) {
+        let mut bytes = Vec::new();
+        let text = value.as_deref().unwrap_or_default();
+        decode_base64(text, &mut bytes).map_err(|it| it.at(format_args!("the header {name}")))?;
+        decoded.push((name, value.map(|_| bytes)));
+    }
+    let headers =
+        decoded.iter().map(|(name, it)| Header { key: name.as_bytes(), value: it.as_deref() });
+    let headers: Vec<_> = headers.collect();
+    let (key_used, key) = keys.encode(call, request.key).await?;
+    let (value_used, value) = values.encode(call, request.value).await?;
+    let partition = request.partition_id;
+    let record =
+        Record { partition, key, value, headers: &headers, timestamp_ms, ..Record::default() };
+    Ok((sender.send(record).await?, [key_used, value_used]))
+}
+
+fn milliseconds(time: &RawValue) -> Outcome<i64> {
+    let text = time.get().trim_matches('"');
+    let parsed =
+        text.parse().ok().or_else(|| Some(text.parse::<Timestamp>().ok()?.as_millisecond()));
+    let message = "timestamp must be a time since 1970, such as 2024-05-01T12:00:00Z";
+    parsed.filter(|ms| *ms >= 0).ok_or_else(|| Refusal::new(400, message))
+}
+
+impl Half {
+    async fn encode(
+        &mut self,
+        call: &Call,
+        given: Option<Data<'_>>,
+    ) -> Outcome<(Used, Option<&[u8]>)> {
+        let Some((data, given)) = given.and_then(|given| Some((given.data?, given))) else {
+            return Ok((None, None));
+        };
+        let choice = Choice {
+            format: given.format,
+            subject: given.subject,
+            strategy: given.subject_name_strategy,
+            id: given.schema_id,
+            version: given.schema_version,
+            text: given.schema,
+        };
+        let (_, encoder) = match &mut self.last {
+            Some(last) if last.0 == choice => last,
+            last => {
+                let encoder = call.shared.encoder(call.name("topic"), self.part, &choice).await;
+                last.insert((choice, encoder))
+            }
+        };
+        let encoder = encoder.clone().map_err(|error| error.at(self.part))?;
+        self.bytes.clear();
+        encoder.append(data, &mut self.bytes).map_err(|error| error.at(self.part))?;
+        Ok((Some((encoder, self.bytes.len())), Some(&self.bytes)))
+    }
+}
+
+async fn report(
+    call: &Call,
+    sent: Outcome<(Delivery, [Used; 2])>,
+    text: &mut Vec<u8>,
+) -> Outcome<()> {
+    let (delivery, used) = sent?;
+    let place = delivered(Ok(delivery)).await?;
+    let [key, value] = used
+        .each_ref()
+        .map(|it| it.as_ref().map(|(encoder, size)| Encoded { encoder, size: *size }));
+    let report = Report {
+        error_code: 200,
+        cluster_id: &call.shared.cluster_id,
+        topic_name: call.name("topic"),
+        partition_id: place.partition,
+        offset: place.offset.map_or(-1, |offset| offset.0),
+        timestamp: time(place.timestamp_ms),
+        key,
+        value,
+    };
+    write(&report, text);
+    Ok(())
+}
+
+/// `None` if the record has no time, or one beyond the year 9999.
+pub(super) fn time(ms: i64) -> Option<String> {
+    Timestamp::from_millisecond(ms).ok().filter(|_| ms >= 0).map(|time| time.to_string())
+}

@@ -1,0 +1,223 @@
+//! Topics, with their partitions, replicas and reassignments.
+
+use super::ALL;
+use super::resource::{Resource, collection};
+use crate::call::{Call, answer, no_content};
+use crate::lookup::only;
+use crate::refusal::{Outcome, Refusal};
+use axum::http::{StatusCode, header};
+use axum::response::IntoResponse;
+use headwater_client::BrokerId;
+use headwater_client::admin::{
+    CreatePartitions, CreateTopics, DeleteTopics, MorePartitions, NewTopic, PartitionDescription,
+    TopicDescription, TopicKey,
+};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+#[derive(Deserialize)]
+struct Creation {
+    topic_name: String,
+    partitions_count: Option<i32>,
+    replication_factor: Option<i16>,
+    replicas_assignments: Option<Vec<Assignment>>,
+    configs: Option<Vec<Setting>>,
+    validate_only: Option<bool>,
+}
+
+#[derive(Deserialize)]
+struct Assignment {
+    partition_id: i32,
+    broker_ids: Vec<i32>,
+}
+
+#[derive(Deserialize)]
+struct Setting {
+    name: String,
+    value: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Growth {
+    partitions_count: i32,
+}
+
+/// The facts of a topic that its resource shows.
+struct Summary<'a> {
+    name: &'a str,
+    is_internal: bool,
+    partitions: usize,
+    replicas: usize,
+}
+
+impl<'a> Summary<'a> {
+    fn of(topic: &'a TopicDescription) -> Self {
+        let replicas =
+            topic.partitions.iter().map(|it| it.replicas.len()).min().unwrap_or_default();
+        let (name, partitions) = (&topic.name, topic.partitions.len());
+        Self { name, is_internal: topic.internal, partitions, replicas }
+    }
+
+    fn describe(&self, cluster: &Resource) -> Value {
+        let own = cluster.topic(self.name);
+        let fields = json!({
+            "is_internal": self.is_internal,
+            "replication_factor": self.replicas,
+            "partitions_count": self.partitions,
+            "partitions": own.link_to("/partitions"),
+            "configs": own.link_to("/configs"),
+            "partition_reassignments": own.link_to("/partitions/-/reassignment"),
+            "authorized_operations": [],
+        });
+        own.describe("KafkaTopic", fields)
+    }
+}
+
+pub(super) async fn list(call: Call) -> Outcome {
+    let (cluster, topics) = (Resource::cluster(&call), call.shared.admin.list_topics().await?);
+    let described = topics.iter().filter(|topic| !topic.internal).map(|topic| {
+        let (name, partitions, replicas) =
+            (&topic.name, topic.partitions, topic.replication_factor);
+        Summary { name, is_internal: false, partitions, replicas }.describe(&cluster)
+    });
+    Ok(collection(&call, "KafkaTopic", described))
+}
+
+pub(super) async fn one(call: Call) -> Outcome {
+    Ok(answer(&Summary::of(&call.topic().await?).describe(&Resource::cluster(&call))))
+}
+
+pub(super) async fn create(call: Call) -> Outcome {
+    let wanted: Creation = call.json()?;
+    let (name, validate_only) = (&wanted.topic_name, wanted.validate_only.unwrap_or_default());
+    let assignment = wanted.replicas_assignments.into_iter().flatten();
+    let new = NewTopic {
+        partitions: wanted.partitions_count,
+        replication_factor: wanted.replication_factor,
+        assignment: assignment
+            .map(|it| (it.partition_id, it.broker_ids.into_iter().map(BrokerId).collect()))
+            .collect(),
+        configs: wanted
+            .configs
+            .into_iter()
+            .flatten()
+            .filter_map(|it| Some((it.name, it.value?)))
+            .collect(),
+    };
+    let topics = [(name.clone(), new)].into();
+    let creation = CreateTopics { topics, validate_only, ..Default::default() };
+    let created = only(call.shared.admin.create_topics(creation).await)?;
+    let count = |number: Option<i32>| number.and_then(|it| it.try_into().ok()).unwrap_or_default();
+    let partitions = count(created.partitions.or(wanted.partitions_count));
+    let replicas = count(created.replication_factor.or(wanted.replication_factor).map(i32::from));
+    let cluster = Resource::cluster(&call);
+    let body =
+        answer(&Summary { name, is_internal: false, partitions, replicas }.describe(&cluster));
+    Ok(match validate_only {
+        true => body,
+        false => (StatusCode::CREATED, [(header::LOCATION, cluster.topic(name).url)], body)
+            .into_response(),
+    })
+}
+
+pub(super) async fn grow(call: Call) -> Outcome {
+    let (Growth { partitions_count: total }, topic) = (call.json()?, call.topic().await?);
+    let topics = [(topic.name.clone(), MorePartitions { total, assignment: None })].into();
+    only(
+        call.shared
+            .admin
+            .create_partitions(CreatePartitions { topics, ..Default::default() })
+            .await,
+    )?;
+    // A broker may not know the new partitions yet.
+    let partitions = usize::try_from(total).unwrap_or_default();
+    Ok(answer(&Summary { partitions, ..Summary::of(&topic) }.describe(&Resource::cluster(&call))))
+}
+
+pub(super) async fn delete(call: Call) -> Outcome {
+    let topics = vec![TopicKey::Name(call.topic_name()?.to_owned())];
+    only(call.shared.admin.delete_topics(DeleteTopics { topics, ..Default::default() }).await)?;
+    Ok(no_content())
+}
+
+pub(super) async fn partitions(call: Call) -> Outcome {
+    let (own, topic) = (Resource::cluster(&call).topic(call.name("topic")), call.topic().await?);
+    let described = topic.partitions.iter().map(|it| describe_partition(&own, it));
+    Ok(collection(&call, "KafkaPartition", described))
+}
+
+pub(super) async fn partition(call: Call) -> Outcome {
+    let topic = Resource::cluster(&call).topic(call.name("topic"));
+    Ok(answer(&describe_partition(&topic, &call.partition().await?)))
+}
+
+fn describe_partition(topic: &Resource, partition: &PartitionDescription) -> Value {
+    let own = topic.partition(partition.index);
+    let fields = json!({
+        "leader": partition.leader.map(|id| own.link_to(&format!("/replicas/{}", id.0))),
+        "replicas": own.link_to("/replicas"),
+        "reassignment": own.link_to("/reassignment"),
+    });
+    own.describe("KafkaPartition", fields)
+}
+
+pub(super) async fn replicas(call: Call) -> Outcome {
+    let (cluster, partition) = (Resource::cluster(&call), call.partition().await?);
+    let describe = |id: &BrokerId| describe_replica(&cluster, call.name("topic"), &partition, *id);
+    Ok(collection(&call, "KafkaReplica", partition.replicas.iter().map(describe)))
+}
+
+pub(super) async fn replica(call: Call) -> Outcome {
+    let (id, partition) = (BrokerId(call.number("broker")?), call.partition().await?);
+    if !partition.replicas.contains(&id) {
+        return Err(Refusal::new(404, format_args!("The broker {} has no such replica", id.0)));
+    }
+    Ok(answer(&describe_replica(&Resource::cluster(&call), call.name("topic"), &partition, id)))
+}
+
+pub(super) fn describe_replica(
+    cluster: &Resource,
+    topic: &str,
+    partition: &PartitionDescription,
+    broker: BrokerId,
+) -> Value {
+    let fields = json!({
+        "is_leader": partition.leader == Some(broker),
+        "is_in_sync": partition.in_sync.contains(&broker),
+        "broker": cluster.broker(broker.0).link(),
+    });
+    let above = cluster.topic(topic).partition(partition.index);
+    above.child("replicas", "replica", "broker_id", broker.0).describe("KafkaReplica", fields)
+}
+
+/// Answers with a list if the path has `-` as its partition.
+pub(super) async fn reassignments(call: Call) -> Outcome {
+    const KIND: &str = "KafkaReassignment";
+    let (cluster, topic) = (Resource::cluster(&call), call.name("topic"));
+    let index = (call.name("partition") != ALL).then(|| call.number("partition")).transpose()?;
+    if topic != ALL {
+        call.topic().await?;
+    }
+    let moves = call.shared.admin.list_partition_reassignments(Default::default()).await?;
+    let ids = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0).collect::<Value>();
+    let mut described = moves
+        .iter()
+        .filter(|(key, _)| topic == ALL || key.topic == topic)
+        .filter(|(key, _)| index.is_none_or(|index| index == key.partition))
+        .map(|(key, moving)| {
+            let above = cluster.topic(&key.topic).partition(key.partition);
+            let fields = json!({
+                "adding_replicas": ids(&moving.adding),
+                "removing_replicas": ids(&moving.removing),
+                "replicas": above.link_to("/replicas"),
+            });
+            above.single("reassignment").describe(KIND, fields)
+        });
+    match index {
+        None => Ok(collection(&call, KIND, described)),
+        Some(_) => described
+            .next()
+            .map(|one| answer(&one))
+            .ok_or_else(|| Refusal::new(404, "The partition has no reassignment")),
+    }
+}

@@ -1,0 +1,148 @@
+//! The consumer instances of version 2.
+
+use crate::support::*;
+use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+fn first_partition() -> Value {
+    json!({"partitions": [{"topic": "t", "partition": 0}]})
+}
+
+fn at(offset: i64) -> Value {
+    json!({"offsets": [{"topic": "t", "partition": 0, "offset": offset}]})
+}
+
+#[tokio::test]
+async fn a_subscriber_reads_all_partitions_and_its_successor_goes_on() {
+    let site = Site::start(&[]).await;
+    site.fill(0, 0..3).await;
+    site.fill(1, 3..5).await;
+    let one = site.instance(json!({"name": "a b", "format": "json"})).await;
+    assert_eq!(one, "/consumers/g/instances/a%20b");
+    assert_eq!(site.refused("POST", "/consumers/g", json!({"name": "a b"})).await, 40902);
+    assert_eq!(site.refused("GET", &format!("{one}/records"), Value::Null).await, 40903);
+    let subscription = format!("{one}/subscription");
+    site.ok("POST", &subscription, json!({"topics": ["t"]})).await;
+    assert_eq!(site.get(&subscription).await, json!({"topics": ["t"]}));
+    assert_eq!(site.refused("POST", &subscription, json!({"topic_pattern": "t"})).await, 40903);
+    assert_eq!(site.refused("POST", &format!("{one}/assignments"), first_partition()).await, 40903);
+    let mut read = site.fetch(&one, "", 5).await;
+    read.sort_by_key(|record| record["value"].as_i64());
+    assert_eq!(column(&read, "/value"), json!([0, 1, 2, 3, 4]));
+    assert_eq!(site.get(&format!("{one}/assignments")).await["partitions"][1]["partition"], 1);
+    site.ok("DELETE", &one, Value::Null).await;
+    assert_eq!(site.refused("GET", &subscription, Value::Null).await, 40403);
+
+    site.fill(0, [5]).await;
+    let two = site.instance(json!({"format": "json"})).await;
+    let subscription = format!("{two}/subscription");
+    site.ok("POST", &subscription, json!({"topic_pattern": "t.*"})).await;
+    assert_eq!(column(&site.fetch(&two, "", 1).await, "/value"), json!([5]));
+    assert_eq!(site.get(&subscription).await, json!({"topics": ["t"]}));
+    site.ok("DELETE", &subscription, Value::Null).await;
+    assert_eq!(
+        (site.get(&subscription).await, site.committed().await),
+        (json!({"topics": []}), 4.into())
+    );
+    site.proxy.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_commit_covers_only_the_delivered_records() {
+    let site = Site::start(&[]).await;
+    site.fill(0, 100..110).await;
+    let one = site.assigned(json!({"format": "json", "auto.commit.enable": "false"}), "t").await;
+    let (offsets, positions) = (format!("{one}/offsets"), format!("{one}/positions"));
+    assert_eq!(column(&site.fetch(&one, "max_bytes=7", 1).await, "/value"), json!([100, 101]));
+    assert_eq!(column(&site.fetch(&one, "max_bytes=1", 1).await, "/value"), json!([102]));
+    assert_eq!(site.ok("GET", &offsets, first_partition()).await, json!({"offsets": []}));
+    site.ok("POST", &offsets, Value::Null).await;
+    assert_eq!(site.committed().await, 3);
+    site.ok("POST", &offsets, at(0)).await;
+    let stored = json!({"offsets": [{"topic": "t", "partition": 0, "offset": 1, "metadata": ""}]});
+    assert_eq!(site.ok("GET", &offsets, first_partition()).await, stored);
+
+    site.ok("POST", &format!("{positions}/"), at(8)).await;
+    assert_eq!(column(&site.fetch(&one, "", 2).await, "/value"), json!([108, 109]));
+    site.ok("POST", &format!("{positions}/beginning"), first_partition()).await;
+    assert_eq!(site.fetch(&one, "max_bytes=1", 1).await[0]["value"], 100);
+    site.ok("POST", &format!("{positions}/end"), first_partition()).await;
+    assert_eq!(site.get(&format!("{one}/records?timeout=200")).await, json!([]));
+    assert_eq!(site.refused("POST", &positions, at(-1)).await, 422);
+    let other = json!({"offsets": [{"topic": "t", "partition": 1, "offset": 0}]});
+    assert_eq!(site.refused("POST", &positions, other).await, 40903);
+    site.ok("DELETE", &one, Value::Null).await;
+    assert_eq!(site.committed().await, 1);
+}
+
+#[tokio::test]
+async fn a_record_that_cannot_be_decoded_stops_the_instance_until_it_seeks() {
+    let site = Site::start(&[]).await;
+    // 1, a byte that is no JSON, and 3.
+    let records = json!({"records": [{"value": "MQ=="}, {"value": "/w=="}, {"value": "Mw=="}]});
+    site.produce("/topics/t/partitions/0", "binary", records).await;
+    let one = site.assigned(json!({"format": "json"}), "t").await;
+    assert_eq!(column(&site.fetch(&one, "", 1).await, "/value"), json!([1]));
+    for _ in 0..2 {
+        let answer = site.json("GET", &format!("{one}/records?timeout=60000"), Value::Null).await;
+        assert!(answer.1["message"].as_str().unwrap().starts_with("t-0 at offset 1"), "{answer:?}");
+        assert_eq!(code(answer), 50002);
+    }
+    site.ok("POST", &format!("{one}/offsets"), Value::Null).await;
+    assert_eq!(site.committed().await, 1);
+    site.ok("POST", &format!("{one}/positions"), at(2)).await;
+    assert_eq!(column(&site.fetch(&one, "", 1).await, "/value"), json!([3]));
+}
+
+#[tokio::test]
+async fn the_records_of_an_abandoned_request_come_again() {
+    let site = Site::start(&[]).await;
+    site.fill(0, 0..3).await;
+    let one = site.assigned(json!({"format": "json", "fetch.min.bytes": 1000}), "t").await;
+    let mut socket = TcpStream::connect(site.proxy.url().replace("http://", "")).await.unwrap();
+    let request = format!("GET {one}/records?timeout=60000 HTTP/1.1\r\nhost: localhost\r\n\r\n");
+    socket.write_all(request.as_bytes()).await.unwrap();
+    // The request gathers the three records, and waits for more. This client then gives up.
+    let mut answer = Vec::new();
+    let patience = std::time::Duration::from_secs(1);
+    assert!(tokio::time::timeout(patience, socket.read_to_end(&mut answer)).await.is_err());
+    drop(socket);
+    site.ok("POST", &format!("{one}/offsets"), Value::Null).await;
+    assert_eq!(site.committed().await.as_i64().unwrap_or(0), 0);
+    assert_eq!(column(&site.fetch(&one, "timeout=100", 3).await, "/value"), json!([0, 1, 2]));
+}
+
+#[tokio::test]
+async fn only_a_fitting_request_takes_records() {
+    let site = Site::start(&[]).await;
+    site.fill(0, [7]).await;
+    let one = site.assigned(json!({"format": "JSON"}), "t").await;
+    let records = format!("{one}/records");
+    assert_eq!(site.send("GET", &records, &[("accept", &media_type("avro"))], "").await.0, 406);
+    assert_eq!(site.send("GET", &records, &[("sec-fetch-site", "cross-site")], "").await.0, 403);
+    assert_eq!(site.send("HEAD", &records, &[], "").await.0, 405);
+    assert_eq!(site.refused("GET", &format!("{records}?timeout=soon"), Value::Null).await, 400);
+    assert_eq!(site.fetch(&one, "", 1).await[0]["value"], 7);
+    for wrong in [json!({"format": "xml"}), json!({"auto.offset.reset": 1}), json!({"name": ""})] {
+        assert_eq!(site.refused("POST", "/consumers/g", wrong).await, 42204);
+    }
+}
+
+#[tokio::test]
+async fn instances_are_bounded_and_forgotten_ones_expire() {
+    let site = Site::start(&[("consumer.instances.max", "1")]).await;
+    site.instance(json!({})).await;
+    assert_eq!(site.refused("POST", "/consumers/g", json!({})).await, 429);
+
+    let brokers = site.registry.as_ref().unwrap().bootstrap();
+    let settings = [("bootstrap.servers", &*brokers), ("consumer.instance.timeout.ms", "300")];
+    let hasty = Site::with(properties(&settings), Vec::new()).await;
+    let one = hasty.instance(json!({})).await;
+    eventually(async || {
+        let (_, page) = hasty.send("GET", "/metrics", &[], "").await;
+        page.contains("\nheadwater_rest_consumer_instances 0\n").then_some(())
+    })
+    .await;
+    assert_eq!(hasty.refused("GET", &format!("{one}/records"), Value::Null).await, 40403);
+}

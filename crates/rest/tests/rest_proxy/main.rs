@@ -1,0 +1,10 @@
+//! The proxy as its clients meet it, with a broker and a registry in the process. Every listener is on a free loopback port.
+
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "helpers of tests")]
+
+mod admin;
+mod consumers;
+mod produce;
+mod settings;
+mod streams;
+mod support;
