@@ -1,0 +1,109 @@
+// One connector: its errors, tasks, topics and settings.
+import type { JSX } from "preact";
+import { useAbout } from "../../about";
+import { go, link } from "../../address";
+import { call, useRead } from "../../api";
+import { command } from "../../format";
+import type { ConnectorDetails, ConnectorPart, ConnectorVerb } from "../../types";
+import { Action, Form } from "../../ui/action";
+import { Card, Code, Figures, Page } from "../../ui/layout";
+import { RunState, positional } from "../../ui/service";
+import { Loaded } from "../../ui/states";
+import { type Column, Table } from "../../ui/table";
+import { REFRESH_MS, entries } from "./draft";
+import { Settings } from "./form";
+
+const TOPICS: Column<string>[] = [{ title: "Topic", value: (it) => it, cell: (it) => <a href={link("topics", it)}>{it}</a> }];
+const SETTINGS: Column<[string, string]>[] = [
+  { title: "Name", value: ([name]) => name },
+  { title: "Value", value: ([, value]) => value, cell: ([, value]) => <code>{value}</code> },
+];
+
+export function Connector({ name }: { name: string }): JSX.Element {
+  const connector = useRead("connectors.describe", { name }, REFRESH_MS);
+  return (
+    <Page title={name} within={["Connectors", "/connectors"]} actions={connector.data && <Actions name={name} of={connector.data} />}>
+      <Loaded of={connector}>{(it) => <Details name={name} of={it} />}</Loaded>
+    </Page>
+  );
+}
+
+function Details({ name, of }: { name: string; of: ConnectorDetails }): JSX.Element {
+  const restart = (id: number): JSX.Element => (
+    <Action label="Restart task" title={`Restart task ${id}`}>
+      <Control name={name} verb={{ restart_task: id }} words={["restart", "--task", id]} submit="Restart" done={`Task ${id} restarts.`} />
+    </Action>
+  );
+  const tasks: Column<ConnectorPart>[] = [
+    { title: "Task", value: (it) => it.id },
+    { title: "State", value: (it) => it.state, cell: (it) => <RunState of={it.state} /> },
+    { title: "Worker", value: (it) => it.worker_id },
+    ...(useAbout().is_read_only ? [] : [{ title: "Action", cell: (it: ConnectorPart) => restart(it.id ?? 0) }]),
+  ];
+  const figures = {
+    State: <RunState of={of.connector.state} />,
+    Type: of.kind ?? "–",
+    "Running tasks": `${of.tasks.filter((it) => it.state === "RUNNING").length} of ${of.tasks.length}`,
+    ...(of.group && { Group: <a href={link("groups", of.group)}>{of.group}</a> }),
+  };
+  return (
+    <>
+      <Figures of={figures} />
+      {[of.connector, ...of.tasks].map((part) => part.trace && (
+        <div key={part.id} class="notice bad trace">
+          <strong>{part.id === null ? "The connector" : `Task ${part.id}`} has failed. Remove the cause, and restart it.</strong>
+          <Code text={part.trace} />
+        </div>
+      ))}
+      <div class="columns">
+        <Card title="Tasks"><Table name="tasks" rows={of.tasks} columns={tasks} id={(it) => it.id ?? 0} empty="A connector that is new, stopped or failed has none." /></Card>
+        <Card title="Topics"><Table name="topics" rows={of.topics} columns={TOPICS} empty="A topic shows after the connector's first record." /></Card>
+      </div>
+      <Card title="Settings"><Table name="settings" rows={entries(of.config)} columns={SETTINGS} empty="" /></Card>
+    </>
+  );
+}
+
+function Actions({ name, of }: { name: string; of: ConnectorDetails }): JSX.Element {
+  const isHalted = ["PAUSED", "STOPPED"].includes(of.connector.state);
+  const hasFailed = [of.connector, ...of.tasks].some((it) => it.state === "FAILED");
+  const action = (label: string, verb: ConnectorVerb, words: string[], done: string, text: string): JSX.Element => (
+    <Action key={label} label={label} title={`${label} ${name}`} tone={verb === "delete" ? "danger" : undefined}>
+      <Control {...{ name, verb, words, text }} submit={label} done={`${done} ${name}.`} />
+    </Action>
+  );
+  return (
+    <>
+      <Action label="Edit" title={`Edit ${name}`} tone="primary"><Settings replaces={name} stored={of.config} /></Action>
+      {isHalted
+        ? action("Resume", "resume", ["resume"], "Resumed", "The tasks go on at their offsets.")
+        : action("Pause", "pause", ["pause"], "Paused", "The tasks copy no records until you resume the connector.")}
+      {action("Restart", "restart", ["restart"], "Restarted", "The connector and all its tasks restart.")}
+      {hasFailed && action("Restart failed", "restart_failed", ["restart", "--failed"], "Restarted the failed parts of", "Only the parts that have failed restart.")}
+      {action("Delete", "delete", ["delete"], "Deleted", "The connector's topics and offsets stay.")}
+    </>
+  );
+}
+
+interface ControlProps {
+  name: string;
+  verb: ConnectorVerb;
+  /** The words after `headwater connector`. */
+  words: (string | number)[];
+  submit: string;
+  done: string;
+  text?: string;
+}
+
+function Control({ name, verb, words, submit, done, text }: ControlProps): JSX.Element {
+  const run = async (): Promise<string> => {
+    await call("connectors.control", { name, verb });
+    if (verb === "delete") go("/connectors");
+    return done;
+  };
+  return (
+    <Form submit={submit} command={command("connector", ...words, ...positional(name))} confirm={verb === "delete" ? name : undefined} run={run}>
+      {text && <p>{text}</p>}
+    </Form>
+  );
+}

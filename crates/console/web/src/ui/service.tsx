@@ -1,0 +1,28 @@
+// The pieces that the pages of the registry, of Connect and of SQL share.
+import type { JSX } from "preact";
+import { Badge, Code, Page, type Tone } from "./layout";
+import { Empty } from "./states";
+
+/** The page of a service whose address the console lacks. */
+export function NotSetUp({ title, service, setting }: { title: string; service: string; setting: string }): JSX.Element {
+  return (
+    <Page title={title}>
+      <Empty title={`${service} is not set up`}>
+        <div class="stack">
+          <p>Start the console with this option. <code>headwater-platform</code> alone runs all parts and connects them.</p>
+          <Code text={`--set ${setting}`} />
+        </div>
+      </Empty>
+    </Page>
+  );
+}
+
+const TONES: Record<string, Tone> = { RUNNING: "good", FAILED: "bad", ERROR: "bad", PAUSED: "warn", RESTARTING: "warn" };
+
+/** The state of a connector, a task or a query. */
+export function RunState({ of }: { of: string }): JSX.Element {
+  return <Badge tone={TONES[of]}>{of ? of[0] + of.slice(1).toLowerCase() : "Starting"}</Badge>;
+}
+
+/** The words for a name on a command line. Without the dashes, a name that begins with one would be an option. */
+export const positional = (name: string): string[] => (name.startsWith("-") ? ["--", name] : [name]);

@@ -1,0 +1,139 @@
+// The pages of Connect. The tests use only the generator, which connects to nothing.
+import type { ConnectorCheck } from "../src/types";
+import { commandOf, expect, inspect, logIn, open, test } from "./fixtures";
+import type { Platform } from "./platform";
+
+const GENERATOR = { "connector.class": "headwater.GeneratorConnector", iterations: "3" };
+
+const at = (platform: Platform, name: string): string => `${platform.parts.connect}/connectors/${encodeURIComponent(name)}`;
+const stored = async (platform: Platform, name: string): Promise<unknown> => (await fetch(`${at(platform, name)}/config`)).json();
+const create = (platform: Platform, config: object): Promise<string> =>
+  platform.shell(`headwater connector create - <<'EOF'\n${JSON.stringify({ ...GENERATOR, ...config })}\nEOF`);
+
+test("a connector is created from its form, paused, resumed, restarted and deleted", async ({ page, demo }) => {
+  const name = "<b>users</b> & co";
+  await page.goto(`${demo.url}/connectors`);
+  await expect(page.getByRole("row", { name: /orders-generator/ })).toContainText("Running");
+  await inspect(page, "connectors");
+  let dialog = await open(page, "Create connector");
+  await dialog.getByLabel("Plugin").selectOption(GENERATOR["connector.class"]);
+  await dialog.getByLabel("name", { exact: true }).fill(name);
+  await dialog.getByRole("button", { name: "Create" }).click();
+  await expect(dialog.getByLabel("kafka.topic")).toHaveAttribute("aria-invalid", "true");
+  await dialog.locator("summary", { hasText: /^Connector/ }).click();
+  await dialog.getByLabel("quickstart").selectOption("users");
+  await dialog.getByLabel("iterations").fill("3");
+  await inspect(page, "connector-form");
+  await dialog.getByLabel("kafka.topic").fill("generated-users");
+  await dialog.locator("summary", { hasText: "Further settings" }).click();
+  await dialog.getByLabel("Name of a new setting").fill("producer.override.linger.ms");
+  await page.keyboard.press("Enter");
+  await dialog.getByLabel("producer.override.linger.ms", { exact: true }).fill("7");
+  await dialog.getByRole("button", { name: "Check settings" }).click();
+  await expect(dialog).toContainText("The settings are valid");
+  const line = await commandOf(dialog);
+  await dialog.getByRole("button", { name: "Create" }).click();
+  await expect(page.getByRole("link", { name: "generated-users" })).toBeVisible();
+  const config = await stored(demo, name);
+  expect(config).toMatchObject({ quickstart: "users", "producer.override.linger.ms": "7" });
+
+  for (const [label, state] of [["Pause", "Paused"], ["Resume", "Running"], ["Restart", "Running"]] as const) {
+    await (await open(page, label)).getByRole("button", { name: label }).click();
+    await expect(page.getByRole("dialog")).toHaveCount(0);
+    await expect(page.locator(".figures")).toContainText(state);
+  }
+  dialog = await open(page, "Delete");
+  const deletion = await commandOf(dialog);
+  await dialog.getByLabel("Type the name").fill(name);
+  await dialog.getByRole("button", { name: "Delete" }).click();
+  await expect.poll(async () => (await fetch(at(demo, name))).status).toBe(404);
+  await demo.shell(line);
+  expect(await stored(demo, name)).toEqual(config);
+  await demo.shell(deletion);
+});
+
+test("a failed task shows its error, and pasted JSON mends it", async ({ page, demo }) => {
+  const config = { name: "failing", "kafka.topic": "failing" };
+  await create(demo, { ...config, "value.converter": "org.apache.kafka.connect.converters.ByteArrayConverter" });
+  await page.goto(`${demo.url}/connectors`);
+  await expect(page.getByRole("row", { name: /failing/ })).toContainText("1 failed");
+  await page.getByRole("link", { name: "failing" }).click();
+  const { tasks } = (await (await fetch(`${at(demo, "failing")}/status`)).json()) as { tasks: [{ trace: string }] };
+  await expect(page.locator(".trace pre")).toHaveText(tasks[0].trace);
+  await inspect(page, "connector");
+  await (await open(page, "Restart failed")).getByRole("button", { name: "Restart failed" }).click();
+  await expect(page.locator(".announcement")).toContainText("Restarted the failed parts");
+  await (await open(page, "Restart task")).getByRole("button", { name: "Restart" }).click();
+  await expect(page.locator(".announcement")).toContainText("Task 0 restarts");
+
+  const dialog = await open(page, "Edit");
+  await dialog.getByRole("button", { name: "JSON" }).click();
+  await dialog.getByLabel("Settings as JSON").fill("{");
+  await expect(dialog.getByRole("button", { name: "Save" })).toBeDisabled();
+  await dialog.getByLabel("Settings as JSON").fill(JSON.stringify({ config: { ...GENERATOR, ...config, "random.seed": 0 } }).replace(":0", ":9007199254740993"));
+  await dialog.getByRole("button", { name: "Save" }).click();
+  await expect(page.locator(".figures")).toContainText("1 of 1");
+  expect(await stored(demo, "failing")).toMatchObject({ "random.seed": "9007199254740993" });
+  await demo.shell("headwater connector delete failing");
+});
+
+test("secrets stay in the server, and follow no new address", async ({ page, demo }) => {
+  // The generator ignores these settings.
+  const host = new URL(demo.url).host;
+  const secrets = {
+    "db.password": "hunter2-plain",
+    "db.url": `postgres://ada:hunter2-in@url@${host}/shop?password=hunter2-query&tls=on`,
+    "db.options": "user=ada;pwd=hunter2-pair",
+  };
+  await create(demo, { name: "secretive", "kafka.topic": "secretive", "db.host": host, "api.token": "${env:PATH}", ...secrets });
+  const answers: Promise<string>[] = [];
+  page.on("response", (it) => it.url().includes("/api/") && answers.push(it.text().catch(() => "")));
+  await page.goto(`${demo.url}/connectors/secretive`);
+  await expect(page.getByRole("row", { name: /db.url/ })).toContainText(`postgres://ada:[hidden]@${host}/shop?password=[hidden]&tls=on`);
+  await expect(page.getByRole("row", { name: /api.token/ })).toContainText("${env:PATH}");
+
+  let dialog = await open(page, "Edit");
+  await dialog.getByLabel("kafka.topic").fill("secretive-too");
+  await dialog.getByRole("button", { name: "Save" }).click();
+  await expect(dialog).toHaveCount(0);
+  expect(await stored(demo, "secretive")).toMatchObject({ "kafka.topic": "secretive-too", ...secrets });
+  await expect(page.getByRole("table", { name: "settings" })).toContainText("secretive-too");
+
+  dialog = await open(page, "Edit");
+  await dialog.getByLabel("db.host", { exact: true }).fill(demo.parts.broker ?? "");
+  await dialog.getByRole("button", { name: "Save" }).click();
+  await expect(dialog.getByLabel("db.password", { exact: true })).toHaveAccessibleDescription(/again, because db.host has changed/);
+  expect(await stored(demo, "secretive")).toMatchObject({ "db.host": host });
+  await dialog.getByLabel("db.password", { exact: true }).fill("hunter2-typed");
+  expect(await commandOf(dialog)).toContain('--set db.password="${DB_PASSWORD:?}"');
+  expect(await commandOf(dialog)).not.toMatch(/hunter2|\[hidden\]/);
+
+  const data = { replaces: "secretive", config: { ...GENERATOR, "kafka.topic": "[hidden]" } };
+  const moved = (await (await page.request.post(`${demo.url}/api/connectors.save`, { data })).json()) as ConnectorCheck;
+  expect(moved.errors["kafka.topic"]).toContain("Type the secret");
+  await page.close();
+  expect((await Promise.all(answers)).join()).not.toContain("hunter2");
+  await demo.shell("headwater connector delete secretive");
+});
+
+test("connectors need rights, and a read-only console has no buttons", async ({ page, secured, readOnly }) => {
+  await create(secured, { name: "guarded", "kafka.topic": "guarded-by-connect" });
+  await secured.shell("headwater acl add User:reader describe cluster");
+  await logIn(page, secured, "nobody", "/connectors");
+  await expect(page.getByRole("alert")).toContainText(/needs the right describe/i);
+  await logIn(page, secured, "reader", "/connectors/guarded");
+  const dialog = await open(page, "Pause");
+  await dialog.getByRole("button", { name: "Pause" }).click();
+  await expect(dialog.getByRole("alert")).toContainText(/needs the right alter/i);
+  const data = { replaces: null, config: { ...GENERATOR, name: "unwanted", "kafka.topic": "unwanted" } };
+  for (const url of [secured.url, readOnly.url]) {
+    for (const name of ["check", "save"]) expect((await page.request.post(`${url}/api/connectors.${name}`, { data })).status()).toBe(403);
+  }
+  expect(await secured.shell("headwater connector list")).not.toMatch(/PAUSED|unwanted/);
+  await secured.shell("headwater connector delete guarded");
+  await secured.shell("headwater acl remove User:reader describe cluster");
+
+  await page.goto(`${readOnly.url}/connectors/orders-generator`);
+  await expect(page.getByRole("table", { name: "tasks" })).toContainText("Running");
+  await expect(page.getByRole("button", { name: /Edit|Pause|Restart|Delete/ })).toHaveCount(0);
+});
