@@ -1,0 +1,48 @@
+//! The calls about the cluster as a whole: its health, its brokers, and the moves of replicas.
+//!
+//! People open these pages while nodes are down, so each call has a time limit and connections of its own.
+
+mod brokers;
+mod health;
+mod moves;
+mod overview;
+mod transactions;
+
+pub(crate) use moves::Drains;
+
+use crate::calls::Calls;
+use crate::failure::{Failure, Outcome};
+use crate::session::Session;
+use headwater_client::AdminClient;
+use std::time::Duration;
+
+/// How long a call waits for an answer that needs no work of the cluster.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
+/// The same for a look at all partitions. The HTTP server would end the request soon after.
+const SURVEY_TIME_MAX: Duration = Duration::from_secs(80);
+
+pub(super) fn add(calls: &mut Calls) {
+    brokers::add(calls);
+    health::add(calls);
+    moves::add(calls);
+    overview::add(calls);
+    transactions::add(calls);
+}
+
+/// A request that waits for a dead controller would hold up all later ones on the session's connections.
+fn own_admin(session: &Session) -> AdminClient {
+    AdminClient::on(session.admin.client().with_own_connections())
+}
+
+/// Gives up after `limit`. The `peer` is the node that then counts as silent.
+async fn within<T, E: Into<Failure>>(
+    limit: Duration,
+    peer: &str,
+    work: impl Future<Output = Result<T, E>>,
+) -> Outcome<T> {
+    let silent = |_| {
+        Failure::unavailable(format!("No {peer} has answered within {} seconds", limit.as_secs()))
+            .remedy("Start the nodes that are down. `headwater cluster health` names them.")
+    };
+    tokio::time::timeout(limit, work).await.map_err(silent)?.map_err(Into::into)
+}

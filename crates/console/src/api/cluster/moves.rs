@@ -1,0 +1,183 @@
+//! The drain of a broker, and the running moves of replicas.
+//!
+//! The cluster carries the moves out, but somebody must wait for their end and remove their throttle. A task of the
+//! server does that. It outlasts the request, the page and the login.
+
+use super::{ANSWER_TIME_MAX, SURVEY_TIME_MAX, own_admin, within};
+use crate::calls::{Calls, Nothing};
+use crate::failure::{Failure, Outcome};
+use crate::session::Session;
+use headwater_client::{AdminClient, BrokerId};
+use headwater_operations::cluster::drain;
+use headwater_operations::reassign::{self, Change, Plan, Report};
+use headwater_operations::{Selection, Status};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::num::NonZeroU32;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Semaphore, watch};
+use ts_rs::TS;
+
+/// The moves that the page gets. The sums count all.
+const ROWS_MAX: usize = 2_000;
+const DRAINS_MAX: usize = 16;
+/// How long a drain waits for a cluster that has stopped answering.
+const PATIENCE: Duration = Duration::from_secs(60 * 60);
+
+static PLACES: Semaphore = Semaphore::const_new(DRAINS_MAX);
+
+/// The newest drain of each broker that a session has begun. The value is `None` until its moves have begun.
+#[derive(Default)]
+pub(crate) struct Drains(Mutex<BTreeMap<i32, watch::Receiver<Option<Drain>>>>);
+
+#[derive(Deserialize, TS)]
+struct DrainWanted {
+    broker: i32,
+    /// The KiB a second that each broker may copy.
+    throttle_kib: Option<NonZeroU32>,
+}
+
+#[derive(Default, Serialize, TS)]
+struct Moves {
+    rows: Vec<Move>,
+    count: usize,
+    bytes_left: u64,
+    /// The brokers that are down and that a move waits for.
+    brokers_down: Vec<i32>,
+    /// The number of partitions that have no leader to copy from.
+    leaderless: usize,
+}
+
+#[derive(Serialize, TS)]
+struct Move {
+    topic: String,
+    partition: i32,
+    from: Vec<i32>,
+    to: Vec<i32>,
+    bytes_left: Option<u64>,
+}
+
+#[derive(Clone, Serialize, TS)]
+struct Drain {
+    broker: i32,
+    partitions: usize,
+    moved: usize,
+    bytes: u64,
+    bytes_left: u64,
+    has_ended: bool,
+    failure: Option<Failure>,
+}
+
+pub(super) fn add(calls: &mut Calls) {
+    calls.read("moves.list", list);
+    calls.change("moves.cancel", cancel);
+    calls.read("drain.plan", preview);
+    calls.change("drain.start", start);
+    calls.read("drain.list", drains);
+}
+
+fn moves(report: Report) -> Moves {
+    let sizes = report.partitions.iter().filter_map(|row| row.bytes_left);
+    let bytes_left = sizes.fold(0, u64::saturating_add);
+    let count = report.partitions.len();
+    let rows = report.partitions.into_iter().take(ROWS_MAX).map(|row| Move {
+        topic: row.topic,
+        partition: row.partition,
+        from: row.from,
+        to: row.replicas,
+        bytes_left: row.bytes_left,
+    });
+    Moves {
+        rows: rows.collect(),
+        count,
+        bytes_left,
+        brokers_down: report.brokers_down.iter().map(|id| id.0).collect(),
+        leaderless: report.leaderless.len(),
+    }
+}
+
+async fn running(admin: &AdminClient) -> Outcome<Plan> {
+    let all = Selection::default();
+    within(SURVEY_TIME_MAX, "active controller", reassign::plan(admin, &all, Change::Running)).await
+}
+
+async fn plan(admin: &AdminClient, broker: i32) -> Outcome<Plan> {
+    within(SURVEY_TIME_MAX, "active controller", drain::plan(admin, BrokerId(broker))).await
+}
+
+async fn list(session: Arc<Session>, _: Nothing) -> Outcome<Moves> {
+    let admin = own_admin(&session);
+    // Mostly nothing moves, and this answer does not grow with the topics.
+    let any = admin.list_partition_reassignments(Default::default());
+    if within(ANSWER_TIME_MAX, "active controller", any).await?.is_empty() {
+        return Ok(Moves::default());
+    }
+    Ok(moves(running(&admin).await?.report()))
+}
+
+async fn cancel(session: Arc<Session>, _: Nothing) -> Outcome<usize> {
+    let admin = own_admin(&session);
+    let report = running(&admin).await?.cancel(&admin).await;
+    let count = report.count(Status::Cancelled);
+    report.errors.into_iter().next().map_or(Ok(count), |error| Err(error.into()))
+}
+
+async fn preview(session: Arc<Session>, wanted: DrainWanted) -> Outcome<Moves> {
+    Ok(moves(plan(&own_admin(&session), wanted.broker).await?.report()))
+}
+
+async fn drains(session: Arc<Session>, _: Nothing) -> Outcome<Vec<Drain>> {
+    Ok(session.drains.0.lock().values().filter_map(|drain| drain.borrow().clone()).collect())
+}
+
+/// Answers once the moves have begun.
+async fn start(session: Arc<Session>, wanted: DrainWanted) -> Outcome<Drain> {
+    let (admin, broker) = (own_admin(&session), wanted.broker);
+    let mut plan = plan(&admin, broker).await?.patient(PATIENCE);
+    if let Some(rate) = wanted.throttle_kib {
+        plan = plan.throttled(i64::from(rate.get()) << 10);
+    }
+    let full = |_| Failure::unavailable(format!("The console follows {DRAINS_MAX} drains already"));
+    let place = PLACES.try_acquire().map_err(full)?;
+    let (sender, mut receiver) = watch::channel(None);
+    {
+        let mut drains = session.drains.0.lock();
+        // The task drops its sender when it ends.
+        if drains.get(&broker).is_some_and(|drain| drain.has_changed().is_ok()) {
+            return Err(Failure::bad(format!("The drain of broker {broker} still runs")));
+        }
+        drains.insert(broker, receiver.clone());
+    }
+    tokio::spawn(async move {
+        follow(&admin, plan, broker, sender).await;
+        drop(place);
+    });
+    let first = receiver.wait_for(Option::is_some).await.ok().and_then(|drain| drain.clone());
+    let first = first.ok_or_else(|| Failure::unavailable("The console stops"))?;
+    first.failure.clone().map_or(Ok(first), Err)
+}
+
+async fn follow(admin: &AdminClient, plan: Plan, broker: i32, told: watch::Sender<Option<Drain>>) {
+    let Moves { count: partitions, bytes_left: bytes, .. } = moves(plan.report());
+    let (bytes_left, has_ended) = (bytes, false);
+    let mut drain =
+        Drain { broker, partitions, moved: 0, bytes, bytes_left, has_ended, failure: None };
+    let note = |drain: &mut Drain, report: &Report| {
+        (drain.moved, drain.bytes_left) = (report.count(Status::Done), report.bytes_left());
+        drain.failure = report.errors.first().cloned().map(Failure::from);
+    };
+    let progress = |report: &Report| {
+        note(&mut drain, report);
+        told.send_replace(Some(drain.clone()));
+    };
+    match plan.execute(admin, progress).await {
+        Ok(report) => note(&mut drain, &report),
+        Err(error) => {
+            tracing::warn!(broker, %error, "a drain has failed; `headwater cluster health` names a throttle that is left");
+            drain.failure = Some(error.into());
+        }
+    }
+    told.send_replace(Some(Drain { has_ended: true, ..drain }));
+}

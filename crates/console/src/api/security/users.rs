@@ -1,0 +1,68 @@
+//! The users whose SCRAM passwords the cluster stores. A broker gets only a salted hash of a password.
+
+use super::check_user;
+use crate::calls::{Calls, Named, Nothing};
+use crate::failure::{Failure, Outcome};
+use crate::session::Session;
+use headwater_client::admin::ScramHash;
+use headwater_operations::access;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use ts_rs::TS;
+
+/// The default of `headwater user set`.
+const ITERATIONS: u32 = 4096;
+const PASSWORD_BYTES_MAX: usize = 4096;
+
+#[derive(Serialize, TS)]
+struct ScramUser {
+    name: String,
+    mechanisms: Vec<&'static str>,
+}
+
+#[derive(Deserialize, TS)]
+struct NewPassword {
+    name: String,
+    password: String,
+}
+
+pub(super) fn add(calls: &mut Calls) {
+    calls.read("users.list", list);
+    calls.change("users.set", set);
+    calls.change("users.delete", delete);
+}
+
+async fn list(session: Arc<Session>, _: Nothing) -> Outcome<Vec<ScramUser>> {
+    let users = session.admin.describe_scram_users().await?.into_iter().map(|(name, hashes)| {
+        ScramUser { name, mechanisms: hashes.keys().map(|hash| hash.name()).collect() }
+    });
+    Ok(users.collect())
+}
+
+async fn set(session: Arc<Session>, NewPassword { name, password }: NewPassword) -> Outcome<()> {
+    check_user(&name)?;
+    // A client's settings drop the blanks around a value, so nobody could log in with such a password.
+    let is_line = password == password.trim() && !password.contains(char::is_control);
+    if !is_line || !(1..=PASSWORD_BYTES_MAX).contains(&password.len()) {
+        let rule = format!(
+            "A password is one line of 1 to {PASSWORD_BYTES_MAX} bytes, with no blank at its ends"
+        );
+        return Err(Failure::bad(rule));
+    }
+    // A page that leaves must not let the old password live on for one mechanism.
+    let both = tokio::spawn(async move {
+        for hash in ScramHash::ALL {
+            session.admin.set_scram_password(&name, hash, &password, ITERATIONS).await?;
+        }
+        Ok(())
+    });
+    both.await.map_err(Failure::unavailable)?
+}
+
+async fn delete(session: Arc<Session>, Named { name }: Named) -> Outcome<()> {
+    let both =
+        tokio::spawn(
+            async move { access::delete_user(&session.admin, &name, ScramHash::ALL).await },
+        );
+    Ok(both.await.map_err(Failure::unavailable)??)
+}

@@ -1,0 +1,159 @@
+// The ACLs. A preset gives all the rights that one kind of client needs.
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { link } from "../../address";
+import { call, useRead } from "../../api";
+import { command, counted } from "../../format";
+import type { AclEntry } from "../../types";
+import { Action, Form } from "../../ui/action";
+import { Check, Choice, Field } from "../../ui/fields";
+import { Badge, Card, Code } from "../../ui/layout";
+import { Loaded } from "../../ui/states";
+import { Table } from "../../ui/table";
+
+const CLUSTER = "kafka-cluster";
+const AUTHORIZER = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:admin";
+const KINDS: Record<string, string> = {
+  topic: "Topic",
+  group: "Group",
+  cluster: "Cluster",
+  "transactional-id": "Transactional id",
+  "delegation-token": "Delegation token",
+  user: "User",
+};
+
+/** The title of each preset, and its operations by the type of resource. */
+const PRESETS: Record<string, [string, Record<string, string[]>]> = {
+  producer: ["Producer", { topic: ["write", "describe"] }],
+  consumer: ["Consumer", { topic: ["read", "describe"], group: ["read"] }],
+  transactional: ["Transactional producer", { topic: ["write", "describe"], "transactional-id": ["write", "describe"] }],
+  observer: ["Observer: sees all but records", { cluster: ["describe", "describe-configs"], topic: ["describe", "describe-configs"], group: ["describe"], "transactional-id": ["describe"] }],
+};
+
+/** One line of `headwater acl`. The operation may be a list with commas. */
+function line(verb: string, { principal, operation, kind, name, is_prefix, denies, host }: AclEntry): string {
+  const options = [is_prefix && "--prefix", denies && "--deny", ...(host === "*" ? [] : ["--host", host])];
+  const words = [principal, operation, kind, kind !== "cluster" && name];
+  return command("acl", verb, ...([principal, name].some((it) => it.startsWith("-")) ? [...options, "--", ...words] : [...words, ...options]));
+}
+
+export function Acls(): JSX.Element {
+  return (
+    <Loaded of={useRead("acls.list", {}, 5000)}>
+      {({ entries, operations }) => (entries ? <List entries={entries} operations={operations} /> : <NoAuthorizer />)}
+    </Loaded>
+  );
+}
+
+function NoAuthorizer(): JSX.Element {
+  return (
+    <Card title="This cluster checks no ACLs">
+      <p>It has no authorizer, so each client may do everything. To turn one on, add these settings to every node, and restart the nodes one by one.</p>
+      <Code text={AUTHORIZER} />
+      <p class="muted">
+        The cluster then refuses all that no ACL allows. So name yourself and the nodes' own logins in <code>super.users</code>, with semicolons between them.
+        Clients need a listener with SASL or with certificates, or they all count as <code>User:ANONYMOUS</code>.
+      </p>
+    </Card>
+  );
+}
+
+function resource({ kind, name, is_prefix }: AclEntry): JSX.Element | string {
+  if (is_prefix) return <>{name} <Badge>prefix</Badge></>;
+  if (name === "*") return <Badge>all</Badge>;
+  return kind === "topic" || kind === "group" ? <a href={link(`${kind}s`, name)}>{name}</a> : name;
+}
+
+function List({ entries, operations }: { entries: AclEntry[]; operations: Record<string, string[]> }): JSX.Element {
+  return (
+    <Table
+      name="ACLs"
+      rows={entries}
+      id={(it) => JSON.stringify(it)}
+      search={<Action label="Add ACLs" tone="primary"><Add operations={operations} /></Action>}
+      empty="Only super users may do anything, unless allow.everyone.if.no.acl.found is set. Add an ACL to give a user a right."
+      columns={[
+        { title: "Principal", value: (it) => it.principal },
+        { title: "Permission", value: (it) => (it.denies ? "deny" : "allow"), cell: (it) => <Badge tone={it.denies ? "bad" : "good"}>{it.denies ? "deny" : "allow"}</Badge> },
+        { title: "Operation", value: (it) => it.operation },
+        { title: "Type", value: (it) => it.kind },
+        { title: "Name", value: (it) => it.name, cell: resource },
+        { title: "Host", value: (it) => (it.host === "*" ? "any" : it.host) },
+        { title: "Actions", numeric: true, cell: (it) => <Action label="Remove" title="Remove one ACL" tone="danger"><Remove entry={it} /></Action> },
+      ]}
+    />
+  );
+}
+
+function Add({ operations }: { operations: Record<string, string[]> }): JSX.Element {
+  const [who, setWho] = useState("");
+  const [preset, setPreset] = useState("producer");
+  const [names, setNames] = useState<Record<string, string>>({});
+  const [isPrefix, setPrefix] = useState(false);
+  const [host, setHost] = useState("");
+  const [kind, setKind] = useState("topic");
+  const [chosen, setChosen] = useState<string[]>([]);
+  const [denies, setDenies] = useState(false);
+  const offered = [...(operations[kind] ?? []), "all"];
+  const isCustom = preset === "custom";
+  const nameOf = (kind: string): string => (kind === "cluster" ? CLUSTER : (names[kind] ?? (preset === "observer" ? "*" : "")));
+  const grants = Object.entries(PRESETS[preset]?.[1] ?? { [kind]: offered.filter((it) => chosen.includes(it)) });
+  const entry = (kind: string, operation: string): AclEntry => ({
+    principal: who.includes(":") ? who.trim() : `User:${who.trim() || "NAME"}`,
+    operation,
+    kind,
+    name: nameOf(kind).trim() || "NAME",
+    // As a prefix, a star would match only the names that begin with one.
+    is_prefix: isPrefix && kind !== "cluster" && nameOf(kind).trim() !== "*",
+    denies: isCustom && denies,
+    host: host.trim() || "*",
+  });
+  const isComplete = who.trim() && grants.every(([kind, all]) => nameOf(kind).trim() && all.length);
+  const run = async (): Promise<string> => {
+    const entries = grants.flatMap(([kind, all]) => all.map((operation) => entry(kind, operation)));
+    await call("acls.add", entries);
+    return `Added ${counted(entries.length, "ACL")}.`;
+  };
+  const named = grants.filter(([kind]) => kind !== "cluster");
+  return (
+    <Form submit="Add" command={grants.map(([kind, all]) => line("add", entry(kind, all.join(",") || "OPERATIONS"))).join("\n")} disabled={!isComplete} run={run}>
+      <div class="fields">
+        <Field label="Principal" value={who} set={setWho} placeholder="User:alice" hint="User:* is everyone." />
+        <Choice label="Rights of" value={preset} set={setPreset} options={[...Object.entries(PRESETS).map(([name, [title]]) => [name, title] as const), ["custom", "Your own choice"]]} />
+      </div>
+      {isCustom && (
+        <>
+          <Choice label="Type of resource" value={kind} set={setKind} options={Object.entries(KINDS)} />
+          <div class="row" role="group" aria-label="Operations">
+            {offered.map((it) => <Check key={it} label={it} value={chosen.includes(it)} set={(isOn) => setChosen(isOn ? [...chosen, it] : chosen.filter((other) => other !== it))} />)}
+          </div>
+          <Check label="Deny instead. This wins over each ACL that allows." value={denies} set={setDenies} />
+        </>
+      )}
+      {named.length > 0 && (
+        <>
+          <div class="fields">
+            {named.map(([kind]) => <Field key={kind} label={KINDS[kind] ?? kind} value={nameOf(kind)} set={(name) => setNames({ ...names, [kind]: name })} hint="A name, or * for all." />)}
+          </div>
+          <Check label="Also all names that begin so" value={isPrefix} set={setPrefix} />
+        </>
+      )}
+      <Field label="Only from this IP address" value={host} set={setHost} placeholder="Any" />
+    </Form>
+  );
+}
+
+function Remove({ entry }: { entry: AclEntry }): JSX.Element {
+  const run = async (): Promise<string> => {
+    await call("acls.remove", entry);
+    return `Removed one ACL of ${entry.principal}.`;
+  };
+  return (
+    <Form submit="Remove" confirm={entry.principal} command={line("remove", entry)} run={run}>
+      <p>
+        This ACL {entry.denies ? "denies" : "allows"} <strong>{entry.principal}</strong> the operation <strong>{entry.operation}</strong> on {entry.kind} <strong>{entry.name}</strong>
+        {entry.is_prefix && " and all names that begin so"}{entry.host !== "*" && `, from ${entry.host}`}. All other ACLs stay.
+      </p>
+    </Form>
+  );
+}

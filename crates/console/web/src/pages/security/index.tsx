@@ -1,0 +1,17 @@
+// Users, their rights and their quotas.
+import type { JSX } from "preact";
+import { Page, Tabs } from "../../ui/layout";
+import { Empty } from "../../ui/states";
+import { Acls } from "./acls";
+import { Quotas } from "./quotas";
+import { Users } from "./users";
+
+export function Security({ path: [tab = "users"] }: { path: string[] }): JSX.Element {
+  const View = new Map([["users", Users], ["acls", Acls], ["quotas", Quotas]]).get(tab);
+  return (
+    <Page title="Security">
+      <Tabs base={["security"]} tabs={{ users: "Users", acls: "ACLs", quotas: "Quotas" }} />
+      {View ? <View /> : <Empty title="The console has no page at this address">Choose a tab above.</Empty>}
+    </Page>
+  );
+}
