@@ -1,0 +1,117 @@
+// The dialogs that reset offsets, delete them, and delete a group.
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { go } from "../../address";
+import { call, useRead } from "../../api";
+import { command, counted } from "../../format";
+import type { GroupDetails, ResetRow, ResetTarget } from "../../types";
+import { Form } from "../../ui/action";
+import { Choice, Field } from "../../ui/fields";
+import { Loaded } from "../../ui/states";
+import { type Column, Table } from "../../ui/table";
+import { long } from "./cells";
+
+interface Props {
+  name: string;
+  group: GroupDetails;
+}
+
+const WAYS = [["earliest", "The first record"], ["latest", "The end"], ["time", "A time"], ["offset", "An offset"], ["shift", "Forward or back"]] as const;
+type Way = (typeof WAYS)[number][0];
+
+const PREVIEW: Column<ResetRow>[] = [
+  { title: "Topic", value: (it) => it.topic },
+  { title: "Partition", value: (it) => it.partition },
+  long("Now", (it) => it.current),
+  long("Afterwards", (it) => it.new),
+  long("Lag afterwards", (it) => it.lag),
+];
+
+/** A command about a group. A name that looks like an option comes last, behind `--`. */
+const about = (verb: string, name: string, ...options: string[]): string =>
+  command("group", verb, ...(name.startsWith("-") ? [...options, "--", name] : [name, ...options]));
+
+/** The target and its option in the command. The target is `null` while the text gives none. */
+function target(way: Way, text: string): [ResetTarget | null, ...string[]] {
+  switch (way) {
+    case "time": {
+      const time = new Date(text).getTime();
+      return time >= 0 ? [{ time }, "--to-datetime", new Date(time).toISOString()] : [null, "--to-datetime", "TIME"];
+    }
+    case "offset":
+      return /^\d{1,19}$/.test(text) ? [{ offset: text }, "--to-offset", text] : [null, "--to-offset", "OFFSET"];
+    case "shift":
+      return /^[-+]?\d{1,19}$/.test(text) ? [{ shift: text }, `--shift-by=${text}`] : [null, "--shift-by=RECORDS"];
+    default:
+      return [way, `--to-${way}`];
+  }
+}
+
+function StopFirst({ group: { members } }: Pick<Props, "group">): JSX.Element | null {
+  return members.length === 0 ? null : <div class="notice warn">The group has {counted(members.length, "member")}. Stop its consumers first.</div>;
+}
+
+export function Reset({ name, group }: Props): JSX.Element {
+  const [topic, setTopic] = useState("");
+  const [partitions, setPartitions] = useState("");
+  const [way, setWay] = useState<Way>("earliest");
+  const [text, setText] = useState("");
+  const [to, ...option] = target(way, text.trim());
+  const list = topic && partitions.replace(/\s*,\s*/g, ",").trim();
+  const isList = /^(\d+(,\d+)*)?$/.test(list);
+  const selection = list ? `${topic}:${list}` : topic || null;
+  const input = to && isList ? { group: name, topic: selection, to } : null;
+  const preview = useRead("groups.preview_reset", input, 3000);
+  const error = text && !to ? "Give a whole number." : null;
+  const run = async (): Promise<string> => {
+    const rows = input ? await call("groups.reset", input) : [];
+    return `Reset ${counted(rows.length, "offset")}.`;
+  };
+  const line = about("reset-offsets", name, ...(selection ? ["--topic", selection] : ["--all-topics"]), ...option, "--execute");
+  return (
+    <Form submit="Reset" command={line} disabled={!preview.data || group.members.length > 0} run={run}>
+      <StopFirst group={group} />
+      <div class="fields">
+        <Choice label="Topic" value={topic} set={setTopic} options={[["", "All topics"], ...group.topics.map((it) => it.topic)]} />
+        {topic && <Field label="Partitions" value={partitions} set={setPartitions} placeholder="All" hint="For example 0,2" error={isList ? null : "Give numbers with commas, as in 0,2."} />}
+      </div>
+      <div class="fields">
+        <Choice label="Move to" value={way} set={(way) => (setWay(way), setText(""))} options={WAYS} />
+        {way === "time" && <Field label="Time" type="datetime-local" value={text} set={setText} hint="In your time zone" />}
+        {way === "offset" && <Field label="Offset" value={text} set={setText} error={error} />}
+        {way === "shift" && <Field label="Records" value={text} set={setText} error={error} hint="A minus moves back" />}
+      </div>
+      {input ? (
+        <Loaded of={preview}>{(rows) => <Table name="changes" rows={rows} columns={PREVIEW} empty="Choose another topic." />}</Loaded>
+      ) : (
+        <p class="muted">Fill in the fields to see the new offsets.</p>
+      )}
+    </Form>
+  );
+}
+
+export function Delete({ name, group }: Props): JSX.Element {
+  const run = async (): Promise<string> => {
+    await call("groups.delete", { name });
+    go("/groups");
+    return `Deleted group ${name}.`;
+  };
+  return (
+    <Form submit="Delete" command={about("delete", name)} confirm={name} disabled={group.members.length > 0} run={run}>
+      <StopFirst group={group} />
+      <p>This deletes the group and its offsets. A consumer that joins later begins where its <code>auto.offset.reset</code> says.</p>
+    </Form>
+  );
+}
+
+export function DeleteOffsets({ group, topic }: { group: string; topic: string }): JSX.Element {
+  const run = async (): Promise<string> => {
+    await call("groups.delete_offsets", { group, topic });
+    return `Deleted the offsets in ${topic}.`;
+  };
+  return (
+    <Form submit="Delete" command={about("delete-offsets", group, "--topic", topic)} confirm={topic} run={run}>
+      <p>The group forgets its place in this topic, which then adds nothing to its lag. The records stay.</p>
+    </Form>
+  );
+}

@@ -1,0 +1,95 @@
+// One group: its lag over time, and the tabs of its offsets, topics and members.
+import type { JSX } from "preact";
+import { useAbout } from "../../about";
+import { link } from "../../address";
+import { useRead } from "../../api";
+import { compact, count, rate } from "../../format";
+import type { GroupDetails, GroupMemberRow, GroupOffset, GroupTopic } from "../../types";
+import { Action } from "../../ui/action";
+import { Gaps } from "../../ui/gaps";
+import { Figures, Page, Tabs } from "../../ui/layout";
+import { Plot } from "../../ui/plot";
+import { Empty, Loaded } from "../../ui/states";
+import { type Column, Table } from "../../ui/table";
+import { Delete, DeleteOffsets, Reset } from "./actions";
+import { State, long } from "./cells";
+
+const TABS = { offsets: "Offsets", topics: "Topics", members: "Members" };
+const NO_OFFSETS = "The group has committed no offset, and no member has a partition.";
+
+const TOPIC: Column<{ topic: string }> = { title: "Topic", value: (it) => it.topic, cell: (it) => <a href={link("topics", it.topic)}>{it.topic}</a> };
+
+const OFFSETS: Column<GroupOffset>[] = [
+  TOPIC,
+  { title: "Partition", value: (it) => it.partition },
+  { title: "Reader", value: (it) => it.client_id, cell: (it) => (it.client_id === null ? null : <>{it.client_id} <span class="muted">{it.host}</span></>) },
+  long("Committed", (it) => it.committed),
+  long("End", (it) => it.end),
+  long("Lag", (it) => it.lag),
+];
+
+const TOPICS: Column<GroupTopic>[] = [
+  TOPIC,
+  { title: "Partitions", numeric: true, value: (it) => it.partitions },
+  { title: "Written", numeric: true, value: (it) => it.written, cell: (it) => rate(it.written) },
+  { title: "Read", numeric: true, value: (it) => it.read, cell: (it) => rate(it.read) },
+  long("Lag", (it) => it.lag),
+];
+
+const assignment = (member: GroupMemberRow): JSX.Element[] =>
+  Object.entries(member.assignment).map(([topic, partitions]) => (
+    <div key={topic}><a href={link("topics", topic)}>{topic}</a> <span class="muted">{partitions?.join(", ")}</span></div>
+  ));
+
+const MEMBERS: Column<GroupMemberRow>[] = [
+  { title: "Client", value: (it) => it.client_id },
+  { title: "Host", value: (it) => it.host },
+  { title: "Member", value: (it) => it.id, cell: (it) => <>{it.id}{it.instance_id && <div class="muted">instance {it.instance_id}</div>}</> },
+  { title: "Partitions", cell: (it) => (Object.keys(it.assignment).length ? assignment(it) : null) },
+];
+
+export function Group({ name, tab = "offsets" }: { name: string; tab?: string }): JSX.Element {
+  const group = useRead("groups.describe", { name }, 2000);
+  const actions = group.data && (
+    <>
+      {group.data.offsets.length > 0 && <Action label="Reset offsets"><Reset name={name} group={group.data} /></Action>}
+      <Action label="Delete group" tone="danger"><Delete name={name} group={group.data} /></Action>
+    </>
+  );
+  return (
+    <Page title={name} within={["Groups", "/groups"]} actions={actions}>
+      <Loaded of={group}>{(group) => <Details {...{ name, tab, group }} />}</Loaded>
+    </Page>
+  );
+}
+
+function Details({ name, tab, group }: { name: string; tab: string; group: GroupDetails }): JSX.Element {
+  const { coordinator, assignor, offsets, topics, members } = group;
+  const forget: Column<GroupTopic> = {
+    title: "Actions",
+    numeric: true,
+    cell: ({ topic }) => <Action label="Delete offsets" title={`Delete the offsets in ${topic}`}><DeleteOffsets group={name} topic={topic} /></Action>,
+  };
+  const topicColumns = useAbout().is_read_only ? TOPICS : [...TOPICS, forget];
+  const figures = {
+    State: <State of={group.state} />,
+    Lag: count(group.lag),
+    Rate: rate(group.rate),
+    Members: count(members.length),
+    Kind: group.kind,
+    Coordinator: coordinator === null ? "–" : <a href={link("brokers", coordinator)}>Broker {coordinator}</a>,
+  };
+  return (
+    <>
+      <Gaps of={group.gaps} />
+      <Figures of={figures} />
+      {group.lag !== null && <Plot title="Lag over time" points={group.past_lag} format={compact} />}
+      <Tabs base={["groups", name]} tabs={TABS} />
+      {tab === "offsets" && <Table name="offsets" rows={offsets} columns={OFFSETS} search={topics.length > 1} empty={NO_OFFSETS} />}
+      {tab === "topics" && <Table name="topics" rows={topics} columns={topicColumns} id={(it) => it.topic} empty={NO_OFFSETS} />}
+      {tab === "members" && <Table name="members" rows={members} columns={MEMBERS} id={(it) => it.id} empty="Start a consumer of this group, and it appears here." />}
+      {tab === "members" && assignor && members.length > 0 && <p class="muted">The assignor <code>{assignor}</code> shares the work among the members.</p>}
+      {!Object.hasOwn(TABS, tab) && <Empty title="A group has no such tab">Choose one of the tabs above.</Empty>}
+    </>
+  );
+}

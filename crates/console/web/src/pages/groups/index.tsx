@@ -1,0 +1,58 @@
+// The list of groups, and the way to one of them.
+import type { JSX } from "preact";
+import { link } from "../../address";
+import { useRead } from "../../api";
+import { count, rate } from "../../format";
+import type { GroupList, GroupRow } from "../../types";
+import { Gaps } from "../../ui/gaps";
+import { Figures, Page } from "../../ui/layout";
+import { Loaded } from "../../ui/states";
+import { type Column, Table } from "../../ui/table";
+import { State, long } from "./cells";
+import { Group } from "./group";
+
+/** A row names so many of its topics. */
+const TOPICS_SHOWN = 2;
+
+const topics = ({ topics }: GroupRow): JSX.Element => (
+  <>
+    {topics.slice(0, TOPICS_SHOWN).map((name, index) => <span key={name}>{index > 0 && ", "}<a href={link("topics", name)}>{name}</a></span>)}
+    {topics.length > TOPICS_SHOWN && <div class="muted">and {count(topics.length - TOPICS_SHOWN)} more</div>}
+  </>
+);
+
+const COLUMNS: Column<GroupRow>[] = [
+  { title: "Name", value: (it) => it.name, cell: (it) => <a href={link("groups", it.name)}>{it.name}</a> },
+  { title: "State", value: (it) => it.state, cell: (it) => <State of={it.state} /> },
+  { title: "Kind", value: (it) => it.kind },
+  { title: "Topics", value: (it) => it.topics.join(" "), cell: topics },
+  { title: "Members", numeric: true, value: (it) => it.members },
+  { title: "Rate", numeric: true, value: (it) => it.rate, cell: (it) => <span class={it.rate ? "" : "muted"}>{rate(it.rate)}</span> },
+  long("Lag", (it) => it.lag),
+];
+
+export function Groups({ path: [name, tab] }: { path: string[] }): JSX.Element {
+  return name === undefined ? <All /> : <Group name={name} tab={tab} />;
+}
+
+function All(): JSX.Element {
+  const list = useRead("groups.list", {}, 2000);
+  return <Page title="Groups"><Loaded of={list}>{(list) => <List {...list} />}</Loaded></Page>;
+}
+
+function List({ groups, gaps }: GroupList): JSX.Element {
+  const figures = {
+    Groups: count(groups.length),
+    "With members": count(groups.filter((it) => it.members > 0).length),
+    "With lag": count(groups.filter((it) => Number(it.lag) > 0).length),
+    "Total lag": count(String(groups.reduce((sum, it) => sum + BigInt(it.lag ?? 0), 0n))),
+  };
+  const empty = <>You may see no group so far. To start one, run <code>headwater consume TOPIC --group my-group</code></>;
+  return (
+    <>
+      <Gaps of={gaps} />
+      {groups.length > 0 && <Figures of={figures} />}
+      <Table name="groups" rows={groups} columns={COLUMNS} id={(it) => it.name} search empty={empty} />
+    </>
+  );
+}
