@@ -1,0 +1,149 @@
+//! A SQL condition over records, with or without a schema. The SQL server's own code evaluates it.
+
+mod json;
+mod plan;
+
+use super::decode::{Content, Decoded, Decoder, to_hex};
+use super::filter::Verdict;
+use crate::failure::Outcome;
+use headwater_consumer::Record;
+use headwater_formats::Value;
+use headwater_sql_syntax::{SqlError, SqlType};
+use plan::{Plan, Root, Shape, Slot};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// The combinations of types whose plans a condition keeps.
+const PLANS_MAX: usize = 64;
+
+/// The types of the slots in one record.
+type Seen = Vec<Option<SqlType>>;
+
+pub(super) struct Condition {
+    shape: Shape,
+    plans: VecDeque<(Seen, Result<Plan, String>)>,
+    /// Whether any record had a value for each slot.
+    was_present: Vec<bool>,
+}
+
+/// The content of a slot in one record.
+enum Found<'a> {
+    Nothing,
+    Number(Value),
+    Text(std::borrow::Cow<'a, str>),
+    Json(&'a str),
+}
+
+impl Condition {
+    pub fn new(text: &str) -> Result<Condition, SqlError> {
+        let shape = Shape::parse(text)?;
+        Ok(Condition { was_present: vec![false; shape.slots.len()], shape, plans: VecDeque::new() })
+    }
+
+    /// The fields that no record had. Such a name is often misspelt, or is a text without its quotes.
+    pub fn absent(&self) -> Vec<String> {
+        let slots = self.shape.slots.iter().zip(&self.was_present);
+        let absent = slots.filter(|(slot, was_present)| !**was_present && !slot.path.is_empty());
+        absent.map(|(slot, _)| slot.name.clone()).collect::<BTreeSet<_>>().into_iter().collect()
+    }
+
+    pub async fn judge(&mut self, record: &Record, decoder: &mut Decoder) -> Outcome<Verdict> {
+        let uses = |root| self.shape.slots.iter().any(|slot| slot.root == root);
+        let (mut key, mut value, mut headers) = (None, None, None);
+        if let Some(piece) = decoder.formats.key(record).filter(|_| uses(Root::Key)) {
+            key = Some(decoder.decode(piece).await.or_fail()?);
+        }
+        if let Some(piece) = decoder.formats.value(record).filter(|_| uses(Root::Value)) {
+            value = Some(decoder.decode(piece).await.or_fail()?);
+        }
+        if uses(Root::Headers) {
+            headers = Some(headers_as_json(record, decoder).await?);
+        }
+        let (found, seen): (Vec<_>, Seen) = {
+            let one = |slot: &Slot| match slot.root {
+                Root::Key => find(key.as_ref(), slot),
+                Root::Value => find(value.as_ref(), slot),
+                Root::Headers => find(headers.as_ref(), slot),
+                Root::Partition => Ok((Found::Number(record.partition().into()), None)),
+                Root::Offset => Ok((Found::Number(record.offset().into()), None)),
+                Root::Timestamp => Ok((Found::Number(record.timestamp().into()), None)),
+            };
+            match self.shape.slots.iter().map(one).collect() {
+                Ok(all) => all,
+                Err(reason) => return Ok(Err(reason)),
+            }
+        };
+        Ok(self.test(found, seen))
+    }
+
+    fn test(&mut self, found: Vec<Found<'_>>, seen: Seen) -> Verdict {
+        self.was_present.iter_mut().zip(&seen).for_each(|(was, ty)| *was |= ty.is_some());
+        let known = self.plans.iter().position(|(types, _)| *types == seen);
+        if known.is_none() {
+            self.plans.truncate(PLANS_MAX - 1);
+            let plan = self.shape.plan(&seen).map_err(|error| error.message);
+            self.plans.push_front((seen, plan));
+        }
+        let (_, plan) = self.plans.get(known.unwrap_or(0)).ok_or("The condition has no plan")?;
+        let Plan { types, bound } = plan.as_ref()?;
+        let row = found.into_iter().zip(types).zip(&self.shape.slots).map(|((found, ty), slot)| {
+            let value = match found {
+                Found::Nothing => Ok(Value::Null),
+                Found::Number(number) => Ok(number),
+                Found::Text(text) => json::read_text(&text, ty),
+                Found::Json(text) => json::read(text, ty),
+            };
+            value.map_err(|_| {
+                format!(
+                    "{} is no {}",
+                    slot.name,
+                    if ty.is_number() { "number" } else { ty.base_name() }
+                )
+            })
+        });
+        bound.test(&row.collect::<Result<Vec<_>, _>>()?).map_err(|error| error.to_string())
+    }
+}
+
+fn find<'a>(
+    part: Option<&'a Decoded<'_>>,
+    slot: &Slot,
+) -> Result<(Found<'a>, Option<SqlType>), String> {
+    let Some(Decoded { content, framed, fault }) = part else { return Ok((Found::Nothing, None)) };
+    if let Some(fault) = fault {
+        return Err(fault.reason().to_owned());
+    }
+    let text = match content {
+        Content::Json(whole) => {
+            let Some(text) = json::find(whole, &slot.path).map_err(|it| it.to_string())? else {
+                return Ok((Found::Nothing, None));
+            };
+            let schema = framed.as_ref().filter(|_| text.starts_with('"')).map(|it| it.schema());
+            let declared = schema.and_then(|schema| json::declared(schema, &slot.path, text));
+            return Ok((Found::Json(text), declared.or_else(|| json::type_of(text, 0))));
+        }
+        _ if !slot.path.is_empty() => {
+            return Err(format!("The record has no JSON in which to find {}", slot.name));
+        }
+        Content::Text(text) => (*text).into(),
+        Content::Bytes(bytes) => to_hex(bytes).into(),
+    };
+    Ok((Found::Text(text), Some(SqlType::String)))
+}
+
+/// The headers as an object of texts. The last header of a name counts.
+async fn headers_as_json(record: &Record, decoder: &mut Decoder) -> Outcome<Decoded<'static>> {
+    let mut texts = BTreeMap::new();
+    for (name, piece) in decoder.formats.headers(record) {
+        let text = match piece {
+            None => serde_json::Value::Null,
+            Some(piece) => match decoder.decode(piece).await.or_fail()?.content {
+                Content::Json(text) => text.into(),
+                Content::Text(text) => text.into(),
+                Content::Bytes(bytes) => to_hex(bytes).into(),
+            },
+        };
+        texts.insert(String::from_utf8_lossy(name), text);
+    }
+    let json = serde_json::Value::from_iter(texts).to_string();
+    Ok(Decoded { content: Content::Json(json.into()), framed: None, fault: None })
+}

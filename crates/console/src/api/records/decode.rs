@@ -1,0 +1,237 @@
+//! Turns keys, values and headers into JSON, text or hex. Bytes that do not fit their format stay bytes, with a reason.
+
+use crate::failure::Failure;
+use crate::session::Session;
+use bytes::Bytes;
+use headwater_consumer::Record;
+use headwater_formats::framing::{KEY_HEADER, VALUE_HEADER};
+use headwater_registry_client::{Framed, Part, RecordReader, RegistryError};
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::Instant;
+use ts_rs::TS;
+
+/// The magic byte and the schema's id.
+const PREFIX_BYTES: usize = 5;
+/// The unknown schemas that a decoder remembers.
+const UNKNOWN_MAX: usize = 1_024;
+/// A decoder does not ask a failed registry again for so long. Otherwise each record would wait for the retries.
+const AWAY_FOR: Duration = Duration::from_secs(15);
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, TS)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum RecordFormat {
+    Detect,
+    /// Avro, Protobuf or JSON Schema, as the registry says.
+    Schema,
+    Json,
+    Text,
+    Hex,
+}
+
+#[derive(Clone, Copy, Deserialize, TS)]
+pub(super) struct RecordFormats {
+    key: RecordFormat,
+    value: RecordFormat,
+    headers: RecordFormat,
+}
+
+/// A key, a value, or the value of a header.
+#[derive(Clone, Copy)]
+pub(super) struct Piece<'a> {
+    pub bytes: &'a [u8],
+    pub format: RecordFormat,
+    /// The header that names the schema, if the bytes do not.
+    schema_header: Option<&'a [u8]>,
+    is_value: bool,
+}
+
+impl RecordFormats {
+    pub fn key(self, record: &Record) -> Option<Piece<'_>> {
+        let schema_header = record.header(KEY_HEADER);
+        Some(Piece { bytes: record.key()?, format: self.key, schema_header, is_value: false })
+    }
+
+    pub fn value(self, record: &Record) -> Option<Piece<'_>> {
+        let schema_header = record.header(VALUE_HEADER);
+        Some(Piece { bytes: record.value()?, format: self.value, schema_header, is_value: true })
+    }
+
+    pub fn headers(self, record: &Record) -> impl Iterator<Item = (&[u8], Option<Piece<'_>>)> {
+        record.headers().map(move |header| {
+            let is_id = [KEY_HEADER, VALUE_HEADER].map(str::as_bytes).contains(&header.key);
+            let format = if is_id { RecordFormat::Hex } else { self.headers };
+            let piece = |bytes| Piece { bytes, format, schema_header: None, is_value: false };
+            (header.key, header.value.map(piece))
+        })
+    }
+}
+
+impl Piece<'_> {
+    /// Whether only a schema can tell the text of these bytes.
+    pub fn needs_schema(&self) -> bool {
+        match (self.format, self.bytes.first_chunk::<PREFIX_BYTES>()) {
+            (RecordFormat::Schema, _) => true,
+            (RecordFormat::Detect, _) if self.schema_header.is_some() => true,
+            // A small 64-bit number begins like a record with the id 0, which no registry gives out.
+            (RecordFormat::Detect, Some([0, id @ ..])) => i32::from_be_bytes(*id) > 0,
+            _ => false,
+        }
+    }
+}
+
+pub(super) enum Content<'a> {
+    Json(Cow<'a, str>),
+    Text(&'a str),
+    Bytes(&'a [u8]),
+}
+
+pub(super) struct Decoded<'a> {
+    pub content: Content<'a>,
+    pub framed: Option<Framed>,
+    /// The reason why the content is bytes against the format.
+    pub fault: Option<Fault>,
+}
+
+#[derive(Clone)]
+pub(super) enum Fault {
+    Record(String),
+    /// The registry has failed, so the record may be sound.
+    Registry(String),
+}
+
+impl Fault {
+    pub fn reason(&self) -> &str {
+        let (Fault::Record(reason) | Fault::Registry(reason)) = self;
+        reason
+    }
+}
+
+impl Decoded<'_> {
+    /// Fails if the registry has failed. A filter or a download must not go on without it.
+    pub fn or_fail(self) -> Result<Self, Failure> {
+        match &self.fault {
+            Some(Fault::Registry(reason)) => Err(Failure::unavailable(reason)
+                .remedy("Check the schema registry, or choose the format Text or Hex.")),
+            _ => Ok(self),
+        }
+    }
+}
+
+pub(super) struct Decoder {
+    pub formats: RecordFormats,
+    reader: Option<RecordReader>,
+    /// The reasons for ids that the registry does not know, by the bytes that name them.
+    unknown: BTreeMap<Vec<u8>, String>,
+    away: Option<(Instant, String)>,
+}
+
+impl Decoder {
+    pub fn new(session: &Session, formats: RecordFormats) -> Decoder {
+        let reader = session.registry.as_ref().map(|it| RecordReader::new(it, Part::Value));
+        Decoder { formats, reader, unknown: BTreeMap::new(), away: None }
+    }
+
+    pub async fn decode<'a>(&mut self, piece: Piece<'a>) -> Decoded<'a> {
+        let plain = |content| Decoded { content, framed: None, fault: None };
+        let as_bytes = |fault| Decoded { fault: Some(fault), ..plain(Content::Bytes(piece.bytes)) };
+        if !piece.needs_schema() {
+            return without_schema(piece).map_or_else(|it| as_bytes(Fault::Record(it)), plain);
+        }
+        let is_guess = piece.format == RecordFormat::Detect && piece.schema_header.is_none();
+        match self.open(piece).await {
+            Ok(framed) => match framed.json() {
+                Ok(json) => Decoded { framed: Some(framed), ..plain(Content::Json(json.into())) },
+                Err(error) => {
+                    let reason = format!("The bytes do not follow schema {}: {error}", framed.id());
+                    as_bytes(Fault::Record(reason))
+                }
+            },
+            // Binary keys and headers often only look as if they named a schema.
+            Err(Fault::Record(_)) if is_guess && !piece.is_value => {
+                plain(Content::Bytes(piece.bytes))
+            }
+            Err(fault) => as_bytes(fault),
+        }
+    }
+
+    async fn open(&mut self, piece: Piece<'_>) -> Result<Framed, Fault> {
+        let bad = |reason: &str| Fault::Record(reason.to_owned());
+        let reader = self.reader.as_ref().ok_or_else(|| {
+            bad("The bytes need a schema, but the console has no setting schema.registry.url")
+        })?;
+        let name = piece.schema_header.unwrap_or(piece.bytes);
+        // A name with a GUID is longer, and is not remembered.
+        let name = name.get(..PREFIX_BYTES).filter(|it| it.starts_with(&[0]));
+        if let Some(reason) = name.and_then(|name| self.unknown.get(name)) {
+            return Err(bad(reason));
+        }
+        if let Some((_, reason)) = self.away.as_ref().filter(|it| it.0.elapsed() < AWAY_FOR) {
+            return Err(Fault::Registry(reason.clone()));
+        }
+        let error =
+            match reader.open(Bytes::copy_from_slice(piece.bytes), piece.schema_header).await {
+                Ok(framed) => {
+                    return framed.ok_or_else(|| bad("The bytes do not begin with a schema's id"));
+                }
+                Err(error) => error,
+            };
+        let reason = format!("The schema is not available: {error}");
+        if !matches!(error, RegistryError::Record(_) | RegistryError::Schema(_)) {
+            self.away = Some((Instant::now(), reason.clone()));
+            return Err(Fault::Registry(reason));
+        }
+        // The fault may also lie behind the id, in Protobuf's indexes. Other records with that id are sound then.
+        if let Some(name) = name.filter(|_| self.unknown.len() < UNKNOWN_MAX)
+            && reader.open([name, &[0]].concat().into(), None).await.err() == Some(error)
+        {
+            self.unknown.insert(name.to_vec(), reason.clone());
+        }
+        Err(Fault::Record(reason))
+    }
+}
+
+fn without_schema(Piece { bytes, format, .. }: Piece<'_>) -> Result<Content<'_>, String> {
+    let text = || str::from_utf8(bytes).map_err(|error| format!("The bytes are no text: {error}"));
+    let json = |text| match serde_json::from_str::<IgnoredAny>(text) {
+        Ok(_) => Ok(Content::Json(Cow::Borrowed(text))),
+        Err(error) => Err(format!("The text is no JSON: {error}")),
+    };
+    match format {
+        RecordFormat::Json => json(text()?),
+        RecordFormat::Text => text().map(Content::Text),
+        RecordFormat::Hex | RecordFormat::Schema => Ok(Content::Bytes(bytes)),
+        RecordFormat::Detect => Ok(match readable(bytes) {
+            Some(text) if text.trim_start().starts_with(['{', '[']) => {
+                json(text).unwrap_or(Content::Text(text))
+            }
+            Some(text) => Content::Text(text),
+            None => Content::Bytes(bytes),
+        }),
+    }
+}
+
+/// The bytes as text, if they are UTF-8 without control characters other than those of lines and columns.
+pub(super) fn readable(bytes: &[u8]) -> Option<&str> {
+    let is_control = |byte: u8| (byte < b' ') & !matches!(byte, b'\t' | b'\n' | b'\r');
+    // The fold has no branch, so the compiler tests many bytes at once.
+    let has_control = bytes.iter().fold(false, |found, byte| found | is_control(*byte));
+    str::from_utf8(bytes).ok().filter(|_| !has_control)
+}
+
+pub(super) fn to_hex(bytes: &[u8]) -> String {
+    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
+}
+
+/// Reads pairs of hex digits. White space does not count.
+pub(super) fn from_hex(text: &str) -> Option<Vec<u8>> {
+    let digits =
+        text.chars().filter(|it| !it.is_whitespace()).map(|it| Some(it.to_digit(16)? as u8));
+    let digits: Vec<u8> = digits.collect::<Option<_>>()?;
+    let (pairs, rest) = digits.as_chunks();
+    rest.is_empty().then(|| pairs.iter().map(|[high, low]| high << 4 | low).collect())
+}

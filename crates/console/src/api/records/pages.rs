@@ -1,0 +1,225 @@
+//! The calls that show records: a page, the live view, and one record.
+
+use super::decode::Decoder;
+use super::filter::{Filter, RecordTally};
+use super::pager::{Pager, Stretch};
+use super::query::{Ranges, RecordQuery, RecordStart, cursor, size};
+use super::row::{IN_DETAIL, IN_LIST, RecordRow};
+use super::scan::{Pace, Scan};
+use super::worker::{self, Length, Out};
+use crate::calls::Items;
+use crate::failure::{Failure, Outcome};
+use crate::session::Session;
+use futures_util::StreamExt;
+use headwater_consumer::Record;
+use serde::Serialize;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+use ts_rs::TS;
+
+const PAGE_ROWS: usize = 50;
+/// The offsets of a filter's first round.
+const FILTER_FIRST_OFFSETS: usize = 4_000;
+const PROGRESS_EVERY: Duration = Duration::from_millis(200);
+/// The rows of one step of the live view, and the pause between two steps.
+const LIVE_ROWS: usize = 100;
+const LIVE_PAUSE: Duration = Duration::from_millis(400);
+/// After so long a step starts no further round, so that a slow filter does not fall ever further behind.
+const LIVE_STEP_MAX: Duration = Duration::from_secs(2);
+
+/// The state of a page. Each replaces the one before.
+#[derive(Serialize, TS)]
+pub(super) struct RecordPage {
+    rows: Vec<RecordRow>,
+    tally: RecordTally,
+    /// The share of the offsets that was read, from 0 to 1.
+    share: f64,
+    /// The cursor of the records behind these rows.
+    next: Option<String>,
+    /// Whether an open transaction hides the newest records.
+    is_held_back: bool,
+}
+
+/// A step of the live view.
+#[derive(Serialize, TS)]
+pub(super) struct RecordNews {
+    /// The new records, from the newest on.
+    rows: Vec<RecordRow>,
+    /// The offsets that the step has skipped.
+    #[ts(type = "number")]
+    skipped: i64,
+    tally: RecordTally,
+}
+
+pub(super) async fn page(session: Arc<Session>, query: RecordQuery) -> Outcome<Items<RecordPage>> {
+    let length = if query.filter.is_some() { Length::Long } else { Length::Short };
+    worker::start(session, length, async move |session: &Session, out: Out<RecordPage>| {
+        let mut reader = Reader::new(session, &query)?;
+        let ranges = query.ranges(session).await?;
+        let is_held_back = query.is_held_back(session, &ranges).await?;
+        let total = size(&ranges).max(1) as f64;
+        let mut pager = reader.pager(ranges, query.start == RecordStart::Newest, PAGE_ROWS);
+        let state = |pager: &Pager<RecordRow>, tally, in_round: i64| RecordPage {
+            rows: pager.rows().cloned().collect(),
+            tally,
+            share: 1.0 - (size(&pager.left()) - in_round) as f64 / total,
+            next: cursor(&pager.left()),
+            is_held_back,
+        };
+        let mut told = Instant::now();
+        let mut tell = async |pager: &Pager<RecordRow>, filter: &Filter, in_round| {
+            if told.elapsed() >= PROGRESS_EVERY {
+                out.send(state(pager, filter.tally(), in_round)).await;
+                told = Instant::now();
+            }
+        };
+        while reader.round(&mut pager, &mut tell).await? {}
+        out.send(state(&pager, reader.filter.tally(), 0)).await;
+        Ok(())
+    })
+    .await
+}
+
+/// Each step is the newest page of the records that came since the step before. So a busy topic costs no more than a
+/// calm one.
+pub(super) async fn live(session: Arc<Session>, query: RecordQuery) -> Outcome<Items<RecordNews>> {
+    worker::start(session, Length::Long, async move |session: &Session, out: Out<RecordNews>| {
+        let mut reader = Reader::new(session, &query)?;
+        let mut before = query.ranges(session).await?;
+        let (mut rows, mut skipped) = (Vec::new(), 0);
+        loop {
+            out.send(RecordNews { rows, skipped, tally: reader.filter.tally() }).await;
+            tokio::time::sleep(LIVE_PAUSE).await;
+            let now = query.ranges(session).await?;
+            let new = now.iter().map(|(at, log)| {
+                (*at, before.get(at).map_or(log.start, |it| it.end.max(log.start))..log.end)
+            });
+            let (mut pager, began) = (reader.pager(new.collect(), true, LIVE_ROWS), Instant::now());
+            while reader
+                .round(&mut pager, &mut async |_: &Pager<RecordRow>, _: &Filter, _| {})
+                .await?
+                && (query.filter.is_none() || began.elapsed() < LIVE_STEP_MAX)
+            {}
+            (rows, skipped, before) = (pager.rows().cloned().collect(), size(&pager.left()), now);
+        }
+    })
+    .await
+}
+
+/// The first record of a query's cursor, with more of its text.
+pub(super) async fn one(session: Arc<Session>, query: RecordQuery) -> Outcome<RecordRow> {
+    let work = async move |session: &Session, out: Out<RecordRow>| {
+        let record = first(session, &query).await?;
+        let mut row =
+            RecordRow::new(&record, &mut Decoder::new(session, query.formats), IN_DETAIL).await;
+        for schema in
+            [&mut row.key, &mut row.value].into_iter().flatten().filter_map(|it| it.schema.as_mut())
+        {
+            if let Some((registry, id)) = session.registry.as_ref().zip(schema.id) {
+                schema.kind = registry.by_id(id).await.ok().map(|it| it.schema_type.to_string());
+            }
+        }
+        out.send(row).await;
+        Ok(())
+    };
+    worker::start(session, Length::Short, work)
+        .await?
+        .next()
+        .await
+        .unwrap_or_else(|| Err(no_record()))
+}
+
+pub(super) async fn first(session: &Session, query: &RecordQuery) -> Outcome<Record> {
+    let mut scan = Scan::new(session, query, Pace::Glance);
+    scan.begin(query.ranges(session).await?);
+    while let Some(records) = scan.next().await? {
+        if let Some(record) = records.into_iter().next() {
+            return Ok(record);
+        }
+    }
+    Err(no_record())
+}
+
+fn no_record() -> Failure {
+    Failure::missing("There is no record at this offset")
+        .remedy("Retention or compaction may have removed it, or its transaction is not committed.")
+}
+
+/// Reads the stretches that a pager asks for.
+struct Reader {
+    scan: Scan,
+    decoder: Decoder,
+    filter: Filter,
+    has_filter: bool,
+}
+
+impl Reader {
+    fn new(session: &Session, query: &RecordQuery) -> Outcome<Reader> {
+        let (filter, has_filter) = (Filter::new(query.filter.as_ref())?, query.filter.is_some());
+        let scan = Scan::new(session, query, if has_filter { Pace::Bulk } else { Pace::Glance });
+        Ok(Reader { scan, decoder: Decoder::new(session, query.formats), filter, has_filter })
+    }
+
+    fn pager(&self, ranges: Ranges, is_backward: bool, rows: usize) -> Pager<RecordRow> {
+        Pager::new(
+            ranges,
+            is_backward,
+            rows,
+            if self.has_filter { FILTER_FIRST_OFFSETS } else { 2 * rows },
+        )
+    }
+
+    /// Reads one round, unless the page is complete. `tell` hears how many offsets of the round are read.
+    async fn round(
+        &mut self,
+        pager: &mut Pager<RecordRow>,
+        tell: &mut impl AsyncFnMut(&Pager<RecordRow>, &Filter, i64),
+    ) -> Outcome<bool> {
+        let mut stretches = pager.round();
+        if stretches.is_empty() {
+            return Ok(false);
+        }
+        self.scan.begin(stretches.iter().map(|(at, it)| (*at, it.range.clone())).collect());
+        let offsets = self.scan.offsets_left();
+        while let Some(records) = self.scan.next().await? {
+            if let Some(stretch) = records.first().and_then(|it| stretches.get_mut(&it.partition()))
+            {
+                self.note(&records, stretch, pager).await?;
+            }
+            tell(pager, &self.filter, offsets - self.scan.offsets_left()).await;
+        }
+        stretches.into_iter().for_each(|(partition, stretch)| pager.take(partition, stretch));
+        Ok(true)
+    }
+
+    /// Adds records to their stretch. It keeps the matches that the page meets first.
+    async fn note(
+        &mut self,
+        records: &[Record],
+        stretch: &mut Stretch<RecordRow>,
+        pager: &Pager<RecordRow>,
+    ) -> Outcome<()> {
+        let Some((first, last)) = records.first().zip(records.last()) else { return Ok(()) };
+        let (bytes_before, rows_max) = (self.filter.bytes(), pager.rows_max());
+        let matches = self.filter.keep(records, &mut self.decoder).await?;
+        stretch.bytes += self.filter.bytes() - bytes_before;
+        stretch.times =
+            Some((stretch.times.map_or(first.timestamp(), |it| it.0), last.timestamp()));
+        let (skip, take) = match pager.is_backward() {
+            true => (matches.len().saturating_sub(rows_max), rows_max),
+            false => (0, rows_max - stretch.matches.len()),
+        };
+        for record in matches.into_iter().skip(skip).take(take) {
+            if stretch.matches.len() == rows_max {
+                stretch.matches.pop_front();
+            }
+            let row = RecordRow::new(record, &mut self.decoder, IN_LIST).await;
+            stretch.matches.push_back((record.offset(), record.timestamp(), row));
+        }
+        if !pager.is_backward() && stretch.matches.len() == rows_max {
+            self.scan.finish(first.partition());
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,155 @@
+//! Produces one record. It registers no schema and creates no topic.
+
+use super::decode::from_hex;
+use super::query::partitions;
+use crate::calls::{Long, Named};
+use crate::failure::{Failure, Outcome};
+use crate::session::Session;
+use headwater_client::ErrorCode;
+use headwater_client::acl::Operation;
+use headwater_producer::{Header, ProduceError, Producer, ProducerConfig, Record};
+use headwater_registry_client::{Deleted, RecordWriter, RegistryClient, RegistryError, Version};
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use std::time::Duration;
+use ts_rs::TS;
+
+/// The topic's own limit usually refuses a record first.
+const RECORD_BYTES_MAX: usize = 16 << 20;
+const DELIVERY_TIME_MAX: Duration = Duration::from_secs(40);
+const REQUEST_TIME_MAX: Duration = Duration::from_secs(15);
+
+#[derive(Deserialize, TS)]
+pub(super) struct NewRecord {
+    topic: String,
+    /// Without it the key chooses.
+    partition: Option<i32>,
+    key: Option<NewPayload>,
+    /// `None` is a tombstone.
+    value: Option<NewPayload>,
+    headers: Vec<(String, Option<NewPayload>)>,
+}
+
+#[derive(Deserialize, TS)]
+#[serde(tag = "format", rename_all = "lowercase")]
+enum NewPayload {
+    Text {
+        text: String,
+    },
+    Json {
+        text: String,
+    },
+    Hex {
+        text: String,
+    },
+    /// JSON that a schema encodes. `message` chooses a Protobuf message other than the first.
+    Schema {
+        text: String,
+        id: i32,
+        message: Option<String>,
+    },
+}
+
+#[derive(Serialize, TS)]
+pub(super) struct ProducedRecord {
+    partition: i32,
+    offset: Option<Long>,
+}
+
+pub(super) async fn produce(session: Arc<Session>, input: NewRecord) -> Outcome<ProducedRecord> {
+    partitions(&session, &input.topic, input.partition).await?;
+    let key = encode(&session, "The key", input.key).await?;
+    let value = encode(&session, "The value", input.value).await?;
+    let mut headers = Vec::new();
+    for (name, payload) in input.headers {
+        let value = encode(&session, &format!("The header {name}"), payload).await?;
+        headers.push((name, value));
+    }
+    let headers = headers
+        .iter()
+        .map(|(name, value)| Header { key: name.as_bytes(), value: value.as_deref() });
+    let headers: Vec<_> = headers.collect();
+    let mut config = ProducerConfig::new(
+        session.config.client.get("bootstrap.servers").map_or("", String::as_str),
+    );
+    config.linger = Duration::ZERO;
+    config.request_bytes_max = RECORD_BYTES_MAX;
+    config.delivery_timeout = DELIVERY_TIME_MAX;
+    (config.request_timeout, config.block_max) = (REQUEST_TIME_MAX, REQUEST_TIME_MAX);
+    let producer = Producer::on(session.admin.client().with_own_connections(), config)
+        .map_err(Failure::unavailable)?;
+    let record = Record {
+        partition: input.partition,
+        key: key.as_deref(),
+        value: value.as_deref(),
+        ..Record::to(&input.topic).headers(&headers)
+    };
+    let place = producer.send(record).await.map_err(refusal)?.await.map_err(refusal)?;
+    Ok(ProducedRecord { partition: place.partition, offset: place.offset.map(|it| Long(it.0)) })
+}
+
+async fn encode(
+    session: &Session,
+    part: &str,
+    payload: Option<NewPayload>,
+) -> Outcome<Option<Vec<u8>>> {
+    let Some(payload) = payload else { return Ok(None) };
+    let bytes = match payload {
+        NewPayload::Text { text } => Ok(text.into_bytes()),
+        NewPayload::Json { text } => match serde_json::from_str::<IgnoredAny>(&text) {
+            Ok(_) => Ok(text.into_bytes()),
+            Err(error) => Err(format!("is no JSON: {error}")),
+        },
+        NewPayload::Hex { text } => {
+            from_hex(&text).ok_or_else(|| "must be pairs of hex digits".to_owned())
+        }
+        NewPayload::Schema { text, id, message } => {
+            let writer = RecordWriter::with_id(registry(session)?, id, message.as_deref()).await;
+            let bytes = writer.map_err(registry_failure)?.encode_json(text.as_bytes());
+            bytes.map_err(|error| format!("does not fit its schema: {error}"))
+        }
+    };
+    bytes.map(Some).map_err(|fault| Failure::bad(format!("{part} {fault}")))
+}
+
+/// The subjects to choose from for a topic. A user who may not look at the registry gets only the topic's own.
+pub(super) async fn subjects(session: Arc<Session>, topic: Named) -> Outcome<Vec<String>> {
+    partitions(&session, &topic.name, None).await?;
+    let mut subjects =
+        registry(&session)?.subjects("", Deleted::Hidden).await.map_err(registry_failure)?;
+    if !session.may_on_cluster(Operation::Describe).await? {
+        subjects.retain(|it| matches!(it.strip_prefix(&topic.name), Some("-key" | "-value")));
+    }
+    Ok(subjects)
+}
+
+/// The id of a subject's latest schema.
+pub(super) async fn schema_id(session: Arc<Session>, subject: Named) -> Outcome<i32> {
+    crate::services::segment(&subject.name)?;
+    let latest = registry(&session)?.version(&subject.name, Version::Latest, Deleted::Hidden).await;
+    Ok(latest.map_err(registry_failure)?.id)
+}
+
+fn registry(session: &Session) -> Outcome<&RegistryClient> {
+    session.registry.as_ref().ok_or_else(|| {
+        Failure::missing("The schema registry is not set up")
+            .remedy("Start the console with --set schema.registry.url=http://HOST:PORT.")
+    })
+}
+
+fn registry_failure(error: RegistryError) -> Failure {
+    if error.is_retriable() { Failure::unavailable(error) } else { Failure::bad(error) }
+}
+
+fn refusal(error: ProduceError) -> Failure {
+    let failure = match error.error_code() {
+        Some(ErrorCode::TopicAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed) => {
+            return Failure::forbidden(&error)
+                .remedy("Ask an administrator for the right Write on the topic.");
+        }
+        _ if error.is_unreachable() => Failure::unavailable(&error),
+        _ => Failure::bad(&error),
+    };
+    Failure { remedy: error.remedy().map(str::to_owned), ..failure }
+}

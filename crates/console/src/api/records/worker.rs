@@ -1,0 +1,70 @@
+//! Runs each reading on a thread of its own, so that a filter cannot starve the tasks of the runtime.
+
+use crate::calls::Items;
+use crate::failure::{Failure, Outcome};
+use crate::session::Session;
+use futures_util::stream::{self, StreamExt};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::runtime::Handle;
+use tokio::sync::{Semaphore, mpsc};
+
+/// The readings of one kind that a process runs at once.
+const READINGS_MAX: usize = 16;
+/// A further reading waits so long for a place.
+const WAIT_MAX: Duration = Duration::from_secs(3);
+
+/// Long readings have places of their own, so that they never keep a plain page out.
+#[derive(Clone, Copy)]
+pub(super) enum Length {
+    Short,
+    /// A filter, a download or a live view.
+    Long,
+}
+
+/// Takes the items of a reading. It waits while the page does not read on.
+pub(super) struct Out<T>(mpsc::Sender<T>);
+
+impl<T> Out<T> {
+    pub async fn send(&self, item: T) {
+        // If the page has left, `start` drops the work at its next wait.
+        drop(self.0.send(item).await);
+    }
+}
+
+/// Starts `work`. It ends when the caller drops the items, or when the login ends. Unless it has succeeded, the last
+/// item is a failure.
+pub(super) async fn start<T: Send + 'static>(
+    session: Arc<Session>,
+    length: Length,
+    work: impl AsyncFnOnce(&Session, Out<T>) -> Outcome<()> + Send + 'static,
+) -> Outcome<Items<T>> {
+    static SHORT: Semaphore = Semaphore::const_new(READINGS_MAX);
+    static LONG: Semaphore = Semaphore::const_new(READINGS_MAX);
+    let (places, kind) = match length {
+        Length::Short => (&SHORT, "readings"),
+        Length::Long => (&LONG, "filters, downloads and live views"),
+    };
+    let Ok(Ok(place)) = tokio::time::timeout(WAIT_MAX, places.acquire()).await else {
+        return Err(Failure::unavailable(format!(
+            "The console already runs {READINGS_MAX} {kind}"
+        ))
+        .remedy("Stop one of them, or try again later."));
+    };
+    let (sender, mut receiver) = mpsc::channel(1);
+    let runtime = Handle::current();
+    let thread = tokio::task::spawn_blocking(move || {
+        let _place = place;
+        runtime.block_on(async {
+            tokio::select! {
+                biased;
+                () = session.ended() => Err(Failure::unavailable("The login has ended")),
+                () = sender.closed() => Ok(()),
+                outcome = work(&session, Out(sender.clone())) => outcome,
+            }
+        })
+    });
+    let failure = stream::once(thread)
+        .filter_map(async |ended| ended.map_err(Failure::unavailable).flatten().err().map(Err));
+    Ok(stream::poll_fn(move |context| receiver.poll_recv(context)).map(Ok).chain(failure).boxed())
+}

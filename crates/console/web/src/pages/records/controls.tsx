@@ -1,0 +1,66 @@
+// The controls above the records. A choice counts at once, and a typed text counts with Enter or Search.
+import type { JSX } from "preact";
+import { useLayoutEffect, useState } from "preact/hooks";
+import { time } from "../../format";
+import { Check, Choice, Field } from "../../ui/fields";
+import { FORMATS, STARTS, type View } from "./query";
+
+const HOUR_MS = 3_600_000;
+
+export const partitionOptions = (partitions: number, none: string): [string, string][] => [
+  ["", none],
+  ...Array.from({ length: partitions }, (_, index): [string, string] => [String(index), String(index)]),
+];
+
+export function Controls({ view, partitions, apply }: { view: View; partitions: number; apply: (view: View) => void }): JSX.Element {
+  const shownAt = view.from === "time" ? time(view.at || "0") : view.at;
+  const [filter, setFilter] = useState(view.filter);
+  const [at, setAt] = useState(shownAt);
+  const [error, setError] = useState<string>();
+  const hasFormats = !!view.uncommitted || [view.key, view.value, view.headers].some((it) => it !== "detect");
+  const [isOpen, setOpen] = useState(hasFormats);
+  useLayoutEffect(() => setFilter(view.filter), [view.filter]);
+  useLayoutEffect(() => setAt(shownAt), [shownAt]);
+  const change = (changes: Partial<View>): void => {
+    const typed = view.from === "time" ? String(new Date(at.trim().replace(/^([\d-]+)$/, "$1 00:00").replace(" ", "T")).getTime()) : at.trim();
+    const next = { ...view, filter, at: typed, page: "", ...changes };
+    const isWrong = !/^\d{0,19}$/.test(next.at);
+    setError(!isWrong ? undefined : view.from === "time" ? "Write it as 2030-01-31 14:30." : "Write a whole number.");
+    if (!isWrong) apply(next);
+  };
+  const start = (from: string): void => change({ from, at: from === "time" ? String(Math.floor(Date.now() / 1000) * 1000 - HOUR_MS) : from === "offset" ? "0" : "" });
+  const submit = (event: Event): void => {
+    event.preventDefault();
+    change({});
+  };
+  const isSql = view.by === "sql";
+  return (
+    <form class="stack" role="search" aria-label="Records" onSubmit={submit}>
+      <div class="record-controls">
+        <Choice label="Show" value={view.from} set={start} options={STARTS} />
+        {view.from === "offset" && <Field label="Offset" value={at} set={setAt} error={error} />}
+        {view.from === "time" && <Field label="Local time" value={at} set={setAt} error={error} />}
+        <Choice label="Partition" value={view.partition} set={(partition) => change({ partition })} options={partitionOptions(partitions, "All")} />
+        <Choice label="Filter by" value={view.by} set={(by) => change({ by, filter: filter === view.filter ? filter : view.filter })} options={[["text", "Text"], ["sql", "SQL"]]} />
+        <div class="record-filter">
+          <Field label={isSql ? "Condition" : "Text to find"} value={filter} set={setFilter} placeholder={isSql ? "total > 100 AND address->city = 'Oslo'" : "In keys, values and headers. Case counts."} />
+        </div>
+        <button type="submit" class="primary">Search</button>
+        <button type="button" aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>Options</button>
+      </div>
+      {isSql && (
+        <small class="muted">
+          Use the value's fields, such as <code>{"items[1]->sku"}</code>, and <code>key</code>, <code>value</code>, <code>headers['name']</code>, <code>partition</code>, <code>offset</code> and <code>timestamp</code>.
+        </small>
+      )}
+      {isOpen && (
+        <div class="record-controls">
+          <Choice label="Keys as" value={view.key} set={(key) => change({ key, page: view.page })} options={FORMATS} />
+          <Choice label="Values as" value={view.value} set={(value) => change({ value, page: view.page })} options={FORMATS} />
+          <Choice label="Headers as" value={view.headers} set={(headers) => change({ headers, page: view.page })} options={FORMATS} />
+          <Check label="Committed records only" value={!view.uncommitted} set={(is) => change({ uncommitted: is ? "" : "true" })} />
+        </div>
+      )}
+    </form>
+  );
+}

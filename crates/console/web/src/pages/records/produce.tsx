@@ -1,0 +1,128 @@
+// The form that produces one record.
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { useAbout } from "../../about";
+import { call, useRead } from "../../api";
+import { command, quote } from "../../format";
+import type { NewPayload, RecordRow, RecordText } from "../../types";
+import { Form } from "../../ui/action";
+import { Choice, Field } from "../../ui/fields";
+import { partitionOptions } from "./controls";
+import { indented } from "./text";
+
+interface Payload {
+  format: NewPayload["format"] | "null";
+  text: string;
+  /** The chosen subject. Without one, the schema of the shown record counts, or else the topic's own subject. */
+  subject?: string;
+  shown?: { id: number; message: string | null };
+}
+
+interface Draft {
+  key: Payload;
+  value: Payload;
+  headers: [string, Payload][];
+  partition: string;
+}
+
+const NULL: Payload = { format: "null", text: "" };
+const EMPTY: Draft = { key: NULL, value: { format: "text", text: "" }, headers: [], partition: "" };
+const PLAIN = [["text", "Text"], ["json", "JSON"], ["hex", "Hex"]] as const;
+
+/** The draft that repeats a record. There is none if the page has only a part of the record. */
+export function draftOf(row: RecordRow): Draft | undefined {
+  const all = [row.key, row.value, ...row.headers.map(([, value]) => value)];
+  if (row.lacks_headers || all.some((it) => it?.is_cut || it?.schema?.id === null)) return undefined;
+  const payload = (of: RecordText | null): Payload => {
+    if (of?.schema?.id == null) return of ? { format: of.format as Payload["format"], text: of.text } : NULL;
+    return { format: "schema", text: indented(of.text), shown: { id: of.schema.id, message: of.schema.kind === "PROTOBUF" ? of.schema.name : null } };
+  };
+  // The new record names its schemas in its key and value.
+  const isStale = (name: string): boolean => (name === "__key_schema_id" && !!row.key?.schema) || (name === "__value_schema_id" && !!row.value?.schema);
+  const headers = row.headers.filter(([name]) => !isStale(name)).map(([name, value]): [string, Payload] => [name, payload(value)]);
+  return { key: payload(row.key), value: payload(row.value), headers, partition: String(row.partition) };
+}
+
+function fault({ format, text }: Payload): string | undefined {
+  if (format === "hex" && !/^([0-9a-f]{2})*$/i.test(text.replace(/\s/g, ""))) return "Write pairs of hex digits.";
+  try {
+    if (format === "json" || format === "schema") JSON.parse(text);
+  } catch (error) {
+    return text ? `This is no JSON: ${(error as Error).message}` : "Write JSON.";
+  }
+}
+
+function toSend({ format, text, shown }: Payload, schema = shown): NewPayload | null {
+  return format === "null" ? null : format === "schema" ? { format, text, id: schema?.id ?? 0, message: schema?.message ?? null } : { format, text };
+}
+
+/** A payload as `headwater produce --json-lines` takes it. */
+function inLine(payload: NewPayload | null): string {
+  if (payload?.format === "schema") return payload.text.replace(/\s*[\r\n]\s*/g, " ");
+  return JSON.stringify(payload?.format === "hex" ? { hex: payload.text.replace(/\s/g, "") } : (payload?.text ?? null));
+}
+
+/** The state of a key or a value, its fields, and the payload to send. */
+function usePart(topic: string, title: "Key" | "Value", first: Payload): { fields: JSX.Element; isReady: boolean; payload: NewPayload | null } {
+  const [part, setPart] = useState(first);
+  const isSchema = part.format === "schema";
+  const subjects = useRead("records/subjects", isSchema ? { name: topic } : null);
+  const own = subjects.data?.find((it) => it === `${topic}-${title.toLowerCase()}`);
+  const subject = part.subject ?? (part.shown ? "" : (own ?? ""));
+  const latest = useRead("records/schema-id", isSchema && subject ? { name: subject } : null);
+  const schema = subject ? (latest.data === undefined ? undefined : { id: latest.data, message: null }) : part.shown;
+  const formats: (readonly [Payload["format"], string])[] = [
+    ...PLAIN,
+    ...(useAbout().registry ? [["schema", "By a schema"] as const] : []),
+    ["null", title === "Key" ? "No key" : "Tombstone"],
+  ];
+  const unchosen: [string, string] = ["", part.shown ? `Schema ${part.shown.id}, as in the record` : "Choose a subject"];
+  const fields = (
+    <>
+      <div class="fields">
+        <Choice label={`${title} format`} value={part.format} set={(format) => setPart({ ...part, format })} options={formats} hint={title === "Value" && part.format === "null" && "A tombstone deletes its key from a compacted topic."} />
+        {isSchema && <Choice label={`${title} subject`} value={subject} set={(subject) => setPart({ ...part, subject })} options={[unchosen, ...(subjects.data ?? [])]} error={(subjects.error ?? latest.error)?.message} hint={subject && "Its latest version encodes the JSON."} />}
+      </div>
+      {part.format !== "null" && <Field label={title} lines={title === "Key" ? 1 : 6} value={part.text} set={(text) => setPart({ ...part, text })} error={part.text ? fault(part) : null} hint={fault(part)} />}
+    </>
+  );
+  return { fields, isReady: !fault(part) && (!isSchema || !!schema), payload: toSend(part, schema) };
+}
+
+export function ProduceForm({ topic, partitions, draft = EMPTY }: { topic: string; partitions: number; draft?: Draft }): JSX.Element {
+  const [key, value] = [usePart(topic, "Key", draft.key), usePart(topic, "Value", draft.value)];
+  const [headers, setHeaders] = useState(draft.headers);
+  const [partition, setPartition] = useState(draft.partition);
+  const sent = headers.map(([name, value]): [string, NewPayload | null] => [name, toSend(value)]);
+  const inHeaders = sent.length ? `,"headers":[${sent.map(([name, value]) => `[${JSON.stringify(name)},${inLine(value)}]`).join(",")}]` : "";
+  const line = `{"key":${inLine(key.payload)},"value":${inLine(value.payload)}${inHeaders}}`;
+  const flags = (payload: NewPayload | null, id: string, message: string): (string | number)[] =>
+    payload?.format === "schema" ? [id, payload.id, ...(payload.message ? [message, payload.message] : [])] : [];
+  const words = [...(partition ? ["--partition", partition] : []), ...flags(key.payload, "--key-schema-id", "--key-message"), ...flags(value.payload, "--value-schema-id", "--message")];
+  const run = async (): Promise<string> => {
+    const place = await call("records/produce", { topic, partition: partition ? Number(partition) : null, key: key.payload, value: value.payload, headers: sent });
+    return `The record is in partition ${place.partition}${place.offset === null ? "" : ` at offset ${place.offset}`}.`;
+  };
+  const isReady = key.isReady && value.isReady && !headers.some(([, value]) => fault(value));
+  return (
+    <Form submit="Produce" run={run} disabled={!isReady} command={`printf '%s\\n' ${quote(line)} | ${command("produce", "--json-lines", ...words, topic.startsWith("-") && "--", topic)}`}>
+      {key.fields}
+      {value.fields}
+      {headers.map(([name, value], index) => {
+        const set = (name: string, value: Payload): void => setHeaders(headers.with(index, [name, value]));
+        return (
+          <div key={index} class="record-header" role="group" aria-label={`Header ${index + 1}`}>
+            <Field label="Header name" value={name} set={(name) => set(name, value)} />
+            <Field label="Header value" value={value.text} set={(text) => set(name, { ...value, text, format: value.format === "null" ? "text" : value.format })} error={fault(value)} />
+            <Choice label="Format" value={value.format} set={(format) => set(name, format === "null" ? NULL : { ...value, format })} options={[...PLAIN, ["null", "Null"]]} />
+            <button type="button" onClick={() => setHeaders(headers.toSpliced(index, 1))}>Remove</button>
+          </div>
+        );
+      })}
+      <div class="record-controls">
+        <Choice label="Partition" value={partition} set={setPartition} options={partitionOptions(partitions, "By the key")} />
+        <button type="button" onClick={() => setHeaders([...headers, ["", { format: "text", text: "" }]])}>Add a header</button>
+      </div>
+    </Form>
+  );
+}

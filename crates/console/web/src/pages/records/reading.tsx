@@ -1,0 +1,126 @@
+// A page of records, and the live view. Each belongs to one query, and leaving it ends the work in the server.
+import type { ComponentChildren, JSX } from "preact";
+import { useEffect, useRef, useState } from "preact/hooks";
+import { type Failed, failed, stream } from "../../api";
+import { count, counted } from "../../format";
+import type { RecordPage, RecordQuery, RecordRow, RecordTally, Streams } from "../../types";
+import { Badge } from "../../ui/layout";
+import { Empty, Problem } from "../../ui/states";
+import { Doubts, Rows, readText } from "./list";
+import { download } from "./query";
+
+const LIVE_ROWS_MAX = 100;
+
+interface Props {
+  query: RecordQuery;
+  addressOf: (record: string) => string;
+  retry: () => void;
+}
+
+type Run = { phase: "running" | "done" | "cancelled"; error?: Failed; cancel: () => void };
+
+function useStream<N extends "records" | "records/live">(name: N, query: RecordQuery, take: (item: Streams[N]["output"]) => void): Run {
+  const [running] = useState(() => new AbortController());
+  const [state, setState] = useState<Omit<Run, "cancel">>({ phase: "running" });
+  useEffect(() => {
+    const read = async (): Promise<void> => {
+      for await (const item of stream<N>(name, query, running.signal)) take(item);
+    };
+    read().then(
+      () => setState({ phase: running.signal.aborted ? "cancelled" : "done" }),
+      (error) => setState({ phase: "done", error: failed(error) }),
+    );
+    return () => running.abort();
+  }, []);
+  return { ...state, cancel: () => running.abort() };
+}
+
+function Bar({ query, children }: { query: RecordQuery; children: ComponentChildren }): JSX.Element {
+  const all = { ...query, cursor: null };
+  return (
+    <div class="record-bar">
+      <div class="row">{children}</div>
+      <div class="row">
+        <span class="muted">Download all{query.filter && " matches"}</span>
+        <a class="button" download href={download(all, "jsonl")}>JSON lines</a>
+        <a class="button" download href={download(all, "csv")}>CSV</a>
+      </div>
+    </div>
+  );
+}
+
+export function Paged({ query, addressOf, retry, turn }: Props & { turn: (cursor: string) => void }): JSX.Element {
+  const [page, setPage] = useState<RecordPage>();
+  const { phase, error, cancel } = useStream("records", query, setPage);
+  const rows = page?.rows ?? [];
+  const found = query.filter ? `${count(rows.length)} ${rows.length === 1 ? "match" : "matches"}` : counted(rows.length, "record");
+  const order = query.start === "newest" ? "newest first" : "oldest first";
+  const read = page && query.filter ? ` · ${readText(page.tally)} · ${Math.floor(page.share * 100)}% of the offsets` : "";
+  const isPlain = !query.filter && !query.cursor && typeof query.start === "string";
+  const turns = phase !== "running" && (page?.next || query.cursor) && (
+    <>
+      <button type="button" disabled={!query.cursor} onClick={() => turn("")}>First page</button>
+      <button type="button" disabled={!page?.next} onClick={() => turn(page?.next ?? "")}>{query.start === "newest" ? "Older" : "Newer"} records</button>
+    </>
+  );
+  return (
+    <>
+      {error ? <Problem error={error} retry={retry} /> : (
+        <Bar query={query}>
+          {phase === "running" && query.filter && <><button type="button" onClick={cancel}>Cancel</button><progress aria-label="Share read" value={page?.share ?? 0} /></>}
+          {phase === "cancelled" && <Badge tone="warn">Cancelled</Badge>}
+          <span class="muted" role="status" aria-busy={phase === "running"}>{page && `${found}, ${order}${read}`}</span>
+        </Bar>
+      )}
+      {page?.is_held_back && <div class="notice">A <a href="/transactions">transaction</a> is open, and hides the newest records. To see them, clear “Committed records only” under Options.</div>}
+      {page && <Doubts tally={page.tally} rows={rows} />}
+      {rows.length > 0 && <Rows rows={rows} addressOf={addressOf} />}
+      {rows.length === 0 && phase === "running" && <div class="loading">{query.filter ? "Searching…" : "Loading…"}</div>}
+      {rows.length === 0 && phase === "done" && !error && (
+        <Empty title={query.cursor ? "No further records" : query.filter ? "No record matches" : "No records"}>
+          {isPlain ? "Produce a record, or choose Live to wait for one." : query.cursor ? "Go back to the first page." : "Change the filter, the partition or the place to start from."}
+        </Empty>
+      )}
+      {turns && <div class="row">{turns}</div>}
+    </>
+  );
+}
+
+interface Seen {
+  rows: RecordRow[];
+  received: number;
+  skipped: number;
+  tally: RecordTally;
+}
+
+export function Live({ query, addressOf, retry }: Props): JSX.Element {
+  const [seen, setSeen] = useState<Seen>();
+  const [paused, setPaused] = useState<Seen>();
+  const latest = useRef<Seen>(undefined);
+  const { error } = useStream("records/live", query, (news) => {
+    const old = latest.current;
+    if (old?.tally.records === news.tally.records && !news.skipped) return;
+    const rows = [...news.rows, ...(old?.rows ?? [])].slice(0, LIVE_ROWS_MAX);
+    setSeen((latest.current = { rows, received: (old?.received ?? 0) + news.rows.length, skipped: (old?.skipped ?? 0) + news.skipped, tally: news.tally }));
+  });
+  const rows = (paused ?? seen)?.rows ?? [];
+  const facts = seen && [
+    paused ? `${count(seen.received - paused.received)} more since the pause` : `${count(seen.received)} received`,
+    query.filter && readText(seen.tally),
+    seen.skipped > 0 && `about ${count(seen.skipped)} left out to keep up`,
+  ];
+  return (
+    <>
+      {error ? <Problem error={error} retry={retry} /> : (
+        <Bar query={query}>
+          <button type="button" disabled={!seen} onClick={() => setPaused(paused ? undefined : seen)}>{paused ? "Resume" : "Pause"}</button>
+          <Badge tone={paused ? "warn" : "good"}>{paused ? "Paused" : "Live"}</Badge>
+          <span class="muted">{facts?.filter(Boolean).join(" · ")}</span>
+        </Bar>
+      )}
+      {seen && <Doubts tally={seen.tally} rows={rows} />}
+      {!seen && !error && <div class="loading" role="status">Loading…</div>}
+      {rows.length > 0 ? <Rows rows={rows} addressOf={addressOf} /> : seen && !error && <Empty title="Waiting for new records">They show here as they arrive, the newest first.</Empty>}
+    </>
+  );
+}
