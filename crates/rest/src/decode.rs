@@ -29,7 +29,7 @@ impl Decoders {
     }
 
     /// Appends one JSON value, or nothing after an error. Without a format it takes the first that fits: a schema, a JSON
-    /// object or array, text, or base64.
+    /// object, array or string, text, or base64.
     pub async fn append(
         &self,
         record: &Record,
@@ -110,7 +110,8 @@ fn guess(bytes: &[u8]) -> Format {
     let is_plain = |letter: char| !letter.is_control() || letter.is_ascii_whitespace();
     match str::from_utf8(bytes) {
         Ok(text)
-            if text.starts_with(['{', '[']) && serde_json::from_str::<&RawValue>(text).is_ok() =>
+            if text.starts_with(['{', '[', '"'])
+                && serde_json::from_str::<&RawValue>(text).is_ok() =>
         {
             Format::Json
         }

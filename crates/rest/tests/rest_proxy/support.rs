@@ -24,13 +24,13 @@ pub fn media_type(format: &str) -> String {
 
 /// Repeats a check until it gives something.
 pub async fn eventually<T>(check: impl AsyncFn() -> Option<T>) -> T {
-    let began = Instant::now();
+    let (began, mut ticks) = (Instant::now(), tokio::time::interval(Duration::from_millis(20)));
     loop {
         if let Some(found) = check().await {
             return found;
         }
         assert!(began.elapsed() < PATIENCE, "the condition never held");
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        ticks.tick().await;
     }
 }
 
