@@ -76,7 +76,7 @@ test("presets add ACLs, and a removal takes exactly one", async ({ page, secured
   await expect(dialog.getByRole("alert")).toContainText("would match no topic");
   expect(await list()).toEqual([]);
   await dialog.getByLabel("Topic", { exact: true }).fill("shop.");
-  await dialog.getByLabel("Also all names").check();
+  await dialog.getByLabel("as a prefix").check();
   const consumer = await commandOf(dialog);
   await inspect(page, "acls-add");
   await submit(dialog, "Add");

@@ -93,7 +93,7 @@ function Hanging({ rows }: { rows: HangingTransaction[] }): JSX.Element {
       </div>
       {rows.some((it) => it.id === null) && (
         <p class="muted">
-          <Words text="A transaction without an id only seems to hang if you may not describe its id. So the command spares a producer that has written in the last 15 minutes. If you may describe all ids, add `--force`." />
+          <Words text="A live transaction looks like this too, if you may not describe its id. So the command spares a producer that has written in the last 15 minutes. If you may describe all ids, add `--force`." />
         </p>
       )}
     </>

@@ -135,7 +135,7 @@ function Add({ operations }: { operations: Record<string, string[]> }): JSX.Elem
           <div class="fields">
             {named.map(([kind]) => <Field key={kind} label={KINDS[kind] ?? kind} value={nameOf(kind)} set={(name) => setNames({ ...names, [kind]: name })} hint="A name, or * for all." />)}
           </div>
-          <Check label="Also all names that begin so" value={isPrefix} set={setPrefix} />
+          <Check label="Treat each name as a prefix" value={isPrefix} set={setPrefix} />
         </>
       )}
       <Field label="Only from this IP address" value={host} set={setHost} placeholder="Any" />
@@ -152,7 +152,7 @@ function Remove({ entry }: { entry: AclEntry }): JSX.Element {
     <Form submit="Remove" confirm={entry.principal} command={line("remove", entry)} run={run}>
       <p>
         This ACL {entry.denies ? "denies" : "allows"} <strong>{entry.principal}</strong> the operation <strong>{entry.operation}</strong> on {entry.kind} <strong>{entry.name}</strong>
-        {entry.is_prefix && " and all names that begin so"}{entry.host !== "*" && `, from ${entry.host}`}. All other ACLs stay.
+        {entry.is_prefix && " as a prefix"}{entry.host !== "*" && `, from ${entry.host}`}. All other ACLs stay.
       </p>
     </Form>
   );
