@@ -43,7 +43,9 @@ impl ConsoleConfig {
     pub fn from_properties(mut given: BTreeMap<String, String>) -> Result<Self, ConfigError> {
         let mut client = take(&mut given, "client.");
         let bootstrap = given.remove(BOOTSTRAP).unwrap_or_else(|| "localhost:9092".to_owned());
-        client.entry(BOOTSTRAP.to_owned()).or_insert(bootstrap);
+        if client.insert(BOOTSTRAP.to_owned(), bootstrap).is_some() {
+            return Err(plain("write bootstrap.servers without client. in front"));
+        }
         client.entry("client.id".to_owned()).or_insert_with(|| "headwater-console".to_owned());
         let protocol = client.get("security.protocol").map(|it| it.trim().to_ascii_uppercase());
         let has_login = protocol.is_some_and(|it| it.starts_with("SASL"))

@@ -3,5 +3,12 @@ import { defineConfig } from "vite";
 
 export default defineConfig({
   base: "/assets/",
-  build: { outDir: "../pages", emptyOutDir: true, assetsDir: "", license: { fileName: "licenses.txt" } },
+  build: {
+    outDir: "../pages",
+    emptyOutDir: true,
+    assetsDir: "",
+    license: { fileName: "licenses.txt" },
+    // These have light-dark(). Its replacement for older browsers would ignore the user's choice of a theme.
+    cssTarget: ["chrome123", "firefox120", "safari17.5"],
+  },
 });

@@ -62,10 +62,9 @@ test("a page of another site cannot act in the user's name", async ({ page, secu
     document.body.appendChild(Object.assign(document.createElement("form"), { action, method: "POST" })).submit();
   }, `${secured.url}/api/session.logout`);
   expect((await answer).status()).toBe(403);
-  await foreign.close();
+  await expect(foreign.getByText("A page of another site may not send this request")).toBeVisible();
   other.close();
-  await page.reload();
-  await expect(page.getByRole("button", { name: "Log out" })).toBeVisible();
+  expect((await page.request.post(`${secured.url}/api/about`, { data: {} })).status()).toBe(200);
 });
 
 test("the keyboard reaches the pages, and the theme lasts", async ({ page, demo }) => {

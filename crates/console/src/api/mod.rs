@@ -1,0 +1,37 @@
+//! The calls of the pages. Each module adds its own to the table.
+
+mod about;
+pub(crate) mod cluster;
+mod groups;
+mod connectors;
+mod flow;
+mod history;
+mod records;
+mod reset;
+mod schemas;
+mod security;
+mod sql;
+mod settings;
+mod topics;
+
+use crate::calls::Calls;
+use crate::typescript::Types;
+
+pub(crate) fn calls(types: Option<Types>) -> Calls {
+    let mut calls = Calls { router: axum::Router::new(), types };
+    crate::logins::add(&mut calls);
+    about::add(&mut calls);
+    history::add(&mut calls);
+    flow::add(&mut calls);
+    topics::add(&mut calls);
+    settings::add(&mut calls);
+    groups::add(&mut calls);
+    records::add(&mut calls);
+    reset::add(&mut calls);
+    cluster::add(&mut calls);
+    security::add(&mut calls);
+    schemas::add(&mut calls);
+    connectors::add(&mut calls);
+    sql::add(&mut calls);
+    calls
+}
