@@ -175,7 +175,7 @@ test("schemas decode records, and a registry that is away is named", async ({ pa
   await fill(demo, "rec-schemas", [{ key: "plain", value: `{"pad":"${"x".repeat(100_000)}"}` }]);
   for (const [kind, schema] of Object.entries(schemas)) {
     await demo.shell(`echo '${schema}' > sale.${kind}; headwater schema register rec/${kind} sale.${kind}`);
-    const id = await (await post(demo, "records/schema-id", { name: `rec/${kind}` })).text();
+    const id = await (await post(demo, "records/schema-id", { topic: "rec-schemas", subject: `rec/${kind}` })).text();
     await demo.shell(`echo '{"id":${LONG},"city":"Oslo","price":"12.50"}' | headwater produce rec-schemas -k ${kind} --value-schema-id ${id}`);
   }
   for (const filter of [{ text: LONG }, { sql: `id = ${LONG} AND city = 'Oslo' AND price > 9` }]) {
@@ -202,6 +202,8 @@ test("schemas decode records, and a registry that is away is named", async ({ pa
   const values = (await demo.shell("headwater consume rec-schemas -e -o json")).trim().split("\n").map((it) => JSON.parse(it).value.hex);
   expect(values.slice(4)).toEqual([values[2], values[2], values[1]]);
   expect(await demo.shell("headwater schema list")).not.toContain("rec-schemas");
+  await demo.shell("headwater schema register rec-schemas-value sale.avsc");
+  await expect((await open(page, "Produce")).getByLabel("Value subject")).toHaveValue("rec-schemas-value");
 
   const away = createServer((socket) => socket.destroy()).listen(0, "127.0.0.1");
   await once(away, "listening");
@@ -270,8 +272,8 @@ test("the live view pauses and skips ahead, and a filter can be cancelled @kafka
   await expect.poll(accounted).toBe(200_002);
   await expect(rows).toHaveCount(100);
 
-  // This condition is slow enough to run for minutes.
-  const slow = "ARRAY_LENGTH(GENERATE_SERIES(1, CAST(offset % 2 AS INT) + 20000)) < 0";
+  // This condition is slow, so the filter still runs at the click.
+  const slow = "ARRAY_LENGTH(GENERATE_SERIES(1, CAST(offset % 2 AS INT) + 10000)) < 0";
   await page.goto(`${demo.url}/topics/rec-live?${new URLSearchParams({ by: "sql", filter: slow })}`);
   await expect(page.getByText(/records read/)).toBeVisible();
   await page.getByRole("button", { name: "Cancel" }).click();
@@ -339,10 +341,8 @@ test("ACLs decide, and a download ends with the login", async ({ page, secured }
 
   // The download is larger than the buffers between the server and this test.
   await secured.shell("headwater acl add User:reader read topic rec-secret; headwater perf produce rec-secret -n 100 -s 500000");
-  await expect(async () => {
-    await page.reload();
-    await expect(rowsOf(page)).toHaveCount(50, { timeout: 15_000 });
-  }).toPass();
+  await expect.poll(async () => (await page.request.get(downloadUrl(secured, "value", query("rec-secret")))).text()).toBe("hidden");
+  await dialog.getByRole("button", { name: "Cancel" }).click();
   const cookie = (await page.context().cookies()).map((it) => `${it.name}=${it.value}`).join("; ");
   const download = await fetch(url, { headers: { cookie } });
   expect(download.status).toBe(200);

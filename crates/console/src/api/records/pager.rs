@@ -12,8 +12,9 @@ use std::ops::Range;
 const PARTITIONS_MAX: usize = 64;
 const STRETCH_OFFSETS_MIN: usize = 8;
 const GROWTH: i64 = 4;
-/// After a stretch of this size the next one is no longer, so that matches show soon.
-const GROWING_BYTES_MAX: usize = 16 << 20;
+/// Stretches stop growing once a round has about this size, so that matches show soon. Short rounds waste the records
+/// that the consumer has fetched ahead.
+const ROUND_BYTES: usize = 128 << 20;
 
 /// The place of a row: its time, partition and offset. Time and offset are negated on the way backwards.
 type Rank = (i64, i32, i64);
@@ -75,6 +76,7 @@ impl<T> Pager<T> {
 
     /// Takes a stretch that was read. Of more matches than a page holds, it must have those that the page meets first.
     pub fn take(&mut self, partition: i32, stretch: Stretch<T>) {
+        let enough_bytes = ROUND_BYTES / self.lanes.len().clamp(1, PARTITIONS_MAX);
         let Some(lane) = self.lanes.get_mut(&partition) else { return };
         let Stretch { range, matches, times, bytes } = stretch;
         let is_full = matches.len() >= self.rows_max;
@@ -96,7 +98,7 @@ impl<T> Pager<T> {
             let reached = if self.is_backward { first } else { last };
             lane.time = lane.time.max(reached.saturating_mul(sign));
         }
-        if bytes < GROWING_BYTES_MAX {
+        if bytes < enough_bytes {
             lane.length = lane.length.saturating_mul(GROWTH);
         }
         self.give_back_surplus();

@@ -124,10 +124,19 @@ pub(super) async fn subjects(session: Arc<Session>, topic: Named) -> Outcome<Vec
     Ok(subjects)
 }
 
-/// The id of a subject's latest schema.
-pub(super) async fn schema_id(session: Arc<Session>, subject: Named) -> Outcome<i32> {
-    crate::services::segment(&subject.name)?;
-    let latest = registry(&session)?.version(&subject.name, Version::Latest, Deleted::Hidden).await;
+#[derive(Deserialize, TS)]
+pub(super) struct SubjectForTopic {
+    topic: String,
+    subject: String,
+}
+
+/// The id of the latest schema of one of the [`subjects`].
+pub(super) async fn schema_id(session: Arc<Session>, input: SubjectForTopic) -> Outcome<i32> {
+    let SubjectForTopic { topic, subject } = input;
+    if !subjects(Arc::clone(&session), Named { name: topic }).await?.contains(&subject) {
+        return Err(Failure::missing(format!("There is no subject {subject} to choose")));
+    }
+    let latest = registry(&session)?.version(&subject, Version::Latest, Deleted::Hidden).await;
     Ok(latest.map_err(registry_failure)?.id)
 }
 

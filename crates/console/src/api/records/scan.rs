@@ -12,7 +12,7 @@ use headwater_consumer::{
 };
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 /// A fetch or a poll waits so long for records.
 const WAIT_MS: u8 = 20;
@@ -22,7 +22,7 @@ const FETCH_BYTES_MAX: i32 = 8 << 20;
 const PARTITION_BYTES_MAX: i32 = 2 << 20;
 /// A plain page needs only a few records of each partition.
 const GLANCE_BYTES_MAX: i32 = 128 << 10;
-const BATCH_RECORDS_MAX: usize = 2_000;
+const BATCH_RECORDS_MAX: usize = 500;
 
 pub(super) enum Pace {
     Glance,
@@ -34,7 +34,8 @@ pub(super) struct Scan {
     topic: Arc<str>,
     /// The offsets that are still to be read. No range is empty.
     left: Ranges,
-    moved: Instant,
+    /// The time that the scan has waited since a partition moved on. A slow caller adds nothing to it.
+    waited: Duration,
 }
 
 impl Scan {
@@ -61,7 +62,7 @@ impl Scan {
             consumer,
             topic: query.topic.as_str().into(),
             left: Ranges::new(),
-            moved: Instant::now(),
+            waited: Duration::ZERO,
         }
     }
 
@@ -71,7 +72,7 @@ impl Scan {
         let starts =
             ranges.iter().map(|(at, it)| ((Arc::clone(topic), *at), StartAt::Offset(it.start)));
         self.consumer.assign(starts);
-        (self.left, self.moved) = (ranges, Instant::now());
+        (self.left, self.waited) = (ranges, Duration::ZERO);
     }
 
     /// The next records of one partition, or `None` at the end. After a short wait the list may be empty.
@@ -82,6 +83,7 @@ impl Scan {
         let polled =
             timeout(Duration::from_millis(WAIT_MS.into()), self.consumer.poll_batch()).await;
         let Some(batch) = polled.ok().transpose().map_err(failure)? else {
+            self.waited += Duration::from_millis(WAIT_MS.into());
             self.left.clone().into_keys().for_each(|partition| self.note_position(partition));
             return self.check_stall().map(|()| Some(Vec::new()));
         };
@@ -106,7 +108,7 @@ impl Scan {
         let position = self.consumer.handle().position(&at);
         let Some((range, position)) = self.left.get_mut(&partition).zip(position) else { return };
         if position > range.start {
-            (range.start, self.moved) = (position, Instant::now());
+            (range.start, self.waited) = (position, Duration::ZERO);
         }
         if range.is_empty() {
             self.finish(partition);
@@ -114,7 +116,7 @@ impl Scan {
     }
 
     fn check_stall(&self) -> Outcome<()> {
-        let stalled = self.left.keys().next().filter(|_| self.moved.elapsed() > STALL_MAX);
+        let stalled = self.left.keys().next().filter(|_| self.waited > STALL_MAX);
         let Some(partition) = stalled else { return Ok(()) };
         let seconds = STALL_MAX.as_secs();
         Err(Failure::unavailable(format!("Partition {partition} gave no records for {seconds} s"))

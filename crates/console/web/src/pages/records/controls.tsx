@@ -41,7 +41,7 @@ export function Controls({ view, partitions, apply }: { view: View; partitions: 
         {view.from === "offset" && <Field label="Offset" value={at} set={setAt} error={error} />}
         {view.from === "time" && <Field label="Local time" value={at} set={setAt} error={error} />}
         <Choice label="Partition" value={view.partition} set={(partition) => change({ partition })} options={partitionOptions(partitions, "All")} />
-        <Choice label="Filter by" value={view.by} set={(by) => change({ by, filter: filter === view.filter ? filter : view.filter })} options={[["text", "Text"], ["sql", "SQL"]]} />
+        <Choice label="Filter by" value={view.by} set={(by) => change({ by, filter: "" })} options={[["text", "Text"], ["sql", "SQL"]]} />
         <div class="record-filter">
           <Field label={isSql ? "Condition" : "Text to find"} value={filter} set={setFilter} placeholder={isSql ? "total > 100 AND address->city = 'Oslo'" : "In keys, values and headers. Case counts."} />
         </div>

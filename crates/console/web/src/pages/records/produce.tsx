@@ -26,7 +26,6 @@ interface Draft {
 }
 
 const NULL: Payload = { format: "null", text: "" };
-const EMPTY: Draft = { key: NULL, value: { format: "text", text: "" }, headers: [], partition: "" };
 const PLAIN = [["text", "Text"], ["json", "JSON"], ["hex", "Hex"]] as const;
 
 /** The draft that repeats a record. There is none if the page has only a part of the record. */
@@ -63,36 +62,42 @@ function inLine(payload: NewPayload | null): string {
 }
 
 /** The state of a key or a value, its fields, and the payload to send. */
-function usePart(topic: string, title: "Key" | "Value", first: Payload): { fields: JSX.Element; isReady: boolean; payload: NewPayload | null } {
-  const [part, setPart] = useState(first);
-  const isSchema = part.format === "schema";
-  const subjects = useRead("records/subjects", isSchema ? { name: topic } : null);
+function usePart(topic: string, title: "Key" | "Value", first: Payload | undefined): { fields: JSX.Element; isReady: boolean; payload: NewPayload | null } {
+  const [edited, setPart] = useState(first);
+  const { registry } = useAbout();
+  const subjects = useRead("records/subjects", registry ? { name: topic } : null);
   const own = subjects.data?.find((it) => it === `${topic}-${title.toLowerCase()}`);
+  // The readers of a topic with a schema would fail at a plain text.
+  const part: Payload = edited ?? (own ? { format: "schema", text: "" } : title === "Key" ? NULL : { format: "text", text: "" });
+  const isSchema = part.format === "schema";
   const subject = part.subject ?? (part.shown ? "" : (own ?? ""));
-  const latest = useRead("records/schema-id", isSchema && subject ? { name: subject } : null);
+  const latest = useRead("records/schema-id", isSchema && subject ? { topic, subject } : null);
   const schema = subject ? (latest.data === undefined ? undefined : { id: latest.data, message: null }) : part.shown;
   const formats: (readonly [Payload["format"], string])[] = [
     ...PLAIN,
-    ...(useAbout().registry ? [["schema", "By a schema"] as const] : []),
+    ...(registry ? [["schema", "By a schema"] as const] : []),
     ["null", title === "Key" ? "No key" : "Tombstone"],
   ];
-  const unchosen: [string, string] = ["", part.shown ? `Schema ${part.shown.id}, as in the record` : "Choose a subject"];
+  const unchosen: [string, string] = ["", part.shown ? `Schema ${part.shown.id}` : "Choose a subject"];
+  const isNull = part.format === "null";
+  const type = (text: string): void => setPart({ ...part, text, format: isNull ? "text" : part.format });
+  const hint = isNull && title === "Value" ? "A tombstone deletes its key from a compacted topic." : fault(part);
   const fields = (
-    <>
-      <div class="fields">
-        <Choice label={`${title} format`} value={part.format} set={(format) => setPart({ ...part, format })} options={formats} hint={title === "Value" && part.format === "null" && "A tombstone deletes its key from a compacted topic."} />
+    <div class="record-part">
+      <Field label={title} lines={title === "Key" ? 1 : 7} value={isNull ? "" : part.text} set={type} placeholder={isNull ? "null" : ""} error={part.text ? fault(part) : null} hint={hint} />
+      <div class="stack">
+        <Choice label={`${title} format`} value={part.format} set={(format) => setPart({ ...part, format })} options={formats} />
         {isSchema && <Choice label={`${title} subject`} value={subject} set={(subject) => setPart({ ...part, subject })} options={[unchosen, ...(subjects.data ?? [])]} error={(subjects.error ?? latest.error)?.message} hint={subject && "Its latest version encodes the JSON."} />}
       </div>
-      {part.format !== "null" && <Field label={title} lines={title === "Key" ? 1 : 6} value={part.text} set={(text) => setPart({ ...part, text })} error={part.text ? fault(part) : null} hint={fault(part)} />}
-    </>
+    </div>
   );
   return { fields, isReady: !fault(part) && (!isSchema || !!schema), payload: toSend(part, schema) };
 }
 
-export function ProduceForm({ topic, partitions, draft = EMPTY }: { topic: string; partitions: number; draft?: Draft }): JSX.Element {
-  const [key, value] = [usePart(topic, "Key", draft.key), usePart(topic, "Value", draft.value)];
-  const [headers, setHeaders] = useState(draft.headers);
-  const [partition, setPartition] = useState(draft.partition);
+export function ProduceForm({ topic, partitions, draft }: { topic: string; partitions: number; draft?: Draft }): JSX.Element {
+  const [key, value] = [usePart(topic, "Key", draft?.key), usePart(topic, "Value", draft?.value)];
+  const [headers, setHeaders] = useState(draft?.headers ?? []);
+  const [partition, setPartition] = useState(draft?.partition ?? "");
   const sent = headers.map(([name, value]): [string, NewPayload | null] => [name, toSend(value)]);
   const inHeaders = sent.length ? `,"headers":[${sent.map(([name, value]) => `[${JSON.stringify(name)},${inLine(value)}]`).join(",")}]` : "";
   const line = `{"key":${inLine(key.payload)},"value":${inLine(value.payload)}${inHeaders}}`;

@@ -69,7 +69,7 @@ export function Paged({ query, addressOf, retry, turn }: Props & { turn: (cursor
         <Bar query={query}>
           {phase === "running" && query.filter && <><button type="button" onClick={cancel}>Cancel</button><progress aria-label="Share read" value={page?.share ?? 0} /></>}
           {phase === "cancelled" && <Badge tone="warn">Cancelled</Badge>}
-          <span class="muted" role="status" aria-busy={phase === "running"}>{page && `${found}, ${order}${read}`}</span>
+          <span class="muted" role="status" aria-busy={phase === "running"}>{page && (query.filter || rows.length > 0) && `${found}, ${order}${read}`}</span>
         </Bar>
       )}
       {page?.is_held_back && <div class="notice">A <a href="/transactions">transaction</a> is open, and hides the newest records. To see them, clear “Committed records only” under Options.</div>}
