@@ -31,7 +31,7 @@ test("a group shows its lag, and its members while they run @kafka", async ({ pa
   await expect(page.getByRole("table")).toBeVisible();
   await inspect(page, "groups");
   await page.getByLabel("Search groups").fill("groups-seen");
-  await expect(page.getByRole("cell")).toHaveText([name, "Empty", "classic", "groups-seen", "0", /./, "12"]);
+  await expect(page.getByRole("cell")).toHaveText([name, "Empty", "12", /./, "0", "classic", "groups-seen"]);
   await page.getByRole("link", { name }).click();
   await expect(column(page, 6)).toHaveText(["6", "6"]);
   await expect(page.getByRole("img", { name: /Lag over time: between \d+ and 12/ })).toBeVisible();

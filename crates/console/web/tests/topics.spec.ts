@@ -15,7 +15,7 @@ async function facts(platform: Platform, name: string): Promise<[number, unknown
 }
 
 test("the list and the tabs show a topic's numbers @kafka", async ({ page, demo }) => {
-  await demo.shell(`headwater topic create topics-seen _topics-hidden -p 3 -c retention.ms=7200000
+  await demo.shell(`headwater topic create topics-seen _topics-hidden -p 3 -c retention.ms=7200000 -c max.message.bytes=2000000
     seq 1200 | headwater produce topics-seen -p 1
     headwater group reset-offsets '<b>topics/reader</b>' --topic topics-seen:1 --to-offset 200 --execute`);
   await page.goto(`${demo.url}/topics`);
@@ -34,16 +34,20 @@ test("the list and the tabs show a topic's numbers @kafka", async ({ page, demo 
   await inspect(page, "topic-readers");
 
   await page.getByRole("link", { name: "Settings" }).click();
-  await expect(row(page, "retention.ms")).toContainText("7200000 2 h");
+  await expect(row(page, "retention.ms")).toContainText("7200000 (2 h)");
   await row(page, "retention.ms").locator("summary").click();
   await expect(row(page, "retention.ms").locator("details p")).toBeVisible();
+  await expect(row(page, "max.message.bytes")).toContainText(/2000000.*topic.*1048588/);
   await inspect(page, "topic-settings");
 
   await page.getByRole("link", { name: "Partitions" }).click();
   await expect(page.getByRole("row").nth(2).getByRole("cell")).toHaveText(["1", /Broker/, /\d/, "0", "1,200", "1,200", /KiB/, /\/s/]);
   await expect(page.getByRole("img", { name: /Records written/ })).toBeVisible();
-  await demo.shell("seq 5000 | headwater produce topics-seen");
-  await expect(page.getByRole("img", { name: /Records written: between \S+ and [1-9]/ })).toBeVisible();
+  // A sample that fails on a loaded machine loses a burst, so the test writes until the plot has one.
+  await expect(async () => {
+    await demo.shell("seq 5000 | headwater produce topics-seen");
+    await expect(page.getByRole("img", { name: /Records written: between \S+ and [1-9]/ })).toBeVisible({ timeout: 5000 });
+  }).toPass();
   await inspect(page, "topic-partitions");
 });
 

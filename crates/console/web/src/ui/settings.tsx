@@ -35,7 +35,7 @@ const alter = (owner: SettingsOwner, ...words: string[]): string =>
 
 function Value({ name, value }: { name: string; value: string | null }): JSX.Element {
   const said = spoken(name, value);
-  return <span class="setting-value">{value ? <code>{value}</code> : <span class="muted">{value === null ? "not set" : "empty"}</span>} {said && <span class="muted">{said}</span>}</span>;
+  return <span class="setting-value">{value ? <code>{value}</code> : <span class="muted">{value === null ? "not set" : "empty"}</span>} {said && <span class="muted">({said})</span>}</span>;
 }
 
 export function Settings({ owner }: { owner: SettingsOwner }): JSX.Element {
@@ -50,7 +50,7 @@ export function Settings({ owner }: { owner: SettingsOwner }): JSX.Element {
     },
     { title: "Value", value: (it) => it.value, cell: (it) => (it.is_secret ? <span class="muted">secret</span> : <Value {...it} />) },
     { title: "Source", value: (it) => it.source, cell: (it) => <Badge tone={it.is_own ? "good" : "plain"}>{it.source}</Badge> },
-    { title: "Default", cell: (it) => (it.is_own && it.default !== null ? <Value name={it.name} value={it.default} /> : "") },
+    { title: "Default", cell: (it) => (!it.is_own ? "" : it.default === null ? <span class="muted">unknown</span> : <Value name={it.name} value={it.default} />) },
   ];
   const actions = (setting: SettingRow): JSX.Element =>
     setting.is_read_only ? <span class="muted">read-only</span> : (

@@ -12,12 +12,12 @@ import { Plot } from "../../ui/plot";
 import { Empty, Loaded } from "../../ui/states";
 import { type Column, Table } from "../../ui/table";
 import { Delete, DeleteOffsets, Reset } from "./actions";
-import { State, long } from "./cells";
+import { State, long, named } from "./cells";
 
 const TABS = { offsets: "Offsets", topics: "Topics", members: "Members" };
 const NO_OFFSETS = "The group has committed no offset, and no member has a partition.";
 
-const TOPIC: Column<{ topic: string }> = { title: "Topic", value: (it) => it.topic, cell: (it) => <a href={link("topics", it.topic)}>{it.topic}</a> };
+const TOPIC: Column<{ topic: string }> = { title: "Topic", value: (it) => it.topic, cell: (it) => named("topics", it.topic) };
 
 const OFFSETS: Column<GroupOffset>[] = [
   TOPIC,

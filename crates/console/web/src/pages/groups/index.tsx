@@ -1,6 +1,5 @@
 // The list of groups, and the way to one of them.
 import type { JSX } from "preact";
-import { link } from "../../address";
 import { useRead } from "../../api";
 import { count, rate } from "../../format";
 import type { GroupList, GroupRow } from "../../types";
@@ -8,7 +7,7 @@ import { Gaps } from "../../ui/gaps";
 import { Figures, Page } from "../../ui/layout";
 import { Loaded } from "../../ui/states";
 import { type Column, Table } from "../../ui/table";
-import { State, long } from "./cells";
+import { State, long, named } from "./cells";
 import { Group } from "./group";
 
 /** A row names so many of its topics. */
@@ -16,19 +15,19 @@ const TOPICS_SHOWN = 2;
 
 const topics = ({ topics }: GroupRow): JSX.Element => (
   <>
-    {topics.slice(0, TOPICS_SHOWN).map((name, index) => <span key={name}>{index > 0 && ", "}<a href={link("topics", name)}>{name}</a></span>)}
+    {topics.slice(0, TOPICS_SHOWN).map((name) => <div key={name}>{named("topics", name)}</div>)}
     {topics.length > TOPICS_SHOWN && <div class="muted">and {count(topics.length - TOPICS_SHOWN)} more</div>}
   </>
 );
 
 const COLUMNS: Column<GroupRow>[] = [
-  { title: "Name", value: (it) => it.name, cell: (it) => <a href={link("groups", it.name)}>{it.name}</a> },
+  { title: "Name", value: (it) => it.name, cell: (it) => named("groups", it.name) },
   { title: "State", value: (it) => it.state, cell: (it) => <State of={it.state} /> },
+  long("Lag", (it) => it.lag),
+  { title: "Rate", numeric: true, value: (it) => it.rate, cell: (it) => <span class={it.rate ? "" : "muted"}>{rate(it.rate)}</span> },
+  { title: "Members", numeric: true, value: (it) => it.members },
   { title: "Kind", value: (it) => it.kind },
   { title: "Topics", value: (it) => it.topics.join(" "), cell: topics },
-  { title: "Members", numeric: true, value: (it) => it.members },
-  { title: "Rate", numeric: true, value: (it) => it.rate, cell: (it) => <span class={it.rate ? "" : "muted"}>{rate(it.rate)}</span> },
-  long("Lag", (it) => it.lag),
 ];
 
 export function Groups({ path: [name, tab] }: { path: string[] }): JSX.Element {

@@ -1,7 +1,7 @@
 // The list of topics, and the way to one of them.
 import type { JSX } from "preact";
 import { useMemo } from "preact/hooks";
-import { link, useParam } from "../../address";
+import { useParam } from "../../address";
 import { useRead } from "../../api";
 import { bytes, count, rate } from "../../format";
 import type { TopicList, TopicRow } from "../../types";
@@ -11,11 +11,12 @@ import { Gaps } from "../../ui/gaps";
 import { Figures, Page } from "../../ui/layout";
 import { Loaded } from "../../ui/states";
 import { type Column, Table } from "../../ui/table";
+import { named } from "../groups/cells";
 import { Create } from "./actions";
 import { Health, Topic, health } from "./topic";
 
 const COLUMNS: Column<TopicRow>[] = [
-  { title: "Name", value: (it) => it.name, cell: (it) => <a href={link("topics", it.name)}>{it.name}</a> },
+  { title: "Name", value: (it) => it.name, cell: (it) => named("topics", it.name) },
   { title: "Health", value: health, cell: (it) => <Health of={it} /> },
   { title: "Records", numeric: true, value: (it) => Number(it.records), cell: (it) => count(it.records) },
   { title: "Size", numeric: true, value: (it) => it.bytes, cell: (it) => bytes(it.bytes) },

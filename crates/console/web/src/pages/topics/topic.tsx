@@ -11,7 +11,7 @@ import { Plot } from "../../ui/plot";
 import { Settings } from "../../ui/settings";
 import { Empty, Loaded } from "../../ui/states";
 import { type Column, Table } from "../../ui/table";
-import { State, long } from "../groups/cells";
+import { State, long, named } from "../groups/cells";
 import { Produce, Records } from "../records";
 import { Delete, Grow } from "./actions";
 
@@ -86,7 +86,7 @@ function Partitions({ name }: { name: string }): JSX.Element {
 }
 
 const READERS: Column<TopicReader>[] = [
-  { title: "Group", value: (it) => it.group, cell: (it) => <a href={link("groups", it.group)}>{it.group}</a> },
+  { title: "Group", value: (it) => it.group, cell: (it) => named("groups", it.group) },
   { title: "State", value: (it) => it.state, cell: (it) => <State of={it.state} /> },
   { title: "Kind", value: (it) => it.kind },
   { title: "Members", numeric: true, value: (it) => it.members },
