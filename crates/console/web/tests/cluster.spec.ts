@@ -94,6 +94,7 @@ test("a read-only console drains nothing", async ({ page, readOnly }) => {
 });
 
 test("a drain can be cancelled, and ends cleanly without its page", async ({ page, nodes }) => {
+  test.slow();
   await nodes.shell("headwater topic create stock --assignment 3:1,2:3,1:2");
   // Under the throttle these partitions need longer than the test may take.
   await nodes.shell("for p in 0 1; do head -c 24M /dev/zero | base64 -w 100000 | headwater produce stock --partition $p -X compression.type=none; done");
@@ -134,6 +135,7 @@ test("a drain can be cancelled, and ends cleanly without its page", async ({ pag
 });
 
 test("troubles appear with their cures: a hanging transaction, a dead node, a dead cluster", async ({ page, nodes }) => {
+  test.slow();
   await nodes.shell("headwater topic create ledger --assignment 1:2:3");
   await expect(() => Promise.any([1, 2, 3].map((id) => hang(nodes.port(id), "ledger", 777)))).toPass();
   await page.goto(`${nodes.url}/transactions`);

@@ -41,7 +41,7 @@ export function Disk({ of }: { of: LogFolder }): JSX.Element {
   return (
     <div class="disk">
       <Meter share={share} tone={share >= FULL ? "bad" : share >= FILLING ? "warn" : ""} />
-      <span class="muted">{Math.round(share * 100)}% used · {bytes(of.usable_bytes)} free</span>
+      <span class="muted">Disk {Math.round(share * 100)}% used · {bytes(of.usable_bytes)} free</span>
     </div>
   );
 }
