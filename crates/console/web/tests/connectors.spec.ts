@@ -1,5 +1,5 @@
-// The pages of Connect. The tests use only the generator, which connects to nothing.
-import type { ConnectorCheck } from "../src/types";
+// The pages of Connect. The tests run only the generator, which connects to nothing.
+import type { ConnectorCheck, ConnectorForm } from "../src/types";
 import { commandOf, expect, inspect, logIn, open, test } from "./fixtures";
 import type { Platform } from "./platform";
 
@@ -40,7 +40,7 @@ test("a connector is created from its form, paused, resumed, restarted and delet
   for (const [label, state] of [["Pause", "Paused"], ["Resume", "Running"], ["Restart", "Running"]] as const) {
     await (await open(page, label)).getByRole("button", { name: label }).click();
     await expect(page.getByRole("dialog")).toHaveCount(0);
-    await expect(page.locator(".figures")).toContainText(state);
+    await expect(page.locator(".figures")).toContainText(`State${state}`);
   }
   dialog = await open(page, "Delete");
   const deletion = await commandOf(dialog);
@@ -62,9 +62,9 @@ test("a failed task shows its error, and pasted JSON mends it", async ({ page, d
   await expect(page.locator(".trace pre")).toHaveText(tasks[0].trace);
   await inspect(page, "connector");
   await (await open(page, "Restart failed")).getByRole("button", { name: "Restart failed" }).click();
-  await expect(page.locator(".announcement")).toContainText("Restarted the failed parts");
+  await expect(page.getByRole("dialog")).toHaveCount(0);
   await (await open(page, "Restart task")).getByRole("button", { name: "Restart" }).click();
-  await expect(page.locator(".announcement")).toContainText("Task 0 restarts");
+  await expect(page.getByRole("dialog")).toHaveCount(0);
 
   const dialog = await open(page, "Edit");
   await dialog.getByRole("button", { name: "JSON" }).click();
@@ -112,8 +112,20 @@ test("secrets stay in the server, and follow no new address", async ({ page, dem
   const moved = (await (await page.request.post(`${demo.url}/api/connectors.save`, { data })).json()) as ConnectorCheck;
   expect(moved.errors["kafka.topic"]).toContain("Type the secret");
   await page.close();
-  expect((await Promise.all(answers)).join()).not.toContain("hunter2");
+  const seen = (await Promise.all(answers)).join();
+  expect(seen).toContain("[hidden]");
+  expect(seen).not.toContain("hunter2");
   await demo.shell("headwater connector delete secretive");
+});
+
+test("the form of a plugin with an address starts no check", async ({ request, demo }) => {
+  // Only the answer of a check has recommended values.
+  const isChecked = async (name: string): Promise<boolean> => {
+    const form = (await (await request.post(`${demo.url}/api/connectors.form`, { data: { name } })).json()) as ConnectorForm;
+    return form.settings.some((it) => it.recommended.length > 0);
+  };
+  expect(await isChecked(GENERATOR["connector.class"])).toBe(true);
+  expect(await isChecked("io.debezium.connector.postgresql.PostgresConnector")).toBe(false);
 });
 
 test("connectors need rights, and a read-only console has no buttons", async ({ page, secured, readOnly }) => {

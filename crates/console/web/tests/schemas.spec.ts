@@ -58,7 +58,14 @@ test("a subject links to its topic and its references", async ({ page, demo }) =
   await page.goto(`${demo.url}/schemas`);
   await expect(page.getByRole("row", { name: /money/ })).toContainText("Protobuf");
   await inspect(page, "schemas");
-  const dialog = await open(page, "Register schema");
+  const dialog = await open(page, "Set default level");
+  const restore = await commandOf(dialog);
+  await dialog.getByLabel("Compatibility level").selectOption("BACKWARD_TRANSITIVE");
+  await dialog.getByRole("button", { name: "Set", exact: true }).click();
+  await expect(page.locator(".figures")).toContainText("BACKWARD_TRANSITIVE");
+  expect(await demo.shell(restore)).toContain('"BACKWARD"');
+
+  await open(page, "Register schema");
   await dialog.getByLabel("Subject").fill("invoices-value");
   await dialog.getByLabel("Type").selectOption("PROTOBUF");
   await dialog.getByLabel("Schema", { exact: true }).fill('syntax = "proto3"; import "money.proto"; message Invoice { Money total = 1; }');

@@ -3,7 +3,7 @@
 //! A check lets the plugin log in at the address in its settings, so only a user's click starts one.
 
 use super::secrets::{SECRET_WORDS, Secrets, is_address, is_secret, restore};
-use super::{Config, Info, change, path};
+use super::{Config, Info, ask, change, path};
 use crate::calls::{Calls, Named, Nothing};
 use crate::failure::{Failure, Outcome};
 use crate::services::{Kind, Link, segment};
@@ -121,7 +121,7 @@ async fn save(session: Arc<Session>, mut draft: ConnectorDraft) -> Outcome<Conne
 async fn complete(connect: &Link, draft: &mut ConnectorDraft) -> Outcome<ConnectorCheck> {
     let mut stored = Config::new();
     if let Some(name) = &draft.replaces {
-        stored = connect.call::<Info>("GET", &path(name)?, None).await?.settings();
+        stored = ask::<Info>(connect, "GET", &path(name)?, None).await?.settings();
         draft.config.insert("name".to_owned(), name.clone());
     }
     let errors: BTreeMap<_, _> =

@@ -11,6 +11,7 @@ use axum::http::StatusCode;
 use futures_util::{StreamExt, stream};
 use headwater_client::acl::Operation;
 use secrets::Secrets;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +21,7 @@ use ts_rs::TS;
 
 /// The requests that one call has open at a worker.
 const REQUESTS_MAX: usize = 8;
-/// A worker refuses changes with the status 409 while its group rebalances.
+/// A worker refuses requests with the status 409 while its group rebalances.
 const REBALANCE_RETRIES_MAX: usize = 40;
 const REBALANCE_PAUSE: Duration = Duration::from_millis(300);
 
@@ -42,6 +43,16 @@ struct ConnectorPart {
     state: String,
     worker_id: Option<String>,
     trace: Option<String>,
+    details: TaskDetails,
+}
+
+/// Only Headwater's worker tells these. Its tasks retry errors that may pass, and keep the state `RUNNING`.
+#[derive(Default, Deserialize, Serialize, TS)]
+#[serde(default)]
+struct TaskDetails {
+    restarting: bool,
+    last_error: Option<String>,
+    last_error_time_ms: Option<u64>,
 }
 
 #[derive(Default, Deserialize)]
@@ -86,10 +97,11 @@ struct ConnectorRow {
     state: String,
     tasks: usize,
     failed_tasks: usize,
+    retrying_tasks: usize,
 }
 
 async fn all(connect: &Link) -> Outcome<BTreeMap<String, Expanded>> {
-    connect.call("GET", "/connectors?expand=status&expand=info", None).await
+    ask(connect, "GET", "/connectors?expand=status&expand=info", None).await
 }
 
 async fn list(session: Arc<Session>, _: Nothing) -> Outcome<Vec<ConnectorRow>> {
@@ -101,6 +113,7 @@ async fn list(session: Arc<Session>, _: Nothing) -> Outcome<Vec<ConnectorRow>> {
         state: status.connector.state,
         tasks: status.tasks.len(),
         failed_tasks: status.tasks.iter().filter(|task| task.state == "FAILED").count(),
+        retrying_tasks: status.tasks.iter().filter(|task| task.details.restarting).count(),
     };
     Ok(all(connect).await?.into_iter().map(row).collect())
 }
@@ -167,7 +180,7 @@ struct ConnectorDetails {
 
 async fn describe(session: Arc<Session>, Named { name }: Named) -> Outcome<ConnectorDetails> {
     let connect = session.service(Kind::Connect, Operation::Describe).await?;
-    let info: Info = connect.call("GET", &path(&name)?, None).await?;
+    let info: Info = ask(connect, "GET", &path(&name)?, None).await?;
     let status = connect.call("GET", &format!("{}/status", path(&name)?), None).await;
     let Status { mut connector, mut tasks } = match status {
         // A new connector has no status yet.
@@ -177,7 +190,9 @@ async fn describe(session: Arc<Session>, Named { name }: Named) -> Outcome<Conne
     let config = info.settings();
     let secrets = Secrets::of(connect, &config).await;
     for part in tasks.iter_mut().chain([&mut connector]) {
-        part.trace = part.trace.as_deref().map(|trace| secrets.scrub(trace));
+        for text in part.trace.iter_mut().chain(&mut part.details.last_error) {
+            *text = secrets.scrub(text);
+        }
     }
     let (topics, group) = (topics(connect, &name, &info).await, group(&name, &info));
     Ok(ConnectorDetails {
@@ -222,17 +237,25 @@ async fn control(session: Arc<Session>, input: ConnectorControl) -> Outcome<()> 
 
 /// Makes a change. It drops the answer, because that may hold secrets.
 async fn change(connect: &Link, method: &str, path: &str, body: Option<&Value>) -> Outcome<()> {
+    ask::<IgnoredAny>(connect, method, path, body).await.map(drop)
+}
+
+/// Calls the worker, and waits for the end of a rebalance.
+async fn ask<T: DeserializeOwned>(
+    connect: &Link,
+    method: &str,
+    path: &str,
+    body: Option<&Value>,
+) -> Outcome<T> {
     for _ in 0..REBALANCE_RETRIES_MAX {
-        match connect.call::<Value>(method, path, body).await {
+        match connect.call(method, path, body).await {
             Err(it)
-                if it.status == StatusCode::CONFLICT && !it.message.contains("already exists") =>
-            {
-                tokio::time::sleep(REBALANCE_PAUSE).await;
-            }
-            outcome => return outcome.map(drop),
+                if it.status == StatusCode::CONFLICT && !it.message.contains("already exists") => {}
+            outcome => return outcome,
         }
+        tokio::time::sleep(REBALANCE_PAUSE).await;
     }
-    connect.call::<Value>(method, path, body).await.map(drop)
+    connect.call(method, path, body).await
 }
 
 fn path(name: &str) -> Outcome<String> {

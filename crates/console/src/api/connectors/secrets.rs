@@ -19,7 +19,7 @@ const SCRUBBED_BYTES_MIN: usize = 4;
 pub(super) const SECRET_WORDS: &[&str] = &[
     "password", "passwd", "pwd", "passphrase", "secret", "token", "credential", "jaas", "user.info", "private",
     "authorization", "keystore.key", "key.pem", "access.key", "account.key", "accountkey", "api.key", "api_key",
-    "apikey", "customer.key", "keyfile",
+    "apikey", "access_key", "accesskey", "customer.key", "keyfile",
 ];
 /// A setting with such an end only says where a secret comes from.
 const PLAIN_ENDS: &[&str] = &[".source", ".class", ".provider", ".location"];
@@ -122,8 +122,7 @@ fn parameter_in(value: &str, from: usize) -> Option<Range<usize>> {
         let name = before.get(lead.len()..)?;
         let length = after.find('&').filter(|_| lead.ends_with(['?', '&'])).unwrap_or(after.len());
         let start = from + at + 1;
-        (is_secret(name) || name == "sig" || name.ends_with("AccessKey"))
-            .then_some(start..start + length)
+        (is_secret(name) || name == "sig").then_some(start..start + length)
     })
 }
 

@@ -88,7 +88,7 @@ pub(super) fn events(entity: &Value) -> Vec<SqlEvent> {
             columns: members.iter().map(column).collect(),
             is_live: false,
         });
-        let mut batch = Batch::first_rows();
+        let mut batch = Batch::default();
         for row in items(entity, pointer) {
             let cell = |(_, at): &Member| {
                 Some(if *at == "/schema" { type_name(row, at) } else { text(row, at) })

@@ -46,7 +46,7 @@ impl SqlRow {
     }
 }
 
-/// The rows that wait for the page: the newest of a live query, or the first of another.
+/// The rows that wait for the page: the newest of a live query, or by default the first.
 #[derive(Default)]
 pub(super) struct Batch {
     is_live: bool,
@@ -62,10 +62,6 @@ pub(super) struct Batch {
 }
 
 impl Batch {
-    pub fn first_rows() -> Batch {
-        Batch::default()
-    }
-
     pub fn add(&mut self, cells: impl Iterator<Item = Option<String>>, is_deleted: bool) {
         self.count += 1;
         if !self.is_live && (self.rows.len() >= BATCH_ROWS_MAX || self.bytes >= BATCH_BYTES_MAX) {

@@ -17,7 +17,7 @@ export function NotSetUp({ title, service, setting }: { title: string; service: 
   );
 }
 
-const TONES: Record<string, Tone> = { RUNNING: "good", FAILED: "bad", ERROR: "bad", PAUSED: "warn", RESTARTING: "warn" };
+const TONES: Record<string, Tone> = { RUNNING: "good", FAILED: "bad", ERROR: "bad", PAUSED: "warn", RESTARTING: "warn", FAILING: "bad", RETRYING: "warn" };
 
 /** The state of a connector, a task or a query. */
 export function RunState({ of }: { of: string }): JSX.Element {

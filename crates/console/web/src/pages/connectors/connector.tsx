@@ -3,7 +3,7 @@ import type { JSX } from "preact";
 import { useAbout } from "../../about";
 import { go, link } from "../../address";
 import { call, useRead } from "../../api";
-import { command } from "../../format";
+import { command, time } from "../../format";
 import type { ConnectorDetails, ConnectorPart, ConnectorVerb } from "../../types";
 import { Action, Form } from "../../ui/action";
 import { Card, Code, Figures, Page } from "../../ui/layout";
@@ -18,6 +18,8 @@ const SETTINGS: Column<[string, string]>[] = [
   { title: "Name", value: ([name]) => name },
   { title: "Value", value: ([, value]) => value, cell: ([, value]) => <code>{value}</code> },
 ];
+
+const stateOf = (task: ConnectorPart): string => (task.state === "RUNNING" && task.details.restarting ? "RETRYING" : task.state);
 
 export function Connector({ name }: { name: string }): JSX.Element {
   const connector = useRead("connectors.describe", { name }, REFRESH_MS);
@@ -36,14 +38,14 @@ function Details({ name, of }: { name: string; of: ConnectorDetails }): JSX.Elem
   );
   const tasks: Column<ConnectorPart>[] = [
     { title: "Task", value: (it) => it.id },
-    { title: "State", value: (it) => it.state, cell: (it) => <RunState of={it.state} /> },
+    { title: "State", value: stateOf, cell: (it) => <RunState of={stateOf(it)} /> },
     { title: "Worker", value: (it) => it.worker_id },
     ...(useAbout().is_read_only ? [] : [{ title: "Action", cell: (it: ConnectorPart) => restart(it.id ?? 0) }]),
   ];
   const figures = {
-    State: <RunState of={of.connector.state} />,
+    State: <RunState of={of.connector.state === "RUNNING" && of.tasks.some((it) => it.state === "FAILED") ? "FAILING" : of.connector.state} />,
     Type: of.kind ?? "–",
-    "Running tasks": `${of.tasks.filter((it) => it.state === "RUNNING").length} of ${of.tasks.length}`,
+    "Running tasks": `${of.tasks.filter((it) => stateOf(it) === "RUNNING").length} of ${of.tasks.length}`,
     ...(of.group && { Group: <a href={link("groups", of.group)}>{of.group}</a> }),
   };
   return (
@@ -53,6 +55,12 @@ function Details({ name, of }: { name: string; of: ConnectorDetails }): JSX.Elem
         <div key={part.id} class="notice bad trace">
           <strong>{part.id === null ? "The connector" : `Task ${part.id}`} has failed. Remove the cause, and restart it.</strong>
           <Code text={part.trace} />
+        </div>
+      ))}
+      {of.tasks.map(({ id, trace, details }) => !trace && details.last_error && (
+        <div key={id} class={`notice trace ${details.restarting ? "warn" : ""}`}>
+          <strong>Task {id} had an error at {time(details.last_error_time_ms)}. {details.restarting ? "It retries by itself." : "It has gone on."}</strong>
+          <Code text={details.last_error} />
         </div>
       ))}
       <div class="columns">

@@ -37,7 +37,7 @@ export function hasSecretName(form: ConnectorForm, name: string): boolean {
 export function commandFor(verb: string, config: Config, form?: ConnectorForm): string {
   const isSecret = ([name, value]: [string, string]): boolean => {
     if (name === "name" || name === CLASS || !value || isReference(value)) return false;
-    const hasLogin = /(:\/\/|^jdbc:).*@|\[hidden\]|(sig|AccessKey)=/s.test(value);
+    const hasLogin = /(:\/\/|^jdbc:).*@|\[hidden\]|\bsig=/s.test(value);
     return !form || hasLogin || hasSecretName(form, name) || (value.includes("=") && hasSecretName(form, value));
   };
   const variable = (name: string): string => name.toUpperCase().replace(/\W/g, "_").replace(/^(?=\d|$)/, "_");

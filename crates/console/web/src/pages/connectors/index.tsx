@@ -15,11 +15,17 @@ import "./connectors.css";
 import { REFRESH_MS, shortClass } from "./draft";
 import { Settings } from "./form";
 
+/** Connect calls a connector running although its tasks are not. */
+function stateOf({ state, failed_tasks, retrying_tasks }: ConnectorRow): string {
+  if (state !== "RUNNING") return state;
+  return failed_tasks ? "FAILING" : retrying_tasks ? "RETRYING" : state;
+}
+
 const COLUMNS: Column<ConnectorRow>[] = [
   { title: "Name", value: (it) => it.name, cell: (it) => <a href={link("connectors", it.name)}>{it.name}</a> },
+  { title: "State", value: stateOf, cell: (it) => <RunState of={stateOf(it)} /> },
   { title: "Type", value: (it) => it.kind },
   { title: "Class", value: (it) => it.class, cell: (it) => <span title={it.class ?? ""}>{shortClass(it.class ?? "–")}</span> },
-  { title: "State", value: (it) => it.state + (it.failed_tasks ? " failed" : ""), cell: (it) => <RunState of={it.state} /> },
   { title: "Tasks", numeric: true, value: (it) => it.tasks },
   { title: "Failed tasks", numeric: true, value: (it) => it.failed_tasks, cell: (it) => (it.failed_tasks ? <Badge tone="bad">{count(it.failed_tasks)} failed</Badge> : 0) },
 ];

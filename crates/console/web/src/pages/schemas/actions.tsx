@@ -56,7 +56,10 @@ export function Register({ base }: { base?: SchemaVersion }): JSX.Element {
     return `${subject} has the schema with the id ${id}.`;
   };
   const options = ["--type", kind.toLowerCase(), ...lines.map((line) => `--reference=${line}`)];
-  const line = `printf %s ${quote(schema)} | ${command("schema", "register", ...options, ...positional(subject), "-")}`;
+  // A line of the schema must not end the shell's here-document.
+  let end = "EOF";
+  while (schema.includes(end)) end += end;
+  const line = `${command("schema", "register", ...options, ...positional(subject), "-")} <<'${end}'\n${schema}\n${end}`;
   return (
     <div class="register">
       <Form submit="Register" command={line} disabled={!isWhole} run={run}>
@@ -64,7 +67,7 @@ export function Register({ base }: { base?: SchemaVersion }): JSX.Element {
           {!base && <Field label="Subject" hint="orders-value is for the values of the topic orders." value={subject} set={setSubject} required />}
           <Choice label="Type" value={kind} set={setKind} options={KINDS.map((it) => [it.name, it.title] as const)} />
         </div>
-        <Field label="Schema" lines={12} value={schema} set={setSchema} required />
+        <Field label="Schema" lines={10} value={schema} set={setSchema} required />
         <Field label="References" lines={2} placeholder="money.proto=money:1" hint="The schemas that this one uses, one on each line." error={wrong && `Write NAME=SUBJECT:VERSION in place of ${wrong}`} value={used} set={setUsed} />
         <div class="row"><button type="button" disabled={!isWhole} onClick={check}>Check compatibility</button></div>
         {checked?.of === JSON.stringify(draft) && <Verdict of={checked.outcome} />}
