@@ -3,18 +3,22 @@
 use super::topics::only;
 use crate::calls::{Calls, Long, Named, Nothing};
 use crate::failure::{Failure, Outcome};
-use crate::history::{self, GroupSample, Point, Series};
+use crate::history::{self, GroupSample, Point, Sample, Series};
 use crate::session::Session;
 use axum::http::StatusCode;
+use headwater_client::AdminClient;
 use headwater_client::admin::{DeleteGroupOffsets, DeleteGroups, GroupMember, ListGroupOffsets};
 use headwater_operations::groups::lag;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 use ts_rs::TS;
 
 /// A page shows at most so many errors of single partitions.
 const GAPS_MAX: usize = 3;
+/// How long a page waits for a partition that probably has no leader.
+const LEADER_WAIT: Duration = Duration::from_secs(2);
 
 #[derive(Serialize, TS)]
 struct GroupList {
@@ -106,12 +110,28 @@ async fn list(session: Arc<Session>, _: Nothing) -> Outcome<GroupList> {
     Ok(GroupList { groups: sample.groups.iter().map(row).collect(), gaps: sample.gaps.clone() })
 }
 
+/// The client that looks a group's lag up. The usual one would wait a minute for a partition without a leader.
+pub(super) fn admin_for(session: &Session, sample: &Sample, group: &str) -> AdminClient {
+    let topics = sample.groups.get(group).into_iter().flat_map(|group| group.topics.keys());
+    if topics.filter_map(|name| sample.topics.get(name)).all(|topic| topic.offline == 0) {
+        return session.admin.clone();
+    }
+    let client = session.admin.client();
+    let mut config = client.config().clone();
+    config.call_timeout = LEADER_WAIT;
+    let admin = AdminClient::with_security(config, client.security());
+    // The first bootstrap server may be the broker that is down.
+    admin.client().update_cluster(|_| Some(client.cluster().as_ref().clone()));
+    admin
+}
+
 async fn describe(session: Arc<Session>, Named { name }: Named) -> Outcome<GroupDetails> {
     let sample = history::latest(&session).await?;
     let sampled = sample.groups.get(&name);
+    let admin = admin_for(&session, &sample, &name);
     let (described, report) = tokio::join!(
         session.admin.describe_groups([name.clone()]),
-        lag::describe(&session.admin, std::slice::from_ref(&name)),
+        lag::describe(&admin, std::slice::from_ref(&name)),
     );
     let described = match (only(described), sampled) {
         (Err(failure), Some(GroupSample { kind, state, .. }))

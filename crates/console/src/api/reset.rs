@@ -1,8 +1,11 @@
 //! Resets the offsets of a group. The preview and the change make the same plan.
 
+use super::groups::admin_for;
 use crate::calls::{Calls, Long};
 use crate::failure::{Failure, Outcome};
+use crate::history;
 use crate::session::Session;
+use headwater_client::AdminClient;
 use headwater_operations::groups::TopicPartitions;
 use headwater_operations::groups::reset::{self, Plan, Report, Target};
 use serde::{Deserialize, Serialize};
@@ -44,14 +47,15 @@ pub(super) fn add(calls: &mut Calls) {
 }
 
 async fn preview(session: Arc<Session>, input: OffsetReset) -> Outcome<Vec<ResetRow>> {
-    rows(plan(&session, input).await?.report())
+    let sample = history::latest(&session).await?;
+    rows(plan(&admin_for(&session, &sample, &input.group), input).await?.report())
 }
 
 async fn execute(session: Arc<Session>, input: OffsetReset) -> Outcome<Vec<ResetRow>> {
-    rows(&plan(&session, input).await?.execute(&session.admin).await?)
+    rows(&plan(&session.admin, input).await?.execute(&session.admin).await?)
 }
 
-async fn plan(session: &Session, input: OffsetReset) -> Outcome<Plan> {
+async fn plan(admin: &AdminClient, input: OffsetReset) -> Outcome<Plan> {
     let topic = input.topic.map(|text| text.parse::<TopicPartitions>());
     let topic = topic.transpose().map_err(Failure::bad)?;
     let target = match input.to {
@@ -61,7 +65,7 @@ async fn plan(session: &Session, input: OffsetReset) -> Outcome<Plan> {
         ResetTarget::Offset(Long(offset)) => Target::Offset(offset),
         ResetTarget::Shift(Long(by)) => Target::Shift(by),
     };
-    Ok(reset::plan(&session.admin, &input.group, topic.as_slice(), &target).await?)
+    Ok(reset::plan(admin, &input.group, topic.as_slice(), &target).await?)
 }
 
 /// The rows of a report that has no error.

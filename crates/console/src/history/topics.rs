@@ -18,7 +18,7 @@ pub(crate) struct TopicSample {
     id: Uuid,
     pub partitions: usize,
     pub replicas: usize,
-    /// Whether the brokers own it, or its name begins with `_`, as those of services do.
+    /// Whether the brokers own it, or its name is like those of services.
     pub internal: bool,
     /// The offsets from the start to the end of each log. Compaction and transactions leave fewer records.
     pub records: i64,
@@ -51,7 +51,7 @@ impl TopicSample {
             id: topic.topic_id,
             partitions: all().len(),
             replicas: all().map(|it| it.replica_nodes.len()).min().unwrap_or(0),
-            internal: topic.is_internal || name.starts_with('_'),
+            internal: topic.is_internal || is_of_service(name),
             records: 0,
             bytes: None,
             rate: None,
@@ -172,4 +172,10 @@ impl Logs {
             }
         }
     }
+}
+
+fn is_of_service(name: &str) -> bool {
+    name.starts_with('_')
+        || ["connect-configs", "connect-offsets", "connect-status"].contains(&name)
+        || name.ends_with("ksql_processing_log")
 }
