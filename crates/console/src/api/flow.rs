@@ -134,13 +134,11 @@ impl<'a> Graph<'a> {
             }
         }
         for query in queries {
-            shown.insert(&query.group);
+            let group = group_of(sample, query);
+            shown.insert(group);
             let key = (FlowKind::Query, query.id.as_str());
-            graph.add_worker(key, &query.state, Some(&query.group));
-            query
-                .source_topics
-                .iter()
-                .for_each(|topic| graph.reads(key, topic, Some(&query.group)));
+            graph.add_worker(key, &query.state, Some(group));
+            query.source_topics.iter().for_each(|topic| graph.reads(key, topic, Some(group)));
             for topic in &query.sink_topics {
                 graph.writes(key, topic);
                 if let Some(node) = graph.nodes.get_mut(&(FlowKind::Topic, topic.as_str())) {
@@ -174,7 +172,7 @@ impl<'a> Graph<'a> {
     fn add_worker(&mut self, key: Key<'a>, state: &str, group: Option<&str>) {
         self.nodes.entry(key).or_insert_with(|| {
             let group = group.and_then(|id| self.sample.groups.get(id));
-            let (rate, lag) = (group.and_then(|it| it.rate()), group.and_then(|it| it.lag));
+            let (rate, lag) = (None, group.and_then(|it| it.lag));
             FlowNode {
                 kind: key.0,
                 name: key.1.to_owned(),
@@ -206,6 +204,10 @@ impl<'a> Graph<'a> {
         let rate = group.and_then(|id| self.sample.groups.get(id)?.topics.get(topic)?.rate);
         if let Some((topic, _)) = self.add_topic(topic) {
             self.edges.insert((topic, reader), rate > Some(0.0));
+            // The group's own rate would count a record again after each repartition.
+            if let Some((node, rate)) = self.nodes.get_mut(&reader).zip(rate) {
+                *node.rate.get_or_insert(0.0) += rate;
+            }
         }
     }
 
@@ -248,4 +250,12 @@ impl<'a> Graph<'a> {
 /// Whether the name ends like that of a topic which Kafka Streams makes for itself.
 fn is_of_streams(topic: &str) -> bool {
     topic.ends_with("-changelog") || topic.ends_with("-repartition")
+}
+
+/// The server adds a number to the group of a query whose id the user has chosen.
+fn group_of<'a>(sample: &'a Sample, query: &'a QueryLinks) -> &'a String {
+    let later = sample.groups.range(query.group.clone()..).map(|(id, _)| id);
+    let mut ends = later.map_while(|id| Some((id, id.strip_prefix(&query.group)?)));
+    let is_number = |end: &str| end.strip_prefix('_').is_some_and(|it| it.parse::<u64>().is_ok());
+    ends.find(|(_, end)| end.is_empty() || is_number(end)).map_or(&query.group, |(id, _)| id)
 }

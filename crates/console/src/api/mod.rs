@@ -2,16 +2,16 @@
 
 mod about;
 pub(crate) mod cluster;
-mod groups;
 mod connectors;
 mod flow;
+mod groups;
 mod history;
 mod records;
 mod reset;
 mod schemas;
 mod security;
-mod sql;
 mod settings;
+mod sql;
 mod topics;
 
 use crate::calls::Calls;

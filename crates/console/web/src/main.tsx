@@ -54,7 +54,7 @@ function Frame({ about }: { about: About }): JSX.Element {
         </nav>
         <div class="foot stack">
           {about.is_read_only && <div><Badge tone="warn">Read-only</Badge></div>}
-          <div class="muted">{about.bootstrap}{about.user && <div>as <strong>{about.user}</strong></div>}</div>
+          <div class="muted">{about.bootstrap.replaceAll(",", " ")}{about.user && <div>as <strong>{about.user}</strong></div>}</div>
           <div class="row">
             <Theme />
             {about.user && <button type="button" onClick={() => call("session.logout", {}).then(reload, reload)}>Log out</button>}

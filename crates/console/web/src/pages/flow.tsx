@@ -34,7 +34,7 @@ export function FlowPage(): JSX.Element {
                 Create a <a href="/connectors">connector</a> or a <a href="/sql">query</a>, or read a <a href="/topics">topic</a> in a group.
               </Empty>
             )}
-            <p class="muted">Rates are records a second. Kafka does not tell who writes a topic, so producers and the outputs of applications have no arrow.</p>
+            <p class="muted">Rates are records a second, and include the markers of transactions. Kafka does not tell who writes a topic, so producers and the outputs of applications have no arrow.</p>
           </>
         )}
       </Loaded>

@@ -7,7 +7,7 @@ import { compact, rate } from "../format";
 import type { Flow, FlowKind, FlowNode } from "../types";
 import "./graph.css";
 
-const [WIDTH, HEIGHT] = [204, 78];
+const [WIDTH, HEIGHT] = [204, 84];
 
 const TITLES: Record<FlowKind, string> = {
   source: "Source connector",

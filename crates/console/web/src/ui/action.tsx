@@ -79,7 +79,7 @@ export function Form({ submit, command, confirm, disabled, run, children }: Form
       {children}
       {confirm !== undefined && <Field label="Type the name to confirm" hint={<code>{confirm}</code>} value={typed} set={setTyped} />}
       <div class="field">
-        <small class="muted">The same on the command line</small>
+        <small class="muted">The same on the command line, with your settings for this cluster</small>
         <Code text={command} />
       </div>
       {error && <Problem error={error} />}

@@ -11,12 +11,17 @@ export function Empty({ title, children }: { title: string; children?: Component
   );
 }
 
+/** A sentence of the command line. It has its commands in backticks. */
+export function Words({ text }: { text: string }): JSX.Element {
+  return <span class="words">{text.split("`").map((part, index) => (index % 2 ? <code key={index}>{part}</code> : part))}</span>;
+}
+
 export function Problem({ error, retry }: { error: Failed; retry?: () => void }): JSX.Element {
   const remedy = error.remedy ?? (error.status === 403 ? "An administrator can give you the right." : null);
   return (
     <div class="notice bad" role="alert">
       <strong>{error.message}</strong>
-      {remedy && <div>{remedy}</div>}
+      {remedy && <Words text={remedy} />}
       {retry && <button type="button" onClick={retry}>Try again</button>}
     </div>
   );

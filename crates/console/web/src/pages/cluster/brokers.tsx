@@ -6,10 +6,10 @@ import { bytes, count, duration } from "../../format";
 import type { BrokerRow } from "../../types";
 import { Badge, Card, Figures, Page } from "../../ui/layout";
 import { Settings } from "../../ui/settings";
-import { Empty, Loaded } from "../../ui/states";
+import { Empty, Loaded, Words } from "../../ui/states";
 import { Table } from "../../ui/table";
 import { DrainAction, Drains, RunningMoves } from "./moves";
-import { Disk, Refused, State, Words, brokerLink, used } from "./parts";
+import { Disk, Refused, State, brokerLink, used } from "./parts";
 
 const size = (broker: BrokerRow): number | null => (broker.folders.length ? broker.folders.reduce((sum, it) => sum + it.replica_bytes, 0) : null);
 

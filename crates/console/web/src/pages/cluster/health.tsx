@@ -6,7 +6,8 @@ import { useRead } from "../../api";
 import { count } from "../../format";
 import type { Finding } from "../../types";
 import { Badge } from "../../ui/layout";
-import { Words, brokerLink, commas, partitionLink } from "./parts";
+import { Words } from "../../ui/states";
+import { brokerLink, commas, partitionLink } from "./parts";
 
 const SUBJECTS_SHOWN = 8;
 const TONES = { critical: "bad", warning: "warn", advice: "plain" } as const;

@@ -4,15 +4,11 @@ import { link } from "../../address";
 import { bytes } from "../../format";
 import type { BrokerRow, Failure, LogFolder } from "../../types";
 import { Badge } from "../../ui/layout";
+import { Words } from "../../ui/states";
 import "./cluster.css";
 
 /** The shares of a disk from which its bar warns, and alarms. */
 const [FILLING, FULL] = [0.8, 0.92];
-
-/** A sentence of the command line. It has its commands in backticks. */
-export function Words({ text }: { text: string }): JSX.Element {
-  return <span class="words">{text.split("`").map((part, index) => (index % 2 ? <code key={index}>{part}</code> : part))}</span>;
-}
 
 export const commas = (items: ComponentChildren[]): ComponentChildren[] => items.flatMap((item, index) => (index ? [", ", item] : [item]));
 

@@ -4,9 +4,9 @@ import { useRead } from "../../api";
 import { command, count, duration } from "../../format";
 import type { HangingTransaction, OpenTransaction } from "../../types";
 import { Badge, Card, Code, Page } from "../../ui/layout";
-import { Loaded } from "../../ui/states";
+import { Loaded, Words } from "../../ui/states";
 import { Table } from "../../ui/table";
-import { Refused, Words, brokerLink, commas, partitionLink } from "./parts";
+import { Refused, brokerLink, commas, partitionLink } from "./parts";
 
 const PARTITIONS_SHOWN = 6;
 const CURES_SHOWN = 10;
