@@ -198,7 +198,7 @@ mod tests {
 
     #[test]
     fn the_addresses_of_the_services_are_no_settings() {
-        let names = ["HEADWATER_CONNECT", "HEADWATER_REGISTRY"];
+        let names = ["HEADWATER_CONNECT", "HEADWATER_REGISTRY", "HEADWATER_SQL"];
         let variables = names.map(|name| (name.to_owned(), "x".to_owned()));
         let config = ServerConfig::builder().environment(variables).strict(true).build().unwrap();
         assert!(config.warnings.is_empty());
