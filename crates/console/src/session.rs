@@ -1,6 +1,6 @@
 //! One user's way to the cluster. Each request to a broker carries that user's login, so the broker's ACLs decide.
 
-use crate::api::cluster::Drains;
+use crate::api::cluster;
 use crate::config::{ConfigError, ConsoleConfig};
 use crate::failure::{Failure, Outcome};
 use crate::history::History;
@@ -21,7 +21,7 @@ pub(crate) struct Session {
     /// The client that reads and writes records with schemas.
     pub registry: Option<RegistryClient>,
     pub history: History,
-    pub drains: Drains,
+    pub cluster: cluster::Work,
     links: [Option<Link>; 3],
     has_ended: watch::Sender<bool>,
 }
@@ -39,7 +39,7 @@ impl Session {
             admin: AdminClient::with_security(client, security),
             registry: config.registry_client(login)?,
             history: History::default(),
-            drains: Drains::default(),
+            cluster: cluster::Work::default(),
             links: links.map(|link| link.as_ref().map(|link| link.for_user(login))),
             has_ended: watch::Sender::new(false),
         })

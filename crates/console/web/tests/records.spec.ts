@@ -134,7 +134,7 @@ test("a condition means what it means in the SQL server @kafka", async ({ demo }
   await fill(demo, "rec-sql", [
     { key: "a", value: `{"id":${LONG},"n":5,"Name":"Ann","tags":["x"],"items":[{"sku":"p","n":1},{"sku":"q","n":2.5}],"offset":9}`, headers: { "trace-id": "7" }, timestamp: BEGAN },
     { key: "b", value: '{"id":9007199254740992,"n":"7","name":null,"tags":[],"items":[]}' },
-    { key: "42", value: ' { "n" : 2.5, "paid": true, "big": 18446744073709551615 } ' },
+    { key: "42", value: ' { "a\\"}" : [ "\\\\", { }, "],:" ], "n" : 2.5, "p\\u0061id": true, "big": 18446744073709551615 } ' },
     { key: "gone", value: null },
   ]);
   const cases = {
@@ -152,7 +152,7 @@ test("a condition means what it means in the SQL server @kafka", async ({ demo }
     "headers['trace-id'] = '7' AND value->offset = 9 AND offset = 0 AND partition = 0": "a",
     "key = 42": "42",
     "key IN ('a', 'gone')": "a gone",
-    "value LIKE '%paid%'": "42",
+    "value LIKE '%big%'": "42",
     [`timestamp <= '${new Date(BEGAN).toISOString()}'`]: "a",
   };
   for (const [sql, wanted] of Object.entries(cases)) expect.soft(await keys(demo, query("rec-sql", { filter: { sql } })), sql).toBe(wanted);

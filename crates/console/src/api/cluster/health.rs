@@ -13,13 +13,13 @@ use ts_rs::TS;
 /// The subjects of a finding that the page gets. A dead broker can put each partition on the list.
 const SUBJECTS_MAX: usize = 200;
 
-#[derive(Serialize, TS)]
-struct Health {
+#[derive(Clone, Serialize, TS)]
+pub(super) struct Health {
     is_ok: bool,
     findings: Vec<Finding>,
 }
 
-#[derive(Serialize, TS)]
+#[derive(Clone, Serialize, TS)]
 struct Finding {
     #[ts(type = r#""critical" | "warning" | "advice""#)]
     severity: Severity,
@@ -49,7 +49,11 @@ async fn id(session: Arc<Session>, _: Nothing) -> Outcome<Option<String>> {
 }
 
 async fn check(session: Arc<Session>, _: Nothing) -> Outcome<Health> {
-    let (admin, options) = (own_admin(&session), Options::default());
+    session.cluster.health.or(survey(&session)).await
+}
+
+async fn survey(session: &Session) -> Outcome<Health> {
+    let (admin, options) = (own_admin(session), Options::default());
     let report = within(SURVEY_TIME_MAX, "broker", health::check(&admin, &options)).await?;
     let findings = report.findings.into_iter().map(|one| Finding {
         severity: one.severity,

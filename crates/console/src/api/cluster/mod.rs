@@ -6,20 +6,28 @@ mod brokers;
 mod health;
 mod moves;
 mod overview;
+mod recent;
 mod transactions;
-
-pub(crate) use moves::Drains;
 
 use crate::calls::Calls;
 use crate::failure::{Failure, Outcome};
 use crate::session::Session;
 use headwater_client::AdminClient;
+use recent::Recent;
 use std::time::Duration;
 
 /// How long a call waits for an answer that needs no work of the cluster.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 /// The same for a look at all partitions. The HTTP server would end the request soon after.
 const SURVEY_TIME_MAX: Duration = Duration::from_secs(80);
+
+/// The work of one session that outlasts a call.
+#[derive(Default)]
+pub(crate) struct Work {
+    drains: moves::Drains,
+    health: Recent<health::Health>,
+    hanging: Recent<transactions::Hanging>,
+}
 
 pub(super) fn add(calls: &mut Calls) {
     brokers::add(calls);

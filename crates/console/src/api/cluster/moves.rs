@@ -30,7 +30,7 @@ static PLACES: Semaphore = Semaphore::const_new(DRAINS_MAX);
 
 /// The newest drain of each broker that a session has begun. The value is `None` until its moves have begun.
 #[derive(Default)]
-pub(crate) struct Drains(Mutex<BTreeMap<i32, watch::Receiver<Option<Drain>>>>);
+pub(super) struct Drains(Mutex<BTreeMap<i32, watch::Receiver<Option<Drain>>>>);
 
 #[derive(Deserialize, TS)]
 struct DrainWanted {
@@ -129,7 +129,14 @@ async fn preview(session: Arc<Session>, wanted: DrainWanted) -> Outcome<Moves> {
 }
 
 async fn drains(session: Arc<Session>, _: Nothing) -> Outcome<Vec<Drain>> {
-    Ok(session.drains.0.lock().values().filter_map(|drain| drain.borrow().clone()).collect())
+    Ok(session
+        .cluster
+        .drains
+        .0
+        .lock()
+        .values()
+        .filter_map(|drain| drain.borrow().clone())
+        .collect())
 }
 
 /// Answers once the moves have begun.
@@ -143,7 +150,7 @@ async fn start(session: Arc<Session>, wanted: DrainWanted) -> Outcome<Drain> {
     let place = PLACES.try_acquire().map_err(full)?;
     let (sender, mut receiver) = watch::channel(None);
     {
-        let mut drains = session.drains.0.lock();
+        let mut drains = session.cluster.drains.0.lock();
         // The task drops its sender when it ends.
         if drains.get(&broker).is_some_and(|drain| drain.has_changed().is_ok()) {
             return Err(Failure::bad(format!("The drain of broker {broker} still runs")));

@@ -11,8 +11,10 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 use ts_rs::TS;
 
-#[derive(Serialize, TS)]
-struct Transactions<T> {
+pub(super) type Hanging = Transactions<HangingTransaction>;
+
+#[derive(Clone, Serialize, TS)]
+pub(super) struct Transactions<T> {
     rows: Vec<T>,
     /// The first reason why rows may be missing.
     gap: Option<Failure>,
@@ -30,8 +32,8 @@ struct OpenTransaction {
     partitions: Vec<String>,
 }
 
-#[derive(Serialize, TS)]
-struct HangingTransaction {
+#[derive(Clone, Serialize, TS)]
+pub(super) struct HangingTransaction {
     topic: String,
     partition: i32,
     producer: Long,
@@ -75,8 +77,12 @@ async fn open(session: Arc<Session>, _: Nothing) -> Outcome<Transactions<OpenTra
     Ok(answer(rows, report.errors))
 }
 
-async fn find(session: Arc<Session>, _: Nothing) -> Outcome<Transactions<HangingTransaction>> {
-    let (admin, all) = (own_admin(&session), Selection::default());
+async fn find(session: Arc<Session>, _: Nothing) -> Outcome<Hanging> {
+    session.cluster.hanging.or(search(&session)).await
+}
+
+async fn search(session: &Session) -> Outcome<Hanging> {
+    let (admin, all) = (own_admin(session), Selection::default());
     let report = within(SURVEY_TIME_MAX, "coordinator", hanging::find(&admin, &all)).await?;
     let rows = report.transactions.into_iter().map(|row| HangingTransaction {
         topic: row.producer.topic,

@@ -25,19 +25,39 @@ fn fits(name: &str, key: &str) -> bool {
     name == key || name.chars().eq(key.chars().flat_map(char::to_uppercase))
 }
 
-/// The keys and the texts of an object's members, or the items of an array with empty keys.
+/// The keys and the texts of an object's members, or the items of an array with empty keys. The JSON must be valid.
 fn members(json: &str) -> impl Iterator<Item = Result<(Cow<'_, str>, &str), FormatError>> {
-    let close = if json.starts_with('{') { b'}' } else { b']' };
-    let mut scanner = Scanner::new(json);
-    let mut has_more = json.starts_with(['{', '[']) && scanner.open(close, 0).is_ok_and(|it| it);
+    let mut rest = json.strip_prefix(['{', '[']).unwrap_or_default();
+    let mut next = move || {
+        let (piece, behind) = rest.split_at_checked(piece_bytes(rest.as_bytes()))?;
+        rest = behind.get(1..).unwrap_or_default();
+        Some(piece.trim_ascii()).filter(|piece| !piece.is_empty())
+    };
     std::iter::from_fn(move || {
-        std::mem::take(&mut has_more).then(|| {
-            let key = if close == b'}' { scanner.key()? } else { Cow::Borrowed("") };
-            let text = scanner.skip(0)?;
-            has_more = scanner.more(close)?;
-            Ok((key, text))
-        })
+        let key =
+            if json.starts_with('{') { Scanner::new(next()?).string() } else { Ok("".into()) };
+        let text = next()?;
+        Some(key.map(|key| (key, text)))
     })
+}
+
+/// The bytes before the colon, comma or bracket that ends a key or a value. It checks nothing, because the decoder has.
+fn piece_bytes(json: &[u8]) -> usize {
+    let (mut bytes, mut depth) = (json.iter(), 0_usize);
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'"' => {
+                while bytes.find(|it| matches!(it, b'"' | b'\\')) == Some(&b'\\') {
+                    bytes.next();
+                }
+            }
+            b'{' | b'[' => depth += 1,
+            b'}' | b']' | b',' | b':' if depth == 0 => return json.len() - bytes.len() - 1,
+            b'}' | b']' => depth -= 1,
+            _ => {}
+        }
+    }
+    json.len()
 }
 
 /// The text at a path. Null counts as missing.
