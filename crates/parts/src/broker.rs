@@ -18,6 +18,10 @@ pub(crate) const KIND: Kind =
 
 const LISTEN: &str = "broker-listen";
 
+/// Without these, the worker of Connect and each new query would wait 3 s for further members of their groups.
+const NO_GROUP_DELAYS: [&str; 2] =
+    ["group.initial.rebalance.delay.ms=0", "group.streams.initial.rebalance.delay.ms=0"];
+
 struct BrokerPart {
     loaded: Loaded,
     embedded: Arc<Embedded>,
@@ -41,8 +45,11 @@ fn prepare(matches: &ArgMatches, context: &mut Context) -> Result<Arc<dyn Part>,
     if let Some(address) = matches.get_one::<String>(LISTEN) {
         arguments.set.push(format!("listeners={}", listener("PLAINTEXT", address)));
     }
+    // A later default wins, so those of the user stay behind.
+    if context.mode == Mode::Together {
+        arguments.default.splice(..0, NO_GROUP_DELAYS.map(str::to_owned));
+    }
     if let Some(temporary) = &context.demo {
-        // A later default wins, so those of the user stay behind.
         arguments.default.splice(..0, demo::broker_defaults(temporary));
     }
     let loaded = headwater_launch::load(&arguments)?;

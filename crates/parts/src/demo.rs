@@ -41,13 +41,11 @@ pub(crate) fn folder(parts: &[&str]) -> Result<TempDir, String> {
 }
 
 /// The broker's defaults, as `KEY=VALUE`.
-pub(crate) fn broker_defaults(temporary: &Path) -> [String; 4] {
+pub(crate) fn broker_defaults(temporary: &Path) -> [String; 2] {
     [
         format!("log.dirs={}", temporary.join("data").display()),
         // Retention and compaction spare the newest segment, so only short segments bound the disk.
         "log.roll.ms=600000".to_owned(),
-        "group.initial.rebalance.delay.ms=0".to_owned(),
-        "group.streams.initial.rebalance.delay.ms=0".to_owned(),
     ]
 }
 
