@@ -93,7 +93,9 @@ fn command() -> Command {
         .version(headwater_service::VERSION)
         .after_help(AFTER_HELP)
         .args_conflicts_with_subcommands(true)
-        .args([demo::option(), without, bootstrap_server(), check.clone(), log_level.clone()]);
+        .args([demo::option(), without, bootstrap_server(), check.clone()])
+        // The log would bury the line that a newcomer must read.
+        .arg(log_level.clone().default_value_if(demo::NAME, "true", "warn"));
     for kind in KINDS {
         let alone = (kind.options)(Command::new(kind.name), Mode::Alone).about(kind.about);
         command = (kind.options)(command.next_help_heading(kind.name), Mode::Together)

@@ -49,6 +49,7 @@ fn orders_reach_the_table_and_the_stop_removes_the_data() {
     assert_eq!(temporary_folders(&folder), 1);
     let (code, said) = all.stop();
     assert_eq!((code, temporary_folders(&folder)), (0, 0), "{said}");
+    assert!(!said.contains(" INFO "), "{said}");
 }
 
 #[test]
