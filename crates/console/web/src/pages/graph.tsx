@@ -75,7 +75,7 @@ export function Graph({ flow }: { flow: Flow }): JSX.Element {
           return (
             <a key={`${node.kind} ${node.name}`} class={`node ${node.kind}`} href={address(node)} style={style} title={title}>
               <small>{node.table ? "SQL table" : TITLES[node.kind]}</small>
-              <strong>{node.name}</strong>
+              <strong>{node.name.split(/(?<=[_.])/).flatMap((word) => [word, <wbr />])}</strong>
               <Numbers node={node} />
             </a>
           );
