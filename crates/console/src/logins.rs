@@ -133,13 +133,15 @@ async fn log_in(
         return Err(Failure::bad("The name or the password is too long"));
     }
     let Credentials { user, password } = parse(&body)?;
+    // The client trims its settings, so all these spellings are one user.
+    let (user, password) = (user.trim(), password.trim());
     let busy = |_| Failure::unavailable("Too many people log in at once").remedy("Try again.");
     let _place = shared.logins.checks.try_acquire().map_err(busy)?;
     let wrong = || {
         Failure::forbidden("The name or the password is wrong")
             .remedy("Use the credentials of your Kafka clients.")
     };
-    let session = Session::new(&shared.config, Some((&user, &password))).map_err(|_| wrong())?;
+    let session = Session::new(&shared.config, Some((user, password))).map_err(|_| wrong())?;
     let check = session.admin.describe_cluster(DescribeCluster::default());
     let silent =
         |_| Failure::unavailable("No broker answers").remedy("Check that the cluster runs.");

@@ -76,9 +76,10 @@ impl Session {
         Ok(link)
     }
 
-    /// Whether the user has a right on the cluster. Without a login the console checks nothing itself.
+    /// Whether the user has a right on the cluster. Over PLAINTEXT nobody has a name, so the console checks nothing.
     pub async fn may_on_cluster(&self, operation: Operation) -> Outcome<bool> {
-        if self.user.is_none() {
+        let protocol = self.config.client.get("security.protocol");
+        if protocol.is_none_or(|it| it.trim().eq_ignore_ascii_case("PLAINTEXT")) {
             return Ok(true);
         }
         let request = DescribeClusterRequest {

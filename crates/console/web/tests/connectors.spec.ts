@@ -84,6 +84,7 @@ test("secrets stay in the server, and follow no new address", async ({ page, dem
     "db.password": "hunter2-plain",
     "db.url": `postgres://ada:hunter2-in@url@${host}/shop?password=hunter2-query&tls=on`,
     "db.options": "user=ada;pwd=hunter2-pair",
+    "http.headers": "Accept: */*, X-Api-Key: hunter2-header",
   };
   await create(demo, { name: "secretive", "kafka.topic": "secretive", "db.host": host, "api.token": "${env:PATH}", ...secrets });
   const answers: Promise<string>[] = [];
@@ -105,7 +106,7 @@ test("secrets stay in the server, and follow no new address", async ({ page, dem
   await expect(dialog.getByLabel("db.password", { exact: true })).toHaveAccessibleDescription(/again, because db.host has changed/);
   expect(await stored(demo, "secretive")).toMatchObject({ "db.host": host });
   await dialog.getByLabel("db.password", { exact: true }).fill("hunter2-typed");
-  expect(await commandOf(dialog)).toContain('--set db.password="${DB_PASSWORD:?}"');
+  expect(await commandOf(dialog)).toContain('--set db.password="${SETTING_DB_PASSWORD:?}"');
   expect(await commandOf(dialog)).not.toMatch(/hunter2|\[hidden\]/);
 
   const data = { replaces: "secretive", config: { ...GENERATOR, "kafka.topic": "[hidden]" } };

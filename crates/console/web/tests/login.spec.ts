@@ -1,8 +1,8 @@
 import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
-import { expect, inspect, logIn, test } from "./fixtures";
-import { startConsole } from "./platform";
+import { commandOf, expect, inspect, logIn, open, test } from "./fixtures";
+import { password, startConsole } from "./platform";
 
 /** The names of all calls of one kind, so that a new call is checked too. */
 function calls(kind: string): string[] {
@@ -86,4 +86,25 @@ test("a page says so when its server is gone", async ({ page, demo }) => {
   await expect(page.getByRole("table")).toBeVisible();
   await own.stop();
   await expect(page.getByRole("alert")).toContainText("The console's server does not answer");
+});
+
+test("a console with a login of its own has only that user's rights at the services", async ({ secured, request }) => {
+  const login = ["security.protocol=SASL_PLAINTEXT", "sasl.mechanism=PLAIN", "sasl.username=nobody", `sasl.password=${password("nobody")}`];
+  await request.post(`${secured.url}/api/session.login`, { data: { user: " admin ", password: password("admin") } });
+  const { bootstrap, user } = await (await request.post(`${secured.url}/api/about`, { data: {} })).json();
+  expect(user).toBe("admin");
+  const own = await startConsole({ ...secured.parts, broker: bootstrap }, ...login.flatMap((it) => ["--set", `client.${it}`]));
+  const status = (await request.post(`${own.url}/api/connectors.list`, { data: {} })).status();
+  await own.stop();
+  expect(status).toBe(403);
+});
+
+test("a command with a control character cannot be copied", async ({ page, demo, request }) => {
+  const group = "login\x03echo";
+  await demo.shell("headwater topic create login-control");
+  await request.post(`${demo.url}/api/groups.reset`, { data: { group, topic: "login-control", to: "earliest" } });
+  await page.goto(`${demo.url}/groups/${encodeURIComponent(group)}`);
+  const dialog = await open(page, "Delete group");
+  expect(await commandOf(dialog)).toContain("login\ufffdecho");
+  await expect(dialog.getByRole("button", { name: "Copy" })).toHaveCount(0);
 });

@@ -66,7 +66,8 @@ impl Secrets {
                 secrets.hide(&mut shown, 0..value.len());
             } else {
                 secrets.hide_within(&mut shown);
-                if is_unknown && !is_plain(value) {
+                if (is_unknown || labels_secret(value)) && !is_plain(value) {
+                    secrets.hidden.insert(value.clone());
                     MASK.clone_into(&mut shown);
                 }
             }
@@ -123,6 +124,15 @@ fn parameter_in(value: &str, from: usize) -> Option<Range<usize>> {
         let length = after.find('&').filter(|_| lead.ends_with(['?', '&'])).unwrap_or(after.len());
         let start = from + at + 1;
         (is_secret(name) || name == "sig").then_some(start..start + length)
+    })
+}
+
+/// Whether a value has the form of a header or of JSON, and names a secret: `Authorization: Bearer ..`.
+fn labels_secret(value: &str) -> bool {
+    let labels = value.split_inclusive(':').filter_map(|it| it.strip_suffix(':'));
+    labels.map(|it| it.trim_end_matches(['"', '\'', '\\', ' '])).any(|label| {
+        let mut words = label.rsplit(|c: char| !c.is_alphanumeric() && !"._-".contains(c));
+        words.next().is_some_and(|name| is_secret(&name.replace('-', ".")))
     })
 }
 

@@ -76,10 +76,12 @@ export function Badge({ tone = "plain", children }: { tone?: Tone; children: Com
 export function Code({ text }: { text: string }): JSX.Element {
   const [copied, setCopied] = useState<string>();
   const copy = (): void => void navigator.clipboard.writeText(text).then(() => setCopied(text));
+  // A terminal may obey a pasted control character, whatever quotes stand around it.
+  const shown = text.replace(/(?![\n\t]|\r\n)\p{Cc}/gu, "\ufffd");
   return (
     <div class="code">
-      <pre tabIndex={0}>{text}</pre>
-      {isSecureContext && <button type="button" onClick={copy}>{copied === text ? "Copied" : "Copy"}</button>}
+      <pre tabIndex={0}>{shown}</pre>
+      {isSecureContext && shown === text && <button type="button" onClick={copy}>{copied === text ? "Copied" : "Copy"}</button>}
     </div>
   );
 }

@@ -38,9 +38,10 @@ export function commandFor(verb: string, config: Config, form?: ConnectorForm): 
   const isSecret = ([name, value]: [string, string]): boolean => {
     if (name === "name" || name === CLASS || !value || isReference(value)) return false;
     const hasLogin = /(:\/\/|^jdbc:).*@|\[hidden\]|\bsig=/s.test(value);
-    return !form || hasLogin || hasSecretName(form, name) || (value.includes("=") && hasSecretName(form, value));
+    return !form || hasLogin || hasSecretName(form, name) || (/[=:]/.test(value) && hasSecretName(form, value));
   };
-  const variable = (name: string): string => name.toUpperCase().replace(/\W/g, "_").replace(/^(?=\d|$)/, "_");
+  // Without the prefix a connector could name one of the user's own variables, and so get its value.
+  const variable = (name: string): string => `SETTING_${name.toUpperCase().replace(/\W/g, "_")}`;
   const secrets = entries(config).filter(isSecret).map(([name]) => ` --set ${quote(`${name}=`)}"\${${variable(name)}:?}"`);
   const plain = Object.fromEntries(entries(config).filter((it) => !isSecret(it)));
   return `${command("connector", verb, "-")}${secrets.join("")} <<'EOF'\n${JSON.stringify(plain, null, 2)}\nEOF`;
