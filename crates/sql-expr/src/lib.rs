@@ -2,7 +2,7 @@
 //!
 //! This crate is a part of `headwater-sql`. Its items are hidden, because any release may change them.
 //!
-//! [`bind`] checks the types of an expression once. The result, a [`Bound`], computes a value for
+//! `bind` checks the types of an expression once. The result, a [`Bound`], computes a value for
 //! each row. [`Functions`] is the one table of scalar, aggregate and table functions.
 //!
 //! ```
