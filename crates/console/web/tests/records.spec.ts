@@ -163,6 +163,15 @@ test("a condition means what it means in the SQL server @kafka", async ({ demo }
   expect(await keys(demo, query("rec-sql", { filter: { text: "trace-" } }))).toBe("a");
   await expect(read(demo, query("rec-sql", { cursor: "0:x" }))).rejects.toThrow("no valid offsets");
   await expect(read(demo, query("rec-sql", { partition: 5 }))).rejects.toThrow("no partition 5");
+
+  const odd = {
+    twice: '{"n":1,"n":2}', second: '{"N":2,"n":1}', escaped: '{"\\ud800":0,"\\u006e":1}', deep: `{"a":${"[".repeat(99)}${"]".repeat(99)},"n":1}`,
+    sharp: '{"maß":1}', cut: '{"n":1,"a":[}', trailed: '{"n":1}x', zero: '{"n":1,"a":01}',
+  };
+  await fill(demo, "rec-odd", Object.entries(odd).map(([key, value]) => ({ key, value })));
+  const either = query("rec-odd", { filter: { sql: "n = 1 OR mass = 1" } });
+  expect(await keys(demo, either)).toBe("twice escaped deep sharp");
+  expect((await read(demo, either)).tally.unjudged).toBe(3);
 });
 
 test("schemas decode records, and a registry that is away is named", async ({ page, demo }) => {

@@ -1,5 +1,6 @@
 //! Finds the fields of a condition in JSON, and reads them as values of SQL. Numbers keep their digits.
 
+use super::object::Member;
 use headwater_formats::json::scan::Scanner;
 use headwater_formats::{FormatError, Logical, Schema, Type, Value};
 use headwater_sql_expr::cast;
@@ -22,7 +23,19 @@ pub(super) enum Step {
 }
 
 fn fits(name: &str, key: &str) -> bool {
-    name == key || name.chars().eq(key.chars().flat_map(char::to_uppercase))
+    match key.is_ascii() {
+        _ if name == key => true,
+        true => name.bytes().eq(key.bytes().map(|it| it.to_ascii_uppercase())),
+        false => name.chars().eq(key.chars().flat_map(char::to_uppercase)),
+    }
+}
+
+/// The text of a valid JSON string.
+fn unquote(json: &str) -> Result<Cow<'_, str>, FormatError> {
+    match json.strip_prefix('"').and_then(|it| it.strip_suffix('"')) {
+        Some(text) if !text.contains('\\') => Ok(text.into()),
+        _ => Scanner::new(json).string(),
+    }
 }
 
 /// The keys and the texts of an object's members, or the items of an array with empty keys. The JSON must be valid.
@@ -34,8 +47,7 @@ fn members(json: &str) -> impl Iterator<Item = Result<(Cow<'_, str>, &str), Form
         Some(piece.trim_ascii()).filter(|piece| !piece.is_empty())
     };
     std::iter::from_fn(move || {
-        let key =
-            if json.starts_with('{') { Scanner::new(next()?).string() } else { Ok("".into()) };
+        let key = if json.starts_with('{') { unquote(next()?) } else { Ok("".into()) };
         let text = next()?;
         Some(key.map(|key| (key, text)))
     })
@@ -63,10 +75,27 @@ fn piece_bytes(json: &[u8]) -> usize {
 /// The text at a path. Null counts as missing.
 pub(super) fn find<'a>(json: &'a str, path: &[Step]) -> Result<Option<&'a str>, FormatError> {
     let json = json.trim();
+    find_among(json, members(json), path)
+}
+
+/// As [`find`], in an object whose members are known.
+pub(super) fn find_in_object<'a>(
+    json: &'a str,
+    members: &[Member<'a>],
+    path: &[Step],
+) -> Result<Option<&'a str>, FormatError> {
+    find_among(json.trim(), members.iter().map(|(key, text)| Ok((unquote(key)?, *text))), path)
+}
+
+fn find_among<'a>(
+    json: &'a str,
+    members: impl Iterator<Item = Result<(Cow<'a, str>, &'a str), FormatError>>,
+    path: &[Step],
+) -> Result<Option<&'a str>, FormatError> {
     let Some((step, rest)) = path.split_first() else {
         return Ok((json != "null").then_some(json));
     };
-    for (index, member) in members(json).enumerate() {
+    for (index, member) in members.enumerate() {
         let (key, text) = member?;
         let is_it = match step {
             Step::Field(name) => fits(name, &key),
@@ -179,9 +208,7 @@ pub(super) fn read(json: &str, ty: &SqlType) -> Result<Value, String> {
             }
             Ok(Value::Struct(values))
         }
-        _ if json.starts_with('"') => {
-            read_text(&Scanner::new(json).string().map_err(|it| it.to_string())?, ty)
-        }
+        _ if json.starts_with('"') => read_text(&unquote(json).map_err(|it| it.to_string())?, ty),
         _ => read_text(json, ty),
     }
 }

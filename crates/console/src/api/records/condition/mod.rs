@@ -1,9 +1,10 @@
 //! A SQL condition over records, with or without a schema. The SQL server's own code evaluates it.
 
 mod json;
+mod object;
 mod plan;
 
-use super::decode::{Content, Decoded, Decoder, to_hex};
+use super::decode::{Content, Decoded, Decoder, Piece, RecordFormat, to_hex};
 use super::filter::Verdict;
 use crate::failure::Outcome;
 use headwater_consumer::Record;
@@ -23,6 +24,13 @@ pub(super) struct Condition {
     plans: VecDeque<(Seen, Result<Plan, String>)>,
     /// Whether any record had a value for each slot.
     was_present: Vec<bool>,
+}
+
+/// A key, a value, or the headers.
+enum Part<'a> {
+    /// A JSON object without a schema, and its members.
+    Object(&'a str, Vec<object::Member<'a>>),
+    Other(Decoded<'a>),
 }
 
 /// The content of a slot in one record.
@@ -50,13 +58,13 @@ impl Condition {
         let uses = |root| self.shape.slots.iter().any(|slot| slot.root == root);
         let (mut key, mut value, mut headers) = (None, None, None);
         if let Some(piece) = decoder.formats.key(record).filter(|_| uses(Root::Key)) {
-            key = Some(decoder.decode(piece).await.or_fail()?);
+            key = Some(open(piece, decoder).await?);
         }
         if let Some(piece) = decoder.formats.value(record).filter(|_| uses(Root::Value)) {
-            value = Some(decoder.decode(piece).await.or_fail()?);
+            value = Some(open(piece, decoder).await?);
         }
         if uses(Root::Headers) {
-            headers = Some(headers_as_json(record, decoder).await?);
+            headers = Some(Part::Other(headers_as_json(record, decoder).await?));
         }
         let (found, seen): (Vec<_>, Seen) = {
             let one = |slot: &Slot| match slot.root {
@@ -104,11 +112,32 @@ impl Condition {
     }
 }
 
+async fn open<'a>(piece: Piece<'a>, decoder: &mut Decoder) -> Outcome<Part<'a>> {
+    if matches!(piece.format, RecordFormat::Detect | RecordFormat::Json)
+        && !piece.needs_schema()
+        && let Ok(json) = str::from_utf8(piece.bytes)
+        && let Some(members) = object::split(json)
+    {
+        return Ok(Part::Object(json, members));
+    }
+    decoder.decode(piece).await.or_fail().map(Part::Other)
+}
+
 fn find<'a>(
-    part: Option<&'a Decoded<'_>>,
+    part: Option<&'a Part<'_>>,
     slot: &Slot,
 ) -> Result<(Found<'a>, Option<SqlType>), String> {
-    let Some(Decoded { content, framed, fault }) = part else { return Ok((Found::Nothing, None)) };
+    let Decoded { content, framed, fault } = match part {
+        None => return Ok((Found::Nothing, None)),
+        Some(Part::Object(whole, members)) => {
+            let text =
+                json::find_in_object(whole, members, &slot.path).map_err(|it| it.to_string())?;
+            return Ok(
+                text.map_or((Found::Nothing, None), |it| (Found::Json(it), json::type_of(it, 0)))
+            );
+        }
+        Some(Part::Other(decoded)) => decoded,
+    };
     if let Some(fault) = fault {
         return Err(fault.reason().to_owned());
     }
