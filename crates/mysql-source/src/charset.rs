@@ -7,8 +7,8 @@ use headwater_debezium::modes::hex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-const WINDOWS_TO_JIS: [(char, char); 6] =
-    [('～', '〜'), ('∥', '‖'), ('－', '−'), ('￠', '¢'), ('￡', '£'), ('￢', '¬')];
+/// The characters for which the server and the decoder differ, by their bytes.
+type Exceptions = BTreeMap<Vec<u8>, char>;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Charset {
@@ -18,8 +18,8 @@ pub(crate) enum Charset {
     /// The character for each byte, as the server converts it.
     Narrow(Arc<[char]>),
     Wide(&'static Encoding),
-    /// The server follows JIS, and the decoder follows Windows.
-    Jis(&'static Encoding),
+    /// The decoder follows the web's tables, and the server has older ones.
+    Corrected(&'static Encoding, Arc<Exceptions>),
     Unknown,
 }
 
@@ -37,17 +37,79 @@ impl Charset {
                 bytes.iter().map(|it| or_replace(table.get(usize::from(*it)).copied())).collect()
             }
             Self::Wide(encoding) => encoding.decode_without_bom_handling(bytes).0.into_owned(),
-            Self::Jis(encoding) => {
-                let as_jis =
-                    |it| WINDOWS_TO_JIS.iter().find(|pair| pair.0 == it).map_or(it, |pair| pair.1);
-                encoding.decode_without_bom_handling(bytes).0.chars().map(as_jis).collect()
-            }
+            Self::Corrected(encoding, exceptions) => corrected(encoding, exceptions, bytes),
         })
     }
 
     pub(crate) fn text(&self, bytes: &[u8]) -> String {
         self.decode(bytes).unwrap_or_else(|| String::from_utf8_lossy(bytes).into_owned())
     }
+}
+
+fn corrected(encoding: &'static Encoding, exceptions: &Exceptions, bytes: &[u8]) -> String {
+    let (mut text, mut plain, mut rest) = (String::new(), bytes, bytes);
+    while let Some((code, after)) = rest.split_at_checked(width(encoding, rest)) {
+        if let Some(character) = exceptions.get(code) {
+            let (before, _) = plain.split_at(plain.len() - rest.len());
+            text += &encoding.decode_without_bom_handling(before).0;
+            text.push(*character);
+            plain = after;
+        }
+        rest = after;
+    }
+    text + &encoding.decode_without_bom_handling(plain).0
+}
+
+/// The number of bytes in the first character.
+fn width(encoding: &'static Encoding, bytes: &[u8]) -> usize {
+    match bytes {
+        [] | [..=0x80, ..] => 1,
+        [0xA1..=0xDF, ..] if encoding == SHIFT_JIS => 1,
+        [0x8F, ..] if encoding == EUC_JP => 3,
+        [_, b'0'..=b'9', ..] if encoding == GB18030 => 4,
+        _ => 2,
+    }
+}
+
+/// The codes in which the server may differ from the decoder: rows of symbols, of vendors and of users.
+fn doubtful_codes(encoding: &'static Encoding) -> Vec<Vec<u8>> {
+    let (firsts, lasts): (Vec<u8>, Vec<u8>) = if encoding == BIG5 {
+        (vec![0xA1, 0xA2, 0xA3, 0xC6, 0xC7, 0xF9], (0x40..=0x7E).chain(0xA1..=0xFE).collect())
+    } else if encoding == SHIFT_JIS {
+        (vec![0x81], (0x40..=0x7E).chain(0x80..=0xFC).collect())
+    } else if encoding == GB18030 {
+        (vec![0xA3, 0xA6, 0xFE], (0x40..=0x7E).chain(0x80..=0xFE).collect())
+    } else if encoding == EUC_JP {
+        ((0xA1..=0xA2).chain(0xF3..=0xFE).collect(), (0xA1..=0xFE).collect())
+    } else {
+        (vec![0xA1], (0xA1..=0xFE).collect())
+    };
+    let pairs = firsts.iter().flat_map(|first| lasts.iter().map(|last| vec![*first, *last]));
+    let triples = pairs.clone().filter(|_| encoding == EUC_JP).map(|it| [vec![0x8F], it].concat());
+    pairs.chain(triples).collect()
+}
+
+/// Asks the server for the characters of these bytes.
+async fn convert(session: &mut Session, name: &str, bytes: &[u8]) -> Result<Vec<char>, Error> {
+    let sql = format!("select convert(convert(x'{}' using {name}) using utf8mb4)", hex(bytes));
+    Ok(session.row(&sql).await?.text(0).chars().collect())
+}
+
+async fn read_exceptions(
+    session: &mut Session,
+    name: &str,
+    encoding: &'static Encoding,
+) -> Result<Charset, Error> {
+    let codes = doubtful_codes(encoding);
+    let characters = convert(session, name, &codes.concat()).await?;
+    if characters.len() != codes.len() {
+        return Ok(Charset::Unknown);
+    }
+    let differs = |(code, character): &(Vec<u8>, char)| {
+        !encoding.decode_without_bom_handling(code).0.chars().eq([*character])
+    };
+    let exceptions = codes.into_iter().zip(characters).filter(differs).collect();
+    Ok(Charset::Corrected(encoding, Arc::new(exceptions)))
 }
 
 /// The server's character sets.
@@ -60,7 +122,7 @@ pub(crate) struct Charsets {
 impl Charsets {
     pub(crate) async fn read(session: &mut Session) -> Result<Self, Error> {
         let mut all = Self::default();
-        let bytes = hex(&Vec::from_iter(0..=u8::MAX));
+        let bytes = Vec::from_iter(0..=u8::MAX);
         let sql = "select character_set_name, maxlen from information_schema.character_sets";
         for row in session.query(sql).await? {
             let name = row.text(0);
@@ -70,19 +132,21 @@ impl Charsets {
                 "utf32" => Charset::Utf32,
                 "ucs2" | "utf16" => Charset::Wide(UTF_16BE),
                 "utf16le" => Charset::Wide(UTF_16LE),
-                "sjis" => Charset::Jis(SHIFT_JIS),
                 "cp932" => Charset::Wide(SHIFT_JIS),
-                "ujis" => Charset::Jis(EUC_JP),
-                "eucjpms" => Charset::Wide(EUC_JP),
                 "euckr" => Charset::Wide(EUC_KR),
-                "gb2312" | "gbk" => Charset::Wide(GBK),
-                "gb18030" => Charset::Wide(GB18030),
-                "big5" => Charset::Wide(BIG5),
+                "gbk" => Charset::Wide(GBK),
+                "sjis" => read_exceptions(session, name, SHIFT_JIS).await?,
+                "ujis" | "eucjpms" => read_exceptions(session, name, EUC_JP).await?,
+                "gb2312" => read_exceptions(session, name, GBK).await?,
+                "gb18030" => read_exceptions(session, name, GB18030).await?,
+                "big5" => read_exceptions(session, name, BIG5).await?,
                 _ if row.number(1) == 1 && name.chars().all(char::is_alphanumeric) => {
-                    let sql =
-                        format!("select convert(convert(x'{bytes}' using {name}) using utf8mb4)");
-                    let table: Arc<[char]> = session.row(&sql).await?.text(0).chars().collect();
-                    if table.len() == 256 { Charset::Narrow(table) } else { Charset::Unknown }
+                    let table = convert(session, name, &bytes).await?;
+                    if table.len() == 256 {
+                        Charset::Narrow(table.into())
+                    } else {
+                        Charset::Unknown
+                    }
                 }
                 _ => Charset::Unknown,
             };

@@ -223,3 +223,36 @@ async fn the_log_and_the_snapshot_agree_on_rare_values() {
         assert!(found.is_empty(), "{}", found.join("\n"));
     }
 }
+
+#[tokio::test]
+#[ignore = "needs MySQL and MariaDB"]
+async fn the_log_gives_each_character_as_the_server_converts_it() {
+    let all: String = ('\u{20}'..='\u{FFFF}').chain(['😀', '𠀋']).collect();
+    let all: String = all.bytes().map(|byte| format!("{byte:02x}")).collect();
+    let mut found = Vec::new();
+    for kind in BOTH {
+        let database = Database::take(kind).await;
+        let sql =
+            "select character_set_name from information_schema.character_sets where maxlen > 1";
+        let sets = database.rows(sql).await.concat();
+        let columns =
+            Vec::from_iter(sets.iter().map(|it| format!("c_{it} mediumtext charset {it}")));
+        database.run(&format!("create table t ({})", columns.join(", "))).await;
+        let worker = database.worker(&[]);
+        worker.drain(&database).await;
+        let values = vec!["@all"; sets.len()].join(", ");
+        let insert =
+            format!("set @all = _utf8mb4 x'{all}'; insert ignore into t values ({values})");
+        database.run(&insert).await;
+        worker.drain(&database).await;
+        let logged = worker.take_values().remove(0);
+        for (set, wanted) in sets.iter().zip(database.rows("select * from t").await.remove(0)) {
+            let text = logged["after"][format!("c_{set}")].as_str().unwrap();
+            if text != wanted {
+                let wrong = text.chars().zip(wanted.chars()).filter(|it| it.0 != it.1);
+                found.push(format!("{kind} {set}: {:?}", Vec::from_iter(wrong.take(30))));
+            }
+        }
+    }
+    assert!(found.is_empty(), "{}", found.join("\n"));
+}
