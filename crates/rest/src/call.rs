@@ -15,6 +15,8 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 pub(crate) const JSON: &str = "application/json";
+/// Programs on Windows put it in front of UTF-8.
+const BOM: &[u8] = "\u{feff}".as_bytes();
 
 pub(crate) struct Call {
     pub shared: Arc<Shared>,
@@ -34,6 +36,7 @@ impl FromRequest<Arc<Shared>> for Call {
         // The server has read the body, within its limit.
         let body = axum::body::to_bytes(body, usize::MAX).await;
         let body = body.map_err(|error| Refusal::new(400, error))?;
+        let body = if body.starts_with(BOM) { body.slice(BOM.len()..) } else { body };
         let call = Self { shared: Arc::clone(shared), head, body, params };
         match call.param("cluster") {
             Some(id) if id != shared.cluster_id => {

@@ -17,12 +17,13 @@ type Properties = BTreeMap<String, String>;
 const DEFAULT_PORT: u16 = 8082;
 const REGISTRY: &str = "schema.registry.";
 
-/// Protecting settings that the proxy cannot honour, each with the reason. They may be empty or `false`.
-const REFUSED: [(&str, &str); 6] = [
+/// Protecting settings that the proxy cannot honour, each with the reason. They may be empty, `false` or 0.
+const REFUSED: [(&str, &str); 7] = [
     ("kafka.rest.resource.extension.class", "the proxy runs no Java plug-ins"),
     ("confluent.rest.auth.propagate.method", "the proxy has one login for all callers"),
     ("rate.limit.enable", "give the proxy's Kafka user a quota"),
     ("api.v3.produce.rate.limit.enabled", "give the proxy's Kafka user a quota"),
+    ("api.v3.produce.request.size.limit.max.bytes", "set max.request.body.size"),
     ("api.endpoints.allowlist", "limit the proxy's Kafka user with ACLs"),
     ("api.endpoints.blocklist", "limit the proxy's Kafka user with ACLs"),
 ];
@@ -59,7 +60,8 @@ pub struct RestConfig {
     pub(crate) host_name: Option<String>,
     pub(crate) serves_v2: bool,
     pub(crate) serves_v3: bool,
-    pub(crate) allows_other_sites: bool,
+    /// `access.control.allow.origin`
+    origins: String,
     pub(crate) admin: (Security, ClientConfig),
     pub(crate) producer: (Security, ProducerConfig),
     /// Whether the records of a request wait for those of others, because the user has set `linger.ms`.
@@ -87,7 +89,10 @@ impl RestConfig {
         let http = http.map_err(|error| ConfigError(error.to_string()))?;
         let mut given = Given(properties);
         for (name, reason) in REFUSED {
-            if given.text(name).is_some_and(|value| !value.eq_ignore_ascii_case("false")) {
+            if given
+                .text(name)
+                .is_some_and(|value| value != "0" && !value.eq_ignore_ascii_case("false"))
+            {
                 return Err(ConfigError(format!("{name} cannot be honoured: {reason}")));
             }
         }
@@ -120,7 +125,10 @@ impl RestConfig {
             host_name: given.text("host.name"),
             serves_v2: given.parsed("api.v2.enable", true)?,
             serves_v3: given.parsed("api.v3.enable", true)?,
-            allows_other_sites: given.text("access.control.allow.origin").is_some(),
+            origins: given
+                .text("access.control.allow.origin")
+                .unwrap_or_default()
+                .to_ascii_lowercase(),
             admin: Security::with_config(admin, ClientConfig::from_properties)
                 .map_err(about("client.* or admin.*"))?,
             lingers: producer.contains_key("linger.ms"),
@@ -151,6 +159,15 @@ impl RestConfig {
             tracing::warn!(name, "the REST proxy does not know this setting");
         }
         Ok(config)
+    }
+
+    /// Whether the pages of this site may use the proxy.
+    pub(crate) fn allows_origin(&self, origin: &str) -> bool {
+        let patterns = self.origins.split(',').map(|it| it.trim().trim_end_matches('/'));
+        patterns.filter(|it| !it.is_empty()).any(|pattern| match pattern.split_once('*') {
+            Some((front, back)) => origin.strip_prefix(front).is_some_and(|it| it.ends_with(back)),
+            None => pattern == origin,
+        })
     }
 }
 

@@ -22,6 +22,7 @@ mod config;
 mod decode;
 mod encode;
 mod format;
+mod lenient;
 mod limits;
 mod lookup;
 mod refusal;

@@ -26,7 +26,7 @@ pub(crate) const ENCODER_BYTES_MAX: usize = 4 << 20;
 /// After this time the proxy asks the registry again, because a subject may have been deleted.
 pub(crate) const ENCODER_AGE_MAX: Duration = Duration::from_secs(60);
 
-/// The time for a broker to create a topic on its first use.
+/// The time for a broker to create a topic on its first use, or to tell a quiet stream about its topic.
 pub(crate) const TOPIC_WAIT: Duration = Duration::from_secs(3);
 
 /// The defaults of `consumer.instances.max` and `stream.readers.max`.

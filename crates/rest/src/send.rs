@@ -2,7 +2,7 @@
 
 use crate::call::Call;
 use crate::limits::TOPIC_WAIT;
-use crate::refusal::Outcome;
+use crate::refusal::{Outcome, Refusal, code};
 use futures_util::FutureExt;
 use headwater_producer::{Delivery, Disposition, ProduceError, Record, RecordPlace};
 use tokio::time::timeout;
@@ -15,6 +15,8 @@ pub(crate) struct Sender<'a> {
     pub topic: &'a str,
     /// The producer's count, which may be old.
     pub partitions: usize,
+    /// Whether this request has asked a broker for the count. It asks only once, because it may have many records.
+    has_asked: bool,
     /// After a wait in vain the further records fail at once. They also must not overtake the failed one.
     stuck: Option<ProduceError>,
 }
@@ -28,16 +30,19 @@ impl<'a> Sender<'a> {
             // The producer would wait for `max.block.ms`, in the hope that somebody creates the topic.
             Err(_) => call.topic().await?.partitions.len(),
         };
-        Ok(Self { call, topic, partitions, stuck: None })
+        Ok(Self { call, topic, partitions, has_asked: false, stuck: None })
     }
 
     /// Refuses a partition that the topic lacks.
     pub async fn check(&mut self, partition: i32) -> Outcome<()> {
-        let index = usize::try_from(partition).map_err(|_| self.call.no_partition(partition))?;
-        if index >= self.partitions {
+        let index = usize::try_from(partition).unwrap_or(usize::MAX);
+        if index >= self.partitions && !self.has_asked {
             self.partitions = self.call.topic().await?.partitions.len();
+            self.has_asked = true;
         }
-        (index < self.partitions).then_some(()).ok_or_else(|| self.call.no_partition(partition))
+        let missing =
+            || Refusal { error_code: code::NO_PARTITION, ..self.call.no_partition(partition) };
+        (index < self.partitions).then_some(()).ok_or_else(missing)
     }
 
     pub async fn send(&mut self, record: Record<'_>) -> Sent {

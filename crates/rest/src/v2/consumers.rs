@@ -3,12 +3,14 @@
 use super::instances::{Instance, Source};
 use crate::call::{Call, answer, escaped, no_content};
 use crate::format::Format;
+use crate::lenient;
 use crate::limits::{NAME_BYTES_MAX, SOURCES_MAX};
 use crate::lookup::is_topic_name;
 use crate::refusal::{Outcome, Refusal, code};
 use headwater_consumer::{CommittedOffset, Consumer, OffsetReset, StartAt, TopicPartition};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
+use std::collections::BTreeSet;
 use std::str::FromStr;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -28,16 +30,22 @@ struct Partitions {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Offsets {
-    #[serde(default)]
-    offsets: Vec<Place>,
-    #[serde(default)]
-    timestamps: Vec<Place>,
+    offsets: Option<Vec<Place>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Positions {
+    offsets: Option<Vec<Place>>,
+    timestamps: Option<Vec<Place>>,
 }
 
 #[derive(Deserialize)]
 struct Place {
     topic: String,
+    #[serde(deserialize_with = "lenient::number")]
     partition: i32,
+    #[serde(default, deserialize_with = "lenient::optional")]
     offset: Option<i64>,
     timestamp: Option<String>,
     metadata: Option<String>,
@@ -86,7 +94,7 @@ pub(super) async fn create(call: Call) -> Outcome {
     let commits = settings.parsed("auto.commit.enable")?.or(settings.parsed("enable.auto.commit")?);
     let wait = settings.parsed("consumer.request.timeout.ms")?.map(Duration::from_millis);
     let bytes_min = settings.parsed("fetch.min.bytes")?.unwrap_or(config.fetch_bytes_min);
-    call.shared.instances.insert(&call, &name, || {
+    call.shared.instances.insert(&call, &name, |listed| {
         let consumer = Consumer::with_security(own, config.consumer.0.clone());
         Ok(Instance {
             consumer: consumer.map_err(|error| Refusal::new(code::CONSUMER_CONFIG, error))?,
@@ -97,6 +105,7 @@ pub(super) async fn create(call: Call) -> Outcome {
             fetch_bytes_min: usize::try_from(bytes_min).unwrap_or_default(),
             unreported: None,
             used: Instant::now(),
+            listed,
         })
     })?;
     let url =
@@ -205,7 +214,7 @@ fn partitions(call: &Call) -> Outcome<Vec<TopicPartition>> {
 }
 
 pub(super) async fn assign(call: Call) -> Outcome {
-    let (wanted, mut instance) = (partitions(&call)?, call.instance().await?);
+    let (wanted, mut instance) = (BTreeSet::from_iter(partitions(&call)?), call.instance().await?);
     if matches!(instance.source, Source::Topics(_) | Source::Pattern) {
         return Err(exclusive());
     }
@@ -228,12 +237,12 @@ pub(super) async fn assignment(call: Call) -> Outcome {
 }
 
 pub(super) async fn seek(call: Call) -> Outcome {
-    let Offsets { offsets, timestamps } = call.json()?;
+    let Positions { offsets, timestamps } = call.json()?;
     let mut places = Vec::new();
-    for place in offsets {
+    for place in offsets.unwrap_or_default() {
         places.push((place.partition()?, StartAt::Offset(place.offset()?)));
     }
-    for place in timestamps {
+    for place in timestamps.unwrap_or_default() {
         let time = place.timestamp.as_deref().unwrap_or_default().parse::<jiff::Timestamp>();
         let time = time.map_err(|error| Refusal::new(422, format_args!("timestamp: {error}")))?;
         places.push((place.partition()?, StartAt::Timestamp(time.as_millisecond().max(0))));
@@ -258,17 +267,17 @@ async fn go_to(call: &Call, places: Vec<(TopicPartition, StartAt)>) -> Outcome {
     Ok(no_content())
 }
 
-/// A client names the last record that it has read. Kafka stores the offset behind it.
+/// A client names the last record that it has read. Kafka stores the offset behind it. An empty list commits nothing.
 pub(super) async fn commit(call: Call) -> Outcome {
-    let Offsets { offsets, .. } = call.json()?;
-    let mut next = Vec::new();
-    for place in offsets {
+    let Offsets { offsets } = call.json()?;
+    let (wants_all, mut next) = (offsets.is_none(), Vec::new());
+    for place in offsets.unwrap_or_default() {
         let (partition, offset) = (place.partition()?, place.offset()?.saturating_add(1));
         let metadata = place.metadata.unwrap_or_default();
         next.push((partition, CommittedOffset { offset, leader_epoch: -1, metadata }));
     }
     let mut instance = call.instance().await?;
-    match next.is_empty() {
+    match wants_all {
         true => instance.consumer.commit(),
         false => instance.consumer.commit_offsets(next),
     }

@@ -3,7 +3,7 @@
 //! The consumer goes back to each record that the answer does not carry, so no commit can cover that record. This
 //! holds for a full answer, for a record that cannot be decoded, and for a client that leaves early.
 
-use super::instances::Instance;
+use super::instances::{Instance, missing};
 use crate::call::{Call, typed, write};
 use crate::decode::{Decoders, Undecoded};
 use crate::format::Format;
@@ -17,7 +17,7 @@ use std::io::Write;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// A negative number means the default.
+/// Zero or a negative number means the default.
 #[derive(Deserialize)]
 struct Wishes {
     timeout: Option<i64>,
@@ -61,7 +61,7 @@ pub(super) async fn records(call: Call) -> Outcome {
         // A client that asks for more has received the last answer. Partitions go to other members only in a poll.
         instance.consumer.commit().in_background();
     }
-    let wait = wishes.timeout.and_then(|ms| u64::try_from(ms).ok()).map(Duration::from_millis);
+    let wait = positive(wishes.timeout).map(Duration::from_millis);
     let deadline = Instant::now() + wait.unwrap_or(instance.fetch_wait).min(FETCH_WAIT_MAX);
     let mut page = Page {
         decoders: &shared.decoders,
@@ -70,7 +70,7 @@ pub(super) async fn records(call: Call) -> Outcome {
         text_bytes_max: shared.config.answer_bytes_max,
         count: 0,
         bytes: 0,
-        bytes_max: wishes.max_bytes.and_then(|it| it.try_into().ok()).unwrap_or(usize::MAX),
+        bytes_max: positive(wishes.max_bytes).unwrap_or(usize::MAX),
     };
     let mut rewind = Rewind(instance.consumer.handle(), BTreeMap::new());
     let mut rest = None;
@@ -78,8 +78,11 @@ pub(super) async fn records(call: Call) -> Outcome {
         let has_enough = page.count > 0 && page.bytes >= instance.fetch_bytes_min;
         let until = if has_enough { deadline.min(Instant::now() + GATHER_WAIT) } else { deadline };
         let polled = tokio::select! {
-            polled = timeout_at(until, instance.consumer.poll_batch()) => polled.ok(),
+            biased;
+            // A client that has sent `DELETE` reads no more answers, and the deletion commits.
+            _ = instance.listed.changed() => return Err(missing()),
             () = shared.stopped() => None,
+            polled = timeout_at(until, instance.consumer.poll_batch()) => polled.ok(),
         };
         let batch = match polled {
             Some(Ok(batch)) => batch,
@@ -108,10 +111,19 @@ pub(super) async fn records(call: Call) -> Outcome {
     Ok(typed(page.format.media_type(), page.text))
 }
 
+fn positive<T: TryFrom<i64>>(number: Option<i64>) -> Option<T> {
+    number.filter(|it| *it > 0)?.try_into().ok()
+}
+
 /// This `GET` changes positions. So it must not be a `HEAD`, which drops the answer, or come from a foreign page.
 fn check_sender(call: &Call) -> Outcome<()> {
-    let is_foreign = matches!(call.header("sec-fetch-site"), Some("cross-site" | "same-site"));
-    if is_foreign && !call.shared.config.allows_other_sites {
+    let origin = call.header("origin");
+    let is_foreign = match call.header("sec-fetch-site") {
+        Some(site) => !matches!(site, "same-origin" | "none"),
+        // Over plain HTTP a browser leaves that header out. A page's `GET` names its origin only to another site.
+        None => origin.is_some_and(|it| it.split_once("://").map(|it| it.1) != call.header("host")),
+    };
+    if is_foreign && !origin.is_some_and(|origin| call.shared.config.allows_origin(origin)) {
         return Err(Refusal::new(403, "A page of another site needs access.control.allow.origin"));
     }
     match call.head.method == Method::GET {

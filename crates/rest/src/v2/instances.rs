@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Mutex as Turns, OwnedMappedMutexGuard, OwnedMutexGuard};
+use tokio::sync::{Mutex as Turns, OwnedMappedMutexGuard, OwnedMutexGuard, watch};
 use tokio::time::Instant;
 
 pub(super) struct Instance {
@@ -29,6 +29,8 @@ pub(super) struct Instance {
     /// An error that came behind the records of the last answer. The next fetch reports it.
     pub unreported: Option<Refusal>,
     pub used: Instant,
+    /// It closes when the instance leaves the list.
+    pub listed: watch::Receiver<()>,
 }
 
 pub(super) enum Source {
@@ -44,7 +46,7 @@ type Key = (Option<Principal>, String, String);
 type Slot = Arc<Turns<Option<Instance>>>;
 
 #[derive(Default)]
-pub(crate) struct Instances(Mutex<BTreeMap<Key, Slot>>);
+pub(crate) struct Instances(Mutex<BTreeMap<Key, (Slot, watch::Sender<()>)>>);
 
 /// The sole use of an instance. Its idle time begins when this is dropped.
 pub(super) struct Turn(OwnedMappedMutexGuard<Option<Instance>, Instance>);
@@ -58,7 +60,7 @@ impl Instances {
         &self,
         call: &Call,
         name: &str,
-        create: impl FnOnce() -> Outcome<Instance>,
+        create: impl FnOnce(watch::Receiver<()>) -> Outcome<Instance>,
     ) -> Outcome<()> {
         let (key, most) = (key(call, name), call.shared.config.instances_max);
         let mut all = self.0.lock();
@@ -71,19 +73,21 @@ impl Instances {
                 format!("The proxy has {most} consumer instances (consumer.instances.max)");
             return Err(Refusal::new(429, message));
         }
-        all.insert(key, Arc::new(Turns::new(Some(create()?))));
+        let (listing, listed) = watch::channel(());
+        all.insert(key, (Arc::new(Turns::new(Some(create(listed)?))), listing));
         Ok(())
     }
 
+    /// A request that waits for records ends at once, and gives its records back.
     pub(super) async fn remove(&self, call: &Call) -> Outcome<Instance> {
-        let slot = self.0.lock().remove(&key(call, call.name("instance")));
+        let slot = self.0.lock().remove(&key(call, call.name("instance"))).map(|(slot, _)| slot);
         slot.ok_or_else(missing)?.lock().await.take().ok_or_else(missing)
     }
 
     /// Lets all consumers leave their groups. It commits nothing, because the last answers may not have arrived.
     pub async fn close_all(&self) {
         let slots = std::mem::take(&mut *self.0.lock());
-        let closing = slots.into_values().map(async |slot| {
+        let closing = slots.into_values().map(async |(slot, _)| {
             if let Some(instance) = slot.lock().await.take() {
                 // Only a commit could fail.
                 let _ = instance.consumer.close().await;
@@ -96,7 +100,8 @@ impl Instances {
 impl Call {
     /// Waits for the earlier requests to the path's instance.
     pub(super) async fn instance(&self) -> Outcome<Turn> {
-        let slot = self.shared.instances.0.lock().get(&key(self, self.name("instance"))).cloned();
+        let key = key(self, self.name("instance"));
+        let slot = self.shared.instances.0.lock().get(&key).map(|(slot, _)| Arc::clone(slot));
         let guard = slot.ok_or_else(missing)?.lock_owned().await;
         OwnedMutexGuard::try_map(guard, Option::as_mut).map(Turn).map_err(|_| missing())
     }
@@ -105,7 +110,7 @@ impl Call {
 /// Drops the instances that their clients have forgotten. It commits nothing, because the last answer may not have arrived.
 pub(crate) async fn expire(shared: Arc<Shared>) {
     while tokio::time::timeout(EXPIRY_INTERVAL, shared.stopped()).await.is_err() {
-        shared.instances.0.lock().retain(|(_, group, name), slot| {
+        shared.instances.0.lock().retain(|(_, group, name), (slot, _)| {
             let Ok(mut instance) = slot.try_lock() else { return true };
             if instance.take_if(|it| it.used.elapsed() >= shared.config.instance_timeout).is_some()
             {
@@ -120,7 +125,7 @@ fn key(call: &Call, name: &str) -> Key {
     (call.head.extensions.get().cloned(), call.name("group").to_owned(), name.to_owned())
 }
 
-fn missing() -> Refusal {
+pub(super) fn missing() -> Refusal {
     Refusal::new(code::NO_INSTANCE, "Consumer instance not found.")
 }
 

@@ -4,6 +4,7 @@ use super::MEDIA_TYPE;
 use crate::call::{Call, JSON, answer};
 use crate::encode::{Choice, Encoder};
 use crate::format::Format;
+use crate::lenient;
 use crate::limits::{Bounded, ENCODED_BYTES_MAX};
 use crate::refusal::{Outcome, Refusal, code};
 use crate::send::{Sender, delivered};
@@ -23,8 +24,10 @@ const GENERIC: [&str; 4] =
 #[serde(deny_unknown_fields)]
 struct Request<'a> {
     key_schema: Option<String>,
+    #[serde(default, deserialize_with = "lenient::optional")]
     key_schema_id: Option<i32>,
     value_schema: Option<String>,
+    #[serde(default, deserialize_with = "lenient::optional")]
     value_schema_id: Option<i32>,
     #[serde(borrow)]
     records: Bounded<Item<'a>>,
@@ -38,6 +41,7 @@ struct Item<'a> {
     key: Option<&'a RawValue>,
     #[serde(borrow)]
     value: Option<&'a RawValue>,
+    #[serde(default, deserialize_with = "lenient::optional")]
     partition: Option<i32>,
 }
 

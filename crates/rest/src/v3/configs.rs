@@ -3,6 +3,7 @@
 use super::resource::{Resource, collection};
 use super::{ALL, brokers};
 use crate::call::{Call, answer, no_content};
+use crate::lenient;
 use crate::lookup::only;
 use crate::refusal::{Outcome, Refusal, code};
 use headwater_client::admin::{
@@ -23,6 +24,7 @@ struct Batch {
 #[serde(deny_unknown_fields)]
 struct Change {
     name: Option<String>,
+    #[serde(default, deserialize_with = "lenient::text")]
     value: Option<String>,
     operation: Option<String>,
 }

@@ -5,6 +5,7 @@
 use crate::call::{Call, JSON, typed, write};
 use crate::encode::{Choice, Encoder, Strategy, decode_base64};
 use crate::format::Format;
+use crate::lenient;
 use crate::limits::{Bounded, ITEMS_MAX};
 use crate::refusal::{Outcome, Refusal, code};
 use crate::send::{Sender, delivered};
@@ -18,6 +19,7 @@ use std::sync::Arc;
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Request<'a> {
+    #[serde(default, deserialize_with = "lenient::optional")]
     partition_id: Option<i32>,
     headers: Option<Bounded<NamedBytes>>,
     #[serde(borrow)]
@@ -42,7 +44,9 @@ struct Data<'a> {
     format: Option<Format>,
     subject: Option<String>,
     subject_name_strategy: Option<Strategy>,
+    #[serde(default, deserialize_with = "lenient::optional")]
     schema_id: Option<i32>,
+    #[serde(default, deserialize_with = "lenient::optional")]
     schema_version: Option<i32>,
     schema: Option<String>,
     #[serde(borrow)]
@@ -131,8 +135,11 @@ async fn send(
 ) -> Outcome<(Delivery, [Used; 2])> {
     tokio::task::coop::consume_budget().await;
     let request: Request<'_> = serde_json::from_str(request?.get())?;
-    if request.partition_id.is_some_and(|partition| partition < 0) {
-        return Err(Refusal::new(400, "partition_id is negative"));
+    match request.partition_id {
+        Some(..0) => return Err(Refusal::new(400, "partition_id is negative")),
+        // The producer would wait for new metadata, for each record.
+        Some(partition) => sender.check(partition).await?,
+        None => {}
     }
     let timestamp_ms = request.timestamp.map(milliseconds).transpose()?;
     let mut decoded = Vec::new();

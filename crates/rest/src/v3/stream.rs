@@ -7,12 +7,14 @@ use super::produce::time;
 use crate::call::{Call, typed, write};
 use crate::decode::{Undecoded, append_base64, bytes_of};
 use crate::format::Format;
-use crate::limits::{CHUNK_BYTES, KEEP_ALIVE, PARTITIONS_IN_EACH_ID_MAX};
+use crate::limits::{CHUNK_BYTES, KEEP_ALIVE, PARTITIONS_IN_EACH_ID_MAX, TOPIC_WAIT};
+use crate::lookup::only;
 use crate::refusal::{Outcome, Refusal, code};
 use crate::server::Shared;
 use axum::body::Body;
 use axum::http::header;
 use axum::response::IntoResponse;
+use headwater_client::admin::TopicDescription;
 use headwater_consumer::{Batch, Consumer, OffsetReset, Part, Record, StartAt};
 use headwater_registry_client::formats::framing::SchemaId;
 use serde::Deserialize;
@@ -38,6 +40,7 @@ struct Wishes {
 /// The writing side of a stream. Its queue has one place, so a slow client slows the consumer down.
 struct Stream {
     shared: Arc<Shared>,
+    topic: TopicDescription,
     wishes: Wishes,
     has_events: bool,
     cursor: Cursor,
@@ -78,7 +81,8 @@ pub(super) async fn records(call: Call) -> Outcome {
 
     let has_events = call.media_types("accept").any(|it| it.eq_ignore_ascii_case(EVENTS));
     let ((queue, mut pieces), left) = (mpsc::channel(1), wishes.limit.unwrap_or(u64::MAX));
-    let stream = Stream { shared, wishes, has_events, cursor, left, text: Vec::new(), queue };
+    let stream =
+        Stream { shared, topic, wishes, has_events, cursor, left, text: Vec::new(), queue };
     tokio::spawn(stream.run(consumer));
     // The body holds the place, because a slow client keeps the last pieces in memory.
     let body = Body::from_stream(futures_util::stream::poll_fn(move |context| {
@@ -126,20 +130,39 @@ impl Stream {
             while self.left > 0 {
                 match timeout(KEEP_ALIVE, consumer.poll_batch()).await {
                     Ok(batch) => self.add_all(&batch?).await?,
-                    Err(_) if self.has_events => self.text.extend_from_slice(b":\n"),
-                    Err(_) => self.text.push(b'\n'),
+                    Err(_) => self.after_silence().await?,
                 }
                 self.flush().await;
             }
             return Ok(());
         }
         let mut present = consumer.until_end().await?;
-        while self.left > 0
-            && let Some(batch) = present.next_batch().await?
-        {
-            self.add_all(&batch).await?;
+        while self.left > 0 {
+            match timeout(KEEP_ALIVE, present.next_batch()).await {
+                Ok(Ok(Some(batch))) => self.add_all(&batch).await?,
+                Ok(Ok(None)) => break,
+                Ok(Err(error)) => return Err(error.into()),
+                Err(_) => self.after_silence().await?,
+            }
             self.flush().await;
         }
+        Ok(())
+    }
+
+    /// Adds a sign of life, unless the topic was deleted. The consumer would wait for a new topic of that name.
+    async fn after_silence(&mut self) -> Outcome<()> {
+        let name = &self.topic.name;
+        let lookup = timeout(TOPIC_WAIT, self.shared.admin.describe_topics([name.clone()]));
+        let is_deleted = match lookup.await.map(only) {
+            Ok(Ok(now)) => now.id != self.topic.id,
+            Ok(Err(refusal)) => refusal.error_code == code::UNKNOWN_TOPIC_OR_PARTITION,
+            Err(_) => false,
+        };
+        if is_deleted {
+            let message = format!("The topic {name} was deleted");
+            return Err(Refusal::new(code::UNKNOWN_TOPIC_OR_PARTITION, message));
+        }
+        self.text.extend_from_slice(if self.has_events { b":\n" } else { b"\n" });
         Ok(())
     }
 

@@ -3,6 +3,7 @@
 use super::ALL;
 use super::resource::{Resource, collection};
 use crate::call::{Call, answer, no_content};
+use crate::lenient;
 use crate::lookup::only;
 use crate::refusal::{Outcome, Refusal};
 use axum::http::{StatusCode, header};
@@ -14,15 +15,39 @@ use headwater_client::admin::{
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
 #[derive(Deserialize)]
 struct Creation {
     topic_name: String,
+    #[serde(default, deserialize_with = "lenient::optional")]
     partitions_count: Option<i32>,
+    #[serde(default, deserialize_with = "lenient::optional")]
     replication_factor: Option<i16>,
-    replicas_assignments: Option<Vec<Assignment>>,
+    replicas_assignments: Option<Assignments>,
     configs: Option<Vec<Setting>>,
     validate_only: Option<bool>,
+}
+
+/// Confluent's manual has the list, and its proxy reads the map.
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "replicas_assignments must give the broker_ids of each partition_id")]
+enum Assignments {
+    List(Vec<Assignment>),
+    Map(BTreeMap<String, Vec<i32>>),
+}
+
+impl Assignments {
+    fn into_list(self) -> Outcome<Vec<Assignment>> {
+        let entry = |(index, broker_ids): (String, _)| match index.parse() {
+            Ok(partition_id) => Ok(Assignment { partition_id, broker_ids }),
+            Err(_) => Err(Refusal::new(422, format_args!("{index} is no partition's number"))),
+        };
+        match self {
+            Self::List(list) => Ok(list),
+            Self::Map(map) => map.into_iter().map(entry).collect(),
+        }
+    }
 }
 
 #[derive(Deserialize)]
@@ -34,11 +59,13 @@ struct Assignment {
 #[derive(Deserialize)]
 struct Setting {
     name: String,
+    #[serde(default, deserialize_with = "lenient::text")]
     value: Option<String>,
 }
 
 #[derive(Deserialize)]
 struct Growth {
+    #[serde(deserialize_with = "lenient::number")]
     partitions_count: i32,
 }
 
@@ -90,11 +117,13 @@ pub(super) async fn one(call: Call) -> Outcome {
 pub(super) async fn create(call: Call) -> Outcome {
     let wanted: Creation = call.json()?;
     let (name, validate_only) = (&wanted.topic_name, wanted.validate_only.unwrap_or_default());
-    let assignment = wanted.replicas_assignments.into_iter().flatten();
+    let assignment = wanted.replicas_assignments.map(Assignments::into_list).transpose()?;
     let new = NewTopic {
         partitions: wanted.partitions_count,
         replication_factor: wanted.replication_factor,
         assignment: assignment
+            .into_iter()
+            .flatten()
             .map(|it| (it.partition_id, it.broker_ids.into_iter().map(BrokerId).collect()))
             .collect(),
         configs: wanted

@@ -56,6 +56,8 @@ async fn a_commit_covers_only_the_delivered_records() {
     let (offsets, positions) = (format!("{one}/offsets"), format!("{one}/positions"));
     assert_eq!(column(&site.fetch(&one, "max_bytes=7", 1).await, "/value"), json!([100, 101]));
     assert_eq!(column(&site.fetch(&one, "max_bytes=1", 1).await, "/value"), json!([102]));
+    site.ok("POST", &offsets, json!({"offsets": []})).await;
+    assert_eq!(site.refused("POST", &offsets, json!({"timestamps": []})).await, 422);
     assert_eq!(site.ok("GET", &offsets, first_partition()).await, json!({"offsets": []}));
     site.ok("POST", &offsets, Value::Null).await;
     assert_eq!(site.committed().await, 3);
@@ -64,7 +66,7 @@ async fn a_commit_covers_only_the_delivered_records() {
     assert_eq!(site.ok("GET", &offsets, first_partition()).await, stored);
 
     site.ok("POST", &format!("{positions}/"), at(8)).await;
-    assert_eq!(column(&site.fetch(&one, "", 2).await, "/value"), json!([108, 109]));
+    assert_eq!(column(&site.fetch(&one, "max_bytes=0", 1).await, "/value"), json!([108, 109]));
     site.ok("POST", &format!("{positions}/beginning"), first_partition()).await;
     assert_eq!(site.fetch(&one, "max_bytes=1", 1).await[0]["value"], 100);
     site.ok("POST", &format!("{positions}/end"), first_partition()).await;
@@ -111,6 +113,38 @@ async fn the_records_of_an_abandoned_request_come_again() {
     site.ok("POST", &format!("{one}/offsets"), Value::Null).await;
     assert_eq!(site.committed().await.as_i64().unwrap_or(0), 0);
     assert_eq!(column(&site.fetch(&one, "timeout=100", 3).await, "/value"), json!([0, 1, 2]));
+}
+
+#[tokio::test]
+async fn a_deletion_ends_a_waiting_request_and_commits_none_of_its_records() {
+    let site = Site::start(&[("consumer.request.timeout.ms", "60000")]).await;
+    site.fill(0, 0..3).await;
+    let one = site.assigned(json!({"format": "json", "fetch.min.bytes": 1000}), "t").await;
+    site.ok("POST", &format!("{one}/positions"), at(1)).await;
+    // Zero means the default. The request's own commit shows that it has begun.
+    let records = format!("{one}/records?timeout=0");
+    let (waiting, _) = tokio::join!(site.refused("GET", &records, Value::Null), async {
+        eventually(async || (site.committed().await == 1).then_some(())).await;
+        site.ok("DELETE", &one, Value::Null).await
+    });
+    assert_eq!((waiting, site.committed().await), (40403, 1.into()));
+}
+
+#[tokio::test]
+async fn only_the_pages_of_allowed_sites_take_records() {
+    let origins = "https://ui.example/, https://*.shop.example";
+    let site = Site::start(&[("access.control.allow.origin", origins)]).await;
+    let records = site.assigned(json!({}), "t").await + "/records?timeout=1";
+    let foreign = ("sec-fetch-site", "cross-site");
+    for (headers, expected) in [
+        (&[foreign, ("origin", "https://ui.example")][..], 200),
+        (&[foreign, ("origin", "https://a.shop.example")], 200),
+        (&[foreign, ("origin", "https://other.example")], 403),
+        (&[("origin", "https://other.example")], 403),
+        (&[foreign], 403),
+    ] {
+        assert_eq!(site.send("GET", &records, headers, "").await.0, expected, "{headers:?}");
+    }
 }
 
 #[tokio::test]

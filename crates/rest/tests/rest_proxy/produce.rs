@@ -147,6 +147,34 @@ async fn version_3_reports_on_each_request_of_a_body() {
 
     assert_eq!(site.send("POST", "~/topics/t/records", &[], r#"{"value": {"#).await.0, 400);
     assert_eq!(site.send("POST", "~/topics/t/records", &[], &"{}".repeat(50_001)).await.0, 413);
-    let beyond = site.lines("POST", "~/topics/t/records", r#"{"partition_id": 9}"#).await;
-    assert_eq!(beyond[0]["error_code"], 40402);
+    // A wait for each of them would outlast the request.
+    let body = r#"{"partition_id": 9}"#.repeat(5_000);
+    let beyond = site.lines("POST", "~/topics/t/records", &body).await;
+    assert_eq!(column(&beyond, "/error_code"), json!(vec![40402; 5_000]));
+}
+
+#[tokio::test]
+async fn a_body_may_have_the_forms_that_java_reads() {
+    let site = Site::start(&[]).await;
+    let broker = site.get("/brokers").await["brokers"][0].clone();
+    let configs = json!([{"name": "retention.ms", "value": 77_000_000}]);
+    for (name, replicas) in [
+        ("map", json!({"0": [broker], "1": [broker]})),
+        (
+            "list",
+            json!([{"partition_id": 0, "broker_ids": [broker]}, {"partition_id": 1, "broker_ids": [broker]}]),
+        ),
+    ] {
+        let new = json!({"topic_name": name, "replicas_assignments": replicas, "configs": configs});
+        assert_eq!(site.ok("POST", "~/topics", new).await["partitions_count"], 2);
+    }
+    site.expect("~/topics/map/configs/retention.ms", "/value", "77000000".into()).await;
+
+    let body = "\u{feff}".to_owned() + r#"{"records":[{"partition":"1"},{"partition":1.0}]}"#;
+    let (_, answer) = site.produce("/topics/t", "json", body).await;
+    assert_eq!(column(answer["offsets"].as_array().unwrap(), "/partition"), json!([1, 1]));
+    for wrong in [json!(0.5), json!("one"), json!(1_u64 << 32), json!([1])] {
+        let body = json!({"records": [{"partition": wrong}]});
+        assert_eq!(code(site.produce("/topics/t", "json", body).await), 422, "{wrong}");
+    }
 }

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 fn a_setting_that_cannot_work_refuses_the_start() {
     for (name, value, part) in [
         ("api.endpoints.blocklist", "api.v3.acls.*", "cannot be honoured"),
+        ("api.v3.produce.request.size.limit.max.bytes", "1000", "max.request.body.size"),
         ("kafka.rest.resource.extension.class", "a.B", "cannot be honoured"),
         ("listeners", "http://0.0.0.0:8082", "asks for no login"),
         ("security.protocol", "SSL", "client.security.protocol"),
@@ -26,6 +27,7 @@ fn a_setting_that_cannot_work_refuses_the_start() {
         ("client.basic.auth.credentials.source", "USER_INFO"),
         ("client.basic.auth.user.info", "ada:her-password"),
         ("consumer.threads", "5"),
+        ("api.v3.produce.request.size.limit.max.bytes", "0"),
         ("consumer.isolation.level", "read_committed"),
         ("producer.compression.type", "lz4"),
     ]);

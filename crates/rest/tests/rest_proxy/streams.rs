@@ -58,6 +58,16 @@ async fn a_long_topic_comes_whole_and_in_order() {
 }
 
 #[tokio::test]
+async fn a_stream_ends_when_its_topic_is_deleted() {
+    let site = Site::start(&[]).await;
+    let mut stream = site.open("GET", "~/topics/t/records", &[EVENTS], "").await;
+    until(&mut stream, "id:").await;
+    site.ok("DELETE", "~/topics/t", Value::Null).await;
+    let last = tokio::time::timeout(PATIENCE, until(&mut stream, "event: error")).await.unwrap();
+    assert!(last.contains(r#""error_code":40403"#), "{last}");
+}
+
+#[tokio::test]
 async fn events_resume_behind_their_last_id_and_readers_are_bounded() {
     let site = Site::start(&[("stream.readers.max", "1")]).await;
     let path = "~/topics/t/records?from=latest";
