@@ -1,8 +1,11 @@
 //! A cluster to prove a client against, whoever made it.
 
 use crate::kafka::Kafka;
+use crate::patience::until;
 use headwater_broker::testing::{TestBroker, TestCluster};
-use headwater_client::core::admin::{CreateTopics, NewTopic};
+use headwater_client::core::admin::{
+    CreateTopics, ListOffsets, NewTopic, OffsetSpec, PartitionKey,
+};
 use headwater_client::{AdminClient, Client, ClientConfig, parse_bootstrap};
 use std::time::Duration;
 
@@ -56,6 +59,9 @@ impl Cluster {
         let call = CreateTopics { topics: [(name.to_owned(), new)].into(), ..Default::default() };
         let created = AdminClient::on(self.client()).create_topics(call).await;
         assert!(created.values().all(Result::is_ok), "{created:?}");
+        if let Self::Kafka(kafka) = self {
+            await_topic(kafka.bootstrap(), name, partitions).await;
+        }
     }
 
     /// Has our broker hang for a moment.
@@ -87,4 +93,18 @@ impl Cluster {
             }
         }
     }
+}
+
+/// Waits until each partition of a new topic has a leader that answers.
+///
+/// The controller of Apache Kafka confirms a topic before the brokers know it. An admin call gives an unknown topic up
+/// after a few attempts, and a busy broker may need longer.
+pub async fn await_topic(bootstrap: &str, name: &str, partitions: i32) {
+    let admin = AdminClient::new(ClientConfig::new(parse_bootstrap(bootstrap).unwrap()));
+    until(async || {
+        let ends = (0..partitions).map(|it| (PartitionKey::new(name, it), OffsetSpec::Latest));
+        let call = ListOffsets { partitions: ends.collect(), ..Default::default() };
+        admin.list_offsets(call).await.values().all(Result::is_ok)
+    })
+    .await;
 }

@@ -15,7 +15,7 @@ mod kafka;
 mod network;
 mod patience;
 
-pub use cluster::Cluster;
+pub use cluster::{Cluster, await_topic};
 pub use flow::flow;
 pub use kafka::Kafka;
 pub use network::{Cut, Cutting, Trickling};

@@ -6,7 +6,7 @@ use headwater_client::core::admin::{
 };
 use headwater_client::core::{BackoffPolicy, Disposition};
 use headwater_client::{AdminClient, Client, ClientConfig, parse_bootstrap};
-use headwater_client_tests::{Cluster, Cut, Cutting, soon};
+use headwater_client_tests::{Cluster, Cut, Cutting, await_topic, soon};
 use headwater_consumer::{
     Consumer, ConsumerConfig, GroupProtocol, OffsetReset, StartAt, TopicPartition,
 };
@@ -27,7 +27,7 @@ async fn apache_kafka_sees_everything_once() {
     let (cluster, client) = filled(kafka).await;
     an_assigned_consumer(&cluster, &client, KAFKA_STEPS).await;
     members_of_both_protocols(&cluster, &client, KAFKA_STEPS).await;
-    admin_calls(&client, KAFKA_STEPS).await;
+    admin_calls(&cluster, &client, KAFKA_STEPS).await;
     // The others count on the records that there are.
     a_producer(&cluster, KAFKA_STEPS).await;
 }
@@ -48,8 +48,10 @@ async fn filled(cluster: Cluster) -> (Cluster, ClientConfig) {
 /// Runs something over connections that break once: after each number of bytes that it needs, in steps,
 /// in either direction.
 pub async fn cut_everywhere(step: usize, run: impl AsyncFn(Cutting)) {
+    let plenty = 1 << 20;
+    // The first run may wait for a coordinator. Its many attempts must not count as needed bytes.
+    run(Cutting::new(Cut::Requests(plenty))).await;
     for direction in [Cut::Requests, Cut::Answers] {
-        let plenty = 1 << 20;
         let network = Cutting::new(direction(plenty));
         let left = network.left(direction(plenty));
         run(network).await;
@@ -157,11 +159,11 @@ async fn members_of_both_protocols(cluster: &Cluster, client: &ClientConfig, ste
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn admin_calls_are_carried_out() {
-    let (_cluster, client) = filled(Cluster::headwater()).await;
-    admin_calls(&client, 3).await;
+    let (cluster, client) = filled(Cluster::headwater()).await;
+    admin_calls(&cluster, &client, 3).await;
 }
 
-async fn admin_calls(client: &ClientConfig, step: usize) {
+async fn admin_calls(cluster: &Cluster, client: &ClientConfig, step: usize) {
     let topics = AtomicU32::new(0);
     cut_everywhere(step, async |network| {
         let name = format!("new-{}", topics.fetch_add(1, Ordering::Relaxed));
@@ -173,6 +175,8 @@ async fn admin_calls(client: &ClientConfig, step: usize) {
             // The first answer was lost.
             assert!(error.to_string().contains("TOPIC_ALREADY_EXISTS"), "{error}");
         }
+        // Without pauses the client's attempts for an unknown topic last only milliseconds.
+        await_topic(&cluster.bootstrap(), &name, 1).await;
         let key = PartitionKey::new(&*name, 0);
         let partitions = [(key.clone(), OffsetSpec::Latest)].into();
         let listed = admin.list_offsets(ListOffsets { partitions, ..Default::default() });
