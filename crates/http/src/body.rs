@@ -17,7 +17,7 @@ use std::sync::atomic::Ordering::Relaxed;
 pub(crate) struct Budget(Arc<AtomicUsize>);
 
 /// A body and its share of the budget. The share returns when the handler drops the last slice of the body.
-struct Held {
+pub(crate) struct Held {
     bytes: Vec<u8>,
     share: usize,
     used: Arc<AtomicUsize>,
@@ -28,43 +28,60 @@ impl Budget {
         self.0.load(Relaxed)
     }
 
+    pub fn hold(&self) -> Held {
+        Held { bytes: Vec::new(), share: 0, used: Arc::clone(&self.0) }
+    }
+
     pub async fn read(&self, body: Incoming, limits: &Limits) -> Result<Bytes, Refusal> {
-        tokio::time::timeout(limits.body_time, self.collect(body, limits)).await.map_err(|_| {
-            let (ms, name) = (limits.body_time.as_millis(), limits::BODY_TIME);
-            let message = format!("The body did not arrive within {ms} ms ({name})");
-            Refusal::new(StatusCode::REQUEST_TIMEOUT, message)
-        })?
+        let read = tokio::time::timeout(limits.body_time, self.collect(body, limits));
+        read.await.map_err(|_| too_late(limits))?
     }
 
     async fn collect(&self, mut body: Incoming, limits: &Limits) -> Result<Bytes, Refusal> {
-        let too_large = || {
-            let (most, name) = (limits.body_bytes, limits::BODY_BYTES);
-            let message = format!("The body is longer than {most} bytes ({name})");
-            Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, message)
-        };
         let claimed = body.size_hint().exact().map(|n| usize::try_from(n).unwrap_or(usize::MAX));
         let longest = claimed.unwrap_or(limits.body_bytes);
         if longest > limits.body_bytes {
-            return Err(too_large());
+            return Err(too_large(limits));
         }
-        let mut held = Held { bytes: Vec::new(), share: 0, used: Arc::clone(&self.0) };
+        let mut held = self.hold();
         while let Some(frame) = body.frame().await {
-            let torn = |_| Refusal::new(StatusCode::BAD_REQUEST, "The body is torn or malformed");
             let Ok(data) = frame.map_err(torn)?.into_data() else { continue };
-            let needed = held.bytes.len() + data.len();
-            if needed > longest {
-                return Err(too_large());
-            }
-            if needed > held.bytes.capacity() {
-                held.grow(needed.next_power_of_two().min(longest), limits)?;
-            }
-            held.bytes.extend_from_slice(&data);
+            held.push(&data, longest, limits)?;
         }
         Ok(Bytes::from_owner(held))
     }
 }
 
+pub(crate) fn too_late(limits: &Limits) -> Refusal {
+    let (ms, name) = (limits.body_time.as_millis(), limits::BODY_TIME);
+    let message = format!("The body did not arrive within {ms} ms ({name})");
+    Refusal::new(StatusCode::REQUEST_TIMEOUT, message)
+}
+
+pub(crate) fn too_large(limits: &Limits) -> Refusal {
+    let (most, name) = (limits.body_bytes, limits::BODY_BYTES);
+    let message = format!("The body is longer than {most} bytes ({name})");
+    Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, message)
+}
+
+pub(crate) fn torn(_: hyper::Error) -> Refusal {
+    Refusal::new(StatusCode::BAD_REQUEST, "The body is torn or malformed")
+}
+
 impl Held {
+    /// Appends bytes to a body that may have `longest` bytes.
+    pub fn push(&mut self, data: &[u8], longest: usize, limits: &Limits) -> Result<(), Refusal> {
+        let needed = self.bytes.len() + data.len();
+        if needed > longest {
+            return Err(too_large(limits));
+        }
+        if needed > self.bytes.capacity() {
+            self.grow(needed.next_power_of_two().min(longest), limits)?;
+        }
+        self.bytes.extend_from_slice(data);
+        Ok(())
+    }
+
     fn grow(&mut self, capacity: usize, limits: &Limits) -> Result<(), Refusal> {
         if capacity > SMALL_BODY_BYTES {
             let more = capacity - self.share;

@@ -17,6 +17,12 @@ pub(crate) const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 /// The longest key store or JAAS file. A store with all public authorities has about 250 KiB.
 pub(crate) const FILE_BYTES_MAX: u64 = 16 << 20;
 
+/// A piece of a body ends with the object that brings it to this size.
+pub(crate) const PIECE_BYTES: usize = 1 << 20;
+pub(crate) const PIECE_VALUES_MAX: usize = 10_000;
+/// After the first object of a piece, the server waits so long for more.
+pub(crate) const PIECE_LINGER: Duration = Duration::from_millis(2);
+
 /// The requests that one connection of HTTP/2 may have under way.
 pub(crate) const STREAMS_MAX: u32 = 100;
 

@@ -4,6 +4,7 @@ use crate::connection::Caller;
 use crate::limits;
 use crate::login::Denied;
 use crate::metrics::{self, Gauges};
+use crate::pieces::Pieces;
 use crate::server::{Shared, cut_off};
 use axum::body::Body;
 use axum::extract::{DefaultBodyLimit, Request};
@@ -29,8 +30,8 @@ const FOREIGN_PAGE: &str = "A page of another site may not send this request. To
 
 /// An error that the server answers itself. The service gives it its form.
 pub(crate) struct Refusal {
-    status: StatusCode,
-    message: Cow<'static, str>,
+    pub status: StatusCode,
+    pub message: Cow<'static, str>,
 }
 
 impl Refusal {
@@ -48,9 +49,12 @@ pub(crate) async fn answer(caller: Arc<Caller>, request: Request<Incoming>) -> R
     let Shared { settings, service, metrics, .. } = &*caller.shared;
     let origin = settings.browsers.allowed_origin(request.headers());
     let (parts, body) = request.into_parts();
+    let is_in_pieces = parts.method == Method::POST
+        && body.size_hint().exact().is_none()
+        && (service.takes_pieces)(parts.uri.path());
     let mut unread = Some(body).filter(|body| !body.is_end_stream());
     caller.has_unread.store(unread.is_some(), Relaxed);
-    let outcome = without_panic(decide(&caller, parts, &mut unread)).await;
+    let outcome = without_panic(decide(&caller, parts, &mut unread, is_in_pieces)).await;
     let mut response = outcome.unwrap_or_else(|Refusal { status, message }| {
         tracing::debug!(%status, %message, "the HTTP server refused a request");
         let mut response = (service.errors)(status, &message);
@@ -59,7 +63,8 @@ pub(crate) async fn answer(caller: Arc<Caller>, request: Request<Incoming>) -> R
         }
         response
     });
-    if caller.has_unread.load(Relaxed) {
+    let reads_on = is_in_pieces && response.status().is_success();
+    if caller.has_unread.load(Relaxed) && !reads_on {
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     }
     settings.browsers.mark(origin, response.headers_mut());
@@ -71,6 +76,7 @@ async fn decide(
     caller: &Arc<Caller>,
     mut parts: Parts,
     unread: &mut Option<Incoming>,
+    is_in_pieces: bool,
 ) -> Result<Response, Refusal> {
     let shared = &*caller.shared;
     let browsers = &shared.settings.browsers;
@@ -99,13 +105,17 @@ async fn decide(
     if reads && parts.uri.path() == "/metrics" {
         return Ok(all_metrics(shared));
     }
-    let body = match unread.take() {
-        Some(body) => Body::from(shared.budget.read(body, &shared.settings.limits).await?),
-        None => Body::empty(),
+    let (body, rest) = match unread.take() {
+        Some(body) if is_in_pieces => Pieces::begin(caller, body).await?,
+        Some(body) => (shared.budget.read(body, &shared.settings.limits).await?, None),
+        None => Default::default(),
     };
-    caller.has_unread.store(false, Relaxed);
+    caller.has_unread.store(rest.is_some(), Relaxed);
+    if let Some(rest) = rest {
+        parts.extensions.insert(rest);
+    }
     parts.extensions.insert(principal);
-    let request = Request::from_parts(parts, body);
+    let request = Request::from_parts(parts, Body::from(body));
     if request.method().is_safe() {
         return handle(shared, request).await;
     }

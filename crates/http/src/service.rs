@@ -21,6 +21,7 @@ pub struct Service {
     pub(crate) metrics: Metrics,
     pub(crate) errors: Errors,
     pub(crate) speaks_http2: bool,
+    pub(crate) takes_pieces: fn(&str) -> bool,
 }
 
 impl Service {
@@ -35,6 +36,7 @@ impl Service {
             metrics: Box::new(|_| {}),
             errors: Box::new(|status, message| (status, format!("{message}\n")).into_response()),
             speaks_http2: false,
+            takes_pieces: |_| false,
         }
     }
 
@@ -42,6 +44,14 @@ impl Service {
     #[must_use]
     pub fn with_http2(self) -> Service {
         Service { speaks_http2: true, ..self }
+    }
+
+    /// Names the paths whose `POST` has a row of JSON objects as its body. If such a body claims no length, its handler
+    /// gets the first objects as the body, and the extension [`Pieces`](crate::Pieces) if more may follow. The limits on
+    /// a body's size and time then hold for each object.
+    #[must_use]
+    pub fn in_pieces(self, takes_pieces: fn(&str) -> bool) -> Service {
+        Service { takes_pieces, ..self }
     }
 
     /// Decides the answer to `/readyz`. An error names the obstacle. Callers without a login can read it.

@@ -7,6 +7,7 @@ mod forwarding;
 mod http2;
 mod limits;
 mod login;
+mod pieces;
 mod serving;
 mod settings;
 mod support;

@@ -6,7 +6,8 @@ use axum::response::IntoResponse;
 use axum::routing::{any, get, post};
 use axum::{Extension, Router};
 use bytes::Bytes;
-use headwater_http::{Endpoint, HttpSettings, Principal, Server, Service, SettingsError};
+use futures_util::StreamExt;
+use headwater_http::{Endpoint, HttpSettings, Pieces, Principal, Server, Service, SettingsError};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -100,6 +101,17 @@ pub async fn start(lines: &str) -> Running {
         let is_forwarded = headwater_http::is_forwarded(&parts);
         ([("echo", "yes")], format!("{} {} {body:?} {is_forwarded}", parts.method, parts.uri))
     };
+    let pieces = |rest: Option<Extension<Pieces>>, first: Bytes| async move {
+        let rest = futures_util::stream::unfold(rest, |rest| async {
+            match rest.as_ref()?.next().await {
+                Ok(piece) => Some((piece?, rest)),
+                Err((status, text)) => Some((format!("{} {text}", status.as_u16()).into(), None)),
+            }
+        });
+        let all = futures_util::stream::iter([first]).chain(rest);
+        let marked = all.map(|piece| format!("«{}»", str::from_utf8(&piece).unwrap()));
+        Body::from_stream(marked.map(Ok::<_, Infallible>))
+    };
     async fn bug() {
         panic!("a bug");
     }
@@ -110,10 +122,12 @@ pub async fn start(lines: &str) -> Running {
         .route("/stream", get(stream))
         .route("/endless", get(endless))
         .route("/echo", any(echo))
+        .route("/pieces", post(pieces))
         .route("/panic", any(bug))
         .fallback(who);
     let service = Service::new("test", router)
         .with_http2()
+        .in_pieces(|path| path == "/pieces")
         .ready(|| Err("still loading".to_owned()))
         .metrics(|out| out.push_str("own_metric 7\n"))
         .errors(|status, message| (status, format!("<{message}>")).into_response());

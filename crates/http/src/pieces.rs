@@ -1,0 +1,145 @@
+//! Reads a body of JSON objects in pieces, so that a handler can answer while its client still sends.
+
+use crate::body::{Held, too_large, too_late, torn};
+use crate::connection::Caller;
+use crate::limits::{PIECE_BYTES, PIECE_LINGER, PIECE_VALUES_MAX};
+use crate::request::Refusal;
+use axum::http::StatusCode;
+use bytes::Bytes;
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use tokio::sync::Mutex;
+use tokio::time::{Instant, timeout_at};
+
+/// The rest of a body that is still arriving; see [`Service::in_pieces`](crate::Service::in_pieces).
+#[derive(Clone)]
+pub struct Pieces(Arc<Mutex<Reader>>);
+
+impl Pieces {
+    /// Gives the first piece, and the rest unless the body has ended.
+    pub(crate) async fn begin(
+        caller: &Arc<Caller>,
+        body: Incoming,
+    ) -> Result<(Bytes, Option<Pieces>), Refusal> {
+        let mut reader = Reader {
+            caller: Arc::clone(caller),
+            body: Some(body),
+            unscanned: Bytes::new(),
+            held: caller.shared.budget.hold(),
+            scan: Scan::default(),
+        };
+        let first = reader.next().await?.unwrap_or_default();
+        Ok((first, reader.body.is_some().then(|| Pieces(Arc::new(reader.into())))))
+    }
+
+    /// Waits for up to 10,000 further objects. Only the last piece may end within an object. `None` is the end.
+    ///
+    /// # Errors
+    /// A status and a message: the body is torn, an object is too long or too late, or the server stops.
+    pub async fn next(&self) -> Result<Option<Bytes>, (StatusCode, String)> {
+        let mut reader = self.0.lock().await;
+        let mut stopping = reader.caller.stopping.clone();
+        let stops = async { drop(stopping.wait_for(|stops| *stops).await) };
+        tokio::select! {
+            biased;
+            () = stops => Err((StatusCode::SERVICE_UNAVAILABLE, "The server stops".to_owned())),
+            piece = reader.next() => piece.map_err(|it| (it.status, it.message.into_owned())),
+        }
+    }
+}
+
+impl fmt::Debug for Pieces {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Pieces").finish_non_exhaustive()
+    }
+}
+
+struct Reader {
+    /// It holds the connection's place.
+    caller: Arc<Caller>,
+    /// `None` after its end.
+    body: Option<Incoming>,
+    unscanned: Bytes,
+    /// The scanned bytes that no piece has had yet.
+    held: Held,
+    scan: Scan,
+}
+
+impl Reader {
+    async fn next(&mut self) -> Result<Option<Bytes>, Refusal> {
+        let limits = self.caller.shared.settings.limits;
+        let mut deadline = Instant::now() + limits.body_time;
+        // The first `whole` bytes of `held` are so many whole objects.
+        let (mut values, mut whole) = (0, 0);
+        while values < PIECE_VALUES_MAX && whole < PIECE_BYTES {
+            let Some(body) = &mut self.body else { return Ok(None) };
+            if self.unscanned.is_empty() {
+                match timeout_at(deadline, body.frame()).await {
+                    Ok(Some(frame)) => {
+                        self.unscanned = frame.map_err(torn)?.into_data().unwrap_or_default();
+                    }
+                    Ok(None) => {
+                        self.body = None;
+                        self.caller.has_unread.store(false, Relaxed);
+                        whole = self.held.as_ref().len();
+                        break;
+                    }
+                    Err(_) if values > 0 => break,
+                    Err(_) => return Err(too_late(&limits)),
+                }
+            }
+            let end = self.scan.end_of_value(&self.unscanned);
+            let length = end.unwrap_or(self.unscanned.len());
+            if self.held.as_ref().len() + length > limits.body_bytes {
+                if values == 0 {
+                    return Err(too_large(&limits));
+                }
+                // The next piece scans these bytes again, from the beginning of their object.
+                self.scan = Scan::default();
+                self.scan.end_of_value(self.held.as_ref().split_at(whole).1);
+                break;
+            }
+            self.held.push(&self.unscanned.split_to(length), limits.body_bytes, &limits)?;
+            if end.is_some() {
+                deadline = deadline.min(Instant::now() + PIECE_LINGER);
+                (values, whole) = (values + 1, self.held.as_ref().len());
+            }
+        }
+        let piece = std::mem::replace(&mut self.held, self.caller.shared.budget.hold());
+        let mut piece = Bytes::from_owner(piece);
+        self.held.push(&piece.split_off(whole), limits.body_bytes, &limits)?;
+        Ok(Some(piece).filter(|piece| !piece.trim_ascii().is_empty()))
+    }
+}
+
+/// Finds the ends of objects and arrays. The handler's parser judges everything else.
+#[derive(Default)]
+struct Scan {
+    depth: usize,
+    is_in_text: bool,
+    is_escaped: bool,
+}
+
+impl Scan {
+    /// Reads on, and gives the number of bytes up to the end of the next outermost value.
+    fn end_of_value(&mut self, bytes: &[u8]) -> Option<usize> {
+        let last = bytes.iter().position(|byte| {
+            match byte {
+                _ if self.is_escaped => self.is_escaped = false,
+                b'"' => self.is_in_text = !self.is_in_text,
+                b'\\' if self.is_in_text => self.is_escaped = true,
+                b'{' | b'[' if !self.is_in_text => self.depth += 1,
+                b'}' | b']' if !self.is_in_text => {
+                    self.depth = self.depth.saturating_sub(1);
+                    return self.depth == 0;
+                }
+                _ => {}
+            }
+            false
+        });
+        last.map(|last| last + 1)
+    }
+}
