@@ -2,8 +2,8 @@
 //!
 //! The server writes the rows in their order, and stops at the first one that it cannot read.
 
-use super::{Caller, Server, read};
-use crate::limits::{INSERTS_UNDER_WAY_MAX, READ_TIME_MAX};
+use super::{Caller, Server, read, refusal};
+use crate::limits::{INSERTS_UNDER_WAY_MAX, READ_TIME_MAX, TOPICS_INTERVAL};
 use crate::questions::{Layout, Reply};
 use crate::refusal::{Outcome, Refusal};
 use crate::rights::Rights;
@@ -16,14 +16,15 @@ use axum::http::request::Parts;
 use axum::response::Response;
 use bytes::Bytes;
 use headwater_client::acl::Operation;
+use headwater_http::Pieces;
 use headwater_sql_formats::rest::ObjectReader;
-use headwater_sql_plan::{Inserter, NewRecord};
+use headwater_sql_plan::{Inserter, NewRecord, Source};
 use headwater_sql_query::Form;
 use headwater_sql_syntax::{Name, parse_name};
 use serde_json::json;
 use serde_json::value::RawValue;
 use std::sync::Arc;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 #[derive(serde::Deserialize)]
 struct Head {
@@ -44,21 +45,41 @@ pub(super) async fn handle(
     if shared.catalogue.now().catalog.source(&name).is_err() {
         shared.catalogue.catch_up().await;
     }
-    let source = shared.catalogue.now().catalog.source(&name)?.clone();
     let session = Session::new(&shared, caller.0);
-    Rights::of(&shared, &session).await?.need(Operation::Write, &source.topic)?;
-    topics::existing(
-        &topics::find(&shared.admin, vec![source.topic.clone()]).await?,
-        &source.topic,
-    )?;
+    let source = admit(&shared, &session, &name).await?;
+    let known = source.clone();
     let registry = Arc::clone(&shared.registry);
     let inserter = Arc::new(blocking(move || Ok(Inserter::new(&source, &registry)?)).await?);
     let (mut reply, response) =
         Reply::new(Layout { form: Form::QueryStream, ..super::layout(&head) });
+    let rest = head.extensions.get::<Pieces>().cloned();
     tokio::spawn(async move {
         let mut done = 0;
+        let all = async {
+            let mut admitted = Instant::now();
+            loop {
+                insert(&shared, &inserter, body, &mut reply, &mut done).await?;
+                let Some(rest) = &rest else { return Ok(()) };
+                // ksqlDB's Java client waits for the head of the answer before it sends a row.
+                flush(&mut reply).await?;
+                let piece = rest.next().await.map_err(|(status, text)| refusal(status, &text))?;
+                let Some(piece) = piece else { return Ok(()) };
+                body = piece;
+                let is_same =
+                    shared.catalogue.now().catalog.source(&name).is_ok_and(|it| *it == known);
+                if !is_same {
+                    return Err(Refusal::bad_statement(format_args!(
+                        "{name} was changed or dropped"
+                    )));
+                }
+                if admitted.elapsed() >= TOPICS_INTERVAL {
+                    admit(&shared, &session, &name).await?;
+                    admitted = Instant::now();
+                }
+            }
+        };
         let outcome = tokio::select! {
-            outcome = insert(&shared, &inserter, body, &mut reply, &mut done) => outcome,
+            outcome = all => outcome,
             () = shared.stopped() => Err(Refusal::unavailable("the server stops")),
         };
         if let Err(Refusal { code, message }) = outcome {
@@ -69,6 +90,20 @@ pub(super) async fn handle(
         reply.end(Ok(None)).await;
     });
     response.await
+}
+
+/// Gives the target if its topic exists and the caller may write it. A long request asks again from time to time.
+async fn admit(shared: &Shared, session: &Session, name: &Name) -> Outcome<Source> {
+    let source = shared.catalogue.now().catalog.source(name)?.clone();
+    Rights::of(shared, session).await?.need(Operation::Write, &source.topic)?;
+    let found = topics::find(&shared.admin, vec![source.topic.clone()]).await?;
+    topics::existing(&found, &source.topic)?;
+    Ok(source)
+}
+
+async fn flush(reply: &mut Reply) -> Outcome {
+    let unread = |_| Refusal::bad_request("the client does not read the answer");
+    timeout(READ_TIME_MAX, reply.flush()).await.map_err(unread)
 }
 
 /// Cuts the first JSON value off the body.
@@ -108,8 +143,7 @@ async fn insert(
             *done += 1;
         }
         sent.and(outcome)?;
-        let unread = |_| Refusal::bad_request("the client does not read the answer");
-        timeout(READ_TIME_MAX, reply.flush()).await.map_err(unread)?;
+        flush(reply).await?;
     }
     Ok(())
 }

@@ -27,6 +27,7 @@ use tokio::time::timeout;
 
 /// The release of ksqlDB whose API the server has. Clients choose their requests by it.
 const API_VERSION: &str = "0.29.0";
+const INSERTS_PATH: &str = "/inserts-stream";
 
 type Server = State<Arc<Shared>>;
 type Caller = Extension<Principal>;
@@ -42,7 +43,7 @@ pub(crate) fn service(shared: &Arc<Shared>) -> Service {
         .route("/query", post(query))
         .route("/query-stream", post(query))
         .route("/close-query", post(close_query))
-        .route("/inserts-stream", post(inserts::handle))
+        .route(INSERTS_PATH, post(inserts::handle))
         .route(questions::PEER_PATH, post(for_peer))
         .fallback(async || Refusal::new(40400, "the server has no such path"))
         .with_state(Arc::clone(shared));
@@ -50,7 +51,13 @@ pub(crate) fn service(shared: &Arc<Shared>) -> Service {
     Service::new("sql", router)
         .with_http2()
         .metrics(move |page| metrics(&measured, page))
-        .errors(|status, text| Refusal::new(u32::from(status.as_u16()) * 100, text).into_response())
+        .in_pieces(|path| path == INSERTS_PATH)
+        .errors(|status, text| refusal(status, text).into_response())
+}
+
+/// An error of the HTTP server, with ksqlDB's code.
+fn refusal(status: StatusCode, text: &str) -> Refusal {
+    Refusal::new(u32::from(status.as_u16()) * 100, text)
 }
 
 fn read<T: DeserializeOwned>(body: &[u8]) -> Outcome<T> {

@@ -58,6 +58,22 @@ async fn a_push_query_joins_the_whole_table_and_ends_with_its_topic() {
 }
 
 #[tokio::test]
+async fn an_open_request_gets_an_acknowledgement_for_each_row_until_its_target_goes() {
+    let cluster = Cluster::start();
+    let (_server, client) = cluster.server("a", &[("request.body.timeout.ms", "600000")]).await;
+    client.run(ORDERS).await;
+    let mut inserts = Inserts::open(&client, "orders").await;
+    for seq in 0..2 {
+        let answer = inserts.send(json!({"id": seq, "city": "Ulm"})).await;
+        assert_eq!(answer, json!({"status": "ok", "seq": seq}));
+    }
+    client.expect("SELECT id FROM orders ORDER BY id;", json!([[0], [1]])).await;
+    client.run("DROP STREAM orders;").await;
+    let answer = inserts.send(json!({"id": 2})).await;
+    assert!(answer["seq"] == 2 && answer.to_string().contains("dropped"), "{answer}");
+}
+
+#[tokio::test]
 async fn inserts_stop_at_a_bad_row_and_errors_name_their_statement() {
     let cluster = Cluster::start();
     let (_server, client) = cluster.server("a", &[]).await;

@@ -9,7 +9,7 @@ use headwater_sql::{SqlConfig, SqlServer};
 use serde_json::{Value as Json, json};
 use std::time::Duration;
 use tempfile::TempDir;
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::TcpStream;
 
 /// Only a failing test waits for this long.
@@ -185,6 +185,42 @@ impl Client {
         assert_eq!(answer.line().await.unwrap(), "HTTP/1.0 200 OK");
         while !answer.line().await.unwrap().is_empty() {}
         answer
+    }
+}
+
+/// A request to `/inserts-stream` whose body is still open.
+pub struct Inserts(TcpStream);
+
+impl Inserts {
+    /// Names the target, and waits for the head of the answer.
+    pub async fn open(client: &Client, target: &str) -> Self {
+        let mut stream = TcpStream::connect(&client.url["http://".len()..]).await.unwrap();
+        let head = "POST /inserts-stream HTTP/1.1\r\nhost: localhost\r\ntransfer-encoding: chunked\r\n\r\n";
+        stream.write_all(head.as_bytes()).await.unwrap();
+        let mut inserts = Self(stream);
+        inserts.write(json!({"target": target})).await;
+        assert!(inserts.read_until("\r\n\r\n").await.starts_with("HTTP/1.1 200"));
+        inserts
+    }
+
+    /// Sends a row, and waits for its acknowledgement.
+    pub async fn send(&mut self, row: Json) -> Json {
+        self.write(row).await;
+        let text = self.read_until("}\n").await;
+        serde_json::from_str(&text[text.find('{').unwrap()..]).unwrap()
+    }
+
+    async fn write(&mut self, value: Json) {
+        let chunk = format!("{:x}\r\n{value}\r\n", value.to_string().len());
+        self.0.write_all(chunk.as_bytes()).await.unwrap();
+    }
+
+    async fn read_until(&mut self, end: &str) -> String {
+        let mut text = Vec::new();
+        while !text.ends_with(end.as_bytes()) {
+            text.push(tokio::time::timeout(PATIENCE, self.0.read_u8()).await.unwrap().unwrap());
+        }
+        String::from_utf8(text).unwrap()
     }
 }
 
