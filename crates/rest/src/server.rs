@@ -144,6 +144,9 @@ fn service(shared: &Arc<Shared>) -> Service {
         .method_not_allowed_fallback(async || Refusal::new(405, "HTTP 405 Method Not Allowed"));
     let counted = Arc::clone(shared);
     Service::new("rest", router.with_state(Arc::clone(shared)))
+        .in_pieces(|path| {
+            path.starts_with("/v3/") && path.trim_end_matches('/').ends_with("/records")
+        })
         .errors(|status: StatusCode, text| {
             Refusal::new(status.as_u16().into(), text).into_response()
         })

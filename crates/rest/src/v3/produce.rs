@@ -1,6 +1,7 @@
 //! Produces the records of version 3. A body holds one JSON request or several in a row.
 //!
-//! Each request gets a report of its own, in the same order. A bad one does not stop the others.
+//! Each request gets a report of its own, in the same order. A bad one does not stop the others. A body without a
+//! length comes in pieces, and the reports of each piece go out before the next one is read.
 
 use crate::call::{Call, JSON, typed, write};
 use crate::encode::{Choice, Encoder, Strategy, decode_base64};
@@ -9,11 +10,17 @@ use crate::lenient;
 use crate::limits::{Bounded, ITEMS_MAX};
 use crate::refusal::{Outcome, Refusal, code};
 use crate::send::{Sender, delivered};
+use axum::body::Body;
+use futures_util::{StreamExt, stream};
+use headwater_http::Pieces;
 use headwater_producer::{Delivery, Header, Part, Record};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use std::convert::Infallible;
 use std::sync::Arc;
+
+const LINE_END: &[u8] = b"\r\n";
 
 /// A misspelt `value` or `data` must not become a tombstone, so other fields are errors.
 #[derive(Deserialize)]
@@ -85,13 +92,38 @@ struct Half {
     bytes: Vec<u8>,
 }
 
-pub(super) async fn produce(call: Call) -> Outcome {
-    let mut requests = Vec::new();
-    for request in serde_json::Deserializer::from_slice(&call.body).into_iter::<&RawValue>() {
+pub(super) async fn produce(mut call: Call) -> Outcome {
+    // A long request must not keep its first piece.
+    let body = std::mem::take(&mut call.body);
+    let (first, is_torn) = reports(&call, &body).await?;
+    let Some(pieces) = call.head.extensions.get::<Pieces>().filter(|_| !is_torn).cloned() else {
+        return Ok(typed(JSON, first));
+    };
+    let further = stream::unfold(Some((call, pieces)), |open| async {
+        let (call, pieces) = open?;
+        let outcome = match pieces.next().await {
+            Ok(piece) => reports(&call, &piece?).await,
+            Err((status, text)) => Err(Refusal::new(status.as_u16().into(), text)),
+        };
+        let (text, is_last) = outcome.unwrap_or_else(|refusal| {
+            let mut text = Vec::new();
+            write(&refusal, &mut text);
+            ([&text, LINE_END].concat(), true)
+        });
+        Some((text, (!is_last).then_some((call, pieces))))
+    });
+    let all = stream::iter([first]).chain(further).map(Ok::<_, Infallible>);
+    Ok(typed(JSON, Body::from_stream(all)))
+}
+
+/// Produces the requests of a body or of one piece. Gives their reports, and whether the last request is no JSON.
+async fn reports(call: &Call, body: &[u8]) -> Outcome<(Vec<u8>, bool)> {
+    let (mut requests, mut is_torn) = (Vec::new(), false);
+    for request in serde_json::Deserializer::from_slice(body).into_iter::<&RawValue>() {
         if requests.len() == ITEMS_MAX {
             return Err(Refusal::new(413, format_args!("A body may have {ITEMS_MAX} records")));
         }
-        let is_torn = request.is_err();
+        is_torn = request.is_err();
         requests.push(request.map_err(Refusal::from));
         if is_torn {
             break;
@@ -104,27 +136,27 @@ pub(super) async fn produce(call: Call) -> Outcome {
         return Err(Refusal::new(422, "The body has no record"));
     }
 
-    let mut sender = Sender::new(&call).await?;
+    let mut sender = Sender::new(call).await?;
     let mut halves =
         [Part::Key, Part::Value].map(|part| Half { part, last: None, bytes: Vec::new() });
     let mut sent = Vec::with_capacity(requests.len());
     for request in requests {
-        sent.push(send(&call, &mut sender, &mut halves, request).await);
+        sent.push(send(call, &mut sender, &mut halves, request).await);
     }
     sender.finish();
 
     let mut text = Vec::new();
     for one in sent {
-        if let Err(mut refusal) = report(&call, one, &mut text).await {
+        if let Err(mut refusal) = report(call, one, &mut text).await {
             // Version 3 has one code for all faults of a request.
             if matches!(refusal.error_code, 422 | code::CONVERSION | code::INVALID_SCHEMA) {
                 refusal.error_code = 400;
             }
             write(&refusal, &mut text);
         }
-        text.extend_from_slice(b"\r\n");
+        text.extend_from_slice(LINE_END);
     }
-    Ok(typed(JSON, text))
+    Ok((text, is_torn))
 }
 
 async fn send(

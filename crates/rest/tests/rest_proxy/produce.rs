@@ -178,3 +178,30 @@ async fn a_body_may_have_the_forms_that_java_reads() {
         assert_eq!(code(site.produce("/topics/t", "json", body).await), 422, "{wrong}");
     }
 }
+
+#[tokio::test]
+async fn an_open_body_of_version_3_gets_each_report_at_once() {
+    use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+    let site = Site::start(&[("request.body.timeout.ms", "600000")]).await;
+    let stream = tokio::net::TcpStream::connect(&site.proxy.url()["http://".len()..]).await;
+    let (reader, mut writer) = stream.unwrap().into_split();
+    let head = "HTTP/1.1\r\nhost: localhost\r\ntransfer-encoding: chunked\r\n\r\n";
+    writer.write_all(format!("POST {}/topics/t/records {head}", site.v3).as_bytes()).await.unwrap();
+    let mut lines = BufReader::new(reader).lines();
+    let mut line =
+        async || tokio::time::timeout(PATIENCE, lines.next_line()).await.unwrap().unwrap();
+    let good = r#"{"partition_id": 0, "value": {"type": "JSON", "data": {"a": "}"}}}"#;
+    let mut reports = Vec::new();
+    for request in [good, r#"{"valeu": {}}"#, good, "{no json}"] {
+        writer.write_all(format!("{:x}\r\n{request}\r\n", request.len()).as_bytes()).await.unwrap();
+        let report = loop {
+            if let Ok(report @ Value::Object(_)) = serde_json::from_str(&line().await.unwrap()) {
+                break report;
+            }
+        };
+        reports.push(report);
+    }
+    assert_eq!(column(&reports, "/error_code"), json!([200, 400, 200, 400]));
+    assert_eq!(column(&reports, "/offset"), json!([0, null, 1, null]));
+    while line().await.unwrap() != "0" {}
+}
