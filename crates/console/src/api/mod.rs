@@ -1,6 +1,7 @@
 //! The calls of the pages. Each module adds its own to the table.
 
 mod about;
+mod changes;
 pub(crate) mod cluster;
 mod connectors;
 mod flow;

@@ -1,5 +1,6 @@
 //! Topics: the list, one topic with its partitions and readers, and the changes.
 
+use super::changes::until_shown;
 use crate::calls::{Calls, Long, Named, Nothing};
 use crate::failure::{Failure, Outcome};
 use crate::history::{self, Point, Sample, Series, TopicSample};
@@ -9,19 +10,16 @@ use headwater_client::admin::{
     TopicDescription, TopicKey,
 };
 use headwater_client::{BrokerId, Outcomes};
-use headwater_operations::PROBE_TIMEOUT;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 use ts_rs::TS;
-
-/// How often a change asks whether the brokers know of it.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 #[derive(Serialize, TS)]
 struct TopicList {
     topics: Vec<TopicRow>,
+    /// Whether the rows still lack their numbers. The next call waits for them.
+    is_outline: bool,
     gaps: Vec<String>,
 }
 
@@ -115,9 +113,12 @@ fn row(name: &str, topic: &TopicSample) -> TopicRow {
 }
 
 async fn list(session: Arc<Session>, _: Nothing) -> Outcome<TopicList> {
+    let rows = |all: &BTreeMap<String, _>| all.iter().map(|(name, it)| row(name, it)).collect();
+    if let Some(topics) = history::outline(&session).await? {
+        return Ok(TopicList { topics: rows(&topics), is_outline: true, gaps: Vec::new() });
+    }
     let sample = history::latest(&session).await?;
-    let topics = sample.topics.iter().map(|(name, topic)| row(name, topic)).collect();
-    Ok(TopicList { topics, gaps: sample.gaps.clone() })
+    Ok(TopicList { topics: rows(&sample.topics), is_outline: false, gaps: sample.gaps.clone() })
 }
 
 async fn described(session: &Session, name: &str) -> Outcome<TopicDescription> {
@@ -208,20 +209,13 @@ async fn delete(session: Arc<Session>, Named { name }: Named) -> Outcome<()> {
     Ok(())
 }
 
-/// Waits a moment until a broker tells the new number of partitions. Brokers learn of a change after the controller.
+/// Waits a moment until a broker tells the new number of partitions.
 async fn settle(session: &Session, name: &str, is_new: impl Fn(usize) -> bool) {
-    let wait = async {
-        loop {
-            let partitions = match described(session, name).await {
-                Ok(topic) => topic.partitions.len(),
-                Err(failure) if failure.status == axum::http::StatusCode::NOT_FOUND => 0,
-                Err(_) => return,
-            };
-            if is_new(partitions) {
-                return;
-            }
-            tokio::time::sleep(LOOK_EVERY).await;
+    until_shown(|| async {
+        match described(session, name).await {
+            Err(failure) if failure.status == axum::http::StatusCode::NOT_FOUND => Ok(is_new(0)),
+            outcome => outcome.map(|topic| is_new(topic.partitions.len())),
         }
-    };
-    tokio::time::timeout(PROBE_TIMEOUT, wait).await.ok();
+    })
+    .await;
 }

@@ -18,6 +18,7 @@ use crate::session::Session;
 use headwater_client::AdminClient;
 use parking_lot::Mutex;
 use series::Past;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
@@ -47,6 +48,8 @@ pub(crate) struct History {
 struct State {
     /// The time of the last use. It is `None` while no sampler runs.
     used: Option<Instant>,
+    /// Whether a page has got an [`outline`] since the sampler last ran.
+    has_outlined: bool,
     changes: u64,
     past: Past,
 }
@@ -56,6 +59,19 @@ impl History {
     pub fn invalidate(&self) {
         self.state.lock().changes += 1;
     }
+}
+
+/// The topics without their numbers, which come much sooner than a first sample.
+///
+/// Only the first caller gets them, and only while no sampler runs. Its next call must wait for [`latest`].
+pub(crate) async fn outline(session: &Session) -> Outcome<Option<BTreeMap<String, TopicSample>>> {
+    {
+        let mut state = session.history.state.lock();
+        if state.used.is_some() || std::mem::replace(&mut state.has_outlined, true) {
+            return Ok(None);
+        }
+    }
+    sample::outline(&session.admin).await.map(Some)
 }
 
 /// The latest sample, or the reason why it has failed. The first call starts the sampler.
@@ -126,7 +142,7 @@ async fn sample_until_idle(session: &Session) {
 
         let mut state = history.state.lock();
         if state.used.is_none_or(|used| used.elapsed() >= IDLE_MAX) {
-            (state.used, state.past) = (None, Past::default());
+            *state = State { changes: state.changes, ..State::default() };
             history.latest.send_replace(None);
             return;
         }

@@ -7,7 +7,7 @@ use crate::failure::{Failure, Outcome};
 use crate::session::Session;
 use futures_util::future::join_all;
 use headwater_client::acl::Operation;
-use headwater_client::protocol::messages::metadata::MetadataRequest;
+use headwater_client::protocol::messages::metadata::{MetadataRequest, MetadataResponse};
 use headwater_client::{AdminClient, BrokerId, Destination};
 use headwater_operations::PROBE_TIMEOUT;
 use std::collections::BTreeMap;
@@ -22,6 +22,17 @@ pub(crate) struct Sample {
     pub gaps: Vec<String>,
 }
 
+/// The topics without the numbers of their logs. They take one request.
+pub(super) async fn outline(admin: &AdminClient) -> Outcome<BTreeMap<String, TopicSample>> {
+    Ok(topics::listed(&all_topics(admin).await?))
+}
+
+async fn all_topics(admin: &AdminClient) -> Outcome<MetadataResponse> {
+    let request =
+        MetadataRequest { topics: None, allow_auto_topic_creation: false, ..Default::default() };
+    soon(admin.client().call(&Destination::AnyBroker, &request)).await
+}
+
 impl Sample {
     /// Asks the cluster. The rates cover the time since `base`.
     pub(super) async fn take(
@@ -29,13 +40,8 @@ impl Sample {
         admin: &AdminClient,
         base: Option<&Sample>,
     ) -> Outcome<Sample> {
-        let request = MetadataRequest {
-            topics: None,
-            allow_auto_topic_creation: false,
-            ..Default::default()
-        };
         let (metadata, has_sizes) = tokio::join!(
-            soon(admin.client().call(&Destination::AnyBroker, &request)),
+            all_topics(admin),
             // A refused request every few seconds would fill the broker's log of denials.
             soon(session.may_on_cluster(Operation::Describe)),
         );

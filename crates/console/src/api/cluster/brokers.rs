@@ -14,7 +14,7 @@ use ts_rs::TS;
 
 #[derive(Deserialize, TS)]
 struct BrokersWanted {
-    /// Without this all counts of replicas are 0, and the call is quick with any number of topics.
+    /// Without this the counts and sizes of replicas are `None`, and the call is quick with any number of topics.
     with_replicas: bool,
 }
 
@@ -25,9 +25,9 @@ struct BrokerRow {
     rack: Option<String>,
     #[ts(type = r#""active" | "cordoned" | "down""#)]
     state: &'static str,
-    leaders: usize,
-    replicas: usize,
-    out_of_sync: usize,
+    leaders: Option<usize>,
+    replicas: Option<usize>,
+    out_of_sync: Option<usize>,
     folders: Vec<LogFolder>,
     /// The reason why the broker has not told its folders.
     refusal: Option<Failure>,
@@ -36,8 +36,8 @@ struct BrokerRow {
 #[derive(Serialize, TS)]
 struct LogFolder {
     path: String,
-    replicas: usize,
-    replica_bytes: i64,
+    replicas: Option<usize>,
+    replica_bytes: Option<i64>,
     total_bytes: Option<i64>,
     usable_bytes: Option<i64>,
     error: Option<String>,
@@ -69,10 +69,10 @@ async fn list(session: Arc<Session>, wanted: BrokersWanted) -> Outcome<Vec<Broke
     let admin = own_admin(&session);
     within(ANSWER_TIME_MAX, "broker", admin.describe_cluster(Default::default())).await?;
     let rows = within(SURVEY_TIME_MAX, "broker", brokers::describe(&admin, depth)).await?;
-    Ok(rows.into_iter().map(broker).collect())
+    Ok(rows.into_iter().map(|row| broker(row, wanted.with_replicas)).collect())
 }
 
-fn broker(row: Row) -> BrokerRow {
+fn broker(row: Row, is_counted: bool) -> BrokerRow {
     BrokerRow {
         id: row.broker.id.0,
         address: format!("{}:{}", row.broker.host, row.broker.port),
@@ -82,20 +82,20 @@ fn broker(row: Row) -> BrokerRow {
             (true, true) => "cordoned",
             (true, false) => "active",
         },
-        leaders: row.leaders,
-        replicas: row.replicas,
-        out_of_sync: row.out_of_sync,
-        folders: row.folders.iter().flatten().map(folder).collect(),
+        leaders: is_counted.then_some(row.leaders),
+        replicas: is_counted.then_some(row.replicas),
+        out_of_sync: is_counted.then_some(row.out_of_sync),
+        folders: row.folders.iter().flatten().map(|it| folder(it, is_counted)).collect(),
         refusal: row.folders.err().map(Failure::from),
     }
 }
 
-fn folder(folder: &LogDirDescription) -> LogFolder {
+fn folder(folder: &LogDirDescription, is_counted: bool) -> LogFolder {
     let sizes = folder.replicas.values().map(|replica| replica.size_bytes);
     LogFolder {
         path: folder.path.clone(),
-        replicas: folder.replicas.len(),
-        replica_bytes: sizes.fold(0, i64::saturating_add),
+        replicas: is_counted.then_some(folder.replicas.len()),
+        replica_bytes: is_counted.then(|| sizes.fold(0, i64::saturating_add)),
         total_bytes: folder.total_bytes,
         usable_bytes: folder.usable_bytes,
         error: folder.error.clone().map(|refusal| AdminError::from(refusal).to_string()),

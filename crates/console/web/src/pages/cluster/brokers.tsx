@@ -1,7 +1,7 @@
 // The brokers, the quorum and the disks, and the page of one broker.
 import type { JSX } from "preact";
 import { link } from "../../address";
-import { useRead } from "../../api";
+import { type Reading, useRead } from "../../api";
 import { bytes, count, duration } from "../../format";
 import type { BrokerRow } from "../../types";
 import { Badge, Card, Figures, Page } from "../../ui/layout";
@@ -11,14 +11,22 @@ import { Table } from "../../ui/table";
 import { DrainAction, Drains, RunningMoves } from "./moves";
 import { Disk, Refused, State, brokerLink, used } from "./parts";
 
-const size = (broker: BrokerRow): number | null => (broker.folders.length ? broker.folders.reduce((sum, it) => sum + it.replica_bytes, 0) : null);
+const size = ({ folders, replicas }: BrokerRow): number | null =>
+  folders.length && replicas !== null ? folders.reduce((sum, it) => sum + (it.replica_bytes ?? 0), 0) : null;
+
+/** The brokers come first without their counts, because those need a look at all partitions. */
+function useBrokers(): Reading<BrokerRow[]> {
+  const quick = useRead("brokers.list", { with_replicas: false });
+  const whole = useRead("brokers.list", quick.data || quick.error ? { with_replicas: true } : null, 5000);
+  return whole.data ? whole : { data: quick.data, error: whole.error ?? quick.error };
+}
 
 export function Brokers({ path: [id] }: { path: string[] }): JSX.Element {
   return id === undefined ? <List /> : <Broker id={id} />;
 }
 
 function List(): JSX.Element {
-  const brokers = useRead("brokers.list", { with_replicas: true }, 5000);
+  const brokers = useBrokers();
   const refusal = brokers.data?.find((it) => it.refusal)?.refusal;
   return (
     <Page title="Brokers">
@@ -99,7 +107,7 @@ function Folders({ brokers }: { brokers: BrokerRow[] }): JSX.Element {
 }
 
 function Broker({ id }: { id: string }): JSX.Element {
-  const brokers = useRead("brokers.list", { with_replicas: true }, 5000);
+  const brokers = useBrokers();
   const broker = brokers.data?.find((it) => String(it.id) === id);
   return (
     <Page title={`Broker ${id}`} within={["Brokers", "/brokers"]} actions={broker && <DrainAction broker={broker.id} />}>
