@@ -5,9 +5,9 @@ import { createWriteStream, readFileSync, writeFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import type { RecordQuery } from "../src/types";
-import { commandOf, expect, inspect, logIn, open, test } from "./fixtures";
+import { commandOf, createTopic, expect, inspect, logIn, open, test } from "./fixtures";
 import { type Platform, startConsole } from "./platform";
-import { downloadUrl, post, query, read, readAll } from "./records";
+import { SLOW, downloadUrl, post, query, read, readAll } from "./records";
 
 const LONG = "9007199254740993";
 const HTML = "<img src=x onerror=alert(1)>";
@@ -16,7 +16,8 @@ const BEGAN = Date.now() - 600_000;
 /** Creates a topic with records in the form of `headwater produce --json-lines`. */
 async function fill(platform: Platform, topic: string, records: object[], options = "-p 1"): Promise<void> {
   writeFileSync(join(platform.folder, topic), records.map((it) => JSON.stringify(it) + "\n").join(""));
-  await platform.shell(`headwater topic create ${topic} ${options}; headwater produce ${topic} --json-lines ${topic}`);
+  await createTopic(platform, topic, options);
+  await platform.shell(`headwater produce ${topic} --json-lines ${topic}`);
 }
 
 const numbered = (count: number, record: (index: number) => object): object[] => Array.from({ length: count }, (_, index) => record(index));
@@ -105,9 +106,24 @@ test("pages neither repeat nor miss a record, whatever the timestamps are @kafka
   }
 });
 
+test("matches that a later round pushes off a page come on the next @kafka", async ({ demo }) => {
+  // The first round meets only the matches of partition 1. The second meets a page of better ones in partition 0.
+  const isMatch = (partition: number, at: number): boolean => (partition === 1 ? at < 5 || at >= 4195 : at >= 2070 && at < 2130);
+  for (const [start, sign] of [["oldest", 1], ["newest", -1]] as const) {
+    const record = (index: number): object => {
+      const partition = index % 2;
+      return { partition, key: `${index}`, value: isMatch(partition, index >> 1) ? "needle" : "hay", timestamp: BEGAN + sign * partition };
+    };
+    await fill(demo, `rec-${start}`, numbered(8400, record), "-p 2");
+    const rows = await readAll(demo, query(`rec-${start}`, { start, filter: { text: "needle" } }));
+    expect(rows.map((it) => Number(it.key?.text)).sort((a, b) => a - b)).toEqual([...Array(8400).keys()].filter((it) => isMatch(it % 2, it >> 1)));
+  }
+});
+
 test("a reading ends on empty, transactional and compacted topics @kafka", async ({ demo }) => {
-  await demo.shell(`headwater topic create rec-empty rec-txn -p 1; mkfifo rec-pipe
-    headwater topic create rec-compact -p 1 -c cleanup.policy=compact -c segment.ms=1 -c min.cleanable.dirty.ratio=0
+  for (const topic of ["rec-empty", "rec-txn"]) await createTopic(demo, topic, "-p 1");
+  await createTopic(demo, "rec-compact", "-p 1 -c cleanup.policy=compact -c segment.ms=1 -c min.cleanable.dirty.ratio=0");
+  await demo.shell(`mkfifo rec-pipe
     seq 500 | headwater produce rec-compact -k old
     printf 'a:1\\nb:2\\n' | headwater produce rec-txn -K : --transactional-id rec-txn --transaction-records 1`);
   expect(await read(demo, query("rec-empty", { start: "newest" }))).toMatchObject({ rows: [], next: null });
@@ -249,8 +265,8 @@ test("CSV has no formulas, and tells null from empty @kafka", async ({ demo }) =
 test("a record of 10 MB is cut on the page, and whole in a download @kafka", async ({ page, demo }) => {
   const value = JSON.stringify(Array.from({ length: 1_400_000 }, (_, index) => index));
   writeFileSync(join(demo.folder, "rec-large"), value);
-  await demo.shell(`headwater topic create rec-large -p 1 -c max.message.bytes=12000000
-    headwater produce rec-large --whole-files rec-large -X max.request.size=12000000`);
+  await createTopic(demo, "rec-large", "-p 1 -c max.message.bytes=12000000");
+  await demo.shell("headwater produce rec-large --whole-files rec-large -X max.request.size=12000000");
   await page.goto(`${demo.url}/topics/rec-large`);
   await rowsOf(page).getByText("[0,1,2,").click();
   const part = page.getByRole("region", { name: "Value" });
@@ -282,8 +298,7 @@ test("the live view pauses and skips ahead, and a filter can be cancelled @kafka
   await expect(rows).toHaveCount(100);
 
   // This condition is slow, so the filter still runs at the click.
-  const slow = "ARRAY_LENGTH(GENERATE_SERIES(1, CAST(offset % 2 AS INT) + 10000)) < 0";
-  await page.goto(`${demo.url}/topics/rec-live?${new URLSearchParams({ by: "sql", filter: slow })}`);
+  await page.goto(`${demo.url}/topics/rec-live?${new URLSearchParams({ by: "sql", filter: SLOW })}`);
   await expect(page.getByText(/records read/)).toBeVisible();
   await page.getByRole("button", { name: "Cancel" }).click();
   await expect(page.getByText("Cancelled")).toBeVisible();
@@ -299,7 +314,7 @@ test("the live view pauses and skips ahead, and a filter can be cancelled @kafka
 });
 
 test("Produce writes what its command writes @kafka", async ({ page, demo, readOnly }) => {
-  await demo.shell("headwater topic create rec-write -p 2");
+  await createTopic(demo, "rec-write", "-p 2");
   await page.goto(`${demo.url}/topics/rec-write`);
   await expect(page.getByText("No records", { exact: true })).toBeVisible();
   const dialog = await open(page, "Produce");
@@ -338,6 +353,7 @@ test("Produce writes what its command writes @kafka", async ({ page, demo, readO
 test("ACLs decide, and a download ends with the login", async ({ page, secured }) => {
   await fill(secured, "rec-secret", [{ value: "hidden" }]);
   await secured.shell("headwater acl add User:reader describe topic rec-secret");
+  await expect.poll(() => secured.shell("headwater acl list")).toContain("rec-secret");
   await logIn(page, secured, "reader", "/topics/rec-secret");
   await expect(page.getByRole("alert").filter({ hasText: /TOPIC_AUTHORIZATION_FAILED|not authorized|not allowed/i })).toBeVisible();
   const url = downloadUrl(secured, "jsonl", query("rec-secret"));

@@ -2,6 +2,9 @@
 import type { RecordPage, RecordQuery } from "../src/types";
 import type { Platform } from "./platform";
 
+/** A condition that takes long, and that no record meets. */
+export const SLOW = "ARRAY_LENGTH(GENERATE_SERIES(1, CAST(offset % 2 AS INT) + 10000)) < 0";
+
 export const query = (topic: string, more: Partial<RecordQuery> = {}): RecordQuery => ({
   ...{ topic, partition: null, start: "oldest", cursor: null, is_committed_only: true, filter: null },
   formats: { key: "detect", value: "detect", headers: "detect" },
@@ -20,6 +23,21 @@ export async function read(platform: Platform, input: RecordQuery): Promise<Reco
   const line = JSON.parse(text.trim().split("\n").at(-2) ?? text) as { item?: RecordPage };
   if (!line.item) throw new Error(JSON.stringify(line));
   return line.item;
+}
+
+/** The items of a streamed answer as they come. A failure is thrown. */
+export async function* items<T>(response: Response): AsyncGenerator<T, undefined> {
+  if (!response.ok) throw new Error(await response.text());
+  const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
+  for (let rest = "", piece; (piece = await reader?.read()) && !piece.done; ) {
+    const lines = (rest + piece.value).split("\n");
+    rest = lines.pop() ?? "";
+    for (const text of lines) {
+      const line = JSON.parse(text) as { item?: T; end?: true };
+      if (line.item) yield line.item;
+      else if (!line.end) throw new Error(text);
+    }
+  }
 }
 
 /** The rows of all pages. */

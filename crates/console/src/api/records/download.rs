@@ -88,11 +88,10 @@ async fn write_all(
 ) -> Outcome<()> {
     let mut filter = Filter::new(query.filter.as_ref())?;
     let mut decoder = Decoder::new(session, query.formats);
-    let mut scan = Scan::new(session, query, Pace::Bulk);
-    scan.begin(query.ranges(session).await?);
+    let mut scan = Scan::of_all(session, query, Pace::Bulk).await?;
     let mut chunk = Vec::from(if kind == Kind::Csv { CSV_HEAD } else { "" });
     let mut has_begun = false;
-    while let Some(records) = scan.next().await? {
+    while let Some(records) = scan.next_of_all().await? {
         for record in filter.keep(&records, &mut decoder).await? {
             let line = Line::new(record, &mut decoder).await?;
             let written = if kind == Kind::Csv {

@@ -6,6 +6,7 @@ mod condition;
 mod decode;
 mod download;
 mod filter;
+mod leaders;
 mod pager;
 mod pages;
 mod produce;

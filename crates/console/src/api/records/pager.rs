@@ -5,7 +5,7 @@
 //! then one range for each partition, and the next page neither repeats nor misses a record.
 
 use super::query::Ranges;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
 /// The partitions of one round. Each may hold a page of rows until the round ends.
@@ -54,9 +54,11 @@ impl<T> Pager<T> {
     }
 
     /// The stretches to read next. There are none once the page is complete.
-    pub fn round(&self) -> BTreeMap<i32, Stretch<T>> {
+    pub fn round(&self, offline: &BTreeSet<i32>) -> BTreeMap<i32, Stretch<T>> {
         let last = self.rows.keys().next_back().filter(|_| self.rows.len() == self.rows_max);
-        let next = self.lanes.iter().filter(|(_, lane)| !lane.left.is_empty()).map(|(at, lane)| {
+        let open =
+            self.lanes.iter().filter(|(at, it)| !it.left.is_empty() && !offline.contains(at));
+        let next = open.map(|(at, lane)| {
             let Range { start, end } = lane.left;
             let (offset, range) = match self.is_backward {
                 true => (1 - end, end.saturating_sub(lane.length).max(start)..end),
@@ -79,6 +81,14 @@ impl<T> Pager<T> {
         let enough_bytes = ROUND_BYTES / self.lanes.len().clamp(1, PARTITIONS_MAX);
         let Some(lane) = self.lanes.get_mut(&partition) else { return };
         let Stretch { range, matches, times, bytes } = stretch;
+        // Another partition of this round may have pushed rows of this one off the page. The stretch lies behind those.
+        let is_next = match self.is_backward {
+            true => range.end == lane.left.end,
+            false => range.start == lane.left.start,
+        };
+        if !is_next {
+            return;
+        }
         let is_full = matches.len() >= self.rows_max;
         let sign = if self.is_backward { -1 } else { 1 };
         let mut matches = Vec::from(matches);

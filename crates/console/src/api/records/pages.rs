@@ -2,8 +2,9 @@
 
 use super::decode::Decoder;
 use super::filter::{Filter, RecordTally};
+use super::leaders::require_same;
 use super::pager::{Pager, Stretch};
-use super::query::{Ranges, RecordQuery, RecordStart, cursor, size};
+use super::query::{Ranges, RecordQuery, RecordStart, Span, cursor, size};
 use super::row::{IN_DETAIL, IN_LIST, RecordRow};
 use super::scan::{Pace, Scan};
 use super::worker::{self, Length, Out};
@@ -12,7 +13,9 @@ use crate::failure::{Failure, Outcome};
 use crate::session::Session;
 use futures_util::StreamExt;
 use headwater_consumer::Record;
+use headwater_types::TopicId;
 use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -39,6 +42,8 @@ pub(super) struct RecordPage {
     next: Option<String>,
     /// Whether an open transaction hides the newest records.
     is_held_back: bool,
+    /// The partitions that the page could not read, because they have no leader.
+    offline: Vec<i32>,
 }
 
 /// A step of the live view.
@@ -50,32 +55,41 @@ pub(super) struct RecordNews {
     #[ts(type = "number")]
     skipped: i64,
     tally: RecordTally,
+    /// The partitions that have no leader.
+    offline: Vec<i32>,
 }
 
 pub(super) async fn page(session: Arc<Session>, query: RecordQuery) -> Outcome<Items<RecordPage>> {
     let length = if query.filter.is_some() { Length::Long } else { Length::Short };
     worker::start(session, length, async move |session: &Session, out: Out<RecordPage>| {
-        let mut reader = Reader::new(session, &query)?;
-        let ranges = query.ranges(session).await?;
-        let is_held_back = query.is_held_back(session, &ranges).await?;
-        let total = size(&ranges).max(1) as f64;
-        let mut pager = reader.pager(ranges, query.start == RecordStart::Newest, PAGE_ROWS);
-        let state = |pager: &Pager<RecordRow>, tally, in_round: i64| RecordPage {
-            rows: pager.rows().cloned().collect(),
-            tally,
-            share: 1.0 - (size(&pager.left()) - in_round) as f64 / total,
-            next: cursor(&pager.left()),
-            is_held_back,
+        let Span { id, online, offline } = query.span(session).await?;
+        let mut reader = Reader::new(session, &query, id)?;
+        let is_held_back = query.is_held_back(session, &online).await?;
+        let total = size(&online).max(1) as f64;
+        let mut pager = reader.pager(online, query.start == RecordStart::Newest, PAGE_ROWS);
+        let state = |pager: &Pager<RecordRow>, reader: &Reader, in_round: i64| {
+            let (mut left, lost) = (pager.left(), &reader.scan.offline);
+            let share = 1.0 - (size(&left) - in_round) as f64 / total;
+            let has_more = left.iter().any(|(at, range)| !range.is_empty() && !lost.contains(at));
+            left.extend(offline.clone());
+            RecordPage {
+                rows: pager.rows().cloned().collect(),
+                tally: reader.filter.tally(),
+                share,
+                next: cursor(&left).filter(|_| has_more),
+                is_held_back,
+                offline: reader.offline(&offline),
+            }
         };
         let mut told = Instant::now();
-        let mut tell = async |pager: &Pager<RecordRow>, filter: &Filter, in_round| {
+        let mut tell = async |pager: &Pager<RecordRow>, reader: &Reader, in_round| {
             if told.elapsed() >= PROGRESS_EVERY {
-                out.send(state(pager, filter.tally(), in_round)).await;
+                out.send(state(pager, reader, in_round)).await;
                 told = Instant::now();
             }
         };
         while reader.round(&mut pager, &mut tell).await? {}
-        out.send(state(&pager, reader.filter.tally(), 0)).await;
+        out.send(state(&pager, &reader, 0)).await;
         Ok(())
     })
     .await
@@ -85,23 +99,39 @@ pub(super) async fn page(session: Arc<Session>, query: RecordQuery) -> Outcome<I
 /// calm one.
 pub(super) async fn live(session: Arc<Session>, query: RecordQuery) -> Outcome<Items<RecordNews>> {
     worker::start(session, Length::Long, async move |session: &Session, out: Out<RecordNews>| {
-        let mut reader = Reader::new(session, &query)?;
-        let mut before = query.ranges(session).await?;
+        let opened_ms = jiff::Timestamp::now().as_millisecond();
+        let mut span = query.span(session).await?;
+        let (id, mut reader) = (span.id, Reader::new(session, &query, span.id)?);
+        // A partition that has had no leader since the start has no known end.
+        let mut ends: BTreeMap<_, _> = span.offline.keys().map(|at| (*at, None)).collect();
+        ends.extend(span.online.iter().map(|(at, log)| (*at, Some(log.end))));
         let (mut rows, mut skipped) = (Vec::new(), 0);
         loop {
-            out.send(RecordNews { rows, skipped, tally: reader.filter.tally() }).await;
+            let (tally, offline) = (reader.filter.tally(), reader.offline(&span.offline));
+            out.send(RecordNews { rows, skipped, tally, offline }).await;
             tokio::time::sleep(LIVE_PAUSE).await;
-            let now = query.ranges(session).await?;
-            let new = now.iter().map(|(at, log)| {
-                (*at, before.get(at).map_or(log.start, |it| it.end.max(log.start))..log.end)
-            });
-            let (mut pager, began) = (reader.pager(new.collect(), true, LIVE_ROWS), Instant::now());
+            span = query.span(session).await?;
+            require_same(id, span.id)?;
+            reader.scan.offline.clear();
+            let mut new = Ranges::new();
+            for (at, log) in span.online {
+                let start = match ends.insert(at, Some(log.end)) {
+                    Some(Some(end)) => end,
+                    Some(None) => {
+                        query.first_since(session, at, opened_ms).await?.unwrap_or(log.end)
+                    }
+                    // Somebody has added the partition.
+                    None => log.start,
+                };
+                new.insert(at, start.max(log.start)..log.end);
+            }
+            let (mut pager, began) = (reader.pager(new, true, LIVE_ROWS), Instant::now());
             while reader
-                .round(&mut pager, &mut async |_: &Pager<RecordRow>, _: &Filter, _| {})
+                .round(&mut pager, &mut async |_: &Pager<RecordRow>, _: &Reader, _| {})
                 .await?
                 && (query.filter.is_none() || began.elapsed() < LIVE_STEP_MAX)
             {}
-            (rows, skipped, before) = (pager.rows().cloned().collect(), size(&pager.left()), now);
+            (rows, skipped) = (pager.rows().cloned().collect(), size(&pager.left()));
         }
     })
     .await
@@ -131,9 +161,8 @@ pub(super) async fn one(session: Arc<Session>, query: RecordQuery) -> Outcome<Re
 }
 
 pub(super) async fn first(session: &Session, query: &RecordQuery) -> Outcome<Record> {
-    let mut scan = Scan::new(session, query, Pace::Glance);
-    scan.begin(query.ranges(session).await?);
-    while let Some(records) = scan.next().await? {
+    let mut scan = Scan::of_all(session, query, Pace::Glance).await?;
+    while let Some(records) = scan.next_of_all().await? {
         if let Some(record) = records.into_iter().next() {
             return Ok(record);
         }
@@ -155,10 +184,16 @@ struct Reader {
 }
 
 impl Reader {
-    fn new(session: &Session, query: &RecordQuery) -> Outcome<Reader> {
+    fn new(session: &Session, query: &RecordQuery, id: TopicId) -> Outcome<Reader> {
         let (filter, has_filter) = (Filter::new(query.filter.as_ref())?, query.filter.is_some());
-        let scan = Scan::new(session, query, if has_filter { Pace::Bulk } else { Pace::Glance });
+        let scan =
+            Scan::new(session, query, id, if has_filter { Pace::Bulk } else { Pace::Glance });
         Ok(Reader { scan, decoder: Decoder::new(session, query.formats), filter, has_filter })
+    }
+
+    /// The partitions that had no leader at the start, or have lost it since.
+    fn offline(&self, at_start: &Ranges) -> Vec<i32> {
+        Vec::from_iter(BTreeSet::from_iter(at_start.keys().chain(&self.scan.offline).copied()))
     }
 
     fn pager(&self, ranges: Ranges, is_backward: bool, rows: usize) -> Pager<RecordRow> {
@@ -174,9 +209,9 @@ impl Reader {
     async fn round(
         &mut self,
         pager: &mut Pager<RecordRow>,
-        tell: &mut impl AsyncFnMut(&Pager<RecordRow>, &Filter, i64),
+        tell: &mut impl AsyncFnMut(&Pager<RecordRow>, &Reader, i64),
     ) -> Outcome<bool> {
-        let mut stretches = pager.round();
+        let mut stretches = pager.round(&self.scan.offline);
         if stretches.is_empty() {
             return Ok(false);
         }
@@ -187,8 +222,9 @@ impl Reader {
             {
                 self.note(&records, stretch, pager).await?;
             }
-            tell(pager, &self.filter, offsets - self.scan.offsets_left()).await;
+            tell(pager, self, offsets - self.scan.offsets_left()).await;
         }
+        stretches.retain(|partition, _| !self.scan.offline.contains(partition));
         stretches.into_iter().for_each(|(partition, stretch)| pager.take(partition, stretch));
         Ok(true)
     }

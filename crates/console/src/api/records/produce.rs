@@ -1,7 +1,7 @@
 //! Produces one record. It registers no schema and creates no topic.
 
 use super::decode::from_hex;
-use super::query::partitions;
+use super::leaders::Leaders;
 use crate::calls::{Long, Named};
 use crate::failure::{Failure, Outcome};
 use crate::session::Session;
@@ -58,7 +58,7 @@ pub(super) struct ProducedRecord {
 }
 
 pub(super) async fn produce(session: Arc<Session>, input: NewRecord) -> Outcome<ProducedRecord> {
-    partitions(&session, &input.topic, input.partition).await?;
+    Leaders::of(&session.admin, &input.topic, input.partition).await?;
     let key = encode(&session, "The key", input.key).await?;
     let value = encode(&session, "The value", input.value).await?;
     let mut headers = Vec::new();
@@ -115,7 +115,7 @@ async fn encode(
 
 /// The subjects to choose from for a topic. A user who may not look at the registry gets only the topic's own.
 pub(super) async fn subjects(session: Arc<Session>, topic: Named) -> Outcome<Vec<String>> {
-    partitions(&session, &topic.name, None).await?;
+    Leaders::of(&session.admin, &topic.name, None).await?;
     let mut subjects =
         registry(&session)?.subjects("", Deleted::Hidden).await.map_err(registry_failure)?;
     if !session.may_on_cluster(Operation::Describe).await? {

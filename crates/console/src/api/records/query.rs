@@ -2,17 +2,31 @@
 
 use super::decode::RecordFormats;
 use super::filter::RecordFilter;
+use super::leaders::{Leaders, after_loss};
 use crate::calls::Long;
 use crate::failure::{Failure, Outcome};
 use crate::session::Session;
 use headwater_client::core::admin::{ListOffsets, OffsetSpec, PartitionKey};
+use headwater_types::TopicId;
 use serde::Deserialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use ts_rs::TS;
 
 /// Offsets by partition.
 pub(super) type Ranges = BTreeMap<i32, Range<i64>>;
+
+/// The end of a range whose partition had no leader to tell it.
+const OPEN_END: i64 = i64::MAX;
+
+/// The offsets that a query covers.
+pub(super) struct Span {
+    pub id: TopicId,
+    /// These end where the logs end now.
+    pub online: Ranges,
+    /// The partitions without a leader. A cursor keeps them, so that a later page can read them.
+    pub offline: Ranges,
+}
 
 #[derive(Deserialize, TS)]
 pub(super) struct RecordQuery {
@@ -38,30 +52,37 @@ pub(super) enum RecordStart {
 }
 
 impl RecordQuery {
-    /// The offsets to read. They end where the logs end now.
-    pub async fn ranges(&self, session: &Session) -> Outcome<Ranges> {
+    pub async fn span(&self, session: &Session) -> Outcome<Span> {
         let wanted = self.cursor.as_deref().map(parse_cursor).transpose()?;
-        let mut partitions = partitions(session, &self.topic, self.partition).await?;
+        let Leaders { id, mut partitions, offline } =
+            Leaders::of(&session.admin, &self.topic, self.partition).await?;
         partitions.retain(|it| wanted.as_ref().is_none_or(|wanted| wanted.contains_key(it)));
+        let is_open = wanted.as_ref().is_none_or(|it| it.values().any(|it| it.end == OPEN_END));
         let first = match self.start {
-            RecordStart::Time(Long(ms)) if wanted.is_none() => OffsetSpec::Timestamp(ms),
+            RecordStart::Time(Long(ms)) if is_open => OffsetSpec::Timestamp(ms),
             _ => OffsetSpec::Earliest,
         };
+        let led = &partitions - &offline;
         let (firsts, ends) = tokio::try_join!(
-            self.list(session, &partitions, first, false),
-            self.list(session, &partitions, OffsetSpec::Latest, self.is_committed_only),
+            self.list(session, led.clone(), first, false),
+            self.list(session, led, OffsetSpec::Latest, self.is_committed_only),
         )?;
-        let range = |(partition, end): (i32, i64)| {
+        let mut span = Span { id, online: Ranges::new(), offline: Ranges::new() };
+        for partition in partitions {
             let limits = match (wanted.as_ref().and_then(|it| it.get(&partition)), self.start) {
                 (Some(range), _) => range.clone(),
-                (None, RecordStart::Offset(Long(offset))) => offset..end,
-                (None, _) => 0..end,
+                (None, RecordStart::Offset(Long(offset))) => offset.max(0)..OPEN_END,
+                (None, _) => 0..OPEN_END,
             };
-            let end = end.min(limits.end);
-            let first = firsts.get(&partition).map_or(end, |first| limits.start.max(*first));
-            (partition, first.min(end)..end)
-        };
-        Ok(ends.into_iter().map(range).collect())
+            if let (Some(first), Some(Some(end))) = (firsts.get(&partition), ends.get(&partition)) {
+                let end = limits.end.min(*end);
+                let first = first.map_or(end, |first| limits.start.max(first));
+                span.online.insert(partition, first.min(end)..end);
+            } else {
+                span.offline.insert(partition, limits);
+            }
+        }
+        Ok(span)
     }
 
     /// Whether an open transaction hides the newest records from this query.
@@ -70,43 +91,36 @@ impl RecordQuery {
             return Ok(false);
         }
         // In this order a record that arrives between the two answers does not count.
-        let partitions: Vec<i32> = ranges.keys().copied().collect();
-        let all = self.list(session, &partitions, OffsetSpec::Latest, false).await?;
-        let stable = self.list(session, &partitions, OffsetSpec::Latest, true).await?;
+        let partitions = ranges.keys().copied().collect();
+        let all = self.list(session, partitions, OffsetSpec::Latest, false).await?;
+        let partitions = all.keys().copied().collect();
+        let stable = self.list(session, partitions, OffsetSpec::Latest, true).await?;
         Ok(stable.iter().any(|(partition, end)| Some(end) < all.get(partition)))
     }
 
+    /// The first offset of a partition from a time on.
+    pub async fn first_since(&self, session: &Session, at: i32, ms: i64) -> Outcome<Option<i64>> {
+        let listed = self.list(session, [at].into(), OffsetSpec::Timestamp(ms), false).await?;
+        Ok(listed.into_values().next().flatten())
+    }
+
+    /// Leaves out the partitions that lose their leader meanwhile.
     async fn list(
         &self,
         session: &Session,
-        partitions: &[i32],
+        mut partitions: BTreeSet<i32>,
         place: OffsetSpec,
         read_committed: bool,
-    ) -> Outcome<BTreeMap<i32, i64>> {
-        let partitions = partitions.iter().map(|it| (PartitionKey::new(&self.topic, *it), place));
-        let call = ListOffsets { partitions: partitions.collect(), read_committed, timeout_ms: 0 };
-        let mut offsets = BTreeMap::new();
-        for (key, listed) in session.admin.list_offsets(call).await {
-            offsets.extend(listed?.offset.map(|offset| (key.partition, offset)));
-        }
-        Ok(offsets)
-    }
-}
-
-/// The partitions of a topic that exists, or only the chosen one.
-pub(super) async fn partitions(
-    session: &Session,
-    topic: &str,
-    chosen: Option<i32>,
-) -> Outcome<Vec<i32>> {
-    let described = session.admin.describe_topics([topic.to_owned()]).await.into_values().next();
-    let all = described.transpose()?.into_iter().flat_map(|it| it.partitions).map(|it| it.index);
-    let found: Vec<i32> = all.filter(|it| chosen.is_none_or(|chosen| chosen == *it)).collect();
-    match chosen {
-        Some(chosen) if found.is_empty() => {
-            Err(Failure::missing(format!("The topic {topic} has no partition {chosen}")))
-        }
-        _ => Ok(found),
+    ) -> Outcome<BTreeMap<i32, Option<i64>>> {
+        let listed = loop {
+            let places = partitions.iter().map(|it| (PartitionKey::new(&self.topic, *it), place));
+            let call = ListOffsets { partitions: places.collect(), read_committed, timeout_ms: 0 };
+            partitions = tokio::select! {
+                listed = session.admin.list_offsets(call) => break listed,
+                left = after_loss(&session.admin, &self.topic, &partitions) => left,
+            };
+        };
+        listed.into_iter().map(|(key, listed)| Ok((key.partition, listed?.offset))).collect()
     }
 }
 

@@ -3,16 +3,19 @@
 //! A range may end with a transaction's marker or with a gap of compaction. So the consumer's position tells the end,
 //! and no record does.
 
+use super::leaders::{LOOK_EVERY, Leaders, require_same};
 use super::query::{Ranges, RecordQuery, size};
 use crate::failure::{Failure, Outcome};
 use crate::session::Session;
-use headwater_client::AdminError;
+use headwater_client::{AdminClient, AdminError};
 use headwater_consumer::{
     Consumer, ConsumerError, Isolation, OffsetReset, Record, Settings, StartAt, TopicPartition,
 };
+use headwater_types::TopicId;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 /// A fetch or a poll waits so long for records.
 const WAIT_MS: u8 = 20;
@@ -31,7 +34,13 @@ pub(super) enum Pace {
 
 pub(super) struct Scan {
     consumer: Consumer,
+    admin: AdminClient,
     topic: Arc<str>,
+    id: TopicId,
+    /// The partitions that the scan has given up, because they have no leader.
+    pub offline: BTreeSet<i32>,
+    /// The time of the last look at the leaders.
+    looked: Instant,
     /// The offsets that are still to be read. No range is empty.
     left: Ranges,
     /// The time that the scan has waited since a partition moved on. A slow caller adds nothing to it.
@@ -39,7 +48,7 @@ pub(super) struct Scan {
 }
 
 impl Scan {
-    pub fn new(session: &Session, query: &RecordQuery, pace: Pace) -> Scan {
+    pub fn new(session: &Session, query: &RecordQuery, id: TopicId, pace: Pace) -> Scan {
         let settings = Settings {
             // Retention may delete records during the scan.
             offset_reset: OffsetReset::Earliest,
@@ -60,10 +69,30 @@ impl Scan {
         let consumer = Consumer::on(session.admin.client().with_own_connections(), settings);
         Scan {
             consumer,
+            admin: session.admin.clone(),
             topic: query.topic.as_str().into(),
+            id,
+            offline: BTreeSet::new(),
+            looked: Instant::now(),
             left: Ranges::new(),
             waited: Duration::ZERO,
         }
+    }
+
+    /// Begins a scan that needs all its partitions. The caller reads it with [`Scan::next_of_all`].
+    pub async fn of_all(session: &Session, query: &RecordQuery, pace: Pace) -> Outcome<Scan> {
+        let span = query.span(session).await?;
+        let mut scan = Scan::new(session, query, span.id, pace);
+        scan.offline.extend(span.offline.keys());
+        scan.begin(span.online);
+        Ok(scan)
+    }
+
+    /// As [`Scan::next`], but a partition without a leader is a failure.
+    pub async fn next_of_all(&mut self) -> Outcome<Option<Vec<Record>>> {
+        let Some(partition) = self.offline.first() else { return self.next().await };
+        Err(Failure::unavailable(format!("Partition {partition} has no leader"))
+            .remedy("Start its brokers, or choose another partition."))
     }
 
     pub fn begin(&mut self, mut ranges: Ranges) {
@@ -85,8 +114,15 @@ impl Scan {
         let Some(batch) = polled.ok().transpose().map_err(failure)? else {
             self.waited += Duration::from_millis(WAIT_MS.into());
             self.left.clone().into_keys().for_each(|partition| self.note_position(partition));
+            if self.waited >= LOOK_EVERY && self.looked.elapsed() >= LOOK_EVERY {
+                self.look().await?;
+            }
             return self.check_stall().map(|()| Some(Vec::new()));
         };
+        // The consumer follows the name, also to a new topic.
+        if self.admin.client().cluster().topic(&self.topic).is_some_and(|it| it.id != self.id) {
+            self.look().await?;
+        }
         let partition = batch.source().partition;
         let range = self.left.get(&partition).cloned().unwrap_or_default();
         self.note_position(partition);
@@ -101,6 +137,19 @@ impl Scan {
 
     pub fn offsets_left(&self) -> i64 {
         size(&self.left)
+    }
+
+    /// Gives up the partitions without a leader, and fails if the topic is gone.
+    async fn look(&mut self) -> Outcome<()> {
+        let Leaders { id, offline, .. } = Leaders::of(&self.admin, &self.topic, None).await?;
+        self.looked = Instant::now();
+        for partition in offline {
+            if self.left.contains_key(&partition) {
+                self.offline.insert(partition);
+                self.finish(partition);
+            }
+        }
+        require_same(self.id, id)
     }
 
     fn note_position(&mut self, partition: i32) {

@@ -1,6 +1,7 @@
 // A page of records, and the live view. Each belongs to one query, and leaving it ends the work in the server.
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
+import { link } from "../../address";
 import { type Failed, failed, stream } from "../../api";
 import { count, counted } from "../../format";
 import type { RecordPage, RecordQuery, RecordRow, RecordTally, Streams } from "../../types";
@@ -35,16 +36,29 @@ function useStream<N extends "records" | "records/live">(name: N, query: RecordQ
   return { ...state, cancel: () => running.abort() };
 }
 
-function Bar({ query, children }: { query: RecordQuery; children: ComponentChildren }): JSX.Element {
+function Bar({ query, offline, children }: { query: RecordQuery; offline: number[]; children: ComponentChildren }): JSX.Element {
   const all = { ...query, cursor: null };
   return (
     <div class="record-bar">
       <div class="row">{children}</div>
-      <div class="row">
-        <span class="muted">Download all{query.filter && " matches"}</span>
-        <a class="button" download href={download(all, "jsonl")}>JSON lines</a>
-        <a class="button" download href={download(all, "csv")}>CSV</a>
-      </div>
+      {offline.length === 0 && (
+        <div class="row">
+          <span class="muted">Download all{query.filter && " matches"}</span>
+          <a class="button" download href={download(all, "jsonl")}>JSON lines</a>
+          <a class="button" download href={download(all, "csv")}>CSV</a>
+        </div>
+      )}
+    </div>
+  );
+}
+
+function Offline({ topic, partitions }: { topic: string; partitions: number[] }): JSX.Element | null {
+  if (partitions.length === 0) return null;
+  const names = partitions.join(", ");
+  return (
+    <div class="notice warn" role="status">
+      <strong>{partitions.length === 1 ? `Partition ${names} has no leader, so its` : `Partitions ${names} have no leader, so their`} records are missing here.</strong>
+      <span>See the <a href={link("topics", topic, "partitions")}>partitions</a> for their brokers. For a download, choose a partition that has a leader.</span>
     </div>
   );
 }
@@ -53,6 +67,7 @@ export function Paged({ query, addressOf, retry, turn }: Props & { turn: (cursor
   const [page, setPage] = useState<RecordPage>();
   const { phase, error, cancel } = useStream("records", query, setPage);
   const rows = page?.rows ?? [];
+  const offline = page?.offline ?? [];
   const found = query.filter ? `${count(rows.length)} ${rows.length === 1 ? "match" : "matches"}` : counted(rows.length, "record");
   const order = query.start === "newest" ? "newest first" : "oldest first";
   const read = page && query.filter ? ` · ${readText(page.tally)} · ${Math.floor(page.share * 100)}% of the offsets` : "";
@@ -66,17 +81,18 @@ export function Paged({ query, addressOf, retry, turn }: Props & { turn: (cursor
   return (
     <>
       {error ? <Problem error={error} retry={retry} /> : (
-        <Bar query={query}>
+        <Bar query={query} offline={offline}>
           {phase === "running" && query.filter && <><button type="button" onClick={cancel}>Cancel</button><progress aria-label="Share read" value={page?.share ?? 0} /></>}
           {phase === "cancelled" && <Badge tone="warn">Cancelled</Badge>}
           <span class="muted" role="status" aria-busy={phase === "running"}>{page && (query.filter || rows.length > 0) && `${found}, ${order}${read}`}</span>
         </Bar>
       )}
-      {page?.is_held_back && <div class="notice">A <a href="/transactions">transaction</a> is open, and hides the newest records. To see them, clear “Committed records only” under Options.</div>}
+      <Offline topic={query.topic} partitions={offline} />
+      {page?.is_held_back && <div class="notice"><span>A <a href="/transactions">transaction</a> is open, and hides the newest records. To see them, clear “Committed records only” under Options.</span></div>}
       {page && <Doubts tally={page.tally} rows={rows} />}
       {rows.length > 0 && <Rows rows={rows} addressOf={addressOf} />}
       {rows.length === 0 && phase === "running" && <div class="loading">{query.filter ? "Searching…" : "Loading…"}</div>}
-      {rows.length === 0 && phase === "done" && !error && (
+      {rows.length === 0 && phase === "done" && !error && offline.length === 0 && (
         <Empty title={query.cursor ? "No further records" : query.filter ? "No record matches" : "No records"}>
           {isPlain ? "Produce a record, or choose Live to wait for one." : query.cursor ? "Go back to the first page." : "Change the filter, the partition or the place to start from."}
         </Empty>
@@ -91,6 +107,7 @@ interface Seen {
   received: number;
   skipped: number;
   tally: RecordTally;
+  offline: number[];
 }
 
 export function Live({ query, addressOf, retry }: Props): JSX.Element {
@@ -99,11 +116,12 @@ export function Live({ query, addressOf, retry }: Props): JSX.Element {
   const latest = useRef<Seen>(undefined);
   const { error } = useStream("records/live", query, (news) => {
     const old = latest.current;
-    if (old?.tally.records === news.tally.records && !news.skipped) return;
+    if (old?.tally.records === news.tally.records && !news.skipped && old.offline.join() === news.offline.join()) return;
     const rows = [...news.rows, ...(old?.rows ?? [])].slice(0, LIVE_ROWS_MAX);
-    setSeen((latest.current = { rows, received: (old?.received ?? 0) + news.rows.length, skipped: (old?.skipped ?? 0) + news.skipped, tally: news.tally }));
+    setSeen((latest.current = { rows, received: (old?.received ?? 0) + news.rows.length, skipped: (old?.skipped ?? 0) + news.skipped, tally: news.tally, offline: news.offline }));
   });
   const rows = (paused ?? seen)?.rows ?? [];
+  const offline = seen?.offline ?? [];
   const facts = seen && [
     paused ? `${count(seen.received - paused.received)} more since the pause` : `${count(seen.received)} received`,
     query.filter && readText(seen.tally),
@@ -112,12 +130,13 @@ export function Live({ query, addressOf, retry }: Props): JSX.Element {
   return (
     <>
       {error ? <Problem error={error} retry={retry} /> : (
-        <Bar query={query}>
+        <Bar query={query} offline={offline}>
           <button type="button" disabled={!seen} onClick={() => setPaused(paused ? undefined : seen)}>{paused ? "Resume" : "Pause"}</button>
           <Badge tone={paused ? "warn" : "good"}>{paused ? "Paused" : "Live"}</Badge>
           <span class="muted">{facts?.filter(Boolean).join(" · ")}</span>
         </Bar>
       )}
+      <Offline topic={query.topic} partitions={offline} />
       {seen && <Doubts tally={seen.tally} rows={rows} />}
       {!seen && !error && <div class="loading" role="status">Loading…</div>}
       {rows.length > 0 ? <Rows rows={rows} addressOf={addressOf} /> : seen && !error && <Empty title="Waiting for new records">They show here as they arrive, the newest first.</Empty>}
