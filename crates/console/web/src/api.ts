@@ -74,6 +74,9 @@ export interface Reading<T> {
 /** Has every `useRead` ask again. */
 export const reload = (): void => void dispatchEvent(new Event("reload"));
 
+/** Whether an answer is a quick first part, so that the whole must be asked for at once. */
+const isOutline = (data: unknown): boolean => data instanceof Object && "is_outline" in data && data.is_outline === true;
+
 /** Reads now, after each change, and every `everyMs` while the page is visible. The input `null` reads nothing. */
 export function useRead<N extends keyof Reads>(
   name: N,
@@ -96,6 +99,7 @@ export function useRead<N extends keyof Reads>(
       try {
         const data = (await (await post(name, input, signal)).json()) as Reads[N]["output"];
         if (!signal.aborted) setState({ key, data });
+        if (!signal.aborted && isOutline(data)) return void ask();
       } catch (cause) {
         const error = failed(cause);
         // A thing that is gone or forbidden must not stay on the page.

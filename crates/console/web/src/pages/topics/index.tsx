@@ -1,8 +1,8 @@
 // The list of topics, and the way to one of them.
 import type { JSX } from "preact";
-import { useEffect, useMemo } from "preact/hooks";
+import { useMemo } from "preact/hooks";
 import { useParam } from "../../address";
-import { reload, useRead } from "../../api";
+import { useRead } from "../../api";
 import { bytes, count, rate } from "../../format";
 import type { TopicList, TopicRow } from "../../types";
 import { Action } from "../../ui/action";
@@ -31,9 +31,6 @@ export function Topics({ path: [name, tab] }: { path: string[] }): JSX.Element {
 
 function All(): JSX.Element {
   const list = useRead("topics.list", {}, 2000);
-  useEffect(() => {
-    if (list.data?.is_outline) reload();
-  }, [list.data]);
   return (
     <Page title="Topics" actions={<Action label="Create topic" tone="primary"><Create /></Action>}>
       <Loaded of={list}>{(list) => <List {...list} />}</Loaded>
