@@ -1,5 +1,6 @@
 //! The settings of a topic or a broker.
 
+use super::changes::{outdated, until_shown};
 use super::topics::only;
 use crate::calls::Calls;
 use crate::failure::Outcome;
@@ -39,6 +40,8 @@ struct SettingRow {
 struct SettingChange {
     owner: SettingsOwner,
     name: String,
+    /// The value when the form was opened.
+    was: Option<String>,
     /// `None` resets the setting.
     value: Option<String>,
 }
@@ -92,8 +95,29 @@ fn row(entry: ConfigEntry, own: ConfigSource) -> SettingRow {
 }
 
 async fn alter(session: Arc<Session>, input: SettingChange) -> Outcome<()> {
-    let operation = input.value.map_or(ConfigOperation::Delete, ConfigOperation::Set);
-    let changes = vec![ConfigChange { name: input.name, operation }];
-    let resources = [(input.owner.resource().0, changes)].into();
-    only(session.admin.alter_configs(AlterConfigs { resources, validate_only: false }).await)
+    let SettingChange { owner, name, was, value } = input;
+    let (resource, own) = owner.resource();
+    // The value, and whether it is an own one. A secret has no value here.
+    let look = || async {
+        let resources = [(resource.clone(), Some(vec![name.clone()]))].into();
+        let call = DescribeConfigs { resources, ..Default::default() };
+        let entries = only(session.admin.describe_configs(call).await)?;
+        let entry = entries.into_iter().find(|entry| entry.name == name);
+        Outcome::Ok(entry.map_or((None, false), |entry| (entry.value, entry.source == own)))
+    };
+    let before = look().await?;
+    let (old, is_own) = &before;
+    let is_same = *is_own == value.is_some() && (old.is_none() || !is_own || *old == value);
+    if *old != was && !is_same {
+        return Err(outdated(&name));
+    }
+    let operation = value.map_or(ConfigOperation::Delete, ConfigOperation::Set);
+    let changes = vec![ConfigChange { name: name.clone(), operation }];
+    let resources = [(resource.clone(), changes)].into();
+    only(session.admin.alter_configs(AlterConfigs { resources, validate_only: false }).await)?;
+    if !is_same {
+        // A broker may spell the new value in its own way.
+        until_shown(|| async { look().await.map(|now| now != before) }).await;
+    }
+    Ok(())
 }

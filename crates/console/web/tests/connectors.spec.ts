@@ -1,5 +1,5 @@
 // The pages of Connect. The tests run only the generator, which connects to nothing.
-import type { ConnectorCheck, ConnectorForm } from "../src/types";
+import type { ConnectorCheck, ConnectorDetails, ConnectorForm } from "../src/types";
 import { commandOf, expect, inspect, logIn, open, test } from "./fixtures";
 import type { Platform } from "./platform";
 
@@ -109,7 +109,8 @@ test("secrets stay in the server, and follow no new address", async ({ page, dem
   expect(await commandOf(dialog)).toContain('--set db.password="${SETTING_DB_PASSWORD:?}"');
   expect(await commandOf(dialog)).not.toMatch(/hunter2|\[hidden\]/);
 
-  const data = { replaces: "secretive", config: { ...GENERATOR, "kafka.topic": "[hidden]" } };
+  const { config: was } = (await (await page.request.post(`${demo.url}/api/connectors.describe`, { data: { name: "secretive" } })).json()) as ConnectorDetails;
+  const data = { replaces: "secretive", was, config: { ...GENERATOR, "kafka.topic": "[hidden]" } };
   const moved = (await (await page.request.post(`${demo.url}/api/connectors.save`, { data })).json()) as ConnectorCheck;
   expect(moved.errors["kafka.topic"]).toContain("Type the secret");
   await page.close();
@@ -117,6 +118,32 @@ test("secrets stay in the server, and follow no new address", async ({ page, dem
   expect(seen).toContain("[hidden]");
   expect(seen).not.toContain("hunter2");
   await demo.shell("headwater connector delete secretive");
+});
+
+test("an edit does not overwrite a newer one", async ({ page, demo }) => {
+  const config = { ...GENERATOR, name: "contested", "kafka.topic": "contested", "db.password": "first" };
+  const change = async (more: Record<string, string>): Promise<void> => {
+    await demo.shell(`headwater connector apply - <<'EOF'\n${JSON.stringify({ ...config, ...more })}\nEOF`);
+    await expect.poll(() => stored(demo, "contested")).toMatchObject(more);
+  };
+  await create(demo, config);
+  await page.goto(`${demo.url}/connectors/contested`);
+  const dialog = await open(page, "Edit");
+  await dialog.getByLabel("kafka.topic").fill("contested-mine");
+  await change({ "random.seed": "4711" });
+  await expect(page.locator("table[aria-label=settings]")).toContainText("4711");
+  await dialog.getByRole("button", { name: "Save" }).click();
+  await expect(dialog.getByRole("alert")).toContainText("Somebody has changed connector contested");
+  expect(await stored(demo, "contested")).toEqual({ ...config, "random.seed": "4711" });
+
+  // A newer secret is no conflict, because the edit keeps it.
+  await page.reload();
+  await open(page, "Edit");
+  await dialog.getByLabel("kafka.topic").fill("contested-mine");
+  await change({ "random.seed": "4711", "db.password": "second" });
+  await dialog.getByRole("button", { name: "Save" }).click();
+  await expect.poll(() => stored(demo, "contested")).toMatchObject({ "kafka.topic": "contested-mine", "db.password": "second" });
+  await demo.shell("headwater connector delete contested");
 });
 
 test("the form of a plugin with an address starts no check", async ({ request, demo }) => {

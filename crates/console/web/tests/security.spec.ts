@@ -139,12 +139,26 @@ test("a quota is set, changed and removed @kafka", async ({ page, demo }) => {
   await expect.poll(list).toBe(first);
 });
 
+test("a form does not overwrite a newer quota @kafka", async ({ page, demo }) => {
+  await demo.shell("headwater quota set --user contested request_percentage=10");
+  await page.goto(`${demo.url}/security/quotas`);
+  const dialog = await open(rows(page, "user=contested"), "Change");
+  await demo.shell("headwater quota set --user contested request_percentage=20");
+  await expect(rows(page, "user=contested")).toContainText("20%");
+  await dialog.getByLabel("Request time").fill("30");
+  await dialog.getByRole("button", { name: "Set" }).click();
+  await expect(dialog.getByRole("alert")).toContainText("Somebody has changed request_percentage");
+  expect(await demo.shell("headwater quota list")).toMatch(/contested.*request_percentage +20/);
+  await demo.shell("headwater quota set --user contested request_percentage=none");
+  await expect.poll(() => demo.shell("headwater quota list")).not.toContain("contested");
+});
+
 const CHANGES = {
   "users.set": { name: "intruder", password: "secret" },
   "users.delete": { name: "kept" },
   "acls.add": [{ principal: "User:intruder", host: "*", operation: "all", kind: "topic", name: "*", is_prefix: false, denies: false }],
   "acls.remove": { principal: "User:kept", host: "*", operation: "read", kind: "topic", name: "kept", is_prefix: false, denies: false },
-  "quotas.set": { entity: { user: "intruder" }, limits: { producer_byte_rate: 1 } },
+  "quotas.set": { quota: { entity: { user: "intruder" }, limits: { producer_byte_rate: 1 } }, was: {} },
 };
 
 test("a user without rights is refused, and nothing changes", async ({ page, secured }) => {

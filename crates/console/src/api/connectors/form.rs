@@ -4,6 +4,7 @@
 
 use super::secrets::{SECRET_WORDS, Secrets, is_address, is_secret, restore};
 use super::{Config, Info, ask, change, path};
+use crate::api::changes::outdated;
 use crate::calls::{Calls, Named, Nothing};
 use crate::failure::{Failure, Outcome};
 use crate::services::{Kind, Link, segment};
@@ -79,6 +80,9 @@ async fn form(session: Arc<Session>, Named { name: class }: Named) -> Outcome<Co
 struct ConnectorDraft {
     /// The connector that the draft replaces. `None` makes a new one.
     replaces: Option<String>,
+    /// Its settings when the form was opened, with their masks.
+    #[serde(default)]
+    was: Config,
     config: Config,
 }
 
@@ -102,7 +106,9 @@ async fn save(session: Arc<Session>, mut draft: ConnectorDraft) -> Outcome<Conne
     if !checked.errors.is_empty() {
         return Ok(checked);
     }
-    let ConnectorDraft { replaces, config } = draft;
+    // A check may take long, and Connect has no conditional change.
+    replaced(connect, &draft).await?;
+    let ConnectorDraft { replaces, config, .. } = draft;
     let (method, path, body) = match replaces {
         Some(name) => ("PUT", format!("{}/config", path(&name)?), json!(config)),
         None => (
@@ -117,11 +123,22 @@ async fn save(session: Arc<Session>, mut draft: ConnectorDraft) -> Outcome<Conne
     }
 }
 
+/// The stored settings that the draft replaces, unless they have changed since the form was opened.
+///
+/// The comparison leaves secrets out, so a page learns nothing of them. A mask in the draft keeps the newest secret.
+async fn replaced(connect: &Link, draft: &ConnectorDraft) -> Outcome<Config> {
+    let Some(name) = &draft.replaces else { return Ok(Config::new()) };
+    let stored = ask::<Info>(connect, "GET", &path(name)?, None).await?.settings();
+    if Secrets::of(connect, &stored).await.masked != draft.was {
+        return Err(outdated(format!("connector {name}")));
+    }
+    Ok(stored)
+}
+
 /// Puts the stored secrets into the draft, and checks it.
 async fn complete(connect: &Link, draft: &mut ConnectorDraft) -> Outcome<ConnectorCheck> {
-    let mut stored = Config::new();
+    let stored = replaced(connect, draft).await?;
     if let Some(name) = &draft.replaces {
-        stored = ask::<Info>(connect, "GET", &path(name)?, None).await?.settings();
         draft.config.insert("name".to_owned(), name.clone());
     }
     let errors: BTreeMap<_, _> =

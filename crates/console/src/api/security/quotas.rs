@@ -1,6 +1,7 @@
 //! The limits on the rates of users, client ids and addresses.
 
 use super::check_user;
+use crate::api::changes::{outdated, until_shown};
 use crate::calls::{Calls, Nothing};
 use crate::failure::{Failure, Outcome};
 use crate::session::Session;
@@ -16,6 +17,13 @@ struct Quota {
     entity: BTreeMap<String, Option<String>>,
     /// In a change, `None` removes a limit.
     limits: BTreeMap<String, Option<f64>>,
+}
+
+#[derive(Deserialize, TS)]
+struct QuotaChange {
+    quota: Quota,
+    /// The limits when the form was opened.
+    was: BTreeMap<String, Option<f64>>,
 }
 
 pub(super) fn add(calls: &mut Calls) {
@@ -35,7 +43,7 @@ async fn list(session: Arc<Session>, _: Nothing) -> Outcome<Vec<Quota>> {
     Ok(quotas.collect())
 }
 
-async fn set(session: Arc<Session>, quota: Quota) -> Outcome<()> {
+async fn set(session: Arc<Session>, QuotaChange { quota, was }: QuotaChange) -> Outcome<()> {
     let mut entity = QuotaEntity::default();
     for (kind, name) in &quota.entity {
         let name = name.as_deref();
@@ -47,5 +55,21 @@ async fn set(session: Arc<Session>, quota: Quota) -> Outcome<()> {
         };
     }
     let limits: Vec<_> = quota.limits.iter().map(|(name, value)| (name.as_str(), *value)).collect();
-    Ok(session.admin.alter_quotas(&entity, &limits).await?)
+    let look = || async {
+        let all = session.admin.describe_quotas(&entity).await;
+        all.map(|mut all| all.remove(&entity).unwrap_or_default())
+    };
+    let before = look().await?;
+    for (name, value) in &quota.limits {
+        let old = before.get(name).copied();
+        if old != *value && old != was.get(name).copied().flatten() {
+            return Err(outdated(name));
+        }
+    }
+    session.admin.alter_quotas(&entity, &limits).await?;
+    let is_new = |now: BTreeMap<String, f64>| {
+        limits.iter().all(|(name, value)| now.get(*name) == value.as_ref())
+    };
+    until_shown(|| async { look().await.map(is_new) }).await;
+    Ok(())
 }

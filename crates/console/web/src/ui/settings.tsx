@@ -78,9 +78,10 @@ export function Settings({ owner }: { owner: SettingsOwner }): JSX.Element {
 
 function Change({ owner, setting }: Props): JSX.Element {
   const { name, is_secret } = setting;
-  const [value, set] = useState(setting.value ?? "");
+  const [was] = useState(setting.value);
+  const [value, set] = useState(was ?? "");
   const run = async (): Promise<string> => {
-    await call("settings.alter", { owner, name, value });
+    await call("settings.alter", { owner, name, was, value });
     return `Changed ${name}.`;
   };
   return (
@@ -97,8 +98,9 @@ function Change({ owner, setting }: Props): JSX.Element {
 
 function Reset({ owner, setting }: Props): JSX.Element {
   const { name } = setting;
+  const [was] = useState(setting.value);
   const run = async (): Promise<string> => {
-    await call("settings.alter", { owner, name, value: null });
+    await call("settings.alter", { owner, name, was, value: null });
     return `Reset ${name}.`;
   };
   return (

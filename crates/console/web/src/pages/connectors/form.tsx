@@ -12,6 +12,7 @@ import { CLASS, type Config, commandFor, entries, fromJson, shortClass } from ".
 import { Fields } from "./fields";
 
 export function Settings({ replaces, stored = {} }: { replaces?: string; stored?: Config }): JSX.Element {
+  const [was] = useState(stored);
   const [config, setConfig] = useState(stored);
   const [json, setJson] = useState<{ text: string; error?: string }>();
   const [checked, setChecked] = useState<ConnectorCheck & { of: Config }>();
@@ -19,7 +20,7 @@ export function Settings({ replaces, stored = {} }: { replaces?: string; stored?
   const plugin = config[CLASS] ?? "";
   const plugins = useRead("connectors.plugins", {});
   const form = useRead("connectors.form", plugin ? { name: plugin } : null);
-  const draft = { replaces: replaces ?? null, config };
+  const draft = { replaces: replaces ?? null, was, config };
   const last = checked?.of[CLASS] === plugin ? checked : undefined;
   const table = form.data && { ...form.data, settings: last?.settings.length ? last.settings : form.data.settings };
   // An error goes away when its setting changes.

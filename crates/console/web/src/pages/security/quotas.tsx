@@ -37,7 +37,7 @@ export function Quotas(): JSX.Element {
           name="quotas"
           rows={quotas}
           id={(it) => JSON.stringify(it.entity)}
-          search={<Action label="Set a quota" tone="primary"><Edit /></Action>}
+          search={<Action label="Set a quota" tone="primary"><Edit all={quotas} /></Action>}
           empty="No client is limited. A quota slows a client down when it asks a broker for too much."
           columns={[
             { title: "Clients", value: (it) => label(it.entity) },
@@ -52,7 +52,7 @@ export function Quotas(): JSX.Element {
               numeric: true,
               cell: (it) => (
                 <div class="row end">
-                  <Action label="Change" title={`Change the quota of ${label(it.entity)}`}><Edit old={it} /></Action>
+                  <Action label="Change" title={`Change the quota of ${label(it.entity)}`}><Edit all={quotas} old={it} /></Action>
                   <Action label="Remove" title={`Remove the quota of ${label(it.entity)}`} tone="danger"><Remove old={it} /></Action>
                 </div>
               ),
@@ -72,7 +72,9 @@ function parse(name: string, text: string): number {
   return (name.endsWith("byte_rate") && Math.round(Number(digits) * size)) || NaN;
 }
 
-function Edit({ old }: { old?: Quota }): JSX.Element {
+function Edit(props: { all: Quota[]; old?: Quota }): JSX.Element {
+  // The form keeps the limits with which it was opened.
+  const [{ all, old }] = useState(props);
   const [kinds, setKinds] = useState("user");
   const [names, setNames] = useState<Record<string, string>>({});
   const [texts, setTexts] = useState<Record<string, string>>({});
@@ -87,7 +89,8 @@ function Edit({ old }: { old?: Quota }): JSX.Element {
   }
   const values = Object.values(limits);
   const run = async (): Promise<string> => {
-    await call("quotas.set", { entity, limits });
+    const was = (old ?? all.find((it) => JSON.stringify(it.entity) === JSON.stringify(entity)))?.limits ?? {};
+    await call("quotas.set", { quota: { entity, limits }, was });
     return `Set the quota of ${label(entity)}.`;
   };
   return (
@@ -121,7 +124,7 @@ function Edit({ old }: { old?: Quota }): JSX.Element {
 function Remove({ old: { entity, limits } }: { old: Quota }): JSX.Element {
   const change = { entity, limits: Object.fromEntries(Object.keys(limits).map((name) => [name, null])) };
   const run = async (): Promise<string> => {
-    await call("quotas.set", change);
+    await call("quotas.set", { quota: change, was: limits });
     return `Removed the quota of ${label(entity)}.`;
   };
   return (
