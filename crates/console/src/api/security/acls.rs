@@ -1,5 +1,6 @@
 //! The ACLs. Their parts travel as the words of `headwater acl`.
 
+use crate::api::changes::until_shown;
 use crate::calls::{Calls, Nothing};
 use crate::failure::{Failure, Outcome};
 use crate::session::Session;
@@ -102,16 +103,30 @@ async fn list(session: Arc<Session>, _: Nothing) -> Outcome<Acls> {
 }
 
 async fn create(session: Arc<Session>, entries: Vec<AclEntry>) -> Outcome<()> {
-    let acls = entries.iter().map(AclEntry::new_acl).collect::<Outcome<_>>()?;
-    Ok(session.admin.create_acls(acls).await.into_iter().collect::<Result<(), _>>()?)
+    let acls: Vec<_> = entries.iter().map(AclEntry::new_acl).collect::<Outcome<_>>()?;
+    session.admin.create_acls(acls.clone()).await.into_iter().collect::<Result<(), _>>()?;
+    if let Some(last) = acls.last() {
+        settle(&session, last, true).await;
+    }
+    Ok(())
 }
 
 /// The filter names all parts, so it matches this ACL alone.
 async fn remove(session: Arc<Session>, entry: AclEntry) -> Outcome<()> {
     let acl = entry.acl()?;
     let removed = session.admin.delete_acls(vec![AclFilter::from(&acl)]).await.pop().transpose()?;
-    match removed.is_some_and(|acls| !acls.is_empty()) {
-        true => Ok(()),
-        false => Err(Failure::missing(format!("No ACL says {acl}"))),
+    if removed.is_none_or(|acls| acls.is_empty()) {
+        return Err(Failure::missing(format!("No ACL says {acl}")));
     }
+    settle(&session, &acl, false).await;
+    Ok(())
+}
+
+/// Waits a moment until a broker lists the ACL, or no longer does.
+async fn settle(session: &Session, acl: &Acl, exists: bool) {
+    until_shown(|| async {
+        let found = session.admin.describe_acls(AclFilter::from(acl)).await;
+        found.map(|found| found.is_empty() != exists)
+    })
+    .await;
 }

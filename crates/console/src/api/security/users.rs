@@ -1,6 +1,7 @@
 //! The users whose SCRAM passwords the cluster stores. A broker gets only a salted hash of a password.
 
 use super::check_user;
+use crate::api::changes::until_shown;
 use crate::calls::{Calls, Named, Nothing};
 use crate::failure::{Failure, Outcome};
 use crate::session::Session;
@@ -49,20 +50,24 @@ async fn set(session: Arc<Session>, NewPassword { name, password }: NewPassword)
         );
         return Err(Failure::bad(rule));
     }
-    // A page that leaves must not let the old password live on for one mechanism.
-    let both = tokio::spawn(async move {
-        for hash in ScramHash::ALL {
-            session.admin.set_scram_password(&name, hash, &password, ITERATIONS).await?;
-        }
-        Ok(())
-    });
-    both.await.map_err(Failure::unavailable)?
+    for hash in ScramHash::ALL {
+        session.admin.set_scram_password(&name, hash, &password, ITERATIONS).await?;
+    }
+    settle(&session, &name, ScramHash::ALL.len()).await;
+    Ok(())
 }
 
 async fn delete(session: Arc<Session>, Named { name }: Named) -> Outcome<()> {
-    let both =
-        tokio::spawn(
-            async move { access::delete_user(&session.admin, &name, ScramHash::ALL).await },
-        );
-    Ok(both.await.map_err(Failure::unavailable)??)
+    access::delete_user(&session.admin, &name, ScramHash::ALL).await?;
+    settle(&session, &name, 0).await;
+    Ok(())
+}
+
+/// Waits a moment until a broker lists so many mechanisms of the user.
+async fn settle(session: &Session, name: &str, mechanisms: usize) {
+    until_shown(|| async {
+        let users = session.admin.describe_scram_users().await;
+        users.map(|users| users.get(name).map_or(0, |it| it.len()) == mechanisms)
+    })
+    .await;
 }
