@@ -45,6 +45,12 @@ export async function logIn(page: Page, platform: Platform, user: (typeof USERS)
   await expect(page.getByRole("button", { name: "Log out" })).toBeVisible();
 }
 
+/** Creates a topic, and waits until a broker knows it. Brokers learn of it only after the controller has answered. */
+export async function createTopic(platform: Platform, name: string, flags = ""): Promise<void> {
+  await platform.shell(`headwater topic create ${name} ${flags}`);
+  await expect(() => platform.shell(`headwater topic describe ${name}`)).toPass();
+}
+
 /** Opens the dialog of an action. */
 export async function open(within: Page | Locator, label: string): Promise<Locator> {
   await within.getByRole("button", { name: label, exact: true }).click();

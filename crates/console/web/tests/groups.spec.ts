@@ -2,7 +2,7 @@
 import type { Locator, Page } from "@playwright/test";
 import { link } from "../src/address";
 import { quote } from "../src/format";
-import { commandOf, expect, inspect, logIn, open, test } from "./fixtures";
+import { commandOf, createTopic, expect, inspect, logIn, open, test } from "./fixtures";
 import type { Platform } from "./platform";
 
 const submit = (dialog: Locator): Promise<void> => dialog.locator("[type=submit]").click();
@@ -15,7 +15,8 @@ const rewind = (platform: Platform, group: string, topic: string): Promise<strin
 async function prepare(platform: Platform, group: string, topic: string): Promise<void> {
   const record = (at: number): string => JSON.stringify({ value: "v", partition: at % 2, timestamp: Date.UTC(2020, 0, 1 + (at >> 1)) });
   const records = Array.from({ length: 20 }, (_, at) => quote(record(at))).join(" ");
-  await platform.shell(`headwater topic create ${topic} -p 2 -c retention.ms=-1; printf '%s\\n' ${records} | headwater produce ${topic} --json-lines`);
+  await createTopic(platform, topic, "-p 2 -c retention.ms=-1");
+  await platform.shell(`printf '%s\\n' ${records} | headwater produce ${topic} --json-lines`);
   await rewind(platform, group, topic);
 }
 

@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
-import { commandOf, expect, inspect, logIn, open, test } from "./fixtures";
+import { commandOf, createTopic, expect, inspect, logIn, open, test } from "./fixtures";
 import { password, startConsole } from "./platform";
 
 /** The names of all calls of one kind, so that a new call is checked too. */
@@ -101,7 +101,7 @@ test("a console with a login of its own has only that user's rights at the servi
 
 test("a command with a control character cannot be copied", async ({ page, demo, request }) => {
   const group = "login\x03echo";
-  await demo.shell("headwater topic create login-control");
+  await createTopic(demo, "login-control");
   await request.post(`${demo.url}/api/groups.reset`, { data: { group, topic: "login-control", to: "earliest" } });
   await page.goto(`${demo.url}/groups/${encodeURIComponent(group)}`);
   const dialog = await open(page, "Delete group");

@@ -1,6 +1,7 @@
 // The list of topics, a topic's tabs, and each change: with rights, without, and in a console that is read-only.
 import type { Locator, Page } from "@playwright/test";
-import { commandOf, expect, inspect, logIn, open, test } from "./fixtures";
+import type { TopicList } from "../src/types";
+import { commandOf, createTopic, expect, inspect, logIn, open, test } from "./fixtures";
 import { type Platform, startConsole, startDemo } from "./platform";
 
 const row = (page: Page, text: string): Locator => page.getByRole("row").filter({ has: page.getByText(text, { exact: true }) });
@@ -13,6 +14,28 @@ async function facts(platform: Platform, name: string): Promise<[number, unknown
   const { topics } = JSON.parse(await platform.shell(`headwater topic describe ${name} -o json`)) as { topics: { partitions: unknown[]; configs: unknown }[] };
   return topics[0] && [topics[0].partitions.length, topics[0].configs];
 }
+
+/** A topic may go between the two commands of `facts`, so a failure counts as a reason to look again. */
+const awaitFacts = (platform: Platform, name: string, wanted: unknown): Promise<void> =>
+  expect(async () => expect(await facts(platform, name)).toEqual(wanted)).toPass({ timeout: 60_000 });
+
+test("the first list of a console has the topics before their numbers @kafka", async ({ page, demo }) => {
+  await createTopic(demo, "outlined");
+  await demo.shell("seq 7 | headwater produce outlined");
+  // On a loaded machine the first answer may be a timeout, and each console has only one first answer.
+  await expect(async () => {
+    const own = await startConsole(demo.parts);
+    try {
+      const first = page.waitForResponse(/topics\.list/);
+      await page.goto(`${own.url}/topics?topics.search=outlined`);
+      const { topics, is_outline } = (await (await first).json()) as TopicList;
+      expect([is_outline, topics.find((it) => it.name === "outlined")?.records]).toEqual([true, null]);
+      await expect(row(page, "outlined").getByRole("cell").nth(2)).toHaveText("7");
+    } finally {
+      await own.stop();
+    }
+  }).toPass();
+});
 
 test("the list and the tabs show a topic's numbers @kafka", async ({ page, demo }) => {
   await demo.shell(`headwater topic create topics-seen _topics-hidden -p 3 -c retention.ms=7200000 -c max.message.bytes=2000000
@@ -64,7 +87,7 @@ test("each change of a topic does the same as the command that it shows @kafka",
     lines.push(await commandOf(dialog));
     await submit(dialog);
     await expect(dialog).toBeHidden();
-    await expect.poll(() => facts(demo, name)).toEqual(states[lines.length - 1]);
+    await awaitFacts(demo, name, states[lines.length - 1]);
   };
   await page.goto(`${demo.url}/topics`);
   let dialog = await open(page, "Create topic");
@@ -102,12 +125,28 @@ test("each change of a topic does the same as the command that it shows @kafka",
 
   for (const [index, line] of lines.entries()) {
     await demo.shell(line);
-    await expect.poll(() => facts(demo, name)).toEqual(states[index]);
+    await awaitFacts(demo, name, states[index]);
+  }
+});
+
+test("a form does not overwrite a newer value of its setting @kafka", async ({ page, demo }) => {
+  const name = "topics-contested";
+  await createTopic(demo, name, "-p 1 -c retention.ms=1000000");
+  await page.goto(`${demo.url}/topics/${name}/settings`);
+  for (const [label, newer] of [["Change", "2000000"], ["Reset", "3000000"]] as const) {
+    const dialog = await open(row(page, "retention.ms"), label);
+    await demo.shell(`headwater config alter --topic ${name} --set retention.ms=${newer}`);
+    await expect(page.locator("td > .setting-value", { hasText: newer })).toHaveCount(1);
+    await submit(dialog);
+    await expect(dialog.getByRole("alert")).toContainText("Somebody has changed retention.ms");
+    await dialog.getByRole("button", { name: "Cancel" }).click();
+    expect(await facts(demo, name)).toEqual([1, { "retention.ms": newer }]);
   }
 });
 
 test("the brokers' own topics cannot be deleted @kafka", async ({ page, demo }) => {
-  await demo.shell("headwater topic create topics-any; headwater group reset-offsets topics-any --topic topics-any --to-latest --execute");
+  await createTopic(demo, "topics-any");
+  await demo.shell("headwater group reset-offsets topics-any --topic topics-any --to-latest --execute");
   await page.goto(`${demo.url}/topics/__consumer_offsets/readers`);
   const dialog = await open(page, "Delete topic");
   await dialog.getByLabel("Type the name").fill("__consumer_offsets");
