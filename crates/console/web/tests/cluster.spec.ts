@@ -1,7 +1,8 @@
 // The overview, the brokers and the transactions.
 import type { Locator, Page } from "@playwright/test";
-import { test as base, commandOf, expect, inspect, logIn, open } from "./fixtures";
+import { test as base, commandOf, createTopic, expect, inspect, logIn, open } from "./fixtures";
 import { type Nodes, hang, startNodes } from "./nodes";
+import { startConsole } from "./platform";
 
 const test = base.extend<{ nodes: Nodes }>({
   nodes: async ({}, use) => {
@@ -32,7 +33,7 @@ test("the overview shows the demo at work", async ({ page, demo }) => {
 });
 
 test("a single broker shows its quorum, disk and settings, and cannot be drained @kafka", async ({ page, demo }) => {
-  await demo.shell("headwater topic create cluster-single");
+  await createTopic(demo, "cluster-single");
   await page.goto(demo.url);
   await expect(health(page)).toContainText("The cluster is healthy.");
   await page.getByRole("link", { name: "All brokers" }).click();
@@ -115,7 +116,7 @@ test("a drain can be cancelled, and ends cleanly without its page", async ({ pag
   };
   await page.goto(`${nodes.url}/brokers/3`);
   await drain();
-  expect(await throttle()).toContain("1024");
+  await expect.poll(throttle).toContain("1024");
   await (await open(page, "Cancel the moves")).getByRole("button", { name: "Cancel all moves" }).click();
   await expect(card(page, "Drain of broker 3")).toContainText(/incomplete.*has not moved/);
   await expect.poll(throttle).toContain("Nothing is throttled");
@@ -128,10 +129,36 @@ test("a drain can be cancelled, and ends cleanly without its page", async ({ pag
   await page.goto("about:blank");
   await nodes.shell("headwater partition throttle 1G --execute");
   await expect.poll(throttle).toContain("Nothing is throttled");
-  expect(await nodes.shell(line)).toContain("No partition moves.");
+  await expect.poll(() => nodes.shell(line)).toContain("No partition moves.");
   await page.goto(`${nodes.url}/brokers/3`);
   await expect(card(page, "Drain of broker 3")).toContainText(/done.*Moved 2 of 2 partitions/);
   await expect(page.locator(".figures")).toContainText("Replicas0");
+});
+
+test("the overview removes the throttle that a stopped console has left", async ({ page, request, nodes }) => {
+  test.slow();
+  await createTopic(nodes, "left", "--assignment 3");
+  await nodes.shell("head -c 24M /dev/zero | base64 -w 100000 | headwater produce left -X compression.type=none");
+  const throttle = (): Promise<string> => nodes.shell("headwater partition throttle");
+  const other = await startConsole(nodes.parts);
+  try {
+    await expect(await request.post(`${other.url}/api/drain.start`, { data: { broker: 3, throttle_kib: 1 } })).toBeOK();
+  } finally {
+    await other.stop();
+  }
+  expect(await (await request.post(`${nodes.url}/api/moves.unthrottle`, { data: {} })).text()).toContain("Partitions are moving");
+  await expect.poll(throttle).toContain("1024");
+
+  await nodes.shell("headwater partition throttle 1G --execute");
+  await page.goto(nodes.url);
+  await expect(health(page)).toContainText("throttled although nothing moves");
+  await inspect(page, "overview-throttled");
+  const dialog = await open(page, "Remove the throttle");
+  const line = await commandOf(dialog);
+  await dialog.getByRole("button", { name: "Remove", exact: true }).click();
+  await expect(health(page)).not.toContainText("throttled");
+  await expect.poll(throttle).toContain("Nothing is throttled");
+  await nodes.shell(line);
 });
 
 test("troubles appear with their cures: a hanging transaction, a dead node, a dead cluster", async ({ page, nodes }) => {

@@ -1,15 +1,17 @@
 //! The drain of a broker, and the running moves of replicas.
 //!
 //! The cluster carries the moves out, but somebody must wait for their end and remove their throttle. A task of the
-//! server does that. It outlasts the request, the page and the login.
+//! server does that. It outlasts the request, the page and the login. If the console stops first, the overview offers
+//! to remove the throttle.
 
 use super::{ANSWER_TIME_MAX, SURVEY_TIME_MAX, own_admin, within};
+use crate::api::changes::until_shown;
 use crate::calls::{Calls, Nothing};
 use crate::failure::{Failure, Outcome};
 use crate::session::Session;
 use headwater_client::{AdminClient, BrokerId};
 use headwater_operations::cluster::drain;
-use headwater_operations::reassign::{self, Change, Plan, Report};
+use headwater_operations::reassign::{self, Change, Plan, Report, throttle};
 use headwater_operations::{Selection, Status};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -73,6 +75,7 @@ struct Drain {
 pub(super) fn add(calls: &mut Calls) {
     calls.read("moves.list", list);
     calls.change("moves.cancel", cancel);
+    calls.change("moves.unthrottle", unthrottle);
     calls.read("drain.plan", preview);
     calls.change("drain.start", start);
     calls.read("drain.list", drains);
@@ -122,6 +125,23 @@ async fn cancel(session: Arc<Session>, _: Nothing) -> Outcome<usize> {
     let report = running(&admin).await?.cancel(&admin).await;
     let count = report.count(Status::Cancelled);
     report.errors.into_iter().next().map_or(Ok(count), |error| Err(error.into()))
+}
+
+/// Removes a throttle that no move needs.
+async fn unthrottle(session: Arc<Session>, _: Nothing) -> Outcome<()> {
+    let admin = own_admin(&session);
+    let plan = throttle::plan(&admin, throttle::Change::Off);
+    let plan = within(SURVEY_TIME_MAX, "active controller", plan).await?;
+    let any = admin.list_partition_reassignments(Default::default());
+    if !within(ANSWER_TIME_MAX, "active controller", any).await?.is_empty() {
+        return Err(Failure::bad("Partitions are moving, and they may need the throttle")
+            .remedy("Wait for their end, or cancel the moves."));
+    }
+    plan.execute(&admin).await?;
+    until_shown(|| async { throttle::describe(&admin).await.map(|it| it.configs.is_empty()) })
+        .await;
+    session.cluster.health.forget().await;
+    Ok(())
 }
 
 async fn preview(session: Arc<Session>, wanted: DrainWanted) -> Outcome<Moves> {

@@ -19,6 +19,11 @@ impl<T> Default for Recent<T> {
 }
 
 impl<T: Clone> Recent<T> {
+    /// Makes the next call look again.
+    pub async fn forget(&self) {
+        *self.0.lock().await = None;
+    }
+
     pub async fn or(&self, look: impl Future<Output = Outcome<T>>) -> Outcome<T> {
         let mut last = self.0.lock().await;
         let began = Instant::now();

@@ -7,6 +7,7 @@ import { count } from "../../format";
 import type { Finding } from "../../types";
 import { Badge } from "../../ui/layout";
 import { Words } from "../../ui/states";
+import { UnthrottleAction } from "./moves";
 import { brokerLink, commas, partitionLink } from "./parts";
 
 const SUBJECTS_SHOWN = 8;
@@ -63,6 +64,7 @@ function Trouble({ of }: { of: Finding }): JSX.Element {
         {of.subjects.length > SUBJECTS_SHOWN && <button type="button" onClick={() => setShowsAll(!showsAll)}>{showsAll ? "Show fewer" : "Show more"}</button>}
       </p>
       <p class={of.remedy.startsWith("`") ? "muted" : "muted sentence"}><Words text={of.remedy} /></p>
+      {of.kind === "throttled" && <div class="cure"><UnthrottleAction /></div>}
     </li>
   );
 }

@@ -83,6 +83,21 @@ export function RunningMoves(): JSX.Element | null {
   );
 }
 
+/** Removes the throttle that a drain leaves if its console or its command stops first. */
+export function UnthrottleAction(): JSX.Element {
+  const run = async (): Promise<string> => {
+    await call("moves.unthrottle", {});
+    return "Removed the throttle.";
+  };
+  return (
+    <Action label="Remove the throttle">
+      <Form submit="Remove" command={command("partition", "throttle", "--off", "--execute")} run={run}>
+        <p>All topics and brokers lose their replication throttle, so replicas catch up at full speed.</p>
+      </Form>
+    </Action>
+  );
+}
+
 /** The drains that this login has begun. */
 export function Drains({ broker }: { broker?: number }): JSX.Element {
   const drains = useRead("drain.list", {}, 1000).data ?? [];
