@@ -14,7 +14,7 @@ entries: Array<AclEntry> | null,
  */
 operations: { [key in string]: Array<string> }, };
 
-export type BrokerRow = { id: number, address: string, rack: string | null, state: "active" | "cordoned" | "down", leaders: number, replicas: number, out_of_sync: number, folders: Array<LogFolder>,
+export type BrokerRow = { id: number, address: string, rack: string | null, state: "active" | "cordoned" | "down", leaders: number | null, replicas: number | null, out_of_sync: number | null, folders: Array<LogFolder>,
 /**
  * The reason why the broker has not told its folders.
  */
@@ -22,7 +22,7 @@ refusal: Failure | null, };
 
 export type BrokersWanted = {
 /**
- * Without this all counts of replicas are 0, and the call is quick with any number of topics.
+ * Without this the counts and sizes of replicas are `None`, and the call is quick with any number of topics.
  */
 with_replicas: boolean, };
 
@@ -58,7 +58,11 @@ export type ConnectorDraft = {
 /**
  * The connector that the draft replaces. `None` makes a new one.
  */
-replaces: string | null, config: { [key in string]: string }, };
+replaces: string | null,
+/**
+ * Its settings when the form was opened, with their masks.
+ */
+was: { [key in string]: string }, config: { [key in string]: string }, };
 
 export type ConnectorForm = { settings: Array<ConnectorSetting>,
 /**
@@ -162,7 +166,7 @@ export type HangingTransaction = { topic: string, partition: number, producer: L
 
 export type Health = { is_ok: boolean, findings: Array<Finding>, };
 
-export type LogFolder = { path: string, replicas: number, replica_bytes: number, total_bytes: number | null, usable_bytes: number | null, error: string | null, };
+export type LogFolder = { path: string, replicas: number | null, replica_bytes: number | null, total_bytes: number | null, usable_bytes: number | null, error: string | null, };
 
 export type Long = string;
 
@@ -258,6 +262,12 @@ entity: { [key in string]: string | null },
  */
 limits: { [key in string]: number | null }, };
 
+export type QuotaChange = { quota: Quota,
+/**
+ * The limits when the form was opened.
+ */
+was: { [key in string]: number | null }, };
+
 export type Ranked = { name: string, value: number | null, };
 
 export type RecordFilter = { "text": string } | { "sql": string };
@@ -274,7 +284,11 @@ rows: Array<RecordRow>,
 /**
  * The offsets that the step has skipped.
  */
-skipped: number, tally: RecordTally, };
+skipped: number, tally: RecordTally,
+/**
+ * The partitions that have no leader.
+ */
+offline: Array<number>, };
 
 export type RecordPage = { rows: Array<RecordRow>, tally: RecordTally,
 /**
@@ -288,7 +302,11 @@ next: string | null,
 /**
  * Whether an open transaction hides the newest records.
  */
-is_held_back: boolean, };
+is_held_back: boolean,
+/**
+ * The partitions that the page could not read, because they have no leader.
+ */
+offline: Array<number>, };
 
 export type RecordQuery = { topic: string,
 /**
@@ -400,6 +418,10 @@ export type ScramUser = { name: string, mechanisms: Array<string>, };
 
 export type SettingChange = { owner: SettingsOwner, name: string,
 /**
+ * The value when the form was opened.
+ */
+was: string | null,
+/**
  * `None` resets the setting.
  */
 value: string | null, };
@@ -464,7 +486,11 @@ export type TopicGrowth = { name: string,
  */
 total: number, };
 
-export type TopicList = { topics: Array<TopicRow>, gaps: Array<string>, };
+export type TopicList = { topics: Array<TopicRow>,
+/**
+ * Whether the rows still lack their numbers. The next call waits for them.
+ */
+is_outline: boolean, gaps: Array<string>, };
 
 export type TopicPartitionList = { partitions: Array<TopicPartitionRow>, rate: Array<Point>, gaps: Array<string>, };
 
@@ -498,10 +524,11 @@ export type Changes = {
   "records/produce": { input: NewRecord; output: ProducedRecord };
   "groups.reset": { input: OffsetReset; output: Array<ResetRow> };
   "moves.cancel": { input: Nothing; output: number };
+  "moves.unthrottle": { input: Nothing; output: null };
   "drain.start": { input: DrainWanted; output: Drain };
   "acls.add": { input: Array<AclEntry>; output: null };
   "acls.remove": { input: AclEntry; output: null };
-  "quotas.set": { input: Quota; output: null };
+  "quotas.set": { input: QuotaChange; output: null };
   "users.set": { input: NewPassword; output: null };
   "users.delete": { input: Named; output: null };
   "schemas.register": { input: SchemaDraft; output: SchemaRegistered };
