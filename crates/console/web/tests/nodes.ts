@@ -16,10 +16,10 @@ export interface Nodes extends Platform {
   port: (id: number) => number;
 }
 
-/** The voters must know each other's ports. These lie below the range from which the system gives ports away. */
+/** The voters must know each other's ports. These lie below the ports that the system gives away, and above those that `xtask/tools/servers` leases. */
 export async function freePorts(count: number): Promise<number[]> {
   const ports = [];
-  for (let port = 12_000 + Math.floor(Math.random() * 6000); ports.length < count; port++) {
+  for (let port = 15_000 + Math.floor(Math.random() * 3000); ports.length < count; port++) {
     const server = createServer().listen(port, "127.0.0.1");
     if (await once(server, "listening").then(() => true, () => false)) ports.push(port);
     await new Promise((closed) => server.close(closed));
