@@ -17,11 +17,26 @@ pub(crate) const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 /// The longest key store or JAAS file. A store with all public authorities has about 250 KiB.
 pub(crate) const FILE_BYTES_MAX: u64 = 16 << 20;
 
-/// A piece of a body ends with the object that brings it to this size.
-pub(crate) const PIECE_BYTES: usize = 1 << 20;
-pub(crate) const PIECE_VALUES_MAX: usize = 10_000;
-/// After the first object of a piece, the server waits so long for more.
-pub(crate) const PIECE_LINGER: Duration = Duration::from_millis(2);
+/// The objects in one piece of a body.
+pub(crate) const PIECE_VALUES_MAX: usize = 50_000;
+/// Some clients read nothing before they have sent all, and some look only at the status. So the first piece waits for the
+/// end of a body that comes quickly.
+pub(crate) const FIRST_PIECE: Gathering = Gathering {
+    pause: Duration::from_millis(100),
+    time: Duration::from_secs(2),
+    bytes: usize::MAX,
+};
+pub(crate) const LATER_PIECE: Gathering =
+    Gathering { pause: Duration::from_millis(2), time: Duration::from_millis(2), bytes: 1 << 20 };
+
+/// A piece that has one whole object ends at the first of these limits.
+pub(crate) struct Gathering {
+    /// The time without a further object.
+    pub pause: Duration,
+    /// The time since its first object.
+    pub time: Duration,
+    pub bytes: usize,
+}
 
 /// The requests that one connection of HTTP/2 may have under way.
 pub(crate) const STREAMS_MAX: u32 = 100;

@@ -2,7 +2,7 @@
 
 use crate::body::{Held, too_large, too_late, torn};
 use crate::connection::Caller;
-use crate::limits::{PIECE_BYTES, PIECE_LINGER, PIECE_VALUES_MAX};
+use crate::limits::{FIRST_PIECE, Gathering, LATER_PIECE, PIECE_VALUES_MAX};
 use crate::request::Refusal;
 use axum::http::StatusCode;
 use bytes::Bytes;
@@ -31,22 +31,25 @@ impl Pieces {
             held: caller.shared.budget.hold(),
             scan: Scan::default(),
         };
-        let first = reader.next().await?.unwrap_or_default();
+        let first = reader.next(FIRST_PIECE).await?.unwrap_or_default();
         Ok((first, reader.body.is_some().then(|| Pieces(Arc::new(reader.into())))))
     }
 
-    /// Waits for up to 10,000 further objects. Only the last piece may end within an object. `None` is the end.
+    /// Waits for up to 50,000 further objects. Only the last piece may end within an object. `None` is the end.
     ///
     /// # Errors
     /// A status and a message: the body is torn, an object is too long or too late, or the server stops.
     pub async fn next(&self) -> Result<Option<Bytes>, (StatusCode, String)> {
         let mut reader = self.0.lock().await;
+        if reader.body.is_none() {
+            return Ok(None);
+        }
         let mut stopping = reader.caller.stopping.clone();
         let stops = async { drop(stopping.wait_for(|stops| *stops).await) };
         tokio::select! {
             biased;
             () = stops => Err((StatusCode::SERVICE_UNAVAILABLE, "The server stops".to_owned())),
-            piece = reader.next() => piece.map_err(|it| (it.status, it.message.into_owned())),
+            piece = reader.next(LATER_PIECE) => piece.map_err(|it| (it.status, it.message.into_owned())),
         }
     }
 }
@@ -69,12 +72,12 @@ struct Reader {
 }
 
 impl Reader {
-    async fn next(&mut self) -> Result<Option<Bytes>, Refusal> {
+    async fn next(&mut self, gathering: Gathering) -> Result<Option<Bytes>, Refusal> {
         let limits = self.caller.shared.settings.limits;
-        let mut deadline = Instant::now() + limits.body_time;
+        let (mut deadline, mut first) = (Instant::now() + limits.body_time, None);
         // The first `whole` bytes of `held` are so many whole objects.
         let (mut values, mut whole) = (0, 0);
-        while values < PIECE_VALUES_MAX && whole < PIECE_BYTES {
+        while values < PIECE_VALUES_MAX && whole < gathering.bytes {
             let Some(body) = &mut self.body else { return Ok(None) };
             if self.unscanned.is_empty() {
                 match timeout_at(deadline, body.frame()).await {
@@ -104,7 +107,8 @@ impl Reader {
             }
             self.held.push(&self.unscanned.split_to(length), limits.body_bytes, &limits)?;
             if end.is_some() {
-                deadline = deadline.min(Instant::now() + PIECE_LINGER);
+                let now = Instant::now();
+                deadline = (now + gathering.pause).min(*first.get_or_insert(now) + gathering.time);
                 (values, whole) = (values + 1, self.held.as_ref().len());
             }
         }
@@ -129,6 +133,8 @@ impl Scan {
         let last = bytes.iter().position(|byte| {
             match byte {
                 _ if self.is_escaped => self.is_escaped = false,
+                // A text that lacks its quote must not swallow the next lines.
+                b'\n' if self.is_in_text => return true,
                 b'"' => self.is_in_text = !self.is_in_text,
                 b'\\' if self.is_in_text => self.is_escaped = true,
                 b'{' | b'[' if !self.is_in_text => self.depth += 1,

@@ -55,6 +55,11 @@ impl<'a> Sender<'a> {
         })?)
     }
 
+    /// Whether a record has waited in vain, so that no later one may follow it.
+    pub fn is_stuck(&self) -> bool {
+        self.stuck.is_some()
+    }
+
     /// Sends the batches without their linger, because this request has no more records.
     pub fn finish(self) {
         if !self.call.shared.config.lingers {

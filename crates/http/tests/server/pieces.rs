@@ -18,10 +18,15 @@ fn begin(text: &str) -> String {
 
 /// Reads up to the end of `wanted`, and gives all that it has read.
 async fn read_until(stream: &mut TcpStream, wanted: &str) -> String {
-    let mut text = Vec::new();
+    let (mut text, mut buffer) = (Vec::new(), vec![0; 1 << 16]);
     while !text.ends_with(wanted.as_bytes()) {
-        let byte = timeout(PATIENCE, stream.read_u8()).await.unwrap();
-        text.push(byte.unwrap_or_else(|_| panic!("{}", String::from_utf8_lossy(&text))));
+        let count = timeout(PATIENCE, stream.peek(&mut buffer)).await.unwrap().unwrap();
+        assert!(count > 0, "{}", String::from_utf8_lossy(&text));
+        let last = buffer[..count].iter().position(|byte| {
+            text.push(*byte);
+            text.ends_with(wanted.as_bytes())
+        });
+        stream.read_exact(&mut buffer[..last.map_or(count, |last| last + 1)]).await.unwrap();
     }
     String::from_utf8(text).unwrap()
 }
@@ -64,12 +69,19 @@ async fn the_limit_on_size_holds_for_each_object() {
 }
 
 #[tokio::test]
-async fn a_piece_has_a_bounded_number_of_objects() {
-    let server = start("").await;
-    let mut stream = server.send(begin(&"{}".repeat(25_000)) + END).await;
+async fn a_quick_body_comes_whole_up_to_a_number_of_objects() {
+    let (server, _clock) = (start("").await, stop_clock());
+    let object = format!("[{}]", " ".repeat(28));
+    let mut stream = server.send(begin(&object.repeat(50_002)) + END).await;
     let answer = read_until(&mut stream, &format!("»\r\n{END}")).await;
-    assert!(pieces(&answer).iter().all(|piece| piece.len() <= 20_000));
-    assert_eq!(pieces(&answer).concat(), "{}".repeat(25_000));
+    assert!(pieces(&answer) == [object.repeat(50_000), object.repeat(2)]);
+}
+
+#[tokio::test]
+async fn a_text_without_its_quote_ends_with_its_line() {
+    let server = start("request.body.timeout.ms=600000").await;
+    let mut stream = server.send(begin("{\"a\":\"x}\n")).await;
+    assert_eq!(pieces(&read_until(&mut stream, "»").await), ["{\"a\":\"x}\n"]);
 }
 
 #[tokio::test]

@@ -95,8 +95,8 @@ struct Half {
 pub(super) async fn produce(mut call: Call) -> Outcome {
     // A long request must not keep its first piece.
     let body = std::mem::take(&mut call.body);
-    let (first, is_torn) = reports(&call, &body).await?;
-    let Some(pieces) = call.head.extensions.get::<Pieces>().filter(|_| !is_torn).cloned() else {
+    let (first, is_last) = reports(&call, &body).await?;
+    let Some(pieces) = call.head.extensions.get::<Pieces>().filter(|_| !is_last).cloned() else {
         return Ok(typed(JSON, first));
     };
     let further = stream::unfold(Some((call, pieces)), |open| async {
@@ -116,7 +116,7 @@ pub(super) async fn produce(mut call: Call) -> Outcome {
     Ok(typed(JSON, Body::from_stream(all)))
 }
 
-/// Produces the requests of a body or of one piece. Gives their reports, and whether the last request is no JSON.
+/// Produces the requests of a body or of one piece. Gives their reports, and whether no further piece may follow.
 async fn reports(call: &Call, body: &[u8]) -> Outcome<(Vec<u8>, bool)> {
     let (mut requests, mut is_torn) = (Vec::new(), false);
     for request in serde_json::Deserializer::from_slice(body).into_iter::<&RawValue>() {
@@ -143,6 +143,7 @@ async fn reports(call: &Call, body: &[u8]) -> Outcome<(Vec<u8>, bool)> {
     for request in requests {
         sent.push(send(call, &mut sender, &mut halves, request).await);
     }
+    let is_last = is_torn || sender.is_stuck();
     sender.finish();
 
     let mut text = Vec::new();
@@ -156,7 +157,7 @@ async fn reports(call: &Call, body: &[u8]) -> Outcome<(Vec<u8>, bool)> {
         }
         text.extend_from_slice(LINE_END);
     }
-    Ok((text, is_torn))
+    Ok((text, is_last))
 }
 
 async fn send(

@@ -114,7 +114,7 @@ fn next(body: &mut Bytes) -> Option<Outcome<Bytes>> {
     Some(outcome.map(|()| body.split_to(end)))
 }
 
-/// `done` counts the rows that the brokers have acknowledged. A client that leaves does not stop the work.
+/// `done` counts the rows that the brokers have acknowledged. A client that leaves does not stop the work on this piece.
 async fn insert(
     shared: &Shared,
     inserter: &Arc<Inserter>,
