@@ -20,6 +20,16 @@ const card = (page: Page, title: string): Locator => page.locator(".card").filte
 const rows = (within: Page | Locator, name: string): Locator => within.getByRole("table", { name, exact: true }).locator("tbody tr");
 const health = (page: Page): Locator => page.getByRole("region", { name: "Health" });
 
+/** Raises a throttle of 1 KiB a second. The command leaves out a broker that stalls, so it may need another try. */
+async function speedUp(nodes: Nodes): Promise<void> {
+  await nodes.shell("headwater partition throttle 1G --execute");
+  await expect(async () => {
+    const rates = await nodes.shell("headwater partition throttle");
+    if (/\b1024\b/.test(rates)) await nodes.shell("headwater partition throttle 1G --execute");
+    expect(rates).not.toMatch(/\b1024\b/);
+  }).toPass();
+}
+
 test("the overview shows the demo at work", async ({ page, demo }) => {
   await page.goto(demo.url);
   await expect(health(page)).toContainText("The cluster is healthy.");
@@ -127,7 +137,7 @@ test("a drain can be cancelled, and ends cleanly without its page", async ({ pag
   await expect(rows(page, "members")).toHaveCount(3);
   await inspect(page, "brokers");
   await page.goto("about:blank");
-  await nodes.shell("headwater partition throttle 1G --execute");
+  await speedUp(nodes);
   await expect.poll(throttle).toContain("Nothing is throttled");
   await expect.poll(() => nodes.shell(line)).toContain("No partition moves.");
   await page.goto(`${nodes.url}/brokers/3`);
@@ -149,7 +159,7 @@ test("the overview removes the throttle that a stopped console has left", async 
   expect(await (await request.post(`${nodes.url}/api/moves.unthrottle`, { data: {} })).text()).toContain("Partitions are moving");
   await expect.poll(throttle).toContain("1024");
 
-  await nodes.shell("headwater partition throttle 1G --execute");
+  await speedUp(nodes);
   await page.goto(nodes.url);
   await expect(health(page)).toContainText("throttled although nothing moves");
   await inspect(page, "overview-throttled");

@@ -2,10 +2,11 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
-import { connect, createServer } from "node:net";
+import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { PLATFORM, type Platform, startConsole } from "./platform";
+import { firstFreePort } from "./ports";
 
 const IDS = [1, 2, 3];
 
@@ -16,21 +17,10 @@ export interface Nodes extends Platform {
   port: (id: number) => number;
 }
 
-/** The voters must know each other's ports. These lie below the ports that the system gives away, and above those that `xtask/tools/servers` leases. */
-export async function freePorts(count: number): Promise<number[]> {
-  const ports = [];
-  for (let port = 15_000 + Math.floor(Math.random() * 3000); ports.length < count; port++) {
-    const server = createServer().listen(port, "127.0.0.1");
-    if (await once(server, "listening").then(() => true, () => false)) ports.push(port);
-    await new Promise((closed) => server.close(closed));
-  }
-  return ports;
-}
-
 export async function startNodes(): Promise<Nodes> {
   const folder = mkdtempSync(join(tmpdir(), "nodes-"));
-  const ports = await freePorts(2 * IDS.length);
-  const port = (id: number): number => ports[id - 1] ?? 0;
+  const first = await firstFreePort(2 * IDS.length);
+  const port = (id: number): number => first + id - 1;
   const controller = (id: number): string => `127.0.0.1:${port(id + IDS.length)}`;
   const children = new Map<number, [ChildProcess, Promise<unknown>]>();
   const startNode = (id: number): void => {

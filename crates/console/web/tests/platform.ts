@@ -2,11 +2,11 @@
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import { createInterface } from "node:readline";
 import { promisify } from "node:util";
+import { firstFreePort } from "./ports";
 
 const built = (name: string): string => resolve(import.meta.dirname, "../../../../target/debug", name);
 export const PLATFORM = process.env.PLATFORM ?? built("headwater-platform");
@@ -90,23 +90,10 @@ export function startConsole(parts: Record<string, string>, ...more: string[]): 
   return start(() => ["console", "--bootstrap-server", parts.broker ?? "", "--listen", "0", ...settings, ...more], others);
 }
 
-/** A free port whose successor is free too. */
-async function freePair(): Promise<number> {
-  for (;;) {
-    const first = createServer().listen(0, "127.0.0.1");
-    await once(first, "listening");
-    const { port } = first.address() as AddressInfo;
-    const second = createServer().listen(Math.min(port + 1, 65535), "127.0.0.1");
-    const isFree = await once(second, "listening").then(() => true, () => false);
-    await Promise.all([first, second].map((server) => new Promise((closed) => server.close(closed))));
-    if (isFree) return port;
-  }
-}
-
 /** A console beside one node of Apache Kafka. */
 export async function startOnKafka(): Promise<Platform> {
   const tool = (...words: string[]) => promisify(execFile)(resolve(import.meta.dirname, "../../../../xtask/tools/apache-kafka"), words);
-  const [folder, port] = [mkdtempSync(join(tmpdir(), "console-kafka-")), await freePair()];
+  const [folder, port] = [mkdtempSync(join(tmpdir(), "console-kafka-")), await firstFreePort(2)];
   await tool("start", "--dir", folder, "--port", String(port));
   const platform = await startConsole({ broker: `127.0.0.1:${port}` });
   const stop = async (): Promise<void> => {

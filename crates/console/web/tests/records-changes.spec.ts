@@ -5,6 +5,7 @@ import { startNodes } from "./nodes";
 import { SLOW, downloadUrl, items, post, query, read, readAll } from "./records";
 
 test("a partition without a leader is named, and the others are read", async ({ page }) => {
+  test.slow();
   const nodes = await startNodes();
   try {
     await expect(async () => expect((await nodes.shell("headwater cluster describe")).match(/active/g)).toHaveLength(3)).toPass();

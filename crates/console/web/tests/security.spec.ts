@@ -1,7 +1,7 @@
 // Users, ACLs and quotas.
 import type { Locator, Page } from "@playwright/test";
 import { commandOf, expect, inspect, logIn, open, test } from "./fixtures";
-import { freePorts } from "./nodes";
+import { firstFreePort } from "./ports";
 import { start } from "./platform";
 
 const rows = (page: Page, text: string): Locator => page.locator("tbody tr").filter({ hasText: text });
@@ -42,7 +42,7 @@ test("a user is created and deleted, and the command has no password @kafka", as
 });
 
 test("a new password takes the place of the old one", async ({ page }) => {
-  const [port] = await freePorts(1);
+  const port = await firstFreePort(1);
   const settings = [`listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:${port}`, "sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512", "metrics.listener=127.0.0.1:0", "log.dirs=data"];
   const platform = await start(() => [...settings.flatMap((it) => ["--set", it]), ...["registry", "connect", "sql", "rest"].flatMap((it) => ["--without", it]), "--console-listen", "0"]);
   try {
