@@ -78,19 +78,8 @@ impl Browsers {
 
     /// Whether the request changes nothing, or comes from no page, from a page of this server or from an allowed one.
     pub fn accepts_sender(&self, method: &Method, headers: &HeaderMap) -> bool {
-        if method.is_safe() {
-            return true;
-        }
-        let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or_default());
-        let is_own = match (text("sec-fetch-site"), text("origin")) {
-            (Some(site), _) => matches!(site, "same-origin" | "none"),
-            (None, Some(origin)) => origin
-                .split_once("://")
-                .zip(text("host"))
-                .is_some_and(|((_, authority), host)| authority.eq_ignore_ascii_case(host)),
-            (None, None) => true,
-        };
-        is_own
+        method.is_safe()
+            || is_own(headers)
             || (self.allowed_origin(headers).is_some()
                 && self.methods.iter().any(|one| one == "*" || one == method.as_str()))
     }
@@ -126,5 +115,18 @@ impl Browsers {
             answer.insert(header::ACCESS_CONTROL_ALLOW_CREDENTIALS, yes);
         }
         answer.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+    }
+}
+
+/// Whether the request comes from no page, or from a page of this server.
+pub(crate) fn is_own(headers: &HeaderMap) -> bool {
+    let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or_default());
+    match (text("sec-fetch-site"), text("origin")) {
+        (Some(site), _) => matches!(site, "same-origin" | "none"),
+        (None, Some(origin)) => origin
+            .split_once("://")
+            .zip(text("host"))
+            .is_some_and(|((_, authority), host)| authority.eq_ignore_ascii_case(host)),
+        (None, None) => true,
     }
 }

@@ -151,6 +151,12 @@ impl HttpSettings {
         self.login.is_some() || self.tls.as_ref().is_some_and(|tls| tls.asks_for_certificate)
     }
 
+    /// Whether a request comes from no page, from a page of this server, or from an allowed one. The server checks this
+    /// for each change. A handler needs it only for a `GET` that changes something.
+    pub fn allows_sender(&self, headers: &axum::http::HeaderMap) -> bool {
+        crate::browsers::is_own(headers) || self.browsers.allowed_origin(headers).is_some()
+    }
+
     /// The listeners as the settings name them. A port may be 0.
     pub fn listeners(&self) -> &[Endpoint] {
         &self.listeners

@@ -60,8 +60,6 @@ pub struct RestConfig {
     pub(crate) host_name: Option<String>,
     pub(crate) serves_v2: bool,
     pub(crate) serves_v3: bool,
-    /// `access.control.allow.origin`
-    origins: String,
     pub(crate) admin: (Security, ClientConfig),
     pub(crate) producer: (Security, ProducerConfig),
     /// Whether the records of a request wait for those of others, because the user has set `linger.ms`.
@@ -125,10 +123,6 @@ impl RestConfig {
             host_name: given.text("host.name"),
             serves_v2: given.parsed("api.v2.enable", true)?,
             serves_v3: given.parsed("api.v3.enable", true)?,
-            origins: given
-                .text("access.control.allow.origin")
-                .unwrap_or_default()
-                .to_ascii_lowercase(),
             admin: Security::with_config(admin, ClientConfig::from_properties)
                 .map_err(about("client.* or admin.*"))?,
             lingers: producer.contains_key("linger.ms"),
@@ -159,15 +153,6 @@ impl RestConfig {
             tracing::warn!(name, "the REST proxy does not know this setting");
         }
         Ok(config)
-    }
-
-    /// Whether the pages of this site may use the proxy.
-    pub(crate) fn allows_origin(&self, origin: &str) -> bool {
-        let patterns = self.origins.split(',').map(|it| it.trim().trim_end_matches('/'));
-        patterns.filter(|it| !it.is_empty()).any(|pattern| match pattern.split_once('*') {
-            Some((front, back)) => origin.strip_prefix(front).is_some_and(|it| it.ends_with(back)),
-            None => pattern == origin,
-        })
     }
 }
 

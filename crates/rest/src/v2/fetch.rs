@@ -117,13 +117,7 @@ fn positive<T: TryFrom<i64>>(number: Option<i64>) -> Option<T> {
 
 /// This `GET` changes positions. So it must not be a `HEAD`, which drops the answer, or come from a foreign page.
 fn check_sender(call: &Call) -> Outcome<()> {
-    let origin = call.header("origin");
-    let is_foreign = match call.header("sec-fetch-site") {
-        Some(site) => !matches!(site, "same-origin" | "none"),
-        // Over plain HTTP a browser leaves that header out. A page's `GET` names its origin only to another site.
-        None => origin.is_some_and(|it| it.split_once("://").map(|it| it.1) != call.header("host")),
-    };
-    if is_foreign && !origin.is_some_and(|origin| call.shared.config.allows_origin(origin)) {
+    if !call.shared.config.http.allows_sender(&call.head.headers) {
         return Err(Refusal::new(403, "A page of another site needs access.control.allow.origin"));
     }
     match call.head.method == Method::GET {
