@@ -35,7 +35,7 @@ impl Pieces {
         Ok((first, reader.body.is_some().then(|| Pieces(Arc::new(reader.into())))))
     }
 
-    /// Waits for up to 50,000 further objects. Only the last piece may end within an object. `None` is the end.
+    /// Waits for up to 50,000 further objects. A piece of valid JSON has only whole ones. `None` is the end.
     ///
     /// # Errors
     /// A status and a message: the body is torn, an object is too long or too late, or the server stops.
@@ -94,17 +94,16 @@ impl Reader {
                     Err(_) => return Err(too_late(&limits)),
                 }
             }
-            let end = self.scan.end_of_value(&self.unscanned);
+            let mut scan = self.scan;
+            let end = scan.end_of_value(&self.unscanned);
             let length = end.unwrap_or(self.unscanned.len());
             if self.held.as_ref().len() + length > limits.body_bytes {
                 if values == 0 {
                     return Err(too_large(&limits));
                 }
-                // The next piece scans these bytes again, from the beginning of their object.
-                self.scan = Scan::default();
-                self.scan.end_of_value(self.held.as_ref().split_at(whole).1);
                 break;
             }
+            self.scan = scan;
             self.held.push(&self.unscanned.split_to(length), limits.body_bytes, &limits)?;
             if end.is_some() {
                 let now = Instant::now();
@@ -120,7 +119,7 @@ impl Reader {
 }
 
 /// Finds the ends of objects and arrays. The handler's parser judges everything else.
-#[derive(Default)]
+#[derive(Clone, Copy, Default)]
 struct Scan {
     depth: usize,
     is_in_text: bool,
