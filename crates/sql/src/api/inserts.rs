@@ -60,7 +60,7 @@ pub(super) async fn handle(
             loop {
                 insert(&shared, &inserter, body, &mut reply, &mut done).await?;
                 let Some(rest) = &rest else { return Ok(()) };
-                // ksqlDB's Java client waits for the head of the answer before it sends a row.
+                // A client may wait for the head of the answer before it sends a row.
                 flush(&mut reply).await?;
                 let piece = rest.next().await.map_err(|(status, text)| refusal(status, &text))?;
                 let Some(piece) = piece else { return Ok(()) };

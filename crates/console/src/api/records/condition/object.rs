@@ -2,6 +2,8 @@
 //!
 //! A filter spends most of its time here. This code accepts only JSON that the decoder accepts too, and gives no reason
 //! for a refusal. The caller then asks the decoder.
+//!
+//! The shared `Scanner` does not serve here. It takes numbers such as `007`, and it needs over twice the time.
 
 /// An object with more members, or with a value at a greater depth, is refused.
 const MEMBERS_MAX: usize = 4_096;
