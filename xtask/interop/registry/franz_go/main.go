@@ -5,7 +5,9 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net/http"
 	"os"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/sr"
 )
@@ -30,7 +32,8 @@ func input[T any]() (value T) {
 
 func main() {
 	verb, bootstrap, url := os.Args[1], os.Args[2], os.Args[3]
-	registry := must(sr.NewClient(sr.URLs(url)))
+	// By default the library waits 5 s and does not try again. A busy machine may stall for longer.
+	registry := must(sr.NewClient(sr.URLs(url), sr.HTTPClient(&http.Client{Timeout: time.Minute})))
 	var output any
 	switch verb {
 	case "write":
