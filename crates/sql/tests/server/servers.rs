@@ -41,7 +41,7 @@ async fn a_windowed_count_outlives_a_restart_and_leaves_nothing_behind() {
     client
         .expect("SELECT * FROM per_city;", json!([["Bremen", hour, hour + HOUR_MS, 3, 7.5]]))
         .await;
-    let state = cluster.folder.path().join("a/_headwater-sql-default_");
+    let state = cluster.state("a");
     let traces =
         async || (cluster.topics("PER_CITY").await.len(), state.read_dir().unwrap().count());
     assert_eq!(traces().await, (3, 1));

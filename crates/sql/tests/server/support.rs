@@ -7,6 +7,8 @@ use headwater_client::http::Call;
 use headwater_producer::{Producer, Record};
 use headwater_sql::{SqlConfig, SqlServer};
 use serde_json::{Value as Json, json};
+use std::fs::File;
+use std::path::PathBuf;
 use std::time::Duration;
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Lines};
@@ -62,7 +64,16 @@ impl Cluster {
     }
 
     pub async fn server(&self, name: &str, more: &[(&str, &str)]) -> (SqlServer, Client) {
+        // A thread of an earlier server may hold the folder's lock for a moment after the shutdown.
+        if let Ok(state) = File::open(self.state(name)) {
+            until(true, async || state.try_lock().is_ok()).await;
+        }
         start(self.config(name, more)).await
+    }
+
+    /// The folder with the state of a server's queries.
+    pub fn state(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name).join("_headwater-sql-default_")
     }
 
     pub fn admin(&self) -> AdminClient {
