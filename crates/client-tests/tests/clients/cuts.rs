@@ -20,6 +20,9 @@ pub const AT_ONCE: BackoffPolicy = BackoffPolicy { initial_ms: 1, max_ms: 5 };
 /// Apache Kafka takes its time over each connection: there every so many bytes of ours must do.
 const KAFKA_STEPS: usize = 83;
 
+/// The runs without a cut that tell how many bytes a run needs.
+const MEASURED_RUNS: usize = 3;
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs Apache Kafka"]
 async fn apache_kafka_sees_everything_once() {
@@ -49,13 +52,15 @@ async fn filled(cluster: Cluster) -> (Cluster, ClientConfig) {
 /// in either direction.
 pub async fn cut_everywhere(step: usize, run: impl AsyncFn(Cutting)) {
     let plenty = 1 << 20;
-    // The first run may wait for a coordinator. Its many attempts must not count as needed bytes.
-    run(Cutting::new(Cut::Requests(plenty))).await;
     for direction in [Cut::Requests, Cut::Answers] {
-        let network = Cutting::new(direction(plenty));
-        let left = network.left(direction(plenty));
-        run(network).await;
-        let all = plenty - left.load(Ordering::Relaxed);
+        // A run may wait for a coordinator. Its many attempts are no needed bytes, so the shortest run counts.
+        let mut all = plenty;
+        for _ in 0..MEASURED_RUNS {
+            let network = Cutting::new(direction(plenty));
+            let left = network.left(direction(plenty));
+            run(network).await;
+            all = all.min(plenty.abs_diff(left.load(Ordering::Relaxed)));
+        }
         assert!((100..20_000).contains(&all), "{all}");
         for bytes in (0..all).step_by(step) {
             run(Cutting::new(direction(bytes))).await;
