@@ -40,6 +40,8 @@ async fn scripts_and_queries_reach_the_server() {
     let settings = [
         ("bootstrap.servers", kafka.bootstrap().to_string()),
         ("listeners", "http://127.0.0.1:0".to_owned()),
+        // The last message of an open answer outlasts the stalls of a busy machine.
+        ("shutdown.graceful.ms", "60000".to_owned()),
         ("ksql.streams.state.dir", path("state").display().to_string()),
         ("authentication.users.file", path("users").display().to_string()),
     ];

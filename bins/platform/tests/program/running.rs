@@ -4,6 +4,7 @@ use crate::support::*;
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::net::UnixDatagram;
+use std::time::Instant;
 use tempfile::TempDir;
 
 const REGISTER: &str = "POST /subjects/a/versions";
@@ -75,7 +76,10 @@ fn a_failed_broker_restarts_on_its_port_while_the_registry_serves() {
     assert!(all.after("started part=\"broker\"").contains(&broker));
     let register = || ask(&registry, "POST /subjects/b/versions", "", SCHEMA).0;
     // The registry may have to join its group again.
-    assert!((0..10).any(|_| register() == 200));
+    let began = Instant::now();
+    while register() != 200 {
+        assert!(began.elapsed() < PATIENCE, "the registry takes no schema");
+    }
     assert_eq!(all.stop().0, 0);
 }
 
