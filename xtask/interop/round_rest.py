@@ -26,6 +26,8 @@ SCHEMA: dict[str, Any] = {"type": "record", "name": "Order", "namespace": "shop"
 ]}
 ORDER = {"id": 2**63 - 1, "note": "Grüße", "city": {"name": "Ulm"}, "raw": bytes(range(256)), "price": Decimal("-12.34"),
          "at": datetime(2026, 5, 1, 12, tzinfo=UTC)}
+# With these settings the registry outlasts the stalls of a busy machine.
+PATIENT = ["kafkagroup.session.timeout.ms=45000", "kafkastore.timeout.ms=45000"]
 
 
 @case
@@ -53,7 +55,7 @@ def avro_has_the_json_of_its_specification() -> None:
     name, text = topic(), io.StringIO()
     fastavro.json_writer(text, SCHEMA, [ORDER])
     value = json.loads(text.getvalue())
-    with (Registry(bootstrap(), f"kafkastore.topic={name}-schemas", f"schema.registry.group.id={name}") as registry,
+    with (Registry(bootstrap(), f"kafkastore.topic={name}-schemas", f"schema.registry.group.id={name}", *PATIENT) as registry,
           Proxy(bootstrap(), f"schema.registry.url={registry.url}") as proxy):
         path = proxy.serving().create(name, 1)
         eventually(lambda: equal(registry.leads(), True, "whether the registry leads"))

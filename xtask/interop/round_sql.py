@@ -120,8 +120,13 @@ def two_servers_are_killed_in_turns() -> None:
         for server in (undisturbed, one.serving(), other.serving()):
             server.expect("SELECT SUM(n), SUM(cents) FROM totals;", [[count, sum(range(count))]])
             server.expect("SELECT SUM(n) FROM windows;", [[count]])
-        for table in ("totals", "windows"):
-            equal(dict(committed(f"{hit}-{table}")), dict(committed(f"{calm}-{table}")), f"the last rows of {table}")
+
+        def compare_tables() -> None:
+            for table in ("totals", "windows"):
+                equal(dict(committed(f"{hit}-{table}")), dict(committed(f"{calm}-{table}")), f"the last rows of {table}")
+
+        # A store answers after its commit. A reader of the topic must also wait for the transaction's markers.
+        eventually(compare_tables)
         expected = [[count - len(range(0, count, 3))]]
         for server in (undisturbed, one):
             server.expect("SELECT COUNT(*) FROM large;", expected)
