@@ -1,10 +1,15 @@
 //! A proxy before the server that drops or answers chosen requests. It passes one request at a time.
+//!
+//! Tests count requests and turn retries off, so a client meets only the faults that its test has chosen.
 
 use crate::SERVER;
 use std::sync::Arc;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Mutex;
+
+/// SeaweedFS answers 500 when it closes an inner connection that another request is using. A request gets so many tries.
+const TRIES: usize = 20;
 
 pub enum Fate {
     Pass,
@@ -45,21 +50,19 @@ async fn serve(
     heads: &Mutex<Vec<String>>,
     fate: &(dyn Fn(usize, &str) -> Fate + Sync),
 ) -> Option<()> {
-    let (mut client, mut head) = (BufReader::new(client), String::new());
-    while !head.ends_with("\r\n\r\n") {
-        client.read_line(&mut head).await.ok().filter(|count| *count > 0)?;
-    }
-    let length = head.lines().find_map(|it| it.strip_prefix("content-length: "));
-    let mut body = vec![0; length.map_or(0, |it| it.parse().unwrap())];
-    client.read_exact(&mut body).await.ok()?;
+    let mut client = BufReader::new(client);
+    let head = read_through(&mut client, "\r\n\r\n").await?;
+    let body = read_body(&mut client, &head).await?;
     let mut heads = heads.lock().await;
     let fate = fate(heads.len(), &head);
     let mut answer = Vec::new();
     if matches!(fate, Fate::Pass | Fate::DropAnswer | Fate::SpoilAnswer) {
-        let mut server = TcpStream::connect(("127.0.0.1", SERVER.port())).await.unwrap();
-        let head = format!("{}\r\nconnection: close\r\n\r\n", head.trim_end());
-        server.write_all(&[head.as_bytes(), &body].concat()).await.unwrap();
-        server.read_to_end(&mut answer).await.unwrap();
+        for _ in 0..TRIES {
+            answer = ask_server(&head, &body).await.expect("a whole answer");
+            if !answer.starts_with(b"HTTP/1.1 500") {
+                break;
+            }
+        }
     }
     heads.push(head);
     let answer = match fate {
@@ -69,6 +72,39 @@ async fn serve(
         Fate::Answer(status, code) => error(status, code),
     };
     client.write_all(&answer).await.ok()
+}
+
+/// SeaweedFS sometimes leaves the connection open in spite of the header, so only the answer itself tells its end.
+async fn ask_server(head: &str, body: &[u8]) -> Option<Vec<u8>> {
+    let mut server = BufReader::new(TcpStream::connect(("127.0.0.1", SERVER.port())).await.ok()?);
+    let closing = format!("{}\r\nconnection: close\r\n\r\n", head.trim_end());
+    server.write_all(&[closing.as_bytes(), body].concat()).await.ok()?;
+    let mut answer = read_through(&mut server, "\r\n\r\n").await?.into_bytes();
+    if !head.starts_with("HEAD") {
+        answer.extend(read_body(&mut server, str::from_utf8(&answer).ok()?).await?);
+    }
+    Some(answer)
+}
+
+/// Reads lines until the text has this end.
+async fn read_through(from: &mut BufReader<TcpStream>, end: &str) -> Option<String> {
+    let mut text = String::new();
+    while !text.ends_with(end) {
+        from.read_line(&mut text).await.ok().filter(|count| *count > 0)?;
+    }
+    Some(text)
+}
+
+/// Reads the body that follows the head. Only lists in XML come in chunks.
+async fn read_body(from: &mut BufReader<TcpStream>, head: &str) -> Option<Vec<u8>> {
+    let head = head.to_lowercase();
+    if head.contains("transfer-encoding: chunked") {
+        return read_through(from, "\r\n0\r\n\r\n").await.map(String::into_bytes);
+    }
+    let length = head.lines().find_map(|it| it.strip_prefix("content-length: "));
+    let mut body = vec![0; length.map_or(0, |it| it.parse().unwrap())];
+    from.read_exact(&mut body).await.ok()?;
+    Some(body)
 }
 
 /// Amazon repeats the request's token in some errors.
