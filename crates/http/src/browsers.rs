@@ -118,15 +118,29 @@ impl Browsers {
     }
 }
 
+/// Whether a browser has sent the request without naming its page. It does so for a `GET` over plain HTTP to another
+/// machine, as for an image. Some other clients send one of these two headers.
+pub(crate) fn hides_page(headers: &HeaderMap) -> bool {
+    headers.get_all(header::USER_AGENT).iter().any(|it| it.as_bytes().starts_with(b"Mozilla/"))
+        && headers.contains_key(header::ACCEPT_LANGUAGE)
+        && !headers.contains_key("sec-fetch-site")
+        && !headers.contains_key(header::ORIGIN)
+        && !headers.get(header::REFERER).is_some_and(|page| is_at_host(page, headers))
+}
+
+/// Whether a URL has the host that the request names.
+fn is_at_host(url: &HeaderValue, headers: &HeaderMap) -> bool {
+    let rest = url.to_str().ok().and_then(|url| url.split_once("://"));
+    let authority = rest.and_then(|(_, rest)| rest.split('/').next());
+    let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
+    authority.zip(host).is_some_and(|(authority, host)| authority.eq_ignore_ascii_case(host))
+}
+
 /// Whether the request comes from no page, or from a page of this server.
 pub(crate) fn is_own(headers: &HeaderMap) -> bool {
-    let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or_default());
-    match (text("sec-fetch-site"), text("origin")) {
-        (Some(site), _) => matches!(site, "same-origin" | "none"),
-        (None, Some(origin)) => origin
-            .split_once("://")
-            .zip(text("host"))
-            .is_some_and(|((_, authority), host)| authority.eq_ignore_ascii_case(host)),
+    match (headers.get("sec-fetch-site"), headers.get(header::ORIGIN)) {
+        (Some(site), _) => site == "same-origin" || site == "none",
+        (None, Some(origin)) => is_at_host(origin, headers),
         (None, None) => true,
     }
 }

@@ -154,7 +154,8 @@ impl HttpSettings {
     /// Whether a request comes from no page, from a page of this server, or from an allowed one. The server checks this
     /// for each change. A handler needs it only for a `GET` that changes something.
     pub fn allows_sender(&self, headers: &axum::http::HeaderMap) -> bool {
-        crate::browsers::is_own(headers) || self.browsers.allowed_origin(headers).is_some()
+        (browsers::is_own(headers) && !browsers::hides_page(headers))
+            || self.browsers.allowed_origin(headers).is_some()
     }
 
     /// The listeners as the settings name them. A port may be 0.
