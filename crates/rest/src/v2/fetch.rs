@@ -54,9 +54,7 @@ pub(super) async fn records(call: Call) -> Outcome {
     let (wishes, mut turn) = (call.query::<Wishes>()?, call.instance().await?);
     let (instance, shared): (&mut Instance, _) = (&mut turn, &call.shared);
     check_accept(&call, instance.format)?;
-    if let Some(refusal) = instance.unreported.take() {
-        return Err(refusal);
-    }
+    instance.report_earlier_error()?;
     if instance.commits {
         // A client that asks for more has received the last answer. Partitions go to other members only in a poll.
         instance.consumer.commit().in_background();
@@ -86,9 +84,11 @@ pub(super) async fn records(call: Call) -> Outcome {
         };
         let batch = match polled {
             Some(Ok(batch)) => batch,
-            Some(Err(error)) if page.count == 0 => return Err(error.into()),
             Some(Err(error)) => {
-                instance.unreported = Some(error.into());
+                instance.keep_error(error);
+                if page.count == 0 {
+                    instance.report_earlier_error()?;
+                }
                 break None;
             }
             None => break None,

@@ -8,7 +8,7 @@ use crate::format::Format;
 use crate::limits::EXPIRY_INTERVAL;
 use crate::refusal::{Outcome, Refusal, code};
 use crate::server::Shared;
-use headwater_consumer::Consumer;
+use headwater_consumer::{Consumer, ConsumerError, TopicPartition};
 use headwater_http::Principal;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -28,9 +28,35 @@ pub(super) struct Instance {
     pub fetch_bytes_min: usize,
     /// An error that came behind the records of the last answer. The next fetch reports it.
     pub unreported: Option<Refusal>,
+    /// A partition that gives no records until a seek, the number of its reading, and the reason.
+    pub stopped: Option<(TopicPartition, u64, Refusal)>,
     pub used: Instant,
     /// It closes when the instance leaves the list.
     pub listed: watch::Receiver<()>,
+}
+
+impl Instance {
+    pub fn keep_error(&mut self, error: ConsumerError) {
+        if let ConsumerError::Damaged { partition, .. }
+        | ConsumerError::OffsetOutOfRange { partition, .. }
+        | ConsumerError::NoOffset { partition }
+        | ConsumerError::Truncated { partition, .. } = &error
+            && let Some(reading) = self.consumer.handle().reading(partition)
+        {
+            let text = format_args!("{error}. To go on, set the position of this partition");
+            self.stopped = Some((partition.clone(), reading, Refusal::new(code::KAFKA, text)));
+        } else {
+            self.unreported = Some(error.into());
+        }
+    }
+
+    /// The consumer tells only once that a partition has stopped. A client may miss that answer, so each request repeats it.
+    pub fn report_earlier_error(&mut self) -> Outcome<()> {
+        let handle = self.consumer.handle();
+        self.stopped.take_if(|(partition, reading, _)| handle.reading(partition) != Some(*reading));
+        let lasting = || self.stopped.as_ref().map(|(.., refusal)| refusal.clone());
+        self.unreported.take().or_else(lasting).map_or(Ok(()), Err)
+    }
 }
 
 pub(super) enum Source {

@@ -136,15 +136,44 @@ async fn only_the_pages_of_allowed_sites_take_records() {
     let site = Site::start(&[("access.control.allow.origin", origins)]).await;
     let records = site.assigned(json!({}), "t").await + "/records?timeout=1";
     let foreign = ("sec-fetch-site", "cross-site");
+    let (browser, language) = (("user-agent", "Mozilla/5.0"), ("accept-language", "en"));
     for (headers, expected) in [
         (&[foreign, ("origin", "https://ui.example")][..], 200),
         (&[foreign, ("origin", "https://a.shop.example")], 200),
         (&[foreign, ("origin", "https://other.example")], 403),
         (&[("origin", "https://other.example")], 403),
         (&[foreign], 403),
+        // An image over plain HTTP.
+        (&[browser, language], 403),
+        (&[browser, language, ("referer", "http://other.example/")], 403),
+        (&[browser, language, ("referer", &site.proxy.url())], 200),
+        (&[browser, language, ("origin", "https://ui.example")], 200),
+        // PowerShell and Node.js.
+        (&[browser], 200),
+        (&[language], 200),
     ] {
         assert_eq!(site.send("GET", &records, headers, "").await.0, expected, "{headers:?}");
     }
+}
+
+#[tokio::test]
+async fn each_request_tells_of_a_stopped_partition_until_a_seek() {
+    let site = Site::start(&[]).await;
+    site.fill(0, [7]).await;
+    site.ok(
+        "POST",
+        "/consumers/g",
+        json!({"name": "a", "format": "json", "auto.offset.reset": "none"}),
+    )
+    .await;
+    let (one, at) = ("/consumers/g/instances/a", json!({"topic": "t", "partition": 0}));
+    site.ok("POST", &format!("{one}/assignments"), json!({"partitions": [at]})).await;
+    let records = format!("{one}/records?timeout=1");
+    site.expect(&records, "/error_code", json!(50002)).await;
+    let (_, again) = site.json("GET", &records, Value::Null).await;
+    assert!(again["message"].as_str().unwrap().contains("t-0: the group has committed no offset"));
+    site.ok("POST", &format!("{one}/positions/beginning"), json!({"partitions": [at]})).await;
+    assert_eq!(site.fetch(one, "", 1).await[0]["value"], 7);
 }
 
 #[tokio::test]
