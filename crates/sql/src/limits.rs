@@ -85,3 +85,5 @@ pub const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// The time for the last commits and requests.
 pub const STOP_TIME_MAX: Duration = Duration::from_secs(75);
+/// After that a stop waits so long for the threads that still hold the state folder.
+pub const UNLOCK_TIME_MAX: Duration = Duration::from_secs(10);

@@ -3,7 +3,9 @@
 use crate::catalogue::Catalogue;
 use crate::config::{LogConfig, SqlConfig};
 use crate::lasting::{self, Queries};
-use crate::limits::{REGISTRY_STALL_MAX, SCANS_MAX, SERVICE_TIME_MAX, STOP_TIME_MAX};
+use crate::limits::{
+    REGISTRY_STALL_MAX, SCANS_MAX, SERVICE_TIME_MAX, STOP_TIME_MAX, UNLOCK_TIME_MAX,
+};
 use crate::log::{self, ProcessingLog};
 use crate::refusal::Outcome;
 use crate::registry::{self, Remote};
@@ -138,7 +140,8 @@ impl SqlServer {
         StartError::new(self.shared.catalogue.failed().await, false)
     }
 
-    /// Ends the requests, commits the work of the queries, and hands their partitions to the other servers.
+    /// Ends the requests, commits the work of the queries, and hands their partitions to the other servers. Then another
+    /// server can use the state folder.
     pub async fn shutdown(mut self) {
         self.stop.send_replace(true);
         let ended = async {
@@ -151,6 +154,12 @@ impl SqlServer {
             tracing::warn!("the SQL server stops before its last commit has ended");
         }
         self.shared.catalogue.close().await;
+        // A thread that starts a query or ends an answer may run on for a moment.
+        let dropped = self.shared.queries.dropped();
+        drop(self);
+        if timeout(UNLOCK_TIME_MAX, dropped).await.is_err() {
+            tracing::warn!("the SQL server stops while its state folder is still locked");
+        }
     }
 }
 

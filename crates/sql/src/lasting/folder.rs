@@ -7,10 +7,13 @@ use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use tokio::sync::watch;
 
 pub(super) struct Folder {
     pub path: PathBuf,
     _lock: File,
+    /// It closes after the lock has ended.
+    pub held: watch::Sender<()>,
 }
 
 impl Folder {
@@ -40,7 +43,7 @@ impl Folder {
     fn lock(path: PathBuf) -> io::Result<Option<Self>> {
         let lock = create(&path).and_then(|()| File::open(&path))?;
         match lock.try_lock() {
-            Ok(()) => Ok(Some(Self { path, _lock: lock })),
+            Ok(()) => Ok(Some(Self { path, _lock: lock, held: watch::Sender::new(()) })),
             Err(TryLockError::WouldBlock) => Ok(None),
             Err(TryLockError::Error(error)) => Err(error),
         }

@@ -119,6 +119,12 @@ impl Queries {
         while keepers.join_next().await.is_some() {}
     }
 
+    /// Waits until the queries are dropped, so that another server can use their folder.
+    pub fn dropped(&self) -> impl Future<Output = ()> + use<> {
+        let mut held = self.folder.held.subscribe();
+        async move { drop(held.changed().await) }
+    }
+
     pub fn abort(&self) {
         let mut tasks = self.tasks.lock();
         tasks.is_closed = true;

@@ -34,6 +34,7 @@ async fn a_windowed_count_outlives_a_restart_and_leaves_nothing_behind() {
     client.run(&format!("PAUSE {id}; {}", order(30))).await;
     client.refused("/query", pull, 400, "paused").await;
     server.shutdown().await;
+    std::fs::File::open(cluster.state("a")).unwrap().try_lock().unwrap();
 
     let (_server, client) = cluster.server("a", &[]).await;
     client.await_state(&id, "PAUSED", "").await;
