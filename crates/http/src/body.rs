@@ -82,6 +82,12 @@ impl Held {
         Ok(())
     }
 
+    /// Gives the bytes away, with their share.
+    pub fn take(&mut self) -> Bytes {
+        let empty = Held { bytes: Vec::new(), share: 0, used: Arc::clone(&self.used) };
+        Bytes::from_owner(std::mem::replace(self, empty))
+    }
+
     fn grow(&mut self, capacity: usize, limits: &Limits) -> Result<(), Refusal> {
         if capacity > SMALL_BODY_BYTES {
             let more = capacity - self.share;

@@ -3,7 +3,7 @@
 use crate::endpoint::Endpoint;
 use crate::limits::LINGER_PAUSE;
 use crate::server::{Shared, Stopping};
-use crate::socket::Socket;
+use crate::socket::{Socket, is_stall};
 use crate::{http2, request};
 use headwater_security::Principal;
 use hyper::server::conn::http1;
@@ -103,6 +103,8 @@ async fn talk(stream: impl AsyncRead + AsyncWrite + Unpin, caller: Caller) -> io
             .serve_connection(TokioIo::new(stream), service)
     );
     match until_stopped(connection, stopping, http1::Connection::graceful_shutdown).await {
+        // A client that still sends must learn that its bytes go nowhere. A close with unread input resets the connection.
+        Err(error) if is_stall(&error) => Err(io::Error::other(error)),
         _ if caller.has_unread.load(Relaxed) => Ok(Rest::Unread),
         // hyper has answered with 400, 414 or 431.
         Err(error) if error.is_parse() => Ok(Rest::Unread),

@@ -28,6 +28,7 @@ mod endpoint;
 mod files;
 mod forward;
 mod http2;
+mod inflow;
 mod limits;
 mod login;
 mod metrics;
@@ -37,6 +38,9 @@ mod server;
 mod service;
 mod settings;
 mod socket;
+#[cfg(feature = "testing")]
+#[doc(hidden)]
+pub mod testing;
 mod tls;
 mod users;
 

@@ -28,6 +28,8 @@ pub(crate) const FIRST_PIECE: Gathering = Gathering {
 };
 pub(crate) const LATER_PIECE: Gathering =
     Gathering { pause: Duration::from_millis(2), time: Duration::from_millis(2), bytes: 1 << 20 };
+/// The server reads a body ahead when a part of its answer has waited for this long.
+pub(crate) const READ_AHEAD_AFTER: Duration = Duration::from_millis(250);
 
 /// A piece that has one whole object ends at the first of these limits.
 pub(crate) struct Gathering {

@@ -1,18 +1,19 @@
 //! Reads a body of JSON objects in pieces, so that a handler can answer while its client still sends.
 
-use crate::body::{Held, too_large, too_late, torn};
+use crate::body::{Held, too_large, too_late};
 use crate::connection::Caller;
-use crate::limits::{FIRST_PIECE, Gathering, LATER_PIECE, PIECE_VALUES_MAX};
+use crate::inflow::Inflow;
+use crate::limits::{FIRST_PIECE, Gathering, LATER_PIECE, PIECE_VALUES_MAX, READ_AHEAD_AFTER};
 use crate::request::Refusal;
 use axum::http::StatusCode;
 use bytes::Bytes;
-use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use std::fmt;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tokio::sync::Mutex;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 /// The rest of a body that is still arriving; see [`Service::in_pieces`](crate::Service::in_pieces).
 #[derive(Clone)]
@@ -26,7 +27,7 @@ impl Pieces {
     ) -> Result<(Bytes, Option<Pieces>), Refusal> {
         let mut reader = Reader {
             caller: Arc::clone(caller),
-            body: Some(body),
+            body: Some(Inflow::new(body, caller.shared.budget.hold())),
             unscanned: Bytes::new(),
             held: caller.shared.budget.hold(),
             scan: Scan::default(),
@@ -52,6 +53,25 @@ impl Pieces {
             piece = reader.next(LATER_PIECE) => piece.map_err(|it| (it.status, it.message.into_owned())),
         }
     }
+
+    /// Waits until the client takes a part of the answer. Many clients read nothing before they have sent all, so a long
+    /// wait reads the body ahead, up to the limit on a body's size.
+    pub async fn answering<T>(&self, taken: impl Future<Output = T>) -> T {
+        let mut taken = pin!(taken);
+        if let Ok(outcome) = timeout(READ_AHEAD_AFTER, &mut taken).await {
+            return outcome;
+        }
+        let read_ahead = async {
+            let Reader { caller, body, .. } = &mut *self.0.lock().await;
+            if let Some(body) = body {
+                body.read_ahead(&caller.shared.settings.limits).await;
+            }
+        };
+        tokio::select! {
+            outcome = &mut taken => outcome,
+            () = read_ahead => taken.await,
+        }
+    }
 }
 
 impl fmt::Debug for Pieces {
@@ -64,7 +84,7 @@ struct Reader {
     /// It holds the connection's place.
     caller: Arc<Caller>,
     /// `None` after its end.
-    body: Option<Incoming>,
+    body: Option<Inflow>,
     unscanned: Bytes,
     /// The scanned bytes that no piece has had yet.
     held: Held,
@@ -80,11 +100,10 @@ impl Reader {
         while values < PIECE_VALUES_MAX && whole < gathering.bytes {
             let Some(body) = &mut self.body else { return Ok(None) };
             if self.unscanned.is_empty() {
-                match timeout_at(deadline, body.frame()).await {
-                    Ok(Some(frame)) => {
-                        self.unscanned = frame.map_err(torn)?.into_data().unwrap_or_default();
-                    }
-                    Ok(None) => {
+                match timeout_at(deadline, body.next()).await {
+                    Ok(Ok(Some(data))) => self.unscanned = data,
+                    Ok(Err(torn)) => return Err(torn),
+                    Ok(Ok(None)) => {
                         self.body = None;
                         self.caller.has_unread.store(false, Relaxed);
                         whole = self.held.as_ref().len();
@@ -111,8 +130,7 @@ impl Reader {
                 (values, whole) = (values + 1, self.held.as_ref().len());
             }
         }
-        let piece = std::mem::replace(&mut self.held, self.caller.shared.budget.hold());
-        let mut piece = Bytes::from_owner(piece);
+        let mut piece = self.held.take();
         self.held.push(&piece.split_off(whole), limits.body_bytes, &limits)?;
         Ok(Some(piece).filter(|piece| !piece.trim_ascii().is_empty()))
     }

@@ -1,5 +1,6 @@
 //! A socket that gives up on a client that does not read its answer.
 
+use std::error::Error;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -19,6 +20,12 @@ impl<'a> Socket<'a> {
     pub fn new(stream: &'a mut TcpStream, patience: Duration) -> Socket<'a> {
         Socket { stream, patience, stall: None }
     }
+}
+
+/// Whether a connection has ended because its client did not read.
+pub(crate) fn is_stall(error: &hyper::Error) -> bool {
+    let cause = error.source().and_then(|cause| cause.downcast_ref::<io::Error>());
+    cause.is_some_and(|cause| cause.kind() == io::ErrorKind::TimedOut)
 }
 
 impl AsyncRead for Socket<'_> {

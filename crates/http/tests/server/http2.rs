@@ -1,13 +1,13 @@
 //! HTTP/2 without TLS has the same guards as HTTP/1.1.
 
 use crate::support::*;
+use axum::body::Body;
 use axum::http::Request;
-use bytes::Bytes;
-use http_body_util::Full;
+use http_body_util::BodyExt;
 use hyper::client::conn::http2::{SendRequest, handshake};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 
-async fn connect(server: &Running) -> SendRequest<Full<Bytes>> {
+async fn connect(server: &Running) -> SendRequest<Body> {
     let stream = TokioIo::new(server.send("").await);
     let (sender, connection) = handshake(TokioExecutor::new(), stream).await.unwrap();
     tokio::spawn(connection);
@@ -15,7 +15,7 @@ async fn connect(server: &Running) -> SendRequest<Full<Bytes>> {
 }
 
 /// The host of the URL only goes into the request.
-async fn post(mut client: SendRequest<Full<Bytes>>, url: &str, body: &'static str) -> u16 {
+async fn post(mut client: SendRequest<Body>, url: &str, body: &'static str) -> u16 {
     let request = Request::post(url).body(body.into()).unwrap();
     client.send_request(request).await.unwrap().status().as_u16()
 }
@@ -39,4 +39,21 @@ async fn the_limits_and_the_check_of_the_host_apply() {
         server.gate.open.notify_one();
     };
     tokio::join!(waits, meanwhile);
+}
+
+#[tokio::test]
+async fn a_body_in_pieces_gets_its_answers_and_its_last_error() {
+    let server = start("max.request.body.size=10\nrequest.body.timeout.ms=600000").await;
+    let (objects, mut sent) = tokio::sync::mpsc::unbounded_channel::<Result<_, axum::Error>>();
+    let body = Body::from_stream(futures_util::stream::poll_fn(move |it| sent.poll_recv(it)));
+    let request = Request::post("http://localhost/pieces").body(body).unwrap();
+    objects.send(Ok("[1][")).unwrap();
+    let mut answer = connect(&server).await.send_request(request).await.unwrap().into_body();
+    let too_long = "«413 The body is longer than 10 bytes (max.request.body.size)»";
+    for (expected, next) in [("«[1]»", "2]"), ("«[2]»", "[3, 4, 5, 6]"), (too_long, "")] {
+        let frame = tokio::time::timeout(PATIENCE, answer.frame()).await.unwrap();
+        assert_eq!(frame.unwrap().unwrap().into_data().unwrap(), expected);
+        // The server closes the body after the error.
+        let _ = objects.send(Ok(next));
+    }
 }

@@ -1,34 +1,12 @@
 //! Bodies that a handler gets in pieces.
 
 use crate::support::*;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tokio::time::timeout;
+use headwater_http::testing::{END, OpenPost};
 
-const END: &str = "0\r\n\r\n";
-
-fn chunk(text: &str) -> String {
-    format!("{:x}\r\n{text}\r\n", text.len())
-}
-
-fn begin(text: &str) -> String {
-    "POST /pieces HTTP/1.1\r\nhost: localhost\r\ntransfer-encoding: chunked\r\n\r\n".to_owned()
-        + &chunk(text)
-}
-
-/// Reads up to the end of `wanted`, and gives all that it has read.
-async fn read_until(stream: &mut TcpStream, wanted: &str) -> String {
-    let (mut text, mut buffer) = (Vec::new(), vec![0; 1 << 16]);
-    while !text.ends_with(wanted.as_bytes()) {
-        let count = timeout(PATIENCE, stream.peek(&mut buffer)).await.unwrap().unwrap();
-        assert!(count > 0, "{}", String::from_utf8_lossy(&text));
-        let last = buffer[..count].iter().position(|byte| {
-            text.push(*byte);
-            text.ends_with(wanted.as_bytes())
-        });
-        stream.read_exact(&mut buffer[..last.map_or(count, |last| last + 1)]).await.unwrap();
-    }
-    String::from_utf8(text).unwrap()
+async fn begin(server: &Running, text: &str) -> OpenPost {
+    let mut post = OpenPost::begin(&server.url.to_string(), "/pieces", &[]).await;
+    post.write(text).await;
+    post
 }
 
 /// The pieces in an answer of `/pieces`.
@@ -39,17 +17,18 @@ fn pieces(answer: &str) -> Vec<&str> {
 #[tokio::test]
 async fn each_object_gets_its_answer_before_the_body_ends() {
     let server = start("").await;
-    let mut stream = server.send(begin(r#"{"a":[1]} {"b":"}\"#)).await;
-    let first = read_until(&mut stream, "»").await;
+    let mut post = begin(&server, r#"{"a":[1]} {"b":"}\"#).await;
+    let first = post.read_until("»").await;
     assert_eq!(pieces(&first), [r#"{"a":[1]}"#]);
     assert!(!first.contains("connection: close"), "{first}");
-    stream.write_all(chunk(r#""}"}{"torn"#).as_bytes()).await.unwrap();
-    assert_eq!(pieces(&read_until(&mut stream, "»").await), [r#" {"b":"}\"}"}"#]);
-    stream.write_all(END.as_bytes()).await.unwrap();
-    assert_eq!(pieces(&read_until(&mut stream, END).await), [r#"{"torn"#]);
-    // The connection takes another request.
-    stream.write_all((begin("{}") + END).as_bytes()).await.unwrap();
-    assert_eq!(pieces(&read_until(&mut stream, END).await), ["{}"]);
+    post.write(r#""}"}{"torn"#).await;
+    assert_eq!(pieces(&post.read_until("»").await), [r#" {"b":"}\"}"}"#]);
+    post.write("").await;
+    assert_eq!(pieces(&post.read_until(END).await), [r#"{"torn"#]);
+    post.begin_next("/pieces", &[]).await;
+    post.write("{}").await;
+    post.write("").await;
+    assert_eq!(pieces(&post.read_until(&format!("»\r\n{END}")).await), ["{}"]);
 }
 
 #[tokio::test]
@@ -58,10 +37,12 @@ async fn the_limit_on_size_holds_for_each_object() {
     let object = format!(r#"{{"a":"{}"}}"#, r#"}\""#.repeat(20));
     let all = object.repeat(50);
     for size in [1, 7, 99, all.len()] {
-        let rest = all.as_bytes().chunks(size).map(|it| chunk(str::from_utf8(it).unwrap()));
-        let mut stream = server.send(begin(&object) + &rest.collect::<String>()).await;
-        stream.write_all(chunk(&format!("[{}", "1,".repeat(50))).as_bytes()).await.unwrap();
-        let answer = read_until(&mut stream, "(max.request.body.size)»").await;
+        let mut post = begin(&server, &object).await;
+        for chunk in all.as_bytes().chunks(size) {
+            post.write(str::from_utf8(chunk).unwrap()).await;
+        }
+        post.write(&format!("[{}", "1,".repeat(50))).await;
+        let answer = post.read_until("(max.request.body.size)»").await;
         let mut wanted = vec![&*object; 51];
         wanted.push("413 The body is longer than 100 bytes (max.request.body.size)");
         assert_eq!(pieces(&answer), wanted, "{size}");
@@ -72,31 +53,73 @@ async fn the_limit_on_size_holds_for_each_object() {
 async fn a_quick_body_comes_whole_up_to_a_number_of_objects() {
     let (server, _clock) = (start("").await, stop_clock());
     let object = format!("[{}]", " ".repeat(28));
-    let mut stream = server.send(begin(&object.repeat(50_002)) + END).await;
-    let answer = read_until(&mut stream, &format!("»\r\n{END}")).await;
+    let mut post = begin(&server, &object.repeat(50_002)).await;
+    post.write("").await;
+    let answer = post.read_until(&format!("»\r\n{END}")).await;
     assert!(pieces(&answer) == [object.repeat(50_000), object.repeat(2)]);
 }
 
 #[tokio::test]
 async fn a_text_without_its_quote_ends_with_its_line() {
     let server = start("request.body.timeout.ms=600000").await;
-    let mut stream = server.send(begin("{\"a\":\"x}\n")).await;
-    assert_eq!(pieces(&read_until(&mut stream, "»").await), ["{\"a\":\"x}\n"]);
+    let mut post = begin(&server, "{\"a\":\"x}\n").await;
+    assert_eq!(pieces(&post.read_until("»").await), ["{\"a\":\"x}\n"]);
 }
 
 #[tokio::test]
 async fn a_silent_client_and_a_stop_end_the_body() {
     let server = start("request.body.timeout.ms=600000").await;
-    let mut silent = server.send(begin("{}")).await;
-    read_until(&mut silent, "«{}»").await;
+    let mut silent = begin(&server, "{}").await;
+    silent.read_until("«{}»").await;
     let clock = stop_clock();
     tokio::time::advance(std::time::Duration::from_secs(600)).await;
     tokio::time::resume();
     drop(clock);
-    read_until(&mut silent, "«408 The body did not arrive within 600000 ms").await;
+    silent.read_until("«408 The body did not arrive within 600000 ms").await;
 
-    let mut open = server.send(begin("{}")).await;
-    read_until(&mut open, "«{}»").await;
+    let mut ended = OpenPost::begin(&server.url.to_string(), "/wait", &[]).await;
+    ended.write("{}[").await;
+    server.gate.entered.notified().await;
+    ended.write("").await;
+    let rest = server.gate.pieces.lock().take().unwrap();
+    assert_eq!(rest.next().await, Ok(Some("[".into())));
+
+    let mut open = begin(&server, "{}").await;
+    open.read_until("«{}»").await;
     server.stop.send(()).unwrap();
-    read_until(&mut open, "«503 The server stops»").await;
+    open.read_until("«503 The server stops»").await;
+    assert_eq!(rest.next().await, Ok(None));
+}
+
+#[tokio::test]
+async fn a_client_may_send_a_whole_body_before_it_reads() {
+    let server = start("").await;
+    let mut post = begin(&server, "{}").await;
+    post.read_until("»").await;
+    // The buffers of the sockets hold far less.
+    let objects = Vec::from_iter((0..500).map(|it| format!("[{it:60000}]")));
+    for object in &objects {
+        post.write(object).await;
+    }
+    post.write("").await;
+    let answer = post.read_until(&format!("»\r\n{END}")).await;
+    assert!(pieces(&answer).concat() == objects.concat());
+}
+
+#[tokio::test]
+async fn a_client_that_sends_more_without_reading_fails_to_send() {
+    for limit in ["", "max.buffered.body.size=1000000"] {
+        let lines = format!("idle.timeout.ms=1000\nmax.request.body.size=1000000\n{limit}");
+        let (server, clock) = (start(&lines).await, stop_clock());
+        let object = format!("[{:60000}]", "");
+        let mut post = begin(&server, &object.repeat(17)).await;
+        post.read_until("»").await;
+        tokio::time::resume();
+        drop(clock);
+        let mut count = 0;
+        while post.try_write(&object).await.is_ok() {
+            count += 1;
+            assert!(count < 2_000, "the server has taken 120 MB");
+        }
+    }
 }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::JoinHandle;
 
 /// Only a failing test waits for this long.
@@ -62,6 +62,8 @@ pub struct Gate {
     pub entered: Notify,
     pub open: Notify,
     pub passed: Notify,
+    /// The rest of the last body.
+    pub pieces: parking_lot::Mutex<Option<Pieces>>,
 }
 
 pub struct Running {
@@ -77,8 +79,9 @@ pub async fn start(lines: &str) -> Running {
     let server = Server::bind(settings(&lines).unwrap()).await.unwrap();
     let gate = Arc::new(Gate::default());
     let (of_wait, of_stream) = (Arc::clone(&gate), Arc::clone(&gate));
-    let wait = move |body: Bytes| async move {
+    let wait = move |rest: Option<Extension<Pieces>>, body: Bytes| async move {
         let _held = body;
+        *of_wait.pieces.lock() = rest.map(|it| it.0);
         of_wait.entered.notify_one();
         of_wait.open.notified().await;
         of_wait.passed.notify_one();
@@ -102,13 +105,20 @@ pub async fn start(lines: &str) -> Running {
         ([("echo", "yes")], format!("{} {} {body:?} {is_forwarded}", parts.method, parts.uri))
     };
     let pieces = |rest: Option<Extension<Pieces>>, first: Bytes| async move {
-        let rest = futures_util::stream::unfold(rest, |rest| async {
-            match rest.as_ref()?.next().await {
-                Ok(piece) => Some((piece?, rest)),
-                Err((status, text)) => Some((format!("{} {text}", status.as_u16()).into(), None)),
+        let (answer, mut further) = mpsc::channel(1);
+        tokio::spawn(async move {
+            let Some(Extension(rest)) = rest else { return };
+            while let Some(piece) = rest.next().await.transpose() {
+                let is_last = piece.is_err();
+                let piece =
+                    piece.unwrap_or_else(|(it, text)| format!("{} {text}", it.as_u16()).into());
+                if rest.answering(answer.send(piece)).await.is_err() || is_last {
+                    return;
+                }
             }
         });
-        let all = futures_util::stream::iter([first]).chain(rest);
+        let further = futures_util::stream::poll_fn(move |it| further.poll_recv(it));
+        let all = futures_util::stream::iter([first]).chain(further);
         let marked = all.map(|piece| format!("«{}»", str::from_utf8(&piece).unwrap()));
         Body::from_stream(marked.map(Ok::<_, Infallible>))
     };
@@ -127,7 +137,7 @@ pub async fn start(lines: &str) -> Running {
         .fallback(who);
     let service = Service::new("test", router)
         .with_http2()
-        .in_pieces(|path| path == "/pieces")
+        .in_pieces(|path| ["/pieces", "/wait"].contains(&path))
         .ready(|| Err("still loading".to_owned()))
         .metrics(|out| out.push_str("own_metric 7\n"))
         .errors(|status, message| (status, format!("<{message}>")).into_response());

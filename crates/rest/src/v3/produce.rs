@@ -1,7 +1,7 @@
 //! Produces the records of version 3. A body holds one JSON request or several in a row.
 //!
 //! Each request gets a report of its own, in the same order. A bad one does not stop the others. A body without a
-//! length comes in pieces, and the reports of each piece go out before the next one is read.
+//! length comes in pieces, and the reports of each piece go out at once.
 
 use crate::call::{Call, JSON, typed, write};
 use crate::encode::{Choice, Encoder, Strategy, decode_base64};
@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use std::convert::Infallible;
 use std::sync::Arc;
+use tokio::sync::mpsc;
 
 const LINE_END: &[u8] = b"\r\n";
 
@@ -99,10 +100,18 @@ pub(super) async fn produce(mut call: Call) -> Outcome {
     let Some(pieces) = call.head.extensions.get::<Pieces>().filter(|_| !is_last).cloned() else {
         return Ok(typed(JSON, first));
     };
-    let further = stream::unfold(Some((call, pieces)), |open| async {
-        let (call, pieces) = open?;
+    let (answer, mut further) = mpsc::channel(1);
+    tokio::spawn(async move { produce_rest(&call, &pieces, &answer).await });
+    let all = stream::iter([first]).chain(stream::poll_fn(move |it| further.poll_recv(it)));
+    Ok(typed(JSON, Body::from_stream(all.map(Ok::<_, Infallible>))))
+}
+
+/// A client that leaves does not stop the work on the pieces that have arrived.
+async fn produce_rest(call: &Call, pieces: &Pieces, answer: &mpsc::Sender<Vec<u8>>) {
+    loop {
         let outcome = match pieces.next().await {
-            Ok(piece) => reports(&call, &piece?).await,
+            Ok(Some(piece)) => reports(call, &piece).await,
+            Ok(None) => return,
             Err((status, text)) => Err(Refusal::new(status.as_u16().into(), text)),
         };
         let (text, is_last) = outcome.unwrap_or_else(|refusal| {
@@ -110,10 +119,11 @@ pub(super) async fn produce(mut call: Call) -> Outcome {
             write(&refusal, &mut text);
             ([&text, LINE_END].concat(), true)
         });
-        Some((text, (!is_last).then_some((call, pieces))))
-    });
-    let all = stream::iter([first]).chain(further).map(Ok::<_, Infallible>);
-    Ok(typed(JSON, Body::from_stream(all)))
+        let _ = pieces.answering(answer.send(text)).await;
+        if is_last {
+            return;
+        }
+    }
 }
 
 /// Produces the requests of a body or of one piece. Gives their reports, and whether no further piece may follow.

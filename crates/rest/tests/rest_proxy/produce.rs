@@ -2,6 +2,7 @@
 
 use crate::support::*;
 use headwater_broker::testing::TestBroker;
+use headwater_http::testing::OpenPost;
 use serde_json::{Value, json};
 
 #[tokio::test]
@@ -179,29 +180,78 @@ async fn a_body_may_have_the_forms_that_java_reads() {
     }
 }
 
+async fn open_body(site: &Site) -> OpenPost {
+    OpenPost::begin(&site.proxy.url(), &format!("{}/topics/t/records", site.v3), &[]).await
+}
+
+/// Reads up to `end`, and gives the reports on the way.
+async fn reports_until(post: &mut OpenPost, end: &str) -> Vec<Value> {
+    let text = post.read_until(end).await;
+    text.lines()
+        .filter(|it| it.starts_with('{'))
+        .map(|it| serde_json::from_str(it).unwrap())
+        .collect()
+}
+
+/// The end of an answer's last report, of its chunk, and of the answer.
+const LAST: &str = "}\r\n\r\n0\r\n\r\n";
+const GOOD: &str = r#"{"partition_id": 0, "value": {"type": "JSON", "data": {"a": "}"}}}"#;
+
 #[tokio::test]
 async fn an_open_body_of_version_3_gets_each_report_at_once() {
-    use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
     let site = Site::start(&[("request.body.timeout.ms", "600000")]).await;
-    let stream = tokio::net::TcpStream::connect(&site.proxy.url()["http://".len()..]).await;
-    let (reader, mut writer) = stream.unwrap().into_split();
-    let head = "HTTP/1.1\r\nhost: localhost\r\ntransfer-encoding: chunked\r\n\r\n";
-    writer.write_all(format!("POST {}/topics/t/records {head}", site.v3).as_bytes()).await.unwrap();
-    let mut lines = BufReader::new(reader).lines();
-    let mut line =
-        async || tokio::time::timeout(PATIENCE, lines.next_line()).await.unwrap().unwrap();
-    let good = r#"{"partition_id": 0, "value": {"type": "JSON", "data": {"a": "}"}}}"#;
-    let mut reports = Vec::new();
-    for request in [good, r#"{"valeu": {}}"#, good, "{no json}"] {
-        writer.write_all(format!("{:x}\r\n{request}\r\n", request.len()).as_bytes()).await.unwrap();
-        let report = loop {
-            if let Ok(report @ Value::Object(_)) = serde_json::from_str(&line().await.unwrap()) {
-                break report;
-            }
-        };
-        reports.push(report);
+    let (mut post, mut reports) = (open_body(&site).await, Vec::new());
+    let more = "}\r\n";
+    for (request, end) in
+        [(GOOD, more), (r#"{"valeu": {}}"#, more), (GOOD, more), ("{no json}", LAST)]
+    {
+        post.write(request).await;
+        reports.extend(reports_until(&mut post, end).await);
     }
     assert_eq!(column(&reports, "/error_code"), json!([200, 400, 200, 400]));
     assert_eq!(column(&reports, "/offset"), json!([0, null, 1, null]));
-    while line().await.unwrap() != "0" {}
+}
+
+#[tokio::test]
+async fn a_client_that_reads_only_after_a_long_body_gets_all_reports() {
+    let site = Site::start(&[("idle.timeout.ms", "600000")]).await;
+    let mut post = open_body(&site).await;
+    post.write(GOOD).await;
+    post.read_until("}\r\n").await;
+    // The reports of these fill the sockets' buffers one way, and the spaces would fill them the other way.
+    post.write(&GOOD.repeat(30_000)).await;
+    post.write(&format!("{GOOD:50000}").repeat(500)).await;
+    post.write("").await;
+    let reports = reports_until(&mut post, LAST).await;
+    assert!(column(&reports, "/offset") == Value::from_iter(1..=30_500));
+}
+
+#[tokio::test]
+async fn a_full_producer_ends_an_open_body() {
+    let mut site = Site::start(&[
+        ("producer.buffer.memory", "4000"),
+        ("producer.batch.size", "1000"),
+        ("producer.max.request.size", "2000"),
+        ("producer.max.block.ms", "100"),
+        ("producer.request.timeout.ms", "2000"),
+        ("producer.delivery.timeout.ms", "3000"),
+    ])
+    .await;
+    let path = "~/topics/t/records";
+    // The producer must know the topic.
+    eventually(async || {
+        site.send("POST", path, &[], GOOD).await.1.contains("offset").then_some(())
+    })
+    .await;
+    site.registry.as_mut().unwrap().broker().pause();
+    let mut post = open_body(&site).await;
+    let request = json!({"value": {"type": "JSON", "data": "x".repeat(800)}});
+    post.write(&request.to_string().repeat(8)).await;
+    let answer = post.read_until("\r\n\r\n").await;
+    // An answer with a length takes no further piece.
+    assert!(answer.contains("content-length"), "{answer}");
+    for _ in 0..8 {
+        assert_ne!(reports_until(&mut post, "}\r\n").await[0]["error_code"], 200);
+    }
+    site.registry.as_mut().unwrap().broker().resume();
 }

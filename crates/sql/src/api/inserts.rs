@@ -58,10 +58,10 @@ pub(super) async fn handle(
         let all = async {
             let mut admitted = Instant::now();
             loop {
-                insert(&shared, &inserter, body, &mut reply, &mut done).await?;
+                insert(&shared, &inserter, body, &mut reply, rest.as_ref(), &mut done).await?;
                 let Some(rest) = &rest else { return Ok(()) };
                 // A client may wait for the head of the answer before it sends a row.
-                flush(&mut reply).await?;
+                flush(&mut reply, Some(rest)).await?;
                 let piece = rest.next().await.map_err(|(status, text)| refusal(status, &text))?;
                 let Some(piece) = piece else { return Ok(()) };
                 body = piece;
@@ -101,9 +101,13 @@ async fn admit(shared: &Shared, session: &Session, name: &Name) -> Outcome<Sourc
     Ok(source)
 }
 
-async fn flush(reply: &mut Reply) -> Outcome {
-    let unread = |_| Refusal::bad_request("the client does not read the answer");
-    timeout(READ_TIME_MAX, reply.flush()).await.map_err(unread)
+async fn flush(reply: &mut Reply, rest: Option<&Pieces>) -> Outcome {
+    let taken = timeout(READ_TIME_MAX, reply.flush());
+    let taken = match rest {
+        Some(rest) => rest.answering(taken).await,
+        None => taken.await,
+    };
+    taken.map_err(|_| Refusal::bad_request("the client does not read the answer"))
 }
 
 /// Cuts the first JSON value off the body.
@@ -120,6 +124,7 @@ async fn insert(
     inserter: &Arc<Inserter>,
     mut body: Bytes,
     reply: &mut Reply,
+    pieces: Option<&Pieces>,
     done: &mut u64,
 ) -> Outcome {
     while !body.trim_ascii_start().is_empty() {
@@ -143,7 +148,7 @@ async fn insert(
             *done += 1;
         }
         sent.and(outcome)?;
-        flush(reply).await?;
+        flush(reply, pieces).await?;
     }
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use crate::support::*;
 use headwater_broker::testing::{TestBroker, TestSecurity};
-use headwater_client::acl::{Acl, Operation, Resource, ResourceType};
+use headwater_client::acl::{Acl, AclFilter, Operation, Resource, ResourceType};
 use serde_json::json;
 
 #[tokio::test]
@@ -49,4 +49,19 @@ async fn a_caller_needs_own_rights_on_the_topics() {
     cluster.admin().create_acls(vec![acl]).await.into_iter().for_each(Result::unwrap);
     bob.expect("SELECT * FROM per_city;", json!([["Ulm", 1]])).await;
     bob.refused("/ksql", "DROP TABLE per_city DELETE TOPIC;", 403, "User:bob lacks").await;
+
+    // An open request ends when its caller loses the right.
+    let orders = Resource::literal(ResourceType::Topic, "orders");
+    let acl = Acl::allow("User:bob", Operation::Write, orders).unwrap();
+    cluster.admin().create_acls(vec![acl]).await.into_iter().for_each(Result::unwrap);
+    let status =
+        async || bob.send("POST", "/inserts-stream", r#"{"target":"orders"}"#.into()).await.0;
+    until(200, status).await;
+    let mut inserts = Inserts::open(&bob, "orders").await;
+    assert_eq!(inserts.send(json!({"id": 1})).await["status"], "ok");
+    cluster.admin().delete_acls(vec![AclFilter::default()]).await.remove(0).unwrap();
+    until(true, async || {
+        inserts.send(json!({"id": 1})).await.to_string().contains("User:bob lacks")
+    })
+    .await;
 }

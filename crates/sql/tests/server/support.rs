@@ -4,6 +4,7 @@ use headwater_broker::testing::TestBroker;
 use headwater_client::AdminClient;
 use headwater_client::admin::{DeleteTopics, TopicKey};
 use headwater_client::http::Call;
+use headwater_http::testing::OpenPost;
 use headwater_producer::{Producer, Record};
 use headwater_sql::{SqlConfig, SqlServer};
 use serde_json::{Value as Json, json};
@@ -11,7 +12,7 @@ use std::fs::File;
 use std::path::PathBuf;
 use std::time::Duration;
 use tempfile::TempDir;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Lines};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::TcpStream;
 
 /// Only a failing test waits for this long.
@@ -64,7 +65,7 @@ impl Cluster {
     }
 
     pub async fn server(&self, name: &str, more: &[(&str, &str)]) -> (SqlServer, Client) {
-        // A thread of an earlier server may hold the folder's lock for a moment after the shutdown.
+        // A shutdown gives up on a thread that waits for the registry, and that thread holds the folder's lock.
         if let Ok(state) = File::open(self.state(name)) {
             until(true, async || state.try_lock().is_ok()).await;
         }
@@ -200,38 +201,24 @@ impl Client {
 }
 
 /// A request to `/inserts-stream` whose body is still open.
-pub struct Inserts(TcpStream);
+pub struct Inserts(OpenPost);
 
 impl Inserts {
     /// Names the target, and waits for the head of the answer.
     pub async fn open(client: &Client, target: &str) -> Self {
-        let mut stream = TcpStream::connect(&client.url["http://".len()..]).await.unwrap();
-        let head = "POST /inserts-stream HTTP/1.1\r\nhost: localhost\r\ntransfer-encoding: chunked\r\n\r\n";
-        stream.write_all(head.as_bytes()).await.unwrap();
-        let mut inserts = Self(stream);
-        inserts.write(json!({"target": target})).await;
-        assert!(inserts.read_until("\r\n\r\n").await.starts_with("HTTP/1.1 200"));
-        inserts
+        let login = client.login.map(|it| format!("authorization: Basic {it}"));
+        let mut post =
+            OpenPost::begin(&client.url, "/inserts-stream", login.as_deref().as_slice()).await;
+        post.write(&json!({"target": target}).to_string()).await;
+        assert!(post.read_until("\r\n\r\n").await.starts_with("HTTP/1.1 200"));
+        Self(post)
     }
 
     /// Sends a row, and waits for its acknowledgement.
     pub async fn send(&mut self, row: Json) -> Json {
-        self.write(row).await;
-        let text = self.read_until("}\n").await;
+        self.0.write(&row.to_string()).await;
+        let text = self.0.read_until("}\n").await;
         serde_json::from_str(&text[text.find('{').unwrap()..]).unwrap()
-    }
-
-    async fn write(&mut self, value: Json) {
-        let chunk = format!("{:x}\r\n{value}\r\n", value.to_string().len());
-        self.0.write_all(chunk.as_bytes()).await.unwrap();
-    }
-
-    async fn read_until(&mut self, end: &str) -> String {
-        let mut text = Vec::new();
-        while !text.ends_with(end.as_bytes()) {
-            text.push(tokio::time::timeout(PATIENCE, self.0.read_u8()).await.unwrap().unwrap());
-        }
-        String::from_utf8(text).unwrap()
     }
 }
 
