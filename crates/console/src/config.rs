@@ -6,11 +6,15 @@ use headwater_http::HttpSettings;
 use headwater_registry_client::RegistryClient;
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
+use std::time::Duration;
 
 const DEFAULT_PORT: u16 = 9021;
 const BOOTSTRAP: &str = "bootstrap.servers";
 const READ_ONLY: &str = "read.only";
 const METHOD: &str = "authentication.method";
+const IDLE: &str = "idle.timeout.ms";
+/// The HTTP server has the same default.
+const DEFAULT_IDLE: Duration = Duration::from_secs(30);
 
 /// The settings that give the console a login of its own at the brokers.
 const OWN_LOGIN: [&str; 3] =
@@ -25,6 +29,8 @@ pub struct ConfigError(pub(crate) String);
 #[derive(Clone)]
 pub struct ConsoleConfig {
     pub(crate) http: HttpSettings,
+    /// The time for a client to read on in an answer.
+    pub(crate) idle: Duration,
     /// The settings of Kafka clients, without their prefix.
     pub(crate) client: BTreeMap<String, String>,
     /// People log in with their Kafka credentials.
@@ -64,8 +70,11 @@ impl ConsoleConfig {
                 if Security::reads(name) { "; for the brokers, put client. in front" } else { "" };
             return Err(plain(format!("the console has no setting {name}{advice}")));
         }
+        // The HTTP server's check refuses a wrong value.
+        let idle = given.get(IDLE).and_then(|ms| ms.trim().parse().ok());
+        let idle = idle.map_or(DEFAULT_IDLE, Duration::from_millis);
         let http = http(given, has_login)?;
-        let config = Self { http, client, has_login, is_read_only, registry, connect, sql };
+        let config = Self { http, idle, client, has_login, is_read_only, registry, connect, sql };
         config.clients(has_login.then_some(("check", "check")))?;
         config.registry_client(None)?;
         Ok(config)

@@ -314,7 +314,8 @@ export type RecordQuery = { topic: string,
  */
 partition: number | null, start: RecordStart,
 /**
- * Names the only offsets to read, as `PARTITION:FIRST-END` with `_` between them.
+ * Names the only offsets to read, as `PARTITION:FIRST-END` with `_` between them. With `TOPIC_ID.` in front it
+ * fits only that topic.
  */
 cursor: string | null, is_committed_only: boolean, filter: RecordFilter | null, formats: RecordFormats, };
 

@@ -1,7 +1,11 @@
 // Readings of records while the topic or the cluster changes.
+import { once } from "node:events";
+import { type ClientHttp2Stream, connect } from "node:http2";
+import { finished } from "node:stream/promises";
 import type { RecordNews, RecordPage } from "../src/types";
 import { createTopic, expect, inspect, test } from "./fixtures";
 import { startNodes } from "./nodes";
+import { startConsole } from "./platform";
 import { SLOW, downloadUrl, items, post, query, read, readAll } from "./records";
 
 test("a partition without a leader is named, and the others are read", async ({ page }) => {
@@ -62,10 +66,12 @@ test("a partition without a leader is named, and the others are read", async ({ 
   }
 });
 
-test("the live view reads added partitions, and no reading goes on in a new topic of the same name @kafka", async ({ demo }) => {
+test("the live view reads added partitions, and no reading goes on in a new topic of the same name @kafka", async ({ page, demo }) => {
   const fill = "headwater perf produce rec-again -n 100 -s 500000";
   await createTopic(demo, "rec-again", "-p 1");
   await demo.shell(fill);
+  const { next } = await read(demo, query("rec-again"));
+  expect((await read(demo, query("rec-again", { cursor: next }))).rows[0]?.offset).toBe("50");
   const download = await fetch(downloadUrl(demo, "jsonl", query("rec-again")));
   const live = items<RecordNews>(await post(demo, "records/live", query("rec-again")));
   await live.next();
@@ -85,4 +91,32 @@ test("the live view reads added partitions, and no reading goes on in a new topi
     for await (const news of live) expect(news.rows).toEqual([]);
   };
   await expect(drain()).rejects.toThrow(/created again|UNKNOWN_TOPIC/);
+
+  await page.goto(`${demo.url}/topics/rec-again?${new URLSearchParams({ from: "oldest", page: next ?? "" })}`);
+  await expect(page.getByRole("alert")).toContainText(/deleted and created again\s*Begin again at the first page/);
+  await page.getByRole("button", { name: "First page" }).click();
+  await expect(page.getByRole("table", { name: "records" }).locator("tbody tr")).toHaveCount(50);
+});
+
+test("a client that reads no more over HTTP/2 loses its places", async ({ demo }) => {
+  await createTopic(demo, "rec-unread", "-p 1");
+  await demo.shell("headwater perf produce rec-unread -n 20 -s 100000");
+  const own = await startConsole(demo.parts, "--set", "idle.timeout.ms=15000");
+  // This client answers each ping, so its connection stays.
+  const session = connect(own.url).on("error", () => {});
+  const ask = (method: string, path: string, body?: string): ClientHttp2Stream =>
+    session.request({ ":method": method, ":path": path, "content-type": "application/json" }, { endStream: false }).end(body);
+  const status = async (stream: ClientHttp2Stream): Promise<unknown> => (await once(stream, "response"))[0][":status"];
+  try {
+    const downloads = Array.from({ length: 16 }, () => ask("GET", downloadUrl(own, "jsonl", query("rec-unread")).slice(own.url.length)));
+    const ends = downloads.map((it) => finished(it).then(() => "whole", () => "broken"));
+    expect(await Promise.all(downloads.map(status))).toEqual(Array(16).fill(200));
+    const live = (): ClientHttp2Stream => ask("POST", "/api/records/live", JSON.stringify(query("rec-unread"))).on("error", () => {}).resume();
+    for (let held = 0; held < 16; held++) await expect.poll(() => status(live())).toBe(200);
+    for (const it of downloads) it.resume();
+    expect(await Promise.all(ends)).toEqual(Array(16).fill("broken"));
+  } finally {
+    session.destroy();
+    await own.stop();
+  }
 });

@@ -62,8 +62,7 @@ pub(super) async fn download(
         }
         let record = first(session, &query).await?;
         let bytes = if kind == Kind::Key { record.key() } else { record.value() };
-        out.send(bytes.unwrap_or_default().to_vec()).await;
-        Ok(())
+        send_in_chunks(&out, bytes.unwrap_or_default()).await
     };
     let mut chunks = worker::start(session, Length::Long, work).await?;
     // A failure at the start gets its own status.
@@ -101,15 +100,22 @@ async fn write_all(
             };
             written.map_err(Failure::unavailable)?;
             if chunk.len() >= CHUNK_BYTES {
-                out.send(std::mem::take(&mut chunk)).await;
+                send_in_chunks(&out, &std::mem::take(&mut chunk)).await?;
             }
         }
         // The answer begins once a broker has given records, however long the first match takes.
         if !records.is_empty() && !std::mem::replace(&mut has_begun, true) {
-            out.send(std::mem::take(&mut chunk)).await;
+            out.send(std::mem::take(&mut chunk)).await?;
         }
     }
-    out.send(chunk).await;
+    out.send(chunk).await
+}
+
+/// Each chunk has its own time limit, so a slow client also gets a large record.
+async fn send_in_chunks(out: &Out<Vec<u8>>, bytes: &[u8]) -> Outcome<()> {
+    for chunk in bytes.chunks(CHUNK_BYTES) {
+        out.send(chunk.to_vec()).await?;
+    }
     Ok(())
 }
 

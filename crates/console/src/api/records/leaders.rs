@@ -55,5 +55,9 @@ pub(super) fn require_same(before: TopicId, now: TopicId) -> Outcome<()> {
     if before == now {
         return Ok(());
     }
-    Err(Failure::missing("The topic was deleted and created again").remedy("Read it anew."))
+    Err(created_again().remedy("Read it anew."))
+}
+
+pub(super) fn created_again() -> Failure {
+    Failure::missing("The topic was deleted and created again")
 }

@@ -76,7 +76,7 @@ pub(super) async fn page(session: Arc<Session>, query: RecordQuery) -> Outcome<I
                 rows: pager.rows().cloned().collect(),
                 tally: reader.filter.tally(),
                 share,
-                next: cursor(&left).filter(|_| has_more),
+                next: cursor(id, &left).filter(|_| has_more),
                 is_held_back,
                 offline: reader.offline(&offline),
             }
@@ -84,13 +84,13 @@ pub(super) async fn page(session: Arc<Session>, query: RecordQuery) -> Outcome<I
         let mut told = Instant::now();
         let mut tell = async |pager: &Pager<RecordRow>, reader: &Reader, in_round| {
             if told.elapsed() >= PROGRESS_EVERY {
-                out.send(state(pager, reader, in_round)).await;
+                out.send(state(pager, reader, in_round)).await?;
                 told = Instant::now();
             }
+            Ok(())
         };
         while reader.round(&mut pager, &mut tell).await? {}
-        out.send(state(&pager, &reader, 0)).await;
-        Ok(())
+        out.send(state(&pager, &reader, 0)).await
     })
     .await
 }
@@ -108,7 +108,7 @@ pub(super) async fn live(session: Arc<Session>, query: RecordQuery) -> Outcome<I
         let (mut rows, mut skipped) = (Vec::new(), 0);
         loop {
             let (tally, offline) = (reader.filter.tally(), reader.offline(&span.offline));
-            out.send(RecordNews { rows, skipped, tally, offline }).await;
+            out.send(RecordNews { rows, skipped, tally, offline }).await?;
             tokio::time::sleep(LIVE_PAUSE).await;
             span = query.span(session).await?;
             require_same(id, span.id)?;
@@ -127,7 +127,7 @@ pub(super) async fn live(session: Arc<Session>, query: RecordQuery) -> Outcome<I
             }
             let (mut pager, began) = (reader.pager(new, true, LIVE_ROWS), Instant::now());
             while reader
-                .round(&mut pager, &mut async |_: &Pager<RecordRow>, _: &Reader, _| {})
+                .round(&mut pager, &mut async |_: &Pager<RecordRow>, _: &Reader, _| Ok(()))
                 .await?
                 && (query.filter.is_none() || began.elapsed() < LIVE_STEP_MAX)
             {}
@@ -150,8 +150,7 @@ pub(super) async fn one(session: Arc<Session>, query: RecordQuery) -> Outcome<Re
                 schema.kind = registry.by_id(id).await.ok().map(|it| it.schema_type.to_string());
             }
         }
-        out.send(row).await;
-        Ok(())
+        out.send(row).await
     };
     worker::start(session, Length::Short, work)
         .await?
@@ -209,7 +208,7 @@ impl Reader {
     async fn round(
         &mut self,
         pager: &mut Pager<RecordRow>,
-        tell: &mut impl AsyncFnMut(&Pager<RecordRow>, &Reader, i64),
+        tell: &mut impl AsyncFnMut(&Pager<RecordRow>, &Reader, i64) -> Outcome<()>,
     ) -> Outcome<bool> {
         let mut stretches = pager.round(&self.scan.offline);
         if stretches.is_empty() {
@@ -222,7 +221,7 @@ impl Reader {
             {
                 self.note(&records, stretch, pager).await?;
             }
-            tell(pager, self, offsets - self.scan.offsets_left()).await;
+            tell(pager, self, offsets - self.scan.offsets_left()).await?;
         }
         stretches.retain(|partition, _| !self.scan.offline.contains(partition));
         stretches.into_iter().for_each(|(partition, stretch)| pager.take(partition, stretch));

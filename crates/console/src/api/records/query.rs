@@ -2,7 +2,7 @@
 
 use super::decode::RecordFormats;
 use super::filter::RecordFilter;
-use super::leaders::{Leaders, after_loss};
+use super::leaders::{Leaders, after_loss, created_again};
 use crate::calls::Long;
 use crate::failure::{Failure, Outcome};
 use crate::session::Session;
@@ -34,7 +34,8 @@ pub(super) struct RecordQuery {
     /// `None` means all.
     pub partition: Option<i32>,
     pub start: RecordStart,
-    /// Names the only offsets to read, as `PARTITION:FIRST-END` with `_` between them.
+    /// Names the only offsets to read, as `PARTITION:FIRST-END` with `_` between them. With `TOPIC_ID.` in front it
+    /// fits only that topic.
     pub cursor: Option<String>,
     pub is_committed_only: bool,
     pub filter: Option<RecordFilter>,
@@ -53,9 +54,12 @@ pub(super) enum RecordStart {
 
 impl RecordQuery {
     pub async fn span(&self, session: &Session) -> Outcome<Span> {
-        let wanted = self.cursor.as_deref().map(parse_cursor).transpose()?;
+        let (topic, wanted) = self.cursor.as_deref().map(parse_cursor).transpose()?.unzip();
         let Leaders { id, mut partitions, offline } =
             Leaders::of(&session.admin, &self.topic, self.partition).await?;
+        if topic.flatten().is_some_and(|before| before != id) {
+            return Err(created_again().remedy("Begin again at the first page."));
+        }
         partitions.retain(|it| wanted.as_ref().is_none_or(|wanted| wanted.contains_key(it)));
         let is_open = wanted.as_ref().is_none_or(|it| it.values().any(|it| it.end == OPEN_END));
         let first = match self.start {
@@ -125,20 +129,24 @@ impl RecordQuery {
 }
 
 /// The text for [`RecordQuery::cursor`]. There is none if no offset is left.
-pub(super) fn cursor(ranges: &Ranges) -> Option<String> {
+pub(super) fn cursor(id: TopicId, ranges: &Ranges) -> Option<String> {
     let left = ranges.iter().filter(|(_, range)| !range.is_empty());
     let parts: Vec<_> =
         left.map(|(at, range)| format!("{at}:{}-{}", range.start, range.end)).collect();
-    (!parts.is_empty()).then(|| parts.join("_"))
+    (!parts.is_empty()).then(|| format!("{id}.{}", parts.join("_")))
 }
 
-fn parse_cursor(text: &str) -> Outcome<Ranges> {
+fn parse_cursor(text: &str) -> Outcome<(Option<TopicId>, Ranges)> {
     let one = |part: &str| {
         let (partition, range) = part.split_once(':')?;
         let (first, end) = range.split_once('-')?;
         Some((partition.parse().ok()?, first.parse().ok()?..end.parse().ok()?))
     };
-    text.split('_').map(one).collect::<Option<_>>().ok_or_else(|| {
+    let (id, ranges) = match text.split_once('.') {
+        Some((id, ranges)) => (id.parse().ok().map(Some), ranges),
+        None => (Some(None), text),
+    };
+    id.zip(ranges.split('_').map(one).collect()).ok_or_else(|| {
         Failure::bad("The address names no valid offsets").remedy("Go back to the first page.")
     })
 }

@@ -23,12 +23,20 @@ pub(super) enum Length {
 }
 
 /// Takes the items of a reading. It waits while the page does not read on.
-pub(super) struct Out<T>(mpsc::Sender<T>);
+pub(super) struct Out<T> {
+    sender: mpsc::Sender<T>,
+    patience: Duration,
+}
 
 impl<T> Out<T> {
-    pub async fn send(&self, item: T) {
+    /// Fails if the client takes nothing for too long. Over HTTP/2 a client can leave one answer unread and keep its
+    /// connection alive, so no timeout of the HTTP server would free the place.
+    pub async fn send(&self, item: T) -> Outcome<()> {
         // If the page has left, `start` drops the work at its next wait.
-        drop(self.0.send(item).await);
+        tokio::time::timeout(self.patience, self.sender.send(item)).await.map(drop).map_err(|_| {
+            Failure::unavailable("The reading has ended, because the client took no more records")
+                .remedy("Start it again.")
+        })
     }
 }
 
@@ -55,12 +63,13 @@ pub(super) async fn start<T: Send + 'static>(
     let runtime = Handle::current();
     let thread = tokio::task::spawn_blocking(move || {
         let _place = place;
+        let out = Out { sender: sender.clone(), patience: session.config.idle };
         runtime.block_on(async {
             tokio::select! {
                 biased;
                 () = session.ended() => Err(Failure::unavailable("The login has ended")),
                 () = sender.closed() => Ok(()),
-                outcome = work(&session, Out(sender.clone())) => outcome,
+                outcome = work(&session, out) => outcome,
             }
         })
     });
