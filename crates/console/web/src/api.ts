@@ -102,8 +102,8 @@ export function useRead<N extends keyof Reads>(
         if (!signal.aborted && isOutline(data)) return void ask();
       } catch (cause) {
         const error = failed(cause);
-        // A thing that is gone or forbidden must not stay on the page.
-        const keeps = error.status === 0 || error.status >= 500;
+        // A thing that is gone or forbidden must not stay on the page. Java's Connect answers 409 during a rebalance.
+        const keeps = error.status === 0 || error.status === 409 || error.status >= 500;
         if (!signal.aborted) setState((old) => ({ key, error, data: keeps && old.key === key ? old.data : undefined }));
       }
       if (everyMs && !signal.aborted) later();

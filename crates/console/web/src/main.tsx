@@ -34,9 +34,10 @@ function Frame({ about }: { about: About }): JSX.Element {
     scrollTo(0, 0);
   }, [place]);
   useEffect(() => {
-    addEventListener("login", reload);
+    // Each refused call tells of the ended login. A further reload would cancel the call that brings the login form.
+    addEventListener("login", reload, { once: true });
     return () => removeEventListener("login", reload);
-  }, []);
+  }, [about]);
   return (
     <AboutContext.Provider value={about}>
       <a class="skip" href="#main">Skip to the content</a>

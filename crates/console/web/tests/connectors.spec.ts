@@ -1,6 +1,6 @@
 // The pages of Connect. The tests run only the generator, which connects to nothing.
 import type { ConnectorCheck, ConnectorDetails, ConnectorForm } from "../src/types";
-import { commandOf, expect, inspect, logIn, open, test } from "./fixtures";
+import { commandOf, expect, inspect, letReaderDescribe, logIn, open, test } from "./fixtures";
 import type { Platform } from "./platform";
 
 const GENERATOR = { "connector.class": "headwater.GeneratorConnector", iterations: "3" };
@@ -70,6 +70,7 @@ test("a failed task shows its error, and pasted JSON mends it", async ({ page, d
   await dialog.getByRole("button", { name: "JSON" }).click();
   await dialog.getByLabel("Settings as JSON").fill("{");
   await expect(dialog.getByRole("button", { name: "Save" })).toBeDisabled();
+  await expect(dialog.getByRole("button", { name: "Form" })).toBeDisabled();
   await dialog.getByLabel("Settings as JSON").fill(JSON.stringify({ config: { ...GENERATOR, ...config, "random.seed": 0 } }).replace(":0", ":9007199254740993"));
   await dialog.getByRole("button", { name: "Save" }).click();
   await expect(page.locator(".figures")).toContainText("1 of 1");
@@ -158,7 +159,7 @@ test("the form of a plugin with an address starts no check", async ({ request, d
 
 test("connectors need rights, and a read-only console has no buttons", async ({ page, secured, readOnly }) => {
   await create(secured, { name: "guarded", "kafka.topic": "guarded-by-connect" });
-  await secured.shell("headwater acl add User:reader describe cluster");
+  await letReaderDescribe(secured);
   await logIn(page, secured, "nobody", "/connectors");
   await expect(page.getByRole("alert")).toContainText(/needs the right describe/i);
   await logIn(page, secured, "reader", "/connectors/guarded");

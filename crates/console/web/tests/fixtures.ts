@@ -45,10 +45,18 @@ export async function logIn(page: Page, platform: Platform, user: (typeof USERS)
   await expect(page.getByRole("button", { name: "Log out" })).toBeVisible();
 }
 
-/** Creates a topic, and waits until a broker knows it. Brokers learn of it only after the controller has answered. */
+/** Creates a topic, and waits until each broker knows it. Brokers learn of it only after the controller has answered. */
 export async function createTopic(platform: Platform, name: string, flags = ""): Promise<void> {
   await platform.shell(`headwater topic create ${name} ${flags}`);
-  await expect(() => platform.shell(`headwater topic describe ${name}`)).toPass();
+  for (const broker of (platform.parts.broker ?? "").split(",")) {
+    await expect(() => platform.shell(`headwater topic describe ${name} -b ${broker}`)).toPass();
+  }
+}
+
+/** Lets `reader` describe the cluster, and waits until a broker knows the ACL. Not each page asks again by itself. */
+export async function letReaderDescribe(platform: Platform): Promise<void> {
+  await platform.shell("headwater acl add User:reader describe cluster");
+  await expect.poll(() => platform.shell("headwater acl list")).toMatch(/User:reader .* describe +cluster/);
 }
 
 /** Opens the dialog of an action. */

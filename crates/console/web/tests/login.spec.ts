@@ -37,6 +37,19 @@ test("a logout ends the login in the server", async ({ page, secured, request })
   expect(await status()).toBe(401);
 });
 
+test("an ended login brings the login form, however late its answer comes", async ({ page, secured }) => {
+  await logIn(page, secured, "admin", "/topics");
+  await expect(page.locator(".loading")).toHaveCount(0);
+  // Each answer about the login comes behind the refusal of the list.
+  await page.route("**/api/about", async (route) => {
+    await page.waitForResponse((it) => it.url().endsWith("/topics.list") && it.status() === 401, { timeout: 0 });
+    await route.continue();
+  });
+  await page.context().clearCookies();
+  await expect(page.getByLabel("Password")).toBeVisible();
+  await page.unrouteAll({ behavior: "ignoreErrors" });
+});
+
 test("no call works without a login", async ({ secured, request }) => {
   for (const name of ["Reads", "Changes", "Streams"].flatMap(calls)) {
     expect((await request.post(`${secured.url}/api/${name}`, { data: {} })).status(), name).toBe(401);

@@ -51,6 +51,11 @@ test("the page reads from each place, filters, and opens a record @kafka", async
   await inspect(page, "records");
   await page.getByRole("button", { name: "Older records" }).click();
   await expect(rows.first()).toContainText("order-72");
+  await page.getByRole("button", { name: "Options" }).click();
+  await page.getByLabel("Text to find").fill("order-119");
+  await page.getByLabel("Keys as").selectOption("text");
+  await expect(rows).toHaveText([/order-119/]);
+  await page.goto(`${demo.url}/topics/rec-read`);
   await page.getByLabel("Show").selectOption("oldest");
   await expect(rows.first()).toContainText("order-0");
   await page.getByLabel("Show").selectOption("offset");

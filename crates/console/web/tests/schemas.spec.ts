@@ -1,5 +1,5 @@
 // The pages of the schema registry, and the pages of services that are not set up.
-import { commandOf, expect, inspect, logIn, open, test } from "./fixtures";
+import { commandOf, expect, inspect, letReaderDescribe, logIn, open, test } from "./fixtures";
 import { startConsole } from "./platform";
 
 const record = (...fields: string[]): string => `{"type":"record","name":"Parcel","fields":[${fields.join(",")}]}`;
@@ -78,8 +78,8 @@ test("a subject links to its topic and its references", async ({ page, demo }) =
 });
 
 test("schemas need rights, and a read-only console has no buttons", async ({ page, secured, readOnly }) => {
-  await secured.shell(`echo '"long"' | headwater schema register guarded - --type avro
-    headwater acl add User:reader describe cluster`);
+  await secured.shell(`echo '"long"' | headwater schema register guarded - --type avro`);
+  await letReaderDescribe(secured);
   await logIn(page, secured, "nobody", "/schemas");
   await expect(page.getByRole("alert")).toContainText(/needs the right describe/i);
   await logIn(page, secured, "reader", "/schemas/guarded");

@@ -1,6 +1,6 @@
 // The SQL page.
 import type { Page } from "@playwright/test";
-import { commandOf, expect, inspect, logIn, test } from "./fixtures";
+import { commandOf, expect, inspect, letReaderDescribe, logIn, test } from "./fixtures";
 import type { Platform } from "./platform";
 
 const sql = (platform: Platform, text: string): Promise<string> => platform.shell(`headwater sql --timeout 2m <<'EOF'\n${text}\nEOF`);
@@ -78,9 +78,23 @@ test("the editor completes, and a live table updates by key until it is stopped 
   await expect.poll(pushes).toBe(0);
 });
 
+test("a text that has not run is still there after a look at another page", async ({ page, demo }) => {
+  await page.goto(`${demo.url}/sql`);
+  await editor(page).fill("SELECT 'unsent'");
+  await expect(page.locator(".command")).toContainText("unsent");
+  await page.getByRole("link", { name: "Topics", exact: true }).click();
+  await expect(page.getByRole("heading", { level: 1 })).toHaveText("Topics");
+  await page.goBack();
+  await expect(editor(page)).toHaveText("SELECT 'unsent'");
+  expect(page.url()).not.toContain("unsent");
+});
+
 test("many rows and large cells are bounded", async ({ page, demo }) => {
   await sql(demo, `${stream("flood", "n INT")} INSERT INTO flood VALUES (1);`);
   await page.goto(`${demo.url}/sql`);
+  await run(page, "SELECT EXPLODE(GENERATE_SERIES(1, 60)) AS n FROM flood EMIT CHANGES;");
+  await page.getByRole("button", { name: "Next" }).click();
+  await expect(rows(page)).toHaveCount(10);
   await run(page, "SELECT EXPLODE(GENERATE_SERIES(1, 30000)) AS n FROM flood EMIT CHANGES;");
   await expect(page.getByText("The newest 1,000 of 30,000 rows")).toBeVisible();
   await expect(rows(page).first()).toHaveText("30000");
@@ -109,7 +123,7 @@ test("a read-only console runs only statements that change nothing", async ({ pa
 
 test("looking needs Describe, and records and changes need Alter", async ({ page, secured }) => {
   await sql(secured, stream("guarded_by_sql", "n INT"));
-  await secured.shell("headwater acl add User:reader describe cluster");
+  await letReaderDescribe(secured);
   await logIn(page, secured, "nobody", "/sql");
   await expect(page.getByRole("alert")).toContainText(/needs the right describe/i);
   await logIn(page, secured, "reader", "/sql");

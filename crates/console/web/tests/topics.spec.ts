@@ -155,6 +155,23 @@ test("the brokers' own topics cannot be deleted @kafka", async ({ page, demo }) 
   expect(await demo.shell("headwater group list")).toContain("topics-any");
 });
 
+test("a change that fails after its dialog has closed is announced", async ({ page, demo }) => {
+  let release = (): void => {};
+  const held = new Promise<void>((resolve) => (release = resolve));
+  await page.route("**/api/topics.create", (route) => held.then(() => route.continue()));
+  // An announcement goes after some seconds, so the test records it.
+  await page.addInitScript(() => addEventListener("announce", (event) => (document.documentElement.dataset.said = (event as CustomEvent<string>).detail)));
+  await page.goto(`${demo.url}/topics`);
+  const dialog = await open(page, "Create topic");
+  await dialog.getByLabel("Name").fill("topics-late");
+  await dialog.getByLabel("More settings").fill("segment.ms=soon");
+  await submit(dialog);
+  await dialog.getByRole("button", { name: "Cancel" }).click();
+  await expect(page.locator("dialog")).toHaveCount(0);
+  release();
+  await expect(page.locator("html")).toHaveAttribute("data-said", /“Create” has failed: .*segment\.ms/);
+});
+
 test("ACLs decide which topics a user sees and changes", async ({ page, secured }) => {
   await secured.shell(`headwater topic create topics-guarded -c segment.ms=600000
     headwater acl add User:reader describe,describe-configs topic topics-guarded

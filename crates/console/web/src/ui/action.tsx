@@ -59,6 +59,7 @@ export function Form({ submit, command, confirm, disabled, run, children }: Form
   const [typed, setTyped] = useState("");
   const [isBusy, setBusy] = useState(false);
   const [error, setError] = useState<Failed>();
+  const form = useRef<HTMLFormElement>(null);
   const isReady = !isBusy && !disabled && (confirm === undefined || typed === confirm);
   const send = async (event: Event): Promise<void> => {
     event.preventDefault();
@@ -70,12 +71,14 @@ export function Form({ submit, command, confirm, disabled, run, children }: Form
       close();
       reload();
     } catch (error) {
-      setError(failed(error));
+      // The change goes on if the user closes the dialog.
+      if (form.current) setError(failed(error));
+      else announce(`“${submit}” has failed: ${failed(error).message}`);
     }
     setBusy(false);
   };
   return (
-    <form class="stack" onSubmit={send}>
+    <form ref={form} class="stack" onSubmit={send}>
       {children}
       {confirm !== undefined && <Field label="Type the name to confirm" hint={<code>{confirm}</code>} value={typed} set={setTyped} />}
       <div class="field">

@@ -56,7 +56,7 @@ export function Settings({ replaces, stored = {} }: { replaces?: string; stored?
     <div class="connector-form">
       <Form submit={replaces === undefined ? "Create" : "Save"} command={commandFor(replaces === undefined ? "create" : "apply", config, table)} disabled={!isWhole} run={run}>
         <div class="row" role="group" aria-label="View">
-          <button type="button" aria-pressed={!json} onClick={() => setJson(undefined)}>Form</button>
+          <button type="button" aria-pressed={!json} disabled={!!json?.error} onClick={() => setJson(undefined)}>Form</button>
           <button type="button" aria-pressed={!!json} onClick={() => setJson(json ?? { text: JSON.stringify(config, null, 2) })}>JSON</button>
         </div>
         {json ? (

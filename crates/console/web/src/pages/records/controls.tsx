@@ -33,6 +33,8 @@ export function Controls({ view, partitions, apply }: { view: View; partitions: 
     event.preventDefault();
     change({});
   };
+  // A newly typed filter or place counts too, and it begins at the first page.
+  const page = filter === view.filter && at === shownAt ? view.page : "";
   const isSql = view.by === "sql";
   return (
     <form class="stack" role="search" aria-label="Records" onSubmit={submit}>
@@ -55,9 +57,9 @@ export function Controls({ view, partitions, apply }: { view: View; partitions: 
       )}
       {isOpen && (
         <div class="record-controls">
-          <Choice label="Keys as" value={view.key} set={(key) => change({ key, page: view.page })} options={FORMATS} />
-          <Choice label="Values as" value={view.value} set={(value) => change({ value, page: view.page })} options={FORMATS} />
-          <Choice label="Headers as" value={view.headers} set={(headers) => change({ headers, page: view.page })} options={FORMATS} />
+          <Choice label="Keys as" value={view.key} set={(key) => change({ key, page })} options={FORMATS} />
+          <Choice label="Values as" value={view.value} set={(value) => change({ value, page })} options={FORMATS} />
+          <Choice label="Headers as" value={view.headers} set={(headers) => change({ headers, page })} options={FORMATS} />
           <Check label="Committed records only" value={!view.uncommitted} set={(is) => change({ uncommitted: is ? "" : "true" })} />
         </div>
       )}

@@ -1,6 +1,6 @@
 // The SQL page. The address may fill the editor, but only the user runs a statement.
 import type { JSX } from "preact";
-import { useRef, useState } from "preact/hooks";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { useAbout } from "../../about";
 import { useParam } from "../../address";
 import { useRead } from "../../api";
@@ -27,6 +27,9 @@ const TEXT_CHARS_MAX = 2000;
 const isShareable = (text: string): boolean =>
   text.length <= TEXT_CHARS_MAX && !/\bconnector\b[^;]*\bwith\b|\bdefine\b|password|secret|token|credential|jaas|user\.info|:\/\/\S*@/i.test(text);
 
+/** The editor's text when the user left an address. It stays in memory, because it may hold a secret. */
+let draft: { user: string | null; address: string; text: string } | undefined;
+
 function commandFor(text: string, from: string): string {
   const reset = `SET 'auto.offset.reset' = '${from}';`;
   if (!isShareable(text)) return `{ echo "${reset}"; cat statements.sql; } | ${command("sql")}`;
@@ -42,11 +45,14 @@ export function Sql(): JSX.Element {
 }
 
 function Workplace(): JSX.Element {
-  const [initial, setAddress] = useParam("text");
+  const [address, setAddress] = useParam("text");
   const [wanted, setFrom] = useParam("from", "earliest");
   const from = wanted === "latest" ? wanted : "earliest";
-  const [chosen, setChosen] = useState<Chosen>({ text: initial, line: 1, column: 1, isSelection: false });
-  const [all, setAll] = useState(initial);
+  const [, setPage] = useParam("rows.page", "1");
+  const { user } = useAbout();
+  const [all, setAll] = useState(draft?.user === user && draft.address === address ? draft.text : address);
+  const [chosen, setChosen] = useState<Chosen>({ text: all, line: 1, column: 1, isSelection: false });
+  useLayoutEffect(() => void (draft = { user, address, text: all }), [user, address, all]);
   const catalogue = useRead("sql.catalogue", {}, CATALOGUE_MS);
   const words = useRead("sql.words", {});
   const handle = useRef<Handle>(null);
@@ -54,6 +60,7 @@ function Workplace(): JSX.Element {
   const begin = (): void => {
     if (!chosen.text.trim()) return;
     setAddress(isShareable(all) ? all : "");
+    setPage("1");
     start(chosen, from);
   };
   const changed = (all: string, chosen: Chosen): void => {
