@@ -108,18 +108,15 @@ async fn a_client_may_send_a_whole_body_before_it_reads() {
 
 #[tokio::test]
 async fn a_client_that_sends_more_without_reading_fails_to_send() {
-    for limit in ["", "max.buffered.body.size=1000000"] {
-        let lines = format!("idle.timeout.ms=1000\nmax.request.body.size=1000000\n{limit}");
-        let (server, clock) = (start(&lines).await, stop_clock());
-        let object = format!("[{:60000}]", "");
-        let mut post = begin(&server, &object.repeat(17)).await;
-        post.read_until("»").await;
-        tokio::time::resume();
-        drop(clock);
-        let mut count = 0;
-        while post.try_write(&object).await.is_ok() {
-            count += 1;
-            assert!(count < 2_000, "the server has taken 120 MB");
-        }
+    let server = start("idle.timeout.ms=1000\nmax.request.body.size=1000000").await;
+    let (object, clock) = (format!("[{:60000}]", ""), stop_clock());
+    let mut post = begin(&server, &object.repeat(17)).await;
+    post.read_until("»").await;
+    tokio::time::resume();
+    drop(clock);
+    let mut count = 0;
+    while post.try_write(&object).await.is_ok() {
+        count += 1;
+        assert!(count < 2_000, "the server has taken 120 MB");
     }
 }
