@@ -114,6 +114,11 @@ impl ConsumerHandle {
         self.shared.state.lock().core.reading(partition)
     }
 
+    /// Whether an error has stopped a partition until [`ConsumerHandle::seek`]. A poll tells that error only once.
+    pub fn needs_seek(&self, partition: &TopicPartition) -> bool {
+        self.shared.state.lock().core.needs_seek(partition)
+    }
+
     /// How many records there are still to read in a partition, as of the last answer.
     pub fn lag(&self, partition: &TopicPartition) -> Option<i64> {
         self.shared.state.lock().core.lag(partition)

@@ -104,7 +104,7 @@ pub(super) async fn create(call: Call) -> Outcome {
             fetch_wait: wait.unwrap_or(config.fetch_wait),
             fetch_bytes_min: usize::try_from(bytes_min).unwrap_or_default(),
             unreported: None,
-            stopped: None,
+            stopped: Default::default(),
             used: Instant::now(),
             listed,
         })

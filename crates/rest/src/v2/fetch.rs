@@ -54,7 +54,9 @@ pub(super) async fn records(call: Call) -> Outcome {
     let (wishes, mut turn) = (call.query::<Wishes>()?, call.instance().await?);
     let (instance, shared): (&mut Instance, _) = (&mut turn, &call.shared);
     check_accept(&call, instance.format)?;
-    instance.report_earlier_error()?;
+    if let Some(refusal) = instance.unreported.take() {
+        return Err(refusal);
+    }
     if instance.commits {
         // A client that asks for more has received the last answer. Partitions go to other members only in a poll.
         instance.consumer.commit().in_background();
@@ -84,14 +86,16 @@ pub(super) async fn records(call: Call) -> Outcome {
         };
         let batch = match polled {
             Some(Ok(batch)) => batch,
-            Some(Err(error)) => {
-                instance.keep_error(error);
-                if page.count == 0 {
-                    instance.report_earlier_error()?;
+            Some(Err(error)) => match instance.note(error) {
+                Some(refusal) if page.count == 0 => return Err(refusal),
+                Some(refusal) => {
+                    instance.unreported = Some(refusal);
+                    break None;
                 }
-                break None;
-            }
-            None => break None,
+                None => continue,
+            },
+            // An empty answer would hide a stopped partition.
+            None => break instance.obstacle(),
         };
         if let Some(first) = batch.first() {
             rewind.1.entry(batch.source().clone()).or_insert(first.offset());

@@ -28,34 +28,38 @@ pub(super) struct Instance {
     pub fetch_bytes_min: usize,
     /// An error that came behind the records of the last answer. The next fetch reports it.
     pub unreported: Option<Refusal>,
-    /// A partition that gives no records until a seek, the number of its reading, and the reason.
-    pub stopped: Option<(TopicPartition, u64, Refusal)>,
+    /// The partitions that give no records until a seek, with the reasons.
+    pub stopped: BTreeMap<TopicPartition, Refusal>,
     pub used: Instant,
     /// It closes when the instance leaves the list.
     pub listed: watch::Receiver<()>,
 }
 
 impl Instance {
-    pub fn keep_error(&mut self, error: ConsumerError) {
-        if let ConsumerError::Damaged { partition, .. }
+    /// Gives the client's form of a poll's error, unless a seek has mended it meanwhile.
+    pub fn note(&mut self, error: ConsumerError) -> Option<Refusal> {
+        let (ConsumerError::Damaged { partition, .. }
         | ConsumerError::OffsetOutOfRange { partition, .. }
         | ConsumerError::NoOffset { partition }
-        | ConsumerError::Truncated { partition, .. } = &error
-            && let Some(reading) = self.consumer.handle().reading(partition)
-        {
-            let text = format_args!("{error}. To go on, set the position of this partition");
-            self.stopped = Some((partition.clone(), reading, Refusal::new(code::KAFKA, text)));
-        } else {
-            self.unreported = Some(error.into());
+        | ConsumerError::Truncated { partition, .. }) = &error
+        else {
+            return Some(error.into());
+        };
+        if !self.consumer.handle().needs_seek(partition) {
+            // No seek brings lost records back.
+            return matches!(error, ConsumerError::Truncated { .. }).then(|| error.into());
         }
+        let text = format_args!("{error}. To go on, set the position of this partition");
+        let refusal = Refusal::new(code::KAFKA, text);
+        self.stopped.insert(partition.clone(), refusal.clone());
+        Some(refusal)
     }
 
-    /// The consumer tells only once that a partition has stopped. A client may miss that answer, so each request repeats it.
-    pub fn report_earlier_error(&mut self) -> Outcome<()> {
+    /// The reason why a partition is still stopped.
+    pub fn obstacle(&mut self) -> Option<Refusal> {
         let handle = self.consumer.handle();
-        self.stopped.take_if(|(partition, reading, _)| handle.reading(partition) != Some(*reading));
-        let lasting = || self.stopped.as_ref().map(|(.., refusal)| refusal.clone());
-        self.unreported.take().or_else(lasting).map_or(Ok(()), Err)
+        self.stopped.retain(|partition, _| handle.needs_seek(partition));
+        self.stopped.values().next().cloned()
     }
 }
 

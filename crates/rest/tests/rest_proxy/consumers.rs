@@ -157,23 +157,35 @@ async fn only_the_pages_of_allowed_sites_take_records() {
 }
 
 #[tokio::test]
-async fn each_request_tells_of_a_stopped_partition_until_a_seek() {
+async fn no_empty_answer_hides_a_stopped_partition() {
     let site = Site::start(&[]).await;
     site.fill(0, [7]).await;
-    site.ok(
-        "POST",
-        "/consumers/g",
-        json!({"name": "a", "format": "json", "auto.offset.reset": "none"}),
-    )
-    .await;
-    let (one, at) = ("/consumers/g/instances/a", json!({"topic": "t", "partition": 0}));
-    site.ok("POST", &format!("{one}/assignments"), json!({"partitions": [at]})).await;
+    site.fill(1, [8]).await;
+    let both = [0, 1].map(|partition| json!({"topic": "t", "partition": partition}));
+    let stopped = async |name| {
+        let settings = json!({"name": name, "format": "json", "auto.offset.reset": "none"});
+        site.ok("POST", "/consumers/g", settings).await;
+        let path = format!("/consumers/g/instances/{name}");
+        site.ok("POST", &format!("{path}/assignments"), json!({"partitions": both})).await;
+        site.expect(&format!("{path}/records"), "/error_code", json!(50002)).await;
+        path
+    };
+    let seek = async |path: &str, partitions: &[Value]| {
+        site.ok("POST", &format!("{path}/positions/beginning"), json!({"partitions": partitions}))
+            .await
+    };
+    let one = stopped("one").await;
+    seek(&one, &both[1..]).await;
     let records = format!("{one}/records?timeout=1");
-    site.expect(&records, "/error_code", json!(50002)).await;
-    let (_, again) = site.json("GET", &records, Value::Null).await;
-    assert!(again["message"].as_str().unwrap().contains("t-0: the group has committed no offset"));
-    site.ok("POST", &format!("{one}/positions/beginning"), json!({"partitions": [at]})).await;
-    assert_eq!(site.fetch(one, "", 1).await[0]["value"], 7);
+    site.expect(&records, "/0/value", json!(8)).await;
+    for _ in 0..3 {
+        let (_, text) = site.send("GET", &records, &[], "").await;
+        assert!(text.contains("t-0: the group has committed no offset"), "{text}");
+    }
+    // The seek also mends the error that no answer has told yet.
+    let other = stopped("other").await;
+    seek(&other, &both).await;
+    assert_eq!(site.fetch(&other, "", 2).await.len(), 2);
 }
 
 #[tokio::test]

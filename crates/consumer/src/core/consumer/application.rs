@@ -7,7 +7,7 @@ use super::super::fetched::Fetched;
 use super::super::group::Topics;
 use super::super::offsets::CommittedOffset;
 use super::super::partition::TopicPartition;
-use super::super::positions::{Assigned, Place};
+use super::super::positions::{Assigned, Fetching, Place};
 use super::super::record::Record;
 use super::super::settings::StartAt;
 use super::{Closing, Consumer, Given, Source, check_offset};
@@ -325,6 +325,11 @@ impl Consumer {
     /// The offset of the next record that the application gets of a partition, where that is known.
     pub fn position(&self, partition: &TopicPartition) -> Option<i64> {
         Some(self.positions.get(partition)?.next?.offset)
+    }
+
+    /// Whether an error has stopped a partition until the application seeks.
+    pub fn needs_seek(&self, partition: &TopicPartition) -> bool {
+        self.positions.get(partition).is_some_and(|it| matches!(it.fetching, Fetching::Nowhere))
     }
 
     /// Whether the application has assigned the partitions.
