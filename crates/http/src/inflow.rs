@@ -1,11 +1,12 @@
 //! The bytes of a body in pieces, as they arrive or as the server has read them ahead.
 
 use crate::body::{Held, torn};
-use crate::limits::Limits;
+use crate::limits::{LINGER_PAUSE, Limits};
 use crate::request::Refusal;
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use tokio::time::timeout;
 
 /// `None` is the end of the body.
 type Next = Result<Option<Bytes>, Refusal>;
@@ -42,6 +43,11 @@ impl Inflow {
                 next => self.kept = Some(next),
             }
         }
+    }
+
+    /// Reads until the client ends or pauses.
+    pub async fn discard(mut self) {
+        while let Ok(Ok(Some(_))) = timeout(LINGER_PAUSE, self.next()).await {}
     }
 
     async fn receive(&mut self) -> Next {

@@ -12,6 +12,7 @@ use std::fmt;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use tokio::runtime::Handle;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -133,6 +134,22 @@ impl Reader {
         let mut piece = self.held.take();
         self.held.push(&piece.split_off(whole), limits.body_bytes, &limits)?;
         Ok(Some(piece).filter(|piece| !piece.trim_ascii().is_empty()))
+    }
+}
+
+/// A handler that gives up ends its answer with the reason. A client that reads only after its body gets that far only if
+/// the server takes the rest.
+impl Drop for Reader {
+    fn drop(&mut self) {
+        let (Some(body), Ok(runtime)) = (self.body.take(), Handle::try_current()) else { return };
+        let caller = Arc::clone(&self.caller);
+        runtime.spawn(async move {
+            let mut stopping = caller.stopping.clone();
+            tokio::select! {
+                _ = timeout(caller.shared.settings.limits.body_time, body.discard()) => {}
+                _ = stopping.wait_for(|stops| *stops) => {}
+            }
+        });
     }
 }
 

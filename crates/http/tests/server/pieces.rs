@@ -120,3 +120,19 @@ async fn a_client_that_sends_more_without_reading_fails_to_send() {
         assert!(count < 2_000, "the server has taken 120 MB");
     }
 }
+
+#[tokio::test]
+async fn a_client_that_reads_late_learns_why_its_body_has_failed() {
+    let (server, _clock) = (start("max.request.body.size=10000000").await, stop_clock());
+    // The answer to the first object blocks. The second one is too long, and 30 MB follow it.
+    let mut post = begin(&server, &format!("[{}][", " ".repeat(9_000_000))).await;
+    for _ in 0..40 {
+        post.write(&" ".repeat(1_000_000)).await;
+    }
+    post.write("").await;
+    let answer = post.read_until(&format!("»\r\n{END}")).await;
+    assert_eq!(
+        pieces(&answer)[1],
+        "413 The body is longer than 10000000 bytes (max.request.body.size)"
+    );
+}

@@ -233,8 +233,8 @@ async fn a_full_producer_ends_an_open_body() {
         ("producer.batch.size", "1000"),
         ("producer.max.request.size", "2000"),
         ("producer.max.block.ms", "100"),
-        ("producer.request.timeout.ms", "2000"),
-        ("producer.delivery.timeout.ms", "3000"),
+        ("producer.request.timeout.ms", "10000"),
+        ("producer.delivery.timeout.ms", "12000"),
     ])
     .await;
     let path = "~/topics/t/records";

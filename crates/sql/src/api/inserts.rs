@@ -87,6 +87,8 @@ pub(super) async fn handle(
                 json!({"status": "error", "seq": done, "error_code": code, "message": message});
             reply.add(line.to_string());
         }
+        // The server then discards the rest of the body, so that its client gets to the answer.
+        drop(rest);
         reply.end(Ok(None)).await;
     });
     response.await
