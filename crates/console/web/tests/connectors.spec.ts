@@ -81,7 +81,20 @@ test("a failed task shows its error, and pasted JSON mends it", async ({ page, d
 test("secrets stay in the server, and follow no new address", async ({ page, demo }) => {
   // The generator ignores these settings.
   const host = new URL(demo.url).host;
+  // A password can hold the marks of another form of login.
+  const mixed = [
+    [`jdbc:postgresql://${host}/shop?user=app&password=hunter2@hunter2&tls=on`, "jdbc:postgresql://127.0.0.1:[hidden]&tls=on"],
+    [`jdbc:sqlserver://${host};user=app;password=hunter2@hunter2`, "jdbc:sqlserver://127.0.0.1:[hidden]"],
+    [`postgres://ada:hunter2?password=hunter2&hunter2@${host}`, `postgres://ada:[hidden]@${host}`],
+    [`ada:hunter2?password=hunter2@${host}`, "ada:[hidden]"],
+    [`ada:hunter2@tcp(${host})/shop`, `ada:[hidden]@tcp(${host})/shop`],
+    [`https://hunter2@${host}/?token=hunter2@hunter2`, "https://[hidden]"],
+    [`jdbc:oracle:thin:ada/hunter2@tcps://${host}/shop?password=hunter2@hunter2`, "jdbc:oracle:thin:ada/[hidden]"],
+    [`postgres://ada:\${env:PATH}@${host}`, `postgres://ada:\${env:PATH}@${host}`],
+  ];
+  const mixedAs = (side: number): Record<string, unknown> => Object.fromEntries(mixed.map((it, index) => [`mixed.${index}`, it[side]]));
   const secrets = {
+    ...mixedAs(0),
     "db.password": "hunter2-plain",
     "db.url": `postgres://ada:hunter2-in@url@${host}/shop?password=hunter2-query&tls=on`,
     "db.options": "user=ada;pwd=hunter2-pair",
@@ -111,6 +124,7 @@ test("secrets stay in the server, and follow no new address", async ({ page, dem
   expect(await commandOf(dialog)).not.toMatch(/hunter2|\[hidden\]/);
 
   const { config: was } = (await (await page.request.post(`${demo.url}/api/connectors.describe`, { data: { name: "secretive" } })).json()) as ConnectorDetails;
+  expect(was).toMatchObject(mixedAs(1));
   const data = { replaces: "secretive", was, config: { ...GENERATOR, "kafka.topic": "[hidden]" } };
   const moved = (await (await page.request.post(`${demo.url}/api/connectors.save`, { data })).json()) as ConnectorCheck;
   expect(moved.errors["kafka.topic"]).toContain("Type the secret");

@@ -13,6 +13,8 @@ const MASK: &str = "[hidden]";
 const PLUGINS_MAX: usize = 32;
 /// Error texts keep a shorter secret, because its removal would garble them.
 const SCRUBBED_BYTES_MIN: usize = 4;
+/// The pieces of one hidden text that error texts also lose when they quote them alone.
+const PIECES_MAX: usize = 8;
 
 /// A setting whose name holds one of these is a secret, whatever its plugin says.
 #[rustfmt::skip]
@@ -86,14 +88,25 @@ impl Secrets {
 
     /// Hides the logins in a URL or a connection string. In doubt it hides too much.
     fn hide_within(&mut self, value: &mut String) {
-        if let Some(login) = login_in(value) {
-            self.hide(value, login);
-        }
-        let mut from = 0;
-        while let Some(found) = parameter_in(value, from) {
-            from = found.start;
-            self.hide(value, found);
-        }
+        // A password can hold the marks of the other form. So both searches read the whole value, before any mask.
+        let login = login_in(value);
+        let mut parts: Vec<_> = parameters_in(value).chain(login.clone()).collect();
+        parts.retain(|part| value.get(part.clone()).is_some_and(|it| !is_plain(it)));
+        parts.sort_by_key(|part| part.start);
+        let login = login.and_then(|it| value.get(it)).unwrap_or_default();
+        // Each `@` may be the one that ends the password.
+        let shorter = login.match_indices('@').filter_map(|(end, _)| login.get(..end));
+        let whole = parts.iter().filter_map(|part| value.get(part.clone()));
+        let pieces = shorter.take(PIECES_MAX).chain(whole.take(PIECES_MAX));
+        self.hidden.extend(pieces.filter(|it| !is_plain(it)).map(str::to_owned));
+        parts.dedup_by(|next, joined| {
+            let overlaps = next.start <= joined.end;
+            if overlaps {
+                joined.end = joined.end.max(next.end);
+            }
+            overlaps
+        });
+        parts.into_iter().rev().for_each(|part| self.hide(value, part));
     }
 
     fn hide(&mut self, value: &mut String, part: Range<usize>) {
@@ -104,25 +117,39 @@ impl Secrets {
     }
 }
 
-/// The place of the password in `scheme://user:password@host`, or in Oracle's `jdbc:..:user/password@host`.
+/// The place of the password in `[scheme://]user:password@host`, or in Oracle's `jdbc:..:user/password@host`.
+///
+/// It reaches from the earliest possible start to the last `@`.
 fn login_in(value: &str) -> Option<Range<usize>> {
     let (before, _) = value.rsplit_once('@')?;
-    let password = match before.split_once("://") {
-        Some((_, login)) => login.split_once(':').map_or(login, |it| it.1),
-        None => before.strip_prefix("jdbc:")?.split_once('/')?.1,
+    // A login without a colon is a token.
+    let in_url = before.split_once("://").map(|(_, login)| {
+        login.split_once(':').filter(|it| !it.0.contains('@')).map_or(login, |it| it.1)
+    });
+    let without_scheme = match before.strip_prefix("jdbc:") {
+        Some(rest) => rest.split_once('/').filter(|it| !it.0.ends_with(':')),
+        None => before.split_once(':').filter(|(user, _)| {
+            user.chars().all(is_of_name)
+                && value.split('@').next().is_some_and(|it| !it.contains("://"))
+        }),
     };
-    Some(before.len() - password.len()..before.len())
+    let length = in_url.into_iter().chain(without_scheme.map(|it| it.1)).map(str::len).max()?;
+    Some(before.len() - length..before.len())
 }
 
-/// The place of the next secret in the form `name=secret`. Only a URL's query says where the secret ends.
-fn parameter_in(value: &str, from: usize) -> Option<Range<usize>> {
-    value.get(from..)?.match_indices('=').find_map(|(at, _)| {
-        let (before, after) = value.split_at_checked(from + at + 1)?;
+fn is_of_name(letter: char) -> bool {
+    letter.is_alphanumeric() || "._-".contains(letter)
+}
+
+/// The places of the secrets in the form `name=secret`. Only a URL's query says where a secret ends.
+fn parameters_in(value: &str) -> impl Iterator<Item = Range<usize>> {
+    value.match_indices('=').filter_map(|(at, _)| {
+        let start = at + 1;
+        let (before, after) = value.split_at_checked(start)?;
         let before = before.strip_suffix('=')?.trim_end();
-        let lead = before.trim_end_matches(|c: char| c.is_alphanumeric() || "._-".contains(c));
+        let lead = before.trim_end_matches(is_of_name);
         let name = before.get(lead.len()..)?;
         let length = after.find('&').filter(|_| lead.ends_with(['?', '&'])).unwrap_or(after.len());
-        let start = from + at + 1;
         (is_secret(name) || name == "sig").then_some(start..start + length)
     })
 }
@@ -131,7 +158,7 @@ fn parameter_in(value: &str, from: usize) -> Option<Range<usize>> {
 fn labels_secret(value: &str) -> bool {
     let labels = value.split_inclusive(':').filter_map(|it| it.strip_suffix(':'));
     labels.map(|it| it.trim_end_matches(['"', '\'', '\\', ' '])).any(|label| {
-        let mut words = label.rsplit(|c: char| !c.is_alphanumeric() && !"._-".contains(c));
+        let mut words = label.rsplit(|c| !is_of_name(c));
         words.next().is_some_and(|name| is_secret(&name.replace('-', ".")))
     })
 }
