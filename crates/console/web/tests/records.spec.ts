@@ -195,6 +195,37 @@ test("a condition means what it means in the SQL server @kafka", async ({ demo }
   expect((await read(demo, either)).tally.unjudged).toBe(3);
 });
 
+test("a filter does not misread bytes, numbers or escaped letters @kafka", async ({ demo }) => {
+  await fill(demo, "rec-kinds", [
+    { key: { hex: "00000042" }, value: '{"total":20,"limit":"100","all":[20],"created":1735689600000,"city":"Troms\\u00f8 \\ud83d\\ude00"}', headers: { n: { hex: "00000042" } } },
+    { key: "42", value: '{"total":200.5,"limit":"100","all":[200],"created":1600000000000,"city":"Troms\\u00F8 \\uD83D\\uDE00"}', headers: { n: "42" } },
+    { key: "raw", value: '{"city":"Tromsø 😀"}' },
+  ]);
+  const [bytes, number] = ["holds bytes, which are no number. Compare it with", "Compare it with a number without quotes"];
+  const cases: [sql: string, matches: string, unjudged: number, reason?: string][] = [
+    ["key = 42", "42", 2, bytes],
+    ["key IN (42, 66)", "42", 1, bytes],
+    ["CAST(key AS INT) = 42", "42", 2, bytes],
+    ["headers['n'] = 42", "42", 1, bytes],
+    ["key = '00000042' AND headers['n'] LIKE '00%'", "00000042", 0],
+    ["total > '100'", "", 2, number],
+    ["total BETWEEN '100' AND '300'", "", 2, number],
+    ["COALESCE(total, created) > '100'", "", 2, number],
+    ["ARRAY_LENGTH(FILTER(value['all'], it => it > '100')) > 0", "", 2, "a number without quotes"],
+    ["created > '2024-01-01'", "", 2, "FROM_UNIXTIME(CREATED) > '2024-01-01'"],
+    ["FROM_UNIXTIME(created) > '2024-01-01'", "00000042", 0],
+    ["total > value['limit']", "42", 0],
+    ["total = '20' AND SUBSTRING(created, 1, 2) > '16'", "00000042", 0],
+  ];
+  for (const [sql, matches, unjudged, reason] of cases) {
+    const { rows, tally } = await read(demo, query("rec-kinds", { filter: { sql } }));
+    const found = [rows.map((it) => it.key?.text).join(" "), tally.unjudged, tally.reason];
+    expect.soft(found, sql).toEqual([matches, unjudged, reason ? expect.stringContaining(reason) : null]);
+  }
+  for (const text of ["Tromsø", '"Tromsø 😀"']) expect(await keys(demo, query("rec-kinds", { filter: { text } }))).toBe("00000042 42 raw");
+  expect(await keys(demo, query("rec-kinds", { filter: { text: "Tromsö" } }))).toBe("");
+});
+
 test("schemas decode records, and a registry that is away is named", async ({ page, demo }) => {
   const price = '{"name":"price","type":{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}}';
   const schemas = {
@@ -207,6 +238,10 @@ test("schemas decode records, and a registry that is away is named", async ({ pa
     await demo.shell(`echo '${schema}' > sale.${kind}; headwater schema register rec/${kind} sale.${kind}`);
     const id = await (await post(demo, "records/schema-id", { topic: "rec-schemas", subject: `rec/${kind}` })).text();
     await demo.shell(`echo '{"id":${LONG},"city":"Oslo","price":"12.50"}' | headwater produce rec-schemas -k ${kind} --value-schema-id ${id}`);
+    // With the id 1, these bytes are the 64-bit number 20,000,000.
+    const hex = `00${Number(id).toString(16).padStart(8, "0")}312d00`;
+    await fill(demo, `rec-guess-${kind}`, [{ key: { hex }, value: { hex } }]);
+    expect((await read(demo, query(`rec-guess-${kind}`))).rows).toMatchObject([{ key: { text: hex, problem: null }, value: { problem: expect.any(String) } }]);
   }
   for (const filter of [{ text: LONG }, { sql: `id = ${LONG} AND city = 'Oslo' AND price > 9` }]) {
     expect(await keys(demo, query("rec-schemas", { filter }))).toBe("avsc proto json");

@@ -142,14 +142,17 @@ impl Decoder {
             return without_schema(piece).map_or_else(|it| as_bytes(Fault::Record(it)), plain);
         }
         let is_guess = piece.format == RecordFormat::Detect && piece.schema_header.is_none();
-        match self.open(piece).await {
-            Ok(framed) => match framed.json() {
-                Ok(json) => Decoded { framed: Some(framed), ..plain(Content::Json(json.into())) },
-                Err(error) => {
-                    let reason = format!("The bytes do not follow schema {}: {error}", framed.id());
-                    as_bytes(Fault::Record(reason))
-                }
-            },
+        let read = self.open(piece).await.and_then(|framed| match framed.json() {
+            Ok(json) => Ok((framed, json)),
+            Err(error) => {
+                let reason = format!("The bytes do not follow schema {}: {error}", framed.id());
+                Err(Fault::Record(reason))
+            }
+        });
+        match read {
+            Ok((framed, json)) => {
+                Decoded { framed: Some(framed), ..plain(Content::Json(json.into())) }
+            }
             // Binary keys and headers often only look as if they named a schema.
             Err(Fault::Record(_)) if is_guess && !piece.is_value => {
                 plain(Content::Bytes(piece.bytes))

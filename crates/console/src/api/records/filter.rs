@@ -116,9 +116,20 @@ impl Filter {
     }
 }
 
+/// Replaces each UTF-16 unit beyond ASCII. So an emoji becomes a pair of surrogates.
+fn escape(text: &str, write: fn(u16) -> String) -> String {
+    let one = |unit| match u8::try_from(unit) {
+        Ok(byte) if byte.is_ascii() => char::from(byte).to_string(),
+        _ => write(unit),
+    };
+    text.encode_utf16().map(one).collect()
+}
+
 /// Finds a text in keys, values and headers, as the page shows them.
 struct Needle {
     text: Finder<'static>,
+    /// The text as JSON in pure ASCII has it, with hex digits in each case. A text in ASCII has no such form.
+    escaped: Vec<Finder<'static>>,
     /// The bytes that the text means, if it is hex.
     hex: Option<Finder<'static>>,
 }
@@ -127,7 +138,17 @@ impl Needle {
     fn new(text: &str) -> Needle {
         let hex = from_hex(text).filter(|bytes| !bytes.is_empty());
         let hex = hex.map(|bytes| Finder::new(&bytes).into_owned());
-        Needle { text: Finder::new(text).into_owned(), hex }
+        let mut forms = vec![
+            escape(text, |unit| format!("\\u{unit:04x}")),
+            escape(text, |unit| format!("\\u{unit:04X}")),
+        ];
+        forms.dedup();
+        let escaped = forms.iter().filter(|it| *it != text).map(|it| Finder::new(it).into_owned());
+        Needle { text: Finder::new(text).into_owned(), escaped: escaped.collect(), hex }
+    }
+
+    fn is_in_text(&self, bytes: &[u8]) -> bool {
+        self.text.find(bytes).is_some() || self.escaped.iter().any(|it| it.find(bytes).is_some())
     }
 
     async fn judge(&self, record: &Record, decoder: &mut Decoder) -> Outcome<Verdict> {
@@ -148,7 +169,7 @@ impl Needle {
                         verdict = Err(fault.reason().to_owned());
                     }
                     match decoded.content {
-                        Content::Json(json) => self.text.find(json.as_bytes()).is_some(),
+                        Content::Json(json) => self.is_in_text(json.as_bytes()),
                         _ => self.is_in(piece),
                     }
                 }
@@ -162,7 +183,7 @@ impl Needle {
 
     fn is_in(&self, Piece { bytes, format, .. }: Piece<'_>) -> bool {
         let is_hex = || format == RecordFormat::Hex || readable(bytes).is_none();
-        self.text.find(bytes).is_some()
+        self.is_in_text(bytes)
             || self.hex.as_ref().is_some_and(|hex| hex.find(bytes).is_some() && is_hex())
     }
 }

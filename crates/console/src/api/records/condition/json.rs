@@ -117,6 +117,7 @@ pub(super) fn declared(schema: &Schema, path: &[Step], json: &str) -> Option<Sql
             (Some(Logical::Timestamp), _) => Some(SqlType::Timestamp),
             (Some(Logical::Date), _) => Some(SqlType::Date),
             (Some(Logical::Time), _) => Some(SqlType::Time),
+            (_, Type::Bytes) => Some(SqlType::Bytes),
             // Protobuf has a string for each 64-bit number. Avro has one for a time in microseconds.
             (_, Type::Int64) => match json.trim_matches('"') {
                 text if text.parse::<i64>().is_ok() => Some(SqlType::BigInt),

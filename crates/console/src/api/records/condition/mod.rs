@@ -3,6 +3,7 @@
 mod json;
 mod object;
 mod plan;
+mod usage;
 
 use super::decode::{Content, Decoded, Decoder, Piece, RecordFormat, to_hex};
 use super::filter::Verdict;
@@ -30,6 +31,8 @@ pub(super) struct Condition {
 enum Part<'a> {
     /// A JSON object without a schema, and its members.
     Object(&'a str, Vec<object::Member<'a>>),
+    /// Two JSON objects of texts: all headers, and those whose texts are hex.
+    Headers(String, String),
     Other(Decoded<'a>),
 }
 
@@ -64,7 +67,7 @@ impl Condition {
             value = Some(open(piece, decoder).await?);
         }
         if uses(Root::Headers) {
-            headers = Some(Part::Other(headers_as_json(record, decoder).await?));
+            headers = Some(open_headers(record, decoder).await?);
         }
         let (found, seen): (Vec<_>, Seen) = {
             let one = |slot: &Slot| match slot.root {
@@ -136,12 +139,19 @@ fn find<'a>(
                 text.map_or((Found::Nothing, None), |it| (Found::Json(it), json::type_of(it, 0)))
             );
         }
+        Some(Part::Headers(all, binary)) => {
+            let find = |whole| json::find(whole, &slot.path).map_err(|it| it.to_string());
+            let Some(text) = find(all)? else { return Ok((Found::Nothing, None)) };
+            let is_binary = !slot.path.is_empty() && find(binary)? == Some(text);
+            let ty = if is_binary { Some(SqlType::Bytes) } else { json::type_of(text, 0) };
+            return Ok((Found::Json(text), ty));
+        }
         Some(Part::Other(decoded)) => decoded,
     };
     if let Some(fault) = fault {
         return Err(fault.reason().to_owned());
     }
-    let text = match content {
+    let (text, ty) = match content {
         Content::Json(whole) => {
             let Some(text) = json::find(whole, &slot.path).map_err(|it| it.to_string())? else {
                 return Ok((Found::Nothing, None));
@@ -153,26 +163,31 @@ fn find<'a>(
         _ if !slot.path.is_empty() => {
             return Err(format!("The record has no JSON in which to find {}", slot.name));
         }
-        Content::Text(text) => (*text).into(),
-        Content::Bytes(bytes) => to_hex(bytes).into(),
+        Content::Text(text) => ((*text).into(), SqlType::String),
+        Content::Bytes(bytes) => (to_hex(bytes).into(), SqlType::Bytes),
     };
-    Ok((Found::Text(text), Some(SqlType::String)))
+    Ok((Found::Text(text), Some(ty)))
 }
 
-/// The headers as an object of texts. The last header of a name counts.
-async fn headers_as_json(record: &Record, decoder: &mut Decoder) -> Outcome<Decoded<'static>> {
-    let mut texts = BTreeMap::new();
+/// The last header of a name counts.
+async fn open_headers(record: &Record, decoder: &mut Decoder) -> Outcome<Part<'static>> {
+    let (mut texts, mut binary) = (BTreeMap::new(), BTreeMap::new());
     for (name, piece) in decoder.formats.headers(record) {
+        let name = String::from_utf8_lossy(name);
+        binary.remove(&name);
         let text = match piece {
             None => serde_json::Value::Null,
             Some(piece) => match decoder.decode(piece).await.or_fail()?.content {
                 Content::Json(text) => text.into(),
                 Content::Text(text) => text.into(),
-                Content::Bytes(bytes) => to_hex(bytes).into(),
+                Content::Bytes(bytes) => binary
+                    .entry(name.clone())
+                    .or_insert(serde_json::Value::from(to_hex(bytes)))
+                    .clone(),
             },
         };
-        texts.insert(String::from_utf8_lossy(name), text);
+        texts.insert(name, text);
     }
-    let json = serde_json::Value::from_iter(texts).to_string();
-    Ok(Decoded { content: Content::Json(json.into()), framed: None, fault: None })
+    let [all, binary] = [texts, binary].map(|it| serde_json::Value::from_iter(it).to_string());
+    Ok(Part::Headers(all, binary))
 }

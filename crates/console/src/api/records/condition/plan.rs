@@ -2,8 +2,10 @@
 //!
 //! No statement declares the columns of a topic. So each field takes the type that it has in the record, or else
 //! another one that its place in the condition accepts. The SQL server also reads `"7"` into a `BIGINT` column.
+//! Bytes are read only as the text that the page shows. A number is never ordered as a text.
 
 use super::json::{EXACT, Step};
+use super::usage;
 use headwater_sql_expr::{Bound, Functions, Scope, bind_condition};
 use headwater_sql_syntax::{Expr, ExprKind, Literal, SqlError, SqlType, Types, parse_expr};
 use std::ops::Range;
@@ -96,8 +98,24 @@ impl Shape {
         seen: &[Option<SqlType>],
         types: &mut [SqlType],
     ) -> Result<(), SqlError> {
-        let own = self.slots.iter().zip(seen).take(slots.end).skip(slots.start);
-        let choices: Vec<_> = own.map(|(slot, seen)| choices(slot.root, seen.as_ref())).collect();
+        let own = || self.slots.iter().zip(seen).enumerate().take(slots.end).skip(slots.start);
+        let (ordered, counted) = (usage::ordered(term), usage::counted(term));
+        let (mut choices, mut advice) = (Vec::new(), None);
+        let has_bytes = own().any(|(_, (_, seen))| *seen == Some(SqlType::Bytes));
+        for (index, (slot, seen)) in own() {
+            let mut types = readings(slot.root, seen.as_ref());
+            match seen {
+                Some(SqlType::Bytes) if counted.contains(&index) => return Err(on_bytes(slot)),
+                Some(SqlType::Bytes) => advice = Some(on_bytes(slot)),
+                // The digits of a number must not meet hex digits either.
+                Some(ty) if holds_numbers(ty) && (has_bytes || ordered.contains(&index)) => {
+                    types.retain(holds_numbers);
+                    advice.get_or_insert_with(|| on_number(slot, ty));
+                }
+                _ => {}
+            }
+            choices.push(types);
+        }
         let longest = choices.iter().map(Vec::len).max().unwrap_or(1);
         let all = choices.iter().fold(1, |product: usize, it| product.saturating_mul(it.len()));
         // The same choice for all slots comes first, because the operands of a long sum need one type.
@@ -126,12 +144,35 @@ impl Shape {
                 Err(error) => _ = first_error.get_or_insert(error),
             }
         }
-        first_error.map_or(Ok(()), Err)
+        first_error.map_or(Ok(()), |error| Err(advice.unwrap_or(error)))
     }
 }
 
+fn holds_numbers(ty: &SqlType) -> bool {
+    if let SqlType::Array(item) = ty { item.is_number() } else { ty.is_number() }
+}
+
+fn on_bytes(Slot { name, .. }: &Slot) -> SqlError {
+    SqlError::new(format!(
+        "{name} holds bytes, which are no number. Compare it with the text that the page shows, in quotes and \
+         without spaces. In hex, the 32-bit number 42 is '0000002a'."
+    ))
+}
+
+fn on_number(Slot { name, .. }: &Slot, ty: &SqlType) -> SqlError {
+    SqlError::new(match ty {
+        SqlType::Array(_) => {
+            format!("{name} holds numbers. Compare them with a number without quotes.")
+        }
+        _ => format!(
+            "{name} is a number. Compare it with a number without quotes. For a time in milliseconds, write \
+             FROM_UNIXTIME({name}) > '2024-01-01'."
+        ),
+    })
+}
+
 /// The types that a field can be read as, from the best on.
-fn choices(root: Root, seen: Option<&SqlType>) -> Vec<SqlType> {
+fn readings(root: Root, seen: Option<&SqlType>) -> Vec<SqlType> {
     use SqlType::{Array, BigInt, Boolean, Date, Double, Integer, String, Struct, Time, Timestamp};
     let (array, map) = (SqlType::array, |item| SqlType::map(String, item));
     match (root, seen) {
@@ -141,6 +182,7 @@ fn choices(root: Root, seen: Option<&SqlType>) -> Vec<SqlType> {
             let scalars = [String, BigInt, Boolean, Integer, Timestamp, Date, Time];
             scalars.into_iter().chain([array(String), array(BigInt), map(String)]).collect()
         }
+        (_, Some(SqlType::Bytes)) => vec![String],
         (_, Some(String)) => vec![String, EXACT, Timestamp],
         (_, Some(BigInt)) => vec![BigInt, Integer, String],
         (_, Some(own @ Array(_))) => {
