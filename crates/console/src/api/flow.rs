@@ -31,7 +31,7 @@ struct Flow {
     edges: Vec<FlowEdge>,
     /// Whether the map has reached a limit.
     is_cut: bool,
-    /// A sentence for each service that the map lacks.
+    /// A sentence for each broker or service that the map lacks.
     gaps: Vec<String>,
 }
 
@@ -87,11 +87,8 @@ async fn flow(session: Arc<Session>, FlowQuery { search }: FlowQuery) -> Outcome
         ask("SQL queries", config.sql.is_some(), sql::links(&session)),
     );
     let sample = sample?;
-    let gaps = [connectors.as_ref().err(), queries.as_ref().err()]
-        .into_iter()
-        .flatten()
-        .cloned()
-        .collect();
+    let of_services = [connectors.as_ref().err(), queries.as_ref().err()].into_iter().flatten();
+    let gaps = sample.gaps.iter().chain(of_services).cloned().collect();
     let (connectors, queries) = (connectors.unwrap_or_default(), queries.unwrap_or_default());
     Ok(Flow { gaps, ..Graph::new(&sample, &connectors, &queries).around(&search) })
 }

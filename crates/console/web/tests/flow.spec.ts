@@ -1,4 +1,7 @@
+import { once } from "node:events";
+import { type AddressInfo, createServer } from "node:net";
 import { expect, inspect, logIn, test } from "./fixtures";
+import { startNodes } from "./nodes";
 
 test("the demo's orders flow through a connector, a topic and a query into a table", async ({ page, demo }) => {
   await page.goto(`${demo.url}/flow?search=orders`);
@@ -27,6 +30,24 @@ test("the map shows groups and applications with their lag @kafka", async ({ pag
   ]);
   await page.getByLabel("Search the map").fill("no such name");
   await expect(page.getByText("Nothing on the map has this name")).toBeVisible();
+});
+
+test("the map and the readers of a topic name a broker that does not answer", async ({ page }) => {
+  test.slow();
+  // Broker 3 stays in the metadata, but with an address that closes each connection.
+  const mute = createServer((socket) => socket.destroy()).listen(0, "127.0.0.1").unref();
+  await once(mute, "listening");
+  const nodes = await startNodes({ 3: [`advertised.listeners=PLAINTEXT://127.0.0.1:${(mute.address() as AddressInfo).port}`] });
+  try {
+    await expect(() => nodes.shell("headwater topic list | grep map-gap || headwater topic create map-gap --assignment 1")).toPass();
+    for (const path of ["/flow", "/topics/map-gap/readers"]) {
+      await page.goto(nodes.url + path);
+      await expect(page.getByText("Numbers of broker 3 are missing")).toBeVisible();
+    }
+  } finally {
+    await nodes.stop();
+    mute.close();
+  }
 });
 
 test("the map of a user without rights is empty, and says what it lacks", async ({ page, secured }) => {

@@ -17,7 +17,8 @@ export interface Nodes extends Platform {
   port: (id: number) => number;
 }
 
-export async function startNodes(): Promise<Nodes> {
+/** `more` has further settings by the id of a node. */
+export async function startNodes(more: Record<number, string[]> = {}): Promise<Nodes> {
   const folder = mkdtempSync(join(tmpdir(), "nodes-"));
   const first = await firstFreePort(2 * IDS.length);
   const port = (id: number): number => first + id - 1;
@@ -34,6 +35,7 @@ export async function startNodes(): Promise<Nodes> {
       "metrics.listener=127.0.0.1:0",
       `log.dirs=${folder}/${id}`,
       "transaction.partition.verification.enable=false",
+      ...(more[id] ?? []),
     ];
     const child = spawn(PLATFORM, ["broker", "--log-level", "error", ...settings.flatMap((it) => ["--set", it])], { stdio: ["ignore", "ignore", "inherit"] });
     children.set(id, [child, once(child, "exit")]);

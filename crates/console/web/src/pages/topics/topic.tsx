@@ -96,9 +96,16 @@ const READERS: Column<TopicReader>[] = [
 
 function Readers({ name }: { name: string }): JSX.Element {
   const empty = <>No group that you may see reads this topic. To start one, run <code>{command("consume", name, "--group", "my-group")}</code></>;
+  // A broker that does not answer also keeps its groups out of the list.
+  const gaps = useRead("topics.partitions", { name }, 2000).data?.gaps ?? [];
   return (
     <Loaded of={useRead("topics.readers", { name }, 2000)}>
-      {(rows) => <Table name="readers" rows={rows} columns={READERS} id={(it) => it.group} empty={empty} />}
+      {(rows) => (
+        <>
+          <Gaps of={gaps} />
+          <Table name="readers" rows={rows} columns={READERS} id={(it) => it.group} empty={empty} />
+        </>
+      )}
     </Loaded>
   );
 }
