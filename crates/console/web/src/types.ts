@@ -116,7 +116,7 @@ export type Flow = { nodes: Array<FlowNode>, edges: Array<FlowEdge>,
  */
 is_cut: boolean,
 /**
- * A sentence for each service that the map lacks.
+ * A sentence for each broker or service that the map lacks.
  */
 gaps: Array<string>, };
 
