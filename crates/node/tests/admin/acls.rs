@@ -1,5 +1,5 @@
 //! CreateAcls, DescribeAcls and DeleteAcls, and the audit log. The rights of each API are tested in
-//! `crates/client-tests`, where the same table runs on Apache Kafka.
+//! `crates/tests/client-tests`, where the same table runs on Apache Kafka.
 
 use crate::support::acls::{allowing, naming};
 use crate::support::{Broker, ME, Options};

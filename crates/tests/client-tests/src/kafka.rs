@@ -58,7 +58,8 @@ impl Kafka {
     /// The same, and `more` adds settings to the tool's command. It gets the first node's port. The next port is the
     /// controller's, and the eight behind that are free.
     pub fn start_adjusted(nodes: usize, more: impl FnOnce(&mut Command, u16)) -> Self {
-        let tool = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../xtask/tools/apache-kafka");
+        let tool =
+            PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../../xtask/tools/apache-kafka");
         let turn = TURNS.lock().unwrap_or_else(PoisonError::into_inner);
         let folder = tempfile::tempdir().unwrap();
         let ports = free_ports(nodes);

@@ -137,7 +137,7 @@ fn a_wrong_file_gets_a_clear_error() {
 #[test]
 #[allow(clippy::print_stderr, reason = "a test that skips must say so")]
 fn at_least_95_percent_of_the_cases_of_ksqldb_pass() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/cases/ksql");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../../shared/cases/ksql");
     if !folder.is_dir() {
         eprintln!("skipped: {} is missing", folder.display());
         return;

@@ -24,7 +24,7 @@ fn the_reference_page_is_fresh() {
         let rest = rest.to_lowercase();
         fresh += &format!("\n## {first}{rest}\n\n| function | what it does |\n|---|---|\n{rows}");
     }
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/sql-functions.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/sql-functions.md");
     if std::env::var_os("HEADWATER_UPDATE_DOCS").is_some() {
         std::fs::write(&page, &fresh).unwrap();
     }

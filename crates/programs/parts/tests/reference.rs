@@ -26,7 +26,7 @@ A `*` in a name stands for any text. A refused setting may have only its default
 /// Set `HEADWATER_UPDATE_DOCS` to write the page instead of comparing it.
 #[test]
 fn the_reference_page_is_fresh() {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/connect-settings.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/connect-settings.md");
     let sections = headwater_connect::settings_in_markdown(&[
         &PostgresSource::default(),
         &MongodbSource::default(),
