@@ -56,7 +56,7 @@ spec:
                 matchLabels: {app: headwater}
       containers:
         - name: headwater
-          image: registry.example/headwater:0.1.1
+          image: registry.example/headwater:0.1.2
           env:
             - name: NAMESPACE
               valueFrom:

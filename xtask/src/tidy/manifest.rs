@@ -52,15 +52,19 @@ mod tests {
 
     /// Any release may change their hidden items, so no other version may fit.
     #[test]
-    fn inner_crates_are_named_by_their_exact_version() {
-        let path = crate::commands::root().unwrap().join("Cargo.toml");
-        let manifest = std::fs::read_to_string(path).unwrap();
-        let inner = ["schemas =", "formats =", "streams =", "debezium =", "sql-"];
-        for name in inner.map(|name| format!("headwater-{name}")) {
-            let mut lines =
-                manifest.lines().filter(|line| line.starts_with(&name) && line.contains("path"));
-            assert!(lines.clone().count() > 0, "{name}");
-            assert_eq!(lines.find(|line| !line.contains(r#"version = "="#)), None);
+    fn our_crates_depend_on_each_other_by_their_exact_version() {
+        let metadata = crate::commands::metadata(false).unwrap();
+        let mut checked = 0;
+        for package in metadata["packages"].as_array().unwrap() {
+            for dependency in package["dependencies"].as_array().unwrap() {
+                let is_published = package["publish"].is_null() && dependency["kind"] != "dev";
+                if is_published && dependency["path"].is_string() {
+                    let exact = concat!("=", env!("CARGO_PKG_VERSION"));
+                    assert_eq!(dependency["req"], exact, "{}: {dependency}", package["name"]);
+                    checked += 1;
+                }
+            }
         }
+        assert!(checked > 0);
     }
 }
