@@ -16,6 +16,50 @@
 //! It is the very broker that the `headwater-broker` binary runs. A broker owns its threads, so any
 //! number of them live in one process, and it says nothing unless a `tracing` subscriber listens.
 //! For tests there is [`testing`], with a clock and faults that the test controls.
+//!
+//! # Internals
+//!
+//! Start reading at `start.rs`, then `worker.rs` and `connection.rs`. `shared.rs` delivers the node's effects. The
+//! crate decides nothing about requests, and does not know what an API does. A test changes clocks, connections and
+//! requests through `Interference`, and the disk through a `Disk` around the real one.
+//!
+//! ## Threads
+//!
+//! | thread | work |
+//! |---|---|
+//! | control | gives each connection to the worker with the fewest, sends heartbeats and serves the metrics port; takes no partition's lock |
+//! | workers | each is a tokio `current_thread` runtime, and handles its connections' requests completely, including the write to the log |
+//! | timers | the tick over the partitions, coordinators' timers, housekeeping |
+//! | watch, and in a cluster probe | notice a disk that hangs |
+//! | tls | reloads changed key stores |
+//! | controller, and in a cluster quorum | the first decides the metadata; the second carries gRPC and Raft's heartbeats |
+//! | metadata | applies new metadata to the node |
+//! | a few I/O threads with bounded queues | sync, delete and measure |
+//! | open (up to 4, on demand) | open and recover logs, and read cold data ahead of fetches |
+//! | clean (up to 16, on demand; `log.cleaner.threads`) | compact logs |
+//! | move | takes turns at moves between log directories, discarded logs and the scrubber |
+//! | in a cluster, peers and one fetcher for each leader | send followers' fetches, and append the answers |
+//!
+//! A panic while a request is handled or resumed closes its connection. After any other panic, or without its
+//! metadata, the broker stops and says why.
+//!
+//! ## Memory
+//!
+//! - Frames of up to 64 KiB are slices of their worker's buffer (`receive.rs`). A larger frame gets its own buffer,
+//!   once earlier requests let it begin and the pool has room. A frame over 2 MiB needs one of four places
+//!   (`frame_budget.rs`).
+//! - A produced batch of 16 KiB or more is never copied in user space, except by TLS. Its first 16 bytes (base
+//!   offset, length and epoch, which the CRC does not cover) are written from a patched copy. So a frame can be
+//!   frozen and shared as soon as it is complete.
+//! - A smaller batch may be copied once, so that it does not keep a large buffer alive.
+//!
+//! ## Connections
+//!
+//! - Fetches over TLS cannot use `sendfile`.
+//! - Reloading a key store makes a new immutable `ListenerTls`. Each new connection takes the current one.
+//! - Only `dial.rs` connects to other brokers. It also compares the ids of log directories, in tag 10000 of
+//!   DescribeCluster, because two clusters may have a copied id.
+//! - Connections to brokers and controllers take their TLS settings and credentials from `trust`.
 
 mod acceptor;
 mod admin;

@@ -24,6 +24,15 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! # Internals
+//!
+//! Start reading at `core/mod.rs`, then `calls/mod.rs`. The crate does not know records and groups as producers and
+//! consumers see them.
+//!
+//! `calls` picks the broker and the version for a request, and tells the core what the answer teaches. Its async
+//! code names no runtime, so both tokio and the simulation run it. `net/names.rs` resolves host names, also for
+//! connections between nodes.
 
 pub mod calls;
 pub mod core;

@@ -37,6 +37,11 @@
 //!     }
 //! }
 //! ```
+//!
+//! # Internals
+//!
+//! Connectors depend on this crate, and not on the worker. It does not know Kafka's protocol. A connector must
+//! honour or refuse each setting that filters or masks data.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

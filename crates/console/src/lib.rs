@@ -15,6 +15,16 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! # Internals
+//!
+//! `api/topics.rs` is a typical group of calls, and `history` samples rates and lag. The pages use TypeScript and
+//! Preact, and start at `web/src/main.tsx`. `docs/contributing/building.md` says how to build them.
+//!
+//! - One table of calls gives the routes and the pages' types.
+//! - No call runs without a session, and no change runs with `--read-only`.
+//! - A session reaches the brokers only with its user's credentials.
+//! - Only the settings name a service. The console uses only the public APIs of brokers and services.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

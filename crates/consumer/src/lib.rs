@@ -30,6 +30,17 @@
 //! # #[cfg(feature = "net")]
 //! travels::<headwater_consumer::Consumer>();
 //! ```
+//!
+//! # Internals
+//!
+//! Start reading at `core/mod.rs`. The crate does not know the producer, or any crate of the broker.
+//!
+//! - One state machine knows the position in each partition. The two group protocols only say which partitions the
+//!   consumer should have, and learn when it has them.
+//! - A slow request delays all later ones on its connection. So a consumer has three connections: for long polls,
+//!   for its group (a JoinGroup may wait for minutes), and for the rest.
+//! - A classic group refuses commits between a member's JoinGroup and its SyncGroup. The consumer retries them,
+//!   also while it closes.
 
 pub mod calls;
 pub mod core;

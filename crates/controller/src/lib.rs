@@ -44,6 +44,17 @@
 //! # #[cfg(not(feature = "net"))]
 //! # fn main() {}
 //! ```
+//!
+//! # Internals
+//!
+//! The crate does not know partitions' data or clients' requests. One Raft entry is one batch of one record.
+//! `docs/contributing/metadata-log.md` describes the files and their rules.
+//!
+//! - Only `grpc/line.rs` connects to a controller. Only introductions may reach a controller of another cluster, so
+//!   that a node learns of its mistake.
+//! - The controller checks `CLUSTER_ACTION` at each read and write of a connection. So no gRPC call can forget the
+//!   check, and open streams end when the permission does.
+//! - A caller moves to a new connection after 4/5 of its SASL session.
 
 pub mod core;
 pub mod driver;

@@ -19,6 +19,19 @@
 //! assert_eq!(timers.next_ms(), Some(10_000));
 //! assert_eq!(timers.pop_due(10_000), Some("look after member 7"));
 //! ```
+//!
+//! # Internals
+//!
+//! Start reading at `machine.rs`, then `shard.rs`. The crate does not know what a machine is about, or how a log is
+//! written.
+//!
+//! - Applying a record returns the record that undoes it. So the shard undoes a failed step with the same `apply`.
+//! - Effects, and answers to reads, wait for the commit too.
+//! - When the partition's leadership moves, the shard answers all waiting requests.
+//! - State that is only in memory, such as waiting members and times of heartbeats, must be safe to lose at a
+//!   failover.
+//! - Offsets of an open transaction are in the log, but the shard keeps them aside until the marker
+//!   (`open_transactions.rs`).
 
 mod load;
 mod machine;

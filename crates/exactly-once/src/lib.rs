@@ -29,6 +29,11 @@
 //! happen more than once.
 //!
 //! [`ExactlyOnce`] has the limits of a transaction, a way to stop, and the same for programs without a runtime.
+//!
+//! # Internals
+//!
+//! Start reading at `run.rs`. The crate uses only the public APIs of the consumer and the producer. Whenever the
+//! loop ends, the consumer's position is the first record that is not committed.
 
 mod error;
 mod input;

@@ -13,6 +13,11 @@
 //! assert_eq!(error.to_string(), "id: expected int64, found string");
 //! # Ok::<(), headwater_formats::FormatError>(())
 //! ```
+//!
+//! # Internals
+//!
+//! Start reading at `value.rs`, `schema/mod.rs` and `codec.rs`. The crate calls no registry. A codec resolves its
+//! schema once, and values hold no field names. A decoder checks each length before it allocates.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

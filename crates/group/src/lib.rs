@@ -21,6 +21,23 @@
 //! };
 //! assert_eq!(answer.error_code, ErrorCode::CoordinatorLoadInProgress.code());
 //! ```
+//!
+//! # Internals
+//!
+//! Start reading at `groups.rs`.
+//!
+//! - Records of share groups are left alone. Supporting them needs a further kind of `Members`.
+//! - A streams group only names its missing topics. The node creates them.
+//! - If a member sends a second JoinGroup, the group answers the first at once. Otherwise the second could never be
+//!   answered, because a connection's answers leave in order.
+//! - With KIP-848 a partition belongs to a member until a heartbeat says that it was revoked, or until the session
+//!   or rebalance times out. So when a group changes its protocol, the record lists what members own, not what they
+//!   are assigned.
+//! - Until it learns of its successor, a deposed coordinator answers heartbeats and OffsetFetch from its old state.
+//!   It cannot commit.
+//! - If a removed classic member rejoins a KIP-848 group and still claims partitions, it gets `UNKNOWN_MEMBER_ID`,
+//!   as in a classic group. Apache Kafka takes it back, and then accepts its commits for partitions that others
+//!   read.
 
 mod admin;
 mod api;

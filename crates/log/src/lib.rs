@@ -84,6 +84,78 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! # Internals
+//!
+//! The crate knows bytes, offsets and producers, but no requests. Tests replace the `Disk` to simulate power loss.
+//! After `log/mod.rs` and `folder/mod.rs`, read `journal/mod.rs`.
+//!
+//! ## Syncs and recovery
+//!
+//! Syncs have no fixed delay. A log directory begins one when the last has ended and a partition has unsynced
+//! records. All partitions written meanwhile share the next one. A failed sync is final for its directory.
+//!
+//! A log knows four offsets: its start, its recovery point (all before it is in the log's own synced files), its
+//! durable end (in those files or in the journal), and its end. `log/recovery.rs` uses them to tell a torn tail
+//! from damage.
+//!
+//! ## Damage
+//!
+//! A file is damaged if it no longer holds what was synced: a batch has a wrong checksum, or a segment is missing,
+//! too short or replaced by another. `log/damage.rs` says what stays in service, and `log/verified.rs` what is
+//! checked before a read.
+//!
+//! - Each damaged part is reported once, with file, position and offset. Searches by time skip it.
+//! - Retention continues unless the tail is damaged. `headwater-damage` in the partition's directory still names
+//!   the damage after retention has removed its segment.
+//! - Opening a log reads the last headers of each closed segment. A gap that `log/coverage.rs` does not allow is
+//!   damage. An empty segment stands in for a lost first one, so the log's start does not move and followers delete
+//!   nothing.
+//! - A log whose directory is gone is damaged if the journal or a checkpoint says that it held records. Kafka's
+//!   checkpoints know a partition only by name. `.headwater-topics` adds each entry's topic id, so that a new topic
+//!   is not blamed for the losses of an old one with the same name.
+//! - Fetches and searches by time checksum cold data without the partition's lock (`log/cold.rs`). Headers, index
+//!   entries and the scrubber's pieces of 128 KiB are read under the lock.
+//!
+//! A closed segment's index of aborted transactions is checked once against its `.txncrc`, under the partition's
+//! lock. A fetch then reads only the 4 KB blocks that it needs. After a mismatch the broker scans the segment
+//! instead, also under the lock. For a closed segment it does so once after each start, until `log repair` rebuilds
+//! the index. An index that Apache Kafka or 0.1.0 at `da85eb1` has closed has no checksum, so only `log verify`
+//! finds damage in it.
+//!
+//! ## Damage outside the records
+//!
+//! | file | how the broker notices | what it does |
+//! |---|---|---|
+//! | the journal | a mark follows bytes that are no frame | writes `all` into `.headwater-unsynced`, so its replicas are not eligible until they have caught up |
+//! | checkpoints of log starts and recovery points | the checksum in their last entry | the same, and ignores the file |
+//! | other checkpoints, `.headwater-topics` | the same | ignores the file |
+//! | `partition.metadata` | the checkpoints or the journal promise records of another topic | keeps the directory as a stray, and treats the log as damaged |
+//!
+//! ## Compaction
+//!
+//! `log/clean/mod.rs` describes the steps, which work on closed segments.
+//!
+//! - A batch that loses no record is copied byte for byte. In other batches the remaining records keep their
+//!   offsets, sequences and codec.
+//! - For a swap the log only renames files, in two steps. The compaction syncs before and between them, while the
+//!   log is in use.
+//! - If segments are truncated or removed meanwhile, the compaction is void.
+//! - An unreadable or inconsistent batch stops the partition's compaction, with file, position and offset. If the
+//!   batch is damaged, the replica is repaired as after any other read.
+//! - A compacted log has no gaps: an empty batch of 61 bytes takes the offsets of removed ones. So after a crash
+//!   the new segment itself says how to finish its swap. This costs space if each record came in its own batch. Of
+//!   60,000 such records of 145 bytes 18,956 stayed, and 9,069 empty batches took a sixth of the file.
+//! - Kafka's compaction drops the empty batches, so gaps before the offset in `cleaner-offset-checkpoint` are
+//!   accepted.
+//!
+//! ## Old logs
+//!
+//! Kafka before 2.0 left segments whose offsets are too far apart for an index. Compaction splits them.
+//!
+//! Logs of 0.1.0 at `da85eb1` may hold batches whose header names no largest timestamp. Time indexes skip such
+//! batches, so retention, lookups and the expiry of producers use the first record's timestamp
+//! (`Head::unindexed_timestamp`).
 
 mod batch;
 pub mod check;

@@ -35,6 +35,10 @@
 //! }
 //! # }
 //! ```
+//!
+//! # Internals
+//!
+//! Start reading at `core/member.rs`. A member joins a generation only when its caller says so.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

@@ -23,6 +23,11 @@
 //! let decision = decide(&Image::default(), &command, &mut context).unwrap();
 //! assert!(decision.records.is_empty(), "there is no broker to hold it yet");
 //! ```
+//!
+//! # Internals
+//!
+//! Successive images share their structure. `config/table/mod.rs` is the one table of all broker and topic
+//! settings, and `docs/configuration.md` is generated from it.
 
 pub mod command;
 pub mod config;

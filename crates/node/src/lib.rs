@@ -15,6 +15,89 @@
 //! assert!(Outbox::new().is_empty());
 //! assert_eq!(Now::default().deadline_after(5), 5);
 //! ```
+//!
+//! # Internals
+//!
+//! The crate has no async code. The outbox delivers each `Effect` to a `Shell`.
+//!
+//! ## Requests
+//!
+//! - A parked request has a ticket: its worker, its place and a generation.
+//! - Produces and offset commits let later requests of the same API begin early, so a producer's batches are
+//!   appended at once and committed together. Their answers wait in slots and leave in order.
+//! - `call.allows` is audited, and `would_allow` filters lists silently. The node counts audit entries in a bounded
+//!   table, and the shell writes them each second. An embedder's `Authorizer` is not asked on controller listeners.
+//!
+//! ## Producing
+//!
+//! With `record.validation=full` the leader scans each record of a batch before it appends the batch. It
+//! decompresses into one buffer for each thread, and corrects the header's largest timestamp. With
+//! `record.validation=header` it scans only on compacted topics, if a timestamp is out of range, or if the largest
+//! one is missing. It always scans a batch that it recompresses.
+//!
+//! - A produce's timeout is for the other replicas, not for the leader's own sync. The leader keeps the records in
+//!   any case, and a producer that is told of a timeout sends them again.
+//! - If replicas leave the in-sync set after a record was committed, the produce succeeds. Apache Kafka answers
+//!   `NOT_ENOUGH_REPLICAS_AFTER_APPEND`.
+//! - After a retriable error, the producer's next four batches get the same error. `refused_batches.rs` says why.
+//! - On a single replica, Apache Kafka moves the high watermark before it answers a produce with `acks=1`. With
+//!   `durability=fsync` it moves one sync later. So ListOffsets and DeleteRecords wait for that sync, for at most 5
+//!   s.
+//!
+//! ## Logs
+//!
+//! - At startup the broker learns its partitions from directory names, and opens no log. A request waits at most 15
+//!   s for a log to open, and then tells the client to retry. A waiting produce holds back its connection's later
+//!   requests, so that none overtakes it.
+//! - `.headwater-run` in each log directory names the last run of the broker that used it. If the metadata knows a
+//!   later run, the directory is an old copy, and its replicas do not lead until they have caught up.
+//! - `durability=replicated` takes effect once `.headwater-unsynced` lists the topic, after about a second
+//!   (`unsynced.rs`).
+//! - A fetch of damaged records gets `CORRUPT_MESSAGE`, because consumers retry `KAFKA_STORAGE_ERROR` silently. An
+//!   append to a damaged tail gets `KAFKA_STORAGE_ERROR`.
+//! - If the disk has no room to compact a log, the cleaner skips that log for a minute, then for two, up to an
+//!   hour. A thousandth of the disk is reserved for producers.
+//! - With `cleanup.policy=compact,delete` the cleaner also removes old segments after each pass, because
+//!   housekeeping skips a log that is being compacted.
+//!
+//! A move between log directories (`moves.rs`) copies into `topic-partition.*-future`, which a restart discards.
+//! The copy follows the replica, also through truncations. Once it has the replica's name, the old log directory's
+//! checkpoints drop the partition, and the old copy is renamed to `-delete`. Each step is durable before the next.
+//! If a crash leaves two copies, the unused one is kept as a stray. The metadata learns the directory of a moved or
+//! new partition within seconds.
+//!
+//! ## Replication
+//!
+//! Start at `fetchers/mod.rs` and `replica_session.rs`. If a follower's report of a sync gets no answer, its next
+//! fetch repeats it. Both carry the incarnation id of the follower's registration in a tagged field. No client
+//! learns that id, so no client can move a high watermark.
+//!
+//! - After a failover, the truncations of up to 200 logs share five syncs (`partition/following.rs`).
+//! - DeleteRecords waits until each replica that is alive or may be elected has a durable new start. Another
+//!   replica joins the in-sync set only with that start (`partition/deleting.rs`).
+//! - A leader keeps expired tombstones for followers that it has heard in the last 10 minutes. A follower that may
+//!   have missed one copies the whole log again (`partition/cleaning.rs`, and `markers.rs` in
+//!   `headwater-replication`).
+//! - A damaged replica also copies the log again, if another one is in sync (`partition/discarding.rs`).
+//! - A broker removes a replica that the metadata assigns elsewhere or knows as deleted. It keeps and lists those
+//!   of unknown topics. After the recovery of a quorum it removes only those whose move it has seen (`chores.rs`).
+//! - A leader rejects a position beyond its log only if each replica that may be elected has fetched within
+//!   `replica.fetch.wait.max.ms` plus half a second. Otherwise it may have been replaced, and a consumer that comes
+//!   from the new leader would reset its position (`partition/leading.rs`).
+//!
+//! ## Coordinators
+//!
+//! Start at `coordinators/mod.rs`. The node loads a machine on an I/O thread when it gains a partition's
+//! leadership, and drops the machine when it loses it.
+//!
+//! - A request's records are appended before the machine's lock is released, so the log has the order of the
+//!   decisions. The answer waits for the high watermark, like a produce with `acks=all`.
+//! - For work without a request the node schedules a `Due`, and the shell calls `Node::run_due` at once or at the
+//!   given time. So timers are as precise as the shell's, cost nothing while none is set, and run the same in the
+//!   simulation.
+//! - Between brokers, verifications and markers of transactions each have their own connection, with one request in
+//!   flight. In the second transaction protocol the verification adds the partition. The node retries markers until
+//!   all are committed.
 
 mod api;
 mod ask;

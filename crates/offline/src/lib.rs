@@ -16,6 +16,11 @@
 //! }
 //! # Ok::<(), headwater_offline::Error>(())
 //! ```
+//!
+//! # Internals
+//!
+//! A repair and the recovery of a quorum ask the running controllers first. The crate does not know clap or exit
+//! codes.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

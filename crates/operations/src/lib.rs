@@ -17,6 +17,11 @@
 //!     report.errors.into_iter().next().map_or(Ok(()), Err)
 //! }
 //! ```
+//!
+//! # Internals
+//!
+//! Start reading at `examples/drain.rs`, then `cluster/drain.rs`. Removals, resets and aborts check the cluster
+//! again in `execute`. The crate does not know clap or exit codes.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

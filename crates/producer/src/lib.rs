@@ -48,6 +48,19 @@
 //!
 //! The records of a `TransactionalProducer` become visible together or not at all. The crate `headwater-exactly-once` joins
 //! it with a consumer.
+//!
+//! # Internals
+//!
+//! Start reading at `core/mod.rs`. The rules that keep batches in order are in `core/partition.rs`, and those of
+//! transactions in `core/producer/transaction.rs`. The crate does not know how a connection is made, or what a
+//! record means.
+//!
+//! `send` takes one short lock. Its `Delivery` holds the outcome that the whole batch shares, and the record's
+//! index in the batch. A partition keeps each batch until it is answered.
+//!
+//! The core decides at once, on the thread that changes something: a `send` fills a batch, an answer makes room for
+//! a request, or a linger timer fires. Each request goes to its broker's task. That task compresses, numbers and
+//! checksums outside the lock, and keeps the order. It shares the bytes with the socket.
 
 pub mod calls;
 pub mod core;

@@ -34,6 +34,12 @@
 //! reader.finish()?;
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
+//!
+//! # Internals
+//!
+//! `cargo xtask codegen` generates the messages, and its output is committed. The decoder checks each count and
+//! length against the available bytes before it allocates. The crate knows no sockets or files, and not which
+//! broker leads a partition.
 
 mod api_key;
 pub mod extension;

@@ -14,6 +14,14 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! # Internals
+//!
+//! Start reading at `client.rs`, then `dynamic.rs` and `typed/mod.rs`. The crate does not know Headwater's
+//! registry.
+//!
+//! - Only a fault of the record itself gives an error that a reader may skip.
+//! - An import checks for conflicts before it changes anything.
 
 mod backup;
 mod cache;

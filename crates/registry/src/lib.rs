@@ -13,6 +13,16 @@
 //! ```
 //!
 //! With the feature `testing`, `testing::start` gives a test a registry and a broker.
+//!
+//! # Internals
+//!
+//! Start reading at `api/mod.rs`, then `serve.rs` and `leader.rs`. The crate does not know the records of other
+//! topics.
+//!
+//! - `api::decide` does no I/O: a store and a request give an answer and records. Only `Store::apply` changes the
+//!   store.
+//! - One task makes all changes. Fencing keeps that safe when an election is wrong.
+//! - The registry parses no schema at startup.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

@@ -22,6 +22,18 @@
 //! assert_eq!(leader.appended(EndOffset(3)), None, "nothing is on stable storage yet");
 //! assert_eq!(leader.synced(EndOffset(3)), Some(EndOffset(3)));
 //! ```
+//!
+//! # Internals
+//!
+//! Start reading at `role.rs`, then `leader.rs` and `follower.rs`. The crate does not know how replicas reach each
+//! other.
+//!
+//! - The leader also decides which replicas should be in sync.
+//! - The high watermark is the least end over all replicas that are in sync, may be, or are about to be. The
+//!   topic's durability decides whether the written or the durable end counts.
+//! - The high watermark never moves back, and never passes the leader's log end. It stands still while fewer than
+//!   `min.insync.replicas` replicas are in sync.
+//! - A follower truncates to the last epoch that both logs have, never to its own high watermark.
 
 mod follower;
 mod in_sync;

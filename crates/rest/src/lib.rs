@@ -14,6 +14,14 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! # Internals
+//!
+//! Start reading at `v2/mod.rs` and `v3/mod.rs`, then `v2/fetch.rs`.
+//!
+//! - All requests share one producer. Each consumer instance and each stream has its own consumer.
+//! - A consumer never commits by itself. It seeks back to every record that an answer does not carry, before the
+//!   next request can commit.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

@@ -17,6 +17,14 @@
 //! # }
 //! # Ok::<(), headwater_schemas::InvalidSchema>(())
 //! ```
+//!
+//! # Internals
+//!
+//! The crate follows Confluent's registry, but knows no subjects or records. It has its own parsers, because the
+//! stored text keeps an order and a spelling that the libraries drop.
+//!
+//! - The canonical text must not change. Otherwise a known schema gets a second id in a new subject.
+//! - `limits.rs` bounds size, depth and the work of a comparison. Too much work counts as incompatible.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

@@ -7,6 +7,15 @@
 //! assert_eq!(Principal::parse("User:alice"), Some(Principal::user("alice")));
 //! assert_eq!(format!("{:?}", Secret::from("password")), "[hidden]");
 //! ```
+//!
+//! # Internals
+//!
+//! Start reading at `acl/policy.rs`, `sasl/server.rs` and `tls/listener.rs`. The crate does not know requests.
+//!
+//! - Each part parses its own settings under Kafka's names, including those for TLS and JAAS.
+//! - A `Secret` never prints.
+//! - An ACL decision allocates nothing.
+//! - Only `tls/legacy.rs` accepts certificates that rustls refuses.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

@@ -20,6 +20,15 @@
 //! assert!(outcome.tally.acknowledged > 0);
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
+//!
+//! # Internals
+//!
+//! Start reading at `simulation.rs`. The crate does not know the broker's shell or real sockets, and no product
+//! crate depends on it.
+//!
+//! Its only shell, `cluster/mod.rs`, runs users' programs. Each has a tokio runtime with a paused clock, and gets
+//! its network, wall clock and seeds through `headwater_client::environment`. Only the watchdog of these programs
+//! reads a real clock.
 
 pub mod agenda;
 pub mod claims;

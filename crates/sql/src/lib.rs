@@ -24,6 +24,13 @@
 //!
 //! A request enters in `api`. `statements` changes the `catalogue`, which all servers of a service follow. `lasting`
 //! runs the queries of the catalogue, and `questions` answers pull and push queries.
+//!
+//! # Internals
+//!
+//! Start reading at `statements/change.rs`, then `lasting/keeper.rs`.
+//!
+//! - A server commits a change only if no other server has written to the catalogue since it decided.
+//! - A pull query fails if it cannot read a partition.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

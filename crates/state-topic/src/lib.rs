@@ -29,6 +29,13 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! # Internals
+//!
+//! Start reading at `topic.rs`, then `writer.rs`. The crate does not know what the records mean.
+//!
+//! - Only the follower changes the state. It fails rather than skip a record.
+//! - A writer accepts a write only when all its earlier writes are applied or can never land.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

@@ -26,6 +26,18 @@
 //! assert_eq!((counts[0].key.key.as_str(), counts[0].value), ("Bremen", 1));
 //! # Ok::<(), headwater_streams::BoxError>(())
 //! ```
+//!
+//! # Internals
+//!
+//! The typed `dsl` builds a `graph` with Java's names. A `task` runs it, with `operators` and a `store` that work
+//! on bytes. `runtime` decides assignments and the order of inputs. Only `net`, the tokio shell, has files, sockets
+//! or clocks. The crate knows no crate of the broker. Start reading at `task/mod.rs`, then `net/worker/mod.rs`.
+//!
+//! - Processing and restoring write through the same `Open::put`.
+//! - A write reaches the store at once. The cache holds back only the changelog record and the forward.
+//! - A failed task refuses all work.
+//! - Before an active task restores, it asks the changelogs' other replicas for their leader.
+//! - A task's file holds only committed state, with its changelog offsets.
 
 mod data;
 mod driver;

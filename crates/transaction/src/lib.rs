@@ -16,6 +16,14 @@
 //!
 //! assert_eq!(State::from_name("PrepareCommit"), Some(State::PrepareCommit));
 //! ```
+//!
+//! # Internals
+//!
+//! Start reading at `decide.rs`, then `transactions.rs`. The crate serves both transaction protocols. It does not
+//! know API versions, partitions' logs, or how a marker reaches its leader.
+//!
+//! - Each transactional id has at most one open transaction.
+//! - The coordinator writes Complete when all markers are committed. A new coordinator sends the markers again.
 
 mod api;
 mod decide;

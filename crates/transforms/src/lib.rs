@@ -20,6 +20,10 @@
 //! assert_eq!(record.unwrap().topic, "orders_copy");
 //! # Ok::<(), headwater_transforms::TransformError>(())
 //! ```
+//!
+//! # Internals
+//!
+//! Start reading at `chain.rs`, then `plugin.rs`.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

@@ -11,6 +11,10 @@
 //! assert_eq!(end, EndOffset(42));
 //! assert!(end.covers(Offset(41)) && !end.covers(Offset(42)));
 //! ```
+//!
+//! # Internals
+//!
+//! Start reading at `offset.rs`.
 
 pub mod buggify;
 mod error_code;

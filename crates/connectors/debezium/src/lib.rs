@@ -15,6 +15,15 @@
 //! let common = Common::new(&Settings::parse(COMMON, &given).unwrap()).unwrap();
 //! assert_eq!(common.topic(&["public", "new orders"]), "shop.public.new_orders");
 //! ```
+//!
+//! # Internals
+//!
+//! The crate also has the filters and masks. `incremental` does no I/O. Each source keeps these rules:
+//!
+//! - It stores its position in the database's log before its first record, in Kafka or in a replication slot.
+//! - It never skips a gap by starting at "now".
+//! - A row of a snapshot never follows a newer change of that row.
+//! - It does not know the worker.
 
 #[doc(hidden)]
 pub mod envelope;

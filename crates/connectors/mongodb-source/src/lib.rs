@@ -15,6 +15,10 @@
 //! let config: Properties = config.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
 //! assert!(Settings::parse(MongodbSource::default().settings(), &config).is_ok());
 //! ```
+//!
+//! # Internals
+//!
+//! Start reading at `reader.rs`. `headwater-debezium` lists the rules for all sources.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

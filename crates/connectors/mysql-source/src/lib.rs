@@ -16,6 +16,10 @@
 //! let config: Properties = config.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
 //! assert!(Settings::parse(MysqlSource::default().settings(), &config).is_ok());
 //! ```
+//!
+//! # Internals
+//!
+//! `headwater-debezium` lists the rules for all sources.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

@@ -10,6 +10,11 @@
 //! let sink = PostgresSink::default();
 //! assert!(sink.classes().contains(&"io.debezium.connector.jdbc.JdbcSinkConnector"));
 //! ```
+//!
+//! # Internals
+//!
+//! Start reading at `task.rs`. Values travel as parameters, and names are always quoted. `headwater-postgres` has
+//! the authentication, TLS and quoting that the sink shares with the source.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

@@ -10,6 +10,11 @@
 //! let sink = S3Sink::default();
 //! assert!(sink.classes().contains(&"io.confluent.connect.s3.S3SinkConnector"));
 //! ```
+//!
+//! # Internals
+//!
+//! Start reading at `task.rs`, then `ledger.rs`. The sink updates a partition's object in one conditional write,
+//! before any reader can see the files that it names.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

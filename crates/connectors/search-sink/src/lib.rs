@@ -10,6 +10,10 @@
 //! let sink = SearchSink::default();
 //! assert!(sink.classes().contains(&"io.confluent.connect.elasticsearch.ElasticsearchSinkConnector"));
 //! ```
+//!
+//! # Internals
+//!
+//! Start reading at `task.rs`.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

@@ -7,6 +7,11 @@
 //! ```no_run
 //! let code: std::process::ExitCode = headwater_commands::main();
 //! ```
+//!
+//! # Internals
+//!
+//! `options.rs` has the shared options. The crate exports only `main`, and does not know the node or the broker's
+//! shell. Logic that another program could use belongs in `headwater-operations` or `headwater-offline`.
 
 mod arguments;
 mod blob;

@@ -14,6 +14,10 @@
 //! headwater_launch::check_new_folders(&server)?;
 //! # Ok::<(), String>(())
 //! ```
+//!
+//! # Internals
+//!
+//! Start reading at `configuration.rs`. The crate does not know the platform's other services.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

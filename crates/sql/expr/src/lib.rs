@@ -21,6 +21,11 @@
 //! assert_eq!(bound.eval(&[Value::Int32(4)])?, Value::Float64(2.5));
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
+//!
+//! # Internals
+//!
+//! A new scalar function is one entry in `scalar`, and `cargo xtask codegen` adds it to the docs. The crate does no
+//! I/O. It must not use ksqlDB's code or wording, which are not open source.
 
 mod aggregate;
 mod bind;

@@ -23,6 +23,11 @@
 //! assert_eq!(bytes, Some(r#"{"CITY":"Bremen","N":7}"#.into()));
 //! # Ok::<(), headwater_sql_formats::Error>(())
 //! ```
+//!
+//! # Internals
+//!
+//! Equal keys have equal bytes. A record never counts as bad because the registry is down. The crate must not use
+//! ksqlDB's code or wording, which are not open source.
 
 mod convert;
 mod delimited;

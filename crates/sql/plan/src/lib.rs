@@ -28,6 +28,13 @@
 //! assert_eq!(catalog.source(&Name::new("ORDERS"))?.topic, "o");
 //! # Ok::<(), headwater_sql_syntax::SqlError>(())
 //! ```
+//!
+//! # Internals
+//!
+//! - Planning reads no clock and only decides, so a refused statement creates nothing.
+//! - A stored query holds its text, its settings and its sources. It gives the same stores and topics in every
+//!   release.
+//! - Each record of the catalogue and each stored row has a version. Tests pin their bytes.
 
 mod binder;
 mod catalog;

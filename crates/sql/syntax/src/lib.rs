@@ -19,6 +19,11 @@
 //! assert_eq!(printed, ["SELECT CITY FROM ORDERS WHERE TOTAL > 10"]);
 //! # Ok::<(), headwater_sql_syntax::SqlError>(())
 //! ```
+//!
+//! # Internals
+//!
+//! The parser bounds the depth of a tree, so walks over it may recurse. A tree prints as text that parses to the
+//! same tree. The crate does no I/O. It must not use ksqlDB's code, grammar or wording, which are not open source.
 
 mod ast;
 mod bounds;

@@ -8,6 +8,10 @@
 //! headwater_sql_test::run(&["tests/files/orders.json".into()], &mut report);
 //! assert!(report.ends_with(b" passed, 0 failed, 0 skipped\n"));
 //! ```
+//!
+//! # Internals
+//!
+//! The crate does not know the network or the clock.
 
 mod case;
 mod cluster;

@@ -1,5 +1,10 @@
 //! What the proofs of the clients in `tests/` are made of: clusters, networks that fail, futures that
 //! are given up, and a stream of records that must come through all of it.
+//!
+//! # Internals
+//!
+//! Start reading at `cluster.rs`. The same tests run against Headwater and Apache Kafka, and use only the clients'
+//! public APIs. The crate is never published.
 
 #![allow(
     clippy::unwrap_used,
