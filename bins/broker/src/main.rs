@@ -88,6 +88,7 @@ fn run(arguments: &Arguments) -> Result<Outcome, Failure> {
         greeting::checked(&server, &check_folders(&server).map_err(bad)?);
         return Ok(Outcome::Stopped);
     }
+    headwater_service::internal::warn_if_unoptimised();
     open_files::raise_limit();
     check_new_folders(&server).map_err(|text| Failure::new(Outcome::CannotStart, text))?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

@@ -373,6 +373,8 @@ fn the_log_tells_what_has_happened() {
     assert_eq!(running.wait(), Some(0));
     let count = |words: &str| said.lines().filter(|line| line.contains(words)).count();
     assert_eq!(count("the broker has started"), 1, "{said}");
+    let notices = usize::from(!headwater_service::internal::is_optimised());
+    assert_eq!(count("not optimised; use `cargo build --release`"), notices, "{said}");
     assert_eq!(count("a topic was created topic=\"orders\""), 1, "{said}");
     assert_eq!(count("TLS came to a listener"), 1, "three times, and told once: {said}");
     assert_eq!(count("a topic could not be created automatically topic=\"asked\""), 1, "{said}");

@@ -1,4 +1,4 @@
-//! Finds the commit that `--version` names.
+//! Finds the commit that `--version` names, and the optimisation level.
 
 use std::path::Path;
 use std::process::Command;
@@ -11,6 +11,11 @@ fn main() {
     let given = std::env::var("SOURCE_COMMIT").ok().filter(|id| !id.is_empty());
     let commit = given.or_else(of_package).or_else(of_checkout).unwrap_or("unknown".to_owned());
     println!("cargo::rustc-env=BUILT_FROM={commit:.ID_LENGTH$}");
+    let level = std::env::var("OPT_LEVEL").unwrap_or_default();
+    let flags = std::env::var("CARGO_ENCODED_RUSTFLAGS").unwrap_or_default();
+    // RUSTFLAGS override the profile.
+    let forced = flags.rsplit('\x1f').find_map(|flag| Some(flag.split_once("opt-level=")?.1));
+    println!("cargo::rustc-env=BUILT_AT_LEVEL={}", forced.unwrap_or(&level));
 }
 
 /// `cargo package` notes the commit in a file.

@@ -50,6 +50,11 @@ fn orders_reach_the_table_and_the_stop_removes_the_data() {
     let (code, said) = all.stop();
     assert_eq!((code, temporary_folders(&folder)), (0, 0), "{said}");
     assert!(!said.contains(" INFO "), "{said}");
+    // Cargo names the directory after the profile.
+    let notices = usize::from(
+        env!("CARGO_BIN_EXE_headwater-platform").ends_with("/debug/headwater-platform"),
+    );
+    assert_eq!(said.matches("this build is not optimised").count(), notices, "{said}");
 }
 
 #[test]

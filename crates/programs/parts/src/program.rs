@@ -130,6 +130,7 @@ fn run(all: &ArgMatches) -> Result<(), Failure> {
         }
         return Ok(());
     }
+    headwater_service::internal::warn_if_unoptimised();
     open_files::raise_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.map_err(|error| (Exit::CannotStart, format!("no threads: {error}")))?;

@@ -12,9 +12,16 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! # Internals
+//!
+//! The crate handles signals, logging, systemd and the limit of open files. It knows no other crate of Headwater.
+//! Start reading at `signals.rs`.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
+#[doc(hidden)]
+pub mod internal;
 pub mod logging;
 pub mod open_files;
 mod signals;
