@@ -44,6 +44,17 @@
 //!     Ok(Worker::new(config).with(MySource::default()).run().await?)
 //! }
 //! ```
+//!
+//! # Internals
+//!
+//! `herder` keeps the running tasks in line with the configs in `storage`. A `task` runs with `convert` and
+//! `offsets`, and `rest` serves the API. The crate knows no database. Start reading at `herder/mod.rs`, then
+//! `task/supervisor.rs`.
+//!
+//! - An offset moves only after Kafka or the sink has all earlier records and dead letters.
+//! - A member stops the tasks that it gives up before it rejoins.
+//! - Only the leader writes configs.
+//! - `herder/plan.rs`, `herder/reconcile.rs` and `task/ledger.rs` do no I/O.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
@@ -53,6 +64,8 @@ mod connector_config;
 mod convert;
 mod error;
 mod herder;
+#[doc(hidden)]
+pub mod internal;
 mod offsets;
 mod plugins;
 mod providers;

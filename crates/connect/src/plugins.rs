@@ -29,19 +29,27 @@ impl fmt::Debug for Plugin {
 
 /// All kinds of connectors of a worker.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Plugins(Vec<Plugin>);
+pub(crate) struct Plugins {
+    present: Vec<Plugin>,
+    /// Classes that a build may leave out, and how to get them.
+    optional: Vec<(&'static [&'static str], String)>,
+}
 
 impl Plugins {
     pub fn add_source(&mut self, source: Arc<dyn Source>) {
-        self.0.push(Plugin::Source(source));
+        self.present.push(Plugin::Source(source));
     }
 
     pub fn add_sink(&mut self, sink: Arc<dyn Sink>) {
-        self.0.push(Plugin::Sink(sink));
+        self.present.push(Plugin::Sink(sink));
+    }
+
+    pub fn add_optional(&mut self, classes: &'static [&'static str], advice: String) {
+        self.optional.push((classes, advice));
     }
 
     pub fn all(&self) -> &[Plugin] {
-        &self.0
+        &self.present
     }
 
     /// Takes Java's aliases too: the name after the last dot, with or without `Connector`. The plugin added last wins.
@@ -51,15 +59,20 @@ impl Plugins {
             let simple = full.rsplit('.').next().unwrap_or(full);
             simple == class || simple.strip_suffix("Connector") == Some(class)
         };
-        let mut newest = self.0.iter().rev();
+        let mut newest = self.present.iter().rev();
         let exact = newest.clone().find(|it| it.connector().classes().contains(&class));
         let found = exact
             .or_else(|| newest.find(|it| it.connector().classes().iter().any(|it| is_alias(it))));
         found.cloned().ok_or_else(|| {
             let known: Vec<_> =
-                self.0.iter().flat_map(|it| it.connector().classes()).copied().collect();
-            let message =
-                format!("this worker has no connector {class}; it has {}", known.join(", "));
+                self.present.iter().flat_map(|it| it.connector().classes()).copied().collect();
+            let is_meant = |full: &&str| *full == class || is_alias(full);
+            let advice =
+                match self.optional.iter().find(|(classes, _)| classes.iter().any(is_meant)) {
+                    Some((_, advice)) => advice.clone(),
+                    None => format!("it has {}", known.join(", ")),
+                };
+            let message = format!("this worker has no connector {class}; {advice}");
             Finding::new("connector.class", message)
         })
     }

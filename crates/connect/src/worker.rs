@@ -40,7 +40,7 @@ impl<T: Sink> AnyConnector<dyn Sink> for T {
 #[must_use]
 pub struct Worker {
     config: WorkerConfig,
-    plugins: Plugins,
+    pub(crate) plugins: Plugins,
     connectors: Vec<(Properties, Option<TargetState>)>,
     loggers: Option<Loggers>,
 }

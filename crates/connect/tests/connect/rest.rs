@@ -1,9 +1,10 @@
 //! Plays the requests of `rest_answers.txt`, and expects the answers of Java's worker.
 #![cfg(test)]
 
-use crate::support::{PATIENCE, broker, worker};
+use crate::support::{PATIENCE, broker, call, put, until, until_states, worker};
 use headwater_broker::testing::TestBroker;
 use headwater_client::http::Call;
+use headwater_connect::internal::advise_if_missing;
 use headwater_connect::{
     Connector, Error, Json, Kind, RunningWorker, Setting, Settings, Source, SourceContext,
     async_trait, json,
@@ -137,4 +138,30 @@ async fn passwords_are_hidden_warnings_are_shown_and_a_name_may_hold_a_slash() {
     assert_eq!(ask(&worker, control).await.0, 400);
     assert_eq!(ask(&worker, "GET /connectors/%FF").await.0, 400);
     worker.shutdown().await;
+}
+
+#[tokio::test]
+async fn every_request_for_a_missing_connector_gets_the_programs_advice() {
+    let broker = broker();
+    let full = worker(&broker, "").with(Vault).start().await.unwrap();
+    put(&full, "stored", "connector.class=Vault").await;
+    until_states(&full, "stored", "RUNNING RUNNING").await;
+    full.shutdown().await;
+
+    let mut small = worker(&broker, "");
+    advise_if_missing(&mut small, &["test.Vault"], "build it".to_owned());
+    let small = small.start().await.unwrap();
+    let config = json!({"connector.class": "Vault"});
+    for (line, body, status) in [
+        ("POST /connectors", json!({"name": "new", "config": config}), 400),
+        ("PUT /connector-plugins/Vault/config/validate", config, 500),
+        ("GET /connectors/stored/status", Json::Null, 200),
+    ] {
+        let advised = async || {
+            let (status, answer) = call(&small, line, body.clone()).await;
+            (line, status, answer.to_string().contains("no connector Vault; build it"))
+        };
+        until(advised, (line, status, true)).await;
+    }
+    small.shutdown().await;
 }

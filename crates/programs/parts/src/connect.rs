@@ -1,5 +1,6 @@
 //! The worker of Kafka Connect as a part.
 
+use crate::connectors::worker;
 use crate::options::{Names, Properties};
 use crate::part::{Context, Facts, Fault, Kind, Mode, Part, Run, Running};
 use clap::{Arg, ArgMatches, Command, value_parser};
@@ -93,26 +94,6 @@ fn read(path: &Path) -> Result<Definition, String> {
     }
     let latin = || bytes.iter().copied().map(char::from).collect();
     Definition::parse(&str::from_utf8(&bytes).map_or_else(|_| latin(), str::to_owned))
-}
-
-/// A worker with all connectors of this build.
-fn worker(config: WorkerConfig) -> Worker {
-    let worker = Worker::new(config);
-    #[cfg(feature = "postgres-source")]
-    let worker = worker.with(headwater_postgres_source::PostgresSource::default());
-    #[cfg(feature = "mysql-source")]
-    let worker = worker.with(headwater_mysql_source::MysqlSource::default());
-    #[cfg(feature = "mongodb-source")]
-    let worker = worker
-        .with(headwater_mongodb_source::MongodbSource::default())
-        .with(headwater_mongodb_source::MongodbEventSource::default());
-    #[cfg(feature = "postgres-sink")]
-    let worker = worker.with(headwater_postgres_sink::PostgresSink::default());
-    #[cfg(feature = "s3-sink")]
-    let worker = worker.with(headwater_s3_sink::S3Sink::default());
-    #[cfg(feature = "search-sink")]
-    let worker = worker.with(headwater_search_sink::SearchSink::default());
-    worker
 }
 
 impl ConnectPart {

@@ -8,6 +8,11 @@
 //!     headwater_parts::main()
 //! }
 //! ```
+//!
+//! # Internals
+//!
+//! Only a part's first start can end the program. Parts stop in reverse order. The crate does not know a part's
+//! work: only `demo.rs` calls one, through its public API.
 
 #![cfg_attr(
     not(all(feature = "broker", feature = "registry", feature = "connect", feature = "sql")),
@@ -18,6 +23,8 @@
 mod broker;
 #[cfg(feature = "connect")]
 mod connect;
+#[cfg(feature = "connect")]
+mod connectors;
 #[cfg(feature = "console")]
 mod console;
 mod demo;
