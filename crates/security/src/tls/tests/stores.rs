@@ -39,6 +39,7 @@ impl Folder {
 }
 
 #[test]
+#[ignore = "needs the openssl program"]
 fn pem_keys_open_in_each_encoding() {
     let folder = Folder::new();
     for scheme in [
@@ -68,6 +69,7 @@ fn pem_keys_open_in_each_encoding() {
 }
 
 #[test]
+#[ignore = "needs the openssl program"]
 fn pkcs12_stores_of_openssl_open() {
     let folder = Folder::new();
     for (options, passwords) in
@@ -120,6 +122,7 @@ fn stores_of_keytool_open() {
 }
 
 #[test]
+#[ignore = "needs the openssl program"]
 fn sha1_is_accepted_and_md5_is_not() {
     let folder = Folder::new();
     folder.run("openssl req -x509 -nodes -newkey rsa:2048 -keyout ca.key -out ca -subj /CN=ca; echo subjectAltName=DNS:localhost > names");
@@ -130,6 +133,7 @@ fn sha1_is_accepted_and_md5_is_not() {
 }
 
 #[test]
+#[ignore = "needs the openssl program"]
 fn a_principal_is_spelled_as_in_java() {
     let folder = Folder::new();
     let subject = r"/DC=org/C=DE/O=Müller, Inc./OU= a=b\+#;<> /UID=7+CN=localhost/emailAddress=a@b";
@@ -145,6 +149,7 @@ fn a_principal_is_spelled_as_in_java() {
 }
 
 #[test]
+#[ignore = "needs the openssl program"]
 fn unusable_stores_and_settings_get_a_reason() {
     let folder = Folder::new();
     folder.run("cat key crt > good");

@@ -81,6 +81,7 @@ const MISTAKES: [(&str, &str, &str); 13] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the openssl program"]
 async fn clients_work_with_a_closed_broker() {
     let mut site = Site::new().await;
     let server = ServerConfig::embedded()
