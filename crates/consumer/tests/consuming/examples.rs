@@ -1,19 +1,16 @@
 //! The examples do what they say.
 
-#![allow(clippy::unwrap_used, clippy::panic)]
-
-mod common;
 #[allow(dead_code, reason = "its main function")]
-#[path = "../examples/group.rs"]
+#[path = "../../examples/group.rs"]
 mod group;
 #[allow(dead_code, reason = "its main function")]
-#[path = "../examples/log_aggregation.rs"]
+#[path = "../../examples/log_aggregation.rs"]
 mod log_aggregation;
 #[allow(dead_code, reason = "its main function")]
-#[path = "../examples/replay.rs"]
+#[path = "../../examples/replay.rs"]
 mod replay;
 
-use common::{broker, client, create, numbers, soon, write};
+use crate::common::{broker, client, create, numbers, soon, write};
 use headwater_consumer::{Consumer, ConsumerConfig, OffsetReset, TopicPartition};
 use headwater_protocol::records::Codec;
 use std::time::Duration;

@@ -1,10 +1,6 @@
 //! Who waits for the producer, for room in its memory or for its acknowledgements, gets what they
 //! wait for, whatever others do meanwhile.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
-
-mod cut_off;
-
 use headwater_broker::testing::TestBroker;
 use headwater_producer::{
     ProduceError, Producer, ProducerConfig, ProducerInterceptor, Record, TrySendError, Written,

@@ -1,10 +1,6 @@
 //! The producer against real brokers: ours in this process and, with `--ignored`, Apache Kafka.
 
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "helpers of tests")]
-
-mod common;
-
-use common::{Refusing, records, values};
+use crate::common::{Refusing, records, values};
 use headwater_broker::testing::TestBroker;
 use headwater_broker::{Broker, BrokerOptions};
 use headwater_client::core::admin::{CreateTopics, NewTopic};

@@ -2,11 +2,8 @@
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
 
-#[path = "against_cluster/library.rs"]
 mod library;
-#[path = "against_cluster/remedies.rs"]
 mod remedies;
-#[path = "against_cluster/start_remedies.rs"]
 mod start_remedies;
 
 use headwater_broker::testing::TestCluster;

@@ -1,16 +1,13 @@
 //! The examples do what they say.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
-
-mod common;
 #[allow(dead_code, reason = "its main function")]
-#[path = "../examples/produce.rs"]
+#[path = "../../examples/produce.rs"]
 mod produce;
 #[allow(dead_code, reason = "its main function")]
-#[path = "../examples/web_service.rs"]
+#[path = "../../examples/web_service.rs"]
 mod web_service;
 
-use common::values;
+use crate::common::values;
 use headwater_broker::{Broker, BrokerOptions};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};

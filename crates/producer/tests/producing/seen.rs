@@ -1,10 +1,6 @@
 //! What a program sees of its records on their way: interceptors and figures.
 
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "helpers of tests")]
-
-mod common;
-
-use common::records;
+use crate::common::records;
 use headwater_broker::{Broker, BrokerOptions};
 use headwater_producer::{
     Draft, Header, ProduceError, Producer, ProducerConfig, ProducerInterceptor, Record,

@@ -1,10 +1,6 @@
 //! Reading by assignment from our broker, in this process.
 
-#![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)]
-
-mod common;
-
-use common::{broker, client, create, numbers, read, soon, text, write};
+use crate::common::{broker, client, create, numbers, read, soon, text, write};
 use futures_util::TryStreamExt;
 use headwater_broker::testing::TestBroker;
 use headwater_consumer::{
@@ -122,7 +118,7 @@ async fn what_is_there_is_read_and_what_comes_later_is_left() {
     let twice: Vec<String> =
         numbers(0..600).into_iter().flat_map(|one| [one.clone(), one]).collect();
     assert_eq!(read, twice);
-    let mut later = common::read(&mut consumer, 101).await;
+    let mut later = crate::common::read(&mut consumer, 101).await;
     later.sort();
     assert_eq!(later, numbers(600..701), "the consumer goes on behind the end");
     let absent = soon(consumer.partitions("absent")).await.unwrap_err();

@@ -2,7 +2,7 @@
 //! controller and coordinator, and fails each request that needs another node. The brokers are
 //! closures, and the clock is paused.
 
-#[path = "../../../client/tests/fake/mod.rs"]
+#[path = "../../../../client/tests/fake/mod.rs"]
 mod fake;
 
 use fake::{Asked, Memory, Reply, api_versions, handler};

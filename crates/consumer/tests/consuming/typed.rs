@@ -1,10 +1,6 @@
 //! Records with types, from a typed producer to a typed consumer.
 
-#![allow(clippy::unwrap_used, clippy::panic)]
-
-mod common;
-
-use common::{broker, client, create, soon};
+use crate::common::{broker, client, create, soon};
 use headwater_client_tests::Kafka;
 use headwater_consumer::{Consumer, ConsumerConfig, Part, StartAt, TypedConsumer, TypedError};
 use headwater_producer::{Producer, ProducerConfig, Record, TypedProducer};

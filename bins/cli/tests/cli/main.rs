@@ -1,0 +1,18 @@
+//! Tests of the `headwater` program. They share one test program, because each further one costs build time.
+
+mod admin_client;
+mod against_broker;
+mod against_cluster;
+mod command_line;
+mod connectors;
+mod dev_cluster;
+mod ending;
+mod generated;
+mod log_dump;
+mod log_offline;
+mod producing;
+mod quorum;
+mod schemas;
+mod sql;
+mod streams;
+mod transactions;

@@ -1,0 +1,8 @@
+//! Tests of brokers that run inside the test process.
+
+mod application;
+mod cluster;
+mod ends;
+mod latencies;
+mod slow_reader;
+mod testing;

@@ -1,0 +1,9 @@
+//! The consumer against an embedded broker. Tests that install a `tracing` subscriber have their own programs.
+
+#![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
+
+mod assigned;
+#[path = "../common/mod.rs"]
+mod common;
+mod examples;
+mod typed;

@@ -1,0 +1,10 @@
+//! The producer against an embedded broker. Tests that install a `tracing` subscriber have their own programs.
+
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
+
+mod broker;
+mod common;
+mod cut_off;
+mod examples;
+mod seen;
+mod waiting;
