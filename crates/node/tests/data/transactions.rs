@@ -410,6 +410,13 @@ fn transactions_are_listed_by_their_filters() {
             (OK, 1),
         ),
         (
+            ListTransactionsRequest {
+                transactional_id_pattern: Some(r"(?i)COP\w+\d*".into()),
+                ..all()
+            },
+            (OK, 1),
+        ),
+        (
             ListTransactionsRequest { transactional_id_pattern: Some("cop".into()), ..all() },
             (OK, 0),
         ),
