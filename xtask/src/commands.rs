@@ -1,10 +1,13 @@
 //! Starting other programs, and where things lie.
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
+
+/// Cargo's option that also builds the tests and programs that need librdkafka.
+pub const FOREIGN_CLIENTS: &str = "--features=headwater-foreign-clients/foreign-clients";
 
 /// The folder that holds the workspace's `Cargo.toml`.
 pub fn root() -> Result<PathBuf> {
@@ -36,6 +39,20 @@ pub fn run(command: &mut Command) -> Result<()> {
     Ok(())
 }
 
+/// Runs the command, and returns its standard output.
+///
+/// # Errors
+///
+/// As [`run`].
+pub fn output(command: &mut Command) -> Result<String> {
+    let shown = show(command);
+    let output = command.output().with_context(|| format!("starting `{shown}`"))?;
+    let said = String::from_utf8_lossy(&output.stdout).into_owned();
+    let complaint = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "`{shown}`: {}: {said}{}", output.status, complaint.trim());
+    Ok(said)
+}
+
 /// The command as a person would type it.
 pub fn show(command: &Command) -> String {
     let program = Path::new(command.get_program());
@@ -59,11 +76,7 @@ pub fn metadata(dependencies: bool) -> Result<Value> {
     if !dependencies {
         command.arg("--no-deps");
     }
-    let output = command.output().context("starting `cargo metadata`")?;
-    if !output.status.success() {
-        bail!("`cargo metadata` failed: {}", String::from_utf8_lossy(&output.stderr).trim());
-    }
-    serde_json::from_slice(&output.stdout).context("reading what `cargo metadata` printed")
+    serde_json::from_str(&output(&mut command)?).context("reading what `cargo metadata` printed")
 }
 
 /// Where cargo puts what it builds.

@@ -14,7 +14,9 @@ mod codegen;
 mod codegen_grpc;
 mod commands;
 mod crash;
+mod dist;
 mod explore;
+mod features;
 mod fuzz;
 mod gate;
 mod interop;
@@ -36,6 +38,8 @@ cargo xtask CHORE [OPTIONS]
   codegen [--check]     write the code generated from proto/ (--check: fail where it is stale)
   tidy                  the style test: layering, banned calls, headers, manifests, licences
   api [--record]        fail if a released public item has changed; --help says more
+  features [--each]     check the builds that users make (--each: also each feature alone)
+  ignored-tests         the tests that need servers, Java, OpenSSL or C++; --help says more
   interop [--bounded]   foreign clients against the broker; --help says more
   bench                 what the same work costs ours and Apache Kafka; --help says more
   instructions          fail if produce or fetch takes more instructions than recorded; --help says more
@@ -47,6 +51,7 @@ cargo xtask CHORE [OPTIONS]
   gate                  everything that a change must pass, with a table of times; --help says more
   ci                    the same without the foreign clients
   explore --minutes M   new seeds for property tests, simulation, crash states and chaos
+  dist                  the release archive with the three programs; --help says more
   release [NAME...]     every check at full length; --help says more
 ";
 
@@ -84,9 +89,12 @@ fn run(arguments: &mut Arguments) -> Result<()> {
         "bench" => bench::run(arguments),
         "chaos" => chaos::run(arguments),
         "crash" => crash::run(arguments),
+        "dist" => dist::run(arguments),
         "explore" => explore::run(arguments),
+        "features" => features::run(arguments),
         "fuzz" => fuzz::run(arguments),
         "gate" => gate::run(arguments),
+        "ignored-tests" => gate::ignored::run(arguments),
         "instructions" => bench::instructions::run(arguments),
         "interop" => interop::run(arguments),
         "old-data" => old_data::run(arguments),

@@ -4,7 +4,7 @@
 use crate::arguments::Arguments;
 use crate::commands;
 use crate::steps::{self, Lane, Row, Step};
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -22,8 +22,22 @@ const PART_LIMIT: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Each part and its command line.
 const PARTS: &[(&str, &str)] = &[
-    ("gate", ".ci/run"),
+    ("gate", ".ci/run --all"),
     ("clients", "xtask/interop/install && cargo xtask interop"),
+    (
+        "console-on-kafka",
+        "xtask/interop/install && cargo build --locked && npm test --prefix crates/console/web -- --project kafka",
+    ),
+    ("docs", "RUSTDOCFLAGS=-Dwarnings cargo doc --workspace --no-deps --all-features --locked"),
+    ("features", "cargo xtask features --each"),
+    (
+        "oldest-rust",
+        concat!(
+            "rustup run --install ",
+            env!("CARGO_PKG_RUST_VERSION"),
+            " cargo check --workspace --locked"
+        ),
+    ),
     ("install-package", "xtask/tools/installed package release target/installed"),
     ("install-git", "xtask/tools/installed git release target/installed"),
     ("crash", "cargo xtask crash --seconds 3600 --flips 1000000 --operations 50000"),
@@ -46,11 +60,11 @@ const PARTS: &[(&str, &str)] = &[
     ("simulate-builds", "cargo xtask simulate --seeds 200 --twice --builds"),
     ("simulate-copier", "COPIER_SEEDS=0..200 cargo test --workspace --test copier"),
     ("simulate-mutants", "cargo xtask simulate --mutants"),
-    ("fuzz", "cargo install cargo-fuzz --locked && cargo xtask fuzz --seconds 600"),
+    ("fuzz", "cargo xtask fuzz --seconds 600"),
     ("bench", "cargo xtask bench"),
     ("bench-power-cut", "cargo xtask bench --nodes 3 --power-cut 10"),
     ("bench-coordinator", "cargo xtask bench --nodes 3 --coordinator-kills 100"),
-    (REPEATED, ".ci/run"),
+    (REPEATED, ".ci/run --all"),
 ];
 
 /// This part must pass so often in a row, to show that no test and no round is unsteady.
@@ -117,7 +131,14 @@ fn run_part(name: &'static str, line: &str, folder: &Path, commit: &str) -> Resu
     let mut command = Command::new("sh");
     // With CI, a round whose tool is missing fails.
     command.args(["-c", line]).env("CI", "true").current_dir(commands::root()?);
-    let step = Step { name, lane: Lane::Tests, after: &[], command, limit: Some(PART_LIMIT) };
+    let step = Step {
+        name,
+        lane: Lane::Tests,
+        after: &[],
+        command,
+        limit: Some(PART_LIMIT),
+        cached: None,
+    };
     let row = steps::run_one(step, folder)?;
     if committed_state()? != commit {
         bail!("the sources have changed while `{name}` ran: its result counts for nothing");
@@ -129,12 +150,7 @@ fn run_part(name: &'static str, line: &str, folder: &Path, commit: &str) -> Resu
 fn committed_state() -> Result<String> {
     let git = |words: &[&str]| -> Result<String> {
         let mut command = Command::new("git");
-        let output = command.args(words).current_dir(commands::root()?).output();
-        let output = output.context("starting git")?;
-        if !output.status.success() {
-            bail!("git {}: {}", words.join(" "), String::from_utf8_lossy(&output.stderr).trim());
-        }
-        Ok(String::from_utf8(output.stdout)?.trim().to_owned())
+        Ok(commands::output(command.args(words).current_dir(commands::root()?))?.trim().to_owned())
     };
     if !git(&["status", "--porcelain"])?.is_empty() {
         bail!("commit your changes first: what passes is kept under the commit's name");

@@ -4,7 +4,7 @@
 //! get an open listener.
 
 use super::network::{self, CONTROLLER_PORT, DATA_PORT};
-use super::sandbox::output;
+use crate::commands::output;
 use anyhow::{Context, Result, ensure};
 use parking_lot::Mutex;
 use std::fs;

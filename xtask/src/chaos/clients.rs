@@ -1,5 +1,5 @@
 //! The programs that load, read and administer the broker: other people's clients and ours, each in a
-//! process of its own (`crates/broker/examples/chaos_*.rs`).
+//! process of its own (`crates/tests/foreign-clients/examples/chaos_*.rs`).
 
 use super::book::Name;
 use super::certificates::CLIENT_FILE;
@@ -149,7 +149,8 @@ pub enum Event {
 impl Programs {
     /// Builds them.
     pub fn build(clients: &[Client], with_transactions: bool) -> Result<()> {
-        let mut command = commands::cargo(&["build", "--locked", "--workspace"])?;
+        let mut command =
+            commands::cargo(&["build", "--locked", "--workspace", commands::FOREIGN_CLIENTS])?;
         for program in clients
             .iter()
             .map(|client| client.program())

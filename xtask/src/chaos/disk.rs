@@ -1,6 +1,7 @@
 //! A disk that can be filled: a tmpfs, which shrinks to what it holds.
 
-use super::sandbox::{Sandbox, output};
+use super::sandbox::Sandbox;
+use crate::commands::output;
 use anyhow::{Result, bail};
 use std::fs::File;
 use std::io::{ErrorKind, Read};

@@ -1,6 +1,6 @@
 //! Judges transactions. Writers make transfers of two records each, and a group copies what they have committed.
 //!
-//! `crates/broker/examples/chaos_transactions.rs` explains the lines that they print.
+//! `crates/tests/foreign-clients/examples/chaos_transactions.rs` explains the lines that they print.
 
 use anyhow::{Context, Result, bail};
 use headwater_history::{

@@ -25,7 +25,7 @@ mod tally;
 mod victim;
 
 use crate::arguments::Arguments;
-use crate::{brokers, commands, verify};
+use crate::{brokers, commands, interop, verify};
 use anyhow::{Context, Result, anyhow, bail};
 use blows::Blows;
 use chapters::{Chapter, Choice};
@@ -57,7 +57,8 @@ cargo xtask chaos --brokers 3 [OPTIONS]
   --partitions P   of every topic that is loaded, instead of 1 to 300
   --load PERCENT   of the usual number of records a second
   --dump           Apache Kafka's own kafka-dump-log over the folder at the end
-  --broker PATH    our broker's binary, with `headwater` beside it (default: built in release mode)
+  --broker PATH    our broker's binary (default: built in release mode)
+  --cli PATH       our command line's binary (default: beside --broker, or built in release mode)
   --clients DIR    the folder with the examples chaos_* (default: built in debug mode)
   --port N         first port to try (default 19860)
 ";
@@ -100,10 +101,16 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     let wants_proxy = arguments.flag("--proxy");
     let awaits_sync = arguments.flag("--in-sync");
     let binary = arguments.value("--broker")?;
+    let cli = arguments.value("--cli")?;
     let clients = arguments.value("--clients")?.map(PathBuf::from);
-    let port = arguments.value("--port")?.map_or(Ok(19860), |port| port.parse())?;
+    let port = arguments
+        .value("--port")?
+        .map_or(Ok(interop::default_port().saturating_add(60)), |port| port.parse())?;
     arguments.finish()?;
-    let cli = verify::command_line(binary.as_deref())?;
+    let cli = match cli {
+        Some(path) => Path::new(&path).canonicalize()?,
+        None => verify::command_line(binary.as_deref())?,
+    };
     let binary = match binary {
         Some(path) => Path::new(&path).canonicalize()?,
         None => brokers::built("headwater-broker")?,
@@ -171,34 +178,6 @@ struct Plan {
     /// Whether every blow waits until all replicas are in sync.
     awaits_sync: bool,
     is_secure: bool,
-}
-
-/// What the gate draws the moments and the kinds of topics with, the same on every run.
-const GATE_SEED: u64 = 1;
-
-/// The part of it that the gate runs: every kind of topic, each with its kill.
-///
-/// # Errors
-///
-/// As [`run()`].
-pub fn bounded(binary: &Path, cli: &Path, port: u16) -> Result<()> {
-    let plan = Plan {
-        binary: binary.to_owned(),
-        cli: cli.to_owned(),
-        clients: None,
-        brokers: 1,
-        port,
-        seed: GATE_SEED,
-        chapters: Choice::default().chapters()?,
-        blows: Blows::all(),
-        sandbox: None,
-        with_dump: false,
-        with_transactions: false,
-        awaits_sync: false,
-        is_secure: false,
-    };
-    Programs::build(Client::writers(plan.brokers), plan.with_transactions)?;
-    play(plan, |_| Length::Rounds(10))
 }
 
 fn play(plan: Plan, length: impl FnOnce(Instant) -> Length) -> Result<()> {

@@ -1,7 +1,8 @@
 //! A network whose links can be cut. Each broker has a network namespace, and all packets pass a router in another
 //! one. The router drops the packets of a cut link in silence, so neither side gets an error.
 
-use super::sandbox::{Sandbox, output};
+use super::sandbox::Sandbox;
+use crate::commands::output;
 use anyhow::Result;
 use std::ffi::OsStr;
 use std::io::Write;

@@ -1,8 +1,8 @@
 //! Network and mount namespaces for one run. Links are cut and disks are mounted only inside them, so the machine's
 //! own routes and mounts never change. The kernel removes everything when the last process of the run ends.
 
-use crate::commands;
-use anyhow::{Context, Result, ensure};
+use crate::commands::output;
+use anyhow::{Result, ensure};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
@@ -47,14 +47,4 @@ fn unshare() -> Command {
         command.arg("--map-root-user");
     }
     command
-}
-
-/// Runs a short command and returns its output.
-pub fn output(command: &mut Command) -> Result<String> {
-    let shown = commands::show(command);
-    let output = command.output().with_context(|| format!("starting `{shown}`"))?;
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    let complaint = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "`{shown}`: {}: {said}{}", output.status, complaint.trim());
-    Ok(said)
 }

@@ -155,7 +155,7 @@ const fn short(name: &'static str, words: &'static [&'static str]) -> Round {
 }
 
 pub const ROUNDS: &[Round] = &[
-    short("java-streams-short", STREAMS_SHORT),
+    round("java-streams-short", STREAMS_SHORT),
     short("java-clients-short", CLIENTS_SHORT),
     round("java-streams", STREAMS),
     round("java-streams-newer", STREAMS_NEWER),

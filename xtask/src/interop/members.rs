@@ -22,9 +22,14 @@ pub fn tell(command: &mut Command, plan: &Plan) -> Result<()> {
     let mut go = Command::new("go");
     go.args(["build", "-o"]).arg(&franz_go).arg(".");
     commands::run(go.current_dir(commands::root()?.join("xtask/interop/members/franz_go")))?;
-    let words = ["build", "--locked", "--workspace", "--example", "group_member"];
-    commands::run(&mut commands::cargo(&words)?)?;
-    let rdkafka = commands::target_folder()?.join("debug/examples/group_member");
+    let rdkafka = match &plan.clients {
+        Some(directory) => directory.join("group_member"),
+        None => {
+            let words = ["build", "--locked", "--workspace", "--example", "group_member"];
+            commands::run(commands::cargo(&words)?.arg(commands::FOREIGN_CLIENTS))?;
+            commands::target_folder()?.join("debug/examples/group_member")
+        }
+    };
     command.env("FRANZ_GO_MEMBER", franz_go).env("RDKAFKA_MEMBER", rdkafka);
     if let Some(home) = kafka_home(plan) {
         command.env("KAFKA_HOME", home);

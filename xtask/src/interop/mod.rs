@@ -12,7 +12,7 @@ mod rounds;
 
 use crate::arguments::Arguments;
 use crate::brokers::{self, Broker, Kind};
-use crate::{chaos, commands, verify};
+use crate::{commands, steps, verify};
 use anyhow::{Context, Result, bail};
 use outcome::{Counts, Line};
 use rounds::{Program, Round};
@@ -29,7 +29,7 @@ use std::time::{Duration, Instant};
 const HELP: &str = "\
 cargo xtask interop [OPTIONS]
 
-  --bounded           the part that the gate runs
+  --bounded           the rounds that the gate runs
   --only NAME[,NAME]  these rounds
   --list              their names
   --bootstrap H:P     against a broker that runs already
@@ -37,6 +37,7 @@ cargo xtask interop [OPTIONS]
   --broker PATH       our broker's binary (default: built in release mode)
   --cli PATH          our command line's binary (default: beside --broker, or built in release mode)
   --platform PATH     our platform's binary, with examples/orders beside it (default: as for --cli)
+  --clients DIR       the directory with the example group_member (default: built in debug mode)
   --port N            first port to try (default 19800)
   --fire SECONDS      how long groups are under fire (default 40)
   --verbose           every test's line, not only those of failures and skips
@@ -44,6 +45,8 @@ cargo xtask interop [OPTIONS]
 
 /// Rounds that run side by side, each on a broker of its own: they mostly wait for timers.
 const LANES: u16 = 2;
+
+const FIRST_PORT: u16 = 19_800;
 
 /// Ports of one lane.
 const LANE_PORTS: u16 = 300;
@@ -69,6 +72,8 @@ struct Plan {
     cli: Option<PathBuf>,
     /// Our platform's binary, if a round needs it.
     platform: Option<PathBuf>,
+    /// The directory of clients that were built before.
+    clients: Option<PathBuf>,
     port: u16,
     verbose: bool,
     /// For how many seconds groups are under fire, where that was said.
@@ -101,7 +106,8 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     let binary = arguments.value("--broker")?;
     let cli = arguments.value("--cli")?;
     let platform = arguments.value("--platform")?;
-    let port = arguments.value("--port")?.map_or(Ok(19800), |port| port.parse())?;
+    let clients = arguments.value("--clients")?.map(PathBuf::from);
+    let port = arguments.value("--port")?.map_or(Ok(default_port()), |port| port.parse())?;
     let verbose = arguments.flag("--verbose");
     let fire_s: Option<u64> = arguments.value("--fire")?.map(|text| text.parse()).transpose()?;
     arguments.finish()?;
@@ -131,16 +137,19 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
         .transpose()?;
     let state = commands::root()?.join("target/interop");
     std::fs::create_dir_all(state.join("logs"))?;
-    let plan = Plan { bootstrap, kind, cli, platform, port, verbose, fire_s, state, suites };
-    play(&plan, &chosen)?;
-    match &plan.kind {
-        // The same clients' libraries, against a broker that does not live long.
-        Some(Kind::Headwater(binary)) if bounded && only.is_none() => {
-            let cli = plan.cli.as_deref().context("no command line")?;
-            chaos::bounded(binary, cli, plan.port.saturating_add(60))
-        }
-        _ => Ok(()),
-    }
+    let plan =
+        Plan { bootstrap, kind, cli, platform, clients, port, verbose, fire_s, state, suites };
+    play(&plan, &chosen)
+}
+
+/// The first port to try. Steps that the gate runs side by side get different ports.
+pub fn default_port() -> u16 {
+    FIRST_PORT.saturating_add(steps::worker().saturating_mul(LANE_PORTS))
+}
+
+/// The rounds of the gate, the longest first.
+pub fn bounded() -> impl Iterator<Item = &'static Round> {
+    rounds().rev().filter(|round| round.bounded)
 }
 
 fn needs_command_line(program: &Program) -> bool {
@@ -150,7 +159,8 @@ fn needs_command_line(program: &Program) -> bool {
     )
 }
 
-fn needs_platform(program: &Program) -> bool {
+/// Whether a round starts `headwater-platform`.
+pub fn needs_platform(program: &Program) -> bool {
     matches!(program, Program::Registry { .. } | Program::Connectors { .. })
 }
 
@@ -176,7 +186,7 @@ fn may_be_repeated(program: &Program) -> bool {
 fn play(plan: &Plan, chosen: &[&Round]) -> Result<()> {
     let began = Instant::now();
     // A broker that is there already has room for one round at a time.
-    let lanes = if plan.bootstrap.is_some() { 1 } else { LANES };
+    let lanes = if plan.bootstrap.is_some() || chosen.len() == 1 { 1 } else { LANES };
     let next = AtomicUsize::new(0);
     // The longest stand last, and are begun first, so that no lane is idle for long.
     let take = || chosen.iter().rev().nth(next.fetch_add(1, Ordering::Relaxed));

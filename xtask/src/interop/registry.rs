@@ -20,7 +20,8 @@ pub fn platform(named: Option<&str>, broker: Option<&str>) -> Result<PathBuf> {
     if let Some(path) = beside {
         return Ok(path);
     }
-    let words = ["build", "--release", "--locked", "--bin", PLATFORM, "--example", EXAMPLE];
+    let words =
+        ["build", "--release", "--locked", "--workspace", "--bin", PLATFORM, "--example", EXAMPLE];
     commands::run(&mut commands::cargo(&words)?)?;
     Ok(commands::target_folder()?.join("release").join(PLATFORM))
 }

@@ -161,7 +161,7 @@ const fn rust_tests(client: &'static str, tests: &'static str) -> [&'static str;
     ["run", "--which", client, "--run", tests, "--bootstrap", "{bootstrap}", "--log", "{scratch}"]
 }
 
-/// The first run builds the suite, which takes too long for the gate. There `crates/broker/tests/foreign_clients.rs` and the
+/// The first run builds the suite, which takes too long for the gate. There `crates/tests/foreign-clients` and the
 /// rounds of chaos use both clients.
 const RUST_SUITE: Round =
     Round { bounded: false, program: Program::Suite("rust-clients-suite"), limit_s: 1_200, ..BASE };
@@ -204,6 +204,7 @@ pub const ROUNDS: &[Round] = &[
     },
     Round {
         name: "headwater-cli-on-kafka",
+        bounded: false,
         program: Program::CommandLine { script: "round_cli.py" },
         on_kafka: true,
         ..BASE
@@ -220,6 +221,7 @@ pub const ROUNDS: &[Round] = &[
     },
     Round {
         name: "aiokafka",
+        bounded: false,
         program: Program::Python { script: "round_aiokafka.py", module: "aiokafka" },
         ..BASE
     },
@@ -465,6 +467,7 @@ pub const ROUNDS: &[Round] = &[
     },
     Round {
         name: "librdkafka-idempotent",
+        bounded: false,
         program: Program::Librdkafka(LIBRDKAFKA_IDEMPOTENT),
         ..LIBRDKAFKA
     },

@@ -1,6 +1,6 @@
 //! Runs programs side by side and tells in a table how long each took.
 //!
-//! The gate and the release run are lists of [`Step`]s. Each lane runs its steps one after the other;
+//! The gate and the release run are lists of [`Step`]s. Each lane starts its steps in their order;
 //! lanes run beside each other, because foreign clients and many tests mostly wait for timers while a
 //! build wants every core. A step whose forerunner failed is left out, and everything else still runs,
 //! so that one run tells of every fault.
@@ -9,11 +9,14 @@ mod usage;
 
 use anyhow::{Context, Result, bail};
 use parking_lot::{Condvar, Mutex};
-use std::collections::VecDeque;
 use std::fs::File;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
+
+/// Tells a step which worker of its lane runs it.
+const WORKER_VARIABLE: &str = "XTASK_WORKER";
 
 /// A program that must end well.
 pub struct Step {
@@ -24,9 +27,26 @@ pub struct Step {
     pub command: Command,
     /// If the program runs longer, it is killed and the step fails.
     pub limit: Option<Duration>,
+    /// Without this, the step always runs.
+    pub cached: Option<Cached>,
 }
 
-/// Steps that run one after the other.
+impl Step {
+    /// Whether an earlier pass stands for this run.
+    pub fn is_skipped(&self) -> bool {
+        self.cached.as_ref().is_some_and(|cached| !cached.is_forced && cached.record.is_file())
+    }
+}
+
+/// Where a step's pass with today's inputs is recorded.
+pub struct Cached {
+    /// This file exists if the last run with these inputs passed.
+    pub record: PathBuf,
+    /// Whether the step runs in spite of a record.
+    pub is_forced: bool,
+}
+
+/// A queue of steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lane {
     /// Builds, and whatever else keeps every core busy. It gets the time that the other lanes leave, so
@@ -36,18 +56,29 @@ pub enum Lane {
     Searches,
     /// The workspace's tests.
     Tests,
-    /// Foreign clients.
+    /// Foreign clients. Two steps run at a time, because they mostly wait for timers.
     Clients,
 }
 
 impl Lane {
     const ALL: [Self; 4] = [Self::Cores, Self::Searches, Self::Tests, Self::Clients];
+
+    fn workers(self) -> u16 {
+        if self == Self::Clients { 2 } else { 1 }
+    }
+}
+
+/// The number of the worker that runs this process as a step, or 0.
+pub fn worker() -> u16 {
+    std::env::var(WORKER_VARIABLE).ok().and_then(|text| text.parse().ok()).unwrap_or(0)
 }
 
 /// How a step ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
     Passed,
+    /// It has passed before with the same inputs.
+    Skipped,
     Failed,
     /// A step that it needs did not pass.
     LeftOut,
@@ -74,25 +105,25 @@ struct Board {
 ///
 /// # Errors
 ///
-/// A step needs one that is not in the list, or a log cannot be written.
+/// A step needs one that is not in the list, or `logs` cannot be created.
 pub fn run(before: Vec<Row>, steps: Vec<Step>, logs: &Path) -> Result<bool> {
     check(&steps)?;
     std::fs::create_dir_all(logs).with_context(|| format!("creating {}", logs.display()))?;
     let board = Board { rows: Mutex::new(before), ended: Condvar::new() };
-    let mut lanes: Vec<Vec<Step>> = Lane::ALL.iter().map(|_| Vec::new()).collect();
-    for step in steps {
-        let lane = Lane::ALL.iter().position(|lane| *lane == step.lane);
-        let lane = lane.and_then(|at| lanes.get_mut(at)).context("every lane is in the list")?;
-        lane.push(step);
-    }
+    let waiting = Mutex::new(steps);
     std::thread::scope(|scope| {
-        let board = &board;
-        let lanes: Vec<_> = lanes
-            .into_iter()
-            .map(|steps| scope.spawn(move || run_lane(steps, board, logs)))
-            .collect();
-        lanes.into_iter().try_for_each(|lane| lane.join().ok().context("a lane has panicked")?)
-    })?;
+        let (board, waiting) = (&board, &waiting);
+        for lane in Lane::ALL {
+            for worker in 0..lane.workers() {
+                scope.spawn(move || {
+                    while let Some(mut step) = take_next(waiting, lane) {
+                        step.command.env(WORKER_VARIABLE, worker.to_string());
+                        board.add(run_in_turn(step, board, logs));
+                    }
+                });
+            }
+        }
+    });
     let rows = board.rows.into_inner();
     print_table(&rows);
     Ok(rows.iter().all(Row::has_passed))
@@ -111,35 +142,42 @@ fn check(steps: &[Step]) -> Result<()> {
     Ok(())
 }
 
-fn run_lane(steps: Vec<Step>, board: &Board, logs: &Path) -> Result<()> {
-    let mut ahead = Ahead { names: steps.iter().map(|step| step.name).collect(), board };
-    for step in steps {
-        let name = step.name;
-        let row = if board.wait_for(step.after) {
-            run_one(step, logs)?
-        } else {
-            println!("=== {name}: left out, because a step that it needs did not pass");
-            Row::left_out(name)
-        };
-        board.add(row);
-        ahead.names.pop_front();
-    }
-    Ok(())
+fn take_next(waiting: &Mutex<Vec<Step>>, lane: Lane) -> Option<Step> {
+    let mut waiting = waiting.lock();
+    let at = waiting.iter().position(|step| step.lane == lane)?;
+    Some(waiting.remove(at))
 }
 
-/// The steps of a lane that have no row yet. If the lane ends early, also by a panic, they are left out,
-/// because other lanes may wait for them.
-struct Ahead<'a> {
-    names: VecDeque<&'static str>,
-    board: &'a Board,
+/// Always returns a row, because other steps may wait for it.
+fn run_in_turn(step: Step, board: &Board, logs: &Path) -> Row {
+    let name = step.name;
+    // Printing panics if the output is a closed pipe.
+    let attempt = catch_unwind(AssertUnwindSafe(|| {
+        skip_or_run(step, board, logs)
+            .inspect_err(|error| println!("=== {name}: FAILED: {error:#}"))
+    }));
+    attempt.ok().and_then(Result::ok).unwrap_or(Row::not_run(name, Verdict::Failed))
 }
 
-impl Drop for Ahead<'_> {
-    fn drop(&mut self) {
-        for name in self.names.drain(..) {
-            self.board.add(Row::left_out(name));
-        }
+fn skip_or_run(mut step: Step, board: &Board, logs: &Path) -> Result<Row> {
+    let name = step.name;
+    if step.is_skipped() {
+        println!("=== {name}: skipped, because it has passed on this machine with the same inputs");
+        return Ok(Row::not_run(name, Verdict::Skipped));
     }
+    if !board.wait_for(step.after) {
+        println!("=== {name}: left out, because a step that it needs did not pass");
+        return Ok(Row::not_run(name, Verdict::LeftOut));
+    }
+    let record = step.cached.take().map(|cached| cached.record);
+    if let Some(record) = record.as_ref().filter(|record| record.is_file()) {
+        std::fs::remove_file(record).with_context(|| format!("removing {}", record.display()))?;
+    }
+    let row = run_one(step, logs)?;
+    if let Some(record) = record.filter(|_| row.has_passed()) {
+        std::fs::write(&record, name).with_context(|| format!("writing {}", record.display()))?;
+    }
+    Ok(row)
 }
 
 impl Board {
@@ -173,11 +211,11 @@ impl Row {
 
     /// Whether the step ended well.
     pub fn has_passed(&self) -> bool {
-        self.verdict == Verdict::Passed
+        matches!(self.verdict, Verdict::Passed | Verdict::Skipped)
     }
 
-    fn left_out(name: &'static str) -> Self {
-        Self { name, verdict: Verdict::LeftOut, wall: Duration::ZERO, cpu: None }
+    fn not_run(name: &'static str, verdict: Verdict) -> Self {
+        Self { name, verdict, wall: Duration::ZERO, cpu: None }
     }
 }
 
@@ -217,6 +255,7 @@ impl Verdict {
     fn text(self) -> &'static str {
         match self {
             Self::Passed => "passed",
+            Self::Skipped => "skipped: same inputs",
             Self::Failed => "FAILED",
             Self::LeftOut => "left out",
         }
@@ -225,11 +264,12 @@ impl Verdict {
 
 /// Prints the rows under a head line.
 pub fn print_table(rows: &[Row]) {
-    println!("\n{:<20} {:>9} {:>9}", "step", "wall", "CPU");
+    println!("\n{:<26} {:>9} {:>9}", "step", "wall", "CPU");
     for row in rows {
         let cpu = row.cpu.map_or_else(|| "-".to_owned(), clock);
-        println!("{:<20} {:>9} {cpu:>9}  {}", row.name, clock(row.wall), row.verdict.text());
+        println!("{:<26} {:>9} {cpu:>9}  {}", row.name, clock(row.wall), row.verdict.text());
     }
+    println!("{:<26} {:>19}", "total", clock(rows.iter().filter_map(|row| row.cpu).sum()));
 }
 
 /// Minutes and seconds.
@@ -245,7 +285,7 @@ mod tests {
     fn step(name: &'static str, lane: Lane, after: &'static [&'static str], script: &str) -> Step {
         let mut command = Command::new("sh");
         command.args(["-c", script]);
-        Step { name, lane, after, command, limit: None }
+        Step { name, lane, after, command, limit: None, cached: None }
     }
 
     #[test]
@@ -276,17 +316,43 @@ mod tests {
     }
 
     #[test]
-    fn a_lane_that_ends_early_keeps_nobody_waiting() {
+    fn a_step_that_cannot_start_fails_and_keeps_nobody_waiting() {
         let folder = tempfile::tempdir().unwrap();
         let mut missing = step("missing", Lane::Cores, &[], "");
         missing.command = Command::new(folder.path().join("no such program"));
-        let steps = vec![
-            missing,
-            step("behind it", Lane::Cores, &[], "true"),
-            step("waits", Lane::Tests, &["behind it"], "true"),
+        let steps = vec![missing, step("waits", Lane::Tests, &["missing"], "true")];
+        assert!(!run(Vec::new(), steps, folder.path()).unwrap());
+        assert!(!log_path(folder.path(), "waits").is_file());
+    }
+
+    #[test]
+    fn a_step_is_skipped_only_if_its_last_run_passed() {
+        let folder = tempfile::tempdir().unwrap();
+        let passes = |script, is_forced| {
+            let cached = Some(Cached { record: folder.path().join("record"), is_forced });
+            let step = Step { cached, ..step("costly", Lane::Tests, &[], script) };
+            run(Vec::new(), vec![step], folder.path()).unwrap()
+        };
+        assert!(!passes("false", false));
+        assert!(!passes("false", false), "a failure leaves no record");
+        assert!(passes("true", false));
+        assert!(passes("false", false), "it is skipped");
+        assert!(!passes("false", true));
+        assert!(!passes("false", false), "a failure removes the record");
+    }
+
+    #[test]
+    fn two_clients_run_side_by_side_as_different_workers() {
+        let folder = tempfile::tempdir().unwrap();
+        let pipe = folder.path().join("pipe").display().to_string();
+        let compare = format!("test $(cat {pipe}) != $XTASK_WORKER");
+        let steps = [
+            step("pipe", Lane::Cores, &[], &format!("mkfifo {pipe}")),
+            step("writes", Lane::Clients, &["pipe"], &format!("echo $XTASK_WORKER > {pipe}")),
+            step("reads", Lane::Clients, &["pipe"], &compare),
         ];
-        let error = run(Vec::new(), steps, folder.path()).unwrap_err();
-        assert_eq!(error.to_string(), "starting the step `missing`");
+        let steps = steps.map(|step| Step { limit: Some(Duration::from_secs(120)), ..step });
+        assert!(run(Vec::new(), steps.into(), folder.path()).unwrap());
     }
 
     #[test]

@@ -6,7 +6,7 @@
 
 mod layering;
 mod manifest;
-mod packages;
+pub mod packages;
 mod source;
 mod supply;
 
@@ -90,6 +90,7 @@ fn sample_package(name: &str, folder: &str) -> packages::Package {
         license: Some("Apache-2.0".to_owned()),
         source: None,
         dependencies: Vec::new(),
+        features: Vec::new(),
         manifest: "[lints]\nworkspace = true\n".to_owned(),
         crate_docs: "//! Something.\n//!\n//! ```\n//! ```\n".to_owned(),
     }

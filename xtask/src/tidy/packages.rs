@@ -19,10 +19,18 @@ pub struct Package {
     /// The registry or repository it came from; none for our own.
     pub source: Option<String>,
     pub dependencies: Vec<Dependency>,
+    pub features: Vec<String>,
     /// The text of its `Cargo.toml`; empty for a foreign package.
     pub manifest: String,
     /// The text of its `lib.rs` or `main.rs`; empty for a foreign package.
     pub crate_docs: String,
+}
+
+impl Package {
+    /// The name without `headwater-`.
+    pub fn short_name(&self) -> &str {
+        self.name.strip_prefix("headwater-").unwrap_or(&self.name)
+    }
 }
 
 /// One line of a package's dependencies.
@@ -80,6 +88,7 @@ fn parsed(metadata: &Value) -> Result<Vec<(&Value, Package)>> {
 
 fn parse(value: &Value) -> Result<Package> {
     let dependencies = value.get("dependencies").and_then(Value::as_array);
+    let features = value.get("features").and_then(Value::as_object);
     Ok(Package {
         name: text(value, "name")?.to_owned(),
         folder: String::new(),
@@ -93,6 +102,7 @@ fn parse(value: &Value) -> Result<Package> {
             .iter()
             .map(dependency)
             .collect::<Result<_>>()?,
+        features: features.into_iter().flatten().map(|(name, _)| name.clone()).collect(),
         manifest: String::new(),
         crate_docs: String::new(),
     })

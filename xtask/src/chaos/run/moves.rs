@@ -3,7 +3,7 @@
 use super::Run;
 use crate::brokers;
 use crate::chaos::cluster::REPLICAS;
-use crate::chaos::sandbox::output;
+use crate::commands::output;
 use anyhow::Result;
 use serde_json::json;
 use std::process::Command;
