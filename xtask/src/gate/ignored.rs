@@ -65,19 +65,21 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     let mut results = Vec::new();
     for package in &chosen {
         let directory = root.join(&package.folder);
+        let which =
+            if package.short_name() == FOREIGN_CLIENTS { "--include-ignored" } else { "--ignored" };
         for program in artifacts.iter().filter_map(|artifact| test_program(artifact, &directory)) {
-            let mut command = Command::new(program);
-            let which = if package.short_name() == FOREIGN_CLIENTS {
-                "--include-ignored"
-            } else {
-                "--ignored"
+            let command = || {
+                let mut command = Command::new(program);
+                command.args([which, "--skip", MANUAL_TEST]);
+                command.current_dir(&directory).env("CARGO_MANIFEST_DIR", &directory);
+                command
             };
-            command.args([which, "--skip", MANUAL_TEST]);
-            command.current_dir(&directory).env("CARGO_MANIFEST_DIR", &directory);
-            results.push(commands::run(&mut command));
+            if commands::output(command().arg("--list"))?.contains(": test") {
+                results.push(commands::run(&mut command()));
+            }
         }
     }
-    ensure!(!results.is_empty(), "the last build has no test program of these packages");
+    ensure!(!results.is_empty(), "these packages have no ignored test");
     results.into_iter().collect()
 }
 

@@ -168,7 +168,7 @@ pub fn foreign() -> Result<Vec<Check>> {
     browser.args(["test", "--silent", "--", "--project", "headwater"]);
     browser.current_dir(root.join("crates/console/web"));
     browser.envs([("PLATFORM", &platform), ("CLI", &cli)]);
-    let services = ["console", "registry", "connect", "sql", "rest"].map(Built);
+    let services = ["console", "registry", "connect", "sql", "rest", "postgres-source"].map(Built);
     let mut checks = vec![
         clients("foreign tools", &[], Command::new(root.join("xtask/interop/install"))),
         clients("scripts", &["foreign tools"], Command::new(root.join("xtask/lint/run"))),

@@ -44,8 +44,14 @@ pub fn run() -> Result<()> {
         findings.extend(layering::check(package));
         findings.extend(manifest::check(package));
     }
+    for path in listed(&root, "*/Cargo.toml")? {
+        if !own.iter().any(|package| path.parent() == Some(Path::new(&package.folder))) {
+            let message = "nothing builds this package: add it to the workspace's members";
+            findings.push(Finding::new(path.to_string_lossy(), message));
+        }
+    }
     let mut files = 0;
-    for path in sources(&root)? {
+    for path in listed(&root, "*.rs")? {
         let text = std::fs::read_to_string(root.join(&path))
             .with_context(|| format!("reading {}", path.display()))?;
         findings.extend(source::check(&SourceFile::new(&path.to_string_lossy(), &text)));
@@ -65,17 +71,11 @@ pub fn run() -> Result<()> {
     Ok(())
 }
 
-/// The Rust files that git knows or would take up, but for the fuzz targets' build.
-fn sources(root: &Path) -> Result<Vec<PathBuf>> {
-    let output = Command::new("git")
-        .args(["ls-files", "--cached", "--others", "--exclude-standard", "--", "*.rs"])
-        .current_dir(root)
-        .output()
-        .context("starting `git ls-files`")?;
-    if !output.status.success() {
-        bail!("`git ls-files` failed: {}", String::from_utf8_lossy(&output.stderr).trim());
-    }
-    let listed = String::from_utf8(output.stdout)?;
+/// The files that git tracks or would add.
+fn listed(root: &Path, pattern: &str) -> Result<Vec<PathBuf>> {
+    let mut git = Command::new("git");
+    git.args(["ls-files", "--cached", "--others", "--exclude-standard", "--", pattern]);
+    let listed = commands::output(git.current_dir(root))?;
     Ok(listed.lines().map(PathBuf::from).filter(|path| root.join(path).is_file()).collect())
 }
 

@@ -65,7 +65,7 @@ pub struct SourceFile<'a> {
 impl<'a> SourceFile<'a> {
     /// Takes the path from the workspace's root, and the whole text.
     pub fn new(path: &'a str, text: &'a str) -> Self {
-        let is_test = path.contains("/tests/")
+        let is_test = path.trim_start_matches("crates/tests/").contains("/tests/")
             || path.contains("/benches/")
             || path.ends_with("/tests.rs")
             || path.ends_with("_tests.rs");
