@@ -118,6 +118,8 @@ fn start_without_node_3(cluster: &mut TestCluster) {
     let lock = fs::File::open(cluster.broker(3).folder().join(".lock")).unwrap();
     rustix::fs::flock(&lock, rustix::fs::FlockOperation::LockExclusive).unwrap();
     catch_unwind(AssertUnwindSafe(|| cluster.start_stopped())).unwrap_err();
+    // A child that another test has just forked could keep the lock after the file is closed.
+    rustix::fs::flock(&lock, rustix::fs::FlockOperation::Unlock).unwrap();
 }
 
 fn remove_metadata(cluster: &mut TestCluster, node: usize) {
