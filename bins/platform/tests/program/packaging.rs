@@ -1,4 +1,4 @@
-//! The platform's image and compose file start the program as they promise.
+//! The platform's image, compose file and systemd unit start the program as they promise.
 
 use crate::support::*;
 use std::path::Path;
@@ -81,4 +81,40 @@ fn the_compose_file_runs_the_demo_behind_the_consoles_login() {
     assert_eq!(ask(&all.connect(), "GET /connectors", "host: platform:8083\r\n", "").0, 200);
     let (code, said) = all.stop();
     assert_eq!(code, 0, "{said}");
+}
+
+/// The program as the unit's line `key` starts it, with the packaged settings and all paths in `folder`.
+fn unit(folder: &TempDir, key: &str) -> Command {
+    let unit = packaged("headwater-platform.service")
+        .replace("/etc/headwater/", "")
+        .replace("=/var/", "=var/");
+    let value = |key: &str| unit.lines().find_map(|line| line.strip_prefix(key)).unwrap();
+    assert_eq!(value("ExecStartPre="), format!("{} --check", value("ExecStart=")));
+    std::fs::write(folder.path().join("server.properties"), packaged("server.properties")).unwrap();
+    let mut command = program(folder, value(key).split_once("/headwater-platform ").unwrap().1);
+    let file = packaged(value("EnvironmentFile="));
+    let own = unit.lines().filter_map(|line| line.strip_prefix("Environment="));
+    let variables = own.chain(file.lines().filter(|line| !line.starts_with('#')));
+    command.envs(variables.filter_map(|line| line.split_once('='))).arg("--strict");
+    command
+}
+
+#[test]
+fn the_unit_needs_a_formatted_log_directory_and_writes_where_it_may() {
+    let folder = TempDir::new().unwrap();
+    let (code, said) = finish(&mut unit(&folder, "ExecStartPre="));
+    assert!(code == 2 && said.contains("log format"), "{said}");
+
+    // This start stands in for `headwater log format`.
+    let mut command = unit(&folder, "ExecStart=");
+    command.args(["--set", "log.dirs.create.enable=true", "--set", "metrics.listener="]);
+    let mut all = Running::start(command.args(PARTS.map(|part| format!("--{part}-listen=0"))));
+    all.after("console   listens on");
+    assert!(all.after("broker    stores in").ends_with("/var/lib/headwater"));
+    assert!(folder.path().join("var/cache/headwater").is_dir(), "SQL's state");
+    assert_eq!(all.stop().0, 0);
+
+    let (code, said) = finish(&mut unit(&folder, "ExecStartPre="));
+    assert!(code == 0 && !said.contains("WARN"), "{said}");
+    assert_eq!(said.matches("listeners http://127.0.0.1:").count(), 5, "{said}");
 }
