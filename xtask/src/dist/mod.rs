@@ -1,0 +1,234 @@
+//! `cargo xtask dist`: the release archive. The same programs and commit give the same bytes.
+
+mod licences;
+
+use crate::arguments::Arguments;
+use crate::commands;
+use anyhow::{Context, Result, bail, ensure};
+use std::fs;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+const HELP: &str = "\
+cargo xtask dist [--profile NAME | --programs DIRECTORY] [--out DIRECTORY]
+
+Runs `cargo build --release --locked`, and packs headwater-VERSION-TARGET.tar.gz for this machine.
+It needs GNU tar, gzip, sha256sum and strip.
+
+  --profile NAME        builds with another Cargo profile, such as dist
+  --programs DIRECTORY  builds nothing, and takes programs that were built from this checkout
+  --out DIRECTORY       receives the archive and its checksum (default: target/archive)
+";
+
+const PROGRAMS: [&str; 3] = ["headwater", "headwater-broker", "headwater-platform"];
+
+/// Files of the checkout, and their paths in the archive.
+const COPIES: [(&str, &str); 8] = [
+    ("LICENSE", "LICENSE"),
+    ("CHANGELOG.md", "CHANGELOG.md"),
+    ("docs/installing.md", "INSTALL.md"),
+    ("crates/console/pages/licenses.txt", "licenses/console.txt"),
+    ("packaging/server.properties", "config/server.properties"),
+    ("packaging/platform.env", "config/platform.env"),
+    ("packaging/headwater-broker.service", "systemd/headwater-broker.service"),
+    ("packaging/headwater-platform.service", "systemd/headwater-platform.service"),
+];
+
+/// Each shell, and the path where it looks for completions.
+const COMPLETIONS: [(&str, &str); 3] = [
+    ("bash", "share/bash-completion/completions/headwater"),
+    ("fish", "share/fish/vendor_completions.d/headwater.fish"),
+    ("zsh", "share/zsh/site-functions/_headwater"),
+];
+
+/// Builds the programs, packs them, and prints the sizes.
+///
+/// # Errors
+///
+/// A tool fails, the programs have different versions, or a linked crate has no licence text.
+pub fn run(arguments: &mut Arguments) -> Result<()> {
+    if arguments.flag("--help") {
+        print!("{HELP}");
+        return Ok(());
+    }
+    let (profile, programs) = (arguments.value("--profile")?, arguments.value("--programs")?);
+    let out = match arguments.value("--out")? {
+        Some(out) => PathBuf::from(out),
+        None => commands::target_folder()?.join("archive"),
+    };
+    arguments.finish()?;
+    for tool in ["tar", "gzip", "sha256sum", "strip"] {
+        ensure!(commands::on_path(tool), "`{tool}` is not on PATH");
+    }
+    let programs = match (profile, programs) {
+        (Some(_), Some(_)) => bail!("--programs builds nothing, so it takes no --profile"),
+        (None, Some(programs)) => PathBuf::from(programs),
+        (profile, None) => build(profile.as_deref().unwrap_or("release"))?,
+    };
+    let name = format!("headwater-{}-{}", version(&programs)?, rustc("host-tuple")?);
+    let stage = tempfile::tempdir()?;
+    let top = stage.path().join(&name);
+    fill(&top, &programs)?;
+    let archive = pack(stage.path(), &name, &timestamp()?, &out)?;
+    let stripped = PROGRAMS.map(|program| top.join("bin").join(program));
+    for path in stripped.iter().chain([&archive]) {
+        let size_mb = path.metadata()?.len() as f64 / 1e6;
+        println!("{size_mb:>7.1} MB  {}", path.strip_prefix(&top).unwrap_or(path).display());
+    }
+    Ok(())
+}
+
+/// Runs the user's own build command, so an earlier build is reused. Returns the programs' directory.
+fn build(profile: &str) -> Result<PathBuf> {
+    ensure!(
+        std::env::var_os("CARGO_BUILD_TARGET").is_none(),
+        "CARGO_BUILD_TARGET moves the programs: unset it, or use --programs"
+    );
+    let choice: &[&str] =
+        if profile == "release" { &["--release"] } else { &["--profile", profile] };
+    commands::run(commands::cargo(&["build"])?.args(choice).arg("--locked"))?;
+    Ok(commands::target_folder()?.join(match profile {
+        "dev" | "test" => "debug",
+        "bench" => "release",
+        other => other,
+    }))
+}
+
+/// The version number of the programs. They must be of one commit.
+fn version(programs: &Path) -> Result<String> {
+    let mut versions = Vec::new();
+    for program in PROGRAMS {
+        let line = output(Command::new(programs.join(program)).arg("--version"))?;
+        versions.push(line.trim_start_matches(program).trim().to_owned());
+    }
+    versions.dedup();
+    let [version] = &versions[..] else { bail!("the programs differ: {}", versions.join(", ")) };
+    println!("packing {version}");
+    Ok(version.split(' ').next().unwrap_or_default().to_owned())
+}
+
+/// Writes the archive's files below `top`.
+fn fill(top: &Path, programs: &Path) -> Result<()> {
+    let place = |name: &str| -> Result<PathBuf> {
+        let path = top.join(name);
+        fs::create_dir_all(path.parent().unwrap_or(top))?;
+        Ok(path)
+    };
+    let copy = |from: PathBuf, to| -> Result<u64> {
+        fs::copy(&from, place(to)?).with_context(|| format!("copying {}", from.display()))
+    };
+    for (from, to) in COPIES {
+        copy(commands::root()?.join(from), to)?;
+    }
+    let of_std = Path::new(&rustc("sysroot")?).join("share/doc/rust/COPYRIGHT-library.html");
+    copy(of_std, "licenses/rust-std.html").context("the toolchain must come from rustup")?;
+    fs::write(place("licenses/crates.txt")?, licences::of_linked_crates()?)?;
+    for program in PROGRAMS {
+        let stripped = place(&format!("bin/{program}"))?;
+        output(Command::new("strip").arg("-o").arg(stripped).arg(programs.join(program)))?;
+    }
+    let cli = || Command::new(programs.join("headwater"));
+    for (shell, path) in COMPLETIONS {
+        // The script calls the program as it was called here, so it must not see a path.
+        fs::write(place(path)?, output(cli().arg0("headwater").args(["completions", shell]))?)?;
+    }
+    output(cli().arg("manual").arg(top.join("share/man/man1")))?;
+    Ok(())
+}
+
+/// Packs the directory `name` of `stage` into `out`, with checksums inside and beside the archive.
+fn pack(stage: &Path, name: &str, timestamp: &str, out: &Path) -> Result<PathBuf> {
+    let top = stage.join(name);
+    let sums = output(Command::new("sha256sum").args(files_below(&top)?).current_dir(&top))?;
+    fs::write(top.join("SHA256SUMS"), sums)?;
+    fs::create_dir_all(out)?;
+    let file = format!("{name}.tar.gz");
+    let archive = std::path::absolute(out.join(&file))?;
+    output(
+        Command::new("tar")
+            .args(["--create", "--format=gnu", "--sort=name", &format!("--mtime=@{timestamp}")])
+            .args(["--owner=0", "--group=0", "--numeric-owner", "--mode=a=rX,u+w,a-s"])
+            .args(["--use-compress-program=gzip --no-name", "--file"])
+            .arg(&archive)
+            .arg(name)
+            .current_dir(stage),
+    )?;
+    let sum = output(Command::new("sha256sum").arg(&file).current_dir(out))?;
+    fs::write(out.join(file + ".sha256"), sum)?;
+    Ok(archive)
+}
+
+/// The time of all files, in seconds since 1970.
+fn timestamp() -> Result<String> {
+    if let Ok(seconds) = std::env::var("SOURCE_DATE_EPOCH") {
+        return Ok(seconds.parse::<u64>().context("reading SOURCE_DATE_EPOCH")?.to_string());
+    }
+    let mut git = Command::new("git");
+    git.args(["log", "-1", "--no-show-signature", "--format=format:%ct"]);
+    output(git.current_dir(commands::root()?)).context("outside a checkout, set SOURCE_DATE_EPOCH")
+}
+
+fn rustc(fact: &str) -> Result<String> {
+    let text =
+        output(Command::new("rustc").args(["--print", fact]).current_dir(commands::root()?))?;
+    Ok(text.trim().to_owned())
+}
+
+/// The standard output of a command that must succeed.
+fn output(command: &mut Command) -> Result<String> {
+    let shown = commands::show(command);
+    let output = command.stderr(Stdio::inherit()).output();
+    let output = output.with_context(|| format!("starting `{shown}`"))?;
+    ensure!(output.status.success(), "`{shown}`: {}", output.status);
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+/// The sorted relative paths of all files.
+fn files_below(directory: &Path) -> Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        let name = PathBuf::from(entry.file_name());
+        if entry.file_type()?.is_dir() {
+            files.extend(files_below(&entry.path())?.iter().map(|file| name.join(file)));
+        } else {
+            files.push(name);
+        }
+    }
+    files.sort();
+    Ok(files)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_copied_files_exist() {
+        for (from, _) in COPIES {
+            assert!(commands::root().unwrap().join(from).is_file(), "{from}");
+        }
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn the_archive_does_not_depend_on_file_order_times_or_umask() {
+        use std::os::unix::fs::PermissionsExt;
+        use std::time::{SystemTime, UNIX_EPOCH};
+
+        let packed = |names: [&str; 2], time, mode| {
+            let stage = tempfile::tempdir().unwrap();
+            fs::create_dir(stage.path().join("top")).unwrap();
+            for name in names {
+                let file = fs::File::create(stage.path().join("top").join(name)).unwrap();
+                file.set_modified(time).unwrap();
+                file.set_permissions(fs::Permissions::from_mode(mode)).unwrap();
+            }
+            fs::read(pack(stage.path(), "top", "1", stage.path()).unwrap()).unwrap()
+        };
+        let first = packed(["a", "b"], UNIX_EPOCH, 0o664);
+        assert_eq!(first, packed(["b", "a"], SystemTime::now(), 0o600));
+        assert_ne!(first, packed(["a", "b"], UNIX_EPOCH, 0o775), "programs stay executable");
+    }
+}
