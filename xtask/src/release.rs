@@ -38,6 +38,10 @@ const PARTS: &[(&str, &str)] = &[
             " cargo check --workspace --locked"
         ),
     ),
+    (
+        "install-archive",
+        "rm -rf target/archive && cargo xtask dist --out target/archive && xtask/tools/installed archive target/archive/*.tar.gz",
+    ),
     ("install-package", "xtask/tools/installed package release target/installed"),
     ("install-git", "xtask/tools/installed git release target/installed"),
     ("crash", "cargo xtask crash --seconds 3600 --flips 1000000 --operations 50000"),

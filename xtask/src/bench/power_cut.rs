@@ -89,14 +89,5 @@ fn size(folder: &Path) -> Result<u64> {
 }
 
 fn files(folder: &Path) -> Result<Vec<PathBuf>> {
-    let mut found = Vec::new();
-    for entry in std::fs::read_dir(folder)? {
-        let path = entry?.path();
-        if path.is_dir() {
-            found.extend(files(&path)?);
-        } else {
-            found.push(path);
-        }
-    }
-    Ok(found)
+    Ok(crate::commands::files_below(folder)?.iter().map(|file| folder.join(file)).collect())
 }

@@ -1,7 +1,6 @@
 //! The licence texts and notices of the crates that the programs link, with the C code that they bundle.
 
-use super::{files_below, output};
-use crate::commands;
+use crate::commands::{self, files_below, output};
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};

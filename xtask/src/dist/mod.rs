@@ -3,12 +3,12 @@
 mod licences;
 
 use crate::arguments::Arguments;
-use crate::commands;
+use crate::commands::{self, files_below, output};
 use anyhow::{Context, Result, bail, ensure};
 use std::fs;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 const HELP: &str = "\
 cargo xtask dist [--profile NAME | --programs DIRECTORY] [--out DIRECTORY]
@@ -105,7 +105,9 @@ fn version(programs: &Path) -> Result<String> {
     versions.dedup();
     let [version] = &versions[..] else { bail!("the programs differ: {}", versions.join(", ")) };
     println!("packing {version}");
-    Ok(version.split(' ').next().unwrap_or_default().to_owned())
+    let own = env!("CARGO_PKG_VERSION");
+    ensure!(version.split(' ').next() == Some(own), "this checkout has version {own}");
+    Ok(own.to_owned())
 }
 
 /// Writes the archive's files below `top`.
@@ -173,31 +175,6 @@ fn rustc(fact: &str) -> Result<String> {
     let text =
         output(Command::new("rustc").args(["--print", fact]).current_dir(commands::root()?))?;
     Ok(text.trim().to_owned())
-}
-
-/// The standard output of a command that must succeed.
-fn output(command: &mut Command) -> Result<String> {
-    let shown = commands::show(command);
-    let output = command.stderr(Stdio::inherit()).output();
-    let output = output.with_context(|| format!("starting `{shown}`"))?;
-    ensure!(output.status.success(), "`{shown}`: {}", output.status);
-    Ok(String::from_utf8(output.stdout)?)
-}
-
-/// The sorted relative paths of all files.
-fn files_below(directory: &Path) -> Result<Vec<PathBuf>> {
-    let mut files = Vec::new();
-    for entry in fs::read_dir(directory)? {
-        let entry = entry?;
-        let name = PathBuf::from(entry.file_name());
-        if entry.file_type()?.is_dir() {
-            files.extend(files_below(&entry.path())?.iter().map(|file| name.join(file)));
-        } else {
-            files.push(name);
-        }
-    }
-    files.sort();
-    Ok(files)
 }
 
 #[cfg(test)]
