@@ -1,11 +1,10 @@
 //! Walks over all public paths in rustdoc's JSON of one crate, and writes a line for each promise.
 
 use super::IMPLEMENTS;
+use super::rustdoc::{Libraries, Library, identity};
 use super::text::{self, around, at, list, variant, when, word};
-use anyhow::{Context, Result};
 use serde_json::Value;
 use std::collections::BTreeSet;
-use std::path::Path;
 
 /// The automatic traits that count. The others are unstable, or come and go with each private `dyn` field.
 const AUTOMATIC: [&str; 3] = ["Send", "Sync", "Unpin"];
@@ -13,44 +12,106 @@ const AUTOMATIC: [&str; 3] = ["Send", "Sync", "Unpin"];
 /// Derives add these, and no program can name them.
 const UNSTABLE: [&str; 2] = ["StructuralPartialEq", "TrivialClone"];
 
-pub fn read(file: &Path) -> Result<BTreeSet<String>> {
-    let bytes = std::fs::read(file).with_context(|| format!("reading {}", file.display()))?;
-    let json: Value = serde_json::from_slice(&bytes)?;
-    let mut walk = Walk { json: &json, lines: BTreeSet::new() };
-    walk.members("", list(walk.find(at(&json, "/root")), "/inner/module/items"));
-    Ok(walk.lines)
+#[derive(Clone, Copy, PartialEq)]
+pub enum Purpose {
+    /// The lines for a listing. A re-export takes one, because the crate that defines the item lists its members.
+    Record,
+    /// All lines that hold, whichever of our crates defined an item when it was recorded.
+    Check,
+}
+
+/// The public items of a library, its features, and the foreign crates whose types it shows.
+pub fn promises(libraries: &Libraries, library: &Library, purpose: Purpose) -> BTreeSet<String> {
+    let mut walk = Walk { libraries, library, purpose, via: Vec::new(), lines: BTreeSet::new() };
+    walk.exports("", walk.find(at(&library.json, "/root")));
+    let features = at(&library.package, "/features").as_object().into_iter().flatten();
+    walk.lines.extend(features.map(|(name, _)| format!("[feature] {name}")));
+    let defaults = list(&library.package, "/features/default").iter();
+    walk.lines.extend(defaults.map(|name| format!("[default] {}", word(name, ""))));
+    walk.lines
 }
 
 struct Walk<'j> {
-    json: &'j Value,
+    libraries: &'j Libraries,
+    /// Ids refer to this library.
+    library: &'j Library,
+    /// The libraries whose re-exports led to `library`.
+    via: Vec<&'j Library>,
+    purpose: Purpose,
     lines: BTreeSet<String>,
 }
 
 impl<'j> Walk<'j> {
-    /// Null for an item that is private or of another crate.
     fn find(&self, id: &Value) -> &'j Value {
-        at(self.json, &format!("/index/{id}"))
+        self.library.find(id)
+    }
+
+    /// The item of another library of ours that `id` refers to.
+    fn follow(&self, id: &Value) -> Option<(&'j Library, &'j Value)> {
+        let json = &self.library.json;
+        let library = self.libraries.get(word(json, &format!("/paths/{id}/path/0")))?;
+        Some((library, library.find(library.definitions.get(&identity(json, id)?)?)))
+    }
+
+    fn within(&mut self, library: &'j Library, walk: impl FnOnce(&mut Self)) {
+        let outer = std::mem::replace(&mut self.library, library);
+        self.via.push(outer);
+        walk(self);
+        self.via.pop();
+        self.library = outer;
+    }
+
+    /// Walks over the names in a module, or over the variants that a glob takes from an enum.
+    fn exports(&mut self, parent: &str, module: &Value) {
+        let prefix = around("", parent, "::");
+        let variants = list(module, "/inner/enum/variants");
+        for id in list(module, "/inner/module/items").iter().chain(variants) {
+            let item = self.find(id);
+            let Some(export) = item.pointer("/inner/use") else {
+                self.export(&format!("{prefix}{}", word(item, "/name")), item);
+                continue;
+            };
+            let (id, path) = (at(export, "/id"), format!("{prefix}{}", word(export, "/name")));
+            let is_glob = at(export, "/is_glob") == true;
+            let enter = |walk: &mut Self, item| match is_glob {
+                true => walk.exports(parent, item),
+                false => walk.export(&path, item),
+            };
+            if !self.find(id).is_null() {
+                enter(self, self.find(id));
+            } else if let Some((library, item)) = self.follow(id) {
+                self.within(library, |walk| enter(walk, item));
+            } else {
+                self.lines
+                    .insert(format!("{path} is {}", text::last_name(word(export, "/source"))));
+                self.dependencies(export);
+            }
+        }
+    }
+
+    fn export(&mut self, path: &str, item: &Value) {
+        let is_own = self.via.is_empty();
+        if !is_own || self.purpose == Purpose::Check {
+            self.lines.insert(format!("{path} is {}", word(item, "/name")));
+        }
+        if is_own || self.purpose == Purpose::Check {
+            self.item(path, item);
+        }
     }
 
     fn members(&mut self, parent: &str, ids: &[Value]) {
-        let prefix = around("", parent, "::");
         for id in ids {
             let item = self.find(id);
-            let Some(export) = item.pointer("/inner/use") else {
-                self.item(&format!("{prefix}{}", word(item, "/name")), item);
-                continue;
-            };
-            let path = format!("{prefix}{}", word(export, "/name"));
-            match self.find(at(export, "/id")) {
-                Value::Null => {
-                    self.lines
-                        .insert(format!("{path} is {}", text::last_name(word(export, "/source"))));
-                }
-                module if at(export, "/is_glob") == true => {
-                    self.members(parent, list(module, "/inner/module/items"));
-                }
-                exported => self.item(&path, exported),
-            }
+            self.item(&format!("{parent}::{}", word(item, "/name")), item);
+        }
+    }
+
+    /// A type has only its last name in the other lines, so they would not show a new major version of its crate.
+    fn dependencies(&mut self, part: &Value) {
+        for id in text::mentioned_ids(part) {
+            let owner = at(&self.library.json, &format!("/paths/{id}/crate_id")).to_string();
+            self.lines
+                .extend(self.library.foreign.get(&owner).map(|it| format!("[dependency] {it}")));
         }
     }
 
@@ -82,16 +143,32 @@ impl<'j> Walk<'j> {
             _ => text::bounds_and_type(inner),
         };
         self.lines.insert(format!("{path} {kind}{}{details}", text::generics(inner)));
-        self.members(path, list(inner, "/items"));
-        for id in list(inner, "/impls") {
-            self.implementation(path, at(self.find(id), "/inner/impl"));
+        self.dependencies(inner);
+        if kind == "module" {
+            return self.exports(path, item);
         }
-        for id in list(inner, "/implementations") {
-            let implementor = at(self.find(id), "/inner/impl/for");
-            // A type of this crate lists the trait itself.
-            if self.find(at(implementor, "/resolved_path/id")).is_null() {
-                self.lines.insert(format!("{path} for {}", text::term(implementor)));
+        self.members(path, list(inner, "/items"));
+        let add = if kind == "trait" { Self::implementor } else { Self::implementation };
+        for id in list(inner, "/impls").iter().chain(list(inner, "/implementations")) {
+            add(self, path, at(self.find(id), "/inner/impl"));
+        }
+        // An implementation stays behind when its type moves to another crate and its trait does not.
+        let Some(identity) = identity(&self.library.json, at(item, "/id")) else { return };
+        for library in self.via.clone().into_iter().filter(|_| kind != "trait") {
+            for id in library.implementations.get(&identity).into_iter().flatten() {
+                let block = at(library.find(id), "/inner/impl");
+                self.within(library, |walk| walk.implementation(path, block));
             }
+        }
+    }
+
+    fn implementor(&mut self, path: &str, block: &Value) {
+        let implementor = at(block, "/for");
+        // A type of this crate lists the trait itself.
+        let is_listed = !self.find(at(implementor, "/resolved_path/id")).is_null();
+        if !block.is_null() && (!is_listed || self.purpose == Purpose::Check) {
+            self.lines.insert(format!("{path} for {}", text::term(implementor)));
+            self.dependencies(implementor);
         }
     }
 
@@ -111,6 +188,9 @@ impl<'j> Walk<'j> {
             |one| format!("{}: {}", word(one, "/name"), text::term(at(one, "/inner/struct_field")));
         let mut fields: Vec<_> = public.map(field).collect();
         fields.sort_unstable();
+        for id in ids {
+            self.dependencies(at(self.find(id), "/inner"));
+        }
         if is_open || fields.len() < ids.len() || at(shape, "/has_stripped_fields") == true {
             self.lines.extend(fields.iter().map(|field| format!("{path}.{field}")));
             return " { .. }".to_owned();
@@ -120,12 +200,12 @@ impl<'j> Walk<'j> {
 
     fn implementation(&mut self, path: &str, block: &Value) {
         if at(block, "/trait").is_null() {
+            self.dependencies(block);
             return self.members(path, list(block, "/items"));
         }
         let mut name = text::path(at(block, "/trait"));
         let is_automatic = at(block, "/is_synthetic") == true;
         if at(block, "/is_negative") == true
-            || !at(block, "/blanket_impl").is_null()
             || UNSTABLE.contains(&name.as_str())
             || (is_automatic && !AUTOMATIC.contains(&name.as_str()))
         {
@@ -135,9 +215,14 @@ impl<'j> Walk<'j> {
         if !is_automatic && implementor != text::last_name(path) {
             name += &format!(" for{} {implementor}", text::generics(block));
         }
-        for item in list(block, "/items").iter().map(|id| self.find(id)) {
+        if !is_automatic {
+            self.dependencies(block);
+        }
+        for id in list(block, "/items") {
+            let item = self.find(id);
             if let Some(associated) = item.pointer("/inner/assoc_type/type") {
                 name += &format!(", {} = {}", word(item, "/name"), text::term(associated));
+                self.dependencies(associated);
             }
         }
         self.lines.insert(format!("{path}{IMPLEMENTS}{name}"));

@@ -4,28 +4,30 @@
 //! A closed type stands on one line with all its members, so an added variant or field makes that line false.
 
 mod items;
+mod rustdoc;
 #[cfg(test)]
 mod tests;
 mod text;
 
 use crate::arguments::Arguments;
 use crate::commands;
-use anyhow::{Context, Result, bail, ensure};
-use serde_json::Value;
+use anyhow::{Result, ensure};
+use items::Purpose;
+use rustdoc::Libraries;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use text::{at, list, word};
+use text::word;
 
 const HELP: &str = "\
 cargo xtask api [OPTIONS]
 
-Fails if a public item of a release has changed or is gone.
+Fails if a public item of a release has changed or is gone, if a published library has no listing
+in xtask/api, or if rustdoc warns. A library that is not released yet has an empty listing.
+It replaces the contents of target/doc.
 
-  --record         also add today's items to the lists in xtask/api; do that when you release
-  --source FOLDER  read this checkout in place of the own one
+  --record            also add today's items to the listings; do that when you release
+  --source DIRECTORY  read the libraries of this checkout
 ";
-
-const JSON: [&str; 3] = ["-Zunstable-options", "--output-format=json", "--cap-lints=allow"];
 
 /// Parts a type from its traits. All traits of a type share a line of the list, but each is a promise of its own.
 const IMPLEMENTS: &str = " implements ";
@@ -42,63 +44,81 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
         return Ok(());
     }
     let record = arguments.flag("--record");
-    let source = arguments.value("--source")?.map_or(commands::root()?, PathBuf::from);
+    let source = arguments.value("--source")?.map(PathBuf::from);
     arguments.finish()?;
-    let today = public_items(&source)?;
-    let folder = commands::root()?.join("xtask/api");
-    let (mut kept, mut broken) = (0, 0);
-    for entry in std::fs::read_dir(&folder)? {
-        let file = entry?.file_name().to_string_lossy().into_owned();
-        let Some(name) = file.strip_suffix(".txt") else { continue };
-        let now = today.get(name).with_context(|| format!("the released crate {name} is gone"))?;
-        let promised = parse(&std::fs::read_to_string(folder.join(&file))?);
-        kept += promised.len();
-        for line in promised.difference(now) {
-            broken += 1;
-            let path = line.split(' ').next();
-            println!("{name}\n  released: {line}");
-            for new in now.difference(&promised).filter(|new| new.split(' ').next() == path) {
-                println!("  now:      {new}");
-            }
-        }
+    let cargo = || {
+        let mut cargo = commands::cargo(&[])?;
+        cargo.current_dir(source.clone().unwrap_or(commands::root()?));
+        Ok(cargo)
+    };
+    // The programs have no API, but their documentation must be free of warnings too.
+    let libraries = rustdoc::document(cargo, if source.is_some() { &["--lib"] } else { &[] })?;
+    let directory = commands::root()?.join("xtask/api");
+    let mut listings = read_listings(&directory)?;
+    if record {
+        add_items(&mut listings, &libraries);
     }
-    if broken > 0 {
-        bail!(
-            "{broken} released items have changed. Restore them, and add the new thing beside them"
-        );
-    }
-    ensure!(record || kept > 0, "{} lists no item", folder.display());
-    println!("  {kept} released items are unchanged");
-    for (name, lines) in today.iter().filter(|_| record) {
-        std::fs::write(folder.join(format!("{name}.txt")), print(lines))?;
+    let faults = faults(&listings, &libraries);
+    ensure!(
+        faults.is_empty(),
+        "{}\n{} faults. A released item must stay as it is: add the new one beside it",
+        faults.join("\n"),
+        faults.len()
+    );
+    let kept: usize = listings.values().map(BTreeSet::len).sum();
+    ensure!(kept > 0, "{} lists no item", directory.display());
+    println!("  {kept} released items of {} libraries are unchanged", listings.len());
+    for (name, lines) in listings.iter().filter(|_| record) {
+        std::fs::write(directory.join(format!("{name}.txt")), print(lines))?;
     }
     Ok(())
 }
 
-/// The public items and the features of each published library.
-fn public_items(source: &Path) -> Result<BTreeMap<String, BTreeSet<String>>> {
-    let mut rustdoc =
-        commands::cargo(&["doc", "--workspace", "--lib", "--no-deps", "--all-features"])?;
-    rustdoc.args(["--locked", "--quiet"]).current_dir(source);
-    rustdoc.env("RUSTDOC", commands::root()?.join("xtask/api/rustdoc"));
-    commands::run(rustdoc.env("RUSTDOCFLAGS", JSON.join(" ")))?;
+/// The promises of each package.
+type Listings = BTreeMap<String, BTreeSet<String>>;
 
-    let mut metadata = commands::cargo(&["metadata", "--format-version=1", "--no-deps"])?;
-    let metadata: Value = serde_json::from_slice(&metadata.current_dir(source).output()?.stdout)?;
-    let mut crates = BTreeMap::new();
-    for package in list(&metadata, "/packages") {
-        let library = list(package, "/targets").iter().find(|one| word(one, "/kind/0") == "lib");
-        let Some(library) = library.filter(|_| at(package, "/publish").is_null()) else { continue };
-        let file =
-            format!("{}/doc/{}.json", word(&metadata, "/target_directory"), word(library, "/name"));
-        let mut lines = items::read(Path::new(&file))?;
-        let features = at(package, "/features").as_object().into_iter().flatten();
-        lines.extend(features.map(|(name, _)| format!("[feature] {name}")));
-        let defaults = list(package, "/features/default").iter();
-        lines.extend(defaults.map(|name| format!("[default] {}", word(name, ""))));
-        crates.insert(word(package, "/name").to_owned(), lines);
+fn read_listings(directory: &Path) -> Result<Listings> {
+    let mut listings = Listings::new();
+    for entry in std::fs::read_dir(directory)? {
+        let file = entry?.file_name().to_string_lossy().into_owned();
+        let Some(name) = file.strip_suffix(".txt") else { continue };
+        listings.insert(name.to_owned(), parse(&std::fs::read_to_string(directory.join(&file))?));
     }
-    Ok(crates)
+    Ok(listings)
+}
+
+/// The lines of older releases stay.
+fn add_items(listings: &mut Listings, libraries: &Libraries) {
+    for library in libraries.values() {
+        let listing = listings.entry(word(&library.package, "/name").to_owned()).or_default();
+        listing.extend(items::promises(libraries, library, Purpose::Record));
+    }
+}
+
+fn faults(listings: &Listings, libraries: &Libraries) -> Vec<String> {
+    let packages: BTreeMap<_, _> =
+        libraries.values().map(|it| (word(&it.package, "/name"), it)).collect();
+    let gone = listings.keys().filter(|name| !packages.contains_key(name.as_str()));
+    let mut faults: Vec<_> =
+        gone.map(|name| format!("the released crate {name} is gone")).collect();
+    for (name, library) in packages {
+        let Some(promised) = listings.get(name) else {
+            faults.push(format!(
+                "{name} has no listing. If it is not released yet, commit an empty xtask/api/{name}.txt"
+            ));
+            continue;
+        };
+        let now = items::promises(libraries, library, Purpose::Check);
+        for line in promised.difference(&now) {
+            let mut fault = format!("{name}\n  released: {line}");
+            let path = line.split(' ').next();
+            for new in now.difference(promised).filter(|new| new.split(' ').next() == path) {
+                fault += &format!("\n  now:      {new}");
+            }
+            faults.push(fault);
+        }
+    }
+    faults
 }
 
 fn parse(listing: &str) -> BTreeSet<String> {
@@ -108,7 +128,7 @@ fn parse(listing: &str) -> BTreeSet<String> {
         }
         None => vec![line.to_owned()],
     };
-    listing.lines().flat_map(promises).collect()
+    listing.lines().filter(|line| !line.is_empty()).flat_map(promises).collect()
 }
 
 fn print(promises: &BTreeSet<String>) -> String {

@@ -61,6 +61,10 @@ pub fn term(value: &Value) -> String {
         }
         "qualified_path" => format!("{}::{}", part("/self_type"), word(inner, "/name")),
         "bound_predicate" => format!("{}: {}", part("/type"), parts("/bounds", " + ")),
+        "lifetime_predicate" => {
+            let outlives = each(list(inner, "/outlives"), " + ", |one| word(one, "").to_owned());
+            format!("{}: {outlives}", word(inner, "/lifetime"))
+        }
         "trait_bound" if word(inner, "/modifier") == "maybe" => {
             format!("?{}", path(at(inner, "/trait")))
         }
@@ -117,4 +121,15 @@ pub fn generics(item: &Value) -> String {
     });
     let clause = around(" where ", &each(list(item, "/generics/where_predicates"), ", ", term), "");
     around("<", &(parameters + &clause), ">")
+}
+
+/// The ids of all types and traits that a part of an item names.
+pub fn mentioned_ids(value: &Value) -> Vec<&Value> {
+    match value {
+        Value::Array(values) => values.iter().flat_map(mentioned_ids).collect(),
+        Value::Object(members) => {
+            members.values().flat_map(mentioned_ids).chain(members.get("id")).collect()
+        }
+        _ => Vec::new(),
+    }
 }
