@@ -18,6 +18,12 @@
 //! # })?;
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
+//!
+//! # Internals
+//!
+//! The crate knows no service's routes. No request reaches a handler before the checks of Host, Origin,
+//! authentication and size. A listener that other machines can reach starts only with authentication, or if it is
+//! declared open.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
@@ -34,6 +40,7 @@ mod login;
 mod metrics;
 mod pieces;
 mod request;
+mod scan;
 mod server;
 mod service;
 mod settings;

@@ -5,6 +5,7 @@ use crate::connection::Caller;
 use crate::inflow::Inflow;
 use crate::limits::{FIRST_PIECE, Gathering, LATER_PIECE, PIECE_VALUES_MAX, READ_AHEAD_AFTER};
 use crate::request::Refusal;
+use crate::scan::Scan;
 use axum::http::StatusCode;
 use bytes::Bytes;
 use hyper::body::Incoming;
@@ -150,36 +151,5 @@ impl Drop for Reader {
                 _ = stopping.wait_for(|stops| *stops) => {}
             }
         });
-    }
-}
-
-/// Finds the ends of objects and arrays. The handler's parser judges everything else.
-#[derive(Clone, Copy, Default)]
-struct Scan {
-    depth: usize,
-    is_in_text: bool,
-    is_escaped: bool,
-}
-
-impl Scan {
-    /// Reads on, and gives the number of bytes up to the end of the next outermost value.
-    fn end_of_value(&mut self, bytes: &[u8]) -> Option<usize> {
-        let last = bytes.iter().position(|byte| {
-            match byte {
-                _ if self.is_escaped => self.is_escaped = false,
-                // A text that lacks its quote must not swallow the next lines.
-                b'\n' if self.is_in_text => return true,
-                b'"' => self.is_in_text = !self.is_in_text,
-                b'\\' if self.is_in_text => self.is_escaped = true,
-                b'{' | b'[' if !self.is_in_text => self.depth += 1,
-                b'}' | b']' if !self.is_in_text => {
-                    self.depth = self.depth.saturating_sub(1);
-                    return self.depth == 0;
-                }
-                _ => {}
-            }
-            false
-        });
-        last.map(|last| last + 1)
     }
 }

@@ -1,11 +1,11 @@
 //! Turns the messages of the log into records, and keeps the position after them. It does no I/O.
 
+use crate::fields::{Cell, malformed};
 use crate::layout::Layout;
 use crate::pgoutput::Message;
 use crate::position::{Position, Step};
 use crate::task::{CONNECTOR, Origin, Task};
 use crate::window::Window;
-use crate::wire::{Cell, malformed};
 use bytes::Bytes;
 use headwater_connector::{Data, Error, Record};
 use headwater_debezium::envelope::{Change, Emitter, constant, now_nanos};

@@ -1,11 +1,12 @@
 //! Reads one chunk of the snapshot that a signal has asked for.
 
 use crate::catalog::{self, Known, Listed};
+use crate::fields::{Cell, malformed};
 use crate::layout::Layout;
 use crate::position::Lsn;
 use crate::snapshot;
 use crate::task::Task;
-use crate::wire::{Answer, Cell, Wire, malformed};
+use crate::wire::{Answer, Wire};
 use headwater_connector::{Error, Json, json};
 use headwater_debezium::incremental::{Chunk, Request};
 use headwater_postgres::{quote_name, quote_text};

@@ -4,10 +4,11 @@
 //! they are now, but only to a column that still has its name and type.
 
 use crate::catalog::Known;
+use crate::fields::{Cell, malformed};
 use crate::pgoutput::{Attribute, Old, Relation};
 use crate::task::Task;
 use crate::types::{Kind, Types};
-use crate::wire::{Cell, Row, malformed};
+use crate::wire::Row;
 use headwater_connector::Error;
 use headwater_debezium::envelope::{Change, Image};
 use headwater_debezium::mask::Mask;

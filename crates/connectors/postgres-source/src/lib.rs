@@ -16,12 +16,18 @@
 //! let config: Properties = config.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
 //! assert!(Settings::parse(PostgresSource::default().settings(), &config).is_ok());
 //! ```
+//!
+//! # Internals
+//!
+//! Start reading at `task.rs`. The source confirms its slot only up to the committed offset. `headwater-debezium`
+//! lists the rules for all sources.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
 mod catalog;
 mod changes;
 mod chunks;
+mod fields;
 mod layout;
 mod partitions;
 mod pgoutput;

@@ -1,6 +1,6 @@
 //! Parses the frames of replication, and in them version 1 of `pgoutput`.
 
-use crate::wire::{Cell, Fields, malformed};
+use crate::fields::{Cell, Fields, malformed};
 use bytes::Bytes;
 use headwater_connector::Error;
 

@@ -1,11 +1,12 @@
 //! Sends all rows of the captured tables, as one transaction sees them.
 
 use crate::catalog::{self, Known, Listed};
+use crate::fields::{Cell, malformed};
 use crate::layout::Layout;
 use crate::pgoutput::Relation;
 use crate::position::Position;
 use crate::task::{BATCH_BYTES_MAX, BATCH_RECORDS_MAX, CONNECTOR, Origin, Task};
-use crate::wire::{Answer, Cell, Wire, malformed};
+use crate::wire::{Answer, Wire};
 use headwater_connector::{Error, json};
 use headwater_debezium::envelope::{Change, Emitter, now_nanos, snapshot_mark};
 use headwater_postgres::quote_name;

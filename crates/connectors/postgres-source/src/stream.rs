@@ -1,11 +1,12 @@
 //! Reads the slot, sends batches, and confirms what Kafka has stored.
 
 use crate::changes::Changes;
+use crate::fields::malformed;
 use crate::layout::Layout;
 use crate::pgoutput::{self, EPOCH_MICROS, Frame, Message, Relation};
 use crate::position::{Lsn, Position, Stored};
 use crate::task::{BATCH_BYTES_MAX, BATCH_RECORDS_MAX, Task};
-use crate::wire::{Answer, Reader, Wire, Writer, malformed};
+use crate::wire::{Answer, Reader, Wire, Writer};
 use crate::{catalog, partitions, slot};
 use headwater_connector::Error;
 use headwater_debezium::envelope::now_nanos;

@@ -1,8 +1,9 @@
 //! One run of the connector: the start, the snapshot and the stream, and the things that they share.
 
+use crate::fields::Cell;
 use crate::position::{Position, Stored};
 use crate::settings::{Config, SnapshotMode};
-use crate::wire::{Cell, Wire};
+use crate::wire::Wire;
 use crate::{publication, rights, slot, snapshot, stream};
 use headwater_connector::{Batch, Error, Json, Record, SourceContext};
 use headwater_debezium::envelope::{constant, now_nanos, source_schema};

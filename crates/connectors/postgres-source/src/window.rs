@@ -6,10 +6,11 @@
 
 use crate::catalog;
 use crate::chunks::{self, Shape, key_bytes, key_texts};
+use crate::fields::Cell;
 use crate::layout::Layout;
 use crate::pgoutput::Old;
 use crate::task::{Origin, Task};
-use crate::wire::{Cell, Wire};
+use crate::wire::Wire;
 use headwater_connector::{Error, Json};
 use headwater_debezium::envelope::{Change, Emitter, constant, now_nanos};
 use headwater_debezium::incremental::{MARK, Request, STATUS};

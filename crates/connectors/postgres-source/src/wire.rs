@@ -2,8 +2,8 @@
 //!
 //! Rows of a snapshot and rows of the log both arrive as text, so one parser reads them.
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
-use bytestring::ByteString;
+use crate::fields::{Cell, Fields, malformed};
+use bytes::{Buf, BufMut, BytesMut};
 use headwater_connector::Error;
 use headwater_postgres::{SslMode, Stream, Target, classify_state};
 use postgres_protocol::authentication::md5_hash;
@@ -24,66 +24,8 @@ const SESSION: &str = "set datestyle = 'ISO'; set timezone = 'UTC'; set interval
     set client_encoding = 'UTF8'; set statement_timeout = 0; set idle_in_transaction_session_timeout = 0; \
     select set_config(name, '0', false) from pg_settings where name in ('transaction_timeout', 'idle_session_timeout')";
 
-pub(crate) fn malformed() -> Error {
-    Error::fatal("PostgreSQL sent a message that breaks its protocol")
-}
-
 fn broken(error: io::Error) -> Error {
     Error::transient(format!("the connection to PostgreSQL failed: {error}"))
-}
-
-/// Reads the fields of a message.
-pub(crate) struct Fields(pub Bytes);
-
-impl Fields {
-    pub(crate) fn u8(&mut self) -> Result<u8, Error> {
-        self.0.try_get_u8().map_err(|_| malformed())
-    }
-
-    pub(crate) fn u16(&mut self) -> Result<u16, Error> {
-        self.0.try_get_u16().map_err(|_| malformed())
-    }
-
-    pub(crate) fn u32(&mut self) -> Result<u32, Error> {
-        self.0.try_get_u32().map_err(|_| malformed())
-    }
-
-    pub(crate) fn u64(&mut self) -> Result<u64, Error> {
-        self.0.try_get_u64().map_err(|_| malformed())
-    }
-
-    pub(crate) fn bytes(&mut self, count: usize) -> Result<Bytes, Error> {
-        if count <= self.0.len() { Ok(self.0.split_to(count)) } else { Err(malformed()) }
-    }
-
-    pub(crate) fn text(&mut self, count: usize) -> Result<ByteString, Error> {
-        ByteString::try_from(self.bytes(count)?).map_err(|_| malformed())
-    }
-
-    /// A text that ends with a zero.
-    pub(crate) fn name(&mut self) -> Result<String, Error> {
-        let end = self.0.iter().position(|byte| *byte == 0).ok_or_else(malformed)?;
-        let name = String::from_utf8_lossy(&self.bytes(end)?).into_owned();
-        self.u8().map(|_| name)
-    }
-}
-
-/// The value of one column.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Cell {
-    Null,
-    /// A large value that an update did not change. The log lacks it.
-    Unchanged,
-    Text(ByteString),
-}
-
-impl Cell {
-    pub(crate) fn text(&self) -> Option<&str> {
-        match self {
-            Self::Text(text) => Some(text),
-            _ => None,
-        }
-    }
 }
 
 /// A row of a query's answer.
