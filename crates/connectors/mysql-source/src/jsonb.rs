@@ -11,7 +11,8 @@ use std::fmt::{Display, Write};
 /// MySQL allows 100 levels.
 const DEPTH_MAX: usize = 128;
 /// The text of a valid value is at most so many times as long as its bytes. Offsets that overlap could make more.
-const GROWTH_MAX: usize = 64;
+/// A tiny double in an array grows most, from 11 bytes to 775.
+const GROWTH_MAX: usize = 72;
 
 pub(crate) fn print(bytes: &[u8]) -> Result<String, Error> {
     // The server reads an empty value as `null`.
@@ -44,7 +45,10 @@ impl Printer {
                     number => self.put(number),
                 }
             }
-            11 => self.double(f64::from_bits(input.little(8)?)),
+            11 => match f64::from_bits(input.little(8)?) {
+                number if number.is_finite() => self.double(number),
+                _ => return Err(malformed()),
+            },
             12 => self.text(sized(&mut input)?),
             15 => self.opaque(input.byte()?, Input(sized(&mut input)?))?,
             _ => return Err(malformed()),
@@ -115,7 +119,6 @@ impl Printer {
         match size.strip_prefix("0.000000").map(|rest| (rest.len(), rest.trim_start_matches('0'))) {
             Some((length, digits)) => {
                 let (first, rest) = digits.split_at(1);
-                self.bytes_max += digits.len();
                 self.put(format_args!("{sign}{first}.{rest}E-{}", length - digits.len() + 7));
             }
             None => self.put(exact),
@@ -154,6 +157,28 @@ mod tests {
             let text = print(&[&[11][..], &number.to_le_bytes()].concat()).unwrap();
             assert_eq!(text.parse(), Ok(number), "{text}");
         }
+    }
+
+    #[test]
+    fn a_number_that_json_lacks_is_refused() {
+        for number in [f64::NAN, f64::INFINITY, f64::NEG_INFINITY] {
+            assert!(print(&[&[11][..], &number.to_le_bytes()].concat()).is_err(), "{number}");
+        }
+    }
+
+    #[test]
+    fn the_longest_numbers_fit_unless_they_overlap() {
+        let longest = (-f64::MIN_POSITIVE.next_down()).to_le_bytes();
+        let array = |distinct: u16| {
+            let mut bytes = vec![2, 200, 0, 0, 0];
+            for index in 0..200 {
+                bytes.push(11);
+                bytes.extend((604 + 8 * (index % distinct)).to_le_bytes());
+            }
+            print(&[bytes, longest.repeat(distinct.into())].concat())
+        };
+        assert_eq!(array(200).unwrap().len(), 200 * 775 + 1);
+        assert!(array(1).is_err());
     }
 
     #[test]

@@ -43,14 +43,16 @@ impl<'a> Tokens<'a> {
     fn skip_comments(&mut self) {
         loop {
             let text = self.0.trim_start();
-            let after = |end| text.split_once(end).map_or("", |(_, rest)| rest);
+            let after = |text: &'a str, end| text.split_once(end).map_or("", |(_, rest)| rest);
             // The server runs the content of a comment that starts with `!`.
             self.0 = if let Some(rest) = text.strip_prefix("/*!").or(text.strip_prefix("/*M!")) {
                 rest.trim_start_matches(|it: char| it.is_ascii_digit())
-            } else if text.starts_with("/*") || text.starts_with("*/") {
-                after("*/")
+            } else if let Some(comment) = text.strip_prefix("/*") {
+                after(comment, "*/")
+            } else if let Some(rest) = text.strip_prefix("*/") {
+                rest
             } else if ["#", "-- ", "--\t", "--\n", "--\r"].iter().any(|it| text.starts_with(it)) {
-                after("\n")
+                after(text, "\n")
             } else {
                 self.0 = text;
                 return;
@@ -291,6 +293,7 @@ mod tests {
         for (sql, expected) in [
             ("/* x */ TRUNCATE `a``b` . \"c\"", "truncates a`b.c"),
             ("-- x\n# y\nset statement a=1 for truncate table t", "truncates d.t"),
+            ("/*/ x */ truncate t", "truncates d.t"),
             ("/*!40000 ALTER TABLE t DISABLE KEYS */", "keeps d.t"),
             ("alter table t add c decimal(4,1) comment 'first', drop index i", "keeps d.t"),
             ("alter table t add c int after b", "changes d.t"),
