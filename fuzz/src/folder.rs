@@ -134,14 +134,14 @@ fn edit(file: &mut Vec<u8>, edits: &[u8]) {
 /// Opens a folder of these files, and everything in it, and demands that all is well.
 pub fn survives(files: &Files) {
     let (disk, first) = opened(files);
-    assert_same(&first, &look(&disk));
+    assert_same(&first, &look(&disk, 2));
     append(&disk, &first);
 }
 
 fn opened(files: &Files) -> (MemoryDisk, Found) {
     let bytes: usize = files.values().map(Vec::len).sum();
     let disk = disk(files);
-    let found = crate::within(WORK_BYTES + 64 * bytes, || look(&disk));
+    let found = crate::within(WORK_BYTES + 64 * bytes, || look(&disk, 1));
     (disk, found)
 }
 
@@ -179,8 +179,8 @@ struct Sight {
     epoch: Option<LeaderEpoch>,
 }
 
-fn look(disk: &MemoryDisk) -> Found {
-    let folder = match open_folder(disk) {
+fn look(disk: &MemoryDisk, start: u8) -> Found {
+    let folder = match open_folder(disk, start) {
         Ok(folder) => folder,
         Err(error) => return Found { logs: Err(error) },
     };
@@ -191,8 +191,8 @@ fn look(disk: &MemoryDisk) -> Found {
     Found { logs: Ok(opened.collect()) }
 }
 
-fn open_folder(disk: &MemoryDisk) -> Result<LogFolder, &'static str> {
-    match LogFolder::open(Arc::new(disk.clone()), Path::new(ROOT), options()) {
+fn open_folder(disk: &MemoryDisk, start: u8) -> Result<LogFolder, &'static str> {
+    match LogFolder::open(Arc::new(disk.clone()), Path::new(ROOT), options(start)) {
         Ok(folder) => Ok(folder),
         Err(FolderError::Foreign { .. }) => Err("foreign"),
         // A file that is too long to be what it is named.
@@ -275,7 +275,7 @@ fn append(disk: &MemoryDisk, before: &Found) {
     let Ok(logs) = &before.logs else { return };
     let mut appended = BTreeMap::new();
     {
-        let folder = open_folder(disk).expect("it was opened before");
+        let folder = open_folder(disk, 3).expect("it was opened before");
         for identity in identities() {
             let name = identity.folder_name();
             let Some(Ok(_)) = logs.get(&name) else { continue };
@@ -291,7 +291,7 @@ fn append(disk: &MemoryDisk, before: &Found) {
             appended.insert(name, (done.first, batches));
         }
     }
-    let Found { logs: Ok(after) } = look(&disk.crash(|_| Fate::Lost)) else {
+    let Found { logs: Ok(after) } = look(&disk.crash(|_| Fate::Lost), 4) else {
         panic!("the folder cannot be opened again");
     };
     for (name, (first, batches)) in appended {
@@ -322,7 +322,7 @@ fn folder(left: Left) -> &'static Files {
 /// A folder with two logs, which hold what each kind of file is made of.
 fn made(left: Left) -> Files {
     let disk = MemoryDisk::new();
-    let folder = LogFolder::open(Arc::new(disk.clone()), Path::new(ROOT), options());
+    let folder = LogFolder::open(Arc::new(disk.clone()), Path::new(ROOT), options(0));
     let folder = folder.expect("a new folder");
     let [mut orders, mut other] = identities()
         .map(|identity| folder.open_log(identity, config(), NOW_MS).expect("a new log"));
@@ -443,10 +443,11 @@ fn identities() -> [LogIdentity; 2] {
     })
 }
 
-fn options() -> FolderOptions {
+/// Each start draws another id, as a broker does. The journal tells its frames from older ones by it.
+fn options(start: u8) -> FolderOptions {
     FolderOptions {
         journal_bytes: JOURNAL_BYTES,
-        ..FolderOptions::new(BrokerId(1), Some("cluster".to_owned()), Uuid([3; 16]))
+        ..FolderOptions::new(BrokerId(1), Some("cluster".to_owned()), Uuid([3 + start; 16]))
     }
 }
 

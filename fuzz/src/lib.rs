@@ -1,8 +1,17 @@
 //! What the fuzz targets share: messages that are read, written and read again, and an allocator
 //! that counts what that costs.
 //!
-//! Start a target with `cargo fuzz run -s none TARGET`; no nightly compiler is needed. Every
+//! Start a target with `cargo xtask fuzz --target NAME`; no nightly compiler is needed. Every
 //! panic is a finding, and so is every allocation beyond the bounds that the codec promises.
+
+#![cfg(feature = "targets")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::indexing_slicing,
+    clippy::panic,
+    reason = "a panic reports a finding"
+)]
 
 pub mod folder;
 pub mod sign;

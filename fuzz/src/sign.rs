@@ -1,5 +1,7 @@
 //! Makes checksums and lengths right, so that a fuzzer reaches what lies behind them.
 
+#![allow(clippy::ptr_arg, reason = "all share one signature, and some shorten the file")]
+
 use headwater_protocol::records::{HEADER_BYTES, crc32c};
 
 /// Signs nothing: for files without checksums.

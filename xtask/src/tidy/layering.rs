@@ -5,7 +5,7 @@ use super::Finding;
 use super::packages::{Kind, Package};
 
 /// Each crate and the crates of ours that it may depend on. What a test needs is not asked about.
-const EDGES: [(&str, &[&str]); 60] = [
+const EDGES: [(&str, &[&str]); 61] = [
     ("headwater-types", &[]),
     ("headwater-history", &["types"]),
     (
@@ -233,6 +233,24 @@ const EDGES: [(&str, &[&str]); 60] = [
             "protocol",
             "replication",
             "security",
+            "types",
+        ],
+    ),
+    (
+        "headwater-fuzz",
+        &[
+            "client",
+            "connector",
+            "controller",
+            "debezium",
+            "formats",
+            "log",
+            "metadata",
+            "protocol",
+            "schemas",
+            "security",
+            "sql-syntax",
+            "streams",
             "types",
         ],
     ),

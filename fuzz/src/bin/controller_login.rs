@@ -1,6 +1,7 @@
 //! The frames of a login on a controller listener: any bytes are refused, or give their content.
 
 #![no_main]
+#![allow(clippy::indexing_slicing, reason = "a panic reports a finding")]
 
 use headwater_client::Streams;
 use headwater_controller::grpc::Frame;

@@ -2,6 +2,7 @@
 //! lies behind them is reached.
 
 #![no_main]
+#![allow(clippy::expect_used, clippy::indexing_slicing, reason = "a panic reports a finding")]
 
 use bytes::Bytes;
 use headwater_protocol::records::{

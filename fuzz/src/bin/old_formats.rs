@@ -1,6 +1,7 @@
 //! Messages of the formats 0 and 1, with their size and CRC made right.
 
 #![no_main]
+#![allow(clippy::expect_used, clippy::indexing_slicing, reason = "a panic reports a finding")]
 
 use headwater_protocol::records::ReceivedBatch;
 

@@ -1,6 +1,7 @@
 //! A connection's bytes as a broker sees them: length, header, and the request that it names.
 
 #![no_main]
+#![allow(clippy::expect_used, reason = "a panic reports a finding")]
 
 use bytes::Bytes;
 use headwater_protocol::frame::{FrameLen, PREFIX_BYTES};

@@ -1,6 +1,7 @@
 //! SASL messages for both sides, and key sets. The byte 0xFF separates the messages. The server knows no user.
 
 #![no_main]
+#![allow(clippy::expect_used, reason = "a panic reports a finding")]
 
 use headwater_security::Secret;
 use headwater_security::sasl::{
