@@ -7,6 +7,7 @@
 mod connect;
 mod demo;
 mod packaging;
+mod released;
 mod running;
 mod settings;
 mod sql;

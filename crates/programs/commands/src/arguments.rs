@@ -288,7 +288,11 @@ mod tests {
     fn every_released_option_is_known() {
         let mut program = Arguments::shape();
         program.build();
-        for line in include_str!("../../../../bins/cli/tests/released/first.txt").lines() {
+        let released = concat!(
+            include_str!("../../../../bins/cli/tests/released/first.txt"),
+            include_str!("../../../../bins/cli/tests/released/0.1.1.txt"),
+        );
+        for line in released.lines() {
             let (words, options) = line.split_once(':').unwrap();
             let command = words.split_whitespace().fold(&program, |command, word| {
                 command.find_subcommand(word).unwrap_or_else(|| panic!("no command {words}"))

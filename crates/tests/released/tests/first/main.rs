@@ -1,5 +1,6 @@
 //! Programs written against the first release, commit da85eb1: the examples of each crate's documentation as they
 //! were then. They never change, because programs of that time work with every later release.
+//! Each later release adds a module, so that all share one test program.
 
 #![allow(
     clippy::unwrap_used,
@@ -27,6 +28,7 @@ mod protocol;
 mod replication;
 mod simulation;
 mod types;
+mod v0_1_1;
 
 /// Settings keep their names.
 #[test]
