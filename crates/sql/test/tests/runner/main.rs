@@ -2,7 +2,9 @@
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test may panic")]
 
-use std::path::{Path, PathBuf};
+mod ksqldb;
+
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 const ORDERS: &str = include_str!("../files/orders.json");
@@ -132,22 +134,4 @@ fn a_wrong_file_gets_a_clear_error() {
     }
     assert!(run_text(b"\xff\xfe{\0").contains("UTF-8"));
     assert!(run(&["no such file".into()]).starts_with("FAIL no such file: "));
-}
-
-#[test]
-#[allow(clippy::print_stderr, reason = "a test that skips must say so")]
-fn at_least_95_percent_of_the_cases_of_ksqldb_pass() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../../shared/cases/ksql");
-    if !folder.is_dir() {
-        eprintln!("skipped: {} is missing", folder.display());
-        return;
-    }
-    let kinds = ["query-validation-tests", "rest-query-validation-tests"].iter();
-    let files = kinds.flat_map(|kind| folder.join(kind).read_dir().unwrap());
-    let report = run(&files.map(|file| file.unwrap().path()).collect::<Vec<_>>());
-    let words = report.lines().last().unwrap().split(' ');
-    let counts: Vec<usize> = words.filter_map(|word| word.parse().ok()).collect();
-    let (passed, failed, skipped) = (counts[0], counts[1], counts[2]);
-    assert!(passed > 0 && passed * 100 >= (passed + failed) * 95, "{report}");
-    assert!(skipped * 20 < passed && !report.contains("panicked"), "{report}");
 }
