@@ -14,16 +14,12 @@ mod json_schema;
 mod protobuf;
 
 /// The cases in one of Confluent's example files, such as `protobuf/diff-schema-examples.json`.
-/// Their licence keeps them outside the project. Without them, this says so and gives `None`.
+/// Their licence keeps them outside the project.
 #[allow(dead_code, reason = "a build may lack the schema types that have such cases")]
-#[allow(clippy::print_stderr, reason = "a test that skips must say so")]
-fn shared_cases(file: &str) -> Option<Vec<headwater_schemas::json::Json>> {
+fn shared_cases(file: &str) -> Vec<headwater_schemas::json::Json> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/cases/schemas");
-    if !folder.is_dir() {
-        eprintln!("skipped: {} is missing", folder.display());
-        return None;
-    }
+    assert!(folder.is_dir(), "{} is missing", folder.display());
     let text = std::fs::read_to_string(folder.join(file)).unwrap();
     let document = headwater_schemas::json::Json::parse(&text).unwrap();
-    Some(document.get("tests").unwrap().as_array().unwrap().to_vec())
+    document.get("tests").unwrap().as_array().unwrap().to_vec()
 }

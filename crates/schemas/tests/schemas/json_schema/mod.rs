@@ -36,11 +36,12 @@ fn changes(writer: &ParsedSchema, reader: &ParsedSchema) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs Confluent's examples in ../shared/cases/schemas"]
 fn the_shared_cases_pass() {
     for file in ["schema", "combined-schema"] {
         for draft in ["", "-2020-12"] {
             let file = format!("json-schema/diff-{file}-examples{draft}.json");
-            let Some(cases) = crate::shared_cases(&file) else { return };
+            let cases = crate::shared_cases(&file);
             assert!(!cases.is_empty());
             for case in cases {
                 let part = |key| case.get(key).unwrap();

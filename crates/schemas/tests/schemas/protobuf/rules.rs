@@ -85,8 +85,9 @@ fn a_change_at_the_end_of_a_long_chain_of_imported_types_breaks_the_field() {
 }
 
 #[test]
+#[ignore = "needs Confluent's examples in ../shared/cases/schemas"]
 fn confluents_examples_agree() {
-    let Some(cases) = crate::shared_cases("protobuf/diff-schema-examples.json") else { return };
+    let cases = crate::shared_cases("protobuf/diff-schema-examples.json");
     assert!(!cases.is_empty());
     for case in &cases {
         let text = |it: &Json, key: &str| it.get(key).unwrap().as_str().unwrap().to_owned();
