@@ -14,7 +14,7 @@ const UNSTABLE: [&str; 2] = ["StructuralPartialEq", "TrivialClone"];
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum Purpose {
-    /// The lines for a listing. A re-export takes one, because the crate that defines the item lists its members.
+    /// The lines for a listing. A re-exported module takes one, because the crate that defines it lists its members.
     Record,
     /// All lines that hold, whichever of our crates defined an item when it was recorded.
     Check,
@@ -94,7 +94,8 @@ impl<'j> Walk<'j> {
         if !is_own || self.purpose == Purpose::Check {
             self.lines.insert(format!("{path} is {}", word(item, "/name")));
         }
-        if is_own || self.purpose == Purpose::Check {
+        let is_module = item.pointer("/inner/module").is_some();
+        if is_own || !is_module || self.purpose == Purpose::Check {
             self.item(path, item);
         }
     }

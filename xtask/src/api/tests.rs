@@ -154,11 +154,14 @@ fn an_item_may_move_to_another_crate_and_its_members_stay_checked() {
 
 #[test]
 #[ignore = "needs the gate's version of rustdoc"]
-fn a_re_export_takes_one_line_and_must_stay() {
-    let sample = Sample::new("pub use lower::{self as all, *};", "pub struct One;");
+fn a_re_export_must_stay_and_keep_its_members() {
+    let sample = Sample::new("pub use lower::{self as all, *};", "pub struct One(pub u8);");
     let released = sample.record();
-    assert_eq!(print(&released["upper"]), "One is One\nall is lower\n");
-    assert_eq!(sample.write(UPPER, "pub use lower as all;").broken(&released), ["One is One"]);
+    let of_module: Vec<_> = released["upper"].iter().filter(|it| it.starts_with("all")).collect();
+    assert_eq!(of_module, ["all is lower"]);
+    assert_eq!(sample.write(UPPER, "pub use lower::One;").broken(&released), ["all is lower"]);
+    sample.write(UPPER, "pub use lower as all; pub struct One;");
+    assert_eq!(sample.broken(&released), ["One struct { 0: u8 }"]);
 }
 
 #[test]
