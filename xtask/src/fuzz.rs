@@ -36,9 +36,8 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     if targets.is_empty() {
         bail!("no fuzz target{}", only.map(|only| format!(" `{only}`")).unwrap_or_default());
     }
-    let host =
-        Command::new("rustc").arg("--print=host-tuple").output().context("starting rustc")?;
-    let host = str::from_utf8(&host.stdout)?.trim();
+    let host = commands::output(Command::new("rustc").arg("--print=host-tuple"))?;
+    let host = host.trim();
     // With `--target`, build scripts and macros do not get the flags.
     let mut build = commands::cargo(&[
         "build",

@@ -37,8 +37,7 @@ fn is_same(bson: &Bson, json: &Value) -> bool {
         (Bson::Boolean(own), _) => json == own,
         (Bson::Int32(own), _) => json.as_f64() == Some(f64::from(*own)),
         (Bson::Int64(own), _) => json == own,
-        // serde_json does not always round to the nearest double.
-        (Bson::Double(_), _) => json.is_number() && !json.is_i64(),
+        (Bson::Double(own), _) => json.as_f64() == Some(*own) && !json.is_i64(),
         (Bson::Null, _) => json.is_null(),
         _ => false,
     }

@@ -36,8 +36,10 @@ fn assert_routes(service: &str, url: &str) {
                 "{service}: {missing:?}"
             );
             let answer = ask(url, method, path);
+            // The console answers an unknown path with its page.
+            let is_page = probes.contains(&line) && answer.1.contains("<html");
             assert!(
-                answer.0 != "405" && answer != missing,
+                !["401", "405"].contains(&answer.0.as_str()) && !is_page && answer != missing,
                 "{service} {method} {path}: {answer:?}"
             );
         }
