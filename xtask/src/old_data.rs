@@ -1,35 +1,43 @@
-//! Writes the data that tests of later versions open: `bins/cli/tests/old-data/format-N.tar.gz`.
+//! Writes the data that tests of later versions open: `bins/{cli,platform}/tests/old-data/format-N.tar.gz`.
 //!
-//! Run it with the binaries of a release, once, when a release changes what it writes. The archive is
-//! committed and never written again. It holds the log folders of three nodes as a clean stop has left them
+//! Run it with the binaries of a release, once, when a release changes what it writes. The archives are
+//! committed and never written again.
+//!
+//! The first holds the log folders of three nodes as a clean stop has left them
 //! (`clean/1` to `clean/3`) and as `kill -9` has (`killed`). Beside each lies what the cluster answered before
 //! it ended (`clean.json`, `killed.json`). The test `old_data` of `headwater-cli` opens the folders
 //! and asks the same questions. Format 1 knows no clusters, so its archive has one node.
+//!
+//! The second exists from format 3 on. It has a directory for each scenario in `bins/platform/tests/program/old_data`.
 
 use crate::arguments::Arguments;
 use crate::brokers::{Broker, Kind, built, new_folder};
 use crate::commands;
 use anyhow::{Context, Result, bail};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 const HELP: &str = "\
-cargo xtask old-data FORMAT [--broker BINARY --cli BINARY]
+cargo xtask old-data FORMAT [--broker BINARY --cli BINARY] [--platform BINARY]
 
-Writes bins/cli/tests/old-data/format-FORMAT.tar.gz with these binaries, or with a release build of
-this source.
+Writes tests/old-data/format-FORMAT.tar.gz: in bins/cli with a broker and a command line, and in
+bins/platform with a platform. Without binaries it writes both with a release build of this source.
+The platform's archive needs PostgreSQL and the S3 server of xtask/tools/servers.
 ";
 
 /// Small enough that the metadata log gets a snapshot, and every produce command a new segment.
-const SETTINGS: [(&str, &str); 5] = [
+const SETTINGS: [(&str, &str); 7] = [
     ("metadata.log.max.record.bytes.between.snapshots", "1000"),
     ("offsets.topic.num.partitions", "3"),
     ("offsets.topic.segment.bytes", "1048576"),
     ("transaction.state.log.num.partitions", "3"),
     ("log.cleaner.backoff.ms", "200"),
+    ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+    ("super.users", "User:ANONYMOUS"),
 ];
 
 /// The metadata keeps the addresses, and the test's nodes may try them. So no other test may use these ports.
@@ -42,11 +50,14 @@ const ROUNDS: usize = 4;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// What the test asks again, as JSON.
-const QUESTIONS: [&str; 4] = [
+const QUESTIONS: [&str; 7] = [
     "topic describe orders accounts --offsets",
     "config describe --topic orders --topic accounts --cluster",
     "group describe",
     "topic list",
+    "acl list",
+    "user list",
+    "quota list",
 ];
 
 /// Runs the chore.
@@ -55,31 +66,56 @@ const QUESTIONS: [&str; 4] = [
 ///
 /// A program fails, or the archive cannot be written.
 pub fn run(arguments: &mut Arguments) -> Result<()> {
-    let binaries = (arguments.value("--broker")?, arguments.value("--cli")?);
+    let (broker, cli) = (arguments.value("--broker")?, arguments.value("--cli")?);
+    let platform = arguments.value("--platform")?;
     let Some(format) = arguments.next_word().filter(|word| word.parse::<u32>().is_ok()) else {
         bail!("{HELP}");
     };
     arguments.finish()?;
-    let (broker, cli) = match binaries {
-        (Some(broker), Some(cli)) => (PathBuf::from(broker), PathBuf::from(cli)),
-        (None, None) => (built("headwater-broker")?, built("headwater")?),
+    match (broker, cli, &platform) {
+        (Some(broker), Some(cli), _) => write_cluster(&format, broker.as_ref(), cli.as_ref())?,
+        (None, None, Some(_)) => {}
+        (None, None, None) => {
+            write_cluster(&format, &built("headwater-broker")?, &built("headwater")?)?;
+            write_platform(&format, &built("headwater-platform")?)?;
+        }
         _ => bail!("{HELP}"),
-    };
+    }
+    platform.map_or(Ok(()), |platform| write_platform(&format, platform.as_ref()))
+}
+
+/// The scenarios are test code, so that the writer and the tests share their input and their checks.
+fn write_platform(format: &str, platform: &Path) -> Result<()> {
+    let out = tempfile::tempdir()?;
+    let mut test = commands::cargo(&["test", "--workspace", "--test", "program", "--"])?;
+    test.args(["--ignored", "old_data::each_scenario_starts_from_nothing"]);
+    test.env("OLD_DATA_PLATFORM", std::path::absolute(platform)?).env("OLD_DATA_OUT", out.path());
+    commands::run(&mut test)?;
+    pack(out.path(), "platform", format)
+}
+
+fn write_cluster(format: &str, broker: &Path, cli: &Path) -> Result<()> {
     let out = tempfile::tempdir()?;
     for ending in ["clean", "killed"] {
         let folder = out.path().join(ending);
-        let answers = write(&broker, &cli, ending == "clean", &folder)?;
+        let answers = write(broker, cli, ending == "clean", &folder)?;
         let text = serde_json::to_string_pretty(&answers)? + "\n";
         std::fs::write(out.path().join(format!("{ending}.json")), text)?;
     }
-    let archive = format!("bins/cli/tests/old-data/format-{format}.tar.gz");
+    pack(out.path(), "cli", format)
+}
+
+/// Archives the contents of `directory` for the tests of `bins/PROGRAM`.
+fn pack(directory: &Path, program: &str, format: &str) -> Result<()> {
+    let names = std::fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name()));
+    let names: BTreeSet<_> = names.collect::<Result<_>>()?;
+    let archive = format!("bins/{program}/tests/old-data/format-{format}.tar.gz");
     let archive = commands::root()?.join(archive);
     std::fs::create_dir_all(archive.parent().context("it lies in a folder")?)?;
     // The holes of a preallocated file stay holes in the archive.
     let mut tar = Command::new("tar");
     tar.args(["--create", "--gzip", "--sparse", "--sort=name", "--owner=0", "--group=0", "--file"]);
-    tar.arg(&archive).arg("--directory").arg(out.path());
-    commands::run(tar.args(["clean", "clean.json", "killed", "killed.json"]))?;
+    commands::run(tar.arg(&archive).arg("--directory").arg(directory).args(names))?;
     println!("{}: {} bytes", archive.display(), std::fs::metadata(&archive)?.len());
     Ok(())
 }
@@ -157,8 +193,11 @@ struct Cli<'a> {
 }
 
 impl Cli<'_> {
-    /// Writes some records and has two groups read some of them.
+    /// Adds a user with an ACL and a quota, writes some records, and has two groups read some of them.
     fn fill(&self, round: usize) -> Result<()> {
+        self.say(&format!("user set user-{round} --generate"), "")?;
+        self.say(&format!("acl add User:user-{round} read topic orders"), "")?;
+        self.say(&format!("quota set --user user-{round} consumer_byte_rate=1MiB"), "")?;
         let codec = ["none", "gzip", "lz4", "zstd"].get(round % 4).copied().unwrap_or("none");
         let orders: String = (0..20).map(|n| format!("k{n}:order {round}.{n}\n")).collect();
         self.say(&format!("produce orders -K : -H round={round} --compression {codec}"), &orders)?;

@@ -1,5 +1,5 @@
-//! A broker opens what earlier releases have written, and every record, committed offset, config and
-//! topic id is there. `cargo xtask old-data` writes the archives, once for each format.
+//! A broker opens what earlier releases have written, and every record, committed offset, config, topic id,
+//! ACL, user and quota is there. `cargo xtask old-data` writes the archives, once for each format.
 
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
@@ -14,7 +14,8 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 /// Fields of the answers that say what was stored. The others say how the broker is doing.
-const STORED: [&str; 17] = [
+const STORED: [&str; 20] = [
+    "acls",
     "committed",
     "configs",
     "group",
@@ -27,10 +28,12 @@ const STORED: [&str; 17] = [
     "offsets",
     "partition",
     "partitions",
+    "quotas",
     "resources",
     "timestamp",
     "topic",
     "topics",
+    "users",
     "value",
 ];
 
@@ -40,7 +43,7 @@ fn stored(answer: &Value) -> Value {
         Value::Object(fields) => {
             let kept = fields.iter().filter(|(name, _)| STORED.contains(&name.as_str()));
             let inner = |name: &str, value: &Value| match name {
-                "configs" | "offsets" => value.clone(),
+                "acls" | "configs" | "offsets" | "quotas" | "users" => value.clone(),
                 _ => stored(value),
             };
             Value::Object(kept.map(|(name, value)| (name.clone(), inner(name, value))).collect())
@@ -114,7 +117,14 @@ async fn format_1_is_whole_after_a_kill() {
 fn open_cluster(format: u32, left_by: &str) {
     let (folder, answers) = unpack(format, left_by);
     let for_ever = i32::MAX.to_string();
-    let mut cluster = TestCluster::start_with(3, [("offsets.retention.minutes", &*for_ever)]);
+    let mut settings = vec![("offsets.retention.minutes", &*for_ever)];
+    if answers.contains_key("acl list") {
+        settings.extend([
+            ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+            ("super.users", "User:ANONYMOUS"),
+        ]);
+    }
+    let mut cluster = TestCluster::start_with(3, settings);
     for node in 1..=3 {
         cluster.broker(node).lose_disk();
         let old = folder.path().join(format!("{left_by}/{node}"));
@@ -174,6 +184,16 @@ fn format_2_is_whole_after_a_clean_stop() {
 #[test]
 fn format_2_is_whole_after_a_kill() {
     open_cluster(2, "killed");
+}
+
+#[test]
+fn format_3_is_whole_after_a_clean_stop() {
+    open_cluster(3, "clean");
+}
+
+#[test]
+fn format_3_is_whole_after_a_kill() {
+    open_cluster(3, "killed");
 }
 
 /// Writes to both partitions of `orders`, and reports each acknowledgement until the receiver is gone. Returns the

@@ -6,6 +6,7 @@
 
 mod connect;
 mod demo;
+mod old_data;
 mod packaging;
 mod released;
 mod running;

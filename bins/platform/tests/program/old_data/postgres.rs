@@ -1,0 +1,103 @@
+//! The offset of the PostgreSQL source, and the offsets that the sink keeps in its database. Together they copy a table.
+
+use super::support::*;
+use crate::support::Running;
+use headwater_connector::testing::Server;
+use serde_json::json;
+use std::process::Command;
+
+const PASSWORD: &str = "headwater-test";
+const WAL_SEGMENT_BYTES: i64 = 16 << 20;
+
+pub async fn write(platform: &Platform) {
+    let server = new_database();
+    insert(&server, 0);
+    let mut running = start(platform, &server);
+    let source = json!({
+        "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
+        "database.hostname": "127.0.0.1", "database.port": "${env:PORT}", "database.dbname": "postgres",
+        "database.user": "postgres", "database.password": PASSWORD,
+        "topic.prefix": "shop", "table.include.list": "public.orders", "snapshot.mode": "no_data",
+    });
+    // The copy has no key, so a repeated record becomes a second row.
+    let sink = json!({
+        "connector.class": "io.debezium.connector.jdbc.JdbcSinkConnector",
+        "connection.url": "jdbc:postgresql://127.0.0.1:${env:PORT}/postgres",
+        "connection.username": "postgres", "connection.password": PASSWORD,
+        "topics": "shop.public.orders", "insert.mode": "insert", "exactly.once": "required",
+    });
+    psql(&server, "CREATE TABLE shop_public_orders (id bigint)");
+    call(&running.connect(), "PUT /connectors/source/config", source);
+    call(&running.connect(), "PUT /connectors/sink/config", sink);
+    await_copy(running, &server, 0).await;
+
+    let tables = ["--table=shop_public_orders", "--table=headwater_sink_offsets"];
+    let dump = output(client("pg_dump", &server).args(["--inserts", "--no-owner"]).args(tables));
+    // These lines depend on the version of PostgreSQL.
+    let is_portable = |line: &&str| !["--", "\\", "SET "].iter().any(|it| line.starts_with(it));
+    let dump: String = dump.split_inclusive('\n').filter(is_portable).collect();
+    std::fs::write(platform.path("sink.sql"), dump).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "starts PostgreSQL"]
+async fn source_and_sink_continue_at_their_offsets() {
+    for platform in Platform::upgraded("postgres") {
+        let server = new_database();
+        // The new slot has these rows again, before the stored offset. A source without that offset would repeat them.
+        insert_rows(&server, 0);
+        psql(&server, &std::fs::read_to_string(platform.path("sink.sql")).unwrap());
+        platform.delete_group_of("sink").await;
+        insert(&server, 1);
+        await_copy(start(&platform, &server), &server, 1).await;
+    }
+}
+
+fn new_database() -> Server {
+    let server = Server::start("postgres", &["-c", "wal_sender_timeout=0"]);
+    psql(&server, "CREATE TABLE orders (id bigint PRIMARY KEY)");
+    psql(&server, "CREATE PUBLICATION dbz_publication FOR TABLE orders");
+    psql(&server, "SELECT pg_create_logical_replication_slot('debezium', 'pgoutput')");
+    server
+}
+
+/// Inserts a round into a fixed WAL segment, so that an offset from one server has the same meaning on another.
+fn insert(server: &Server, round: i64) {
+    let start = (3 + round) * WAL_SEGMENT_BYTES;
+    while psql(server, &format!("SELECT pg_current_wal_insert_lsn() < '0/{start:X}'")) == "t\n" {
+        // PostgreSQL does not switch away from an empty segment.
+        psql(server, "SELECT pg_create_restore_point('filler'), pg_switch_wal()");
+    }
+    insert_rows(server, round);
+}
+
+fn insert_rows(server: &Server, round: i64) {
+    let rows = Vec::from_iter(input(round).map(|n| format!("({n})")));
+    psql(server, &format!("INSERT INTO orders VALUES {}", rows.join(",")));
+}
+
+fn start(platform: &Platform, server: &Server) -> Running {
+    let options = format!("{CONNECT} --connect-set exactly.once.source.support=enabled");
+    Running::start(platform.command(&options).env("PORT", server.port().to_string()))
+}
+
+async fn await_copy(mut running: Running, server: &Server, round: i64) {
+    let worker = running.connect();
+    let copy = async || {
+        assert_no_connector_failed(&worker);
+        psql(server, "SELECT id FROM shop_public_orders ORDER BY id")
+    };
+    until(String::from_iter(input_through(round).map(|n| format!("{n}\n"))), copy).await;
+    stop(running);
+}
+
+fn psql(server: &Server, sql: &str) -> String {
+    output(client("psql", server).args(["--no-psqlrc", "--no-align", "--tuples-only", "-c", sql]))
+}
+
+fn client(program: &str, server: &Server) -> Command {
+    let mut command = Command::new(program);
+    let port = server.port();
+    command.arg(format!("--dbname=postgresql://postgres:{PASSWORD}@127.0.0.1:{port}/postgres"));
+    command
+}

@@ -1,0 +1,89 @@
+//! The offsets that the S3 sink keeps in its bucket.
+
+use super::support::*;
+use crate::support::Running;
+use headwater_connector::testing::Server;
+use headwater_producer::{Producer, ProducerConfig, Record};
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::process::Command;
+
+pub async fn write(platform: &Platform) {
+    let server = Server::start("s3", &[]);
+    let mut running = start(platform, &server, 2);
+    produce(&running.broker(), 0).await;
+    let sink = json!({
+        "connector.class": "io.confluent.connect.s3.S3SinkConnector",
+        "store.url": "http://127.0.0.1:${env:PORT}", "s3.bucket.name": "lake", "s3.region": "us-east-1",
+        "aws.access.key.id": "connect", "aws.secret.access.key": "connect-secret",
+        "topics": "numbers", "flush.size": "${env:FLUSH_SIZE}",
+        "format.class": "io.confluent.connect.s3.format.json.JsonFormat",
+        "value.converter": "org.apache.kafka.connect.json.JsonConverter",
+        "value.converter.schemas.enable": "false",
+    });
+    call(&running.connect(), "PUT /connectors/sink/config", sink);
+    await_files(running, &server, 0).await;
+    std::fs::write(platform.path("bucket.json"), json!(objects(&server, "")).to_string()).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "starts an S3 server"]
+async fn the_sink_continues_at_its_commit_records() {
+    for platform in Platform::upgraded("s3") {
+        let server = Server::start("s3", &[]);
+        let bucket = std::fs::read(platform.path("bucket.json")).unwrap();
+        for (key, text) in serde_json::from_slice::<BTreeMap<String, String>>(&bucket).unwrap() {
+            let put = ["-X", "PUT", "-H", "content-type:text/plain", "--data-raw", &text];
+            output(curl(&server, &key).args(put));
+        }
+        platform.delete_group_of("sink").await;
+        // With the old size, repeated records would only replace the old files.
+        let mut running = start(&platform, &server, 3);
+        produce(&running.broker(), 1).await;
+        await_files(running, &server, 1).await;
+    }
+}
+
+fn start(platform: &Platform, server: &Server, flush_size: u16) -> Running {
+    let variables = [("PORT", server.port().to_string()), ("FLUSH_SIZE", flush_size.to_string())];
+    Running::start(platform.command(&format!("{CONNECT} --set num.partitions=2")).envs(variables))
+}
+
+async fn produce(bootstrap: &str, round: i64) {
+    let producer = Producer::new(ProducerConfig::new(bootstrap.to_owned())).unwrap();
+    for (n, partition) in input(round).zip([0, 1].into_iter().cycle()) {
+        let value = n.to_string();
+        let record = Record::to("numbers").partition(partition).value(&value);
+        producer.send(record).await.unwrap().await.unwrap();
+    }
+}
+
+async fn await_files(mut running: Running, server: &Server, round: i64) {
+    let worker = running.connect();
+    let numbers = async || {
+        assert_no_connector_failed(&worker);
+        let text: String = objects(server, "topics/numbers/").into_values().collect();
+        let mut numbers: Vec<i64> = text.lines().map(|line| line.parse().unwrap()).collect();
+        numbers.sort_unstable();
+        numbers
+    };
+    until(Vec::from_iter(input_through(round)), numbers).await;
+    stop(running);
+}
+
+/// The contents of the objects with this prefix, by key.
+fn objects(server: &Server, prefix: &str) -> BTreeMap<String, String> {
+    let listing = output(&mut curl(server, ""));
+    let keys = listing.split("<Key>").skip(1).map(|rest| rest.split_once("</Key>").unwrap().0);
+    let read = |key: &str| (key.to_owned(), output(&mut curl(server, key)));
+    keys.filter(|key| key.starts_with(prefix)).map(read).collect()
+}
+
+fn curl(server: &Server, key: &str) -> Command {
+    let (port, key) = (server.port(), key.replace('+', "%2B").replace('=', "%3D"));
+    let mut curl = Command::new("curl");
+    curl.args(["-fsS", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3"]);
+    curl.args(["-u", "connect:connect-secret", "-H", "x-amz-content-sha256:UNSIGNED-PAYLOAD"]);
+    curl.arg(format!("http://127.0.0.1:{port}/lake/{key}"));
+    curl
+}
