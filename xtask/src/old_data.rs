@@ -111,6 +111,9 @@ fn pack(directory: &Path, program: &str, format: &str) -> Result<()> {
     let names: BTreeSet<_> = names.collect::<Result<_>>()?;
     let archive = format!("bins/{program}/tests/old-data/format-{format}.tar.gz");
     let archive = commands::root()?.join(archive);
+    if archive.exists() {
+        bail!("{} exists, and the data of a release must not be replaced", archive.display());
+    }
     std::fs::create_dir_all(archive.parent().context("it lies in a folder")?)?;
     // The holes of a preallocated file stay holes in the archive.
     let mut tar = Command::new("tar");
