@@ -104,7 +104,7 @@ pub(crate) struct Guards {
 
     pub allows_inserts: bool,
     pub push_queries_max: usize,
-    pub lasting_queries_max: usize,
+    pub persistent_queries_max: usize,
 }
 
 /// The settings that were not read yet, and the names that were asked for.
@@ -293,7 +293,7 @@ impl Guards {
 
             allows_inserts: given.parsed("ksql.insert.into.values.enabled")?.unwrap_or(true),
             push_queries_max: given.parsed("ksql.max.push.queries")?.unwrap_or(PUSH_QUERIES_MAX),
-            lasting_queries_max: given
+            persistent_queries_max: given
                 .parsed("ksql.query.persistent.active.limit")?
                 .unwrap_or(LASTING_QUERIES_MAX),
         })

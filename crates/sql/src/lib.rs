@@ -22,12 +22,12 @@
 //! # }
 //! ```
 //!
-//! A request enters in `api`. `statements` changes the `catalogue`, which all servers of a service follow. `lasting`
-//! runs the queries of the catalogue, and `questions` answers pull and push queries.
+//! A request enters in `api`. `statements` changes the `catalogue`, which all servers of a service follow. `persistent`
+//! runs the queries of the catalogue, and `transient` answers pull and push queries.
 //!
 //! # Internals
 //!
-//! Start reading at `statements/change.rs`, then `lasting/keeper.rs`.
+//! Start reading at `statements/change.rs`, then `persistent/keeper.rs`.
 //!
 //! - A server commits a change only if no other server has written to the catalogue since it decided.
 //! - A pull query fails if it cannot read a partition.
@@ -37,10 +37,9 @@
 mod api;
 mod catalogue;
 mod config;
-mod lasting;
 mod limits;
 mod log;
-mod questions;
+mod persistent;
 mod refusal;
 mod registry;
 mod rights;
@@ -49,6 +48,7 @@ mod session;
 mod shared;
 mod statements;
 mod topics;
+mod transient;
 
 pub use config::{ConfigError, SqlConfig};
 pub use headwater_formats::Value;

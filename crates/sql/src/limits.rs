@@ -61,7 +61,7 @@ pub const ASSERT_TIME_MAX: Duration = Duration::from_secs(60);
 /// A statement waits so long for the registry or for Connect.
 pub const SERVICE_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// A lasting query waits so long for the registry, because it holds up the other queries of its thread.
+/// A persistent query waits so long for the registry, because it holds up the other queries of its thread.
 pub const REGISTRY_STALL_MAX: Duration = Duration::from_secs(3);
 
 /// The pause before a failed query restarts doubles between these bounds.

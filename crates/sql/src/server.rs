@@ -2,11 +2,11 @@
 
 use crate::catalogue::Catalogue;
 use crate::config::{LogConfig, SqlConfig};
-use crate::lasting::{self, Queries};
 use crate::limits::{
     REGISTRY_STALL_MAX, SCANS_MAX, SERVICE_TIME_MAX, STOP_TIME_MAX, UNLOCK_TIME_MAX,
 };
 use crate::log::{self, ProcessingLog};
+use crate::persistent::{self, Queries};
 use crate::refusal::Outcome;
 use crate::registry::{self, Remote};
 use crate::shared::Shared;
@@ -108,9 +108,9 @@ impl SqlServer {
             chores: JoinSet::new(),
         };
         let Self { url, http, chores, .. } = &mut own;
-        chores.spawn(lasting::follow(Arc::clone(&shared)));
-        chores.spawn(lasting::clean_up(Arc::clone(&shared)));
-        chores.spawn(lasting::renew_paused(Arc::clone(&shared)));
+        chores.spawn(persistent::follow(Arc::clone(&shared)));
+        chores.spawn(persistent::clean_up(Arc::clone(&shared)));
+        chores.spawn(persistent::renew_paused(Arc::clone(&shared)));
         let log_topic = prepare_log(&shared).await.unwrap_or_else(|error| {
             tracing::warn!(%error, "the server cannot create the processing log");
             Some(shared.config.log.topic.clone())

@@ -2,12 +2,12 @@
 
 use crate::catalogue::Catalogue;
 use crate::config::SqlConfig;
-use crate::lasting::Queries;
 use crate::log::ProcessingLog;
-use crate::questions::Pushes;
+use crate::persistent::Queries;
 use crate::refusal::{Outcome, Refusal};
 use crate::statements::Commands;
 use crate::topics::Topics;
+use crate::transient::Pushes;
 use crate::{rights, session::Session};
 use headwater_client::AdminClient;
 use headwater_http::Forwarder;

@@ -1,4 +1,4 @@
-//! All streams, tables, types and lasting queries. The catalogue changes only through records.
+//! All streams, tables, types and persistent queries. The catalogue changes only through records.
 //!
 //! Each object is one record, and no record refers to another. So the records may come in any order,
 //! and a damaged one breaks only its own object.
@@ -135,17 +135,17 @@ impl Catalog {
         self.sources.values().map(Arc::as_ref)
     }
 
-    /// A lasting query.
+    /// A persistent query.
     ///
     /// # Errors
     /// It does not exist, or its record is damaged.
     pub fn query(&self, id: &Name) -> Result<&Query, SqlError> {
         self.check(Object::Query, id)?;
         let found = self.queries.get(&id.text).map(Arc::as_ref);
-        found.ok_or_else(|| unknown("lasting query", id, &self.queries))
+        found.ok_or_else(|| unknown("persistent query", id, &self.queries))
     }
 
-    /// All lasting queries, by id.
+    /// All persistent queries, by id.
     pub fn queries(&self) -> impl Iterator<Item = &Query> {
         self.queries.values().map(Arc::as_ref)
     }

@@ -28,7 +28,7 @@ pub struct Item {
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Shape<'a> {
     /// The result goes to a topic, where the key holds the bounds of a window.
-    pub is_lasting: bool,
+    pub is_persistent: bool,
     /// The query has a `WINDOW` clause, which supplies the bounds later.
     pub has_window: bool,
     /// The resolved expressions of `PARTITION BY`.
@@ -129,7 +129,7 @@ fn resolve(shape: Shape<'_>, scope: &Scope, expr: &Expr) -> Result<Expr, SqlErro
 /// Only a result that goes to no topic may show a pseudo column under its own name.
 fn check_reserved(shape: Shape<'_>, expr: &Expr, name: &str) -> Result<(), SqlError> {
     let is_itself = matches!(&expr.kind, ExprKind::Column { name: own, .. } if own == name);
-    if is_reserved(name) && (shape.is_lasting || !is_itself) {
+    if is_reserved(name) && (shape.is_persistent || !is_itself) {
         return Err(expr.error(format!("{name} is reserved: give the column another name with AS")));
     }
     Ok(())
@@ -163,7 +163,7 @@ fn star(shape: Shape<'_>, names: &mut Names<'_>, label: Option<&str>) -> Vec<Ite
     }
     // The key that a join has made has no source, and comes first.
     for source in [None].into_iter().chain(labels.into_iter().map(Some)) {
-        for kind in order.iter().filter(|kind| **kind != Bound || is_join || !shape.is_lasting) {
+        for kind in order.iter().filter(|kind| **kind != Bound || is_join || !shape.is_persistent) {
             let fields = scope.fields.iter().filter(|field| {
                 field.kind == *kind && field.source.as_deref() == source && is_wanted(source)
             });

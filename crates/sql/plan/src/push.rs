@@ -86,7 +86,7 @@ impl Push {
         take: Take,
     ) -> Result<Vec<Column>, SqlError> {
         let Self { query, sources, partitions, settings, .. } = self;
-        let cx = Context { is_lasting: false, ..Context::lasting(runtime, settings) };
+        let cx = Context { is_persistent: false, ..Context::persistent(runtime, settings) };
         let selected = Select { query, sources, partitions }.build(&cx, topology)?;
         let (projection, places) = (selected.project(&cx)?, selected.places_in_key());
         let (kind, keys_count) = (selected.relation.kind, selected.relation.keys.len());

@@ -1,4 +1,4 @@
-//! A lasting query as the catalogue stores it, and the topology that it stands for.
+//! A persistent query as the catalogue stores it, and the topology that it stands for.
 //!
 //! The record holds all that the topology depends on. Its serde names stay.
 
@@ -39,7 +39,7 @@ pub struct Query {
     pub paused: bool,
 }
 
-/// The origin of a lasting query.
+/// The origin of a persistent query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum QueryKind {
@@ -83,7 +83,7 @@ impl Query {
         runtime: &Runtime,
         topology: &mut Topology,
     ) -> Result<Option<Stored>, SqlError> {
-        let (cx, query) = (Context::lasting(runtime, &self.settings), self.select()?);
+        let (cx, query) = (Context::persistent(runtime, &self.settings), self.select()?);
         let select = Select { query: &query, sources: &self.sources, partitions: &self.partitions };
         let Projection { rows, store, .. } = build_into(&cx, select, &self.sink, topology)?;
         if self.kind != QueryKind::SourceTable {

@@ -56,13 +56,13 @@ pub(crate) struct Context<'a> {
     pub runtime: &'a Runtime,
     pub settings: &'a Settings,
     /// False for a push query.
-    pub is_lasting: bool,
+    pub is_persistent: bool,
 }
 
 impl<'a> Context<'a> {
-    pub fn lasting(runtime: &'a Runtime, settings: &'a Settings) -> Self {
+    pub fn persistent(runtime: &'a Runtime, settings: &'a Settings) -> Self {
         let binder = Binder::new(runtime.functions.clone(), settings, runtime.log.clone());
-        Self { binder, runtime, settings, is_lasting: true }
+        Self { binder, runtime, settings, is_persistent: true }
     }
 
     pub fn store(&self, name: &str) -> Store {

@@ -14,7 +14,7 @@ pub(crate) const FAIL_ON_WRITE: &str = "ksql.fail.on.production.error";
 /// With this setting, the result of a stream may leave out the key.
 pub(crate) const OPTIONAL_KEYS: &str = "ksql.new.query.planner.enabled";
 
-/// A lasting query keeps these settings, also with `ksql.streams.` before them.
+/// A persistent query keeps these settings, also with `ksql.streams.` before them.
 const KEPT: [&str; 10] = [
     FAIL_ON_BAD_TIME,
     FAIL_ON_READ,

@@ -1,4 +1,4 @@
-//! Writes the results of a lasting query to its topic.
+//! Writes the results of a persistent query to its topic.
 
 use crate::data::{Key, Row, Rows};
 use crate::relation::Context;

@@ -134,7 +134,7 @@ impl Answer {
 
 /// The start of a push query's id. The caller adds a number.
 ///
-/// Clients know a query as scalable if it only filters the new results of one lasting query.
+/// Clients know a query as scalable if it only filters the new results of one persistent query.
 pub fn push_id_prefix(query: &Query, catalog: &Catalog, settings: &Settings) -> String {
     let source = &query.from.name.text;
     let reset =

@@ -105,7 +105,7 @@ impl PullQuery {
         &self.source
     }
 
-    /// The id of the lasting query whose store holds the table. A stream has none.
+    /// The id of the persistent query whose store holds the table. A stream has none.
     pub fn keeper(&self) -> Option<&str> {
         self.keeper.as_deref()
     }

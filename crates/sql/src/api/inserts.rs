@@ -4,13 +4,13 @@
 
 use super::{Caller, Server, read, refusal};
 use crate::limits::{INSERTS_UNDER_WAY_MAX, READ_TIME_MAX, TOPICS_INTERVAL};
-use crate::questions::{Layout, Reply};
 use crate::refusal::{Outcome, Refusal};
 use crate::rights::Rights;
 use crate::session::Session;
 use crate::shared::{Shared, blocking, now_ms};
 use crate::statements::borrowed;
 use crate::topics;
+use crate::transient::{Layout, Reply};
 use axum::extract::State;
 use axum::http::request::Parts;
 use axum::response::Response;

@@ -3,11 +3,11 @@
 mod inserts;
 
 use crate::limits::{CATCH_UP_TIME_MAX, TOPICS_INTERVAL};
-use crate::questions::{self, Layout};
 use crate::refusal::{Outcome, Refusal, as_json};
 use crate::session::{Request, Session};
 use crate::shared::Shared;
 use crate::statements::Script;
+use crate::transient::{self, Layout};
 use axum::extract::{Path, State};
 use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
@@ -44,7 +44,7 @@ pub(crate) fn service(shared: &Arc<Shared>) -> Service {
         .route("/query-stream", post(query))
         .route("/close-query", post(close_query))
         .route(INSERTS_PATH, post(inserts::handle))
-        .route(questions::PEER_PATH, post(for_peer))
+        .route(transient::PEER_PATH, post(for_peer))
         .fallback(async || Refusal::new(40400, "the server has no such path"))
         .with_state(Arc::clone(shared));
     let measured = Arc::clone(shared);
@@ -99,7 +99,7 @@ async fn query(
 ) -> Outcome<Response> {
     let (sql, session) = begin(&shared, caller.0, &body).await?;
     let layout = layout(&head);
-    let answer = questions::ask(shared, session, head, &sql, layout).await;
+    let answer = transient::ask(shared, session, head, &sql, layout).await;
     Ok(answer.unwrap_or_else(|refusal| refusal.of_statement(&sql, Vec::new())))
 }
 
@@ -112,7 +112,7 @@ fn layout(head: &Parts) -> Layout {
         "application/vnd.ksql.v1+protobuf" => (Form::Protobuf, true),
         "application/vnd.ksql.v1+json" => (Form::Query, true),
         "application/json" => (usual, true),
-        questions::LINES => (usual, false),
+        transient::LINES => (usual, false),
         _ => (usual, usual == Form::Query),
     };
     Layout { form, is_array }
@@ -120,7 +120,7 @@ fn layout(head: &Parts) -> Layout {
 
 async fn for_peer(State(shared): Server, caller: Caller, body: Bytes) -> Outcome<Response> {
     let (sql, session) = begin(&shared, caller.0, &body).await?;
-    questions::answer_peer(shared, session, &sql, read(&body)?).await
+    transient::answer_peer(shared, session, &sql, read(&body)?).await
 }
 
 async fn close_query(State(shared): Server, caller: Caller, body: Bytes) -> Outcome<Response> {

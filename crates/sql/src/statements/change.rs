@@ -3,8 +3,8 @@
 //! The server creates nothing for a statement that it refuses. It deletes a topic only after the commit.
 
 use crate::catalogue::{Content, ENDED, PROGRESS, QUERY, RUN, RUN_VERSION, Run, Start};
-use crate::lasting::{self, Queries};
 use crate::limits::{CHANGE_TIME_MAX, CLEANUP_TIME_MAX, RETRY_PAUSE};
+use crate::persistent::{self, Queries};
 use crate::refusal::{Outcome, Refusal};
 use crate::rights::Rights;
 use crate::session::{Session, starts_at_end};
@@ -121,10 +121,10 @@ async fn prepare(
     let mut after = before.catalog.clone();
     decision.changes.iter().for_each(|it| after.apply(&it.key, it.value.as_deref()));
     check_rights(&Rights::of(shared, session).await?, &decision, &before.catalog, &after)?;
-    let (count, count_max) = (after.queries().count(), shared.config.guards.lasting_queries_max);
+    let (count, count_max) = (after.queries().count(), shared.config.guards.persistent_queries_max);
     if count > count_max.max(before.catalog.queries().count()) {
         return Err(Refusal::bad_statement(format_args!(
-            "the service may have {count_max} lasting queries (ksql.query.persistent.active.limit)"
+            "the service may have {count_max} persistent queries (ksql.query.persistent.active.limit)"
         )));
     }
     // A server must know a query's run before the query, and longer than the query.
@@ -132,7 +132,7 @@ async fn prepare(
     for id in changed_queries(&decision) {
         match (after.query(&Name::new(id)), before.runs.get(id)) {
             (Ok(query), Some(run)) if matches!(statement, Statement::Resume(_)) => {
-                lasting::check_progress(shared, query, run).await?;
+                persistent::check_progress(shared, query, run).await?;
             }
             (Ok(_), _) if matches!(statement, Statement::Pause(_) | Statement::Resume(_)) => {}
             (Ok(query), run) => {
@@ -223,7 +223,7 @@ async fn run_of(
     }
     let (shared, query) = (Arc::clone(shared), query.clone());
     blocking(move || {
-        lasting::streams_config(&shared, &query).client().map_err(Refusal::bad_statement)?;
+        persistent::streams_config(&shared, &query).client().map_err(Refusal::bad_statement)?;
         let topology = query.topology(&run.application, &shared.runtime(&query.id))?;
         let plan = topology.plan().map_err(Refusal::bad_statement)?;
         let internal = plan.topics.iter().filter(|topic| topic.kind != TopicKind::External);
@@ -243,7 +243,7 @@ async fn wind_up(shared: &Shared, decision: &Decision, before: &Content, after: 
         }
         let run = before.runs.get(id).filter(|run| after.ended.contains_key(&run.application));
         let Some(run) = run else { continue };
-        while lasting::remove_ended(shared, run).await.is_err() {
+        while persistent::remove_ended(shared, run).await.is_err() {
             sleep(RETRY_PAUSE * 4).await;
         }
     }

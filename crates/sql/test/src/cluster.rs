@@ -25,7 +25,7 @@ pub(crate) struct Cluster {
     /// The stream or table that gives each topic its formats.
     formats: BTreeMap<String, Source>,
     pub log: Vec<Written>,
-    /// The lasting queries, from the oldest.
+    /// The persistent queries, from the oldest.
     queries: Vec<(Query, Running)>,
     /// The first line of the processing log.
     problem: Arc<Mutex<Option<String>>>,
@@ -156,7 +156,7 @@ impl Cluster {
         self.log.iter_mut().filter(|it| it.topic == topic).for_each(|it| it.topic.clear());
     }
 
-    /// Runs the lasting queries until each has read the whole log.
+    /// Runs the persistent queries until each has read the whole log.
     pub fn settle(&mut self) -> Result<(), Stop> {
         loop {
             let count = self.log.len();

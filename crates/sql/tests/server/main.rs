@@ -4,8 +4,8 @@
 
 mod failures;
 mod losses;
-mod questions;
 mod rights;
 mod servers;
 mod settings;
 mod support;
+mod transient;

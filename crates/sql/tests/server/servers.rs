@@ -1,4 +1,4 @@
-//! The life of lasting queries, on one server and on two.
+//! The life of persistent queries, on one server and on two.
 
 use crate::support::*;
 use headwater_sql::Value;

@@ -49,7 +49,7 @@ struct SqlSource {
     columns: Vec<SqlColumn>,
 }
 
-/// A lasting query's place in the flow of records.
+/// A persistent query's place in the flow of records.
 #[derive(Serialize, TS)]
 pub(super) struct QueryLinks {
     pub id: String,

@@ -1,4 +1,4 @@
-//! The statements that start a lasting query: `CREATE .. AS SELECT` and `INSERT INTO .. SELECT`.
+//! The statements that start a persistent query: `CREATE .. AS SELECT` and `INSERT INTO .. SELECT`.
 
 use super::create::exists;
 use super::insert::check_writable;
@@ -87,7 +87,7 @@ impl Planner<'_> {
     ) -> Result<Source, SqlError> {
         let (settings, runtime) = (self.environment.settings, self.environment.runtime());
         let kept = settings.kept();
-        let cx = Context::lasting(&runtime, &kept);
+        let cx = Context::persistent(&runtime, &kept);
         let mut selected = select.build(&cx, &mut Topology::new("plan"))?;
         let kind = selected.relation.kind;
         if kind != create.kind {
@@ -179,7 +179,7 @@ impl Planner<'_> {
         let inputs =
             Select { query: select, sources: &query.sources, partitions: &query.partitions };
         let runtime = environment.runtime();
-        let cx = Context::lasting(&runtime, &query.settings);
+        let cx = Context::persistent(&runtime, &query.settings);
         build_into(&cx, inputs, sink, &mut Topology::new("plan"))?;
         let decision = Decision::nothing(format!("Started the query {}.", query.id));
         self.start_writer(&query, decision).map_err(at_target)

@@ -53,7 +53,7 @@ pub struct TopicInfo {
 pub struct Decision {
     /// The answer for the user.
     pub message: String,
-    /// The lasting query that the statement makes or replaces.
+    /// The persistent query that the statement makes or replaces.
     pub query_id: Option<String>,
     /// The topics that the user must be allowed to read.
     pub reads: Vec<String>,

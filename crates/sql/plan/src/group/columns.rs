@@ -170,7 +170,7 @@ impl Reader<'_> {
                     key.error("GROUP BY needs an aggregate such as COUNT(*) in SELECT or HAVING")
                 );
             }
-            (None, Some(call)) if self.cx.is_lasting => {
+            (None, Some(call)) if self.cx.is_persistent => {
                 return Err(
                     call.error(format!("{call} needs a GROUP BY, because a table needs a key"))
                 );

@@ -45,7 +45,7 @@ impl Select<'_> {
         }
         let new_keys = partition::keys(&relation, query)?;
         let shape = Shape {
-            is_lasting: cx.is_lasting,
+            is_persistent: cx.is_persistent,
             has_window: query.window.is_some(),
             new_keys: new_keys.as_deref(),
         };
@@ -86,16 +86,16 @@ impl Select<'_> {
                 format!("the sources have more than {JOINED_COLUMNS_MAX} columns together");
             return Err(self.query.from.name.error(message));
         }
-        if !cx.is_lasting {
+        if !cx.is_persistent {
             return Ok(());
         }
         if self.query.limit.is_some() {
-            return Err(SqlError::new("a lasting query cannot have LIMIT"));
+            return Err(SqlError::new("a persistent query cannot have LIMIT"));
         }
         for (relation, source) in relations(self.query).zip(self.sources) {
             if source.kind == SourceKind::Table && source.window.is_some() {
                 return Err(relation.name.error(format!(
-                    "a lasting query cannot read {}, because it has windows; \
+                    "a persistent query cannot read {}, because it has windows; \
                      declare a stream on its topic with WINDOW_TYPE",
                     source.title()
                 )));
@@ -145,11 +145,11 @@ impl Select<'_> {
         }
     }
 
-    /// For each field of a source, whether a row must hold it. If a lasting query only selects a key
+    /// For each field of a source, whether a row must hold it. If a persistent query only selects a key
     /// column, its sink takes the value from the key.
     fn read_fields(self, cx: &Context<'_>, scope: &Scope) -> Vec<bool> {
         let (query, mut used) = (self.query, used_fields(self.query, scope));
-        if cx.is_lasting
+        if cx.is_persistent
             && query.joins.is_empty()
             && query.group_by.is_empty()
             && query.partition_by.is_empty()

@@ -27,7 +27,7 @@ pub(crate) struct Projection {
     pub rows: Rows,
     /// One for each value of a row.
     pub columns: Vec<Column>,
-    /// The store with the rows of a lasting table.
+    /// The store with the rows of a persistent table.
     pub store: Option<Stored>,
 }
 
@@ -130,7 +130,7 @@ impl Selected {
                 row: Arc::new(move |key, window, value| read(key, window, value).map(&project)),
                 ..groups.clone()
             });
-        } else if relation.kind == SourceKind::Table && (cx.is_lasting || self.is_filtered) {
+        } else if relation.kind == SourceKind::Table && (cx.is_persistent || self.is_filtered) {
             (rows, store) = (self.materialize(cx, &rows), Some(rows_store()));
         }
         Ok(Projection { rows, columns, store })

@@ -1,4 +1,4 @@
-//! The lasting queries on this server. Each server runs all of them, and their groups share the partitions.
+//! The persistent queries on this server. Each server runs all of them, and their groups share the partitions.
 //!
 //! [`Queries::reconcile`] tells each query's task what the catalogue wants, and `keeper` is that task.
 

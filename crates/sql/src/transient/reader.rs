@@ -1,4 +1,4 @@
-//! Reads all partitions of some topics without a group. The oldest record comes first, as in a task of a lasting query.
+//! Reads all partitions of some topics without a group. The oldest record comes first, as in a task of a persistent query.
 
 use crate::limits::{PREFETCH_BYTES, QUEUED_RECORDS_MAX, RETRY_PAUSE, TOPICS_INTERVAL};
 use crate::refusal::{Outcome, Refusal};
