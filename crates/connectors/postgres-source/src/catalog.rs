@@ -1,6 +1,6 @@
 //! Reads tables, columns and types from the catalogue.
 
-use crate::pgoutput::{Attribute, Relation};
+use crate::pgoutput::Attribute;
 use crate::settings::Config;
 use crate::slot::POLL_INTERVAL;
 use crate::types::{PgType, Types};
@@ -132,28 +132,26 @@ pub(crate) async fn columns(wire: &mut Wire, table: u32) -> Result<Vec<Known>, E
         .collect()
 }
 
-/// The columns of a table that the stream has described in the transaction `xid`.
+/// Waits until the catalogue shows the DDL of the committed transaction `xid`. Returns false if the wait times out.
 ///
-/// The log has a commit before other sessions see it, so the catalogue may still lack the transaction's new columns.
-pub(crate) async fn columns_after(
-    wire: &mut Wire,
-    relation: &Relation,
-    xid: Option<u32>,
-) -> Result<Vec<Known>, Error> {
-    let known = columns(wire, relation.oid).await?;
-    let is_known = |column: &Attribute| {
-        known.iter().any(|it| {
-            (&it.attribute.name, it.attribute.type_oid) == (&column.name, column.type_oid)
-        })
-    };
-    let Some(xid) = xid.filter(|_| !relation.columns.iter().all(is_known)) else {
-        return Ok(known);
-    };
+/// The log has a commit before other sessions see it, and the transaction keeps its locks until then. A transaction
+/// that only changed rows has only weak locks, and causes no wait.
+pub(crate) async fn wait_for_ddl(wire: &mut Wire, xid: u32) -> Result<bool, Error> {
+    let sql = format!(
+        "with locks as materialized (select * from pg_locks where granted) \
+        select exists (select from locks where locktype in ('relation', 'object') \
+            and mode not in ('AccessShareLock', 'RowShareLock', 'RowExclusiveLock') \
+            and virtualtransaction in (select virtualtransaction from locks \
+                where transactionid = '{xid}'::xid and mode = 'ExclusiveLock'))"
+    );
     let end = Instant::now() + INVISIBLE_WAIT_MAX;
-    while writers(wire, relation.oid).await?.contains(&xid) && Instant::now() < end {
+    while wire.row(&sql).await?.flag(0) {
+        if Instant::now() >= end {
+            return Ok(false);
+        }
         sleep(POLL_INTERVAL).await;
     }
-    columns(wire, relation.oid).await
+    Ok(true)
 }
 
 /// The transactions that may have changed the table, and whose end others may not see yet. A transaction keeps its

@@ -83,6 +83,25 @@ async fn confirm(
     }
 }
 
+/// A connection whose catalogue shows the DDL of the transaction `xid`, which the server is sending.
+async fn borrow_after(task: &Task<'_>, xid: Option<u32>) -> Result<Wire, Error> {
+    let mut wire = task.borrow().await?;
+    if let Some(xid) = xid
+        && !catalog::wait_for_ddl(&mut wire, xid).await?
+    {
+        let fact = format!(
+            "the transaction {xid} has changed a table, but its commit is still not visible: check the \
+             standbys in synchronous_standby_names"
+        );
+        // An invisible partition looks like an unrelated table, so its rows would be dropped.
+        if catalog::tables(&mut wire, task.config).await?.iter().any(|it| it.is_partitioned) {
+            return Err(Error::transient(fact));
+        }
+        task.warn(format!("{fact}; the task continues with the earlier catalogue"));
+    }
+    Ok(wire)
+}
+
 struct Stream<'a> {
     task: &'a Task<'a>,
     reader: Reader,
@@ -110,6 +129,7 @@ impl Stream<'_> {
                     Frame::Data(lsn, message) => self.changes.apply(lsn, message)?,
                 }
                 if let Some(row) = self.changes.signal.take() {
+                    self.task.give_back(borrow_after(self.task, self.changes.xid()).await?);
                     self.changes.window.obey(&row).await?;
                 }
                 self.release().await?;
@@ -170,9 +190,9 @@ impl Stream<'_> {
         } else {
             self.changes.channels.remove(&oid);
         }
-        let (mut wire, mut layout) = (task.borrow().await?, None);
+        let (mut wire, mut layout) = (borrow_after(task, self.changes.xid()).await?, None);
         if task.config.captures(&relation.schema, &relation.name) {
-            let known = catalog::columns_after(&mut wire, &relation, self.changes.xid()).await?;
+            let known = catalog::columns(&mut wire, oid).await?;
             let types = catalog::types(&mut wire, &relation.columns).await?;
             layout = Some(Layout::new(task, relation, &known, &types)?);
         } else {

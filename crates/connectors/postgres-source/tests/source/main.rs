@@ -7,3 +7,4 @@ mod harness;
 mod refusals;
 mod restarts;
 mod signals;
+mod visibility;

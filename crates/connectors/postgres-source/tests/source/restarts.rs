@@ -1,6 +1,6 @@
 //! Tasks that stop and start again lose nothing, and the slot follows Kafka.
 
-use crate::harness::{Database, Worker, json, until};
+use crate::harness::{Database, Worker, until};
 use bytes::Bytes;
 use futures_util::SinkExt;
 use headwater_connector::{Json, json};
@@ -206,35 +206,6 @@ async fn a_crash_does_not_hide_a_gap_that_needs_a_snapshot() {
     }
     worker.drain().await;
     assert_eq!(operations(&worker), ["r1"]);
-}
-
-#[tokio::test]
-#[ignore = "needs PostgreSQL"]
-async fn a_new_table_has_its_constraints_though_its_commit_is_not_visible_yet() {
-    let settings = ["synchronous_standby_names=absent", "synchronous_commit=local"];
-    let database = Database::start(&settings).await;
-    let (worker, writer) = (database.worker(&[]), database.server.client().await);
-    let sql =
-        "set synchronous_commit = on; create table t (n int not null); insert into t values (1)";
-    worker
-        .during(async {
-            worker.catch_up().await;
-            tokio::join!(async { writer.batch_execute(sql).await.unwrap() }, async {
-                let sessions = "from pg_stat_activity where";
-                database.until(&format!("exists (select {sessions} wait_event = 'SyncRep')")).await;
-                let looks = "application_name = 'headwater' and query like '%pg_locks%'";
-                database.until(&format!("exists (select {sessions} {looks})")).await;
-                database
-                    .run(&format!(
-                        "select pg_cancel_backend(pid) {sessions} wait_event = 'SyncRep'"
-                    ))
-                    .await;
-            });
-            worker.catch_up().await;
-        })
-        .await;
-    let value = json(&worker.take()[0].value, true);
-    assert_eq!(value["schema"]["fields"][1]["fields"][0]["optional"], false);
 }
 
 #[tokio::test]
