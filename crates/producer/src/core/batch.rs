@@ -49,6 +49,10 @@ pub(super) struct Batch<T> {
     pub failures: u32,
     /// What went wrong last.
     pub last: Option<Arc<ProduceError>>,
+    /// Whether an attempt has ended without telling if the broker wrote the batch.
+    pub is_in_doubt: bool,
+    /// The records that name their partition, numbered as in [`Batch::range`].
+    pub pinned: Vec<Range<u32>>,
 }
 
 impl<T> Batch<T> {
@@ -67,6 +71,8 @@ impl<T> Batch<T> {
             attempts: 0,
             failures: 0,
             last: None,
+            is_in_doubt: false,
+            pinned: Vec::new(),
         }
     }
 
@@ -89,6 +95,14 @@ impl<T> Batch<T> {
         self.records += 1;
         self.charged_bytes += bytes;
         Ok(bytes)
+    }
+
+    /// Notes that the newest record, which has this number, names its partition.
+    pub fn pin(&mut self, number: u32) {
+        match self.pinned.last_mut() {
+            Some(run) if run.end == number => run.end += 1,
+            Some(_) | None => self.pinned.push(number..number + 1),
+        }
     }
 
     /// Bytes that it takes in a request, at most.
@@ -144,6 +158,7 @@ impl<T> Batch<T> {
                 part.push(record).ok()?;
             }
             part.closed = true;
+            part.pinned.clone_from(&self.pinned);
             // What was never written keeps its place in the count, and so do all that follow.
             part.stamp = self.stamp.map(|stamp| ProducerStamp {
                 base_sequence: advance(stamp.base_sequence, from),

@@ -157,6 +157,13 @@ pub enum ProduceError {
     /// The producer is closed, or was before the record was acknowledged.
     #[error("the producer is closed")]
     Closed,
+    /// The topic was recreated with another number of partitions, and the record cannot move to its new partition:
+    /// it belongs to a transaction, or it may have been written already.
+    #[error("topic {topic} was recreated with another number of partitions")]
+    TopicRecreated {
+        /// The topic's name.
+        topic: String,
+    },
 }
 
 impl ProduceError {
@@ -168,6 +175,7 @@ impl ProduceError {
             | Self::RefusedWithOthers(_)
             | Self::Full { .. }
             | Self::UnknownTopic { .. }
+            | Self::TopicRecreated { .. }
             | Self::NotAnswered { .. } => Disposition::Retriable,
             Self::Refused(refusal)
             | Self::ProducerIdRefused(refusal)
@@ -225,6 +233,7 @@ impl ProduceError {
                 Some(last) => last.remedy(),
                 None => Some("create it: `headwater topic create`"),
             },
+            Self::TopicRecreated { .. } => Some("send the record again"),
             Self::Abortable { cause } => cause.remedy(),
             Self::Fenced { cause: AdminError::Refused(_) } => Some(
                 "another producer has the same transactional.id, or the transaction took longer than transaction.timeout.ms",
@@ -274,6 +283,7 @@ impl ProduceError {
             | Self::Batch { .. }
             | Self::Format { .. }
             | Self::Aborted
+            | Self::TopicRecreated { .. }
             | Self::Closed => false,
         }
     }
@@ -301,6 +311,7 @@ impl ProduceError {
             | Self::Batch { .. }
             | Self::Format { .. }
             | Self::Aborted
+            | Self::TopicRecreated { .. }
             | Self::Closed => None,
         }
     }

@@ -4,6 +4,7 @@
 //! go stand in the list of their leader, which serves them in turn. So a step costs what has
 //! happened, not what there is.
 
+mod recreated;
 mod serve;
 mod settle;
 mod transaction;
@@ -289,6 +290,9 @@ impl<T: Clone> Producer<T> {
                 return Err(Refused::Error(ProduceError::Batch { topic, partition, cause }));
             }
         }
+        if record.partition.is_some() {
+            batch.pin(index);
+        }
         if let Some(at_ms) = look_ms {
             self.remind(place, at_ms);
         }
@@ -430,7 +434,9 @@ impl<T: Clone> Producer<T> {
 
     /// More is known of the cluster.
     pub fn learned(&mut self, now_ms: u64, cluster: &Cluster) {
-        self.topics.learn(cluster, self.config.backoff, &mut self.random);
+        for topic in self.topics.learn(cluster, self.config.backoff, &mut self.random) {
+            self.repartition(topic);
+        }
         self.lanes.retain(|&broker, lane| {
             lane.requests > 0 || !lane.ready.is_empty() || cluster.broker(broker).is_some()
         });

@@ -1,5 +1,6 @@
 //! The topics that records were sent to, with their partitions.
 
+use super::batch::Batch;
 use super::partition::Partition;
 use super::partitioner::{Sticky, draw, of_key};
 use super::producer::Identity;
@@ -29,6 +30,8 @@ pub(super) struct Topic<T> {
     pub partitions: Vec<Partition<T>>,
     /// How many the topic has; 0 while the cluster does not describe it.
     pub count: usize,
+    /// How many it had when the cluster last described it.
+    last_count: usize,
     /// A partition that it does not have and that a record named, with the answers there were then.
     missing: Option<(i32, u64)>,
     /// The error code of the last answer about it, if it was one.
@@ -91,6 +94,7 @@ impl<T> Topics<T> {
             id: TopicId::ZERO,
             partitions: Vec::new(),
             count: 0,
+            last_count: 0,
             missing: None,
             problem: None,
             used_ms: IN_USE,
@@ -127,13 +131,27 @@ impl<T> Topics<T> {
             .collect()
     }
 
-    /// Takes what the cluster says of the topics.
-    pub fn learn(&mut self, cluster: &Cluster, backoff: BackoffPolicy, random: &mut SplitMix64) {
-        for topic in self.all.iter_mut().flatten() {
+    /// Takes what the cluster says of the topics. Returns those that were recreated with another number of partitions.
+    pub fn learn(
+        &mut self,
+        cluster: &Cluster,
+        backoff: BackoffPolicy,
+        random: &mut SplitMix64,
+    ) -> Vec<usize> {
+        let mut resized = Vec::new();
+        for (place, topic) in self.all.iter_mut().enumerate() {
+            let Some(topic) = topic else { continue };
+            let described = cluster.topic(&topic.name);
+            let is_recreated = described
+                .is_some_and(|new| new.id != topic.id && !new.id.is_zero() && !topic.id.is_zero());
+            // A recreated topic counts as missing until the batches for the old one are back, so that none is overtaken.
+            let mut batches = topic.partitions.iter().flat_map(|partition| &partition.batches);
+            let must_wait = is_recreated && batches.any(Batch::is_under_way);
             topic.problem = cluster.topic_error(&topic.name);
             // A topic that vanished takes no more records: they would fill the memory of all others.
             // What waits for it has its delivery timeout.
-            let Some(described) = cluster.topic(&topic.name) else {
+            let Some(described) = described.filter(|it| !must_wait && !it.partitions.is_empty())
+            else {
                 topic.count = 0;
                 for partition in &mut topic.partitions {
                     partition.leader = None;
@@ -142,6 +160,10 @@ impl<T> Topics<T> {
             };
             topic.id = described.id;
             topic.count = described.partitions.len();
+            if std::mem::replace(&mut topic.last_count, topic.count) != topic.count && is_recreated
+            {
+                resized.push(place);
+            }
             // They are counted from 0 without gaps.
             while topic.partitions.len() < topic.count {
                 topic.partitions.push(Partition::new(backoff, random.draw()));
@@ -155,8 +177,10 @@ impl<T> Topics<T> {
                     partition.resume_ms = 0;
                 }
                 partition.leader = leader;
+                partition.established &= !is_recreated;
             }
         }
+        resized
     }
 }
 

@@ -19,15 +19,15 @@ use std::time::Duration;
 /// Long enough for a loaded machine; nothing here waits for it to pass.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-async fn broker() -> Broker {
+pub async fn broker() -> Broker {
     Broker::start(BrokerOptions::ephemeral().unwrap()).await.unwrap()
 }
 
-fn config(bootstrap: &str) -> ProducerConfig {
+pub fn config(bootstrap: &str) -> ProducerConfig {
     ProducerConfig { linger: Duration::from_millis(1), ..ProducerConfig::new(bootstrap) }
 }
 
-async fn create_topic(bootstrap: &str, name: &str, partitions: i32) {
+pub async fn create_topic(bootstrap: &str, name: &str, partitions: i32) {
     let admin = AdminClient::new(ClientConfig::new(parse_bootstrap(bootstrap).unwrap()));
     let topic = NewTopic { partitions: Some(partitions), ..Default::default() };
     let topics = [(name.to_owned(), topic)].into_iter().collect();

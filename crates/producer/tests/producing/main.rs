@@ -6,5 +6,6 @@ mod broker;
 mod common;
 mod cut_off;
 mod examples;
+mod recreated;
 mod seen;
 mod waiting;

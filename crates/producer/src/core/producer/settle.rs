@@ -9,6 +9,7 @@ use super::super::topics::Place;
 use super::super::verdict::{Attempt, Verdict};
 use super::{Action, Producer, index_of};
 use headwater_protocol::records::Codec;
+use headwater_types::ErrorCode;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -70,6 +71,11 @@ impl<T: Clone> Producer<T> {
             }
         };
         batch.failures += u32::from(attempt == Attempt::Made);
+        batch.is_in_doubt |= attempt == Attempt::Made
+            && matches!(
+                error.error_code(),
+                None | Some(ErrorCode::RequestTimedOut | ErrorCode::NotEnoughReplicasAfterAppend)
+            );
         if !untold || batch.failures > self.config.retries {
             return self.finish(sent.place, index, Err(error));
         }

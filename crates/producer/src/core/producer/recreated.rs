@@ -1,0 +1,106 @@
+//! Partitions waiting records again after their topic was recreated with another number of partitions.
+//!
+//! Otherwise a key would lie in two partitions, or wait for a partition that no longer exists.
+
+use super::super::batch::{Batch, Content};
+use super::super::error::ProduceError;
+use super::super::partition::Anew;
+use super::super::record::Record;
+use super::super::topics::{Chooser, Place};
+use super::{Action, Producer, index_of};
+use bytes::BytesMut;
+use headwater_protocol::records::{BatchError, NewRecord};
+use std::ops::Range;
+use std::sync::Arc;
+
+impl<T: Clone> Producer<T> {
+    /// No batch of the topic may be in flight.
+    pub(super) fn repartition(&mut self, topic: usize) {
+        let Some(known) = self.topics.get_mut(topic) else { return };
+        if known.partitions.iter().all(|partition| partition.batches.is_empty()) {
+            return;
+        }
+        let error = ProduceError::TopicRecreated { topic: known.name.to_string() };
+        if self.rules.transactional {
+            // New sequence numbers need a new epoch, and only the coordinator gives one.
+            return self.fail_transaction(ProduceError::Abortable { cause: Arc::new(error) });
+        }
+        let mut batches = Vec::new();
+        for (index, partition) in known.partitions.iter_mut().enumerate() {
+            if partition.identity().is_some() {
+                partition.anew.get_or_insert(Anew::NextEpoch);
+            }
+            let from = Place { topic, partition: index };
+            batches.extend(partition.batches.drain(..).map(|batch| (from, batch)));
+        }
+        batches.sort_by_key(|(_, batch)| batch.key);
+        for (from, mut batch) in batches {
+            self.used_bytes = self.used_bytes.saturating_sub(batch.charged_bytes);
+            self.unsettled.remove(&batch.key);
+            let Some(token) = batch.token.take() else { continue };
+            let mut records = batch.range();
+            // The new topic may have a batch that is in doubt, because older requests name topics without their ids.
+            if batch.is_in_doubt || self.move_records(from, batch, &token, &mut records).is_err() {
+                self.actions.push(Action::Settle { token, records, outcome: Err(error.clone()) });
+            }
+        }
+    }
+
+    /// Neighbours that get the same partition share a batch. After an error, `left` has the records that were not moved.
+    fn move_records(
+        &mut self,
+        from: Place,
+        batch: Batch<T>,
+        token: &T,
+        left: &mut Range<u32>,
+    ) -> Result<(), BatchError> {
+        let Some(topic) = self.topics.get_mut(from.topic) else { return Ok(()) };
+        let sealed = match batch.content {
+            Content::Records(builder) => builder.finish()?,
+            Content::Sealed(sealed) => sealed,
+            Content::Broken(error) => return Err(error),
+            Content::Away => return Ok(()),
+        };
+        let records = sealed.records(usize::MAX)?;
+        let mut previous = None;
+        for view in records.views() {
+            let (view, number) = (view?, left.start);
+            let (key, value, headers) = (view.key, view.value, Vec::from_iter(view.headers()));
+            let is_pinned = batch.pinned.iter().any(|run| run.contains(&number));
+            let partition = is_pinned.then_some(index_of(from));
+            let record = Record { partition, key, value, ..Record::default() };
+            let chooser = Chooser { config: &self.config, random: &mut self.random };
+            let chosen = topic.choose(&record, record.bytes_max(), chooser);
+            let continues = previous.replace(chosen) == Some(chosen);
+            match chosen.map(|index| topic.partitions.get_mut(index)) {
+                Ok(Some(to)) => {
+                    if !continues {
+                        let key = (batch.key.0, number);
+                        to.open(key, token.clone(), batch.opened_ms, BytesMut::new(), &self.rules);
+                        self.unsettled.insert(key);
+                    }
+                    if let Some(part) = to.batches.back_mut() {
+                        part.closed = true;
+                        let timestamp = view.timestamp;
+                        self.used_bytes +=
+                            part.push(NewRecord { timestamp, key, value, headers: &headers })?;
+                        if is_pinned {
+                            part.pin(number);
+                        }
+                    }
+                }
+                Ok(None) | Err(_) => self.actions.push(Action::Settle {
+                    token: token.clone(),
+                    records: number..number + 1,
+                    outcome: Err(ProduceError::UnknownPartition {
+                        topic: topic.name.to_string(),
+                        partition: chosen.err().unwrap_or(-1),
+                        partitions: topic.count,
+                    }),
+                }),
+            }
+            left.start += 1;
+        }
+        Ok(())
+    }
+}
