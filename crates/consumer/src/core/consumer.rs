@@ -274,6 +274,12 @@ impl Consumer {
         self.missing.take_unknown()
     }
 
+    /// Topics whose positions were reset since the last call, because the topics were recreated.
+    #[cfg(feature = "net")]
+    pub(crate) fn take_recreated_topics(&mut self) -> BTreeSet<String> {
+        std::mem::take(&mut self.fetcher.recreated)
+    }
+
     /// Whether there may be something for the application.
     pub fn has_something(&self) -> bool {
         self.ownership.has_news() || self.fetcher.has_something()

@@ -13,7 +13,7 @@ use headwater_types::ErrorCode;
 #[non_exhaustive]
 pub enum ConsumerError {
     /// The position is outside of the log and `auto.offset.reset` is `none`.
-    #[error("{partition}: offset {offset} is outside of the log, which begins at {log_start}")]
+    #[error("{partition}: offset {offset} is outside of the log{}", start_of_log(*.log_start))]
     OffsetOutOfRange {
         /// The partition.
         partition: TopicPartition,
@@ -111,6 +111,18 @@ pub enum ConsumerError {
     /// The consumer was closed, or its runtime has ended.
     #[error("the consumer is closed")]
     Closed,
+    /// The position belongs to a deleted topic of the same name, and `auto.offset.reset` is `none`.
+    #[error("{partition}: the topic was recreated, and offset {offset} belongs to the old one")]
+    TopicRecreated {
+        /// The partition.
+        partition: TopicPartition,
+        /// The position in the old topic.
+        offset: i64,
+    },
+}
+
+fn start_of_log(offset: i64) -> String {
+    if offset < 0 { String::new() } else { format!(", which begins at {offset}") }
 }
 
 impl ConsumerError {
@@ -129,6 +141,7 @@ impl ConsumerError {
             Self::OffsetOutOfRange { .. }
             | Self::NoOffset { .. }
             | Self::Truncated { .. }
+            | Self::TopicRecreated { .. }
             | Self::Damaged { .. }
             | Self::NoGroup
             | Self::NothingToRead
@@ -154,7 +167,10 @@ impl ConsumerError {
     /// What a person can do about it.
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
-            Self::OffsetOutOfRange { .. } | Self::NoOffset { .. } | Self::Truncated { .. } => {
+            Self::OffsetOutOfRange { .. }
+            | Self::NoOffset { .. }
+            | Self::Truncated { .. }
+            | Self::TopicRecreated { .. } => {
                 Some("seek to where reading should go on, or set auto.offset.reset")
             }
             Self::Damaged { .. } => Some(

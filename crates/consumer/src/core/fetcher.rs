@@ -47,6 +47,8 @@ pub(super) struct Fetcher {
     /// Records that wait for the application, with the broker they came from, oldest first.
     waiting: VecDeque<(BrokerId, Box<Fetched>)>,
     errors: VecDeque<ConsumerError>,
+    /// Recreated topics that the shell has yet to log.
+    pub(super) recreated: BTreeSet<String>,
 }
 
 impl Fetcher {
@@ -56,6 +58,7 @@ impl Fetcher {
             sources: BTreeMap::new(),
             waiting: VecDeque::new(),
             errors: VecDeque::new(),
+            recreated: BTreeSet::new(),
         }
     }
 
@@ -192,6 +195,15 @@ impl Fetcher {
             news.hints.extend(hint(&at, &data, &response.node_endpoints));
             self.take_partition(now_ms, broker, (&at, wish), data, positions, &mut news);
         }
+        // An answer leaves out partitions without news, so it confirms their topic ids too.
+        for (at, wish) in self.sources.get(&broker).into_iter().flat_map(|it| it.session.wishes()) {
+            if let Some(assigned) = positions.current(at, wish.generation)
+                && assigned.refused.is_none()
+                && !wish.topic_id.is_zero()
+            {
+                assigned.topic_id.get_or_insert(wish.topic_id);
+            }
+        }
         news
     }
 
@@ -318,8 +330,26 @@ impl Fetcher {
         // from here: else that would be skipped, and committed. Until then the broker is asked now
         // and then.
         let is_done_so_far = assigned.processed.is_some_and(|done| done.offset >= wish.offset);
-        if data.error_code != ErrorCode::None.code() {
-            let code = ErrorCode::from_code(data.error_code);
+        let code = ErrorCode::from_code(data.error_code);
+        let is_recreated = matches!(code, Some(ErrorCode::None | ErrorCode::OffsetOutOfRange))
+            && assigned.topic_id.is_some_and(|id| id != wish.topic_id && !wish.topic_id.is_zero());
+        if is_recreated && wish.offset == 0 {
+            // Offset 0 means the same in every topic.
+            assigned.topic_id = Some(wish.topic_id);
+        } else if is_recreated && !is_done_so_far {
+            assigned.resume_ms = rest_ms;
+            return;
+        } else if is_recreated {
+            positions.forget_topic(at);
+            let error =
+                ConsumerError::TopicRecreated { partition: at.clone(), offset: wish.offset };
+            match positions.reset(at, error) {
+                Some(error) => self.tell(error),
+                None => _ = self.recreated.insert(at.topic.to_string()),
+            }
+            return;
+        }
+        if code != Some(ErrorCode::None) {
             if code == Some(ErrorCode::OffsetOutOfRange) {
                 if assigned.replica.take().is_some() || wish.asks_follower {
                     // A follower may lag behind: its leader knows.

@@ -10,7 +10,7 @@ use super::partition::TopicPartition;
 use super::settings::{OffsetReset, StartAt};
 use headwater_client::core::admin::{ListedOffset, OffsetSpec, PartitionKey};
 use headwater_client::core::{AdminError, Refusal};
-use headwater_types::{BrokerId, LeaderEpoch};
+use headwater_types::{BrokerId, LeaderEpoch, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a consumer waits for a leader that is as new as its position, in ms. None comes if the topic was created
@@ -49,6 +49,8 @@ pub(super) enum Fetching {
 pub(super) struct Assigned {
     pub generation: u64,
     pub fetching: Fetching,
+    /// The topic that the position belongs to. Only a fetch proves it, because metadata may be stale.
+    pub topic_id: Option<TopicId>,
     /// The first offset that the application may have got since the partition came, or since it has said
     /// where to read.
     pub first: Option<i64>,
@@ -143,6 +145,7 @@ impl Positions {
         let assigned = Assigned {
             generation,
             fetching: Fetching::Nowhere,
+            topic_id: None,
             first: None,
             next: None,
             processed: None,
@@ -176,6 +179,7 @@ impl Positions {
     pub(super) fn go_to(&mut self, source: &TopicPartition, start: StartAt) -> bool {
         if let Some(assigned) = self.partitions.get_mut(source) {
             assigned.first = None;
+            assigned.topic_id = None;
         }
         self.follow_log(source, start);
         let Some(assigned) = self.partitions.get_mut(source) else { return false };
@@ -235,6 +239,14 @@ impl Positions {
                 self.get_lost(source);
                 Some(error)
             }
+        }
+    }
+
+    /// Forgets all offsets of a deleted topic, so that none is committed for its successor.
+    pub(super) fn forget_topic(&mut self, source: &TopicPartition) {
+        self.go_to(source, StartAt::Earliest);
+        if let Some(assigned) = self.partitions.get_mut(source) {
+            (assigned.committed, assigned.end, assigned.refused) = (None, None, None);
         }
     }
 

@@ -134,6 +134,11 @@ impl Session {
         self.epoch = 0;
     }
 
+    /// All partitions of the session.
+    pub(super) fn wishes(&self) -> &BTreeMap<TopicPartition, Wish> {
+        &self.wishes
+    }
+
     /// What was asked of the partition that an answer names, by its topic's name or id.
     pub(super) fn wish(
         &self,

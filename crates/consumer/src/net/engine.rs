@@ -142,9 +142,16 @@ impl Shared {
         }
         let reader = if state.core.has_something() { state.reader.take() } else { None };
         let unknown = state.core.take_unknown_topics();
+        let recreated = state.core.take_recreated_topics();
         let awaits_member = state.awaits_member.take();
         drop(state);
         awaits_member.into_iter().for_each(Waker::wake);
+        for topic in recreated {
+            tracing::warn!(
+                topic,
+                "the topic was recreated; auto.offset.reset gives the new position"
+            );
+        }
         for topic in unknown {
             tracing::warn!(topic, "the topic does not exist; it is read when it does");
         }

@@ -169,8 +169,8 @@ async fn without_a_reset_policy_the_application_decides() {
     consumer.assign([(source.clone(), StartAt::Offset(50))]);
     let error = soon(consumer.poll_batch()).await.unwrap_err();
     let expected =
-        ConsumerError::OffsetOutOfRange { partition: source.clone(), offset: 50, log_start: 0 };
-    assert_eq!(error.to_string(), expected.to_string().replace("begins at 0", "begins at -1"));
+        ConsumerError::OffsetOutOfRange { partition: source.clone(), offset: 50, log_start: -1 };
+    assert_eq!(error, expected);
     assert!(error.remedy().is_some());
     consumer.seek(&source, StartAt::Offset(2)).unwrap();
     assert_eq!(read(&mut consumer, 1).await, ["2"]);

@@ -6,4 +6,5 @@ mod assigned;
 #[path = "../common/mod.rs"]
 mod common;
 mod examples;
+mod recreated;
 mod typed;

@@ -41,6 +41,7 @@ impl Instance {
         let (ConsumerError::Damaged { partition, .. }
         | ConsumerError::OffsetOutOfRange { partition, .. }
         | ConsumerError::NoOffset { partition }
+        | ConsumerError::TopicRecreated { partition, .. }
         | ConsumerError::Truncated { partition, .. }) = &error
         else {
             return Some(error.into());

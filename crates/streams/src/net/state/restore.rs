@@ -48,6 +48,7 @@ pub(crate) fn out_of_range(error: &StreamsError) -> Option<&TopicPartition> {
     let StreamsError::Consume(error) = error else { return None };
     match &**error {
         ConsumerError::OffsetOutOfRange { partition, .. }
+        | ConsumerError::TopicRecreated { partition, .. }
         | ConsumerError::Truncated { partition, .. } => Some(partition),
         _ => None,
     }

@@ -1,0 +1,49 @@
+//! Another client recreates the topic that the consumer reads.
+
+use crate::common::{broker, client, create, numbers, read, soon, write};
+use headwater_client::AdminClient;
+use headwater_client::core::admin::{DeleteTopics, TopicKey};
+use headwater_consumer::{
+    Consumer, ConsumerConfig, ConsumerError, OffsetReset, StartAt, TopicPartition,
+};
+use headwater_protocol::records::Codec;
+
+#[tokio::test]
+async fn a_position_in_the_old_topic_does_not_count_in_the_new_one() {
+    for reset in [OffsetReset::Earliest, OffsetReset::None] {
+        let broker = broker().await;
+        let (client, partition) = (client(&broker.bootstrap()), TopicPartition::new("t", 0));
+        create(&client, "t", 1).await;
+        write(&client, "t", 0, &numbers(0..3), Codec::None).await;
+        let config = ConsumerConfig::new(&broker.bootstrap()).unwrap().offset_reset(reset);
+        let mut consumer = Consumer::new(config).unwrap();
+        consumer.assign([(partition.clone(), StartAt::Earliest)]);
+        assert_eq!(read(&mut consumer, 3).await, numbers(0..3));
+        // The new log is longer than the old one, and then shorter.
+        for (offset, values) in [(3, numbers(10..15)), (5, numbers(20..22))] {
+            consumer.pause(&partition).unwrap();
+            let topics = [TopicKey::Name("t".into())].into();
+            let call = DeleteTopics { topics, ..Default::default() };
+            AdminClient::on(client.clone()).delete_topics(call).await;
+            create(&client, "t", 1).await;
+            write(&client, "t", 0, &values, Codec::None).await;
+            consumer.resume(&partition).unwrap();
+            if reset == OffsetReset::None {
+                let error = ConsumerError::TopicRecreated { partition: partition.clone(), offset };
+                assert_eq!(soon(consumer.poll_batch()).await.err(), Some(error));
+                consumer.seek(&partition, StartAt::Earliest).unwrap();
+            }
+            assert_eq!(read(&mut consumer, values.len()).await, values);
+        }
+    }
+}
+
+#[test]
+fn an_error_names_the_start_of_the_log_only_if_the_broker_did() {
+    let text = |log_start| {
+        let partition = TopicPartition::new("t", 0);
+        ConsumerError::OffsetOutOfRange { partition, offset: 3, log_start }.to_string()
+    };
+    assert_eq!(text(-1), "t-0: offset 3 is outside of the log");
+    assert_eq!(text(7), "t-0: offset 3 is outside of the log, which begins at 7");
+}
