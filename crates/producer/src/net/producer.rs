@@ -286,6 +286,12 @@ impl Producer {
         &self.inner.shared
     }
 
+    /// Keeps the brokers from creating a missing topic for this producer.
+    #[doc(hidden)]
+    pub fn disable_topic_creation(&self) {
+        self.inner.shared.creates_topics.store(false, std::sync::atomic::Ordering::Relaxed);
+    }
+
     /// The client beneath.
     pub fn client(&self) -> &Client {
         &self.inner.shared.client

@@ -20,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Waker;
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -40,6 +41,8 @@ pub(super) struct Shared {
     threads: Threads,
     /// Whether others use what the client knows of topics.
     shares_metadata: bool,
+    /// Whether a broker may create a missing topic for this producer.
+    pub creates_topics: AtomicBool,
     started: Instant,
     /// The timekeeper must wake up earlier.
     earlier: Notify,
@@ -114,6 +117,7 @@ impl Shared {
             runtime,
             threads,
             shares_metadata,
+            creates_topics: AtomicBool::new(true),
             started: Instant::now(),
             earlier: Notify::new(),
             news: Notify::new(),
@@ -384,7 +388,11 @@ async fn refresh(shared: Arc<Shared>, topics: Vec<String>) {
     if !shared.shares_metadata {
         shared.client.update_cluster(|cluster| cluster.with_topics_only(&topics));
     }
-    let outcome = shared.client.refresh(&MetadataRequestFor::TopicsToWrite(topics)).await;
+    let wanted = match shared.creates_topics.load(Ordering::Relaxed) {
+        true => MetadataRequestFor::TopicsToWrite(topics),
+        false => MetadataRequestFor::Topics(topics),
+    };
+    let outcome = shared.client.refresh(&wanted).await;
     if let Err(error) = &outcome {
         tracing::debug!(%error, "the cluster cannot be asked about its topics");
     }

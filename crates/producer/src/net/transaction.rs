@@ -217,6 +217,12 @@ impl TransactionalProducer {
         })?
     }
 
+    /// Keeps the brokers from creating a missing topic for this producer.
+    #[doc(hidden)]
+    pub fn disable_topic_creation(&self) {
+        self.producer.disable_topic_creation();
+    }
+
     /// The client beneath.
     pub fn client(&self) -> &Client {
         self.producer.client()
