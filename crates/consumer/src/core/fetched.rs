@@ -79,6 +79,16 @@ pub(super) struct End {
     pub epoch: i32,
 }
 
+/// The content of a log at one offset.
+#[cfg(feature = "net")]
+pub(crate) enum AtOffset {
+    Record(Record),
+    /// A transaction marker, or a record of an aborted transaction.
+    Hidden,
+    /// Compaction has removed the record.
+    Removed,
+}
+
 impl Fetched {
     /// Cuts the answer into batches; `None` where it holds no whole one.
     ///
@@ -112,6 +122,28 @@ impl Fetched {
             has_given: false,
         };
         Ok(Some((fetched, end)))
+    }
+
+    /// Looks into the answer to a fetch from `offset`.
+    #[cfg(feature = "net")]
+    pub(crate) fn find(
+        source: TopicPartition,
+        offset: i64,
+        records: Bytes,
+        aborted: Option<Vec<AbortedTransaction>>,
+    ) -> Result<AtOffset, BatchError> {
+        let Some((mut fetched, _)) = Self::new(source, 0, offset, records, aborted)? else {
+            return Ok(AtOffset::Removed);
+        };
+        if let Some(first) = fetched.batches.front().filter(|it| it.magic() == MAGIC).cloned() {
+            let first = first.validate()?;
+            let offsets = first.header().base_offset.0..first.header().end_offset().0;
+            if offsets.contains(&offset) && fetched.is_passed_over(&first)? {
+                return Ok(AtOffset::Hidden);
+            }
+        }
+        let record = fetched.take(1)?.pop().filter(|record| record.offset() == offset);
+        Ok(record.map_or(AtOffset::Removed, AtOffset::Record))
     }
 
     /// Where the records come from.

@@ -31,6 +31,8 @@ pub use action::{Action, Call, Next, Outcome};
 pub use commits::{CommitId, Committed};
 pub use consumer::Consumer;
 pub use error::ConsumerError;
+#[cfg(feature = "net")]
+pub(crate) use fetched::AtOffset;
 pub use fetched::Fetched;
 pub use group::{Assignor, Farewell, GroupAnswer, GroupCall, Pattern, Topics};
 pub use interceptor::ConsumerInterceptor;

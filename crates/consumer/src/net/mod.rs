@@ -3,6 +3,7 @@
 
 mod ack;
 mod blocking;
+mod checkpoint;
 mod config;
 mod consumer;
 mod duration;
@@ -18,6 +19,7 @@ mod until_end;
 
 pub use ack::{Ack, Committing};
 pub use blocking::BlockingConsumer;
+pub use checkpoint::{Checkpoint, Fingerprint, TopicIdentity, Verdict};
 pub use config::ConsumerConfig;
 pub use consumer::Consumer;
 pub use handle::ConsumerHandle;

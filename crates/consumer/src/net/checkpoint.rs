@@ -1,0 +1,271 @@
+//! Tells whether a position that is stored outside of Kafka still belongs to its partition.
+//!
+//! An offset alone proves nothing. A recreated topic and another cluster have the same offsets, and a cluster that was
+//! restored from a backup reuses even its leader epochs. So a [`Checkpoint`] also has a fingerprint of the last record.
+
+use crate::core::{AtOffset, ConsumerError, Fetched, Isolation, Record, TopicPartition};
+use headwater_client::admin::{ListOffsets, OffsetSpec};
+use headwater_client::{
+    AdminError, Client, Destination, Disposition, MetadataRequestFor, Refusal, Subject, TopicId,
+};
+use headwater_protocol::ApiKey;
+use headwater_protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use headwater_protocol::records::crc32c;
+use headwater_types::ErrorCode;
+use std::fmt;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+const VERSION: &str = "1";
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// One topic of one cluster. A topic that is created again has another identity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TopicIdentity {
+    /// A checksum of the cluster's id.
+    cluster: u32,
+    /// Zero on brokers before Kafka 2.8.
+    topic: TopicId,
+}
+
+impl TopicIdentity {
+    /// The identity for these ids.
+    pub fn new(cluster_id: &str, topic: TopicId) -> Self {
+        Self { cluster: crc32c(cluster_id.as_bytes()), topic }
+    }
+
+    /// Asks the cluster once. Cancel-safe.
+    ///
+    /// # Errors
+    /// The topic does not exist, the user may not describe it, or no broker answers.
+    pub async fn fetch(client: &Client, topic: &str) -> Result<Self, ConsumerError> {
+        let wanted = MetadataRequestFor::Topics(vec![topic.to_owned()]);
+        client.refresh(&wanted).await.map_err(AdminError::from)?;
+        let (cluster, api) = (client.cluster(), ApiKey::Metadata);
+        let subject = Subject::Topic(topic.to_owned());
+        check(api, &subject, cluster.topic_error(topic).unwrap_or(0))?;
+        let found = cluster.topic(topic).ok_or(AdminError::NotAnswered { api, subject })?;
+        Ok(Self::new(cluster.cluster_id().unwrap_or_default(), found.id))
+    }
+
+    fn mismatch(self, now: Self) -> Option<Verdict> {
+        if self.cluster != now.cluster {
+            return Some(Verdict::OtherCluster);
+        }
+        let has_ids = !self.topic.is_zero() && !now.topic.is_zero();
+        (has_ids && self.topic != now.topic).then_some(Verdict::OtherTopic)
+    }
+}
+
+/// A checksum of a record's key and value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Fingerprint(u64);
+
+impl Fingerprint {
+    /// The fingerprint of a record with this key and value.
+    pub fn of(key: Option<&[u8]>, value: Option<&[u8]>) -> Self {
+        let sum = |part: Option<&[u8]>| u64::from(part.map_or(u32::MAX, crc32c));
+        Self(sum(key) << 32 | sum(value))
+    }
+}
+
+/// The position after one record, for a program that stores positions with its own data.
+///
+/// ```no_run
+/// use headwater_consumer::{Checkpoint, Consumer, StartAt, TopicIdentity, Verdict};
+///
+/// # async fn example(mut consumer: Consumer) -> Result<(), Box<dyn std::error::Error>> {
+/// let topic = TopicIdentity::fetch(consumer.client(), "orders").await?;
+/// let stored: String = Checkpoint::after(topic, &consumer.poll_one().await?).encode();
+///
+/// // After a restart:
+/// let (checkpoint, partition) = (Checkpoint::decode(&stored).ok_or("damaged")?, ("orders", 0).into());
+/// match checkpoint.verify(consumer.client(), &partition, consumer.isolation()).await? {
+///     Verdict::Valid => consumer.seek(&partition, StartAt::Offset(checkpoint.next_offset()))?,
+///     other => println!("the stored data must be rebuilt, because {other}"),
+/// }
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Checkpoint {
+    identity: TopicIdentity,
+    /// The offset of the record itself.
+    offset: i64,
+    timestamp: i64,
+    fingerprint: Fingerprint,
+}
+
+/// The result of [`Checkpoint::verify`]. Its text is a reason for a log line or an error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Verdict {
+    /// The log has the same record at that offset.
+    Valid,
+    /// Cluster and topic are the same, but retention or compaction has removed the record. Nothing proves the
+    /// position right or wrong. A program that can rebuild its data should do so; a sink may continue.
+    Unknown,
+    /// The checkpoint comes from another cluster.
+    OtherCluster,
+    /// The topic was deleted and created again.
+    OtherTopic,
+    /// The log has another history, as after a restore from a backup or an unclean leader election.
+    Diverged,
+}
+
+impl Checkpoint {
+    /// The position after a record that the program has read.
+    pub fn after(identity: TopicIdentity, record: &Record) -> Self {
+        let fingerprint = Fingerprint::of(record.key(), record.value());
+        Self::after_write(identity, record.offset(), fingerprint, record.timestamp())
+    }
+
+    /// The position after a record that the program has written. Offset and timestamp come from its delivery.
+    pub fn after_write(
+        identity: TopicIdentity,
+        offset: i64,
+        fingerprint: Fingerprint,
+        timestamp: i64,
+    ) -> Self {
+        Self { identity, offset, timestamp, fingerprint }
+    }
+
+    /// The offset at which to continue. No later one is safe: where the reader passed transaction markers, a restored
+    /// log may have records.
+    pub fn next_offset(&self) -> i64 {
+        self.offset.saturating_add(1)
+    }
+
+    /// At most 100 ASCII characters, which later releases can decode too.
+    pub fn encode(&self) -> String {
+        let Self { identity: TopicIdentity { cluster, topic }, offset, timestamp, .. } = self;
+        format!("{VERSION}:{cluster:x}:{topic}:{offset}:{timestamp}:{:x}", self.fingerprint.0)
+    }
+
+    /// Gives `None` for damaged text, and for a version that this release does not know.
+    pub fn decode(text: &str) -> Option<Self> {
+        let parts: Vec<_> = text.split(':').collect();
+        let &[VERSION, cluster, topic, offset, timestamp, fingerprint] = parts.as_slice() else {
+            return None;
+        };
+        let cluster = u32::from_str_radix(cluster, 16).ok()?;
+        Some(Self {
+            identity: TopicIdentity { cluster, topic: topic.parse().ok()? },
+            offset: offset.parse().ok().filter(|offset| *offset >= 0)?,
+            timestamp: timestamp.parse().ok()?,
+            fingerprint: Fingerprint(u64::from_str_radix(fingerprint, 16).ok()?),
+        })
+    }
+
+    /// Compares the checkpoint with the log. It fetches one batch, and needs only READ on the topic. Cancel-safe.
+    ///
+    /// With [`Isolation::ReadCommitted`] the record must also be committed, because a restore can abort a transaction.
+    ///
+    /// # Errors
+    /// The partition cannot be read, or a transaction before the record stays open for the client's call timeout.
+    pub async fn verify(
+        &self,
+        client: &Client,
+        partition: &TopicPartition,
+        isolation: Isolation,
+    ) -> Result<Verdict, ConsumerError> {
+        let began = Instant::now();
+        loop {
+            match self.try_verify(client, partition, isolation).await {
+                Err(error)
+                    if error.disposition() != Disposition::Fatal
+                        && began.elapsed() < client.config().call_timeout => {}
+                outcome => return outcome,
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    async fn try_verify(
+        &self,
+        client: &Client,
+        at: &TopicPartition,
+        isolation: Isolation,
+    ) -> Result<Verdict, ConsumerError> {
+        let now = TopicIdentity::fetch(client, &at.topic).await?;
+        if let Some(verdict) = self.identity.mismatch(now) {
+            return Ok(verdict);
+        }
+        let (topic, partition) = (at.topic.to_string(), at.partition);
+        let subject = Subject::Partition { topic: topic.clone(), partition };
+        let unanswered = |api| AdminError::NotAnswered { api, subject: subject.clone() };
+        // Unlike Fetch, ListOffsets never names the outdated high watermark of a new leader.
+        let partitions = [(at.key(), OffsetSpec::Latest)].into();
+        let listed = client.run(ListOffsets { partitions, ..Default::default() }).await;
+        let end = listed.into_values().next().transpose()?.and_then(|it| it.offset);
+        if end.ok_or_else(|| unanswered(ApiKey::ListOffsets))? <= self.offset {
+            return Ok(Verdict::Diverged);
+        }
+        let (leader, request) =
+            (Destination::Leader { topic, partition }, self.request(at, now.topic, isolation));
+        let answer = client.call(&leader, &request).await.map_err(AdminError::from)?;
+        check(ApiKey::Fetch, &subject, answer.error_code)?;
+        let data = answer.responses.into_iter().flat_map(|topic| topic.partitions).next();
+        // A broker that throttles the client leaves the partition out.
+        let unavailable = || check(ApiKey::Fetch, &subject, ErrorCode::OffsetNotAvailable.code());
+        let Some(data) = data else { return unavailable().map(|()| Verdict::Unknown) };
+        if data.error_code == ErrorCode::OffsetOutOfRange.code() {
+            return Ok(Verdict::Unknown);
+        }
+        check(ApiKey::Fetch, &subject, data.error_code)?;
+        let (readable_end, aborted) = match isolation {
+            Isolation::ReadCommitted => (data.last_stable_offset, data.aborted_transactions),
+            Isolation::ReadUncommitted => (data.high_watermark, None),
+        };
+        if readable_end <= self.offset {
+            unavailable()?;
+        }
+        let records = data.records.and_then(|records| records.into_memory()).unwrap_or_default();
+        let (offset, identity) = (self.offset, self.identity);
+        let found = Fetched::find(at.clone(), offset, records, aborted)
+            .map_err(|cause| ConsumerError::Damaged { partition: at.clone(), offset, cause })?;
+        Ok(match found {
+            AtOffset::Record(record) if Self::after(identity, &record) == *self => Verdict::Valid,
+            AtOffset::Record(_) | AtOffset::Hidden => Verdict::Diverged,
+            AtOffset::Removed => Verdict::Unknown,
+        })
+    }
+
+    fn request(&self, at: &TopicPartition, id: TopicId, isolation: Isolation) -> FetchRequest {
+        // A broker sends the first batch whatever the limit is (KIP-74).
+        let partition = FetchPartition {
+            partition: at.partition,
+            fetch_offset: self.offset,
+            partition_max_bytes: 1,
+            ..Default::default()
+        };
+        let topic = FetchTopic {
+            topic: (&*at.topic).into(),
+            topic_id: id,
+            partitions: vec![partition],
+            ..Default::default()
+        };
+        FetchRequest {
+            isolation_level: i8::from(isolation == Isolation::ReadCommitted),
+            topics: vec![topic],
+            ..Default::default()
+        }
+    }
+}
+
+fn check(api: ApiKey, subject: &Subject, code: i16) -> Result<(), ConsumerError> {
+    let refusal = Refusal::from_code(api, || subject.clone(), code, None);
+    refusal.map_or(Ok(()), |refusal| Err(AdminError::from(refusal).into()))
+}
+
+impl fmt::Display for Verdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Valid => "the position belongs to the log",
+            Self::Unknown => "retention or compaction has removed the record before the position",
+            Self::OtherCluster => "the position belongs to another cluster",
+            Self::OtherTopic => "the topic was deleted and created again",
+            Self::Diverged => "the log was restored from a backup or has lost records",
+        })
+    }
+}
