@@ -3,27 +3,20 @@
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
+use crate::process::run_with_input;
 use headwater_broker::{Broker, BrokerOptions};
 use serde_json::{Value, json};
-use std::io::Write;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 /// Runs the program with this standard input: exit code, document and standard error.
 fn headwater(broker: &Broker, arguments: &[&str], input: &str) -> (i32, Value, String) {
-    let mut child = Command::new(env!("CARGO_BIN_EXE_headwater"))
+    let mut command = Command::new(env!("CARGO_BIN_EXE_headwater"));
+    command
         .args(arguments)
         .args(["-o", "json"])
-        .env("HEADWATER_BOOTSTRAP_SERVER", broker.bootstrap())
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
-    // A program that refuses its command line does not read.
-    let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
-    let output = child.wait_with_output().unwrap();
-    let document = serde_json::from_slice(&output.stdout).unwrap_or(Value::Null);
-    (output.status.code().unwrap(), document, String::from_utf8(output.stderr).unwrap())
+        .env("HEADWATER_BOOTSTRAP_SERVER", broker.bootstrap());
+    let (code, output, errors) = run_with_input(&mut command, input);
+    (code, serde_json::from_str(&output).unwrap_or(Value::Null), errors)
 }
 
 /// The records of a partition, as `headwater log dump` shows them.

@@ -3,9 +3,10 @@
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
+use crate::process::run_with_input;
 use serde_json::{Value, json};
 use std::io::Write;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use tempfile::TempDir;
 
 const ORDER: &str =
@@ -31,23 +32,15 @@ impl Desk {
 
     /// Exit code, standard output and standard error.
     fn run(&self, line: &str, input: &str) -> (i32, String, String) {
-        let mut child = Command::new(env!("CARGO_BIN_EXE_headwater"))
+        let mut command = Command::new(env!("CARGO_BIN_EXE_headwater"));
+        command
             .args(line.split(' '))
             .args(["--timeout", "2m"])
             .current_dir(self.folder.path())
             .env("HEADWATER_BOOTSTRAP_SERVER", self.registry.bootstrap())
             .env("HEADWATER_REGISTRY", self.registry.url())
-            .env("HEADWATER_PROFILES", "profiles.toml")
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .unwrap();
-        // A program that refuses its command line does not read.
-        let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
-        let output = child.wait_with_output().unwrap();
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        (output.status.code().unwrap(), text(&output.stdout), text(&output.stderr))
+            .env("HEADWATER_PROFILES", "profiles.toml");
+        run_with_input(&mut command, input)
     }
 
     fn ok(&self, line: &str, input: &str) -> String {

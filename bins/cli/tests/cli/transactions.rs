@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
 
+use crate::process::run_with_input;
 use headwater_broker::testing::TestBroker;
 use headwater_client::{Client, ClientConfig, Destination, parse_bootstrap};
 use headwater_producer::{BlockingTransactionalProducer, ProducerConfig, Record};
@@ -12,25 +13,14 @@ use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord, Produce
 use headwater_protocol::wire::Records;
 use headwater_types::{ProducerEpoch, ProducerId};
 use serde_json::{Value, json};
-use std::io::Write;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 /// Exit code, standard output and standard error.
 fn run(broker: &TestBroker, line: &str, input: &str) -> (i32, String, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_headwater"));
     command.args(line.split(' ')).args(["-b", broker.bootstrap()]);
-    let mut child = command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
-    // A program that refuses its command line does not read.
-    let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
-    let output = child.wait_with_output().unwrap();
-    let text = |bytes| String::from_utf8(bytes).unwrap();
-    (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
+    run_with_input(&mut command, input)
 }
 
 fn report(broker: &TestBroker, line: &str, code: i32) -> Value {
