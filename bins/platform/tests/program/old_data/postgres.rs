@@ -4,6 +4,7 @@ use super::support::*;
 use crate::support::Running;
 use headwater_connector::testing::Server;
 use serde_json::json;
+use std::path::PathBuf;
 use std::process::Command;
 
 const PASSWORD: &str = "headwater-test";
@@ -96,7 +97,8 @@ fn psql(server: &Server, sql: &str) -> String {
 }
 
 fn client(program: &str, server: &Server) -> Command {
-    let mut command = Command::new(program);
+    let directory = PathBuf::from(std::env::var_os("POSTGRES_BIN").unwrap_or_default());
+    let mut command = Command::new(directory.join(program));
     let port = server.port();
     command.arg(format!("--dbname=postgresql://postgres:{PASSWORD}@127.0.0.1:{port}/postgres"));
     command
