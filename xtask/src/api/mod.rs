@@ -7,7 +7,7 @@ mod items;
 mod rustdoc;
 #[cfg(test)]
 mod tests;
-mod text;
+pub(crate) mod text;
 
 use crate::arguments::Arguments;
 use crate::commands;

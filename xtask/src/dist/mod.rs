@@ -12,6 +12,7 @@ use std::process::Command;
 
 const HELP: &str = "\
 cargo xtask dist [--profile NAME | --programs DIRECTORY] [--out DIRECTORY]
+cargo xtask dist --licences DIRECTORY
 
 Runs `cargo build --release --locked`, and packs headwater-VERSION-TARGET.tar.gz for this machine.
 It needs GNU tar, gzip, sha256sum and strip.
@@ -19,21 +20,24 @@ It needs GNU tar, gzip, sha256sum and strip.
   --profile NAME        builds with another Cargo profile, such as dist
   --programs DIRECTORY  builds nothing, and takes programs that were built from this checkout
   --out DIRECTORY       receives the archive and its checksum (default: target/archive)
+  --licences DIRECTORY  builds and packs nothing, and writes only LICENSE and licenses/ there
 ";
 
 const PROGRAMS: [&str; 3] = ["headwater", "headwater-broker", "headwater-platform"];
 
 /// Files of the checkout, and their paths in the archive.
-const COPIES: [(&str, &str); 8] = [
-    ("LICENSE", "LICENSE"),
+const COPIES: [(&str, &str); 6] = [
     ("CHANGELOG.md", "CHANGELOG.md"),
     ("docs/installing.md", "INSTALL.md"),
-    ("crates/console/pages/licenses.txt", "licenses/console.txt"),
     ("packaging/server.properties", "config/server.properties"),
     ("packaging/platform.env", "config/platform.env"),
     ("packaging/headwater-broker.service", "systemd/headwater-broker.service"),
     ("packaging/headwater-platform.service", "systemd/headwater-platform.service"),
 ];
+
+/// The same for licence files.
+const LICENCES: [(&str, &str); 2] =
+    [("LICENSE", "LICENSE"), ("crates/console/pages/licenses.txt", "licenses/console.txt")];
 
 /// Each shell, and the path where it looks for completions.
 const COMPLETIONS: [(&str, &str); 3] = [
@@ -51,6 +55,10 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     if arguments.flag("--help") {
         print!("{HELP}");
         return Ok(());
+    }
+    if let Some(top) = arguments.value("--licences")? {
+        arguments.finish()?;
+        return write_licences(Path::new(&top));
     }
     let (profile, programs) = (arguments.value("--profile")?, arguments.value("--programs")?);
     let out = match arguments.value("--out")? {
@@ -112,31 +120,44 @@ fn version(programs: &Path) -> Result<String> {
 
 /// Writes the archive's files below `top`.
 fn fill(top: &Path, programs: &Path) -> Result<()> {
-    let place = |name: &str| -> Result<PathBuf> {
-        let path = top.join(name);
-        fs::create_dir_all(path.parent().unwrap_or(top))?;
-        Ok(path)
-    };
-    let copy = |from: PathBuf, to| -> Result<u64> {
-        fs::copy(&from, place(to)?).with_context(|| format!("copying {}", from.display()))
-    };
     for (from, to) in COPIES {
-        copy(commands::root()?.join(from), to)?;
+        copy(&commands::root()?.join(from), top, to)?;
     }
-    let of_std = Path::new(&rustc("sysroot")?).join("share/doc/rust/COPYRIGHT-library.html");
-    copy(of_std, "licenses/rust-std.html").context("the toolchain must come from rustup")?;
-    fs::write(place("licenses/crates.txt")?, licences::of_linked_crates()?)?;
+    write_licences(top)?;
     for program in PROGRAMS {
-        let stripped = place(&format!("bin/{program}"))?;
+        let stripped = place(top, &format!("bin/{program}"))?;
         output(Command::new("strip").arg("-o").arg(stripped).arg(programs.join(program)))?;
     }
     let cli = || Command::new(programs.join("headwater"));
     for (shell, path) in COMPLETIONS {
         // The script calls the program as it was called here, so it must not see a path.
-        fs::write(place(path)?, output(cli().arg0("headwater").args(["completions", shell]))?)?;
+        fs::write(
+            place(top, path)?,
+            output(cli().arg0("headwater").args(["completions", shell]))?,
+        )?;
     }
     output(cli().arg("manual").arg(top.join("share/man/man1")))?;
     Ok(())
+}
+
+fn write_licences(top: &Path) -> Result<()> {
+    for (from, to) in LICENCES {
+        copy(&commands::root()?.join(from), top, to)?;
+    }
+    let of_std = Path::new(&rustc("sysroot")?).join("share/doc/rust/COPYRIGHT-library.html");
+    copy(&of_std, top, "licenses/rust-std.html").context("the toolchain must come from rustup")?;
+    Ok(fs::write(place(top, "licenses/crates.txt")?, licences::of_linked_crates()?)?)
+}
+
+fn copy(from: &Path, top: &Path, name: &str) -> Result<u64> {
+    fs::copy(from, place(top, name)?).with_context(|| format!("copying {}", from.display()))
+}
+
+/// The path of a file below `top`. Creates its directory.
+fn place(top: &Path, name: &str) -> Result<PathBuf> {
+    let path = top.join(name);
+    fs::create_dir_all(path.parent().unwrap_or(top))?;
+    Ok(path)
 }
 
 /// Packs the directory `name` of `stage` into `out`, with checksums inside and beside the archive.
@@ -183,7 +204,7 @@ mod tests {
 
     #[test]
     fn the_copied_files_exist() {
-        for (from, _) in COPIES {
+        for (from, _) in COPIES.into_iter().chain(LICENCES) {
             assert!(commands::root().unwrap().join(from).is_file(), "{from}");
         }
     }
