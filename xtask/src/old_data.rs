@@ -3,7 +3,7 @@
 //! Run it with the binaries of a release, once, when a release changes what it writes. The archives are
 //! committed and never written again.
 //!
-//! The first holds the log folders of three nodes as a clean stop has left them
+//! The first holds the log directories of three nodes as a clean stop has left them
 //! (`clean/1` to `clean/3`) and as `kill -9` has (`killed`). Beside each lies what the cluster answered before
 //! it ended (`clean.json`, `killed.json`). The test `old_data` of `headwater-cli` opens the folders
 //! and asks the same questions. Format 1 knows no clusters, so its archive has one node.
@@ -123,7 +123,7 @@ fn pack(directory: &Path, program: &str, format: &str) -> Result<()> {
     Ok(())
 }
 
-/// Has a cluster write every kind of file, ends it, and copies its log folders to `to`.
+/// Has a cluster write every kind of file, ends it, and copies its log directories to `to`.
 fn write(broker: &Path, cli: &Path, cleanly: bool, to: &Path) -> Result<Value> {
     let kind = Kind::Headwater(broker.to_owned());
     let folders = [new_folder()?, new_folder()?, new_folder()?];

@@ -119,7 +119,7 @@ fn keep_only(steps: &mut Vec<Step>, mut names: Vec<&str>) -> Result<()> {
     Ok(())
 }
 
-/// What bash's `time` printed of the programs that ran before the gate.
+/// Parses the output of bash's `time` for the programs that ran before the gate.
 fn start_row(text: &str) -> Result<Row> {
     let seconds: Result<Vec<f64>, _> = text.split_whitespace().map(str::parse).collect();
     match seconds.with_context(|| format!("--start {text}"))?.as_slice() {
