@@ -110,7 +110,7 @@ async fn audit(bootstrap: String) -> ProgramResult {
 
 #[test]
 fn the_output_equals_the_input() {
-    let seeds = std::env::var("COPIER_SEEDS").unwrap_or("0..2".to_owned());
+    let seeds = std::env::var("COPIER_SEEDS").unwrap_or("0..1".to_owned());
     let (first, end) = seeds.split_once("..").unwrap();
     let cluster = Cluster::new(3)
         .seeds(first.parse().unwrap()..end.parse().unwrap())

@@ -5,6 +5,12 @@
 #![allow(clippy::expect_used, reason = "helpers of tests")]
 
 use headwater_simulation::{Outcome, Plan, Simulation, Trace};
+use std::ops::RangeInclusive;
+
+/// All of `full` with `FULL_SEEDS`, which `cargo xtask release` sets. Otherwise only the first.
+fn seeds(full: RangeInclusive<u64>) -> RangeInclusive<u64> {
+    if std::env::var_os("FULL_SEEDS").is_some() { full } else { *full.start()..=*full.start() }
+}
 
 /// A run of a seed that has its faults within the first half minute, and then comes to rest.
 fn short(seed: u64) -> Plan {
@@ -22,7 +28,7 @@ fn run(plan: Plan) -> Outcome {
 
 #[test]
 fn a_seed_gives_the_same_run_each_time() {
-    for seed in 2..=4 {
+    for seed in seeds(2..=4) {
         let (first, second) = (run(short(seed)), run(short(seed)));
         assert_eq!(first.violations, []);
         assert!(first.tally.acknowledged > 0, "seed {seed} did something");
@@ -53,7 +59,7 @@ fn another_fault_gives_another_run() {
 
 #[test]
 fn without_faults_no_rule_is_broken_and_the_broker_lives_on() {
-    for seed in 9..=11 {
+    for seed in seeds(9..=11) {
         let outcome = run(short(seed).with_faults(Vec::new()));
         assert_eq!(outcome.violations, []);
         assert_eq!(outcome.faults, []);
@@ -64,7 +70,7 @@ fn without_faults_no_rule_is_broken_and_the_broker_lives_on() {
 
 #[test]
 fn three_machines_keep_the_same_records_and_nobody_is_missed() {
-    for seed in 1..=2 {
+    for seed in seeds(1..=2) {
         let outcome = run(short_cluster(seed).calm());
         assert_eq!(outcome.violations, []);
         assert!(outcome.tally.acknowledged > 0, "seed {seed} did something");

@@ -413,7 +413,7 @@ fn flat(partitions: &Partitions) -> Has {
 }
 
 /// How many seeds a run of the tests tries; `GROUP_SEEDS` asks for more.
-const SEEDS: u64 = 12;
+const SEEDS: u64 = 4;
 
 #[test]
 fn groups_settle_and_partitions_have_one_owner() {

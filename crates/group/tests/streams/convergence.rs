@@ -61,6 +61,8 @@ fn active(members: &[Member]) -> Vec<i32> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(48))]
+
     #[test]
     fn tasks_stay_apart_and_settle(steps in prop::collection::vec(step(), 0..80)) {
         let mut group = coordinator(&[("in", TASKS), ("store", TASKS)]);

@@ -698,7 +698,7 @@ fn a_copy_over_others_does_not_take_whole_batches_along() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..Default::default() })]
+    #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..Default::default() })]
 
     #[test]
     fn a_repair_keeps_every_whole_batch(

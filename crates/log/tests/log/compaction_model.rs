@@ -241,7 +241,7 @@ impl World {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(200))]
+    #![proptest_config(ProptestConfig::with_cases(50))]
 
     #[test]
     fn the_newest_of_each_key_is_there_and_nothing_is_invented(

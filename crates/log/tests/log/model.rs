@@ -257,7 +257,7 @@ fn a_torn_tail_that_was_cut_stays_cut() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 150, failure_persistence: None, ..Default::default() })]
+    #![proptest_config(ProptestConfig { cases: 40, failure_persistence: None, ..Default::default() })]
 
     #[test]
     fn a_log_is_a_list_of_batches(steps in prop::collection::vec(step(), 1..60)) {

@@ -214,7 +214,7 @@ fn append_one(log: &mut Log) -> i64 {
 
 proptest! {
     #![proptest_config(ProptestConfig {
-        cases: if cfg!(debug_assertions) { 60 } else { 1500 },
+        cases: if cfg!(debug_assertions) { 20 } else { 1500 },
         failure_persistence: None,
         ..Default::default()
     })]

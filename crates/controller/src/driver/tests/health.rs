@@ -99,7 +99,7 @@ fn a_disk_that_hangs_gives_way_to_slow_ones() {
 
 #[test]
 fn the_next_voter_may_lose_its_disk_as_soon_as_the_last_one_is_ready() {
-    for seed in 0..super::SEEDS {
+    for seed in super::seeds(super::SEEDS) {
         let mut cluster = Cluster::new(3, seed, CALM);
         cluster.run_for(3_000);
         for id in [1, 2, 3, 2, 1, 3] {

@@ -11,8 +11,13 @@ use headwater_metadata::command::Command;
 use headwater_types::{BrokerId, SplitMix64};
 use std::collections::BTreeMap;
 
-/// How many bad minutes a run of the tests goes through.
+/// The seeds of a test at full length.
 const SEEDS: u64 = 4;
+
+/// All `full` seeds with `FULL_SEEDS`, which `cargo xtask release` sets. Otherwise only the first.
+fn seeds(full: u64) -> std::ops::Range<u64> {
+    if std::env::var_os("FULL_SEEDS").is_some() { 0..full } else { 0..1 }
+}
 
 /// Runs a cluster through a bad minute. Gives what it has to repeat for the same seed.
 fn suffer(nodes: u64, seed: u64) -> (u64, u64, usize) {
@@ -27,7 +32,7 @@ fn suffer(nodes: u64, seed: u64) -> (u64, u64, usize) {
 
 #[test]
 fn three_voters_agree_whatever_happens() {
-    for seed in 0..SEEDS {
+    for seed in seeds(SEEDS) {
         println!("seed {seed}");
         suffer(3, seed);
     }
@@ -35,7 +40,7 @@ fn three_voters_agree_whatever_happens() {
 
 #[test]
 fn five_voters_agree_whatever_happens() {
-    for seed in 0..SEEDS / 2 {
+    for seed in seeds(SEEDS / 2) {
         println!("seed {seed}");
         suffer(5, seed);
     }
@@ -131,7 +136,7 @@ fn partitions_have_leaders_after_a_power_cut_from_which_one_machine_does_not_ret
 /// Machines lose their disks among all other disasters. Some disks come back later.
 #[test]
 fn new_disks_take_the_place_of_lost_ones() {
-    for seed in 0..SEEDS {
+    for seed in seeds(SEEDS) {
         println!("seed {seed}");
         let weather = Weather { lost: 30, repeated: 30, late: 20, faults: true };
         let mut cluster = Cluster::new(3, seed, weather);

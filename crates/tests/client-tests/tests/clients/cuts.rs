@@ -23,6 +23,11 @@ const KAFKA_STEPS: usize = 83;
 /// The runs without a cut that tell how many bytes a run needs.
 const MEASURED_RUNS: usize = 3;
 
+/// The bytes between two cuts: `full` with `FULL_SEEDS`, which `cargo xtask release` sets. Otherwise more.
+fn step_bytes(full: usize) -> usize {
+    if std::env::var_os("FULL_SEEDS").is_some() { full } else { full * 5 }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs Apache Kafka"]
 async fn apache_kafka_sees_everything_once() {
@@ -88,7 +93,7 @@ async fn read_from(consumer: &mut Consumer, first: i64) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_producer_writes_everything_once() {
     let (cluster, _) = filled(Cluster::headwater()).await;
-    a_producer(&cluster, 1).await;
+    a_producer(&cluster, step_bytes(1)).await;
 }
 
 async fn a_producer(cluster: &Cluster, step: usize) {
@@ -117,7 +122,7 @@ async fn a_producer(cluster: &Cluster, step: usize) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_assigned_consumer_reads_everything_once() {
     let (cluster, client) = filled(Cluster::headwater()).await;
-    an_assigned_consumer(&cluster, &client, 1).await;
+    an_assigned_consumer(&cluster, &client, step_bytes(1)).await;
 }
 
 async fn an_assigned_consumer(cluster: &Cluster, client: &ClientConfig, step: usize) {
@@ -136,7 +141,7 @@ async fn an_assigned_consumer(cluster: &Cluster, client: &ClientConfig, step: us
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_of_both_protocols_join_read_commit_and_leave() {
     let (cluster, client) = filled(Cluster::headwater()).await;
-    members_of_both_protocols(&cluster, &client, 13).await;
+    members_of_both_protocols(&cluster, &client, step_bytes(13)).await;
 }
 
 async fn members_of_both_protocols(cluster: &Cluster, client: &ClientConfig, step: usize) {
@@ -165,7 +170,7 @@ async fn members_of_both_protocols(cluster: &Cluster, client: &ClientConfig, ste
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn admin_calls_are_carried_out() {
     let (cluster, client) = filled(Cluster::headwater()).await;
-    admin_calls(&cluster, &client, 3).await;
+    admin_calls(&cluster, &client, step_bytes(3)).await;
 }
 
 async fn admin_calls(cluster: &Cluster, client: &ClientConfig, step: usize) {
