@@ -36,6 +36,10 @@ fn assert_routes(service: &str, url: &str) {
                 "{service}: {missing:?}"
             );
             let answer = ask(url, method, path);
+            // Connect answers a malformed body with 500.
+            let refuses_body =
+                service == "connect" && answer.1.contains("The body of the request is unusable");
+            assert!(answer.0 != "500" || refuses_body, "{service} {method} {path}: {answer:?}");
             // The console answers an unknown path with its page.
             let is_page = probes.contains(&line) && answer.1.contains("<html");
             assert!(
