@@ -35,6 +35,8 @@
 //!
 //! - Processing and restoring write through the same `Open::put`.
 //! - A write reaches the store at once. The cache holds back only the changelog record and the forward.
+//! - Watermarks only order a task's input: `runtime/alignment.rs` stamps records, `watermark.rs` observes the
+//!   upstream tasks, and `reorder.rs` and `merge.rs` sort. The operators are the same with and without them.
 //! - A failed task refuses all work.
 //! - Before an active task restores, it asks the changelogs' other replicas for their leader.
 //! - A task's file holds only committed state, with its changelog offsets.
@@ -72,7 +74,7 @@ pub mod core {
     pub use crate::store::{
         ByteStore, Found, MemoryStore, Page, STORE_FORMAT, StoreKind, StoreSpec,
     };
-    pub use crate::task::{Host, Route, Task};
+    pub use crate::task::{Dropped, Host, Route, Task};
 }
 
 /// The examples of the manual are tests.

@@ -5,6 +5,7 @@ use super::handle::Control;
 use super::memory::{Memory, Tenant};
 use super::metrics::Report;
 use super::state::{Folder, State};
+use super::watermarks::Watermarks;
 use super::{ReadError, StreamsError};
 use crate::core::{Page, Plan, Subtopology, TopicKind};
 use crate::runtime::assignor::Tasks;
@@ -32,6 +33,7 @@ pub(super) struct Application {
     pub layout: Mutex<Arc<Layout>>,
     /// Asks for a new look at the cluster's topics.
     pub topics_in_doubt: Notify,
+    pub watermarks: Watermarks,
     pub endpoint: Option<wire::Endpoint>,
     pub endpoints: Mutex<Vec<wire::EndpointToPartitions>>,
     /// The global tables, while they are loaded.
@@ -68,6 +70,10 @@ impl Application {
 
     pub fn topic(&self, index: usize) -> &str {
         self.plan.topics.get(index).map_or("", |topic| &topic.name)
+    }
+
+    pub fn is_kind(&self, topic: usize, kind: TopicKind) -> bool {
+        self.plan.topics.get(topic).is_some_and(|it| it.kind == kind)
     }
 
     pub fn offset_reset(&self, topic: &str) -> OffsetReset {

@@ -14,6 +14,9 @@ use std::time::Duration;
 const THREADS_MAX: usize = 1024;
 const MEMORY_BYTES_MIN: usize = 8 << 20;
 
+/// The default where results wait for commits: with transactions, or with watermarks.
+pub(super) const COMMIT_INTERVAL_MS: u64 = 100;
+
 /// The application sets these for its clients.
 const RESERVED: [&str; 4] =
     ["group.id", "enable.auto.commit", "transactional.id", "group.instance.id"];
@@ -155,7 +158,7 @@ impl StreamsConfig {
             "exactly_once_v2 or at_least_once",
         )?;
         let commit_interval_ms = values.natural("commit.interval.ms")?.unwrap_or(if exactly_once {
-            100
+            COMMIT_INTERVAL_MS
         } else {
             30_000
         });
@@ -177,6 +180,7 @@ impl StreamsConfig {
         });
         let mut settings = Settings {
             exactly_once,
+            watermarks: values.choice("watermarks.enable", &["true", "false"], "true or false")?,
             commit_interval_ms,
             transaction_timeout: Duration::from_millis(timeout_ms),
             streams_protocol: values.choice(
@@ -248,6 +252,7 @@ impl fmt::Debug for StreamsConfig {
 /// Settings that have passed all checks.
 pub(super) struct Settings {
     pub exactly_once: bool,
+    pub watermarks: bool,
     pub commit_interval_ms: u64,
     pub transaction_timeout: Duration,
     pub streams_protocol: bool,

@@ -1,8 +1,8 @@
 //! The view of a running application from outside: its state, its tasks, and reads of its stores.
 
-use super::ReadError;
 use super::application::{Application, Lookup, Query};
 use super::worker::partition_of;
+use super::{Progress, ReadError};
 use crate::core::{Found, Page, Subtopology};
 use crate::runtime::layout::{Layout, TaskKey};
 use headwater_client::Address;
@@ -69,6 +69,12 @@ pub struct TaskStatus {
     pub dropped: u64,
     /// Records that were processed while another partition of the task had none.
     pub enforced: u64,
+    /// Offsets that are still to process.
+    pub lag: u64,
+    /// The largest timestamp that the task has processed.
+    pub stream_time: Option<i64>,
+    /// The partition, as `TOPIC-NUMBER`, that has held the task back for a second or more.
+    pub waiting_for: Option<String>,
 }
 
 /// The part of an application that outlives it.
@@ -76,6 +82,7 @@ pub struct TaskStatus {
 pub(super) struct Control {
     state: Mutex<StreamsState>,
     closed: Notify,
+    pub counts: Mutex<Progress>,
 }
 
 impl Control {
@@ -150,6 +157,12 @@ impl StreamsHandle {
             .flat_map(|it| &it.links)
             .flat_map(|link| link.report.lock().tasks.clone())
             .collect()
+    }
+
+    /// Records in, out, late and skipped, with the lag and the watermark. The counts outlive the application.
+    pub fn progress(&self) -> Progress {
+        let tasks = self.tasks();
+        self.control.counts.lock().clone().with_tasks(&tasks)
     }
 
     /// The figures of the application under Java's names. Displayed, they are Prometheus' text format.

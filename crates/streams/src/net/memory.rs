@@ -36,6 +36,11 @@ impl Memory {
         (self.eighth() / 2 / self.threads).clamp(BUFFER_BYTES.0, BUFFER_BYTES.1)
     }
 
+    /// For the records of one subtopology that wait in reorder buffers.
+    pub fn reorder_bytes(&self) -> usize {
+        (self.eighth() / 2).max(BUFFER_BYTES.0)
+    }
+
     /// For the record caches of one worker.
     pub fn cache_bytes(&self, wanted: usize) -> usize {
         wanted.min(self.eighth()) / self.threads

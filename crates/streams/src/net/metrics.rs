@@ -33,6 +33,7 @@ pub(super) fn collect(application: &Application) -> Metrics {
             value: value as f64,
         }));
     };
+    let counts = application.control.counts.lock().clone();
     let client = &application.settings.producer.client_id;
     add(
         "stream-metrics",
@@ -48,6 +49,11 @@ pub(super) fn collect(application: &Application) -> Metrics {
                 "Memory of all stores on these threads.",
                 application.memory().used_bytes() as u64,
             ),
+            ("records-in-total", "Records that were read from source topics.", counts.records_in),
+            ("records-out-total", "Records that were written to sink topics.", counts.records_out),
+            ("late-records-total", "Records that came after the grace period.", counts.late),
+            ("skipped-records-total", "Records that an operator could not use.", counts.skipped),
+            ("missed-records-total", "Offsets that were deleted unread.", counts.missed),
         ],
     );
     let mut of_consumers = Vec::new();
@@ -77,6 +83,12 @@ pub(super) fn collect(application: &Application) -> Metrics {
                 &[thread.clone(), ("task-id", format!("{}_{}", task.subtopology, task.partition))],
                 &[
                     ("process-total", "Processed records.", task.processed),
+                    ("records-lag", "Offsets that are still to process.", task.lag),
+                    (
+                        "stream-time",
+                        "The largest processed timestamp, in ms.",
+                        task.stream_time.map_or(0, i64::unsigned_abs),
+                    ),
                     (
                         "dropped-records-total",
                         "Records that were late, lacked a key or were skipped.",

@@ -15,10 +15,12 @@ mod handle;
 mod http;
 mod memory;
 mod metrics;
+mod progress;
 mod state;
 mod streams;
 mod threads;
 mod topics;
+mod watermarks;
 mod worker;
 
 #[doc(hidden)]
@@ -27,6 +29,7 @@ pub use config::StreamsConfig;
 pub use error::{ReadError, StreamsError};
 pub use handle::{StreamsHandle, StreamsState, TaskPhase, TaskStatus};
 pub use headwater_client::Security;
+pub use progress::Progress;
 pub use streams::Streams;
 pub use threads::StreamThreads;
 

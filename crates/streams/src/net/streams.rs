@@ -1,15 +1,18 @@
 //! An application from its start to its end.
 
 use super::application::{Application, Link};
+use super::config::COMMIT_INTERVAL_MS;
 use super::group::Member;
 use super::handle::Control;
 use super::memory::Tenant;
 use super::state::Folder;
+use super::watermarks::{self, Watermarks};
 use super::worker::Worker;
 use super::{
     StreamThreads, StreamsConfig, StreamsError, StreamsHandle, StreamsState, global, topics,
 };
 use crate::core::TopicKind;
+use crate::runtime::watermark::Stages;
 use crate::{OnError, Topology};
 use headwater_client::ConfigError;
 use headwater_client::protocol::messages::streams_group_heartbeat::Endpoint;
@@ -79,6 +82,10 @@ impl Streams {
             topology.on_error(OnError::DeadLetter(topic));
         }
         let plan = topology.plan()?;
+        let stages = if settings.watermarks { Stages::of(&plan) } else { Stages::default() };
+        if !stages.is_empty() && config.get("commit.interval.ms").is_none() {
+            settings.commit_interval_ms = COMMIT_INTERVAL_MS;
+        }
         let folder = Arc::new(Folder::open(settings.state_dir.as_deref(), &id)?);
         #[cfg(feature = "http")]
         let listener = super::http::bind(&mut settings)?;
@@ -102,6 +109,7 @@ impl Streams {
                 .collect(),
             layout: Default::default(),
             topics_in_doubt: Default::default(),
+            watermarks: Watermarks { stages, ..Watermarks::default() },
             endpoints: Default::default(),
             global: Default::default(),
             parked: Default::default(),
@@ -138,6 +146,7 @@ impl Streams {
             biased;
             () = control.closing() => {}
             Err(error) = supervise(application, &self.threads, &mut parts) => application.fail(error),
+            never = watermarks::follow(application) => match never {},
         }
         while let Some(ended) = parts.join_next().await {
             ended.unwrap_or_else(|cause| application.fail(StreamsError::system(cause)));

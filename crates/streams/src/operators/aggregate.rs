@@ -49,7 +49,7 @@ impl Shape {
                         let uses = if number == last { Uses::One } else { Uses::More };
                         add_to_row(cx, store, window_key(row, key, start), uses, add)?;
                     } else {
-                        cx.drop_record()?;
+                        cx.drop_late()?;
                     }
                 }
                 Ok(())
@@ -92,7 +92,7 @@ fn add_to_session(
         Ok(())
     })?;
     if end < closed {
-        return cx.drop_record();
+        return cx.drop_late();
     }
     cx.with_buffers(|cx, [row, new]| {
         // The application's code runs first. If it fails, the sessions stay as they are.

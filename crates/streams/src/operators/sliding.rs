@@ -28,7 +28,7 @@ pub struct Record<'a> {
 impl Record<'_> {
     pub fn process(&mut self, cx: &mut Cx<'_>) -> Flow {
         if cx.time.saturating_add(self.size) < self.closed {
-            return cx.drop_record();
+            return cx.drop_late();
         }
         let starts = (cx.time - self.size).saturating_sub(self.size)..=cx.time.saturating_add(1);
         let mut windows = Vec::new();
@@ -120,7 +120,7 @@ impl Record<'_> {
         timestamp: i64,
     ) -> Flow {
         if start.saturating_add(self.size) < self.closed {
-            return cx.drop_record();
+            return cx.drop_late();
         }
         cx.with_buffers(|cx, [row, old, new]| {
             let key = window_key(row, self.key, start);

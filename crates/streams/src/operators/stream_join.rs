@@ -138,6 +138,12 @@ impl StreamJoin {
     ) -> Flow<bool> {
         let other = if side == Side::Left { Side::Right } else { Side::Left };
         let times = cx.time - self.reach(other)..=cx.time.saturating_add(self.reach(side));
+        if *times.start()
+            < self.times(cx)?.stream.saturating_sub(self.before + self.after + self.grace)
+        {
+            // Some of its partners may have expired.
+            cx.report_late();
+        }
         let mut found = false;
         cx.windows(self.store(other), key, times, &mut |cx, partner| {
             found = true;

@@ -1,7 +1,5 @@
 //! The records that wait for one task, and the choice of the next one: the oldest timestamp comes first (KIP-695).
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use std::collections::VecDeque;
 
 /// The records of one partition.
@@ -12,6 +10,8 @@ pub struct Queue<R> {
     pub is_caught_up: bool,
     /// The greatest timestamp that the task has taken from here, or -1.
     pub time: i64,
+    /// The partition's records wait in a reorder buffer instead.
+    pub(crate) is_unused: bool,
     head_time: Option<i64>,
     idle_since_ms: Option<u64>,
 }
@@ -41,6 +41,7 @@ impl<R> Inputs<R> {
             records: VecDeque::new(),
             is_caught_up: false,
             time,
+            is_unused: false,
             head_time: None,
             idle_since_ms: None,
         };
@@ -48,19 +49,32 @@ impl<R> Inputs<R> {
     }
 
     /// `time_of` sees each record once, when it has become the first of its queue.
-    pub fn next(&mut self, now_ms: u64, mut time_of: impl FnMut(usize, &R) -> i64) -> Next<R> {
-        let (mut ready_ms, mut is_enforced) = (0, false);
-        let mut oldest: Option<(i64, usize, &mut Queue<R>)> = None;
-        for (index, queue) in self.queues.iter_mut().enumerate() {
+    pub fn next(&mut self, now_ms: u64, time_of: impl FnMut(usize, &R) -> i64) -> Next<R> {
+        match self.oldest(now_ms, time_of) {
+            (None, _) => Next::Wait(u64::MAX),
+            (_, ready_ms) if ready_ms > now_ms => Next::Wait(ready_ms),
+            (Some((time, index)), _) => self
+                .take(time, index)
+                .map_or(Next::Wait(u64::MAX), |record| Next::Record(index, record)),
+        }
+    }
+
+    /// The time and the queue of the oldest record, and when the wait for the empty queues ends.
+    pub(crate) fn oldest(
+        &mut self,
+        now_ms: u64,
+        mut time_of: impl FnMut(usize, &R) -> i64,
+    ) -> (Option<(i64, usize)>, u64) {
+        let (mut oldest, mut ready_ms) = (None, 0);
+        for (index, queue) in self.queues.iter_mut().enumerate().filter(|it| !it.1.is_unused) {
             let idle_since_ms = queue.idle_since_ms.take();
             if let Some(head) = queue.records.front() {
                 let time = *queue.head_time.get_or_insert_with(|| time_of(index, head));
-                if oldest.as_ref().is_none_or(|(oldest, ..)| time < *oldest) {
-                    oldest = Some((time, index, queue));
+                if oldest.is_none_or(|(oldest, _)| time < oldest) {
+                    oldest = Some((time, index));
                 }
                 continue;
             }
-            is_enforced = true;
             ready_ms = ready_ms.max(match self.idle_ms_max {
                 None => 0,
                 Some(_) if !queue.is_caught_up => u64::MAX,
@@ -70,26 +84,15 @@ impl<R> Inputs<R> {
                     .saturating_add(idle_ms),
             });
         }
-        let Some((time, index, queue)) = oldest else { return Next::Wait(u64::MAX) };
-        if ready_ms > now_ms {
-            return Next::Wait(ready_ms);
-        }
-        self.enforced += u64::from(is_enforced);
-        (queue.time, queue.head_time) = (queue.time.max(time), None);
-        queue.records.pop_front().map_or(Next::Wait(u64::MAX), |record| Next::Record(index, record))
+        (oldest, ready_ms)
     }
-}
 
-/// A partition's time as Java stores it beside the committed offset: a version and the time, in Base64.
-pub(crate) fn encode_time(time: i64) -> String {
-    STANDARD.encode([&[2][..], &time.to_be_bytes()].concat())
-}
-
-/// Gives -1 for any other text.
-pub(crate) fn decode_time(metadata: &str) -> i64 {
-    match STANDARD.decode(metadata).as_deref() {
-        Ok([1 | 2, rest @ ..]) => rest.first_chunk().map_or(-1, |time| i64::from_be_bytes(*time)),
-        _ => -1,
+    pub(crate) fn take(&mut self, time: i64, index: usize) -> Option<R> {
+        self.enforced +=
+            u64::from(self.queues.iter().any(|it| !it.is_unused && it.records.is_empty()));
+        let queue = self.queues.get_mut(index)?;
+        (queue.time, queue.head_time) = (queue.time.max(time), None);
+        queue.records.pop_front()
     }
 }
 
@@ -115,14 +118,5 @@ mod tests {
         assert_eq!(inputs.next(600, |_, time| *time), Next::Wait(700));
         assert_eq!(inputs.next(700, |_, time| *time), Next::Record(0, 5));
         assert_eq!(inputs.enforced, 1);
-    }
-
-    #[test]
-    fn times_have_the_form_of_java() {
-        assert_eq!(encode_time(-1), "Av//////////");
-        assert_eq!(
-            ["AgAAAAAAAAAH", "AQAAAAAAAAAH", "AgAA", "", "note"].map(decode_time),
-            [7, 7, -1, -1, -1]
-        );
     }
 }

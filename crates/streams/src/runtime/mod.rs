@@ -1,7 +1,13 @@
 //! The decisions of a running application, without I/O, clock or threads. The shell in `net` carries them out.
 
+pub(crate) mod alignment;
 pub(crate) mod assignor;
 pub(crate) mod hashed;
 pub(crate) mod inputs;
 pub(crate) mod layout;
 pub(crate) mod memtable;
+pub(crate) mod merge;
+pub(crate) mod metadata;
+pub(crate) mod reorder;
+pub(crate) mod stamp;
+pub(crate) mod watermark;

@@ -1,6 +1,6 @@
 //! The view that an operator has of its task: forwarding, sending, and the error rule.
 
-use super::{Host, Route, Slot, State};
+use super::{Dropped, Host, Route, Slot, State};
 use crate::data::{Header, RawRecord};
 use crate::error::{Failure, Flow, TaskError};
 use crate::graph::{Node, Plan};
@@ -91,10 +91,38 @@ impl<'a> Cx<'a> {
         *time
     }
 
-    /// Counts a record that is late, or lacks a key or a value.
+    /// Counts a record that lacks a key or a value.
     pub fn drop_record(&mut self) -> Flow {
         self.state.dropped += 1;
+        self.report_drop(false);
         Ok(())
+    }
+
+    /// Counts a record for a window that has closed.
+    pub fn drop_late(&mut self) -> Flow {
+        self.state.dropped += 1;
+        self.report_late();
+        Ok(())
+    }
+
+    /// Tells the host once for each record, however many windows it misses.
+    pub fn report_late(&mut self) {
+        if !replace(&mut self.state.is_late, true) {
+            self.report_drop(true);
+        }
+    }
+
+    fn report_drop(&mut self, is_late: bool) {
+        let dropped = Dropped {
+            is_late,
+            node: &self.node().name,
+            topic: self.topic_name(),
+            partition: self.state.partition,
+            offset: self.origin.offset,
+            timestamp: self.time,
+            stream_time: self.state.stream_time,
+        };
+        self.host.dropped(&dropped);
     }
 
     /// Gives the item to all children. It fails only if the task has failed.
@@ -225,6 +253,7 @@ impl<'a> Cx<'a> {
 
     /// Ends a piece of work. No operator is running, so the caches can forward.
     pub(super) fn finish(&mut self) -> Flow {
+        self.state.is_late = false;
         if self.state.cache_bytes > self.state.cache_bytes_max {
             self.empty_caches();
         }

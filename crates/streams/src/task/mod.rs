@@ -47,6 +47,36 @@ pub trait Host {
 
     /// The error rule has let the task go on.
     fn skipped(&mut self, _error: &TaskError) {}
+
+    /// An operator has left a record out.
+    fn dropped(&mut self, _dropped: &Dropped<'_>) {}
+}
+
+/// A record that an operator has left out. Displayed, it is a line for the log.
+#[derive(Debug)]
+pub struct Dropped<'a> {
+    /// It came after the grace period. Otherwise the operator could not use its key or its value.
+    pub is_late: bool,
+    node: &'a str,
+    topic: Option<&'a str>,
+    partition: i32,
+    offset: i64,
+    timestamp: i64,
+    stream_time: i64,
+}
+
+impl std::fmt::Display for Dropped<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self { is_late, node, topic, partition, offset, timestamp, stream_time } = self;
+        match is_late {
+            true => write!(
+                f,
+                "{node} got a late record (timestamp {timestamp}, stream time {stream_time})"
+            )?,
+            false => write!(f, "{node} skipped a record without a usable key or value")?,
+        }
+        topic.map_or(Ok(()), |topic| write!(f, " at offset {offset} of {topic}-{partition}"))
+    }
 }
 
 /// The state of one node in one task.
@@ -65,6 +95,8 @@ pub(crate) struct State {
     pub wall_time: i64,
     pub timers: timers::Timers,
     dropped: u64,
+    /// The host knows that the current record is late.
+    is_late: bool,
     /// The task's own stores. A store comes before the stores that its updates reach.
     stores: Vec<usize>,
     /// By store.

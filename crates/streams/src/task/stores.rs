@@ -86,7 +86,9 @@ impl Cx<'_> {
     pub fn update(&mut self, store: usize, mut update: Update<'_>) -> Flow {
         let spec = &self.plan.stores[store];
         let put = self.open(store, |open| open.put(update.key, update.new, update.timestamp))?;
-        self.state.dropped += u64::from(put == Put::Expired);
+        if put == Put::Expired {
+            self.drop_late()?;
+        }
         if !spec.table.is_some_and(|node| self.plan.nodes[node].sends_old) {
             // The cache only needs to know that the row existed.
             update.old = update.old.map(|_| [].as_slice());

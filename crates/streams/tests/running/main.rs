@@ -8,3 +8,4 @@ mod secure;
 mod shop;
 mod simulated;
 mod state;
+mod watermarks;

@@ -3,10 +3,8 @@
 use super::Worker;
 use super::output::Output;
 use super::slot::Slot;
-use crate::core::TopicKind;
 use crate::net::StreamsError;
 use crate::net::application::Application;
-use crate::runtime::inputs::encode_time;
 use headwater_client::admin::{DeleteRecords, PartitionKey};
 use headwater_client::{AdminClient, Client, EndOffset};
 use headwater_consumer::{ConsumerError, GroupMember};
@@ -33,17 +31,23 @@ impl Worker {
             output.drain().await?;
         }
         let (mut member, mut offsets) = (self.member()?, BTreeMap::new());
-        for running in
-            self.slots.values_mut().filter(|slot| slot.needs_commit()).filter_map(Slot::running)
-        {
-            for (source, queue) in running.sources.iter().zip(&running.inputs.queues) {
+        for slot in self.slots.values_mut().filter(|slot| slot.needs_commit()) {
+            let sent_time = slot.traffic.alignment.sent_time();
+            let Some(running) = slot.running() else { continue };
+            running.prepare_commit(sent_time);
+            for source in &running.sources {
                 offsets.extend(source.next.map(|next| (source.key(), next)));
-                member.set_metadata(source.key(), encode_time(queue.time));
+                member.set_metadata(source.key(), source.metadata.encode());
             }
         }
         output.commit(&member, offsets).await?;
         for slot in self.slots.values_mut().filter(|slot| slot.needs_commit()) {
             slot.is_dirty = false;
+            self.application
+                .control
+                .counts
+                .lock()
+                .add_counts(&std::mem::take(&mut slot.traffic.counts));
             for log in &mut slot.state.changelogs {
                 log.next = log.next.max(output.take_end(log.topic, log.partition.partition));
             }
@@ -51,13 +55,7 @@ impl Worker {
                 if std::mem::replace(&mut source.committed, source.next) != source.next {
                     (self.overruns, self.has_overrun) = (0, false);
                 }
-                if self
-                    .application
-                    .plan
-                    .topics
-                    .get(source.topic)
-                    .is_some_and(|topic| topic.kind == TopicKind::Repartition)
-                {
+                if source.is_repartition {
                     self.purge
                         .before
                         .extend(source.next.map(|next| (source.key(), Some(EndOffset(next)))));

@@ -4,6 +4,8 @@
 //! pass, all tasks start again from the last commit with a new producer.
 
 mod commit;
+mod held;
+mod host;
 mod output;
 mod running;
 mod slot;
@@ -33,8 +35,8 @@ pub(super) const TURN_MS_MAX: u64 = 250;
 pub(super) const PROGRESS_INTERVAL_MS: u64 = 5_000;
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// If a read waits for a commit, the commit interval is so short.
-const QUERY_DELAY_MS: u64 = 10;
+/// If a read or a throttled task waits for a commit, the commit interval is so short.
+const URGENT_COMMIT_MS: u64 = 10;
 const ABORT_TIME_MAX: Duration = Duration::from_secs(5);
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(60);
 
@@ -322,6 +324,10 @@ impl Worker {
                 (OffsetReset::ByDuration(age), _) => StartAt::Ago(age),
             };
             tracing::warn!(%error, ?start, "resetting an offset");
+            let offset = self.consumers.input.handle().position(partition);
+            for running in self.slots.values_mut().filter_map(Slot::running) {
+                running.note_reset(partition, offset);
+            }
             // The task may have gone meanwhile.
             drop(self.consumers.input.seek(partition, start));
             Ok(None)
@@ -375,7 +381,10 @@ impl Worker {
         if !self.slots.values().any(Slot::needs_commit) {
             return u64::MAX;
         }
-        let most_ms = if self.link.queries.lock().is_empty() { u64::MAX } else { QUERY_DELAY_MS };
+        let is_throttled = |slot: &Slot| slot.is_dirty && slot.traffic.alignment.is_throttled();
+        let is_urgent =
+            !self.link.queries.lock().is_empty() || self.slots.values().any(is_throttled);
+        let most_ms = if is_urgent { URGENT_COMMIT_MS } else { u64::MAX };
         self.committed_ms.saturating_add(self.application.settings.commit_interval_ms.min(most_ms))
     }
 

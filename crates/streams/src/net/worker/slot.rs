@@ -3,16 +3,19 @@
 //! Each change of its role, and each abort, takes it back to `Idle`. So there is one way into `Running`, and it always checks the
 //! group's offsets and the ends of the changelogs.
 
+use super::host::{TaskHost, Traffic};
 use super::output::Output;
-use super::running::{Running, Source, TaskHost};
+use super::running::{Running, Source};
 use super::{Consumers, RETRY_PAUSE};
-use crate::core::Task;
+use crate::core::{Task, TopicKind};
 use crate::net::application::Application;
 use crate::net::global::GlobalStore;
 use crate::net::state::{self, Bounds, State};
-use crate::net::{StreamsError, TaskPhase, TaskStatus, wall_ms};
-use crate::runtime::inputs::{Inputs, decode_time};
+use crate::net::{Progress, StreamsError, TaskPhase, TaskStatus, wall_ms};
+use crate::runtime::alignment::Alignment;
 use crate::runtime::layout::TaskKey;
+use crate::runtime::metadata::Metadata;
+use crate::runtime::stamp::Stamp;
 use headwater_client::Client;
 use headwater_client::admin::{OffsetSpec, PartitionKey};
 use headwater_consumer::core::FetchOffsets;
@@ -37,6 +40,7 @@ pub(super) struct Slot {
     pub is_active: bool,
     pub phase: Phase,
     pub state: State,
+    pub traffic: Traffic,
     /// Whether the task has done work that is not committed.
     pub is_dirty: bool,
     pub rebuilds: u32,
@@ -70,12 +74,16 @@ impl Slot {
             processed: 0,
             dropped: 0,
             enforced: 0,
+            lag: 0,
+            stream_time: None,
+            waiting_for: None,
         };
         Ok(Some(Self {
             key,
             is_active,
             phase: Phase::Idle,
             state,
+            traffic: Traffic::default(),
             is_dirty: false,
             rebuilds: 0,
             status,
@@ -107,6 +115,8 @@ impl Slot {
                     return Ok(false);
                 };
                 let (sources, bounds) = answer.map_err(StreamsError::system)??;
+                let lag = |it: &Source| u64::try_from(it.first_end - it.next?).ok();
+                self.status.lag = sources.iter().filter_map(lag).sum();
                 self.phase = Phase::Following(sources);
                 self.state.follow(application, &bounds, &mut consumers.changelogs)?;
             }
@@ -114,18 +124,19 @@ impl Slot {
                 let (application, sources) = (Arc::clone(application), std::mem::take(sources));
                 let index =
                     application.subtopology(self.key).map_or(usize::MAX, |(index, _)| index);
-                let times = || sources.iter().map(|source| source.time);
+                self.traffic.alignment = alignment(&application, index, self.key, &sources);
                 let host = &mut TaskHost {
                     state: &mut self.state,
                     output,
                     global,
+                    traffic: &mut self.traffic,
                     is_dirty: &mut self.is_dirty,
                 };
                 let task = Task::new(
                     &application.plan,
                     index,
                     self.key.partition,
-                    times().max().unwrap_or(-1),
+                    sources.iter().map(|source| source.metadata.time).max().unwrap_or(-1),
                     wall_ms(),
                     host,
                 )?;
@@ -133,9 +144,7 @@ impl Slot {
                 consumers.input.assign_more(sources.iter().filter_map(|source| {
                     Some((source.partition.clone(), StartAt::Offset(source.next?)))
                 }));
-                let inputs = Inputs::new(times(), application.settings.idle_ms_max);
-                self.phase =
-                    Phase::Running(Box::new(Running { task, sources, inputs, dropped: 0 }));
+                self.phase = Phase::Running(Box::new(Running::new(&application, task, sources)));
                 tracing::info!(task = %self.key, restored = self.status.restored, "the task is running");
             }
             Phase::Following(_) | Phase::Running(_) => return Ok(false),
@@ -155,14 +164,19 @@ impl Slot {
         let Phase::Running(running) = &mut self.phase else { return None };
         Some((
             running,
-            TaskHost { state: &mut self.state, output, global, is_dirty: &mut self.is_dirty },
+            TaskHost {
+                state: &mut self.state,
+                output,
+                global,
+                traffic: &mut self.traffic,
+                is_dirty: &mut self.is_dirty,
+            },
             &mut self.status,
         ))
     }
 
     pub fn needs_commit(&self) -> bool {
-        self.is_dirty
-            || matches!(&self.phase, Phase::Running(running) if running.sources.iter().any(|source| source.next != source.committed))
+        self.is_dirty || matches!(&self.phase, Phase::Running(running) if running.needs_commit())
     }
 
     /// Stops all reading, and drops the work that is not committed.
@@ -171,6 +185,8 @@ impl Slot {
             running.sources.iter().for_each(|source| consumers.input.unassign(&source.partition));
         }
         self.state.unfollow(&mut consumers.changelogs);
+        self.traffic.counts = Progress::default();
+        (self.status.lag, self.status.stream_time, self.status.waiting_for) = (0, None, None);
         if std::mem::take(&mut self.is_dirty) { self.state.roll_back() } else { Ok(()) }
     }
 
@@ -180,7 +196,7 @@ impl Slot {
             _ if self.is_active => TaskPhase::Restoring,
             _ => TaskPhase::Standby,
         };
-        TaskStatus { phase, remaining: self.state.remaining(), ..self.status }
+        TaskStatus { phase, remaining: self.state.remaining(), ..self.status.clone() }
     }
 
     fn sources(&self, application: &Application) -> Vec<Source> {
@@ -200,7 +216,10 @@ impl Slot {
             start: start(topic),
             next: None,
             committed: None,
-            time: -1,
+            position: None,
+            metadata: Metadata::default(),
+            is_repartition: application.is_kind(topic, TopicKind::Repartition),
+            reset_from: None,
             first_end: 0,
             is_paused: false,
         };
@@ -211,6 +230,21 @@ impl Slot {
             })
             .collect()
     }
+}
+
+/// The tasks of a subtopology share the bytes by which they may run ahead.
+fn alignment(
+    application: &Application,
+    index: usize,
+    key: TaskKey,
+    sources: &[Source],
+) -> Alignment {
+    let times = sources.iter().filter_map(|source| source.metadata.sent_time);
+    let time = times.max().filter(|_| !application.watermarks.stages.is_empty()).unwrap_or(-1);
+    let tasks =
+        application.wire.get(index).map_or(1, |one| application.layout().tasks(one).count());
+    let bytes = application.memory().reorder_bytes() / tasks.max(1);
+    Alignment::new(index, Stamp { time, partition: key.partition }, bytes)
 }
 
 /// The offsets come first: the group names them only when the last owner's transaction has ended. The changelogs are complete then.
@@ -252,8 +286,8 @@ async fn find_starts(
     for (source, end) in sources.iter_mut().zip(ends) {
         source.first_end = end;
         if let Some(found) = committed.remove(&source.key()).transpose()?.flatten() {
-            (source.next, source.committed, source.time) =
-                (Some(found.offset), Some(found.offset), decode_time(&found.metadata));
+            (source.next, source.committed, source.metadata) =
+                (Some(found.offset), Some(found.offset), Metadata::decode(&found.metadata));
             continue;
         }
         if let Some(start) = source.start {

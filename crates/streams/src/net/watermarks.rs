@@ -1,0 +1,82 @@
+//! Polls the group's offsets and the ends of the partitions while a task waits for a watermark.
+
+use super::application::Application;
+use crate::runtime::metadata::Metadata;
+use crate::runtime::watermark::{Committed, Ends, Observation, Snapshot, Stages, Tracker};
+use futures_util::future::join;
+use headwater_client::admin::{ListGroupOffsets, ListOffsets, OffsetSpec, PartitionKey};
+use headwater_client::{AdminClient, AdminError};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Notify;
+
+/// The pause between two polls. It grows while nothing changes.
+const PAUSE_MIN: Duration = Duration::from_millis(40);
+const PAUSE_MAX: Duration = Duration::from_millis(500);
+
+#[derive(Default)]
+pub(super) struct Watermarks {
+    pub stages: Stages,
+    pub newest: Mutex<Arc<Snapshot>>,
+    /// Asks for a poll.
+    pub wanted: Notify,
+}
+
+pub(super) async fn follow(application: &Application) -> Infallible {
+    let Application { watermarks, settings, client, .. } = application;
+    let idle_ms = settings.idle_ms_max.unwrap_or(0);
+    let mut tracker = Tracker::new(watermarks.stages.clone(), settings.commit_interval_ms, idle_ms);
+    let (admin, mut last, mut pause) = (AdminClient::on(client.clone()), None, PAUSE_MIN);
+    loop {
+        watermarks.wanted.notified().await;
+        pause = PAUSE_MAX.min(pause * 5 / 4);
+        match observe(application, &admin).await {
+            Ok(seen) => {
+                if last.as_ref() != Some(&seen) {
+                    (last, pause) = (Some(seen.clone()), PAUSE_MIN);
+                }
+                *watermarks.newest.lock() = Arc::new(tracker.observe(client.now_ms(), seen));
+                application.links.iter().for_each(|link| link.worker.notify_one());
+            }
+            Err(error) if last.take().is_some() || watermarks.newest.lock().poll == 0 => {
+                tracing::warn!(application = application.id, %error, "cannot read the watermarks");
+            }
+            Err(_) => {}
+        }
+        tokio::time::sleep(pause).await;
+    }
+}
+
+async fn observe(
+    application: &Application,
+    admin: &AdminClient,
+) -> Result<Observation, AdminError> {
+    let (plan, layout) = (&application.plan, application.layout());
+    let keys = Vec::from_iter(plan.topics.iter().zip(&plan.readers).map(|(topic, reader)| {
+        let count = reader.map_or(0, |_| layout.count(&topic.name));
+        Vec::from_iter((0..count).map(|partition| PartitionKey::new(&topic.name, partition)))
+    }));
+    // An older offset is safe, so there is no need to wait for open transactions.
+    let call = ListGroupOffsets { groups: vec![application.id.clone()], require_stable: false };
+    let (before, groups) = join(ends(admin, &keys), admin.list_group_offsets(call)).await;
+    let offsets = groups.into_values().next().transpose()?.unwrap_or_default();
+    let mut committed = BTreeMap::new();
+    for (topic, keys) in keys.iter().enumerate() {
+        for (key, found) in keys.iter().filter_map(|key| offsets.get_key_value(key)) {
+            let (offset, sent_time) = (found.offset, Metadata::decode(&found.metadata).sent_time);
+            committed.insert((topic, key.partition), Committed { offset, sent_time });
+        }
+    }
+    Ok(Observation { before, committed, after: ends(admin, &keys).await })
+}
+
+/// The ends include open transactions, because committed records may lie behind them.
+async fn ends(admin: &AdminClient, keys: &[Vec<PartitionKey>]) -> Ends {
+    let partitions = keys.iter().flatten().map(|key| (key.clone(), OffsetSpec::Latest)).collect();
+    let listed = admin.list_offsets(ListOffsets { partitions, ..ListOffsets::default() }).await;
+    let end = |key: &PartitionKey| listed.get(key)?.as_ref().ok()?.offset;
+    Ends(keys.iter().map(|keys| keys.iter().map(end).collect()).collect())
+}

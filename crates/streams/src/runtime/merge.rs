@@ -1,0 +1,86 @@
+//! Chooses a task's next record among its queues and its reorder buffers.
+//!
+//! The order follows from the records alone: by time, then by source, then by upstream task. So the operators need
+//! to know nothing of watermarks.
+
+use super::inputs::Inputs;
+use super::reorder::{Held, Processed, ReorderBuffer};
+use super::stamp::Stamp;
+use super::watermark::Partition;
+
+/// The state of a source beside its queue.
+pub(crate) struct Input {
+    pub at: Partition,
+    /// It takes the place of the queue if the topic carries watermarks.
+    pub buffer: Option<ReorderBuffer>,
+    pub processed: Processed,
+}
+
+pub(crate) struct Merge<R> {
+    pub queued: Inputs<R>,
+    /// In the order of the queues.
+    pub inputs: Vec<Input>,
+}
+
+pub(crate) enum Choice<R> {
+    /// A record with the index of its source.
+    Queued(usize, R),
+    Held(usize, Held),
+    /// Nothing before that time, unless records come.
+    Wait(u64),
+    /// An earlier record may still come from this partition.
+    Blocked(Partition),
+}
+
+impl<R> Merge<R> {
+    pub fn new(mut queued: Inputs<R>, inputs: Vec<Input>) -> Self {
+        for (queue, input) in queued.queues.iter_mut().zip(&inputs) {
+            queue.is_unused = input.buffer.is_some();
+        }
+        Self { queued, inputs }
+    }
+
+    pub fn choose(
+        &mut self,
+        now_ms: u64,
+        time_of: impl FnMut(usize, &R) -> i64,
+        offset_of: impl Fn(&R) -> i64,
+    ) -> Choice<R> {
+        let (queued, ready_ms) = self.queued.oldest(now_ms, time_of);
+        let held = self.buffers().filter_map(|(index, it)| Some((it.first()?.time(), index)));
+        let Some((time, index)) = held.chain(queued).min() else { return Choice::Wait(u64::MAX) };
+        if ready_ms > now_ms {
+            return Choice::Wait(ready_ms);
+        }
+        match self.blocker(time, index, offset_of) {
+            Some(partition) => Choice::Blocked(partition),
+            None => self.take(time, index).unwrap_or(Choice::Wait(u64::MAX)),
+        }
+    }
+
+    fn buffers(&self) -> impl Iterator<Item = (usize, &ReorderBuffer)> {
+        self.inputs.iter().enumerate().filter_map(|(index, it)| Some((index, it.buffer.as_ref()?)))
+    }
+
+    fn blocker(&self, time: i64, index: usize, offset_of: impl Fn(&R) -> i64) -> Option<Partition> {
+        let input = self.inputs.get(index).filter(|it| !it.processed.is_full())?;
+        self.buffers().filter(|(_, buffer)| !buffer.is_ready()).find_map(|(other, buffer)| {
+            let stamp = Stamp { time, partition: if other < index { i32::MAX } else { i32::MIN } };
+            let (stamp, offset) = match input.buffer.as_ref().and_then(ReorderBuffer::first) {
+                Some(held) => (if other == index { held.stamp } else { stamp }, held.offset),
+                None => (stamp, offset_of(self.queued.queues.get(index)?.records.front()?)),
+            };
+            buffer.blocker(stamp, input.at, offset)
+        })
+    }
+
+    fn take(&mut self, time: i64, index: usize) -> Option<Choice<R>> {
+        let queued = self.queued.take(time, index);
+        Some(match self.inputs.get_mut(index)? {
+            Input { buffer: Some(buffer), processed, .. } => {
+                Choice::Held(index, buffer.pop(processed)?)
+            }
+            Input { buffer: None, .. } => Choice::Queued(index, queued?),
+        })
+    }
+}

@@ -1,0 +1,257 @@
+//! Finds out how far each task of an application has come, from the group's offsets and the ends of the partitions.
+//!
+//! A task commits the time of its last stamp, so it will send no smaller stamp. A task that has caught up holds back
+//! no record that existed before. Only the observer decides that, because a task's own claim would outlive its crash.
+
+use super::stamp::Stamp;
+use crate::core::{Plan, TopicKind};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// A busy task has caught up if it commits each record within this time plus the commit interval.
+const CAUGHT_UP_MS_MAX: u64 = 500;
+
+/// A topic's index in the plan, and a partition.
+pub(crate) type Partition = (usize, i32);
+
+/// The repartition topics that carry watermarks.
+#[derive(Clone, Default)]
+pub(crate) struct Stages {
+    /// By topic: the index of the subtopology that writes it.
+    writers: Vec<Option<usize>>,
+    /// The index and the sources of each subtopology. Writers come before their readers.
+    sources: Vec<(usize, Vec<usize>)>,
+}
+
+impl Stages {
+    /// It leaves out the topics in a cycle, where a task would wait for itself.
+    pub fn of(plan: &Plan) -> Self {
+        let all = &plan.subtopologies;
+        let writer = |topic: usize| {
+            plan.topics.get(topic).filter(|it| it.kind == TopicKind::Repartition)?;
+            all.iter().position(|one| one.sinks.contains(&topic))
+        };
+        let upstream_topics = |index: usize| {
+            let (mut found, mut open) = (BTreeSet::new(), vec![index]);
+            while let Some(one) = open.pop().and_then(|index| all.get(index)) {
+                let new = one.sources.iter().copied().filter(|topic| found.insert(*topic));
+                open.extend(new.filter_map(writer));
+            }
+            found
+        };
+        let writers = (0..plan.topics.len())
+            .map(|topic| writer(topic).filter(|it| !upstream_topics(*it).contains(&topic)));
+        let mut sources = Vec::from_iter(all.iter().map(|it| it.sources.clone()).enumerate());
+        sources.sort_by_cached_key(|(index, _)| upstream_topics(*index).len());
+        Self { writers: writers.collect(), sources }
+    }
+
+    pub fn writer(&self, topic: usize) -> Option<usize> {
+        *self.writers.get(topic)?
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.writers.iter().all(Option::is_none)
+    }
+}
+
+/// The high watermarks of all source partitions. `None` if the leader has not answered.
+#[derive(Clone, Default, PartialEq)]
+pub(crate) struct Ends(pub Vec<Vec<Option<i64>>>);
+
+impl Ends {
+    pub fn get(&self, (topic, partition): Partition) -> Option<i64> {
+        *self.0.get(topic)?.get(usize::try_from(partition).ok()?)?
+    }
+
+    fn count(&self, topic: usize) -> i32 {
+        self.0.get(topic).map_or(0, |all| i32::try_from(all.len()).unwrap_or(i32::MAX))
+    }
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) struct Committed {
+    pub offset: i64,
+    /// `None` if the task runs without watermarks.
+    pub sent_time: Option<i64>,
+}
+
+/// The answers of one poll. The shell asks for `after` when it has the other two.
+#[derive(Clone, Default, PartialEq)]
+pub(crate) struct Observation {
+    pub before: Ends,
+    pub committed: BTreeMap<Partition, Committed>,
+    pub after: Ends,
+}
+
+/// The start of a poll, with the records that existed then. The default lies before all records.
+#[derive(Default)]
+pub(crate) struct Moment {
+    pub poll: u64,
+    pub ends: Ends,
+}
+
+/// A task as its peers and the tasks behind it see it.
+#[derive(Clone)]
+pub(crate) struct Upstream {
+    pub stamp: Stamp,
+    /// The task has committed the results of all input that existed at this moment.
+    pub caught_up: Arc<Moment>,
+    /// The partition that keeps it from catching up, in this task or further upstream.
+    pub behind: Partition,
+}
+
+/// The progress of all tasks. It holds for a reader that has read its partition up to `ends`.
+#[derive(Default)]
+pub(crate) struct Snapshot {
+    /// Counts from 1.
+    pub poll: u64,
+    pub ends: Ends,
+    /// By the index of the subtopology.
+    pub tasks: BTreeMap<usize, Vec<Upstream>>,
+    /// A partition whose last commit was made without watermarks. Nothing is reordered while there is one, because
+    /// an older release would repeat the records that were processed behind a committed offset.
+    pub without_watermarks: Option<Partition>,
+}
+
+/// A partition has caught up with `moment` when its committed offset reaches `end`.
+struct Target {
+    end: i64,
+    moment: Arc<Moment>,
+    set_ms: u64,
+}
+
+#[derive(Default)]
+struct Input {
+    caught_up: Arc<Moment>,
+    target: Option<Target>,
+    sent_time: i64,
+    /// When `sent_time` last changed.
+    sent_ms: u64,
+}
+
+pub(crate) struct Tracker {
+    stages: Stages,
+    commit_interval_ms: u64,
+    /// A task that has advanced within this time has not caught up.
+    idle_ms: u64,
+    poll: u64,
+    inputs: BTreeMap<Partition, Input>,
+}
+
+impl Tracker {
+    pub fn new(stages: Stages, commit_interval_ms: u64, idle_ms: u64) -> Self {
+        Self { stages, commit_interval_ms, idle_ms, poll: 0, inputs: BTreeMap::new() }
+    }
+
+    pub fn observe(&mut self, now_ms: u64, seen: Observation) -> Snapshot {
+        self.poll += 1;
+        let Observation { before, committed, after: ends } = seen;
+        let now = Arc::new(Moment { poll: self.poll, ends: before });
+        let recent_ms = self.commit_interval_ms.saturating_add(CAUGHT_UP_MS_MAX);
+        let mut tasks = BTreeMap::<usize, Vec<Upstream>>::new();
+        for (index, sources) in &self.stages.sources {
+            let mut own = BTreeMap::<i32, Upstream>::new();
+            for &topic in sources {
+                let writers = self.stages.writer(topic).and_then(|writer| tasks.get(&writer));
+                let slowest = writers.and_then(|all| all.iter().min_by_key(|it| it.caught_up.poll));
+                let moment = slowest.map_or(&now, |it| &it.caught_up);
+                for partition in 0..ends.count(topic) {
+                    let at = (topic, partition);
+                    let (input, commit) = (self.inputs.entry(at).or_default(), committed.get(&at));
+                    let time = commit.and_then(|it| it.sent_time).unwrap_or(-1);
+                    if std::mem::replace(&mut input.sent_time, time) != time {
+                        input.sent_ms = now_ms;
+                    }
+                    let target = |end| Target { end, moment: Arc::clone(moment), set_ms: now_ms };
+                    let offset = commit.map_or(0, |it| it.offset);
+                    if let Some(reached) = input.reach(offset, ends.get(at).map(target))
+                        // A task that lags steadily holds results back only while its time moves.
+                        && (now_ms - reached.set_ms <= recent_ms || input.sent_ms <= reached.set_ms)
+                        && now_ms - input.sent_ms >= self.idle_ms
+                    {
+                        input.caught_up = reached.moment;
+                    }
+                    let cause = slowest.filter(|it| it.caught_up.poll < self.poll);
+                    let new = Upstream {
+                        stamp: Stamp { time, partition },
+                        caught_up: Arc::clone(&input.caught_up),
+                        behind: cause.map_or(at, |it| it.behind),
+                    };
+                    own.entry(partition).and_modify(|task| task.combine(&new)).or_insert(new);
+                }
+            }
+            tasks.insert(*index, own.into_values().collect());
+        }
+        let without_watermarks =
+            committed.iter().find(|it| it.1.sent_time.is_none()).map(|it| *it.0);
+        Snapshot { poll: self.poll, ends, tasks, without_watermarks }
+    }
+}
+
+impl Input {
+    /// The newest target that the committed offset has reached. An open target stays, so that a busy task can reach it.
+    fn reach(&mut self, offset: i64, mut next: Option<Target>) -> Option<Target> {
+        if let Some(reached) = next.take_if(|it| offset >= it.end) {
+            self.target = None;
+            return Some(reached);
+        }
+        let reached = self.target.take_if(|it| offset >= it.end);
+        self.target = self.target.take().or(next);
+        reached
+    }
+}
+
+impl Upstream {
+    /// Adds another source of the same task.
+    fn combine(&mut self, other: &Self) {
+        let stamp = self.stamp.max(other.stamp);
+        if other.caught_up.poll < self.caught_up.poll {
+            self.clone_from(other);
+        }
+        self.stamp = stamp;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Topic 0 feeds subtopology 0, which feeds subtopology 1 through topic 1.
+    fn tracker(idle_ms: u64) -> Tracker {
+        let sources = vec![(0, vec![0]), (1, vec![1])];
+        Tracker::new(Stages { writers: vec![None, Some(0)], sources }, 100, idle_ms)
+    }
+
+    /// The polls with which both tasks have caught up. Topic 1 is empty.
+    fn polls(tracker: &mut Tracker, now_ms: u64, offset: i64, time: i64, end: i64) -> [u64; 2] {
+        let ends = Ends(vec![vec![Some(end)], vec![Some(0)]]);
+        let committed = [((0, 0), Committed { offset, sent_time: Some(time) })].into();
+        let seen = Observation { before: ends.clone(), committed, after: ends };
+        let snapshot = tracker.observe(now_ms, seen);
+        [0, 1].map(|index| snapshot.tasks[&index][0].caught_up.poll)
+    }
+
+    #[test]
+    fn a_busy_task_catches_up_with_an_earlier_poll_and_so_do_the_tasks_behind_it() {
+        let tracker = &mut tracker(0);
+        assert_eq!(polls(tracker, 0, 0, -1, 10), [0, 0]);
+        assert_eq!(polls(tracker, 100, 10, 5, 20), [1, 1]);
+        assert_eq!(polls(tracker, 200, 20, 6, 20), [3, 3]);
+    }
+
+    #[test]
+    fn a_lagging_task_catches_up_only_if_it_sends_nothing_newer() {
+        let tracker = &mut tracker(0);
+        polls(tracker, 0, 0, -1, 10);
+        assert_eq!(polls(tracker, 5_000, 10, 5, 20), [0, 0]);
+        assert_eq!(polls(tracker, 10_000, 20, 5, 30), [2, 2]);
+    }
+
+    #[test]
+    fn the_idle_time_counts_from_the_last_advance() {
+        let tracker = &mut tracker(1_000);
+        assert_eq!(polls(tracker, 50, 10, 5, 10), [0, 0]);
+        assert_eq!(polls(tracker, 1_050, 10, 5, 10), [2, 2]);
+    }
+}
