@@ -21,7 +21,7 @@ fn evaluate(expr: &Expr, functions: &Functions) -> Result<Option<(Value, SqlType
 /// The value of an expression without columns, converted to a column's type.
 ///
 /// A number widens. Text becomes a time, a date, a timestamp, or bytes from Base64. A field that a
-/// struct lacks is NULL.
+/// struct lacks is NULL. A field that the type lacks is ignored, as in ksqlDB.
 ///
 /// # Errors
 /// The expression fails, or its value does not fit the type without loss.
@@ -47,7 +47,7 @@ fn assign(value: &Value, from: &SqlType, to: &SqlType) -> Result<Value, EvalErro
             let mut fields = vec![Value::Null; to.len()];
             for ((name, from), value) in from.iter().zip(values) {
                 let found = field(to, name).and_then(|(at, to)| Some((fields.get_mut(at)?, to)));
-                let (slot, to) = found.ok_or_else(|| format!("the type has no field {name}"))?;
+                let Some((slot, to)) = found else { continue };
                 *slot = assign(value, from, to)?;
             }
             Value::Struct(fields)
