@@ -85,6 +85,7 @@ pub struct SqlConfig {
 pub(crate) struct LogConfig {
     pub topic: String,
     pub creates_topic: bool,
+    pub includes_rows: bool,
     pub partitions: i32,
     pub replicas: Option<i16>,
     /// The stream that the server creates over the topic.
@@ -249,9 +250,9 @@ impl LogConfig {
         let stream = given.text("ksql.logging.processing.stream.name");
         let creates_stream = given.parsed("ksql.logging.processing.stream.auto.create")?;
         let creates_topic = given.parsed("ksql.logging.processing.topic.auto.create")?;
-        // The log never has rows.
-        given.text("ksql.logging.processing.rows.include");
+        let rows = given.text("ksql.logging.processing.rows.include");
         Ok(Self {
+            includes_rows: rows.is_some_and(|it| it.trim().eq_ignore_ascii_case("true")),
             topic: topic.unwrap_or_else(|| format!("{service_id}ksql_processing_log")),
             creates_topic: creates_topic.unwrap_or(true),
             partitions: given.parsed("ksql.logging.processing.topic.partitions")?.unwrap_or(1),

@@ -34,6 +34,8 @@ pub const INSERTS_UNDER_WAY_MAX: usize = 1_000;
 /// Lines that wait for the processing log. The server counts further lines, and drops them.
 pub const LOG_LINES_MAX: usize = 10_000;
 pub const LOG_MESSAGE_CHARS_MAX: usize = 2_000;
+/// The records in the waiting lines. Further lines go without their records.
+pub const LOG_RECORDS_BYTES_MAX: usize = 32 << 20;
 
 /// The failures that the server remembers of a query, and the commands that `/status` remembers.
 pub const FAILURES_MAX: usize = 10;

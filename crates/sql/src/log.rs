@@ -2,15 +2,18 @@
 //!
 //! The log never holds a query up. It is not a part of the queries' transactions, so a line may repeat or be lost.
 
-use crate::limits::{LOG_LINES_MAX, LOG_MESSAGE_CHARS_MAX, TOPICS_INTERVAL};
+use crate::config::LogConfig;
+use crate::limits::{LOG_LINES_MAX, LOG_MESSAGE_CHARS_MAX, LOG_RECORDS_BYTES_MAX, TOPICS_INTERVAL};
 use crate::shared::now_ms;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use headwater_producer::{Producer, Record};
 use headwater_sql_plan::{Log, Problem, ProblemKind};
 use headwater_sql_syntax::Text;
 use serde_json::json;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::Instant;
 
 const COLUMNS: &str = "logger STRING, level STRING, time BIGINT, message STRUCT<type INT, \
@@ -30,19 +33,25 @@ pub(crate) fn statement(stream: &str, topic: &str) -> String {
 pub(crate) struct Line {
     query: Arc<str>,
     problem: Problem,
+    /// The share of the problem's record in `record_bytes`.
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 #[derive(Clone)]
 pub(crate) struct ProcessingLog {
     lines: mpsc::Sender<Line>,
+    /// The free memory for records. It is `None` if the log must not show records.
+    record_bytes: Option<Arc<Semaphore>>,
     /// All problems, also those whose lines were dropped.
     pub count: Arc<AtomicU64>,
 }
 
 impl ProcessingLog {
-    pub fn new() -> (Self, mpsc::Receiver<Line>) {
+    pub fn new(config: &LogConfig) -> (Self, mpsc::Receiver<Line>) {
         let (lines, waiting) = mpsc::channel(LOG_LINES_MAX);
-        (Self { lines, count: Arc::default() }, waiting)
+        let record_bytes =
+            config.includes_rows.then(|| Arc::new(Semaphore::new(LOG_RECORDS_BYTES_MAX)));
+        (Self { lines, record_bytes, count: Arc::default() }, waiting)
     }
 
     pub fn of(&self, query: &str) -> Log {
@@ -51,16 +60,24 @@ impl ProcessingLog {
             log.count.fetch_add(1, Ordering::Relaxed);
             if let Ok(place) = log.lines.try_reserve() {
                 problem.message = problem.message.chars().take(LOG_MESSAGE_CHARS_MAX).collect();
-                place.send(Line { query: Arc::clone(&query), problem });
+                let (record, _permit) =
+                    problem.record.take().and_then(|it| log.reserve(it)).unzip();
+                problem.record = record;
+                place.send(Line { query: Arc::clone(&query), problem, _permit });
             }
         })
+    }
+
+    fn reserve(&self, record: Vec<u8>) -> Option<(Vec<u8>, OwnedSemaphorePermit)> {
+        let bytes = u32::try_from(record.len()).ok()?;
+        Some((record, self.record_bytes.clone()?.try_acquire_many_owned(bytes).ok()?))
     }
 }
 
 /// Writes the lines to the topic. Without a topic the server's own log only names the query.
 pub(crate) async fn write(mut lines: mpsc::Receiver<Line>, to: Option<(Producer, String)>) {
     let mut warned: Option<Instant> = None;
-    while let Some(Line { query, problem }) = lines.recv().await {
+    while let Some(Line { query, problem, .. }) = lines.recv().await {
         if warned.is_none_or(|at| at.elapsed() >= TOPICS_INTERVAL) {
             // The message may quote a record, so only the topic gets it.
             tracing::warn!(%query, "a query has met a bad row; see the processing log");
@@ -72,7 +89,17 @@ pub(crate) async fn write(mut lines: mpsc::Receiver<Line>, to: Option<(Producer,
             ProblemKind::Calculate => (1, "recordProcessingError"),
             ProblemKind::Write => (3, "serializationError"),
         };
-        let details = json!({"errorMessage": problem.message, "cause": [], "topic": problem.topic});
+        let (record_name, record) = match problem.kind {
+            ProblemKind::Read => ("recordB64", problem.record.map(|it| STANDARD.encode(it))),
+            _ => ("record", problem.record.and_then(|it| String::from_utf8(it).ok())),
+        };
+        let details = json!({
+            "target": problem.target.map(|part| part.to_string()),
+            "errorMessage": problem.message,
+            record_name: record,
+            "cause": problem.cause.as_slice(),
+            "topic": problem.topic,
+        });
         let line = json!({
             "level": "ERROR",
             "logger": format!("processing.{query}"),

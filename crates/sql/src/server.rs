@@ -80,7 +80,8 @@ impl SqlServer {
         let admin = AdminClient::on(client);
         let cluster = admin.describe_cluster(DescribeCluster::default()).await;
         let cluster = cluster.map_err(|error| StartError::new(error, false))?;
-        let ((stop, stopping), (log, lines)) = (watch::channel(false), ProcessingLog::new());
+        let (stop, stopping) = watch::channel(false);
+        let (log, lines) = ProcessingLog::new(&config.log);
         let shared = Arc::new(Shared {
             config,
             admin,
@@ -165,7 +166,7 @@ impl SqlServer {
 
 /// Creates the topic and the stream of the processing log. Gives the topic, if it exists.
 async fn prepare_log(shared: &Arc<Shared>) -> Outcome<Option<String>> {
-    let LogConfig { topic, creates_topic, partitions, replicas, stream } = &shared.config.log;
+    let LogConfig { topic, creates_topic, partitions, replicas, stream, .. } = &shared.config.log;
     if topics::find(&shared.admin, vec![topic.clone()]).await?.is_empty() {
         if !creates_topic {
             return Ok(None);

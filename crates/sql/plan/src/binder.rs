@@ -111,7 +111,7 @@ impl Calculation {
     /// The result for a row. A failure gives `NULL`.
     pub fn value(&self, row: &[Value]) -> Value {
         let (value, error) = self.bound.eval_or_null(row);
-        error.iter().for_each(|error| self.reporter.failed(error));
+        error.iter().for_each(|error| self.reporter.failed_on(row, error));
         value
     }
 
@@ -131,7 +131,7 @@ impl Calculation {
 
     /// Whether the result for a row is true. `NULL` and a failure are not.
     pub fn holds(&self, row: &[Value]) -> bool {
-        self.bound.test(row).unwrap_or_else(|error| self.reporter.failed(&error))
+        self.bound.test(row).unwrap_or_else(|error| self.reporter.failed_on(row, &error))
     }
 }
 
@@ -149,10 +149,16 @@ impl RowSize {
 
 impl Reporter {
     /// Logs the failure, and gives the result that stands in.
-    #[cold]
     pub fn failed<T: Default>(&self, error: &dyn Display) -> T {
+        self.failed_on(&[], error)
+    }
+
+    /// As [`failed`](Self::failed), with the row that the expression read.
+    #[cold]
+    pub fn failed_on<T: Default>(&self, row: &[Value], error: &dyn Display) -> T {
         let message = format_args!("{} failed: {error}", self.text);
-        (self.log)(Problem::new(ProblemKind::Calculate, message, None));
+        let problem = Problem::new(ProblemKind::Calculate, message, None);
+        (self.log)(problem.with_cause(error).with_row(row));
         T::default()
     }
 }

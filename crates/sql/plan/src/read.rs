@@ -133,21 +133,32 @@ impl SourceReader {
         partition: i32,
         offset: i64,
     ) -> Result<Option<(Key, Option<Row>, i64)>, Error> {
-        let bad = |reason: &str, fails: bool| {
-            let message = format!("offset {offset} of {}-{partition}: {reason}", self.topic);
-            (self.log)(Problem::new(ProblemKind::Read, &message, Some(&self.topic)));
+        let bad = |part: Part, cause: &str, fails: bool| {
+            let topic = &self.topic;
+            let message = format!(
+                "offset {offset} of {topic}-{partition}: the {part} cannot be read: {cause}"
+            );
+            let bytes = if part == Part::Key { record.key } else { record.value };
+            let problem = Problem::new(ProblemKind::Read, &message, Some(topic));
+            (self.log)(problem.with_target(part).with_cause(cause).with_bytes(bytes));
             if fails { Err(Error::Record(message)) } else { Ok(None) }
         };
         let decoded = match self.decode(record) {
-            Err(Error::Record(reason)) => return bad(&reason, self.fails_on_bad_record),
-            other => other?,
+            Err((part, Error::Record(reason))) => {
+                return bad(part, &reason, self.fails_on_bad_record);
+            }
+            other => other.map_err(|(_, error)| error)?,
         };
         if self.lacks_key(&decoded) {
-            return bad("a row of a table needs a key", false);
+            return bad(Part::Key, "a row of a table needs a key", false);
         }
         let time = match self.time(&decoded, record) {
             Ok(time) => time,
-            Err(reason) => return bad(&reason, self.fails_on_bad_time),
+            Err(reason) => {
+                let is_in_key = self.clock.as_ref().is_some_and(|it| it.index < self.keys_count);
+                let part = if is_in_key { Part::Key } else { Part::Value };
+                return bad(part, &reason, self.fails_on_bad_time);
+            }
         };
         let Decoded { key, mut row, has_value } = decoded;
         row.extend([time.into(), partition.into(), offset.into()]);
@@ -168,17 +179,17 @@ impl SourceReader {
         }
     }
 
-    fn decode(&self, record: RawRecord<'_>) -> Result<Decoded, Error> {
+    fn decode(&self, record: RawRecord<'_>) -> Result<Decoded, (Part, Error)> {
         let mut key = Key::default();
         if let Some(mut bytes) = record.key {
             if let Some(window) = self.window {
                 let found = window.take_from(&mut bytes);
                 key.window = Some(found.ok_or_else(|| {
-                    Error::Record("the key is too short to hold a window".to_owned())
+                    (Part::Key, Error::Record("it is too short to hold a window".to_owned()))
                 })?);
             }
             if self.keys_count > 0 {
-                read_part(Part::Key, &self.keys, bytes, &mut key.values)?;
+                self.keys.read(bytes, &mut key.values).map_err(|error| (Part::Key, error))?;
             }
         }
         let mut row = Vec::with_capacity(self.columns_count + SPARE_FIELDS);
@@ -187,7 +198,9 @@ impl SourceReader {
         }
         row.resize(self.keys_count, Value::Null);
         let has_value = match record.value {
-            Some(bytes) => read_part(Part::Value, &self.values, bytes, &mut row)?,
+            Some(bytes) => {
+                self.values.read(bytes, &mut row).map_err(|error| (Part::Value, error))?
+            }
             None => false,
         };
         if has_value {
@@ -197,18 +210,6 @@ impl SourceReader {
         }
         Ok(Decoded { key, row, has_value })
     }
-}
-
-fn read_part(
-    part: Part,
-    reader: &RowReader,
-    bytes: &[u8],
-    row: &mut Vec<Value>,
-) -> Result<bool, Error> {
-    reader.read(bytes, row).map_err(|error| match error {
-        Error::Record(reason) => Error::Record(format!("the {part} cannot be read: {reason}")),
-        other => other,
-    })
 }
 
 /// The last header of a name, or else all headers.

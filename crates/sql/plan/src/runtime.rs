@@ -1,8 +1,9 @@
 //! The things that a running query borrows from its server, and the processing log.
 
-use headwater_sql_expr::Functions;
-use headwater_sql_formats::{Error, Registry};
-use headwater_sql_syntax::SqlError;
+use headwater_formats::Value;
+use headwater_sql_expr::{Functions, to_text};
+use headwater_sql_formats::{Error, Part, Registry};
+use headwater_sql_syntax::{SqlError, SqlType};
 use headwater_streams::BoxError;
 use headwater_streams::typed::FormatError;
 use std::fmt::Display;
@@ -10,6 +11,10 @@ use std::sync::Arc;
 
 /// A message may quote a record or an expression. This cut keeps a line of the log small.
 const MESSAGE_CHARS_MAX: usize = 1_000;
+/// The log takes so much of a key or a value. In Base64 it still fits a record of 1 MiB.
+const RECORD_BYTES_MAX: usize = 512 << 10;
+/// The log takes about so much of a row's JSON, because each expression of a query can fail.
+const ROW_JSON_BYTES_MAX: usize = 8 << 10;
 
 /// The services of a running query.
 #[derive(Clone)]
@@ -36,6 +41,12 @@ pub struct Problem {
     pub message: String,
     /// The topic that the query read or wrote.
     pub topic: Option<String>,
+    /// The part of the record that is at fault.
+    pub target: Option<Part>,
+    /// The underlying error, without the offset or the expression.
+    pub cause: Option<String>,
+    /// The bytes of the target after a failed read, and otherwise the row as JSON.
+    pub record: Option<Vec<u8>>,
 }
 
 /// The step at which a row failed.
@@ -51,8 +62,57 @@ pub enum ProblemKind {
 
 impl Problem {
     pub(crate) fn new(kind: ProblemKind, message: impl Display, topic: Option<&str>) -> Self {
-        Self { kind, message: cut(message, MESSAGE_CHARS_MAX), topic: topic.map(str::to_owned) }
+        let (message, topic) = (cut(message, MESSAGE_CHARS_MAX), topic.map(str::to_owned));
+        Self { kind, message, topic, target: None, cause: None, record: None }
     }
+
+    pub(crate) fn with_target(self, target: Part) -> Self {
+        Self { target: Some(target), ..self }
+    }
+
+    pub(crate) fn with_cause(self, cause: impl Display) -> Self {
+        Self { cause: Some(cut(cause, MESSAGE_CHARS_MAX)), ..self }
+    }
+
+    pub(crate) fn with_bytes(self, bytes: Option<&[u8]>) -> Self {
+        Self { record: bytes.map(|it| it.get(..RECORD_BYTES_MAX).unwrap_or(it).to_vec()), ..self }
+    }
+
+    pub(crate) fn with_row(self, row: &[Value]) -> Self {
+        let json = || json_array(row, &mut { ROW_JSON_BYTES_MAX }).to_string().into_bytes();
+        Self { record: (!row.is_empty()).then(json), ..self }
+    }
+}
+
+/// The values that fit into `bytes_left`.
+fn json_array(values: &[Value], bytes_left: &mut usize) -> serde_json::Value {
+    values.iter().map_while(|value| json(value, bytes_left)).collect()
+}
+
+/// A value lacks the names of its fields, so a struct is an array. A map is an array of pairs.
+fn json(value: &Value, bytes_left: &mut usize) -> Option<serde_json::Value> {
+    *bytes_left = bytes_left.checked_sub("null,".len())?;
+    let text = match value {
+        Value::Null => return Some(serde_json::Value::Null),
+        Value::Boolean(flag) => return Some((*flag).into()),
+        Value::Int32(number) => return Some((*number).into()),
+        Value::Int64(number) => return Some((*number).into()),
+        Value::Float64(number) if number.is_finite() => return Some((*number).into()),
+        Value::Array(items) | Value::Struct(items) => return Some(json_array(items, bytes_left)),
+        Value::Map(entries) => {
+            let pairs = entries.iter().map_while(|(key, value)| {
+                Some(vec![json(key, bytes_left)?, json(value, bytes_left)?])
+            });
+            return Some(pairs.collect());
+        }
+        Value::String(text) => text.chars().take(*bytes_left).collect(),
+        Value::Bytes(bytes) => {
+            to_text(&Value::Bytes(bytes.slice(..bytes.len().min(*bytes_left))), &SqlType::Bytes)
+        }
+        scalar => to_text(scalar, &SqlType::String),
+    };
+    *bytes_left = bytes_left.saturating_sub(text.len());
+    Some(text.into())
 }
 
 /// The start of a text.

@@ -23,50 +23,59 @@ pub(crate) fn write(cx: &Context<'_>, rows: &Rows, sink: &Source) -> Result<(), 
     let (log, topic) = (cx.runtime.log.clone(), sink.topic.clone());
     let [key_columns, value_columns] = [Part::Key, Part::Value].map(|part| sink.part(part));
     rows.to_raw(&sink.topic, move |mut key, mut row, draft| {
-        let report = |reason: &str| log(Problem::new(ProblemKind::Write, reason, Some(&topic)));
-        if !fit_decimals(&mut key.values, &key_columns, &report) {
+        let report = |part: Part, values: &[Value], cause: &str| {
+            let message = format!("a row does not fit {topic}: {cause}");
+            let problem = Problem::new(ProblemKind::Write, message, Some(&topic));
+            log(problem.with_target(part).with_cause(cause).with_row(values));
+        };
+        if let Some(cause) = fit_decimals(&mut key.values, &key_columns).first() {
+            report(Part::Key, &key.values, cause);
             return Ok(false);
         }
         if let Some(Row(row)) = &mut row {
-            fit_decimals(row, &value_columns, &report);
+            for cause in fit_decimals(row, &value_columns) {
+                report(Part::Value, row, &cause);
+            }
         }
         if let Some((clock, Row(row))) = clock.as_ref().zip(row.as_ref()) {
-            let value = match clock.index.checked_sub(writer.keys_count) {
-                Some(index) => row.get(index),
-                None => key.values.get(clock.index),
+            let (part, values, index) = match clock.index.checked_sub(writer.keys_count) {
+                Some(index) => (Part::Value, row, index),
+                None => (Part::Key, &key.values, clock.index),
             };
-            let Ok(time) = clock.time(value).inspect_err(|reason| report(reason)) else {
+            let time = clock.time(values.get(index));
+            let Ok(time) = time.inspect_err(|cause| report(part, values, cause)) else {
                 return Ok(false);
             };
             draft.timestamp = time;
         }
         match writer.fill(&key, row.as_ref(), draft) {
             Ok(()) => Ok(true),
-            Err(Error::Record(reason)) => {
-                let reason = format!("a row cannot be written to {topic}: {reason}");
-                report(&reason);
+            Err((part, Error::Record(cause))) => {
+                let row = row.filter(|_| part == Part::Value);
+                report(part, &row.map_or(key.values, |row| row.0), &cause);
+                let reason = format!("a row cannot be written to {topic}: {cause}");
                 if fails { Err(reason.into()) } else { Ok(false) }
             }
-            Err(other) => Err(failure(other)),
+            Err((_, other)) => Err(failure(other)),
         }
     });
     Ok(())
 }
 
-/// Sets each decimal that is too large for its type to `NULL`, and tells whether all did fit.
+/// Sets each decimal that is too large for its type to `NULL`, and gives a message for each such column.
 ///
 /// `ROUND`, `CEIL` and `FLOOR` keep the digits of their type, as in ksqlDB, so 9.9 can become too large.
 /// No reader of the topic would take such a number.
-fn fit_decimals(values: &mut [Value], columns: &[Column], report: &dyn Fn(&str)) -> bool {
-    let mut all_fit = true;
+fn fit_decimals(values: &mut [Value], columns: &[Column]) -> Vec<String> {
+    let mut causes = Vec::new();
     for (value, Column { name, ty, .. }) in values.iter_mut().zip(columns) {
         if !fit(value, ty) {
             let name = Identifier(name);
-            report(&format!("a number in {name} is too large for {ty}: CAST it to more digits"));
-            all_fit = false;
+            causes
+                .push(format!("a number in {name} is too large for {ty}: CAST it to more digits"));
         }
     }
-    all_fit
+    causes
 }
 
 fn fit(value: &mut Value, ty: &SqlType) -> bool {
@@ -99,9 +108,15 @@ struct Writer {
 }
 
 impl Writer {
-    fn fill(&self, key: &Key, row: Option<&Row>, draft: &mut Draft<'_>) -> Result<(), Error> {
+    fn fill(
+        &self,
+        key: &Key,
+        row: Option<&Row>,
+        draft: &mut Draft<'_>,
+    ) -> Result<(), (Part, Error)> {
         if self.keys_count > 0 && !key.values.is_empty() {
-            draft.has_key = self.keys.write(&key.values, draft.key)?;
+            draft.has_key =
+                self.keys.write(&key.values, draft.key).map_err(|it| (Part::Key, it))?;
         }
         if let Some((window, (start, end))) = self.window.zip(key.window) {
             let key_bytes = draft.key.len();
@@ -112,7 +127,8 @@ impl Writer {
             draft.suffix_bytes = draft.key.len() - key_bytes;
         }
         if let Some(Row(row)) = row {
-            draft.has_value = self.values.write(row, draft.value)?;
+            draft.has_value =
+                self.values.write(row, draft.value).map_err(|it| (Part::Value, it))?;
         }
         Ok(())
     }

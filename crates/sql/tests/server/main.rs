@@ -4,6 +4,7 @@
 
 mod failures;
 mod losses;
+mod processing_log;
 mod rights;
 mod servers;
 mod settings;

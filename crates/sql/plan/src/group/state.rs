@@ -19,17 +19,17 @@ impl Aggregates {
     }
 
     pub fn add(&self, state: Row, row: &Row) -> Row {
-        self.change(state, |call, state| call.add(state, &row.0))
+        self.change(state, &row.0, |call, state| call.add(state, &row.0))
     }
 
     pub fn undo(&self, state: Row, row: &Row) -> Row {
-        self.change(state, |call, state| call.undo(state, &row.0))
+        self.change(state, &row.0, |call, state| call.undo(state, &row.0))
     }
 
     /// Combines two sessions.
     pub fn merge(&self, state: Row, later: Row) -> Row {
         let mut later = later.0.into_iter();
-        self.change(state, |call, state| {
+        self.change(state, &[], |call, state| {
             later.next().map_or(Ok(()), |later| call.merge(state, later))
         })
     }
@@ -37,11 +37,12 @@ impl Aggregates {
     fn change(
         &self,
         mut state: Row,
+        row: &[Value],
         mut change: impl FnMut(&BoundAggregate, &mut Value) -> Result<(), EvalError>,
     ) -> Row {
         let mut size = RowSize::default();
         for ((call, reporter), state) in self.0.iter().zip(&mut state.0) {
-            change(call, state).unwrap_or_else(|error| reporter.failed(&error));
+            change(call, state).unwrap_or_else(|error| reporter.failed_on(row, &error));
             if !size.add(weight(state), reporter) {
                 break;
             }

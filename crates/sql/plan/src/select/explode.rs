@@ -52,7 +52,8 @@ fn results(
     let mut size = RowSize::default();
     let mut lists = Vec::with_capacity(calls.len());
     for (call, reporter) in calls {
-        let list: Vec<Value> = call.eval(&row.0).unwrap_or_else(|error| reporter.failed(&error));
+        let list: Vec<Value> =
+            call.eval(&row.0).unwrap_or_else(|error| reporter.failed_on(&row.0, &error));
         let fits = size.add(list.iter().map(weight).sum(), reporter);
         if !fits {
             lists.clear();

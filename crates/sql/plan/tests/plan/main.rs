@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test may panic")]
 
 mod definitions;
+mod problems;
 mod queries;
 mod service;
 mod state;
