@@ -43,12 +43,16 @@ impl Functions {
     ///
     /// If the name is known, that function gains the signatures and keeps its description.
     pub fn define(&mut self, name: &str, category: Category, description: &str) -> &mut Function {
+        if self.get(name).is_some_and(|it| it.is_replaceable) {
+            self.by_name.remove(&name.to_uppercase());
+        }
         self.by_name.entry(name.to_uppercase()).or_insert_with_key(|name| Function {
             name: name.as_str().into(),
             category,
             description: description.to_owned(),
             overloads: Vec::new(),
             volatile: false,
+            is_replaceable: false,
             mistake: None,
         })
     }
@@ -85,6 +89,9 @@ pub struct Function {
     description: String,
     pub(crate) overloads: Vec<(Signature, Body)>,
     pub(crate) volatile: bool,
+    /// A program's own function of this name replaces it. Each function that is newer than 0.1.1
+    /// needs this, because stored queries must keep their results.
+    pub(crate) is_replaceable: bool,
     mistake: Option<String>,
 }
 

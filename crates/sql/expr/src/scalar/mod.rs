@@ -11,6 +11,7 @@ mod json;
 mod map;
 mod mask;
 mod math;
+mod md5;
 mod pattern;
 mod regex;
 #[cfg(test)]
@@ -35,6 +36,7 @@ pub(crate) fn register(functions: &mut Functions) {
     map::register(functions);
     mask::register(functions);
     math::register(functions);
+    md5::register(functions);
     regex::register(functions);
     text::register(functions);
     time::register(functions);

@@ -138,3 +138,20 @@ fn table_functions_give_rows() {
          count(seats) ==> refused: a table function";
     check_with(table, &rows);
 }
+
+#[test]
+fn md5_hashes_texts_unless_a_program_has_its_own() {
+    crate::check(
+        "MD5(NULL) ==> STRING null
+         MD5('Köln') ==> STRING 2fc01bde301ce78776bfd009c2edc542
+         MD5(LPAD('', 0, 'abc')) ==> STRING d41d8cd98f00b204e9800998ecf8427e
+         MD5(LPAD('', 55, 'abc')) ==> STRING b229ce3e9155c1262b8110f9ac78dc62
+         MD5(LPAD('', 56, 'abc')) ==> STRING c136138d8f1ce2350527a24d0db231ae
+         MD5(LPAD('', 64, 'abc')) ==> STRING efefeedae197ed614b582e1490f9e33e
+         MD5(LPAD('', 200, 'abc')) ==> STRING e4cb2d9659bb46833acbb166bc90a4ca",
+    );
+    let mut functions = FUNCTIONS.clone();
+    functions.define("md5", Category::Other, "").scalar("(STRING) -> STRING", first);
+    functions.define("md5", Category::Other, "").scalar("(INT) -> INT", first);
+    assert_eq!(outcome(&functions, "MD5('own')"), "STRING own");
+}

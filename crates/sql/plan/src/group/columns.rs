@@ -7,7 +7,7 @@ use super::check_key_type;
 use super::state::Aggregates;
 use crate::data::{Key, Row};
 use crate::relation::{Context, Relation};
-use crate::scope::BOUNDS;
+use crate::scope::{BOUNDS, ROWTIME};
 use crate::{Binder, Calculation, Field, FieldKind, Item, RowSize, Scope};
 use headwater_formats::Value;
 use headwater_sql_expr::{FunctionKind, bind_aggregate};
@@ -59,6 +59,10 @@ impl Columns {
     ) -> Result<Self, SqlError> {
         let reader = Reader { cx, query, input: &input.scope };
         let having = query.having.as_ref().map(|having| reader.resolve(having)).transpose()?;
+        let having = having.map(|having| reader.with_default_arguments(&having)).transpose()?;
+        for item in items.iter_mut() {
+            item.expr = reader.with_default_arguments(&item.expr)?;
+        }
         let calls = reader.calls(items.iter().map(|item| &item.expr).chain(&having))?;
         let exprs = reader.keys(&calls)?;
 
@@ -114,6 +118,25 @@ impl Reader<'_> {
     fn is_aggregate(&self, expr: &Expr) -> bool {
         let ExprKind::Call { name, .. } = &expr.kind else { return false };
         self.cx.binder.functions.kind(name) == Some(FunctionKind::Aggregate)
+    }
+
+    /// As in ksqlDB, `MAX(*)` and `MAX()` mean `MAX(ROWTIME)`. `COUNT` needs no argument.
+    fn with_default_arguments(&self, expr: &Expr) -> Result<Expr, SqlError> {
+        expr.rewrite(&mut |node| match &node.kind {
+            ExprKind::Call { name, args }
+                if args.is_empty()
+                    && !name.eq_ignore_ascii_case("COUNT")
+                    && self.is_aggregate(node) =>
+            {
+                let position = node.position;
+                let time = self.input.resolve(&Expr { position, ..Expr::column(None, ROWTIME) })?;
+                Ok(Some(Expr {
+                    position,
+                    kind: ExprKind::Call { name: name.clone(), args: vec![time] },
+                }))
+            }
+            _ => Ok(None),
+        })
     }
 
     /// The windows come after the groups, so only the finished result has their bounds.
