@@ -28,6 +28,7 @@ mod prompt;
 mod rows;
 mod server;
 mod shell;
+mod spool;
 mod table;
 
 #[doc(hidden)]

@@ -17,7 +17,7 @@ use serde_json::json;
 use crate::complete::Completer;
 use crate::history::HistoryFile;
 use crate::output::Printer;
-use crate::{Output, Shell, ShellError};
+use crate::{Output, Shell, ShellError, spool};
 
 const HELP: &str = "\
 A statement ends with a semicolon. Tab completes a name, and Ctrl-R searches the history.
@@ -27,7 +27,8 @@ Ctrl-C ends a query. `exit` or Ctrl-D leaves the shell. Some statements to start
   DESCRIBE name;  DESCRIBE FUNCTION name;
   SET 'auto.offset.reset' = 'earliest';
   SELECT * FROM name EMIT CHANGES;
-  RUN SCRIPT 'file.sql';";
+  RUN SCRIPT 'file.sql';
+  SPOOL 'session.txt';  SPOOL OFF;";
 
 const MENU: &str = "completions";
 
@@ -126,7 +127,9 @@ struct Prompt;
 
 impl reedline::Validator for Prompt {
     fn validate(&self, input: &str) -> ValidationResult {
-        match is_complete(input) || Command::of(input).is_some() {
+        let is_spool =
+            spool::argument(input.trim_start()).is_some() && !input.contains([';', '\n']);
+        match is_spool || is_complete(input) || Command::of(input).is_some() {
             true => ValidationResult::Complete,
             false => ValidationResult::Incomplete,
         }

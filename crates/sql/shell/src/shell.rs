@@ -9,8 +9,9 @@ use headwater_sql_syntax::{Piece, Statement, Types, Variables, split};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
-use crate::output::Printer;
+use crate::output::{Printer, printable};
 use crate::rows::Rows;
+use crate::spool::Spool;
 use crate::{Output, Server, ShellError, entities};
 
 /// The scripts that may run within each other. A script that runs itself reaches this.
@@ -31,6 +32,7 @@ pub struct Shell {
     sequence: Option<u64>,
     /// The files that run now.
     scripts: usize,
+    spool: Spool,
     /// Whether Ctrl-C ends the statement, and not the program.
     pub(crate) is_interactive: bool,
 }
@@ -54,6 +56,7 @@ impl Shell {
             variables: Variables::default(),
             sequence: None,
             scripts: 0,
+            spool: Spool::default(),
             is_interactive: false,
         })
     }
@@ -103,6 +106,9 @@ impl Shell {
     }
 
     fn statement(&mut self, piece: Piece<'_>, out: &mut dyn Write) -> Result<(), ShellError> {
+        let Some(piece) = self.spool.take_commands(piece)? else { return Ok(()) };
+        let spool = self.spool.clone();
+        spool.line(format_args!("sql> {}", piece.text))?;
         let first_word =
             piece.text.split(|c: char| !c.is_ascii_alphabetic()).next().unwrap_or_default();
         let starts_with = |word: &str| first_word.eq_ignore_ascii_case(word);
@@ -111,7 +117,8 @@ impl Shell {
             parsed => parsed.ok(),
         };
         let request = self.request(piece.text);
-        let mut printer = Printer::new(self.output, out);
+        let mut tee = spool.tee(out);
+        let mut printer = Printer::new(self.output, &mut tee);
         let outcome = match parsed {
             Some(Statement::RunScript(path)) => return self.run_file(Path::new(&path), out),
             Some(Statement::Define { name, value }) => {
@@ -141,6 +148,9 @@ impl Shell {
             _ if starts_with("PRINT") => self.print(&request, &mut printer),
             _ => self.execute(&request, 0, &mut printer),
         };
+        if let Err(error) = &outcome {
+            spool.line(format_args!("Error: {}", printable(&error.to_string())))?;
+        }
         outcome.map_err(|error| error.in_statement_at(piece.start))
     }
 
