@@ -233,6 +233,20 @@ impl TestDriver {
         self.run(Waker::noop())
     }
 
+    /// Restarts with another topology, which takes over the topics and stores of the same names.
+    #[doc(hidden)]
+    pub fn upgrade(&mut self, topology: &Topology) -> Result<(), DriverError> {
+        let old = std::mem::replace(self, Self::new(topology)?);
+        for (topic, log) in old.plan.topics.iter().zip(old.world.topics) {
+            if let Ok(index) = self.topic(&topic.name) {
+                self.world.topics[index] = log;
+            }
+        }
+        // The restart takes its stream time from the old task.
+        (self.task, self.now) = (old.task, old.now);
+        self.restart()
+    }
+
     /// The count of late, incomplete and skipped records since the last start.
     pub fn dropped(&self) -> u64 {
         self.task.dropped()

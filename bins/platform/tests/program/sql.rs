@@ -49,3 +49,17 @@ fn a_test_file_decides_the_exit_code() {
         assert!(said.0 == code && said.1.contains(last), "{said:?}");
     }
 }
+
+#[test]
+fn a_test_takes_the_options_of_ksql_test_runner() {
+    let folder = TempDir::new().unwrap();
+    for (name, text) in [
+        ("s.sql", "CREATE STREAM a (n INT) WITH (kafka_topic='a', value_format='json');"),
+        ("i.json", r#"{"inputs": [{"topic": "a", "value": {"n": 2}}]}"#),
+        ("o.json", r#"{"outputs": [{"topic": "a", "value": {"n": 2}}]}"#),
+    ] {
+        std::fs::write(folder.path().join(name), text).unwrap();
+    }
+    let said = finish(&mut program(&folder, "sql test -s s.sql -i i.json -o o.json"));
+    assert!(said.0 == 0 && said.1.contains("1 passed, 0 failed"), "{said:?}");
+}

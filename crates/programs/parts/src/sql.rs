@@ -4,6 +4,7 @@ use crate::options::{Names, Properties};
 use crate::part::{Context, Facts, Fault, Kind, Mode, Part, Run, Running};
 use clap::{Arg, ArgMatches, Command, value_parser};
 use headwater_sql::{SqlConfig, SqlServer};
+use headwater_sql_test::SeparateFiles;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::{Arc, OnceLock};
@@ -26,6 +27,9 @@ pub(crate) const KIND: Kind = Kind {
 
 const TEST: &str = "test";
 const FILES: &str = "files";
+const STATEMENTS: &str = "sql-file";
+const INPUTS: &str = "input-file";
+const OUTPUTS: &str = "output-file";
 
 struct SqlPart {
     properties: Properties,
@@ -37,11 +41,24 @@ struct SqlPart {
 fn options(command: Command, mode: Mode) -> Command {
     let files = Arg::new(FILES)
         .value_name("FILE")
-        .required(true)
+        .required_unless_present(STATEMENTS)
         .num_args(1..)
         .value_parser(value_parser!(PathBuf))
-        .help("JSON files with statements, their inputs and the expected outputs");
-    let test = Command::new(TEST).about("Test statements without a server or a broker").arg(files);
+        .help("Files of tests: JSON, or .sql with ASSERT statements");
+    let file = |name: &'static str, short: char| {
+        Arg::new(name)
+            .long(name)
+            .short(short)
+            .value_name("FILE")
+            .value_parser(value_parser!(PathBuf))
+            .conflicts_with(FILES)
+    };
+    let test = Command::new(TEST).about("Test statements without a server or a broker").args([
+        files,
+        file(STATEMENTS, 's').requires(OUTPUTS).help("The statements of one test"),
+        file(INPUTS, 'i').help("JSON with the inputs of that test"),
+        file(OUTPUTS, 'o').help("JSON with the expected outputs of that test"),
+    ]);
     match (mode, NAMES.options(command, mode)) {
         (Mode::Alone, command) => command.subcommand(test).args_conflicts_with_subcommands(true),
         (Mode::Together, command) => command,
@@ -51,6 +68,11 @@ fn options(command: Command, mode: Mode) -> Command {
 /// Runs `sql test`, if the command line asks for it.
 pub(crate) fn test(all: &ArgMatches) -> Option<ExitCode> {
     let own = all.subcommand().filter(|(name, _)| *name == NAMES.part)?.1.subcommand()?.1;
+    let file = |name: &str| own.get_one::<PathBuf>(name).map(PathBuf::as_path);
+    if let Some((statements, outputs)) = file(STATEMENTS).zip(file(OUTPUTS)) {
+        let files = SeparateFiles { statements, inputs: file(INPUTS), outputs };
+        return Some(files.run(&mut std::io::stdout()));
+    }
     let files: Vec<PathBuf> = own.get_many(FILES)?.cloned().collect();
     Some(headwater_sql_test::run(&files, &mut std::io::stdout()))
 }

@@ -1,5 +1,6 @@
 //! Reads a file of tests. Unknown members are ignored, and a known member must have its type.
 
+use crate::SeparateFiles;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use headwater_schemas::json::Json;
@@ -12,8 +13,7 @@ use std::path::Path;
 const FILE_BYTES_MAX: u64 = 64 << 20;
 const VARIANTS_MAX: usize = 1_000;
 
-/// The members of the file's list `tests`.
-pub(crate) fn read_tests(file: &Path) -> Result<Vec<Json>, String> {
+pub(crate) fn read_text(file: &Path) -> Result<String, String> {
     let mut bytes = Vec::new();
     std::fs::File::open(file)
         .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
@@ -22,9 +22,32 @@ pub(crate) fn read_tests(file: &Path) -> Result<Vec<Json>, String> {
         return Err(format!("it is larger than {} MiB", FILE_BYTES_MAX >> 20));
     }
     let text = String::from_utf8(bytes).map_err(|_| "it is not in UTF-8. Save it as UTF-8.")?;
-    let root = Json::parse_with_comments(text.trim_start_matches('\u{feff}'))
-        .map_err(|error| format!("it is not JSON: {error}"))?;
-    match root.get("tests").and_then(Json::as_array) {
+    Ok(text.trim_start_matches('\u{feff}').to_owned())
+}
+
+fn read_json(file: &Path) -> Result<Json, String> {
+    Json::parse_with_comments(&read_text(file)?).map_err(|error| format!("it is not JSON: {error}"))
+}
+
+/// Joins the three files to one test.
+pub(crate) fn read_separate(files: &SeparateFiles<'_>) -> Result<Json, String> {
+    let statements = Json::Array(vec![Json::String(read_text(files.statements)?)]);
+    let mut members = vec![("statements".to_owned(), statements)];
+    for (name, file) in [("inputs", files.inputs), ("outputs", Some(files.outputs))] {
+        let Some(file) = file else { continue };
+        let records = read_json(file).and_then(|root| match list(&root, name)? {
+            [] => Err(format!(r#"expected an object with records: {{"{name}": [...]}}"#)),
+            records => Ok(Json::Array(records.to_vec())),
+        });
+        members
+            .push((name.to_owned(), records.map_err(|why| format!("{}: {why}", file.display()))?));
+    }
+    Ok(Json::Object(members))
+}
+
+/// The members of the file's list `tests`.
+pub(crate) fn read_tests(file: &Path) -> Result<Vec<Json>, String> {
+    match read_json(file)?.get("tests").and_then(Json::as_array) {
         Some([]) => Err(r#"its list "tests" is empty"#.to_owned()),
         Some(tests) => Ok(tests.to_vec()),
         None => Err(r#"expected an object with a list of tests: {"tests": [...]}"#.to_owned()),
@@ -74,6 +97,7 @@ impl fmt::Display for Variant {
 }
 
 /// One run of a test.
+#[derive(Default)]
 pub(crate) struct Case<'a> {
     pub is_enabled: bool,
     pub statements: Vec<&'a str>,

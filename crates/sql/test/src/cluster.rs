@@ -9,7 +9,6 @@ use bytes::Bytes;
 use headwater_sql_expr::Functions;
 use headwater_sql_formats::{MemoryRegistry, Part};
 use headwater_sql_plan::{Catalog, Query, QueryKind, Runtime, Source, TopicInfo};
-use headwater_sql_syntax::SourceKind;
 use headwater_streams::core::RawRecord;
 use headwater_streams::{DriverError, Failure, Header, TestDriver, Topology};
 use std::collections::BTreeMap;
@@ -91,25 +90,19 @@ impl Cluster {
         }
         self.queries.retain(|(old, _)| catalog.queries().any(|query| query.id == old.id));
         for query in catalog.queries() {
+            let topology = || query.topology(&query.id, &self.runtime).map_err(|it| it.to_string());
             let start = || {
-                let topology =
-                    query.topology(&query.id, &self.runtime).map_err(|it| it.to_string())?;
                 let sources = query.sources.iter().map(|source| source.topic.clone()).collect();
                 let writes = !matches!(query.kind, QueryKind::SourceTable);
-                Running::new(&topology, sources, writes.then(|| query.sink.topic.clone()))
+                Running::new(&topology()?, sources, writes.then(|| query.sink.topic.clone()))
             };
             let Some((old, running)) = self.queries.iter_mut().find(|(old, _)| old.id == query.id)
             else {
                 self.queries.push((query.clone(), start()?));
                 continue;
             };
-            if old.sql != query.sql {
-                let has_state = query.sink.kind == SourceKind::Table || query.sources.len() > 1;
-                if has_state && running.has_read {
-                    let why = "a test cannot replace a table or a join that has read records";
-                    return Err(Stop::Failed(why.to_owned()));
-                }
-                *running = Running { position: running.position, ..start()? };
+            if old.sql != query.sql || old.sources != query.sources {
+                running.driver.upgrade(&topology()?).map_err(|error| error.to_string())?;
             }
             old.clone_from(query);
         }
@@ -182,7 +175,6 @@ pub(crate) struct Running {
     sources: Vec<String>,
     sink: Option<String>,
     pub position: usize,
-    has_read: bool,
 }
 
 impl Running {
@@ -195,7 +187,7 @@ impl Running {
             return Err(format!("a test cannot run a query that reads its own results in {topic}"));
         }
         let driver = TestDriver::new(topology).map_err(|error| error.to_string())?;
-        Ok(Self { driver, sources, sink, position: 0, has_read: false })
+        Ok(Self { driver, sources, sink, position: 0 })
     }
 
     /// Reads one record and appends the results. Gives false at the end of the log.
@@ -205,7 +197,6 @@ impl Running {
         if !self.sources.contains(&next.topic) {
             return Ok(true);
         }
-        self.has_read = true;
         let record = headwater_streams::Record::new(&next.key, &next.value, next.timestamp);
         match self.driver.send_record(&next.topic, &record.with_headers(next.headers.clone())) {
             Ok(()) => {}

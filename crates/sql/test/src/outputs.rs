@@ -70,7 +70,7 @@ fn compare(
     Err(format!("expected {}, but found {}", show(expected), short(actual)))
 }
 
-fn split_window(
+pub(crate) fn split_window(
     key: Option<&Bytes>,
     source: &Source,
 ) -> Result<(Option<Bytes>, Option<Window>), String> {

@@ -36,12 +36,16 @@ fn check_source(expected: &Json, name: &str, catalog: &Catalog) -> Result<(), St
     expect("isSource", flag(expected, "isSource")?, source.read_only)?;
     if let Some(schema) = text(expected, "schema")? {
         let columns = parse_columns(schema, catalog.types());
-        let mut columns = columns.map_err(|error| format!("cannot read the schema: {error}"))?;
-        columns.sort_by_key(|column| column.role != Role::Key);
-        let print = |it: &[Column]| it.iter().map(Column::to_string).collect::<Vec<_>>().join(", ");
-        expect("the schema", Some(print(&columns)), print(&source.columns))?;
+        let columns = columns.map_err(|error| format!("cannot read the schema: {error}"))?;
+        check_columns(columns, source)?;
     }
     check_formats(expected, source)
+}
+
+pub(crate) fn check_columns(mut columns: Vec<Column>, source: &Source) -> Result<(), String> {
+    columns.sort_by_key(|column| column.role != Role::Key);
+    let print = |it: &[Column]| it.iter().map(Column::to_string).collect::<Vec<_>>().join(", ");
+    expect("the schema", Some(print(&columns)), print(&source.columns))
 }
 
 fn check_topic(expected: &Json, name: &str, cluster: &Cluster) -> Result<(), String> {
@@ -117,7 +121,7 @@ fn check_features(
     expect(&format!("the {part}"), Some(word(wanted)), word(spec.unwraps(part, count)))
 }
 
-fn expect<T: PartialEq + Display>(
+pub(crate) fn expect<T: PartialEq + Display>(
     what: &str,
     expected: Option<T>,
     actual: T,

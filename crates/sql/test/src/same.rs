@@ -6,6 +6,8 @@ use headwater_sql_syntax::SqlType;
 
 /// Two doubles are the same if they differ by less than this.
 const DOUBLE_TOLERANCE: f64 = 0.000_001;
+/// Large doubles may differ by this share, because one rounding changes them by more than that.
+const DOUBLE_TOLERANCE_RELATIVE: f64 = 1e-14;
 
 /// Compares two values of the type `ty`, if that is known. Only a decimal must have its scale.
 pub(crate) fn same(expected: &Json, actual: &Json, ty: Option<&SqlType>) -> bool {
@@ -46,10 +48,10 @@ pub(crate) fn same(expected: &Json, actual: &Json, ty: Option<&SqlType>) -> bool
             (_, _, Some(SqlType::Integer | SqlType::BigInt)) => {
                 expected.as_f64() == actual.as_f64()
             }
-            _ => expected
-                .as_f64()
-                .zip(actual.as_f64())
-                .is_some_and(|(e, a)| e == a || (e - a).abs() < DOUBLE_TOLERANCE),
+            _ => expected.as_f64().zip(actual.as_f64()).is_some_and(|(e, a)| {
+                let relative = DOUBLE_TOLERANCE_RELATIVE * e.abs().min(a.abs());
+                e == a || (e - a).abs() < DOUBLE_TOLERANCE.max(relative)
+            }),
         },
         _ => expected == actual,
     }

@@ -11,7 +11,9 @@ use headwater_sql_expr::Functions;
 use headwater_sql_formats::Part;
 use headwater_sql_plan::{Catalog, Environment, Settings, TopicInfo, plan, topics_named};
 use headwater_sql_query::entity;
-use headwater_sql_syntax::{Expr, ExprKind, SelectItem, SqlError, Statement, Variables, split};
+use headwater_sql_syntax::{
+    Expr, ExprKind, Piece, SelectItem, SqlError, Statement, Variables, split,
+};
 use std::sync::Arc;
 
 /// The partitions of a topic for which the test names no count.
@@ -21,17 +23,7 @@ pub(crate) fn run(case: &Case<'_>, functions: &Arc<Functions>) -> Result<(), Sto
     if !case.is_enabled {
         return Err(Stop::Skipped);
     }
-    let mut session = Session {
-        case,
-        cluster: Cluster::new(functions),
-        catalog: Catalog::default(),
-        settings: case.settings.clone(),
-        variables: Variables::default(),
-        waiting_topics: case.topics.iter().collect(),
-        has_sent_inputs: false,
-        sequence: 0,
-        responses: Vec::new(),
-    };
+    let mut session = Session::new(case, functions);
     match (session.run_all(), case.expected_error) {
         (Err(Stop::Refused(_)), Some(_)) => Ok(()),
         (Err(stop), _) => Err(stop),
@@ -44,10 +36,7 @@ pub(crate) fn run(case: &Case<'_>, functions: &Arc<Functions>) -> Result<(), Sto
             )
             .into())
         }
-        (Ok(()), None) => session.check().map_err(|why| match session.cluster.first_problem() {
-            Some(problem) => format!("{why}. The processing log says: {}", short(problem)).into(),
-            None => why.into(),
-        }),
+        (Ok(()), None) => session.check().map_err(|why| session.failure(why)),
     }
 }
 
@@ -56,7 +45,7 @@ pub(crate) struct Session<'a> {
     pub cluster: Cluster,
     pub catalog: Catalog,
     pub settings: Settings,
-    variables: Variables,
+    pub variables: Variables,
     /// The members of `topics` that no statement has named yet.
     waiting_topics: Vec<&'a Json>,
     pub has_sent_inputs: bool,
@@ -75,7 +64,21 @@ impl From<SqlError> for Stop {
     }
 }
 
-impl Session<'_> {
+impl<'a> Session<'a> {
+    pub fn new(case: &'a Case<'a>, functions: &Arc<Functions>) -> Self {
+        Self {
+            case,
+            cluster: Cluster::new(functions),
+            catalog: Catalog::default(),
+            settings: case.settings.clone(),
+            variables: Variables::default(),
+            waiting_topics: case.topics.iter().collect(),
+            has_sent_inputs: false,
+            sequence: 0,
+            responses: Vec::new(),
+        }
+    }
+
     fn run_all(&mut self) -> Result<(), Stop> {
         for script in &self.case.statements {
             let place = |why| format!("{why} In: {}", short(script));
@@ -88,6 +91,14 @@ impl Session<'_> {
         self.send_inputs()
     }
 
+    /// A result differs. The processing log often has the reason.
+    pub fn failure(&self, why: String) -> Stop {
+        match self.cluster.first_problem() {
+            Some(problem) => format!("{why}. The processing log says: {}", short(problem)).into(),
+            None => why.into(),
+        }
+    }
+
     fn check(&self) -> Result<(), String> {
         outputs::check(&self.case.outputs, &self.cluster)?;
         responses::check(self.case.responses, &self.responses)?;
@@ -95,14 +106,15 @@ impl Session<'_> {
     }
 
     fn run_script(&mut self, script: &str) -> Result<(), Stop> {
-        for piece in split(script)? {
-            let statement = piece.parse(self.catalog.types(), &self.variables)?;
-            if calls_java_function(&statement) {
-                return Err(Stop::Skipped);
-            }
-            self.run_statement(&statement, piece.text)?;
+        split(script)?.into_iter().try_for_each(|piece| self.run_piece(piece))
+    }
+
+    pub fn run_piece(&mut self, piece: Piece<'_>) -> Result<(), Stop> {
+        let statement = piece.parse(self.catalog.types(), &self.variables)?;
+        if calls_java_function(&statement) {
+            return Err(Stop::Skipped);
         }
-        Ok(())
+        self.run_statement(&statement, piece.text)
     }
 
     fn run_statement(&mut self, statement: &Statement, text: &str) -> Result<(), Stop> {

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test may panic")]
 
 mod ksqldb;
+mod scripts;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
