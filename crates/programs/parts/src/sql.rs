@@ -56,8 +56,8 @@ fn options(command: Command, mode: Mode) -> Command {
     let test = Command::new(TEST).about("Test statements without a server or a broker").args([
         files,
         file(STATEMENTS, 's').requires(OUTPUTS).help("The statements of one test"),
-        file(INPUTS, 'i').help("JSON with the inputs of that test"),
-        file(OUTPUTS, 'o').help("JSON with the expected outputs of that test"),
+        file(INPUTS, 'i').requires(STATEMENTS).help("JSON with the inputs of that test"),
+        file(OUTPUTS, 'o').requires(STATEMENTS).help("JSON with the expected outputs of that test"),
     ]);
     match (mode, NAMES.options(command, mode)) {
         (Mode::Alone, command) => command.subcommand(test).args_conflicts_with_subcommands(true),
