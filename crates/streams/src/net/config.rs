@@ -49,6 +49,8 @@ pub struct StreamsConfig {
     values: BTreeMap<String, String>,
     security: Option<Arc<Security>>,
     starts: BTreeMap<String, Vec<i64>>,
+    creates_sinks: bool,
+    has_checked_offsets: bool,
 }
 
 impl StreamsConfig {
@@ -64,7 +66,13 @@ impl StreamsConfig {
         let values = properties
             .into_iter()
             .map(|(name, value)| (name.as_ref().into(), value.as_ref().into()));
-        Self { values: values.collect(), security: None, starts: BTreeMap::new() }
+        Self {
+            values: values.collect(),
+            security: None,
+            starts: BTreeMap::new(),
+            creates_sinks: true,
+            has_checked_offsets: false,
+        }
     }
 
     /// Any setting of Kafka Streams or of its clients. The prefixes `consumer.`, `producer.` and `topic.` work as in Java.
@@ -110,6 +118,20 @@ impl StreamsConfig {
     pub fn start_at(mut self, topic: &str, offsets: Vec<i64>) -> Self {
         self.starts.insert(topic.to_owned(), offsets);
         self
+    }
+
+    /// A missing output topic stops the application, even if the broker would create it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn require_sinks(self) -> Self {
+        Self { creates_sinks: false, ..self }
+    }
+
+    /// The caller knows that the group has lost no offsets. So a task without any has a new or recreated source.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn offsets_checked(self) -> Self {
+        Self { has_checked_offsets: true, ..self }
     }
 
     /// A new client with these settings, for a program that also creates topics, writes or reads.
@@ -215,6 +237,8 @@ impl StreamsConfig {
             http_listener: values.text("http.listener"),
             topic_configs: values.with_prefix("topic.").collect(),
             starts: self.starts.clone(),
+            creates_sinks: self.creates_sinks,
+            has_checked_offsets: self.has_checked_offsets,
             client: ClientConfig::new(Vec::new()),
             group: GroupSettings::new(application),
             consumer: headwater_consumer::Settings::default(),
@@ -272,6 +296,8 @@ pub(super) struct Settings {
     pub http_listener: Option<String>,
     pub topic_configs: BTreeMap<String, String>,
     pub starts: BTreeMap<String, Vec<i64>>,
+    pub creates_sinks: bool,
+    pub has_checked_offsets: bool,
     pub client: ClientConfig,
     pub group: GroupSettings,
     /// Without a group: the application commits for itself.

@@ -106,6 +106,36 @@ pub enum StreamsError {
         /// The reason.
         reason: String,
     },
+    /// A changelog or repartition topic was deleted after the application had used it.
+    #[error(
+        "the application has lost its state, because the internal topic {topic} was deleted; process its input again with `headwater streams reset {application}`"
+    )]
+    #[non_exhaustive]
+    StateLost {
+        /// The application id.
+        application: String,
+        /// The topic's name.
+        topic: String,
+    },
+    /// The application has processed records, but its group no longer has the offsets.
+    #[error(
+        "the application has lost its offsets: they were deleted, they expired, or a source topic was recreated; say where it continues with `headwater group reset-offsets {application}{}`, or drop its state with `headwater streams delete {application}`",
+        topic_options(.partitions)
+    )]
+    #[non_exhaustive]
+    OffsetsLost {
+        /// The application id.
+        application: String,
+        /// The partitions without an offset, by topic.
+        partitions: BTreeMap<String, Vec<i32>>,
+    },
+}
+
+fn topic_options(partitions: &BTreeMap<String, Vec<i32>>) -> String {
+    let option = |(topic, numbers): (&String, &Vec<i32>)| {
+        format!(" --topic {topic}:{}", Vec::from_iter(numbers.iter().map(i32::to_string)).join(","))
+    };
+    partitions.iter().map(option).collect()
 }
 
 fn list(partitions: &BTreeMap<String, i32>) -> String {

@@ -7,6 +7,7 @@ use super::{StreamsError, wall_ms};
 use crate::StoreError;
 use crate::core::ByteStore;
 use headwater_client::Client;
+use headwater_consumer::Verdict;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
@@ -56,7 +57,7 @@ pub(super) async fn run(
     }
 }
 
-/// Returns when the topics have changed. The tables move from `loading` to the application when they are complete.
+/// Returns when the topics or their history have changed. The tables move from `loading` to the application when they are complete.
 async fn follow(
     application: &Application,
     client: &Client,
@@ -78,14 +79,27 @@ async fn follow(
     let tables = loading.insert(State::open(application, claim, &stores, None)?);
     let (mut consumer, keys, mut progress_ms) =
         (state::consumer(application, client), tables.changelog_keys(), 0);
-    tables.follow(application, &state::bounds(client, &keys).await?, &mut consumer)?;
+    let (bounds, checkpoints) = (state::bounds(client, &keys).await?, tables.checkpoints());
+    let verdicts = state::verify(client, &checkpoints).await?;
+    tables.follow(application, &bounds, &verdicts, &mut consumer)?;
+    // A batch that waits until the checkpoint before it is verified.
+    let mut held = None;
     while Arc::ptr_eq(&layout, &application.layout()) {
+        let mut in_doubt = None;
         let step = poll_fn(|cx| {
-            let (batch, mut shared) =
-                (state::poll_batch(&mut consumer, cx)?, application.global.lock());
+            let is_verified = held.is_some();
+            let batch =
+                if is_verified { held.take() } else { state::poll_batch(&mut consumer, cx)? };
+            let mut shared = application.global.lock();
             let tables = shared.as_mut().or(loading.as_mut()).filter(|tables| !tables.is_damaged());
             let tables = tables
                 .ok_or_else(|| StoreError::new("the file of the global tables is damaged"))?;
+            let unverified = batch.as_ref().filter(|_| !is_verified);
+            in_doubt = unverified.and_then(|it| tables.checkpoint_in_doubt(it, client.now_ms()));
+            if in_doubt.is_some() {
+                held = batch;
+                return Poll::Ready(Ok(()));
+            }
             batch.iter().try_for_each(|batch| tables.restore(batch))?;
             tables.advance(&consumer);
             if tables.wants_saving(wall_ms()) {
@@ -98,6 +112,12 @@ async fn follow(
             if batch.is_some() { Poll::Ready(application.check_memory()) } else { Poll::Pending }
         });
         timeout(Duration::from_millis(TURN_MS_MAX), step).await.unwrap_or(Ok(()))?;
+        let verdicts = state::verify(client, in_doubt.as_slice()).await?;
+        if let Some((partition, reason)) = verdicts.iter().find(|it| *it.1 != Verdict::Unknown) {
+            tracing::warn!(%partition, %reason, "loading the global tables again");
+            application.topics_in_doubt.notify_one();
+            break;
+        }
         if let Some(tables) = loading.as_ref().filter(|_| client.now_ms() >= progress_ms) {
             tracing::info!(remaining = tables.remaining(), "restoring the global tables");
             progress_ms = client.now_ms() + PROGRESS_INTERVAL_MS;

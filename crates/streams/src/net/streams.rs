@@ -225,21 +225,28 @@ async fn review(application: &Application) -> Result<(), StreamsError> {
     if has_tasks && let Err(error) = application.folder.clean(application.settings.cleanup_delay) {
         tracing::warn!(%error, "cannot delete unused state");
     }
-    let (before, now) = match topics::prepare(application).await {
-        Err(error) if error.is_passing() => return Ok(()),
-        outcome => (application.layout(), outcome?),
-    };
+    let prepared = topics::prepare(application).await;
     let mut internal =
         application.plan.topics.iter().filter(|topic| topic.kind != TopicKind::External);
+    let lost = |topic: &str| StreamsError::StateLost {
+        application: application.id.clone(),
+        topic: topic.to_owned(),
+    };
+    let (before, now) = match prepared {
+        Err(error) if error.is_passing() => return Ok(()),
+        Err(StreamsError::MissingTopics { topics }) => {
+            let deleted = internal.find(|topic| topics.contains(&topic.name));
+            return Err(deleted.map_or(StreamsError::MissingTopics { topics }, |it| lost(&it.name)));
+        }
+        outcome => (application.layout(), outcome?),
+    };
     if let Some(topic) = internal.find(|topic| {
         before
             .ids
             .get(&topic.name)
             .is_some_and(|id| !id.is_zero() && Some(id) != now.ids.get(&topic.name))
     }) {
-        return Err(StreamsError::Group {
-            reason: format!("somebody has deleted the internal topic {}", topic.name),
-        });
+        return Err(lost(&topic.name));
     }
     // A broker that lags behind may name fewer partitions.
     let is_stale = before.ids == now.ids

@@ -183,16 +183,19 @@ pub(super) async fn prepare(application: &Application) -> Result<Layout, Streams
 }
 
 /// As for Java, the broker may create the topics that the application only writes.
-async fn look(Application { plan, client, .. }: &Application) -> Result<Layout, StreamsError> {
-    let is_read = |index: usize| {
-        plan.subtopologies.iter().any(|one| one.sources.contains(&index))
+async fn look(
+    Application { plan, client, settings, .. }: &Application,
+) -> Result<Layout, StreamsError> {
+    let must_exist = |index: usize| {
+        !settings.creates_sinks
+            || plan.subtopologies.iter().any(|one| one.sources.contains(&index))
             || plan.stores.iter().any(|store| store.changelog == Some(index))
     };
-    let names = |read: bool| -> Vec<_> {
+    let names = |required: bool| -> Vec<_> {
         plan.topics
             .iter()
             .enumerate()
-            .filter(|(index, _)| is_read(*index) == read)
+            .filter(|(index, _)| must_exist(*index) == required)
             .map(|(_, topic)| topic.name.clone())
             .collect()
     };

@@ -4,12 +4,14 @@
 //! a body gets a new tag, and readers skip unknown tags.
 
 use super::reorder::Processed;
+use super::topic_ids::TopicIds;
 use crate::data::{Reader, put_sized};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 const SENT_TIME: u8 = 1;
 const PROCESSED: u8 = 2;
+const TOPICS: u8 = 3;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Metadata {
@@ -19,11 +21,18 @@ pub(crate) struct Metadata {
     pub sent_time: Option<i64>,
     /// The records behind the committed offset that the task has processed.
     pub processed: Processed,
+    /// The sources of the task, and the internal topics that it writes.
+    pub topics: TopicIds,
 }
 
 impl Default for Metadata {
     fn default() -> Self {
-        Self { time: -1, sent_time: None, processed: Processed::default() }
+        Self {
+            time: -1,
+            sent_time: None,
+            processed: Processed::default(),
+            topics: TopicIds::default(),
+        }
     }
 }
 
@@ -38,6 +47,7 @@ impl Metadata {
         };
         add(SENT_TIME, self.sent_time.map(i64::to_be_bytes).as_slice().as_flattened());
         add(PROCESSED, &self.processed.encode());
+        add(TOPICS, &self.topics.encode());
         let version = if sections.is_empty() { 2 } else { 1 };
         STANDARD.encode([&[version][..], &self.time.to_be_bytes(), &sections].concat())
     }
@@ -54,6 +64,7 @@ impl Metadata {
             match tag {
                 SENT_TIME => found.sent_time = Reader(body).long().ok(),
                 PROCESSED => found.processed = Processed::decode(body),
+                TOPICS => found.topics = TopicIds::decode(body),
                 _ => {}
             }
         }

@@ -10,4 +10,5 @@ pub(crate) mod merge;
 pub(crate) mod metadata;
 pub(crate) mod reorder;
 pub(crate) mod stamp;
+pub(crate) mod topic_ids;
 pub(crate) mod watermark;

@@ -4,6 +4,7 @@
 mod bad_input;
 mod copies;
 mod examples;
+mod losses;
 mod secure;
 mod shop;
 mod simulated;

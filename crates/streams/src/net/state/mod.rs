@@ -12,7 +12,8 @@ mod store;
 pub(super) use folder::{Claim, Folder};
 pub(super) use leaders::find_leaders;
 pub(super) use restore::{
-    Bounds, bounds, consumer, headers_of, list_offsets, out_of_range, poll_batch, raw,
+    Bounds, Verdicts, bounds, consumer, headers_of, list_offsets, out_of_range, poll_batch, raw,
+    verify,
 };
 
 use super::application::{Application, Lookup};
@@ -21,9 +22,9 @@ use super::{ReadError, StreamsError, wall_ms};
 use crate::core::{ByteStore, Page, Plan, STORE_FORMAT};
 use crate::runtime::hashed::Hashed;
 use crate::runtime::memtable::Memtable;
-use headwater_client::environment;
-use headwater_consumer::TopicPartition;
-use redb::{Database, ReadableDatabase, TableDefinition};
+use headwater_client::{TopicId, environment};
+use headwater_consumer::{Checkpoint, TopicIdentity, TopicPartition};
+use redb::{Database, ReadableDatabase, TableDefinition, TableError};
 use std::fs::File;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -33,6 +34,9 @@ const FILE_FORMAT: u32 = 1;
 
 /// Holds the next offset of each changelog, and under the file's identity the time at which the state was current. No store has this name.
 const OFFSETS: TableDefinition<'_, &str, i64> = TableDefinition::new("/offsets");
+
+/// Holds the checkpoint of each changelog, or no text if the store has had no record. Files of 0.1.1 lack the table.
+const CHECKPOINTS: TableDefinition<'_, &str, &str> = TableDefinition::new("/checkpoints");
 
 /// An application saves before its files lag by so many changelog records, which bounds the restoration after a crash.
 const UNSAVED_RECORDS_MAX: i64 = 4_000_000;
@@ -49,10 +53,30 @@ pub(super) struct Changelog {
     pub partition: TopicPartition,
     /// The store has all records before this offset.
     pub next: Option<i64>,
+    pub identity: TopicIdentity,
+    last: Last,
+    /// When the last batch came, by the client's clock.
+    heard_ms: u64,
     store: usize,
     is_on_disk: bool,
     saved: i64,
     end: i64,
+}
+
+/// The last record of its changelog that a store has.
+#[derive(Clone, Copy)]
+enum Last {
+    Nothing,
+    /// A file of 0.1.1 has only an offset. The store trusts it until its next record.
+    Unrecorded,
+    Record(Checkpoint),
+}
+
+impl Changelog {
+    /// The store has all records up to this one.
+    pub fn reach(&mut self, checkpoint: Checkpoint) {
+        (self.next, self.last) = (Some(checkpoint.next_offset()), Last::Record(checkpoint));
+    }
 }
 
 struct Entry {
@@ -131,6 +155,12 @@ impl State {
                 topic,
                 partition: TopicPartition::new(name, number),
                 next: None,
+                identity: TopicIdentity::new(
+                    &layout.cluster_id,
+                    id.copied().unwrap_or(TopicId::ZERO),
+                ),
+                last: Last::Nothing,
+                heard_ms: 0,
                 store: index,
                 is_on_disk: !spec.in_memory,
                 saved: 0,
@@ -259,7 +289,9 @@ impl State {
                 Memtable::Hashed(Hashed::new(environment::seed()))
             });
         }
-        self.changelogs.iter_mut().for_each(|log| (log.next, log.saved) = (None, 0));
+        for log in &mut self.changelogs {
+            (log.next, log.last, log.saved) = (None, Last::Nothing, 0);
+        }
         (self.saved_ms, self.current_ms) = (wall_ms(), wall_ms());
         self.count_memory();
     }
@@ -300,8 +332,19 @@ impl State {
         let foreign =
             || redb::Error::Corrupted("the file belongs to other topics, stores or formats".into());
         self.current_ms = offsets.get(&*self.identity)?.ok_or_else(foreign)?.value();
+        let checkpoints = match read.open_table(CHECKPOINTS) {
+            Err(TableError::TableDoesNotExist(_)) => None,
+            table => Some(table?),
+        };
         for log in self.changelogs.iter_mut().filter(|log| log.is_on_disk) {
-            log.next = offsets.get(&*log.partition.to_string())?.map(|next| next.value());
+            let name = log.partition.to_string();
+            let text = checkpoints.as_ref().map(|table| table.get(&*name)).transpose()?.flatten();
+            log.next = offsets.get(&*name)?.map(|next| next.value());
+            log.last = match text.as_ref().map(|text| text.value()) {
+                None if log.next.is_some() => Last::Unrecorded,
+                None | Some("") => Last::Nothing,
+                Some(text) => Last::Record(Checkpoint::decode(text).ok_or_else(foreign)?),
+            };
             log.saved = log.next.unwrap_or(0);
         }
         for Entry { table, store, .. } in &mut self.stores {
@@ -323,12 +366,18 @@ impl State {
         }
         let mut offsets = write.open_table(OFFSETS)?;
         offsets.insert(&*self.identity, self.current_ms)?;
+        let mut checkpoints = write.open_table(CHECKPOINTS)?;
         for log in &self.changelogs {
-            if let Some(next) = log.next {
-                offsets.insert(&*log.partition.to_string(), next)?;
-            }
+            let (name, Some(next)) = (log.partition.to_string(), log.next) else { continue };
+            offsets.insert(&*name, next)?;
+            let text = match log.last {
+                Last::Unrecorded => continue,
+                Last::Nothing => String::new(),
+                Last::Record(checkpoint) => checkpoint.encode(),
+            };
+            checkpoints.insert(&*name, &*text)?;
         }
-        drop(offsets);
+        drop((offsets, checkpoints));
         write.commit()?;
         self.saved_ms = wall_ms();
         self.load()

@@ -1,6 +1,6 @@
 //! Brings a state up to the end of its changelogs.
 
-use super::State;
+use super::{Changelog, Last, State};
 use crate::Header;
 use crate::core::RawRecord;
 use crate::net::application::Application;
@@ -8,15 +8,22 @@ use crate::net::{StreamsError, wall_ms};
 use headwater_client::admin::{ListOffsets, OffsetSpec, PartitionKey};
 use headwater_client::{AdminClient, Client};
 use headwater_consumer::{
-    Batch, Consumer, ConsumerError, Isolation, OffsetReset, Record, Settings, StartAt,
-    TopicPartition,
+    Batch, Checkpoint, Consumer, ConsumerError, Isolation, OffsetReset, Record, Settings, StartAt,
+    TopicPartition, Verdict,
 };
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
 /// Kafka's default of `delete.retention.ms`. A state that is older may have missed tombstones.
 const TOMBSTONE_MS: i64 = 86_400_000;
+
+/// No cluster is restored from a backup in less time. After a longer silence a changelog may have another history.
+const SILENCE_MS_MAX: u64 = 10_000;
+
+/// The changelogs that do not confirm their checkpoints.
+pub(crate) type Verdicts = BTreeMap<TopicPartition, Verdict>;
 
 /// The first offset and the end of each changelog of a state.
 pub(crate) type Bounds = Vec<(i64, i64)>;
@@ -70,6 +77,20 @@ pub(crate) async fn bounds(
         .collect())
 }
 
+pub(crate) async fn verify(
+    client: &Client,
+    checkpoints: &[(TopicPartition, Checkpoint)],
+) -> Result<Verdicts, StreamsError> {
+    let mut verdicts = Verdicts::new();
+    for (partition, checkpoint) in checkpoints {
+        match checkpoint.verify(client, partition, Isolation::ReadCommitted).await? {
+            Verdict::Valid => {}
+            verdict => _ = verdicts.insert(partition.clone(), verdict),
+        }
+    }
+    Ok(verdicts)
+}
+
 pub(crate) async fn list_offsets(
     client: &Client,
     partitions: &[PartitionKey],
@@ -107,7 +128,30 @@ pub(crate) fn raw<'a>(record: &'a Record, headers: &'a [Header]) -> RawRecord<'a
     RawRecord { key: record.key(), value: record.value(), timestamp: record.timestamp(), headers }
 }
 
+impl Changelog {
+    fn checkpoint(&self) -> Option<(TopicPartition, Checkpoint)> {
+        let Last::Record(checkpoint) = self.last else { return None };
+        Some((self.partition.clone(), checkpoint))
+    }
+}
+
 impl State {
+    pub fn checkpoints(&self) -> Vec<(TopicPartition, Checkpoint)> {
+        self.changelogs.iter().filter_map(Changelog::checkpoint).collect()
+    }
+
+    /// The checkpoint that the caller must verify before it restores this batch, if the batch ends a silence.
+    pub fn checkpoint_in_doubt(
+        &mut self,
+        batch: &Batch,
+        now_ms: u64,
+    ) -> Option<(TopicPartition, Checkpoint)> {
+        let log = self.changelogs.iter_mut().find(|log| log.partition == *batch.source())?;
+        let silence_ms = now_ms.saturating_sub(std::mem::replace(&mut log.heard_ms, now_ms));
+        let is_new = batch.first()?.offset() >= log.end;
+        log.checkpoint().filter(|_| is_new && silence_ms > SILENCE_MS_MAX)
+    }
+
     pub fn changelog_keys(&self) -> Vec<PartitionKey> {
         self.changelogs
             .iter()
@@ -124,6 +168,7 @@ impl State {
         &mut self,
         application: &Application,
         bounds: &Bounds,
+        verdicts: &Verdicts,
         consumer: &mut Consumer,
     ) -> Result<(), StreamsError> {
         let tombstone_ms = application
@@ -138,7 +183,15 @@ impl State {
         let fits = |next: i64, &(start, end): &(i64, i64)| {
             (start..=end).contains(&next) && (!is_old || next + markers >= end)
         };
-        if !self
+        let mismatch = self.changelogs.iter().zip(bounds).find_map(|(log, &(start, _))| {
+            let verdict = verdicts.get(&log.partition)?;
+            // Retention has emptied a quiet log exactly up to the position. A rebuild would only lose rows.
+            let is_expired = *verdict == Verdict::Unknown && log.next == Some(start);
+            (!is_expired).then(|| format!("{}: {verdict}", log.partition))
+        });
+        if let Some(reason) = mismatch {
+            self.wipe(&reason)?;
+        } else if !self
             .changelogs
             .iter()
             .zip(bounds)
@@ -147,11 +200,13 @@ impl State {
             self.wipe("the state is too old or too new for its changelogs")?;
         }
         for (log, &(start, end)) in self.changelogs.iter_mut().zip(bounds) {
-            log.end = end;
-            consumer.assign_more([(
-                log.partition.clone(),
-                StartAt::Offset(*log.next.get_or_insert(start)),
-            )]);
+            let next = match log.last {
+                Last::Nothing => start,
+                Last::Unrecorded => log.next.unwrap_or(start),
+                Last::Record(checkpoint) => checkpoint.next_offset().max(start),
+            };
+            (log.next, log.end, log.heard_ms) = (Some(next), end, consumer.client().now_ms());
+            consumer.assign_more([(log.partition.clone(), StartAt::Offset(next))]);
         }
         Ok(())
     }
@@ -176,6 +231,10 @@ impl State {
                 store,
                 &mut batch.iter().zip(&headers).map(|(record, headers)| raw(record, headers)),
             )?;
+        }
+        let log = self.changelogs.iter_mut().find(|log| log.partition == *batch.source());
+        if let Some((log, record)) = log.zip(batch.last()) {
+            log.reach(Checkpoint::after(log.identity, record));
         }
         Ok(())
     }

@@ -7,11 +7,15 @@ use crate::net::StreamsError;
 use crate::net::application::Application;
 use headwater_client::admin::{DeleteRecords, PartitionKey};
 use headwater_client::{AdminClient, Client, EndOffset};
+use headwater_consumer::core::FetchOffsets;
 use headwater_consumer::{ConsumerError, GroupMember};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::task::{Context, Poll};
 use tokio::task::JoinSet;
+
+/// A committed offset expires by its own age once the group is empty. So quiet tasks commit so often.
+const RENEWAL_INTERVAL_MS: u64 = 600_000;
 
 impl Worker {
     /// After an error nobody knows whether the commit has happened. The tasks learn it from the group when they start again.
@@ -49,7 +53,9 @@ impl Worker {
                 .lock()
                 .add_counts(&std::mem::take(&mut slot.traffic.counts));
             for log in &mut slot.state.changelogs {
-                log.next = log.next.max(output.take_end(log.topic, log.partition.partition));
+                if let Some(checkpoint) = output.take_checkpoint(log) {
+                    log.reach(checkpoint);
+                }
             }
             for source in slot.running().into_iter().flat_map(|running| &mut running.sources) {
                 if std::mem::replace(&mut source.committed, source.next) != source.next {
@@ -68,6 +74,36 @@ impl Worker {
         (report.commit_ms, report.commit_ms_max) =
             (report.commit_ms + took_ms, report.commit_ms_max.max(took_ms));
         Ok(())
+    }
+
+    pub(super) fn renew_offsets_if_due(&mut self) {
+        if self.client.now_ms() - self.renewed_ms >= RENEWAL_INTERVAL_MS {
+            self.renewed_ms = self.client.now_ms();
+            let running = self.slots.values_mut().filter_map(Slot::running);
+            running.flat_map(|it| &mut it.sources).for_each(|source| source.committed = None);
+        }
+    }
+
+    /// Whether an input has lost its position because it has another history. Retention leaves the committed offset as it
+    /// is. A restore from a backup does not, and the state is then ahead of the cluster too.
+    pub(super) async fn has_input_diverged(&mut self) -> Result<bool, StreamsError> {
+        let Some(error) = self.lost_position.take() else { return Ok(false) };
+        let (ConsumerError::OffsetOutOfRange { partition, .. }
+        | ConsumerError::Truncated { partition, .. }) = error
+        else {
+            return Ok(true);
+        };
+        let own = self
+            .slots
+            .values_mut()
+            .filter_map(Slot::running)
+            .flat_map(|it| &it.sources)
+            .find(|source| source.partition == partition)
+            .and_then(|source| Some((source.key(), source.committed?)));
+        let Some((key, committed)) = own else { return Ok(false) };
+        let call = FetchOffsets { group: self.application.id.clone(), partitions: vec![key] };
+        let found = self.client.run(call).await.into_values().next().transpose()?.flatten();
+        Ok(found.is_none_or(|found| found.offset != committed))
     }
 
     /// Empties the caches and finishes the async calls. Gives false if the producer must make room first.

@@ -4,6 +4,7 @@
 //! pass, all tasks start again from the last commit with a new producer.
 
 mod commit;
+mod guard;
 mod held;
 mod host;
 mod output;
@@ -61,6 +62,9 @@ pub(super) struct Worker {
     /// The time at which a task has more to do; 0 if it has records now.
     due_ms: u64,
     committed_ms: u64,
+    renewed_ms: u64,
+    /// The reason why the position of an input was reset in this turn.
+    lost_position: Option<ConsumerError>,
     progress_ms: u64,
     purge: commit::Purge,
     has_overrun: bool,
@@ -96,6 +100,8 @@ impl Worker {
             slots: BTreeMap::new(),
             due_ms: 0,
             committed_ms: 0,
+            renewed_ms: client.now_ms(),
+            lost_position: None,
             progress_ms: 0,
             has_overrun: false,
             overruns: 0,
@@ -156,6 +162,11 @@ impl Worker {
                 () = link.worker.notified() => {}
                 () = application.control.closing() => {}
                 () = sleep_until(until) => {}
+            }
+            if self.has_input_diverged().await? {
+                tracing::warn!("an input was restored or recreated; going back to the last commit");
+                application.topics_in_doubt.notify_one();
+                return Ok(());
             }
             output.drain().await?;
             self.finish_turn(output).await?;
@@ -290,6 +301,9 @@ impl Worker {
                 / with_stores.max(1);
         for slot in self.slots.values_mut() {
             has_worked |= slot.advance(cx, &mut self.consumers, output, &mut self.global)?;
+            if slot.must_commit_first() {
+                continue;
+            }
             let Some((running, mut host, status)) = slot.with_host(output, &mut self.global) else {
                 continue;
             };
@@ -328,6 +342,7 @@ impl Worker {
             for running in self.slots.values_mut().filter_map(Slot::running) {
                 running.note_reset(partition, offset);
             }
+            (self.lost_position, self.due_ms) = (Some(ConsumerError::clone(cause)), 0);
             // The task may have gone meanwhile.
             drop(self.consumers.input.seek(partition, start));
             Ok(None)
@@ -348,6 +363,11 @@ impl Worker {
             if let Some(batch) =
                 batch.as_ref().filter(|batch| slot.state.has_changelog(batch.source()))
             {
+                if slot.state.checkpoint_in_doubt(batch, self.client.now_ms()).is_some() {
+                    // The task verifies its checkpoints when it starts again.
+                    slot.stop(&mut self.consumers)?;
+                    continue;
+                }
                 slot.state.restore(batch)?;
                 slot.status.restored += batch.len() as u64;
             }
@@ -365,6 +385,7 @@ impl Worker {
             .filter_map(|slot| slot.state.wants_saving(wall_ms).then_some(slot.key))
             .min();
         self.application.check_memory()?;
+        self.renew_offsets_if_due();
         if to_save.is_some() || self.commit_ms() <= self.client.now_ms() {
             self.commit(output).await?;
         }
@@ -378,6 +399,9 @@ impl Worker {
     }
 
     fn commit_ms(&self) -> u64 {
+        if self.slots.values().any(Slot::must_commit_first) {
+            return 0;
+        }
         if !self.slots.values().any(Slot::needs_commit) {
             return u64::MAX;
         }

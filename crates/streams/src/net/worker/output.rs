@@ -4,10 +4,11 @@ use crate::Header;
 use crate::core::{RawRecord, Route, TopicKind};
 use crate::net::StreamsError;
 use crate::net::application::Application;
+use crate::net::state::Changelog;
 use crate::runtime::layout::Layout;
 use headwater_client::Client;
 use headwater_consumer::core::{CommitOffsets, Identity};
-use headwater_consumer::{CommittedOffset, GroupMember};
+use headwater_consumer::{Checkpoint, CommittedOffset, Fingerprint, GroupMember};
 use headwater_producer::{
     self as producer, Delivery, OwnedTransaction, PartitionKey, ProduceError, Producer, Record,
     TransactionalConfig, TransactionalProducer, TrySendError, murmur2,
@@ -29,7 +30,7 @@ struct Topic {
     name: String,
     partitions: i32,
     /// For each partition of a changelog: its last record since the last commit.
-    last: Vec<Option<Delivery>>,
+    last: Vec<Option<(Delivery, Fingerprint)>>,
 }
 
 /// A record for which the producer had no room. Tasks get no input while there is one.
@@ -66,11 +67,13 @@ impl Output {
             let config =
                 TransactionalConfig::new(config, format!("{id}-{}-{worker}", folder.process_id))
                     .timeout(settings.transaction_timeout);
-            Writer::Transactional(Box::new(
-                TransactionalProducer::on(client, config).await?.begin_owned(),
-            ))
+            let producer = TransactionalProducer::on(client, config).await?;
+            producer.disable_topic_creation();
+            Writer::Transactional(Box::new(producer.begin_owned()))
         } else {
-            Writer::Plain(Producer::on(client, config)?, VecDeque::new())
+            let producer = Producer::on(client, config)?;
+            producer.disable_topic_creation();
+            Writer::Plain(producer, VecDeque::new())
         };
         let topics = plan.topics.iter().map(|topic| {
             let partitions = layout.count(&topic.name);
@@ -106,7 +109,7 @@ impl Output {
             Writer::Plain(producer, _) => producer.try_send(record),
         };
         match sent {
-            Ok(delivery) => topic.note(partition, delivery, &mut self.writer),
+            Ok(delivery) => topic.note(partition, (key, value), delivery, &mut self.writer),
             Err(TrySendError::Failed(error)) => _ = self.failure.get_or_insert(error),
             Err(TrySendError::NotNow) => self.waiting.push_back(Waiting {
                 topic: index,
@@ -142,7 +145,7 @@ impl Output {
                 Writer::Transactional(transaction) => transaction.send(record).await?,
                 Writer::Plain(producer, _) => producer.send(record).await?,
             };
-            topic.note(partition, delivery, &mut self.writer);
+            topic.note(partition, (key.as_deref(), value.as_deref()), delivery, &mut self.writer);
         }
         if let Writer::Plain(_, open) = &mut self.writer {
             while open.front().and_then(Delivery::try_place).transpose()?.is_some() {
@@ -166,8 +169,9 @@ impl Output {
             }
         };
         producer.flush().await;
-        for delivery in
-            open.iter().chain(self.topics.iter().flat_map(|topic| &topic.last).flatten())
+        for delivery in open
+            .iter()
+            .chain(self.topics.iter().flat_map(|topic| &topic.last).flatten().map(|it| &it.0))
         {
             delivery.try_place().unwrap_or(Err(ProduceError::Closed))?;
         }
@@ -189,11 +193,18 @@ impl Output {
         Ok(producer.client().run(call).await.into_values().collect::<Result<(), _>>()?)
     }
 
-    /// After a commit: the offset behind its last record in a changelog.
-    pub fn take_end(&mut self, topic: usize, partition: i32) -> Option<i64> {
-        let last =
-            self.topics.get_mut(topic)?.last.get_mut(usize::try_from(partition).ok()?)?.take()?;
-        Some(last.try_place()?.ok()?.offset?.0 + 1)
+    /// After a commit: the position after its last record in a changelog.
+    pub fn take_checkpoint(&mut self, log: &Changelog) -> Option<Checkpoint> {
+        let partition = usize::try_from(log.partition.partition).ok()?;
+        let (last, fingerprint) =
+            self.topics.get_mut(log.topic)?.last.get_mut(partition)?.take()?;
+        let place = last.try_place()?.ok()?;
+        Some(Checkpoint::after_write(
+            log.identity,
+            place.offset?.0,
+            fingerprint,
+            place.timestamp_ms,
+        ))
     }
 
     /// Gives up all that is not committed. If the abort fails, the next producer or the timeout repeats it.
@@ -206,10 +217,16 @@ impl Output {
 }
 
 impl Topic {
-    fn note(&mut self, partition: Option<i32>, delivery: Delivery, writer: &mut Writer) {
+    fn note(
+        &mut self,
+        partition: Option<i32>,
+        (key, value): (Option<&[u8]>, Option<&[u8]>),
+        delivery: Delivery,
+        writer: &mut Writer,
+    ) {
         let unchecked = match partition.and_then(|partition| self.last.get_mut(partition as usize))
         {
-            Some(last) => last.replace(delivery),
+            Some(last) => last.replace((delivery, Fingerprint::of(key, value))).map(|it| it.0),
             None => Some(delivery),
         };
         if let Writer::Plain(_, open) = writer {

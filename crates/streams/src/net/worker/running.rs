@@ -27,6 +27,7 @@ const SLICE_MS: u64 = 20;
 const RECORDS_BETWEEN_LOOKS: u32 = 64;
 
 /// A partition that a task reads.
+#[derive(Clone)]
 pub(super) struct Source {
     pub topic: usize,
     pub partition: TopicPartition,
@@ -38,6 +39,7 @@ pub(super) struct Source {
     pub position: Option<i64>,
     /// All records before this offset are processed.
     pub next: Option<i64>,
+    /// `None` also if the offset must be committed again.
     pub committed: Option<i64>,
     /// That of the last commit.
     pub metadata: Metadata,

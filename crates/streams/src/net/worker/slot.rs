@@ -1,8 +1,9 @@
 //! One task on its worker. It goes from `Idle` through `Asking` and `Following` to `Running`; a standby stays in `Following`.
 //!
 //! Each change of its role, and each abort, takes it back to `Idle`. So there is one way into `Running`, and it always checks the
-//! group's offsets and the ends of the changelogs.
+//! group's offsets, and the ends and the history of the changelogs.
 
+use super::guard::Guard;
 use super::host::{TaskHost, Traffic};
 use super::output::Output;
 use super::running::{Running, Source};
@@ -10,7 +11,7 @@ use super::{Consumers, RETRY_PAUSE};
 use crate::core::{Task, TopicKind};
 use crate::net::application::Application;
 use crate::net::global::GlobalStore;
-use crate::net::state::{self, Bounds, State};
+use crate::net::state::{self, Bounds, State, Verdicts};
 use crate::net::{Progress, StreamsError, TaskPhase, TaskStatus, wall_ms};
 use crate::runtime::alignment::Alignment;
 use crate::runtime::layout::TaskKey;
@@ -19,14 +20,16 @@ use crate::runtime::stamp::Stamp;
 use headwater_client::Client;
 use headwater_client::admin::{OffsetSpec, PartitionKey};
 use headwater_consumer::core::FetchOffsets;
-use headwater_consumer::{ConsumerError, Isolation, OffsetReset, StartAt, TopicPartition};
+use headwater_consumer::{
+    Checkpoint, ConsumerError, Isolation, OffsetReset, StartAt, TopicPartition,
+};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::task::JoinSet;
 
 /// It runs by itself, because it may be opening the connection that the worker needs for a commit.
 /// It may outlive the worker for a moment, so it must not hold the application and its locked folder.
-type Question = JoinSet<Result<(Vec<Source>, Bounds), StreamsError>>;
+type Question = JoinSet<Result<(Vec<Source>, Bounds, Verdicts), StreamsError>>;
 
 pub(super) enum Phase {
     Idle,
@@ -107,6 +110,8 @@ impl Slot {
                     consumers.input.client().clone(),
                     self.sources(application),
                     self.state.changelog_keys(),
+                    self.state.checkpoints(),
+                    Guard::new(application, self.key, self.state.changelog_keys()),
                 );
                 self.phase = Phase::Asking(JoinSet::from_iter([question]));
             }
@@ -114,11 +119,11 @@ impl Slot {
                 let Poll::Ready(Some(answer)) = question.poll_join_next(cx) else {
                     return Ok(false);
                 };
-                let (sources, bounds) = answer.map_err(StreamsError::system)??;
+                let (sources, bounds, verdicts) = answer.map_err(StreamsError::system)??;
                 let lag = |it: &Source| u64::try_from(it.first_end - it.next?).ok();
                 self.status.lag = sources.iter().filter_map(lag).sum();
                 self.phase = Phase::Following(sources);
-                self.state.follow(application, &bounds, &mut consumers.changelogs)?;
+                self.state.follow(application, &bounds, &verdicts, &mut consumers.changelogs)?;
             }
             Phase::Following(sources) if self.is_active && self.state.remaining() == 0 => {
                 let (application, sources) = (Arc::clone(application), std::mem::take(sources));
@@ -177,6 +182,12 @@ impl Slot {
 
     pub fn needs_commit(&self) -> bool {
         self.is_dirty || matches!(&self.phase, Phase::Running(running) if running.needs_commit())
+    }
+
+    /// Whether the task must commit before it processes a record. The guard relies on that.
+    pub fn must_commit_first(&self) -> bool {
+        let Phase::Running(running) = &self.phase else { return false };
+        running.sources.iter().any(|source| source.committed.is_none() && source.next.is_some())
     }
 
     /// Stops all reading, and drops the work that is not committed.
@@ -252,21 +263,29 @@ async fn ask(
     group: String,
     isolation: Isolation,
     client: Client,
-    mut sources: Vec<Source>,
+    sources: Vec<Source>,
     changelogs: Vec<PartitionKey>,
-) -> Result<(Vec<Source>, Bounds), StreamsError> {
+    checkpoints: Vec<(TopicPartition, Checkpoint)>,
+    guard: Guard,
+) -> Result<(Vec<Source>, Bounds, Verdicts), StreamsError> {
     loop {
         let attempt = async {
+            let mut sources = sources.clone();
             find_starts(&group, isolation, &client, &mut sources).await?;
             // A standby has no sources. It asks again when it becomes active.
             if !sources.is_empty() {
                 state::find_leaders(&client, &changelogs).await?;
             }
-            state::bounds(&client, &changelogs).await
+            let bounds = state::bounds(&client, &changelogs).await?;
+            let verdicts = state::verify(&client, &checkpoints).await?;
+            if !sources.is_empty() {
+                guard.check(&client, &mut sources).await?;
+            }
+            Ok::<_, StreamsError>((sources, bounds, verdicts))
         };
         match attempt.await {
             Err(error) if error.is_passing() => tracing::warn!(%error, "a task cannot start yet"),
-            bounds => return Ok((sources, bounds?)),
+            outcome => return outcome,
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }
