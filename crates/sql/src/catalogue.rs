@@ -52,7 +52,7 @@ impl Run {
     }
 }
 
-/// The sources and the internal topics with which a query has committed.
+/// The topics with which a query has committed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Progress {
     pub version: u32,

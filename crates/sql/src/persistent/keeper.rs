@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep, timeout};
 const FETCH_WAIT_MS: u32 = 1_000;
 
 pub(super) async fn keep(shared: Arc<Shared>, id: String, slot: Arc<Slot>) {
+    let mut accepts_new_sink = false;
     loop {
         let wanted = {
             let mut tasks = shared.queries.tasks.lock();
@@ -27,7 +28,8 @@ pub(super) async fn keep(shared: Arc<Shared>, id: String, slot: Arc<Slot>) {
             };
             wanted
         };
-        let keeper = Keeper { shared: &shared, slot: &slot, wanted: &wanted };
+        let keeper = Keeper { shared: &shared, slot: &slot, wanted: &wanted, accepts_new_sink };
+        accepts_new_sink = true;
         match wanted.query.paused {
             true => keeper.outdated().await,
             false => keeper.run_and_restart().await,
@@ -60,12 +62,15 @@ pub(crate) fn streams_config(shared: &Shared, query: &Query) -> StreamsConfig {
         .set("main.consumer.auto.offset.reset", "earliest")
         .set("application.server", &shared.address)
         .set("http.listener", "none")
+        .require_sinks()
 }
 
 struct Keeper<'a> {
     shared: &'a Arc<Shared>,
     slot: &'a Slot,
     wanted: &'a Arc<Wanted>,
+    /// A statement has restarted the query. The start of a server does not accept a recreated sink.
+    accepts_new_sink: bool,
 }
 
 impl Keeper<'_> {
@@ -118,26 +123,31 @@ impl Keeper<'_> {
         let mut running = pin!(streams.run());
         let reason = tokio::select! {
             biased;
-            ended = &mut running => return ended.map_err(Refusal::failed),
+            ended = &mut running => return ended.map_err(|it| progress::explain(&self.wanted.query, it)),
             () = self.outdated() => Ok(()),
             deleted = self.watch(known) => Err(deleted),
         };
         handle.close();
-        let ended = running.await;
-        if reason.is_ok() {
-            self.put_aside().await;
+        if reason.is_err() {
+            // The last commit may wait for the deleted topic.
+            drop(timeout(TOPICS_INTERVAL, running).await);
+            return reason;
         }
-        reason.and(ended.map_err(Refusal::failed))
+        let ended = running.await;
+        self.put_aside(known).await;
+        ended.map_err(Refusal::failed)
     }
 
     /// Prepares a query that has stopped for a long rest. The offset of a quiet partition may be old already.
-    async fn put_aside(&self) {
+    async fn put_aside(&self, known: &Topics) {
         let Wanted { query, run: Some(run), .. } = &**self.wanted else { return };
         if !self.shared.catalogue.now().runs.contains_key(&query.id) {
             return;
         }
         let note = async {
-            if let Ok(now) = topics::find(&self.shared.admin, self.topics()).await {
+            if let Ok(now) = topics::find(&self.shared.admin, self.topics()).await
+                && topics::deleted(known, &now).is_none()
+            {
                 self.note(&now).await;
             }
         };
@@ -161,9 +171,21 @@ impl Keeper<'_> {
         let now = topics::find(&self.shared.admin, self.topics()).await?;
         // A new source is read from its beginning. A new sink would lack the earlier results.
         known.retain(|name, _| query.sources.iter().all(|source| source.topic != *name));
-        if let Some(topic) = topics::deleted(known, &now) {
+        let noted = self.shared.catalogue.now().progress.get(&query.id).cloned();
+        let sink = &query.sink.topic;
+        let noted_sink =
+            noted.as_ref().and_then(|it| it.topics.get(sink)).filter(|_| !self.accepts_new_sink);
+        let is_sink_deleted = query.sources.iter().all(|source| source.topic != *sink)
+            && now
+                .get(sink)
+                .is_none_or(|now| noted_sink.is_some_and(|it| it.topic_id != now.id.to_string()));
+        if let Some(topic) = topics::deleted(known, &now).or(is_sink_deleted.then_some(sink)) {
+            if run.internal_topics.contains(topic) {
+                return Err(progress::state_lost(&query.id, topic));
+            }
             return Err(Refusal::failed(format_args!(
-                "the topic {topic} was deleted; to go on without its records, PAUSE and RESUME the query"
+                "the topic {topic} was deleted; to go on without its records, create it with its former partitions \
+                 and cleanup.policy, then PAUSE and RESUME the query"
             )));
         }
         for topic in self.topics().iter().filter(|it| !run.internal_topics.contains(it)) {
@@ -171,6 +193,9 @@ impl Keeper<'_> {
         }
         let mut config =
             streams_config(self.shared, query).state_dir(&self.shared.queries.folder.path);
+        if noted.is_some() {
+            config = config.offsets_checked();
+        }
         for (name, start) in &run.starts {
             if now.get(name).is_some_and(|topic| topic.id.to_string() == start.topic_id) {
                 config = config.start_at(name, start.offsets.clone());
@@ -188,7 +213,7 @@ impl Keeper<'_> {
         .await
     }
 
-    /// Waits until a topic is deleted. The broker might create a deleted sink again, so the ids count.
+    /// Waits until a topic is deleted. Another client might create it again, so the ids count.
     async fn watch(&self, known: &mut Topics) -> Refusal {
         loop {
             sleep(TOPICS_INTERVAL).await;

@@ -1,7 +1,8 @@
 //! Keeps a query from going on without its offsets or its state, which would give wrong results.
 //!
-//! The brokers delete the offsets of a group without members after a while. A query without offsets looks like a new
-//! one, and a changelog that was created again looks like an unused one. So the catalogue notes what a query has had.
+//! The application notices most losses itself. But a stateless task without its offset looks like a new one, and a recreated
+//! source looks like lost offsets. So the catalogue notes the topics and offsets that a query has had. The note also
+//! lets RESUME refuse a query before it starts.
 
 use crate::catalogue::{PROGRESS_VERSION, Progress, Run, Used};
 use crate::limits::{RENEWAL_INTERVAL, RENEWAL_TIME_MAX};
@@ -13,6 +14,7 @@ use headwater_client::admin::{
     AlterGroupOffsets, GroupOffsets, GroupState, ListGroupOffsets, OffsetSpec, PartitionKey,
 };
 use headwater_sql_plan::Query;
+use headwater_streams::StreamsError;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::time::sleep;
@@ -29,10 +31,7 @@ pub(crate) async fn check(shared: &Shared, query: &Query, run: &Run) -> Outcome 
     for (name, Used { topic_id, partitions }) in used {
         let Some(topic) = now.get(name).filter(|topic| topic.id.to_string() == *topic_id) else {
             if run.internal_topics.contains(name) {
-                return Err(Refusal::bad_statement(format_args!(
-                    "the query {id} has lost its state, because the topic {name} was deleted; \
-                     TERMINATE the query or DROP its stream or table, and create it again"
-                )));
+                return Err(state_lost(id, name));
             }
             continue;
         };
@@ -59,16 +58,31 @@ pub(crate) async fn check(shared: &Shared, query: &Query, run: &Run) -> Outcome 
     )))
 }
 
+/// The error of a query's application, with the way out that SQL has.
+pub(super) fn explain(query: &Query, error: StreamsError) -> Refusal {
+    match error {
+        StreamsError::StateLost { topic, .. } => state_lost(&query.id, &topic),
+        error => Refusal::failed(error),
+    }
+}
+
+pub(super) fn state_lost(id: &str, topic: &str) -> Refusal {
+    Refusal::bad_statement(format_args!(
+        "the query {id} has lost its state, because the topic {topic} was deleted; \
+         TERMINATE the query or DROP its stream or table, and create it again"
+    ))
+}
+
 /// Notes the topics of a query that has committed, and the partitions that have an offset. `now` has its topics.
 pub(super) async fn note(shared: &Shared, query: &Query, run: &Run, now: &Topics) -> Outcome {
     let is_source = |name: &String| query.sources.iter().any(|it| it.topic == *name);
-    let own = || now.iter().filter(|it| is_source(it.0) || run.internal_topics.contains(it.0));
+    let is_internal = |name: &String| run.internal_topics.contains(name);
     let is_noted = |noted: &Progress| {
-        own().all(|(name, topic)| {
+        now.iter().all(|(name, topic)| {
             let used = noted.topics.get(name).filter(|it| it.topic_id == topic.id.to_string());
-            // Nobody commits an offset of a changelog.
+            // Nobody commits an offset of a changelog or a sink.
             let is_whole = |it: &Used| {
-                (name.ends_with("-changelog") && !is_source(name))
+                (!is_source(name) && (name.ends_with("-changelog") || !is_internal(name)))
                     || (0..topic.size.partitions).all(|number| it.partitions.contains(&number))
             };
             used.is_some_and(is_whole)
@@ -80,11 +94,11 @@ pub(super) async fn note(shared: &Shared, query: &Query, run: &Run, now: &Topics
     let offsets = committed(shared, &run.application, false).await?;
     let extended = |old: Option<&Progress>| {
         let mut topics = old.map(|it| it.topics.clone()).unwrap_or_default();
-        for (name, topic) in own() {
+        for (name, topic) in now {
             let new = Used { topic_id: topic.id.to_string(), partitions: BTreeSet::new() };
             let used = topics.entry(name.clone()).or_insert_with(|| new.clone());
-            // A source may be created again. An internal topic keeps its first id, so that `check` sees the loss.
-            if is_source(name) && used.topic_id != new.topic_id {
+            // An internal topic keeps its first id, so that `check` sees the loss.
+            if !is_internal(name) && used.topic_id != new.topic_id {
                 *used = new;
             }
             let keys = offsets.keys().filter(|key| key.topic == *name);

@@ -2,8 +2,8 @@
 
 use crate::support::*;
 use headwater_client::admin::{
-    AlterGroupOffsets, DeleteGroups, GroupOffsets, GroupState, ListGroupOffsets, ListOffsets,
-    OffsetSpec, PartitionKey,
+    AlterGroupOffsets, CreateTopics, DeleteGroups, GroupOffsets, GroupState, ListGroupOffsets,
+    ListOffsets, NewTopic, OffsetSpec, PartitionKey,
 };
 use serde_json::json;
 
@@ -103,4 +103,25 @@ async fn a_query_without_its_changelog_does_not_go_on() {
     let again = format!("DROP TABLE per_city; SET 'auto.offset.reset'='earliest'; {PER_CITY}");
     client.run(&again).await;
     client.expect("SELECT * FROM per_city;", json!([["Ulm", 1]])).await;
+}
+
+#[tokio::test]
+async fn a_deleted_sink_stops_its_query_until_somebody_creates_it_and_resumes() {
+    let cluster = Cluster::start();
+    let (server, client) = cluster.server("a", &[]).await;
+    let id = count_one_order(&client).await;
+    cluster.delete("PER_CITY").await;
+    client.order(&["Ulm"]).await;
+    let way_out = "then PAUSE and RESUME";
+    client.await_state(&id, "ERROR", way_out).await;
+    server.shutdown().await;
+
+    let topics = [("PER_CITY".to_owned(), NewTopic::default())].into();
+    let created =
+        cluster.admin().create_topics(CreateTopics { topics, ..Default::default() }).await;
+    assert!(created.values().all(Result::is_ok), "the topic has come back by itself");
+    let (_server, client) = cluster.server("a", &[]).await;
+    client.await_state(&id, "ERROR", way_out).await;
+    client.run(&format!("PAUSE {id}; RESUME {id};")).await;
+    client.expect("SELECT * FROM per_city;", json!([["Ulm", 2]])).await;
 }
