@@ -246,7 +246,7 @@ sink: string | null, is_table: boolean,
 /**
  * The query's application id, which is also its group. Only `links` fills it.
  */
-group: string, text: string, };
+group: string, text: string, statistics: string, };
 
 export type Quorum = { leader: number, epoch: number, members: Array<QuorumMember>, };
 

@@ -161,7 +161,10 @@ fn source(source: &Value, printer: &mut Printer<'_>) -> io::Result<()> {
             table(items(source, pointer), QUERIES, printer)?;
         }
     }
-    Ok(())
+    match text(source, "/statistics") {
+        lines if lines.is_empty() => Ok(()),
+        lines => printer.text(&format!("\nStatistics:\n{lines}")),
+    }
 }
 
 fn columns(described: &Value, printer: &mut Printer<'_>) -> io::Result<()> {
@@ -209,6 +212,7 @@ fn query(query: &Value, printer: &mut Printer<'_>) -> io::Result<()> {
         ("Type", "/queryType"),
         ("State", "/state"),
         ("Servers", "/ksqlHostQueryStatus"),
+        ("Statistics", "/statistics"),
         ("Reads", "/sources"),
         ("Writes", "/sinks"),
         ("Settings", "/overriddenProperties"),

@@ -14,6 +14,7 @@ const STATE: Member = ("State", "/state");
 const TOPIC: Member = ("Topic", "/topic");
 const KEYS: Member = ("Key format", "/keyFormat");
 const VALUES: Member = ("Value format", "/valueFormat");
+const STATISTICS: Member = ("Statistics", "/statistics");
 const SOURCE: &[Member] = &[NAME, TYPE, TOPIC, KEYS, VALUES];
 const SETTING: &[Member] = &[NAME, ("Value", "/value")];
 const FIELD: &[Member] = &[NAME, ("Type", "/schema"), ("Role", "/type")];
@@ -22,7 +23,7 @@ const TOPICS: &[Member] = &[NAME, ("Replicas by partition", "/replicaInfo")];
 #[rustfmt::skip]
 const QUERY: &[Member] = &[
     ("Id", "/id"), ("Type", "/queryType"), STATE, ("Reads", "/sources"), ("Writes", "/sinks"),
-    ("Errors", "/queryErrors"), ("Statement", "/statementText"),
+    STATISTICS, ("Errors", "/queryErrors"), ("Statement", "/statementText"),
 ];
 
 /// The kind of an answer, the pointer to its list, and the columns.
@@ -64,7 +65,7 @@ pub(super) fn events(entity: &Value) -> Vec<SqlEvent> {
         "sourceDescription" => facts(
             entity,
             "/sourceDescription",
-            &[TYPE, TOPIC, KEYS, VALUES, ("Statement", "/statement")],
+            &[TYPE, TOPIC, KEYS, VALUES, ("Statement", "/statement"), STATISTICS],
         ),
         "queryDescription" => format!(
             "{}\n\n{}",

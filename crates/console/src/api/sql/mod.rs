@@ -62,6 +62,7 @@ pub(super) struct QueryLinks {
     /// The query's application id, which is also its group. Only `links` fills it.
     pub group: String,
     pub text: String,
+    pub statistics: String,
 }
 
 #[derive(Serialize, TS)]
@@ -96,6 +97,7 @@ async fn read_catalogue(sql: &Link) -> Outcome<SqlCatalogue> {
             is_table: sink.is_some_and(|it| it.is_table),
             group: String::new(),
             text: text(query, "/statementText"),
+            statistics: text(query, "/statistics"),
         }
     };
     let all = items(&answers, "/2/queryDescriptions").iter();

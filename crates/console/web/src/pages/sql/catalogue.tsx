@@ -1,4 +1,4 @@
-// The streams, tables and lasting queries, each with statements for the editor.
+// The streams, tables and persistent queries, each with statements for the editor.
 import type { ComponentChildren, JSX } from "preact";
 import { useState } from "preact/hooks";
 import { useAbout } from "../../about";
@@ -31,7 +31,7 @@ export function Catalogue({ sources, queries, insert }: SqlCatalogue & { insert:
       <small>Topic <a href={link("topics", topic)}>{topic}</a></small>
     </Entry>
   );
-  const query = ({ id, state, text }: QueryLinks): JSX.Element => {
+  const query = ({ id, state, text, statistics }: QueryLinks): JSX.Element => {
     const name = /^[A-Z]\w*_\d+$/.test(id) && id === id.toUpperCase() ? id : `\`${id.replaceAll("`", "``")}\``;
     return (
       <Entry key={id} title={<>{id} {state !== "RUNNING" && <RunState of={state} />}</>}>
@@ -41,6 +41,7 @@ export function Catalogue({ sources, queries, insert }: SqlCatalogue & { insert:
           Resume: mayChange && state === "PAUSED" && `RESUME ${name};`,
           Terminate: mayChange && `TERMINATE ${name};`,
         })}
+        {statistics && <ul aria-label="Statistics">{statistics.split("; ").map((it) => <li key={it}>{it}</li>)}</ul>}
         <pre class="muted">{text}</pre>
       </Entry>
     );
