@@ -68,6 +68,7 @@ pub struct SqlConfig {
     pub(crate) cluster: Connect,
     pub(crate) streams: StreamsConfig,
     pub(crate) state_dir: Option<PathBuf>,
+    pub(crate) default_state_dir: Option<PathBuf>,
     pub(crate) service_id: String,
     pub(crate) catalogue_replicas: i16,
     pub(crate) registry: Option<RegistryClient>,
@@ -184,6 +185,7 @@ impl SqlConfig {
             cluster,
             streams,
             state_dir: state_dir.map(PathBuf::from),
+            default_state_dir: None,
             catalogue_replicas: given.parsed("ksql.internal.topic.replicas")?.unwrap_or(3),
             registry: registry
                 .map_err(|it| ConfigError(format!("ksql.schema.registry.*: {it}")))?,
@@ -236,6 +238,13 @@ impl SqlConfig {
         });
         functions.check().map_err(plain)?;
         Ok(self)
+    }
+
+    /// The directory for the queries' state if the settings name none.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn default_state_dir(self, default_state_dir: Option<PathBuf>) -> Self {
+        Self { default_state_dir, ..self }
     }
 
     /// The name of a topic or a group of this service.

@@ -86,7 +86,12 @@ fn describe(server: &ServerConfig) -> Embedded {
     let is_alone = ["controller.quorum.voters", "controller.quorum.bootstrap.servers"]
         .into_iter()
         .all(|name| server.setting(name).is_none_or(|nodes| nodes.is_empty()));
-    Embedded { listeners, checks_acls: authorizer.is_some_and(|class| !class.is_empty()), is_alone }
+    Embedded {
+        listeners,
+        checks_acls: authorizer.is_some_and(|class| !class.is_empty()),
+        is_alone,
+        log_dirs: server.log_dirs.clone(),
+    }
 }
 
 impl BrokerPart {

@@ -50,6 +50,7 @@ pub(crate) struct Embedded {
     pub checks_acls: bool,
     /// Its settings name no other node.
     pub is_alone: bool,
+    pub log_dirs: Vec<PathBuf>,
 }
 
 pub(crate) struct EmbeddedListener {

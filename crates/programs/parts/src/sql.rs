@@ -31,7 +31,12 @@ const STATEMENTS: &str = "sql-file";
 const INPUTS: &str = "input-file";
 const OUTPUTS: &str = "output-file";
 
+/// Within a log directory. Brokers of all releases leave a hidden directory alone.
+const STATE_DIR: &str = ".sql-state";
+
 struct SqlPart {
+    /// Those of the embedded broker.
+    log_dirs: Vec<PathBuf>,
     properties: Properties,
     /// The settings that name an embedded part, with its URL.
     embedded: [(&'static str, Option<Arc<OnceLock<String>>>); 2],
@@ -83,7 +88,8 @@ fn prepare(matches: &ArgMatches, context: &mut Context) -> Result<Arc<dyn Part>,
         ("ksql.connect.url", context.connect.clone()),
     ];
     let url = Arc::clone(context.sql.insert(Arc::default()));
-    let part = SqlPart { properties: NAMES.gather(matches, context)?, embedded, url };
+    let log_dirs = context.embedded.as_ref().map(|it| it.log_dirs.clone()).unwrap_or_default();
+    let part = SqlPart { log_dirs, properties: NAMES.gather(matches, context)?, embedded, url };
     part.config()?;
     Ok(Arc::new(part))
 }
@@ -96,7 +102,14 @@ impl SqlPart {
                 properties.entry((*name).to_owned()).or_insert_with(|| url.clone());
             }
         }
-        SqlConfig::from_properties(properties).map_err(|error| error.to_string())
+        let config = SqlConfig::from_properties(properties).map_err(|error| error.to_string())?;
+        Ok(config.default_state_dir(self.state_dir()))
+    }
+
+    /// A log directory that has the state already comes first. One without its identity may be an unmounted disk.
+    fn state_dir(&self) -> Option<PathBuf> {
+        let usable = self.log_dirs.iter().filter(|it| it.join("meta.properties").is_file());
+        usable.map(|it| it.join(STATE_DIR)).min_by_key(|it| !it.exists())
     }
 }
 

@@ -17,14 +17,21 @@ pub(super) struct Folder {
 }
 
 impl Folder {
-    /// Without a `state.dir` each server takes the first free one of the user's temporary folders.
+    /// Takes `state.dir`, or the program's default, or the first free one of the user's temporary directories.
     pub fn open(config: &SqlConfig) -> Result<Self, String> {
         let (name, user) = (config.own_name(""), rustix::process::geteuid().as_raw());
         let usual = || std::env::temp_dir().join(format!("headwater-sql-{user}"));
-        let root = config.state_dir.clone().unwrap_or_else(usual);
+        // An installation of 0.1.1 keeps its state where it is, because the other disk may lack the room.
+        let default = config
+            .default_state_dir
+            .as_ref()
+            .filter(|default| default.exists() || !has_state(&usual().join(&name)));
+        let fixed = config.state_dir.as_ref().or(default);
+        let root = fixed.cloned().unwrap_or_else(usual);
+        tracing::info!(directory = %root.display(), "the SQL server opens its state");
         let first_free = || {
             create(&root)?;
-            if config.state_dir.is_some() {
+            if fixed.is_some() {
                 return Self::lock(root.join(&name));
             }
             if root.symlink_metadata()?.uid() != user {
@@ -68,6 +75,12 @@ impl Folder {
             _ => {}
         }
     }
+}
+
+/// Whether one of a service's temporary directories holds a query's state.
+fn has_state(service: &Path) -> bool {
+    let entries = |path: &Path| fs::read_dir(path).into_iter().flatten().flatten();
+    entries(service).any(|copy| entries(&copy.path()).next().is_some())
 }
 
 fn create(path: &Path) -> io::Result<()> {
