@@ -131,7 +131,12 @@ impl Calculation {
 
     /// Whether the result for a row is true. `NULL` and a failure are not.
     pub fn holds(&self, row: &[Value]) -> bool {
-        self.bound.test(row).unwrap_or_else(|error| self.reporter.failed_on(row, &error))
+        self.test(row) == Some(true)
+    }
+
+    /// As `holds`, but a failure gives `None`.
+    pub(crate) fn test(&self, row: &[Value]) -> Option<bool> {
+        self.bound.test(row).map_or_else(|error| self.reporter.failed_on(row, &error), Some)
     }
 }
 

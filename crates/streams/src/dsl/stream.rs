@@ -133,6 +133,24 @@ impl<K: Item, V: Item> Stream<K, V> {
         }))
     }
 
+    /// A `flat_map` whose node's name begins with `kind`, and which causes no repartition.
+    /// `map` sets its flag to have the record counted and logged as skipped.
+    #[doc(hidden)]
+    pub fn flat_map_raw<W: Item, I: IntoIterator<Item = (K, W)>>(
+        &self,
+        kind: &str,
+        map: impl Fn(K, V, &mut bool) -> I + Send + Sync + 'static,
+    ) -> Stream<K, W> {
+        self.same_keys(self.then(kind, move |cx, (key, value)| {
+            let mut is_skipped = false;
+            let pairs = map(key, value, &mut is_skipped);
+            if is_skipped {
+                cx.drop_record()?;
+            }
+            pairs.into_iter().try_for_each(|pair| cx.forward(pair))
+        }))
+    }
+
     /// Changes the keys.
     pub fn select_key<L: Item>(
         &self,

@@ -38,9 +38,12 @@ pub(super) fn explode(
             *used = true;
         }
     }
-    relation.rows = relation.rows.flat_map_values(move |row| {
-        row.map(|row| results(row, &calls, &used)).into_iter().flatten()
-    });
+    relation.rows =
+        relation.rows.flat_map_raw("KSTREAM-FLATMAPVALUES", move |key, row, is_skipped| {
+            *is_skipped = row.is_none();
+            let rows = row.map(|row| results(row, &calls, &used, is_skipped));
+            rows.into_iter().flatten().map(move |row| (key.clone(), row))
+        });
     Ok(())
 }
 
@@ -48,14 +51,19 @@ fn results(
     row: Row,
     calls: &[(BoundTable, Reporter)],
     used: &[bool],
+    is_skipped: &mut bool,
 ) -> impl Iterator<Item = Option<Row>> + use<> {
+    let mut has_failed = false;
     let mut size = RowSize::default();
     let mut lists = Vec::with_capacity(calls.len());
     for (call, reporter) in calls {
-        let list: Vec<Value> =
-            call.eval(&row.0).unwrap_or_else(|error| reporter.failed_on(&row.0, &error));
+        let list: Vec<Value> = call
+            .eval(&row.0)
+            .inspect_err(|_| has_failed = true)
+            .unwrap_or_else(|error| reporter.failed_on(&row.0, &error));
         let fits = size.add(list.iter().map(weight).sum(), reporter);
         if !fits {
+            has_failed = true;
             lists.clear();
             break;
         }
@@ -69,8 +77,10 @@ fn results(
         && count.saturating_mul(encode(&row).len()) > ROW_BYTES_MAX
     {
         let reason = format!("{count} copies of the row exceed {ROW_BYTES_MAX} bytes");
+        has_failed = true;
         count = reporter.failed(&reason);
     }
+    *is_skipped = has_failed && count == 0;
     (0..count).map(move |_| {
         let added = lists.iter_mut().map(|list| list.next().unwrap_or(Value::Null));
         Some(Row(row.iter().cloned().chain(added).collect()))
