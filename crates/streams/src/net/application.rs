@@ -16,7 +16,7 @@ use headwater_consumer::{GroupMember, OffsetReset};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::{Notify, oneshot};
 
 pub(super) struct Application {
@@ -120,7 +120,16 @@ pub(super) struct Query {
     pub task: TaskKey,
     pub store: usize,
     pub lookup: Lookup,
+    pub freshness: Freshness,
     pub reply: oneshot::Sender<Result<Page, ReadError>>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Freshness {
+    /// Only the running task answers.
+    Current,
+    /// A standby answers too.
+    MayLag,
 }
 
 /// The rows that a read asks for.
@@ -146,6 +155,8 @@ pub(super) struct Link {
     pub member: Notify,
     /// The member sets it, and the worker clears it in each turn.
     pub is_silent: AtomicBool,
+    /// The member expects new tasks until then.
+    pub hurry_until_ms: AtomicU64,
 }
 
 impl Link {

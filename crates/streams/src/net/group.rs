@@ -3,6 +3,9 @@
 //! It runs beside the worker and not on its thread, so a slow closure delays no heartbeat.
 
 mod classic;
+mod eviction;
+
+pub(super) use eviction::{Eviction, address};
 
 use super::application::{Application, Link};
 use super::{StreamsError, topics};
@@ -21,11 +24,15 @@ use headwater_membership::core::Call;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{sleep, timeout, timeout_at};
 
 /// Members of another protocol may hold the group for so long. Java's stay until their sessions end.
 const OTHER_PROTOCOL_MS_MAX: u64 = 120_000;
+
+/// The heartbeat interval after an eviction.
+const HURRIED_HEARTBEAT_MS: u64 = 200;
 
 const FAREWELL_TIME_MAX: Duration = Duration::from_secs(5);
 
@@ -160,7 +167,11 @@ impl Member {
     }
 
     /// Waits for the time. Returns false if the worker has news before.
-    async fn is_due(&self, due_ms: u64) -> bool {
+    async fn is_due(&self, mut due_ms: u64) -> bool {
+        let now_ms = self.client.now_ms();
+        if now_ms < self.link.hurry_until_ms.load(Ordering::Relaxed) {
+            due_ms = due_ms.min(now_ms + HURRIED_HEARTBEAT_MS);
+        }
         timeout_at(self.client.at(due_ms), self.link.member.notified()).await.is_err()
     }
 

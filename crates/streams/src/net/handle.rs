@@ -1,8 +1,9 @@
 //! The view of a running application from outside: its state, its tasks, and reads of its stores.
 
-use super::application::{Application, Lookup, Query};
+use super::application::{Application, Freshness, Link, Lookup, Query};
+use super::group::{Eviction, address};
 use super::worker::partition_of;
-use super::{Progress, ReadError};
+use super::{Progress, ReadError, StreamsError};
 use crate::core::{Found, Page, Subtopology};
 use crate::runtime::layout::{Layout, TaskKey};
 use headwater_client::Address;
@@ -175,6 +176,25 @@ impl StreamsHandle {
         self.application.upgrade()?.settings.endpoint.as_ref().map(Address::to_string)
     }
 
+    /// The endpoints of the other copies in the group.
+    #[doc(hidden)]
+    pub fn peers(&self) -> Vec<String> {
+        let Some(application) = self.application.upgrade() else { return Vec::new() };
+        let (own, endpoints) = (self.endpoint(), application.endpoints.lock());
+        let all = endpoints.iter().map(|it| address(&it.user_endpoint.host, it.user_endpoint.port));
+        all.filter(|it| Some(it) != own.as_ref()).collect()
+    }
+
+    /// Removes the copies with these endpoints from the group, and aborts their transactions.
+    ///
+    /// Cancel-safe: the brokers' timeouts do the rest.
+    #[doc(hidden)]
+    pub async fn evict(&self, endpoints: &[String]) -> Result<(), StreamsError> {
+        let eviction = self.application.upgrade().map(|it| Eviction::new(&it));
+        let Some(eviction) = eviction else { return Ok(()) };
+        eviction.run(endpoints).await
+    }
+
     /// The committed value of a key. A window or session store gives the value of the key's last window.
     ///
     /// Cancel-safe: it changes nothing.
@@ -231,7 +251,28 @@ impl StreamsHandle {
         partition: Option<i32>,
         lookup: Lookup,
     ) -> Result<Page, ReadError> {
-        let answer = self.ask(store, partition, lookup)?;
+        let answer = self.ask(store, partition, lookup, Freshness::Current)?;
+        self.wait_for(answer).await
+    }
+
+    /// As `look_up`, but a standby of this copy answers too. It may lack the newest changes.
+    ///
+    /// Cancel-safe: it changes nothing.
+    #[doc(hidden)]
+    pub async fn look_up_standby(
+        &self,
+        store: &str,
+        partition: Option<i32>,
+        lookup: Lookup,
+    ) -> Result<Page, ReadError> {
+        let answer = self.ask(store, partition, lookup, Freshness::MayLag)?;
+        self.wait_for(answer).await
+    }
+
+    async fn wait_for(
+        &self,
+        answer: oneshot::Receiver<Result<Page, ReadError>>,
+    ) -> Result<Page, ReadError> {
         tokio::select! {
             biased;
             answer = tokio::time::timeout(QUERY_TIME_MAX, answer) => answer.ok().and_then(Result::ok).unwrap_or(Err(ReadError::Unavailable)),
@@ -244,6 +285,7 @@ impl StreamsHandle {
         name: &str,
         partition: Option<i32>,
         lookup: Lookup,
+        freshness: Freshness,
     ) -> Result<oneshot::Receiver<Result<Page, ReadError>>, ReadError> {
         let application = self.application.upgrade().ok_or(ReadError::Unavailable)?;
         let (layout, (reply, answer)) = (application.layout(), oneshot::channel());
@@ -260,9 +302,12 @@ impl StreamsHandle {
         });
         let partition = partition.ok_or(ReadError::Unavailable)?;
         let task = TaskKey { subtopology: one.id as usize, partition };
-        let Some(link) =
-            application.links.iter().find(|link| link.assignment.lock().active.contains(&task))
-        else {
+        let has_task = |link: &Link| {
+            let tasks = link.assignment.lock();
+            tasks.active.contains(&task)
+                || (freshness == Freshness::MayLag && tasks.standby.contains(&task))
+        };
+        let Some(link) = application.links.iter().find(|link| has_task(link)) else {
             if self.state() != StreamsState::Running {
                 return Err(ReadError::Unavailable);
             }
@@ -272,17 +317,14 @@ impl StreamsHandle {
                     .iter()
                     .any(|it| &*it.topic == topic && it.partitions.contains(&partition))
             });
-            let endpoint = owner.map(|it| {
-                Address { host: it.user_endpoint.host.to_string(), port: it.user_endpoint.port }
-                    .to_string()
-            });
+            let endpoint = owner.map(|it| address(&it.user_endpoint.host, it.user_endpoint.port));
             return Err(ReadError::Elsewhere { endpoint });
         };
         let mut queries = link.queries.lock();
         if queries.len() >= QUERIES_MAX {
             return Err(ReadError::Unavailable);
         }
-        queries.push(Query { task, store, lookup, reply });
+        queries.push(Query { task, store, lookup, freshness, reply });
         link.worker.notify_one();
         Ok(answer)
     }

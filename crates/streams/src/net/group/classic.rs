@@ -107,10 +107,7 @@ impl Member {
             claim.topology.as_ref().map_or(&[], |it| &it.subtopologies)
         }
         let (ours, layout) = (&self.application.wire, self.application.layout());
-        let read = |member: Candidate| {
-            let subscription = decode::<ConsumerProtocolSubscription>(member.metadata)?;
-            Some((Str::from(member.id), decode::<Claim>(subscription.user_data?)?))
-        };
+        let read = |member: Candidate| Some((Str::from(member.id), claim_in(member.metadata)?));
         let (same, others): (Vec<_>, Vec<_>) = members
             .into_iter()
             .filter_map(read)
@@ -147,6 +144,10 @@ impl Member {
         });
         each.collect()
     }
+}
+
+pub(super) fn claim_in(metadata: Bytes) -> Option<Claim> {
+    decode(decode::<ConsumerProtocolSubscription>(metadata)?.user_data?)
 }
 
 /// The name under which the member commits offsets.

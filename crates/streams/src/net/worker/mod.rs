@@ -13,7 +13,7 @@ mod slot;
 
 pub(super) use output::partition_of;
 
-use super::application::{Application, Assignment, Link};
+use super::application::{Application, Assignment, Freshness, Link};
 use super::global::GlobalStore;
 use super::state::{self, REBUILDS_MAX};
 use super::{ReadError, StreamsError, TaskPhase, wall_ms};
@@ -421,12 +421,16 @@ impl Worker {
         let ready: Vec<_> =
             self.link.queries.lock().extract_if(.., |query| is_ready(&query.task)).collect();
         for query in ready {
+            let may_answer = |slot: &Slot| match slot.phase {
+                Phase::Running(_) => true,
+                // A standby that is still restoring would lack old rows.
+                Phase::Following(..) => {
+                    query.freshness == Freshness::MayLag && slot.state.remaining() == 0
+                }
+                _ => false,
+            };
             // A query that is dropped counts as unavailable.
-            let Some(slot) = self
-                .slots
-                .get_mut(&query.task)
-                .filter(|slot| matches!(slot.phase, Phase::Running(_)))
-            else {
+            let Some(slot) = self.slots.get_mut(&query.task).filter(|slot| may_answer(slot)) else {
                 continue;
             };
             match slot.state.read(query.store, &query.lookup) {
