@@ -24,6 +24,11 @@ pub trait Live {
         Vec::new()
     }
 
+    /// A query's rows, lag and watermark: as an object, and as a line for people.
+    fn query_progress(&self, _id: &str) -> Option<(Json, String)> {
+        None
+    }
+
     /// The counts of a topic's partitions and replicas.
     fn topic_size(&self, _topic: &str) -> Option<(i32, i32)> {
         None
@@ -204,6 +209,13 @@ impl View<'_> {
         let readers = || self.catalog.readers(&source.name);
         let writers = self.catalog.writers(&source.name);
         let dependents = readers().map(|query| &query.sink.name).filter(|it| **it != source.name);
+        let queries = self
+            .catalog
+            .writers(&source.name)
+            .chain(readers().filter(|query| query.sink.name != source.name));
+        let statistics = queries.filter_map(|query| {
+            Some(format!("{}: {}", query.id, self.live.query_progress(&query.id)?.1))
+        });
         json!({
             "name": source.name,
             "type": source.kind.to_string(),
@@ -220,7 +232,7 @@ impl View<'_> {
             "replication": replicas,
             "statement": source.sql,
             "sourceConstraints": dependents.collect::<Vec<_>>(),
-            "statistics": "",
+            "statistics": statistics.collect::<Vec<_>>().join("\n"),
             "errorStats": "",
             "queryOffsetSummaries": [],
             "clusterStatistics": [],
@@ -238,8 +250,9 @@ impl View<'_> {
             "id": query.id,
             "queryString": query.sql,
             "queryType": "PERSISTENT",
-            "sinks": sink(query).map(|sink| &sink.name).as_slice(),
-            "sinkKafkaTopics": sink(query).map(|sink| &sink.topic).as_slice(),
+            // ksqlDB's Java client demands one sink, even for the query of a SOURCE TABLE.
+            "sinks": [query.sink.name],
+            "sinkKafkaTopics": [query.sink.topic],
             "statusCount": counts,
             "state": state(query, &states),
         })
@@ -251,8 +264,11 @@ impl View<'_> {
         let topology = topology.map_or_else(|error| error.to_string(), |it| it.describe());
         let sources: Vec<&str> = query.sources.iter().map(|source| source.name.as_str()).collect();
         let error = |message| json!({"errorMessage": message, "type": "UNKNOWN", "timestamp": 0});
+        let (progress, statistics) = self.live.query_progress(&query.id).unwrap_or_default();
         let members = json!({
             "id": query.id,
+            "progress": progress,
+            "statistics": statistics,
             "windowType": query.sink.window.map(|window| window.name()),
             "sinks": sink(query).map(|sink| &sink.name).as_slice(),
             "overriddenProperties": query.settings.iter().collect::<BTreeMap<_, _>>(),

@@ -3,6 +3,7 @@
 mod inserts;
 
 use crate::limits::{CATCH_UP_TIME_MAX, TOPICS_INTERVAL};
+use crate::persistent::statistics;
 use crate::refusal::{Outcome, Refusal, as_json};
 use crate::session::{Request, Session};
 use crate::shared::Shared;
@@ -45,6 +46,7 @@ pub(crate) fn service(shared: &Arc<Shared>) -> Service {
         .route("/close-query", post(close_query))
         .route(INSERTS_PATH, post(inserts::handle))
         .route(transient::PEER_PATH, post(for_peer))
+        .route(statistics::PEER_PATH, get(own_statistics))
         .fallback(async || Refusal::new(40400, "the server has no such path"))
         .with_state(Arc::clone(shared));
     let measured = Arc::clone(shared);
@@ -123,6 +125,10 @@ async fn for_peer(State(shared): Server, caller: Caller, body: Bytes) -> Outcome
     transient::answer_peer(shared, session, &sql, read(&body)?).await
 }
 
+async fn own_statistics(State(shared): Server) -> Response {
+    as_json(StatusCode::OK, &json!(statistics::local(&shared)))
+}
+
 async fn close_query(State(shared): Server, caller: Caller, body: Bytes) -> Outcome<Response> {
     #[derive(serde::Deserialize)]
     struct Close {
@@ -188,7 +194,9 @@ fn metrics(shared: &Shared, page: &mut String) {
     for (state, count) in counts {
         *page += &format!("headwater_sql_queries{{state=\"{state}\"}} {count}\n");
     }
+    statistics::write_metrics(shared, page);
     for (name, kind, value) in [
+        ("reachable_peers", "gauge", shared.queries.reachable_peers().len() as u64),
         ("push_queries", "gauge", shared.pushes.count() as u64),
         ("damaged_objects", "gauge", content.catalog.damaged().count() as u64),
         ("bad_rows_total", "counter", shared.log.count.load(Ordering::Relaxed)),

@@ -3,9 +3,12 @@
 //! [`Queries::reconcile`] tells each query's task what the catalogue wants, and `keeper` is that task.
 
 mod cleanup;
+mod failover;
 mod folder;
 mod keeper;
+mod peers;
 mod progress;
+pub(crate) mod statistics;
 
 pub(crate) use cleanup::{clean_up, remove_ended};
 pub(crate) use keeper::streams_config;
@@ -19,7 +22,9 @@ use headwater_sql_formats::Registry;
 use headwater_sql_plan::{Query, TableStore};
 use headwater_streams::{StreamThreads, StreamsHandle, StreamsState};
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, VecDeque};
+use peers::Peers;
+use statistics::Statistics;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -29,6 +34,7 @@ pub(crate) struct Queries {
     /// It gives up soon, because the queries share their threads.
     registry: Arc<dyn Registry>,
     tasks: Mutex<Tasks>,
+    peers: Mutex<Peers>,
     folder: Folder,
 }
 
@@ -64,13 +70,23 @@ struct Status {
     has_failed: bool,
     /// The newest comes last.
     failures: VecDeque<String>,
+    /// The counts of the applications that have ended.
+    ended: Statistics,
+}
+
+impl Status {
+    fn end_run(&mut self) {
+        if let Some((handle, _)) = self.running.take() {
+            self.ended.merge(Statistics::counts_of(&handle.progress()));
+        }
+    }
 }
 
 impl Queries {
     pub fn new(config: &SqlConfig, registry: Arc<dyn Registry>) -> Result<Self, String> {
         let folder = Folder::open(config)?;
         let threads = StreamThreads::new(&config.streams).map_err(|error| error.to_string())?;
-        Ok(Self { threads, registry, tasks: Mutex::default(), folder })
+        Ok(Self { threads, registry, tasks: Mutex::default(), peers: Mutex::default(), folder })
     }
 
     /// Deletes the state of the queries that have ended while the server was away. No query may run yet.
@@ -106,6 +122,19 @@ impl Queries {
 
     pub fn slot(&self, id: &str) -> Option<Arc<Slot>> {
         self.tasks.lock().slots.get(id).cloned()
+    }
+
+    fn handles(&self) -> Vec<StreamsHandle> {
+        self.tasks.lock().slots.values().filter_map(|slot| slot.handle()).collect()
+    }
+
+    pub fn reachable_peers(&self) -> BTreeSet<String> {
+        self.peers.lock().reachable()
+    }
+
+    /// The other servers in the queries' groups, and former members that are still reachable.
+    fn known_peers(&self) -> BTreeSet<String> {
+        self.handles().iter().flat_map(StreamsHandle::peers).chain(self.reachable_peers()).collect()
     }
 
     /// Has all queries commit and leave their groups. They keep their files.
@@ -153,6 +182,20 @@ impl Slot {
         }
     }
 
+    fn statistics(&self) -> Statistics {
+        let status = self.status.borrow();
+        let mut all = status.ended.clone();
+        if let Some((handle, _)) = &status.running {
+            // An application that is still joining its group knows no lag.
+            let has_joined = handle.state() == StreamsState::Running || !handle.tasks().is_empty();
+            all.merge(match has_joined {
+                true => Statistics::of_running(handle.progress()),
+                false => Statistics::counts_of(&handle.progress()),
+            });
+        }
+        all
+    }
+
     pub fn failures(&self) -> Vec<String> {
         self.status.borrow().failures.iter().cloned().collect()
     }
@@ -165,11 +208,19 @@ impl Slot {
     }
 }
 
-/// Keeps the queries in step with the catalogue.
+/// Keeps the queries in step with the catalogue and with the other servers.
 pub(crate) async fn follow(shared: Arc<Shared>) {
+    tokio::join!(
+        follow_catalogue(&shared),
+        failover::watch_peers(&shared),
+        failover::request_standbys(&shared)
+    );
+}
+
+async fn follow_catalogue(shared: &Arc<Shared>) {
     let mut content = shared.catalogue.content.clone();
     loop {
-        Queries::reconcile(&shared);
+        Queries::reconcile(shared);
         if content.changed().await.is_err() {
             return;
         }

@@ -8,6 +8,7 @@ pub(crate) use change::borrowed;
 pub(crate) use connectors::ConnectApi;
 
 use crate::limits::{ANSWER_BYTES_MAX, COMMANDS_MAX};
+use crate::persistent::statistics::{self, ByQuery};
 use crate::refusal::{Outcome, Refusal, as_json};
 use crate::session::Session;
 use crate::shared::{Shared, blocking};
@@ -144,6 +145,8 @@ impl Script<'_> {
             _ => Vec::new(),
         };
         let topics = topics::find(&shared.admin, names).await?;
+        let (statistics, warnings) =
+            statistics::gather(&shared, &statement, self.authorization).await;
         blocking(move || {
             let (catalog, runtime) = (&content.catalog, shared.runtime("explain"));
             if let Statement::Explain(inner) = &statement {
@@ -151,12 +154,15 @@ impl Script<'_> {
                     entity::explain(&text, inner, catalog, it, &runtime)
                 })?);
             }
-            let live = Here { shared: &shared, topics };
+            let live = Here { shared: &shared, topics, statistics };
             let answer = entity::from_catalog(&statement, &text, catalog, &runtime, &live);
             let mut answer =
                 answer.ok_or_else(|| Refusal::failed("the statement has no answer"))??;
             if let Some(Json::Array(queries)) = answer.get_mut("queries") {
                 queries.extend(shared.pushes.list(&session.caller));
+            }
+            if let Some(Json::Array(all)) = answer.get_mut("warnings") {
+                all.extend(warnings);
             }
             Ok(answer)
         })
@@ -186,6 +192,7 @@ fn without_secrets(text: &str) -> &str {
 struct Here<'a> {
     shared: &'a Shared,
     topics: Topics,
+    statistics: ByQuery,
 }
 
 impl Live for Here<'_> {
@@ -196,6 +203,10 @@ impl Live for Here<'_> {
 
     fn query_errors(&self, id: &str) -> Vec<String> {
         self.shared.queries.slot(id).map(|slot| slot.failures()).unwrap_or_default()
+    }
+
+    fn query_progress(&self, id: &str) -> Option<(Json, String)> {
+        self.statistics.get(id).map(|it| (json!(it), it.to_string()))
     }
 
     fn topic_size(&self, topic: &str) -> Option<(i32, i32)> {

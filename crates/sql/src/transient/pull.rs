@@ -15,7 +15,7 @@ use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use futures_util::future::try_join_all;
+use futures_util::future::{select_ok, try_join_all};
 use headwater_client::acl::Operation;
 use headwater_client::admin::OffsetSpec;
 use headwater_client::environment;
@@ -30,21 +30,32 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 use tokio::task::consume_budget;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 /// The path at which servers ask each other. The number is the version of the exchange.
 pub(crate) const PEER_PATH: &str = "/headwater/1/rows";
 
+const STANDBY_READS: &str = "ksql.query.pull.enable.standby.reads";
+
+/// If the owner has not answered by then, the standbys get the read too.
+const STANDBY_DELAY: Duration = Duration::from_millis(250);
+
 /// One read of a store. Both texts are Base64.
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 pub(crate) struct Read {
     /// Without it, the key chooses the partition.
     partition: Option<i32>,
     key: Option<String>,
     /// The place of the page, if there is no key.
     from: String,
+    /// A standby may answer.
+    #[serde(default)]
+    standby: bool,
 }
 
 /// The parts of a page, and the place of the next page.
@@ -57,6 +68,7 @@ struct Pull {
     plan: PullQuery,
     /// The last reason why the query had to wait for a partition.
     obstacle: Mutex<Option<Refusal>>,
+    has_used_standby: AtomicBool,
 }
 
 pub(super) async fn start(
@@ -101,7 +113,7 @@ pub(crate) async fn answer_peer(
     };
     let pull = Pull::plan(shared, session, *query).await?;
     let (store, handle) = pull.store()?;
-    let page = handle.look_up(&store.name, read.partition, read.lookup()?).await.map_err(unread)?;
+    let page = read.on(&handle, &store).await?.map_err(unread)?;
     let is_scan = read.key.is_none();
     let answer = move || {
         let (parts, next) = pull.filter(&store, &read, page)?;
@@ -117,6 +129,18 @@ pub(crate) async fn answer_peer(
 }
 
 impl Read {
+    async fn on(
+        &self,
+        handle: &StreamsHandle,
+        store: &TableStore,
+    ) -> Outcome<Result<Page, ReadError>> {
+        let lookup = self.lookup()?;
+        Ok(match self.standby {
+            true => handle.look_up_standby(&store.name, self.partition, lookup).await,
+            false => handle.look_up(&store.name, self.partition, lookup).await,
+        })
+    }
+
     fn lookup(&self) -> Outcome<Lookup> {
         let bytes = STANDARD.decode(self.key.as_ref().unwrap_or(&self.from));
         let bytes = bytes.map_err(Refusal::bad_request)?;
@@ -144,7 +168,14 @@ impl Pull {
         let functions = Arc::clone(&shared.config.functions);
         let binder = Binder::new(functions, &session.settings, shared.log.of("pull"));
         let plan = PullQuery::plan(&query, &content.catalog, &binder)?;
-        Ok(Self { shared, session, query, plan, obstacle: Mutex::default() })
+        Ok(Self {
+            shared,
+            session,
+            query,
+            plan,
+            obstacle: Mutex::default(),
+            has_used_standby: false.into(),
+        })
     }
 
     async fn run(&self, head: &Parts, reply: &mut Reply) -> Outcome<Option<Ending>> {
@@ -191,8 +222,9 @@ impl Pull {
             for partition in (0..count).map(Some) {
                 let mut next = Some(String::new());
                 while let Some(from) = next.filter(|_| !merge.is_full()) {
-                    let (parts, further) =
-                        self.read(head, Read { partition, key: None, from }).await?;
+                    let (parts, further) = self
+                        .read(head, Read { partition, key: None, from, standby: false })
+                        .await?;
                     pass(parts, merge, reply).await?;
                     next = further;
                 }
@@ -213,6 +245,7 @@ impl Pull {
                         partition,
                         key: Some(key.clone()),
                         from: String::new(),
+                        standby: false,
                     };
                     reads.extend(partitions.iter().map(|it| self.read(head, read(it))));
                 }
@@ -274,10 +307,68 @@ impl Pull {
     }
 
     async fn read_once(&self, head: &Parts, read: &Read) -> Outcome<Found> {
+        let mut owner = pin!(self.read_owner(head, read));
+        if self.session.settings.flag(STANDBY_READS)? != Some(true) {
+            return owner.await;
+        }
+        // A scan must not wait for a dead machine again with each page.
+        let delay = if self.has_used_standby.load(Ordering::Relaxed) {
+            Duration::ZERO
+        } else {
+            STANDBY_DELAY
+        };
+        let standby = async {
+            let found = self.read_standby(head, Read { standby: true, ..read.clone() }).await;
+            found.inspect(|_| self.has_used_standby.store(true, Ordering::Relaxed))
+        };
+        match timeout(delay, &mut owner).await {
+            Ok(Err(refusal)) if refusal.is_unavailable() => standby.await.ok_or(refusal),
+            Ok(outcome) => outcome,
+            Err(_) => tokio::select! {
+                biased;
+                outcome = owner => outcome,
+                Some(found) = standby => Ok(found),
+            },
+        }
+    }
+
+    /// Reads this server's copy of the partition, or else the first one that another server offers.
+    async fn read_standby(&self, head: &Parts, read: Read) -> Option<Found> {
+        let (store, handle) = self.store().ok()?;
+        if let Ok(Ok(page)) = read.on(&handle, &store).await {
+            return self.filter(&store, &read, page).ok();
+        }
+        let peers = Some(handle.peers()).filter(|peers| !peers.is_empty())?;
+        let first = select_ok(
+            peers.iter().map(|peer| Box::pin(self.ask_member(&handle, peer, head, &read))),
+        );
+        first.await.ok().map(|(found, _)| found)
+    }
+
+    /// Gives up when the server has left the query's group, because a dead machine refuses no connection.
+    async fn ask_member(
+        &self,
+        handle: &StreamsHandle,
+        peer: &str,
+        head: &Parts,
+        read: &Read,
+    ) -> Outcome<Found> {
+        let mut answer = pin!(self.ask(peer, head, read));
+        loop {
+            if let Ok(outcome) = timeout(RETRY_PAUSE, &mut answer).await {
+                return outcome;
+            }
+            if !handle.peers().iter().any(|it| it == peer) {
+                return Err(unread(ReadError::Unavailable));
+            }
+        }
+    }
+
+    async fn read_owner(&self, head: &Parts, read: &Read) -> Outcome<Found> {
         let (store, handle) = self.store()?;
-        match handle.look_up(&store.name, read.partition, read.lookup()?).await {
+        match read.on(&handle, &store).await? {
             Err(ReadError::Elsewhere { endpoint: Some(owner) }) => {
-                self.ask(&owner, head, read).await
+                self.ask_member(&handle, &owner, head, read).await
             }
             page => self.filter(&store, read, page.map_err(unread)?),
         }
@@ -300,13 +391,14 @@ impl Pull {
         let Shared { forwarder, scheme, config, .. } = &*self.shared;
         let is_own = |(name, value): &(&str, &str)| config.settings.get(name) != Some(value);
         let properties: BTreeMap<_, _> = self.session.settings.iter().filter(is_own).collect();
-        let Read { partition, key, from } = read;
+        let Read { partition, key, from, standby } = read;
         let body = json!({
             "sql": self.query.to_string(),
             "properties": properties,
             "partition": partition,
             "key": key,
             "from": from,
+            "standby": standby,
         });
         let (mut head, url) = (head.clone(), format!("{scheme}://{owner}"));
         head.uri = Uri::from_static(PEER_PATH);

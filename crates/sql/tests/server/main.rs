@@ -4,6 +4,7 @@
 
 mod failures;
 mod losses;
+mod operations;
 mod processing_log;
 mod rights;
 mod servers;

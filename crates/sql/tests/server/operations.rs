@@ -1,0 +1,124 @@
+//! The statistics of persistent queries, failover, and the state directory.
+
+use crate::support::*;
+use headwater_broker::testing::TestBroker;
+use headwater_client::admin::ListTransactions;
+use serde_json::json;
+use std::time::Instant;
+
+const CITIES: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
+const TOTAL: &str = "SELECT SUM(n) FROM per_city;";
+
+/// It exceeds `PATIENCE`, so no timeout can make a test pass.
+const LONG_MS: &str = "600000";
+
+async fn metric(client: &Client, name: &str) -> Option<f64> {
+    let page = client.send("GET", "/metrics", String::new()).await.1;
+    let line = page.lines().find(|line| line.starts_with(&format!("headwater_sql_{name}")))?;
+    line.rsplit(' ').next()?.parse().ok()
+}
+
+fn patient_cluster() -> Cluster {
+    let sessions = [
+        ("group.streams.max.session.timeout.ms", LONG_MS),
+        ("group.streams.session.timeout.ms", LONG_MS),
+        ("offsets.topic.num.partitions", "1"),
+        ("transaction.state.log.num.partitions", "1"),
+    ];
+    Cluster::on(TestBroker::start_with(sessions), Vec::new())
+}
+
+/// Sends orders until both servers have written results. Gives the number of orders.
+async fn share_a_table(a: &Client, b: &Client) -> usize {
+    a.run(&format!("{ORDERS} {PER_CITY}")).await;
+    let mut count = 0;
+    for client in [a, b] {
+        until(true, async || {
+            a.order(&CITIES).await;
+            count += CITIES.len();
+            metric(client, "query_rows_out").await > Some(0.0)
+        })
+        .await;
+    }
+    count
+}
+
+async fn fail_over(protocol: &str) {
+    let cluster = patient_cluster();
+    let settings = [
+        ("ksql.streams.group.protocol", protocol),
+        ("ksql.streams.session.timeout.ms", LONG_MS),
+        ("ksql.streams.transaction.timeout.ms", LONG_MS),
+        // The server dies within a transaction.
+        ("ksql.streams.commit.interval.ms", "1000"),
+        ("ksql.streams.linger.ms", "0"),
+    ];
+    let ((first, a), (_second, b)) =
+        tokio::join!(cluster.server("a", &settings), cluster.server("b", &settings));
+    let mut count = share_a_table(&a, &b).await;
+    let sum = async || {
+        b.run("LIST QUERIES EXTENDED;").await["queryDescriptions"][0]["progress"]["rowsIn"].take()
+    };
+    until(json!(count), sum).await;
+    until(Some(1.0), async || metric(&b, "reachable_peers").await).await;
+    let admin = cluster.admin();
+    let open = async || {
+        let call = ListTransactions { states: vec!["Ongoing".into()], ..Default::default() };
+        admin.list_transactions(call).await.unwrap().into_values().flat_map(Result::unwrap).count()
+    };
+    until(2, async || {
+        b.order(&CITIES).await;
+        count += CITIES.len();
+        open().await
+    })
+    .await;
+
+    drop(first);
+    let began = Instant::now();
+    b.order(&CITIES).await;
+    b.expect(TOTAL, json!([[count + CITIES.len()]])).await;
+    eprintln!("{protocol}: the failover took {:?}", began.elapsed());
+    until(0, open).await;
+}
+
+#[tokio::test]
+async fn a_dead_server_leaves_its_streams_group_before_any_timeout() {
+    fail_over("streams").await;
+}
+
+#[tokio::test]
+async fn a_dead_server_leaves_its_classic_group_before_any_timeout() {
+    fail_over("classic").await;
+}
+
+#[tokio::test]
+async fn a_standby_answers_for_an_unreachable_owner_only_if_that_is_enabled() {
+    let cluster = Cluster::start();
+    // This address accepts connections and never answers, so its server keeps its partitions.
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", silent.local_addr().unwrap());
+    let standbys = ("ksql.streams.num.standby.replicas", "1");
+    let (_first, a) = cluster.server("a", &[standbys, ("ksql.advertised.listener", &url)]).await;
+    let reads = "ksql.query.pull.enable.standby.reads";
+    let (_second, b) = cluster.server("b", &[standbys, (reads, "true")]).await;
+    let count = share_a_table(&a, &b).await;
+    b.expect(TOTAL, json!([[count]])).await;
+    let strict = json!({"sql": TOTAL, "properties": {reads: false}}).to_string();
+    let (_, text) = b.send("POST", "/query-stream", strict).await;
+    assert!(text.contains("50300"), "{text}");
+    let warnings = b.run("DESCRIBE per_city EXTENDED;").await["warnings"].to_string();
+    assert!(warnings.contains("has sent no statistics"), "{warnings}");
+}
+
+#[tokio::test]
+async fn the_state_goes_to_the_default_directory_unless_a_setting_names_one() {
+    let cluster = Cluster::start();
+    let default = cluster.folder.path().join("default");
+    let service = ("ksql.service.id", "default-directory");
+    let unset = ("ksql.streams.state.dir", "");
+    for (settings, is_used) in [(&[service][..], false), (&[service, unset], true)] {
+        let config = cluster.config("a", settings).default_state_dir(Some(default.clone()));
+        start(config).await.0.shutdown().await;
+        assert_eq!(default.exists(), is_used);
+    }
+}
