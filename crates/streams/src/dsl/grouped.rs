@@ -419,7 +419,18 @@ fn adder<K: Data, V: Data, A: Data>(
 
 fn in_windows<K>(Windows { shape, size, grace }: Windows) -> (Shape, Keys<Windowed<K>>) {
     let set_size = |key: &mut Windowed<K>, size| key.end = key.start.saturating_add(size);
-    (shape, Some(WindowKeys { size, grace, suffix_bytes: 8, end: |key| key.end, set_size }))
+    let is_inclusive = matches!(shape, Shape::Sliding { .. });
+    (
+        shape,
+        Some(WindowKeys {
+            size,
+            grace,
+            is_inclusive,
+            suffix_bytes: 8,
+            end: |key| key.end,
+            set_size,
+        }),
+    )
 }
 
 fn in_sessions<K>(Session { gap, grace }: Session) -> (Shape, Keys<InSession<K>>) {
@@ -428,6 +439,7 @@ fn in_sessions<K>(Session { gap, grace }: Session) -> (Shape, Keys<InSession<K>>
         Some(WindowKeys {
             size: 0,
             grace: gap + grace,
+            is_inclusive: true,
             suffix_bytes: 16,
             end: |key| key.end,
             set_size: |_, _| {},

@@ -101,6 +101,8 @@ struct WindowKeys<K> {
     size: i64,
     /// A window closes this long after its end.
     grace: i64,
+    /// The end belongs to the window.
+    is_inclusive: bool,
     /// The count of bytes behind the records' key.
     suffix_bytes: usize,
     end: fn(&K) -> i64,

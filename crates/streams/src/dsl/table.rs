@@ -139,6 +139,7 @@ impl<K: Data, V: Data> Table<K, V> {
             wait: rule.wait.or(keys.map(|keys| keys.grace)).unwrap_or(0),
             records_max: rule.records_max,
             is_final: rule.wait.is_none(),
+            is_inclusive: rule.wait.is_none() && keys.is_some_and(|keys| keys.is_inclusive),
         };
         let step = step(move |cx, (key, change): (K, Change<V>)| {
             let since = keys.filter(|_| buffer.is_final).map_or(cx.time, |keys| (keys.end)(&key));

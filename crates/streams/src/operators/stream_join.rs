@@ -63,6 +63,8 @@ struct Times {
     /// The next search runs when the window of this timestamp has closed.
     search: i64,
     search_min: i64,
+    /// For the longer and the shorter reach: no record without a partner is older.
+    oldest: [i64; 2],
 }
 
 impl StreamJoin {
@@ -82,11 +84,16 @@ impl StreamJoin {
         match (key, value) {
             (Some(key), Some(value)) => {
                 if let Some(store) = self.alone_store.filter(|_| time == stream_time) {
-                    self.emit_closed(cx, store, side, forward)?;
+                    match cx.state.has_full_grace {
+                        true => self.emit_all_closed(cx, store, forward)?,
+                        false => self.emit_closed(cx, store, side, forward)?,
+                    }
                 }
                 if !self.find_partners(cx, side, key, forward)? && self.kind.keeps(side) {
+                    let wait =
+                        self.reach(side) + if cx.state.has_full_grace { self.grace } else { 0 };
                     match self.alone_store {
-                        Some(store) if time.saturating_add(self.reach(side)) >= stream_time => {
+                        Some(store) if time.saturating_add(wait) >= stream_time => {
                             self.keep_alone(cx, store, side, key, value)?
                         }
                         _ => cx.guard(&mut |cx| forward(cx, Match::Current(None)))?,
@@ -124,7 +131,8 @@ impl StreamJoin {
                     Ok(false)
                 })?;
             }
-            *cx.slot() = Some(Box::new(Times { stream, search, search_min: 0 }));
+            *cx.slot() =
+                Some(Box::new(Times { stream, search, search_min: 0, oldest: [search; 2] }));
         }
         cx.slot().as_mut().and_then(|slot| slot.downcast_mut()).ok_or_else(wrong_type)
     }
@@ -170,6 +178,7 @@ impl StreamJoin {
         let time = cx.time;
         let times = self.times(cx)?;
         times.search = times.search.min(time.max(times.search_min));
+        times.oldest = times.oldest.map(|oldest| oldest.min(time));
         let oldest = &mut cx.marks(store).oldest;
         *oldest = time.min(*oldest);
         cx.with_buffers(|cx, [row, list]| {
@@ -180,7 +189,32 @@ impl StreamJoin {
         })
     }
 
-    /// Emits the records without a partner whose windows have closed.
+    /// Emits each record without a partner as soon as its window has closed, the oldest first.
+    fn emit_all_closed(&self, cx: &mut Cx<'_>, store: usize, forward: Forward<'_>) -> Flow {
+        let Times { stream, mut oldest, .. } = *self.times(cx)?;
+        let reaches = [self.before.max(self.after), self.before.min(self.after)];
+        for (reach, oldest) in reaches.into_iter().zip(&mut oldest) {
+            let open = stream.saturating_sub(reach + self.grace);
+            if *oldest >= open {
+                continue;
+            }
+            let from = std::mem::replace(oldest, open).to_be_bytes();
+            cx.scan(store, &from, Some(&open.to_be_bytes()), &mut |cx, row, list| {
+                if self.reach(parse_alone(row)?.1) <= reach {
+                    let values = split_time(list).and_then(|(list, _)| list_items(list));
+                    for value in values.map_err(TaskError::bad_state)? {
+                        emit_alone(cx, row, value.map_err(TaskError::bad_state)?, forward)?;
+                    }
+                    cx.put(store, row, None)?;
+                }
+                Ok(true)
+            })?;
+        }
+        self.times(cx)?.oldest = oldest;
+        Ok(())
+    }
+
+    /// Emits records without a partner whose windows have closed. It can leave some for later.
     ///
     /// As in Java, the search goes on until it has met an open window of each side, and the next
     /// search waits for the last record that it has seen.
@@ -195,7 +229,7 @@ impl StreamJoin {
         let (mut search, mut oldest, mut lefts, mut rights) = (i64::MAX, i64::MAX, 0, 0);
         let from = cx.marks(store).oldest.to_be_bytes();
         cx.scan(store, &from, None, &mut |cx, row, list| {
-            let (time, side, key) = parse_alone(row)?;
+            let (time, side, _) = parse_alone(row)?;
             search = time;
             let values = split_time(list).and_then(|(list, _)| list_items(list));
             for value in values.map_err(TaskError::bad_state)? {
@@ -206,11 +240,7 @@ impl StreamJoin {
                     oldest = oldest.min(time);
                     *if side == Side::Left { &mut lefts } else { &mut rights } += 1;
                 } else {
-                    let value = value.map_err(TaskError::bad_state)?;
-                    let mut cx = cx.at(time);
-                    // A dead letter must hold this record, not the one that closed the window.
-                    (cx.origin.record.key, cx.origin.record.value) = (Some(key), Some(value));
-                    cx.guard(&mut |cx| forward(cx, Match::Alone { side, key, value }))?;
+                    emit_alone(cx, row, value.map_err(TaskError::bad_state)?, forward)?;
                 }
             }
             if !is_open(time, side) {
@@ -220,9 +250,17 @@ impl StreamJoin {
         })?;
         cx.marks(store).oldest = oldest;
         let search_min = if lefts + rights > CHEAP_SEARCH_ROWS_MAX { search } else { 0 };
-        *self.times(cx)? = Times { stream, search, search_min };
+        *self.times(cx)? = Times { stream, search, search_min, oldest: [oldest; 2] };
         Ok(())
     }
+}
+
+fn emit_alone(cx: &mut Cx<'_>, row: &[u8], value: &[u8], forward: Forward<'_>) -> Flow {
+    let (time, side, key) = parse_alone(row)?;
+    let mut cx = cx.at(time);
+    // A dead letter must hold this record, not the one that closed the window.
+    (cx.origin.record.key, cx.origin.record.value) = (Some(key), Some(value));
+    cx.guard(&mut |cx| forward(cx, Match::Alone { side, key, value }))
 }
 
 fn parse_alone(row: &[u8]) -> Flow<(i64, Side, &[u8])> {

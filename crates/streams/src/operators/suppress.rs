@@ -13,6 +13,8 @@ pub struct Buffer {
     pub records_max: i64,
     /// Each key gives one result, so the buffer emits no tombstone and nothing early.
     pub is_final: bool,
+    /// A record can still change a window in the last millisecond of the wait.
+    pub is_inclusive: bool,
 }
 
 impl Buffer {
@@ -60,7 +62,8 @@ impl Buffer {
     }
 
     fn emit_due(&self, cx: &mut Cx<'_>) -> Flow {
-        let expiry = cx.observe() - self.wait;
+        let expiry =
+            cx.observe() - self.wait - i64::from(self.is_inclusive && cx.state.has_full_grace);
         let is_due =
             |cx: &mut Cx<'_>, since| since <= expiry || (!self.is_final && self.is_over_limit(cx));
         let oldest = cx.marks(self.store).oldest;

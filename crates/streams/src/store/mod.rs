@@ -84,6 +84,8 @@ impl StoreSpec {
     ) -> Result<(), StoreError> {
         let restore = || {
             let marks = &mut Marks::load(self.kind, store)?;
+            // The writer may have kept these rows. A task that does not will not see them.
+            marks.is_inclusive = true;
             let mut open = Open { kind: self.kind, marks, bytes: store };
             for record in records {
                 let Some(key) = record.key else { continue };

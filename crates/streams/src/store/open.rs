@@ -40,6 +40,8 @@ pub(crate) struct Marks {
     saved: Progress,
     /// No entry of the store's time index is older. Scans start here, behind the deleted entries.
     pub oldest: i64,
+    /// A row that is exactly as old as the retention is still live. In Java it has expired.
+    pub is_inclusive: bool,
     pub(super) key: Vec<u8>,
     pub(super) value: Vec<u8>,
 }
@@ -57,9 +59,13 @@ impl Marks {
         Ok(marks)
     }
 
+    fn first_live(&self, kind: StoreKind) -> i64 {
+        self.now.observed.saturating_sub(kind.retention() - i64::from(!self.is_inclusive)).max(0)
+    }
+
     /// The key ranges of the live rows whose start (window) or end (session) is among `times`.
     pub fn ranges(&self, kind: StoreKind, times: RangeInclusive<i64>) -> Ranges {
-        let from = kind.first_live(self.now).max(*times.start());
+        let from = self.first_live(kind).max(*times.start());
         let to = self.now.observed.min(*times.end());
         let last = if from <= to { kind.segment(to) } else { -1 };
         Ranges { segments: kind.segment(from)..=last, from, to }
@@ -90,10 +96,6 @@ impl StoreKind {
             | Self::Versioned { retention } => retention,
             Self::KeyValue | Self::Buffer => i64::MAX,
         }
-    }
-
-    fn first_live(self, progress: Progress) -> i64 {
-        progress.observed.saturating_sub(self.retention() - 1).max(0)
     }
 
     fn segment(self, time: i64) -> i64 {
@@ -171,7 +173,7 @@ impl Open<'_> {
             StoreKind::Window { .. } | StoreKind::Session { .. } => {
                 let (time, _) = self.locate(key)?;
                 session_end = matches!(self.kind, StoreKind::Session { .. }).then_some(time);
-                time >= self.kind.first_live(self.marks.now)
+                time >= self.marks.first_live(self.kind)
                     && self.bytes.get(&self.marks.key, value)?
             }
         };
@@ -196,18 +198,18 @@ impl Open<'_> {
             StoreKind::Buffer => return self.put_held(key, value).map(|()| Put::Latest),
             StoreKind::Window { .. } | StoreKind::Session { .. } => {
                 let (time, last) = self.locate(key)?;
-                let now = &mut self.marks.now;
-                if time > now.observed {
-                    let before = self.kind.segment(self.kind.first_live(*now));
-                    now.observed = time;
-                    let first = self.kind.segment(self.kind.first_live(*now));
+                if time > self.marks.now.observed {
+                    let before = self.kind.segment(self.marks.first_live(self.kind));
+                    self.marks.now.observed = time;
+                    let first = self.kind.segment(self.marks.first_live(self.kind));
                     if first > before {
                         self.bytes.expire(&first.to_be_bytes())?;
                     }
                 }
+                let now = &mut self.marks.now;
                 now.newest = now.newest.max(timestamp).max(time);
                 now.counter = last;
-                if time < self.kind.first_live(*now) {
+                if time < self.marks.first_live(self.kind) {
                     return Ok(Put::Expired);
                 }
                 &self.marks.key

@@ -94,6 +94,8 @@ pub(crate) struct State {
     pub stream_time: i64,
     pub wall_time: i64,
     pub timers: timers::Timers,
+    /// See [`Task::set_full_grace`].
+    pub has_full_grace: bool,
     dropped: u64,
     /// The host knows that the current record is late.
     is_late: bool,
@@ -234,6 +236,15 @@ impl Task {
             cx.open(cx.state.stores[index], |open| open.save())?;
         }
         cx.finish()
+    }
+
+    /// Makes results independent of the order of the records within the grace period.
+    ///
+    /// Without it the operators act as Java's do. Sessions, sliding windows and joins end their grace
+    /// period 1 ms early, and an outer join does not wait for the partner of an out-of-order record.
+    pub fn set_full_grace(&mut self, is_on: bool) {
+        self.state.has_full_grace = is_on;
+        self.state.marks.iter_mut().for_each(|marks| marks.is_inclusive = is_on);
     }
 
     /// Limits the record cache. With 0 the task forwards every update.

@@ -82,7 +82,8 @@ pub(super) struct Running {
 }
 
 impl Running {
-    pub fn new(application: &Application, task: Task, sources: Vec<Source>) -> Self {
+    pub fn new(application: &Application, mut task: Task, sources: Vec<Source>) -> Self {
+        task.set_full_grace(application.settings.watermarks);
         let stages = &application.watermarks.stages;
         let input = |source: &Source| {
             let at = (source.topic, source.partition.partition);
