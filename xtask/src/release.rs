@@ -65,6 +65,7 @@ const PARTS: &[(&str, &str)] = &[
     ("simulate-long", "cargo xtask simulate --seeds 3500 --long"),
     ("simulate-builds", "cargo xtask simulate --seeds 200 --twice --builds"),
     ("simulate-copier", "COPIER_SEEDS=0..200 cargo test --workspace --test copier"),
+    ("simulate-sql", "REPLAY_SEEDS=0..200 cargo test --workspace --test server replay::"),
     ("simulate-mutants", "cargo xtask simulate --mutants"),
     ("fuzz", "cargo xtask fuzz --seconds 600"),
     ("bench", "cargo xtask bench"),

@@ -6,6 +6,7 @@ mod failures;
 mod losses;
 mod operations;
 mod processing_log;
+mod replay;
 mod rights;
 mod servers;
 mod settings;
