@@ -13,6 +13,7 @@ pub(crate) enum Dialect {
     /// A record. Times are numbers. The reader skips unknown names and cuts the fraction off an
     /// integer.
     Record,
-    /// The REST API. Times are text. The reader refuses unknown names and such fractions.
+    /// The REST API. Times are text. Names may be quoted. The reader refuses such fractions, and
+    /// a row that has only unknown names.
     Rest,
 }

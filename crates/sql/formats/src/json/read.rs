@@ -17,6 +17,7 @@ use std::borrow::Cow;
 pub(crate) struct JsonReader {
     root: Root,
     dialect: Dialect,
+    pub has_strict_booleans: bool,
 }
 
 enum Root {
@@ -46,11 +47,11 @@ impl JsonReader {
     pub fn of_columns(columns: &[Column], dialect: Dialect) -> Self {
         let fields =
             Fields::new(columns.iter().map(|column| (&*column.name, &column.ty)).collect());
-        Self { root: Root::Columns(fields), dialect }
+        Self { root: Root::Columns(fields), dialect, has_strict_booleans: false }
     }
 
     pub fn of_value(ty: &SqlType, dialect: Dialect) -> Self {
-        Self { root: Root::Bare(Node::new(ty)), dialect }
+        Self { root: Root::Bare(Node::new(ty)), dialect, has_strict_booleans: false }
     }
 
     /// Leaves the texts of these columns null. Any JSON fits a text, so the same records pass.
@@ -69,6 +70,7 @@ impl JsonReader {
         let mut reading = Reading {
             scanner: Scanner::new(text),
             dialect: self.dialect,
+            has_strict_booleans: self.has_strict_booleans,
             slots_left: JSON_FILLED_BASE_MAX
                 .saturating_add(text.len().saturating_mul(JSON_FILLED_PER_BYTE_MAX)),
         };
@@ -132,17 +134,26 @@ impl Fields {
         self.by_name.get(found.or_else(upper).ok()?).copied()
     }
 
+    /// A name in backticks or double quotes must match exactly. Within it, the quote is doubled.
+    fn find_quoted(&self, key: &str) -> Option<usize> {
+        let name = ["`", "\""].into_iter().find_map(|quote| {
+            Some(key.strip_prefix(quote)?.strip_suffix(quote)?.replace(&quote.repeat(2), quote))
+        })?;
+        self.find(&name, 0).filter(|at| self.name(*at) == name)
+    }
+
     #[cold]
     fn unknown(&self, key: &str) -> FormatError {
         let near = nearest(key, self.list.iter().map(|(name, _)| name));
         let hint = near.map(|name| format!("; the nearest name is {name}")).unwrap_or_default();
-        FormatError::data(format_args!("there is no column or field {key:.100}{hint}"))
+        FormatError::data(format_args!("there is no column {key:.100}{hint}"))
     }
 }
 
 struct Reading<'a> {
     scanner: Scanner<'a>,
     dialect: Dialect,
+    has_strict_booleans: bool,
     /// The fields that structs may still take. A missing field takes memory and no byte.
     slots_left: usize,
 }
@@ -152,12 +163,16 @@ impl<'a> Reading<'a> {
     fn fields(&mut self, fields: &Fields, values: &mut Vec<Value>, depth: usize) -> Outcome {
         let too_many = || FormatError::data("the record has too many structs for its size");
         self.slots_left = self.slots_left.checked_sub(fields.list.len()).ok_or_else(too_many)?;
-        let (start, mut likely) = (values.len(), 0);
+        let (start, mut likely, mut unknown) = (values.len(), 0, None);
         values.resize_with(start + fields.list.len(), Value::default);
         let mut more = self.scanner.open(b'}', depth)?;
         while more {
             let key = self.scanner.key()?;
-            let found = fields.find(&key, likely);
+            let mut found = fields.find(&key, likely);
+            if found.is_none() && self.dialect == Dialect::Rest {
+                found = fields.find_quoted(&key);
+                unknown.get_or_insert_with(|| key.clone());
+            }
             match found.and_then(|at| Some((at, fields.list.get(at)?, values.get_mut(start + at)?)))
             {
                 // The exact name wins over another spelling.
@@ -165,12 +180,15 @@ impl<'a> Reading<'a> {
                     *slot = self.value(node, depth + 1).map_err(|error| error.in_field(name))?;
                     likely = at + 1;
                 }
-                None if self.dialect == Dialect::Rest => return Err(fields.unknown(&key)),
                 _ => _ = self.scanner.skip(depth + 1)?,
             }
             more = self.scanner.more(b'}')?;
         }
-        Ok(())
+        match unknown {
+            // No member has filled a column, so the row is a mistake.
+            Some(key) if depth == 0 && likely == 0 => Err(fields.unknown(&key)),
+            _ => Ok(()),
+        }
     }
 
     #[inline]
@@ -238,6 +256,9 @@ impl<'a> Reading<'a> {
     #[inline]
     fn scalar(&mut self, ty: &SqlType, token: Token, depth: usize) -> Outcome<Value> {
         match (ty, token) {
+            (SqlType::Boolean, Token::String) if self.has_strict_booleans => {
+                Err(mismatch(ty, token.name()))
+            }
             (_, Token::String) => {
                 let text = self.scanner.string()?;
                 self.text_as(text, ty)

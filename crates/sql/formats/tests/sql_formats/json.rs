@@ -147,3 +147,11 @@ fn an_insert_refuses_what_a_record_would_lose() {
     assert!(read(r#"{"cty":"Ulm"}"#).unwrap_err().ends_with("the nearest name is CITY"));
     assert!(read("null").is_err());
 }
+
+#[test]
+fn an_insert_takes_quoted_names_and_ignores_extra_members() {
+    let reader = rest::ObjectReader::new(&columns("id INT, `a``b` INT, s STRUCT<`x` INT>, n INT"));
+    let json = r#"{"extra":0,"`ID`":1,"`a``b`":2,"\"S\"":{"`x`":3,"y":4},"`n`":5}"#;
+    let row = reader.read(&json.into()).unwrap();
+    assert_eq!(row, [1.into(), 2.into(), Struct(vec![3.into()]), Null]);
+}
