@@ -86,6 +86,15 @@ fn needs_schema(ty: &SqlType) -> bool {
 }
 
 impl RowReader {
+    /// Makes the format JSON refuse a string as a BOOLEAN, as ksqlDB does.
+    #[must_use]
+    pub fn with_strict_booleans(mut self) -> Self {
+        if let Kind::Json(json) = &mut self.0 {
+            json.has_strict_booleans = true;
+        }
+        self
+    }
+
     /// Lets the reader save work on the columns at these indexes. They may then read as null.
     pub fn ignore(&mut self, is_unused: &dyn Fn(usize) -> bool) {
         if let Kind::Json(json) | Kind::FramedJson(json) = &mut self.0 {

@@ -3,7 +3,7 @@
 use crate::data::{Key, Row, Rows};
 use crate::relation::Context;
 use crate::runtime::{failure, refusal};
-use crate::settings::{FAIL_ON_BAD_TIME, FAIL_ON_READ};
+use crate::settings::{FAIL_ON_BAD_TIME, FAIL_ON_READ, STRICT_BOOLEANS};
 use crate::source::{Clock, checked_time};
 use crate::{Log, Problem, ProblemKind, Runtime, Settings, Source, Windowing};
 use bytes::Bytes;
@@ -74,7 +74,11 @@ impl SourceReader {
     /// # Errors
     /// The definition or a setting is not valid.
     pub fn new(source: &Source, runtime: &Runtime, settings: &Settings) -> Result<Self, SqlError> {
-        let reader = |part| source.with_layout(part, |layout| layout.reader(&runtime.registry));
+        let is_strict = settings.flag(STRICT_BOOLEANS)?.unwrap_or(false);
+        let reader = |part| {
+            let reader = source.with_layout(part, |layout| layout.reader(&runtime.registry));
+            reader.map(|it| if is_strict { it.with_strict_booleans() } else { it })
+        };
         let headers = source.columns.iter().enumerate().filter_map(|(index, it)| match &it.role {
             Role::Headers => Some((index, None)),
             Role::Header(name) => Some((index, Some(name.clone()))),
