@@ -56,6 +56,11 @@ impl Pieces {
         }
     }
 
+    /// Whether a part of the next object has arrived. If not, a handler may call [`Pieces::next`] again after its timeout.
+    pub async fn is_within_object(&self) -> bool {
+        !self.0.lock().await.held.as_ref().trim_ascii().is_empty()
+    }
+
     /// Waits until the client takes a part of the answer. Many clients read nothing before they have sent all, so a long
     /// wait reads the body ahead, up to the limit on a body's size.
     pub async fn answering<T>(&self, taken: impl Future<Output = T>) -> T {

@@ -1,7 +1,7 @@
 //! The server's settings, under the names of `ksql-server.properties`.
 
-use crate::limits::{LASTING_QUERIES_MAX, PUSH_QUERIES_MAX};
-use crate::session::{OF_STREAMS, OFFSET_RESET};
+use crate::limits::{INSERTS_IDLE_TIME_MAX, LASTING_QUERIES_MAX, PUSH_QUERIES_MAX};
+use crate::session::{OF_SQL, OF_STREAMS, OFFSET_RESET};
 use crate::statements::ConnectApi;
 use crate::topics::Patterns;
 use headwater_client::{CLIENT_SETTINGS, Security};
@@ -18,6 +18,7 @@ use std::fmt::{self, Display};
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::sync::Arc;
+use std::time::Duration;
 
 const DEFAULT_PORT: u16 = 8088;
 
@@ -77,6 +78,8 @@ pub struct SqlConfig {
     pub(crate) guards: Guards,
     /// The settings with which each request begins.
     pub(crate) settings: Settings,
+    /// The server's values for [`OF_STREAMS`]. A persistent query does not store them.
+    pub(crate) query_defaults: Settings,
     /// All given settings, without their secrets.
     pub(crate) shown: BTreeMap<String, String>,
     pub(crate) functions: Arc<Functions>,
@@ -105,6 +108,7 @@ pub(crate) struct Guards {
     pub fixed_settings: Vec<String>,
 
     pub allows_inserts: bool,
+    pub inserts_idle_time_max: Duration,
     pub push_queries_max: usize,
     pub persistent_queries_max: usize,
 }
@@ -142,7 +146,7 @@ impl Given {
 }
 
 impl SqlConfig {
-    /// Reads the settings, and the files that they name. It logs a warning for each name that it does not know.
+    /// Reads the settings, and the files that they name. It logs a warning for each setting without an effect.
     ///
     /// # Errors
     /// A value is wrong, or a protecting setting cannot be honoured.
@@ -150,6 +154,7 @@ impl SqlConfig {
         let shown = properties.iter().map(|(name, value)| (name.clone(), shown(name, value)));
         let shown = shown.collect();
         let mut given = Given { rest: properties, known: vec!["listeners"] };
+        crate::compatibility::adapt(&mut given.rest);
         for (name, reason) in REFUSED {
             if given.text(name).is_some_and(|value| !value.eq_ignore_ascii_case("none")) {
                 return Err(ConfigError(format!("{name} cannot be honoured: {reason}")));
@@ -174,6 +179,8 @@ impl SqlConfig {
                 streams.entry(name.to_owned()).or_insert(value);
             }
         }
+        let query_defaults =
+            streams.clone().into_iter().filter(|it| OF_STREAMS.contains(&it.0.as_str())).collect();
         let streams = StreamsConfig::from_properties(client.iter().chain(&streams));
         streams.client().map_err(|error| ConfigError(format!("{STREAMS}*: {error}")))?;
         let registry = given.take("ksql.schema.registry.", "ksql.");
@@ -192,7 +199,8 @@ impl SqlConfig {
             connect: ConnectApi::from_settings(&mut given)?,
             log: LogConfig::read(&mut given, &service_id)?,
             guards: Guards::read(&mut given, &http)?,
-            settings: Settings::default(),
+            settings: Settings::default().with_defaults(),
+            query_defaults,
             functions: Arc::new(Functions::new()),
             service_id,
             shown,
@@ -201,15 +209,18 @@ impl SqlConfig {
         reset.inspect(|reset| config.settings.set(OFFSET_RESET, reset));
         crate::session::check_reset(&config.settings).map_err(plain)?;
         for (name, value) in given.rest {
-            let similar = nearest(&name, given.known.iter().copied());
+            let similar = nearest(&name, given.known.iter().copied().chain(OF_SQL));
             // The planner and the functions read settings of their own.
-            let is_of_sql = name.starts_with("ksql.");
-            if is_of_sql {
+            if name.starts_with("ksql.") {
                 config.settings.set(&name, value.trim());
             }
             let is_known = HttpSettings::knows(&name) || client.contains_key(&name);
-            if !is_known && (!is_of_sql || similar.is_some()) {
-                tracing::warn!(name, similar, "the SQL server does not know this setting");
+            if !is_known && !OF_SQL.contains(&name.as_str()) {
+                tracing::warn!(
+                    name,
+                    similar,
+                    "the SQL server does not know this setting, and ignores it"
+                );
             }
         }
         Ok(config)
@@ -302,6 +313,9 @@ impl Guards {
             fixed_settings: fixed.split(',').map(|it| crate::session::short(it).into()).collect(),
 
             allows_inserts: given.parsed("ksql.insert.into.values.enabled")?.unwrap_or(true),
+            inserts_idle_time_max: given
+                .parsed("ksql.idle.connection.timeout.seconds")?
+                .map_or(INSERTS_IDLE_TIME_MAX, Duration::from_secs),
             push_queries_max: given.parsed("ksql.max.push.queries")?.unwrap_or(PUSH_QUERIES_MAX),
             persistent_queries_max: given
                 .parsed("ksql.query.persistent.active.limit")?

@@ -36,6 +36,7 @@
 
 mod api;
 mod catalogue;
+mod compatibility;
 mod config;
 mod limits;
 mod log;
@@ -47,6 +48,7 @@ mod server;
 mod session;
 mod shared;
 mod statements;
+mod throttle;
 mod topics;
 mod transient;
 

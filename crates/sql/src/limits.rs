@@ -9,6 +9,20 @@ pub const LASTING_QUERIES_MAX: usize = 1_000;
 /// The stores of all push queries together.
 pub const PUSH_STORE_BYTES_MAX: usize = 256 << 20;
 
+/// The record cache of one push query, and its default `commit.interval.ms`. The latter is ksqlDB's.
+pub const PUSH_CACHE_BYTES_MAX: usize = 10 << 20;
+pub const PUSH_FLUSH_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The default of `ksql.idle.connection.timeout.seconds`.
+pub const INSERTS_IDLE_TIME_MAX: Duration = Duration::from_secs(86_400);
+
+/// A warning that clients or records cause repeats at most so often.
+pub const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The warnings about settings in one answer, and the length of a name in them.
+pub const WARNINGS_MAX: usize = 100;
+pub const SETTING_NAME_CHARS_MAX: usize = 200;
+
 /// Pull queries that read a whole table or stream at one time. Further ones wait.
 pub const SCANS_MAX: usize = 4;
 

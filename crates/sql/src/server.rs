@@ -92,6 +92,7 @@ impl SqlServer {
             pushes: Default::default(),
             scans: Arc::new(Semaphore::new(SCANS_MAX)),
             commands: Default::default(),
+            setting_warnings: Default::default(),
             rules: Default::default(),
             log,
             registry: Remote::shared(&link, SERVICE_TIME_MAX),

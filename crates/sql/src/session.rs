@@ -1,6 +1,8 @@
 //! The caller of one request, with the settings and the variables of the request.
 
+use crate::compatibility::current_value;
 use crate::config::STREAMS;
+use crate::limits::SETTING_NAME_CHARS_MAX;
 use crate::refusal::{Outcome, Refusal};
 use crate::shared::Shared;
 use headwater_client::Security;
@@ -20,6 +22,28 @@ pub(crate) const OF_STREAMS: [&str; 5] = [
     "max.task.idle.ms",
     "cache.max.bytes.buffering",
     "statestore.cache.max.bytes",
+];
+
+/// The settings that the planner, the functions and pull queries read. Any other name causes a warning.
+pub(crate) const OF_SQL: [&str; 18] = [
+    "ksql.fail.on.deserialization.error",
+    "ksql.fail.on.production.error",
+    "ksql.functions.collect_list.limit",
+    "ksql.functions.collect_set.limit",
+    "ksql.json.strict.booleans",
+    "ksql.new.query.planner.enabled",
+    "ksql.output.topic.name.prefix",
+    "ksql.persistence.default.format.key",
+    "ksql.persistence.default.format.value",
+    "ksql.persistence.wrap.single.values",
+    "ksql.pull.queries.enable",
+    "ksql.query.pull.enable.standby.reads",
+    "ksql.query.pull.limit.clause.enabled",
+    "ksql.query.pull.range.scan.enabled",
+    "ksql.query.pull.stream.enabled",
+    "ksql.query.pull.table.scan.enabled",
+    "ksql.query.repartition.sources",
+    "ksql.timestamp.throw.on.invalid",
 ];
 
 /// No request may set these.
@@ -56,7 +80,12 @@ impl Session {
         let text = |value: &Json| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         let mut session = Self::new(shared, caller);
         for (name, value) in request.properties.iter().flatten().filter(|it| !it.1.is_null()) {
-            session.set(shared, name, &text(value))?;
+            // Clients repeat their properties in each request, and a query's answer has no place for warnings.
+            if let Some(warning) = session.set(shared, name, &text(value))?
+                && shared.setting_warnings.admits()
+            {
+                tracing::warn!(warning, "the server ignores a property of a request");
+            }
         }
         for (name, value) in request.session_variables.iter().flatten() {
             session.variables.define(name, &text(value));
@@ -64,19 +93,18 @@ impl Session {
         Ok(session)
     }
 
-    pub fn set(&mut self, shared: &Shared, name: &str, value: &str) -> Outcome {
+    /// Gives a warning if the setting has no effect.
+    pub fn set(&mut self, shared: &Shared, name: &str, value: &str) -> Outcome<Option<String>> {
+        check_name(shared, name)?;
         let name = short(name);
-        let is_fixed = shared.config.guards.fixed_settings.iter().any(|it| it == name);
-        if is_fixed || Security::reads(name) || OF_SERVER.contains(&name) {
-            return Err(Refusal::bad_statement(format_args!("only the server may set {name}")));
-        }
-        let known = OF_STREAMS.into_iter().chain([OFFSET_RESET]);
-        if let Some(meant) = nearest(name, known).filter(|meant| is_slip(name, meant)) {
-            let message = format!("there is no setting {name}. Did you mean {meant}?");
-            return Err(Refusal::bad_statement(message));
-        }
-        self.settings.set(name, value);
-        check_reset(&self.settings)
+        self.settings.set(name, current_value(name, value));
+        check_reset(&self.settings)?;
+        let known = || OF_STREAMS.into_iter().chain([OFFSET_RESET]).chain(OF_SQL);
+        Ok(known().all(|it| it != name).then(|| {
+            let meant = headwater_types::nearest(name, known());
+            let hint = meant.map(|it| format!(" Did you mean {it}?")).unwrap_or_default();
+            format!("The setting {name:.SETTING_NAME_CHARS_MAX$} has no effect in a request.{hint}")
+        }))
     }
 
     /// Returns to the server's value.
@@ -86,6 +114,21 @@ impl Session {
             None => self.settings.unset(short(name)),
         }
     }
+}
+
+/// Refuses a setting that no request may change, and a misspelt setting of Kafka Streams.
+pub(crate) fn check_name(shared: &Shared, name: &str) -> Outcome {
+    let name = short(name);
+    let is_fixed = shared.config.guards.fixed_settings.iter().any(|it| it == name);
+    if is_fixed || Security::reads(name) || OF_SERVER.contains(&name) {
+        return Err(Refusal::bad_statement(format_args!("only the server may set {name}")));
+    }
+    let known = OF_STREAMS.into_iter().chain([OFFSET_RESET]);
+    if let Some(meant) = nearest(name, known).filter(|meant| is_slip(name, meant)) {
+        let message = format!("there is no setting {name}. Did you mean {meant}?");
+        return Err(Refusal::bad_statement(message));
+    }
+    Ok(())
 }
 
 /// Other settings of Kafka are near to ours too, but they differ in a whole word.

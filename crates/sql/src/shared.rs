@@ -6,6 +6,7 @@ use crate::log::ProcessingLog;
 use crate::persistent::Queries;
 use crate::refusal::{Outcome, Refusal};
 use crate::statements::Commands;
+use crate::throttle::Throttle;
 use crate::topics::Topics;
 use crate::transient::Pushes;
 use crate::{rights, session::Session};
@@ -27,6 +28,7 @@ pub(crate) struct Shared {
     pub pushes: Pushes,
     pub scans: Arc<Semaphore>,
     pub commands: Commands,
+    pub setting_warnings: Throttle,
     pub rules: rights::Cache,
     pub log: ProcessingLog,
     /// For callers that may wait long.

@@ -31,6 +31,8 @@ pub(crate) struct Patterns(Vec<String>);
 impl Patterns {
     pub fn parse(list: &str) -> Result<Self, String> {
         let given = list.split(',').map(str::trim).filter(|it| !it.is_empty());
+        // A pattern always matches the whole name, so anchors change nothing.
+        let given = given.map(|it| it.trim_start_matches('^').trim_end_matches('$'));
         let is_plain = |it: char| it.is_ascii_alphanumeric() || "._-".contains(it);
         let given: Vec<_> = given.map(|it| it.replace("\\.", ".")).collect();
         if let Some(other) = given.iter().find(|it| !it.replace(".*", "").chars().all(is_plain)) {

@@ -12,6 +12,7 @@ use crate::statements::borrowed;
 use crate::topics;
 use crate::transient::{Layout, Reply};
 use axum::extract::State;
+use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::Response;
 use bytes::Bytes;
@@ -62,8 +63,7 @@ pub(super) async fn handle(
                 let Some(rest) = &rest else { return Ok(()) };
                 // A client may wait for the head of the answer before it sends a row.
                 flush(&mut reply, Some(rest)).await?;
-                let piece = rest.next().await.map_err(|(status, text)| refusal(status, &text))?;
-                let Some(piece) = piece else { return Ok(()) };
+                let Some(piece) = next_piece(&shared, rest).await? else { return Ok(()) };
                 body = piece;
                 let is_same =
                     shared.catalogue.now().catalog.source(&name).is_ok_and(|it| *it == known);
@@ -101,6 +101,24 @@ async fn admit(shared: &Shared, session: &Session, name: &Name) -> Outcome<Sourc
     let found = topics::find(&shared.admin, vec![source.topic.clone()]).await?;
     topics::existing(&found, &source.topic)?;
     Ok(source)
+}
+
+/// A producer may be quiet for long between two rows, but not within one.
+async fn next_piece(shared: &Shared, rest: &Pieces) -> Outcome<Option<Bytes>> {
+    let piece = async {
+        loop {
+            // A row that begins just before a timeout must get its full time.
+            let has_begun = rest.is_within_object().await;
+            let piece = rest.next().await;
+            if has_begun || !matches!(piece, Err((StatusCode::REQUEST_TIMEOUT, _))) {
+                return piece.map_err(|(status, text)| refusal(status, &text));
+            }
+        }
+    };
+    timeout(shared.config.guards.inserts_idle_time_max, piece).await.map_err(|_| {
+        let reason = "no row arrived within ksql.idle.connection.timeout.seconds";
+        refusal(StatusCode::REQUEST_TIMEOUT, reason)
+    })?
 }
 
 async fn flush(reply: &mut Reply, rest: Option<&Pieces>) -> Outcome {

@@ -1,6 +1,7 @@
 //! The routes of ksqlDB's REST API.
 
 mod inserts;
+mod metadata;
 
 use crate::limits::{CATCH_UP_TIME_MAX, TOPICS_INTERVAL};
 use crate::persistent::statistics;
@@ -38,6 +39,10 @@ pub(crate) fn service(shared: &Arc<Shared>) -> Service {
         .route("/", get(info))
         .route("/info", get(info))
         .route("/healthcheck", get(health))
+        .route("/v1/metadata", get(metadata::all))
+        .route("/v1/metadata/id", get(metadata::id))
+        .route("/clusterStatus", get(metadata::cluster_status))
+        .route("/is_valid_property/{name}", get(metadata::is_valid_property))
         .route("/status", get(statuses))
         .route("/status/{*id}", get(status))
         .route("/ksql", post(statements))
@@ -199,6 +204,8 @@ fn metrics(shared: &Shared, page: &mut String) {
         ("reachable_peers", "gauge", shared.queries.reachable_peers().len() as u64),
         ("push_queries", "gauge", shared.pushes.count() as u64),
         ("damaged_objects", "gauge", content.catalog.damaged().count() as u64),
+        ("push_rows_late_total", "counter", shared.pushes.drops.late.load(Ordering::Relaxed)),
+        ("push_rows_skipped_total", "counter", shared.pushes.drops.skipped.load(Ordering::Relaxed)),
         ("bad_rows_total", "counter", shared.log.count.load(Ordering::Relaxed)),
     ] {
         *page += &format!("# TYPE headwater_sql_{name} {kind}\nheadwater_sql_{name} {value}\n");

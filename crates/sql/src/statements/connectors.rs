@@ -67,13 +67,16 @@ impl Script<'_> {
             let message = format!("{caller} lacks the right {operation} on the cluster");
             return Err(Refusal::forbidden(message));
         }
+        // ksqlDB's Java client looks for "already exists" and "not exist".
         let warning = |name: &Name, state| {
             Ok(("warning_entity", json!({"message": format!("The connector {name} {state}.")})))
         };
         match statement {
             Statement::CreateConnector { name, if_not_exists, properties, .. } => {
                 match self.create(name, properties).await {
-                    Err(error) if *if_not_exists && error.code == 40900 => warning(name, "exists"),
+                    Err(error) if *if_not_exists && error.code == 40900 => {
+                        warning(name, "already exists")
+                    }
                     outcome => outcome,
                 }
             }

@@ -57,7 +57,7 @@ impl Script<'_> {
             Err(error) => return Refusal::from(error).into_response(),
         };
         self.shared.catalogue.catch_up().await;
-        let (mut entities, mut bytes) = (Vec::new(), 0);
+        let (mut entities, mut warnings, mut bytes) = (Vec::new(), Vec::new(), 0);
         for piece in pieces {
             let text = without_secrets(piece.text);
             if bytes > ANSWER_BYTES_MAX {
@@ -65,7 +65,7 @@ impl Script<'_> {
                     "the answer is too long; send the remaining statements in another request";
                 return Refusal::bad_statement(reason).of_statement(text, entities);
             }
-            match self.run_one(&piece).await {
+            match self.run_one(&piece, &mut warnings).await {
                 Ok(None) => {}
                 Ok(Some(entity)) => {
                     bytes += entity.to_string().len();
@@ -75,15 +75,23 @@ impl Script<'_> {
             }
             tokio::task::yield_now().await;
         }
+        add_warnings(&mut entities, &warnings);
         as_json(StatusCode::OK, &entities.into())
     }
 
-    async fn run_one(&mut self, piece: &Piece<'_>) -> Outcome<Option<Json>> {
+    async fn run_one(
+        &mut self,
+        piece: &Piece<'_>,
+        warnings: &mut Vec<String>,
+    ) -> Outcome<Option<Json>> {
         let (shared, session) = (self.shared, &mut self.session);
         let statement = piece.parse(shared.catalogue.now().catalog.types(), &session.variables)?;
         let text = without_secrets(piece.text);
         match &statement {
-            Statement::Set { name, value } => session.set(shared, name, value)?,
+            Statement::Set { name, value } => {
+                warnings.extend(session.set(shared, name, value)?);
+                warnings.truncate(crate::limits::WARNINGS_MAX);
+            }
             Statement::Unset(name) => session.unset(shared, name),
             Statement::Define { name, value } => session.variables.define(name, value),
             Statement::Undefine(name) => session.variables.undefine(name),
@@ -167,6 +175,15 @@ impl Script<'_> {
             Ok(answer)
         })
         .await
+    }
+}
+
+/// Clients find a result by its position, so warnings get an entity of their own only in an empty answer.
+fn add_warnings(entities: &mut Vec<Json>, warnings: &[String]) {
+    if let Some(Json::Array(all)) = entities.last_mut().and_then(|it| it.get_mut("warnings")) {
+        all.extend(warnings.iter().map(|it| json!({"message": it})));
+    } else if !warnings.is_empty() {
+        entities.push(entity("warning_entity", "SET", json!({"message": warnings.join(" ")})));
     }
 }
 

@@ -3,6 +3,7 @@
 use super::reader::Reader;
 use super::task::LocalTask;
 use super::{Reply, attended, on_own_thread};
+use crate::limits::{PUSH_CACHE_BYTES_MAX, PUSH_FLUSH_INTERVAL};
 use crate::refusal::{Outcome, Refusal};
 use crate::rights::Rights;
 use crate::session::{Session, starts_at_end};
@@ -12,22 +13,33 @@ use headwater_client::acl::Operation;
 use headwater_client::admin::OffsetSpec;
 use headwater_client::environment;
 use headwater_http::Principal;
-use headwater_sql_plan::{Push, PushRow};
+use headwater_sql_plan::{Push, PushRow, Runtime};
 use headwater_sql_query::{Ending, push_id_prefix};
 use headwater_sql_syntax::Query;
 use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
+use std::str::FromStr;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 /// The push queries and the `PRINT`s that run on this server.
 #[derive(Default)]
 pub(crate) struct Pushes {
     /// By id.
     running: Mutex<BTreeMap<String, Running>>,
-    store_bytes: Arc<AtomicUsize>,
+    pub(super) store_bytes: Arc<AtomicUsize>,
+    pub drops: Arc<Drops>,
+}
+
+/// The rows that all push queries have dropped. The processing log counts the unreadable ones.
+#[derive(Default)]
+pub(crate) struct Drops {
+    pub late: AtomicU64,
+    pub skipped: AtomicU64,
 }
 
 struct Running {
@@ -153,24 +165,38 @@ async fn run(
     })?;
     drop(content);
     let rows = Arc::new(Mutex::new(Vec::new()));
+    let sizes = ["statestore.cache.max.bytes", "cache.max.bytes.buffering"];
+    let cache_bytes = PUSH_CACHE_BYTES_MAX.min(number(shared, session, &sizes).unwrap_or(0));
+    let flush_interval = number(shared, session, &["commit.interval.ms"])
+        .map_or(PUSH_FLUSH_INTERVAL, Duration::from_millis);
     let mut task = {
         let rows = Arc::clone(&rows);
         let take = Arc::new(move |row: PushRow| rows.lock().push(row));
-        LocalTask::new(
-            &push.topology("push", &shared.runtime(id), take)?,
-            &shared.pushes.store_bytes,
-        )?
+        let runtime = Runtime { cached: cache_bytes > 0, ..shared.runtime(id) };
+        LocalTask::new(&push.topology("push", &runtime, take)?, id, &shared.pushes, cache_bytes)?
     };
     let mut reader = Reader::open(&shared.admin, starts).await?;
+    reader.checks_ends = query.window.is_some() || !query.joins.is_empty();
     reply.begin_push(id, &push.columns)?;
     let mut remaining = push.limit.unwrap_or(u64::MAX);
+    let mut cached_since: Option<Instant> = None;
     while remaining > 0 {
-        let Some(record) = reader.next(|record| task.time_of(record)) else {
-            reply.flush().await;
-            reader.fill().await?;
-            continue;
-        };
-        task.process(&record)?;
+        if let Some(record) = reader.next(|record| task.time_of(record)) {
+            task.process(&record)?;
+        } else {
+            cached_since =
+                task.has_cached_updates().then(|| cached_since.unwrap_or_else(Instant::now));
+            let wait = cached_since
+                .map_or(Duration::MAX, |it| flush_interval.saturating_sub(it.elapsed()));
+            if wait.is_zero() {
+                task.flush()?;
+            } else {
+                reply.flush().await;
+                reader.fill_within(wait).await?;
+                let deleted = std::mem::take(&mut reader.deleted_count);
+                shared.pushes.drops.skipped.fetch_add(deleted, Ordering::Relaxed);
+            }
+        }
         let made = std::mem::take(&mut *rows.lock());
         for row in made.into_iter().take(remaining.try_into().unwrap_or(usize::MAX)) {
             reply.row(&row.values, row.tombstone).await?;
@@ -180,4 +206,17 @@ async fn run(
         tokio::task::consume_budget().await;
     }
     Ok(Some(Ending::LimitReached))
+}
+
+/// The first valid value of these settings in the request, or else on the server.
+fn number<T: FromStr>(shared: &Shared, session: &Session, names: &[&str]) -> Option<T> {
+    [&session.settings, &shared.config.query_defaults].into_iter().find_map(|settings| {
+        names.iter().find_map(|&name| {
+            let number = settings.get(name)?.trim().parse::<T>().ok();
+            if number.is_none() && shared.setting_warnings.admits() {
+                tracing::warn!(name, "a push query ignores a setting that is not a number");
+            }
+            number
+        })
+    })
 }

@@ -2,21 +2,23 @@
 
 use crate::limits::{PREFETCH_BYTES, QUEUED_RECORDS_MAX, RETRY_PAUSE, TOPICS_INTERVAL};
 use crate::refusal::{Outcome, Refusal};
+use crate::throttle::Throttle;
 use crate::topics::{self, Topics};
 use headwater_client::AdminClient;
 use headwater_client::admin::OffsetSpec;
 use headwater_consumer::{
-    Consumer, Isolation, OffsetReset, Record, Settings, StartAt, TopicPartition,
+    Consumer, ConsumerError, Isolation, OffsetReset, Record, Settings, StartAt, TopicPartition,
 };
 use headwater_streams::Header;
 use headwater_streams::core::{Inputs, Next, RawRecord};
 use std::collections::BTreeMap;
+use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 struct Source {
     partition: TopicPartition,
-    /// The committed end when the reader began.
-    first_end: i64,
+    /// The committed end when the reader last asked for it.
+    end: i64,
     is_paused: bool,
 }
 
@@ -28,8 +30,15 @@ pub(super) struct Reader {
     sources: Vec<Source>,
     inputs: Inputs<Record>,
     checked: Instant,
+    warnings: Throttle,
     /// The reader leaves out the records that came after its start.
     pub is_bounded: bool,
+    /// Before it gives a new record, the reader asks for the ends of all partitions. The consumer's lag can be old,
+    /// so one partition could otherwise overtake another after a slow client has held the query up.
+    pub checks_ends: bool,
+    has_stale_ends: bool,
+    /// The offsets that the brokers deleted before the reader got to them.
+    pub deleted_count: u64,
 }
 
 impl Reader {
@@ -41,15 +50,15 @@ impl Reader {
             let topic = topics::existing(&topics, &name)?;
             let firsts = topics::offsets(admin, &name, topic, start).await?;
             let ends = topics::offsets(admin, &name, topic, OffsetSpec::Latest).await?;
-            for ((number, first), first_end) in (0..).zip(firsts).zip(ends) {
+            for ((number, first), end) in (0..).zip(firsts).zip(ends) {
                 let partition = TopicPartition::new(name.as_str(), number);
                 places.push((partition.clone(), StartAt::Offset(first)));
-                sources.push(Source { partition, first_end, is_paused: false });
+                sources.push(Source { partition, end, is_paused: false });
             }
         }
         let settings = Settings {
             isolation: Isolation::ReadCommitted,
-            offset_reset: OffsetReset::Earliest,
+            offset_reset: OffsetReset::None,
             prefetch_bytes: PREFETCH_BYTES,
             // A partition that is resumed waits for the end of the fetch that is under way.
             fetch_max_wait_ms: 100,
@@ -59,7 +68,19 @@ impl Reader {
         consumer.assign(places);
         let inputs = Inputs::new(sources.iter().map(|_| -1), Some(0));
         let (admin, checked) = (admin.clone(), Instant::now());
-        Ok(Self { admin, consumer, topics, sources, inputs, checked, is_bounded: false })
+        Ok(Self {
+            admin,
+            consumer,
+            topics,
+            sources,
+            inputs,
+            checked,
+            warnings: Throttle::default(),
+            is_bounded: false,
+            checks_ends: false,
+            has_stale_ends: false,
+            deleted_count: 0,
+        })
     }
 
     /// The next record, if no partition can have an older one. `time_of` gives the time of a record.
@@ -77,12 +98,13 @@ impl Reader {
 
     /// Waits a while for more records.
     pub async fn fill(&mut self) -> Outcome {
+        self.fill_within(Duration::MAX).await
+    }
+
+    /// The same, but it waits at most `wait` for a record.
+    pub async fn fill_within(&mut self, wait: Duration) -> Outcome {
         if self.checked.elapsed() >= TOPICS_INTERVAL {
-            let now = topics::find(&self.admin, self.topics.keys().cloned().collect()).await;
-            if let Some(topic) = now.ok().and_then(|now| topics::deleted(&self.topics, &now)) {
-                return Err(Refusal::failed(format_args!("the topic {topic} was deleted")));
-            }
-            self.checked = Instant::now();
+            self.check_topics().await?;
         }
         for (source, queue) in self.sources.iter_mut().zip(&self.inputs.queues) {
             let is_full =
@@ -98,21 +120,82 @@ impl Reader {
         // A partition can reach its end without a record, behind the marker of a transaction.
         let is_idle = self.has_ended() && !self.is_bounded;
         let patience = if is_idle { TOPICS_INTERVAL } else { RETRY_PAUSE };
-        if let Ok(batch) = timeout(patience, self.consumer.poll_batch()).await {
-            let batch = batch.map_err(Refusal::failed)?;
-            let mut all = self.sources.iter().zip(&mut self.inputs.queues);
-            if let Some((source, queue)) = all.find(|it| it.0.partition == *batch.source()) {
-                let end = if self.is_bounded { source.first_end } else { i64::MAX };
-                queue.records.extend(batch.into_iter().filter(|record| record.offset() < end));
+        match timeout(patience.min(wait), self.consumer.poll_batch()).await {
+            Ok(Ok(batch)) => {
+                let mut all = self.sources.iter().zip(&mut self.inputs.queues);
+                if let Some((source, queue)) = all.find(|it| it.0.partition == *batch.source()) {
+                    let end = if self.is_bounded { source.end } else { i64::MAX };
+                    queue.records.extend(batch.into_iter().filter(|record| record.offset() < end));
+                    let is_new = queue.records.back().is_some_and(|it| it.offset() >= source.end);
+                    self.has_stale_ends |= is_new && self.checks_ends && self.sources.len() > 1;
+                }
+            }
+            Ok(Err(error)) => self.recover(error).await?,
+            Err(_) => {}
+        }
+        if self.has_stale_ends {
+            match self.update_ends().await {
+                Ok(()) => self.has_stale_ends = false,
+                Err(error) if self.warnings.admits() => {
+                    tracing::warn!(%error, "a push query waits for the end offsets of its sources");
+                }
+                Err(_) => {}
             }
         }
         let positions = self.consumer.handle();
         for (source, queue) in self.sources.iter().zip(&mut self.inputs.queues) {
-            let has_first = positions.position(&source.partition) >= Some(source.first_end);
-            let lag = positions.lag(&source.partition).filter(|_| !self.is_bounded);
-            queue.is_caught_up = lag.map_or(has_first, |lag| lag == 0);
+            let is_at_end = positions.position(&source.partition) >= Some(source.end);
+            let lag =
+                positions.lag(&source.partition).filter(|_| !self.is_bounded && !self.checks_ends);
+            queue.is_caught_up = !self.has_stale_ends && lag.map_or(is_at_end, |lag| lag == 0);
         }
         Ok(())
+    }
+
+    async fn check_topics(&mut self) -> Outcome {
+        let now = topics::find(&self.admin, self.topics.keys().cloned().collect()).await;
+        if let Some(topic) = now.ok().and_then(|now| topics::deleted(&self.topics, &now)) {
+            return Err(Refusal::failed(format_args!("the topic {topic} was deleted")));
+        }
+        self.checked = Instant::now();
+        // A log can shrink, and the reader must not wait for its old end.
+        self.has_stale_ends |= self.checks_ends && !self.has_ended();
+        Ok(())
+    }
+
+    async fn update_ends(&mut self) -> Outcome {
+        let ends = self.offsets(OffsetSpec::Latest).await?;
+        self.sources.iter_mut().zip(ends).for_each(|(source, end)| source.end = end);
+        Ok(())
+    }
+
+    /// One offset for each source.
+    async fn offsets(&mut self, which: OffsetSpec) -> Outcome<Vec<i64>> {
+        let mut all = Vec::new();
+        for (name, topic) in &self.topics {
+            all.extend(topics::offsets(&self.admin, name, topic, which).await?);
+        }
+        Ok(all)
+    }
+
+    /// Goes on at the next record that exists, if the log no longer has the reader's position.
+    async fn recover(&mut self, error: ConsumerError) -> Outcome {
+        self.check_topics().await?;
+        let (partition, next) = match &error {
+            ConsumerError::Truncated { partition, end, .. } => (partition, *end),
+            ConsumerError::OffsetOutOfRange { partition, offset, .. } => {
+                let firsts = self.offsets(OffsetSpec::Earliest).await?;
+                let found = self.sources.iter().zip(firsts).find(|it| it.0.partition == *partition);
+                let first = found.map_or(0, |(_, first)| first);
+                self.deleted_count += u64::try_from(first - offset).unwrap_or(0);
+                (partition, first)
+            }
+            _ => return Err(Refusal::failed(error)),
+        };
+        if self.warnings.admits() {
+            tracing::warn!(%error, next, "the brokers have deleted records that a query needs");
+        }
+        self.consumer.seek(partition, StartAt::Offset(next)).map_err(Refusal::failed)
     }
 }
 

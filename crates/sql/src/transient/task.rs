@@ -1,12 +1,14 @@
 //! Runs the topology of a push query as one task for all partitions. Its stores and repartition topics stay in memory.
 
+use super::push::{Drops, Pushes};
 use super::reader::with_raw;
 use crate::limits::PUSH_STORE_BYTES_MAX;
 use crate::refusal::{Outcome, Refusal};
 use crate::shared::now_ms;
+use crate::throttle::Throttle;
 use headwater_consumer::Record;
 use headwater_streams::core::{
-    ByteStore, Host, MemoryStore, Plan, RawRecord, Route, StoreError, Task, TopicKind,
+    ByteStore, Dropped, Host, MemoryStore, Plan, RawRecord, Route, StoreError, Task, TopicKind,
 };
 use headwater_streams::{Header, Topology};
 use std::collections::VecDeque;
@@ -27,6 +29,9 @@ struct World {
     plan: Arc<Plan>,
     stores: Vec<Store>,
     moving: VecDeque<Moving>,
+    query: String,
+    drops: Arc<Drops>,
+    warnings: Throttle,
 }
 
 /// A record in a repartition topic.
@@ -39,13 +44,27 @@ struct Moving {
 }
 
 impl LocalTask {
-    /// `used` counts the bytes of the stores of all push queries.
-    pub fn new(topology: &Topology, used: &Arc<AtomicUsize>) -> Outcome<Self> {
+    /// With a `cache_bytes` of 0, every update comes out at once.
+    pub fn new(
+        topology: &Topology,
+        query: &str,
+        pushes: &Pushes,
+        cache_bytes: usize,
+    ) -> Outcome<Self> {
+        let used = &pushes.store_bytes;
         let plan = topology.plan().map_err(Refusal::bad_statement)?;
         let store = |_| Store { entries: MemoryStore::default(), bytes: 0, used: Arc::clone(used) };
         let stores = plan.stores.iter().map(store).collect();
-        let mut world = World { plan: Arc::clone(&plan), stores, moving: VecDeque::new() };
-        let task = Task::whole(&plan, -1, now_ms(), &mut world).map_err(Refusal::failed)?;
+        let mut world = World {
+            plan: Arc::clone(&plan),
+            stores,
+            moving: VecDeque::new(),
+            query: query.to_owned(),
+            drops: Arc::clone(&pushes.drops),
+            warnings: Throttle::default(),
+        };
+        let mut task = Task::whole(&plan, -1, now_ms(), &mut world).map_err(Refusal::failed)?;
+        task.set_cache_bytes(cache_bytes);
         Ok(Self { task, world, moved_count: 0 })
     }
 
@@ -54,21 +73,38 @@ impl LocalTask {
         with_raw(record, |raw| self.task.timestamp(topic, record.offset(), raw))
     }
 
-    /// Processes a record, and all that follows from it.
+    /// Processes a record, and all that follows from it. The record cache may hold results back.
     pub fn process(&mut self, record: &Record) -> Outcome {
         let Some(topic) = self.topic_of(record) else { return Ok(()) };
-        let Self { task, world, moved_count } = self;
+        let Self { task, world, .. } = self;
         task.set_partition(record.partition());
         with_raw(record, |raw| task.process(topic, record.offset(), raw, world))
             .map_err(Refusal::failed)?;
-        loop {
-            task.flush(world).map_err(Refusal::failed)?;
-            let Some(next) = world.moving.pop_front() else { return Ok(()) };
+        self.process_repartitioned()
+    }
+
+    pub fn has_cached_updates(&self) -> bool {
+        self.task.cache_bytes() > 0
+    }
+
+    /// Empties the record cache. Its updates may reach another cache behind a repartition.
+    pub fn flush(&mut self) -> Outcome {
+        while self.has_cached_updates() {
+            self.task.flush(&mut self.world).map_err(Refusal::failed)?;
+            self.process_repartitioned()?;
+        }
+        Ok(())
+    }
+
+    fn process_repartitioned(&mut self) -> Outcome {
+        let Self { task, world, moved_count } = self;
+        while let Some(next) = world.moving.pop_front() {
             let (key, value) = (next.key.as_deref(), next.value.as_deref());
             let raw = RawRecord { key, value, timestamp: next.timestamp, headers: &next.headers };
             *moved_count += 1;
             task.process(next.topic, *moved_count, raw, world).map_err(Refusal::failed)?;
         }
+        Ok(())
     }
 
     fn topic_of(&self, record: &Record) -> Option<usize> {
@@ -80,6 +116,14 @@ impl Host for World {
     #[expect(clippy::indexing_slicing, reason = "the plan hands out the indexes of stores")]
     fn store(&mut self, store: usize) -> &mut dyn ByteStore {
         &mut self.stores[store]
+    }
+
+    fn dropped(&mut self, dropped: &Dropped<'_>) {
+        let count = if dropped.is_late { &self.drops.late } else { &self.drops.skipped };
+        count.fetch_add(1, Ordering::Relaxed);
+        if self.warnings.admits() {
+            tracing::warn!(query = %self.query, reason = %dropped, "a push query has dropped a row");
+        }
     }
 
     fn send(&mut self, topic: usize, _: Route<'_>, record: RawRecord<'_>) {

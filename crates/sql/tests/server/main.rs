@@ -11,4 +11,5 @@ mod rights;
 mod servers;
 mod settings;
 mod support;
+mod tools;
 mod transient;

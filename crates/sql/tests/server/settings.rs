@@ -20,6 +20,13 @@ fn a_usual_file_is_taken() {
                 ksql.streams.auto.offset.reset=earliest
                 ksql.streams.num.standby.replicas=1
                 ksql.streams.producer.delivery.timeout.ms=2147483647
+                ksql.hidden.topics=^_.*
+                ksql.extension.dir=/etc/ksqldb/ext
+                ksql.resource.extension.class=io.confluent.ksql.security.license.KsqlLicenseValidatorExtension
+                ksql.streams.processing.guarantee=exactly_once
+                ksql.streams.topology.optimization=all
+                ksql.streams.producer.interceptor.classes=io.confluent.monitoring.clients.interceptor.MonitoringProducerInterceptor
+                ksql.streams.consumer.confluent.monitoring.interceptor.sasl.mechanism=PLAIN
                 ksql.streams.topic.min.insync.replicas=2";
     read(file).unwrap();
 }
@@ -30,6 +37,8 @@ fn a_setting_that_cannot_be_honoured_is_named() {
         ("listeners=http://0.0.0.0:8088", "authentication.method"),
         ("ksql.internal.listener=http://0.0.0.0:8099", "authentication.method"),
         ("ksql.security.extension.class=a.B", "Java"),
+        ("ksql.resource.extension.class=io.confluent.License,a.B", "Java"),
+        ("ksql.streams.consumer.interceptor.classes=a.B", "interceptor.classes"),
         ("ksql.query.pull.max.qps=5", "rates"),
         ("ksql.readonly.topics=(a|b)", "ksql.readonly.topics"),
         ("ksql.service.id=a/b", "ksql.service.id"),

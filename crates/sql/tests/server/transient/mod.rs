@@ -1,5 +1,7 @@
 //! Push queries, `PRINT`, inserts, and the shapes of answers.
 
+mod push;
+
 use crate::support::*;
 use serde_json::{Value as Json, json};
 
