@@ -10,6 +10,7 @@ use headwater_producer::{
 };
 use headwater_streams::{StreamsConfig, TaskPhase, Topology};
 use std::path::Path;
+use std::time::Duration;
 
 const CHANGELOG: &str = "shop-orders-per-city-changelog";
 const REPARTITION: &str = "shop-by-city-repartition";
@@ -220,6 +221,33 @@ async fn an_application_that_outlives_a_restore_goes_back_with_it() {
         add(&shop, "a", "3").await;
         await_value(&copy, "joined", "13").await;
     }
+}
+
+#[tokio::test]
+async fn a_global_table_notices_a_restored_log_that_has_passed_its_position() {
+    let mut shop = Shop::open(&[]).await;
+    let [backup, longer] = ["backup", "longer"].map(|name| shop.folder.path().join(name));
+    for (keys, directory) in [(&["a"][..], &backup), (&["b", "c"][..], &longer)] {
+        for key in keys {
+            add(&shop, key, "1").await;
+        }
+        shop.broker.stop();
+        copy_directory(shop.broker.folder(), directory);
+        shop.broker.restart();
+    }
+    restore(&mut shop);
+    let mut topology = Topology::new("shop");
+    topology.global_table::<String, String>("counts", "last");
+    let copy = Instance::start(topology, shop.config("only"));
+    add(&shop, "a", "2").await;
+    await_value(&copy, "last", "2").await;
+    shop.broker.lose_disk();
+    // The outage is part of the scenario: a real restore takes longer than 10 s.
+    let outage = tokio::time::timeout(Duration::from_secs(11), await_value(&copy, "last", "1"));
+    assert!(outage.await.is_err());
+    copy_directory(&longer, shop.broker.folder());
+    shop.broker.restart();
+    await_value(&copy, "last", "1").await;
 }
 
 #[tokio::test]

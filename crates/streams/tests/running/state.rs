@@ -1,5 +1,8 @@
 //! State folders in good and bad shape, and the memory limit.
 
+#[path = "../../src/net/state/blocks.rs"]
+mod blocks;
+
 use crate::shop::{Instance, Shop, topology, until};
 use headwater_streams::{Streams, StreamsError, TaskPhase, Topology};
 use std::fs;
@@ -34,6 +37,24 @@ async fn a_sound_file_is_kept_and_any_other_is_rebuilt() {
     {
         fs::write(file(&shop, "1_0"), bytes).unwrap();
         assert_ne!(round(&shop, number).await, 0, "round {number}");
+    }
+}
+
+#[tokio::test]
+async fn a_file_of_0_1_1_is_kept_and_gets_checkpoints() {
+    let shop = Shop::open(&[]).await;
+    round(&shop, 1).await;
+    for number in [2, 3] {
+        let path = shop.folder.path().join("only/shop/1_0.state");
+        let file = fs::File::options().read(true).write(true).open(path).unwrap();
+        let file = redb::Database::builder().create_with_backend(blocks::Blocks(file)).unwrap();
+        let write = file.begin_write().unwrap();
+        let table = redb::TableDefinition::<&str, &str>::new("/checkpoints");
+        assert_eq!(redb::ReadableTableMetadata::len(&write.open_table(table).unwrap()).unwrap(), 1);
+        write.delete_table(table).unwrap();
+        write.commit().unwrap();
+        drop(file);
+        assert_eq!(round(&shop, number).await, 0);
     }
 }
 
