@@ -93,22 +93,30 @@ impl Member {
 
     async fn stay(&mut self) -> Result<Infallible, StreamsError> {
         if self.application.settings.streams_protocol {
-            self.stay_in_streams_group().await?;
-            tracing::warn!(
-                "the broker has no streams groups (KIP-1071); the application uses an ordinary consumer group"
-            );
+            let reason = self.stay_in_streams_group().await?;
+            tracing::warn!(reason, "the application uses an ordinary consumer group");
+            self.refused_since_ms = None;
             self.link.lose();
         }
         self.stay_in_classic_group().await
     }
 
-    /// Returns if the broker has no streams groups.
-    async fn stay_in_streams_group(&mut self) -> Result<(), StreamsError> {
+    /// Returns the reason if the application cannot use a streams group.
+    async fn stay_in_streams_group(&mut self) -> Result<&'static str, StreamsError> {
         let mut member =
             StreamsMember::new(self.introduction(self.application.wire.clone()), self.backoff());
         let (mut has_adopted, mut status) = (false, Vec::new());
         self.farewell = Some(Farewell::Streams(Box::new(member.farewell())));
         loop {
+            // The topology of a streams group cannot change. An empty group changes its protocol and keeps its offsets.
+            if !self.application.layout().fits_streams_group(&self.application.wire) {
+                self.link.suspend();
+                while !self.link.is_confirmed() {
+                    self.link.member.notified().await;
+                }
+                self.leave().await;
+                return Ok("a source has gained partitions, which a streams group cannot follow");
+            }
             if self.link.is_confirmed() {
                 member.confirm();
             }
@@ -121,7 +129,9 @@ impl Member {
                     self.link.assign(keys(&tasks.active), keys(&tasks.standby), member.identity())
                 }
                 Ok(Some(StreamsEvent::Lost)) => self.link.lose(),
-                Ok(Some(StreamsEvent::Unsupported)) => return Ok(()),
+                Ok(Some(StreamsEvent::Unsupported)) => {
+                    return Ok("the broker has no streams groups (KIP-1071)");
+                }
                 Ok(_) => self.link.assignment.lock().member = member.identity(),
                 // The coordinator also compares the settings of topics, which Java may spell differently.
                 Err(error)

@@ -1,6 +1,7 @@
 //! A topology meets the topics of a cluster: the partitions of its internal topics, and its tasks.
 //!
 //! The numbers follow Kafka's rules, because the coordinator of a streams group computes them too.
+//! There is one exception: a repartition topic keeps its partitions when a source gains some.
 
 use headwater_client::protocol::messages::streams_group_heartbeat::{Subtopology, TopicInfo};
 use headwater_client::{Str, TopicId};
@@ -42,6 +43,11 @@ impl Layout {
         self.counts.get(topic).copied().unwrap_or(0)
     }
 
+    /// Whether the coordinator of a streams group accepts these topics.
+    pub fn fits_streams_group(&self, all: &[Subtopology]) -> bool {
+        decide_counts(all, &self.counts, &Counts::new()).is_ok()
+    }
+
     pub fn tasks<'a>(&self, one: &'a Subtopology) -> impl Iterator<Item = TaskKey> + use<'a> {
         (0..widest(one, &self.counts).unwrap_or(0))
             .filter_map(|partition| TaskKey::parse(&one.subtopology_id, partition))
@@ -68,7 +74,20 @@ fn widest(one: &Subtopology, counts: &Counts) -> Option<i32> {
 }
 
 /// The partitions that each source and each internal topic must have.
+///
+/// Added partitions move the keys of a source. State behind a repartition topic stays right. State in a task that
+/// reads the source does not, and its changelog is the misfit.
 pub(crate) fn needed_counts(all: &[Subtopology], existing: &Counts) -> Result<Counts, Misfit> {
+    match decide_counts(all, existing, &Counts::new()) {
+        Err(Misfit::Internal { expected, found, .. }) if found < expected => {
+            decide_counts(all, existing, existing)
+        }
+        outcome => outcome,
+    }
+}
+
+/// A repartition topic in `kept` does not follow the sources of its writer.
+fn decide_counts(all: &[Subtopology], existing: &Counts, kept: &Counts) -> Result<Counts, Misfit> {
     let known = |name: &Str, counts: &Counts| Some((name.to_string(), *counts.get(&**name)?));
     let mut counts: Counts = all
         .iter()
@@ -83,7 +102,7 @@ pub(crate) fn needed_counts(all: &[Subtopology], existing: &Counts) -> Result<Co
     for one in all.iter().flat_map(|_| all) {
         let Some(count) = widest(one, &counts) else { continue };
         for name in &one.repartition_sink_topics {
-            counts.entry(name.to_string()).or_insert(count);
+            counts.entry(name.to_string()).or_insert(kept.get(&**name).copied().unwrap_or(count));
         }
     }
     for one in all {
