@@ -12,7 +12,7 @@ from pathlib import Path
 
 from brokers import kcat
 from folders import command_line
-from harness import bootstrap, case, equal, main, topic
+from harness import bootstrap, case, equal, eventually, main, topic
 from java_tools import SCRATCH
 from sql.process import Server
 from under_fire import say
@@ -30,6 +30,12 @@ WORKLOADS = {
     "json-filter": "CREATE STREAM output WITH (kafka_topic='output') AS SELECT k, id, city FROM input WHERE cents >= 100;",
     "json-count": "CREATE TABLE output WITH (kafka_topic='output') AS SELECT k, COUNT(*) AS n FROM input GROUP BY k;",
 }
+
+
+def group_named(site, prefix: str) -> str:
+    found = re.search(re.escape(prefix) + "[0-9a-f]+", str(command_line("-b", site.at, "group", "list")))
+    assert found, f"no group begins with {prefix}"
+    return found[0]
 
 
 def results(site) -> tuple[int, int]:
@@ -55,7 +61,8 @@ def cpu_beside_kafka_streams() -> None:
             expected = results(site)
             with Server(site.at, workload, 0) as server:
                 name = server.serving().run(INPUT + query)[-1]["commandStatus"]["queryId"]
-                wait_for(server, site.progress(f"_headwater-sql-{workload}query_{name}", "input"), RECORDS)
+                group = eventually(lambda: group_named(site, f"_headwater-sql-{workload}query_{name}_"))
+                wait_for(server, site.progress(group, "input"), RECORDS)
                 own_us = cpu_seconds(server) / RECORDS * 1e6
             say(f"figure: {workload}: {own_us:.2f} µs of CPU a record, Java {java_us:.2f}, ratio {own_us / java_us:.2f}")
             equal(results(site), expected, "the results")

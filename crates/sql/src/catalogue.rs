@@ -26,9 +26,11 @@ pub(crate) const ENDED: &str = "ended/";
 pub(crate) const PROGRESS: &str = "progress/";
 
 pub(crate) const RUN_VERSION: u32 = 1;
+/// The version while [`Run::replaces`] is not empty. It keeps a server of 0.1.1 from starting the run too early.
+pub(crate) const RESET_RUN_VERSION: u32 = 2;
 pub(crate) const PROGRESS_VERSION: u32 = 1;
 
-/// The facts of a query that stay the same from its creation to its end.
+/// The facts of a query that stay the same from its creation to its end or its reset.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Run {
     pub version: u32,
@@ -37,6 +39,9 @@ pub(crate) struct Run {
     pub internal_topics: Vec<String>,
     /// By topic. The query reads any other topic from its beginning.
     pub starts: BTreeMap<String, Start>,
+    /// The applications before a `RESET QUERY`. The run starts when a server has finished the reset and emptied this.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replaces: Vec<String>,
 }
 
 /// The ends of a topic's partitions when the query was created.
@@ -121,7 +126,9 @@ impl State for Follower {
                 (_, Some(application)) => (&mut content.ended, application),
                 _ => return content.catalog.apply(key, record.value),
             };
-            put(runs, name, record.value, |run| run.version == RUN_VERSION);
+            put(runs, name, record.value, |run| {
+                matches!(run.version, RUN_VERSION | RESET_RUN_VERSION)
+            });
         });
     }
 }

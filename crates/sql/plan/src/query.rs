@@ -33,7 +33,7 @@ pub struct Query {
     pub sources: Vec<Source>,
     /// The stream or table of the results, as it was at the time.
     pub sink: Source,
-    /// The count of partitions of each source's topic, as it was at the time.
+    /// The count of partitions of each source's topic, as it was at the creation or the last reset.
     pub partitions: BTreeMap<String, i32>,
     /// Whether `PAUSE` has stopped it.
     pub paused: bool,

@@ -1,10 +1,11 @@
 //! The result of one step of a `SELECT`, and what all steps share.
 
 use crate::data::{Row, Rows};
+use crate::settings::REPARTITION_SOURCES;
 use crate::{Binder, Runtime, Scope, Settings, Source, Windowing};
 use headwater_formats::Value;
 use headwater_sql_formats::FormatSpec;
-use headwater_sql_syntax::SourceKind;
+use headwater_sql_syntax::{SourceKind, SqlError};
 use headwater_streams::Store;
 use std::sync::Arc;
 
@@ -63,6 +64,11 @@ impl<'a> Context<'a> {
     pub fn persistent(runtime: &'a Runtime, settings: &'a Settings) -> Self {
         let binder = Binder::new(runtime.functions.clone(), settings, runtime.log.clone());
         Self { binder, runtime, settings, is_persistent: true }
+    }
+
+    /// Whether a source may have one key in several partitions. A push query reads them all in one task.
+    pub fn repartitions_sources(&self) -> Result<bool, SqlError> {
+        Ok(self.is_persistent && self.settings.flag(REPARTITION_SOURCES)? == Some(true))
     }
 
     pub fn store(&self, name: &str) -> Store {

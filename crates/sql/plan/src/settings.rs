@@ -15,13 +15,16 @@ pub(crate) const FAIL_ON_READ: &str = "ksql.fail.on.deserialization.error";
 pub(crate) const FAIL_ON_WRITE: &str = "ksql.fail.on.production.error";
 /// With this setting, the result of a stream may leave out the key.
 pub(crate) const OPTIONAL_KEYS: &str = "ksql.new.query.planner.enabled";
+/// With this setting, a query does not rely on the partition in which a source has a key.
+pub(crate) const REPARTITION_SOURCES: &str = "ksql.query.repartition.sources";
 
 /// A persistent query keeps these settings, also with `ksql.streams.` before them.
-const KEPT: [&str; 10] = [
+const KEPT: [&str; 11] = [
     FAIL_ON_BAD_TIME,
     FAIL_ON_READ,
     FAIL_ON_WRITE,
     OPTIONAL_KEYS,
+    REPARTITION_SOURCES,
     "auto.offset.reset",
     "cache.max.bytes.buffering",
     "commit.interval.ms",

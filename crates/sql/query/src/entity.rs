@@ -180,6 +180,7 @@ pub fn command_id(statement: &Statement) -> String {
         Statement::DropType { name, .. } => format!("type/{}/drop", name.text),
         Statement::Pause(id) => query("pause", id),
         Statement::Resume(id) => query("resume", id),
+        Statement::ResetQuery(id) => format!("reset/{}/execute", id.text),
         Statement::Terminate(id) => query("terminate", id),
         _ => "cluster/statement/execute".to_owned(),
     }

@@ -86,7 +86,7 @@ impl Names {
             "" => keywords().collect(),
             "FROM" | "JOIN" | "INTO" | "STREAM" | "TABLE" | "DESCRIBE" => sources().collect(),
             "FUNCTION" => functions().collect(),
-            "PAUSE" | "RESUME" | "TERMINATE" | "EXPLAIN" => {
+            "PAUSE" | "RESUME" | "QUERY" | "TERMINATE" | "EXPLAIN" => {
                 self.queries.iter().map(String::as_str).collect()
             }
             _ if previous.ends_with('.') => self.columns(line).collect(),

@@ -1,6 +1,6 @@
 //! The task that keeps one query running: it starts the application, watches its topics, and restarts it.
 
-use super::{Slot, Wanted, progress};
+use super::{Slot, Wanted, progress, reset};
 use crate::limits::{
     FAILURES_MAX, RENEWAL_TIME_MAX, RESTART_PAUSE_MAX, RESTART_PAUSE_MIN, TOPICS_INTERVAL,
 };
@@ -141,7 +141,8 @@ impl Keeper<'_> {
     /// Prepares a query that has stopped for a long rest. The offset of a quiet partition may be old already.
     async fn put_aside(&self, known: &Topics) {
         let Wanted { query, run: Some(run), .. } = &**self.wanted else { return };
-        if !self.shared.catalogue.now().runs.contains_key(&query.id) {
+        let content = self.shared.catalogue.now();
+        if content.runs.get(&query.id).is_none_or(|it| it.application != run.application) {
             return;
         }
         let note = async {
@@ -167,6 +168,9 @@ impl Keeper<'_> {
             let reason = "the catalogue's record of its run is damaged; terminate the query";
             return Err(Refusal::failed(reason));
         };
+        if !run.replaces.is_empty() {
+            match reset::finish(self.shared, query, run).await? {}
+        }
         progress::check(self.shared, query, run).await?;
         let now = topics::find(&self.shared.admin, self.topics()).await?;
         // A new source is read from its beginning. A new sink would lack the earlier results.
@@ -184,8 +188,9 @@ impl Keeper<'_> {
                 return Err(progress::state_lost(&query.id, topic));
             }
             return Err(Refusal::failed(format_args!(
-                "the topic {topic} was deleted; to go on without its records, create it with its former partitions \
-                 and cleanup.policy, then PAUSE and RESUME the query"
+                "the topic {topic} was deleted; RESET QUERY {} recomputes its records; to go on without them, create it \
+                 with its former partitions and cleanup.policy, then PAUSE and RESUME the query",
+                query.id
             )));
         }
         for topic in self.topics().iter().filter(|it| !run.internal_topics.contains(it)) {

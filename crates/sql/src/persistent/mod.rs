@@ -2,6 +2,9 @@
 //!
 //! [`Queries::reconcile`] tells each query's task what the catalogue wants, and `keeper` is that task.
 
+mod live_keys;
+mod reset;
+
 mod cleanup;
 mod failover;
 mod folder;

@@ -54,7 +54,7 @@ pub(crate) async fn check(shared: &Shared, query: &Query, run: &Run) -> Outcome 
     Err(Refusal::bad_statement(format_args!(
         "the query {id} has lost its offsets (offsets.retention.minutes), and would read records \
          again; say where it goes on with `headwater group reset-offsets {group}{options}`, or \
-         TERMINATE the query and create it again"
+         recompute it with RESET QUERY {id}"
     )))
 }
 
@@ -62,6 +62,13 @@ pub(crate) async fn check(shared: &Shared, query: &Query, run: &Run) -> Outcome 
 pub(super) fn explain(query: &Query, error: StreamsError) -> Refusal {
     match error {
         StreamsError::StateLost { topic, .. } => state_lost(&query.id, &topic),
+        StreamsError::InternalTopic { .. } | StreamsError::NotCopartitioned { .. } => {
+            Refusal::failed(format_args!(
+                "the query's state no longer fits the partitions of its sources; \
+                 recompute it with RESET QUERY {}",
+                query.id
+            ))
+        }
         error => Refusal::failed(error),
     }
 }
@@ -69,7 +76,7 @@ pub(super) fn explain(query: &Query, error: StreamsError) -> Refusal {
 pub(super) fn state_lost(id: &str, topic: &str) -> Refusal {
     Refusal::bad_statement(format_args!(
         "the query {id} has lost its state, because the topic {topic} was deleted; \
-         TERMINATE the query or DROP its stream or table, and create it again"
+         recompute it with RESET QUERY {id}"
     ))
 }
 

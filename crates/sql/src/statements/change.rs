@@ -2,7 +2,9 @@
 //!
 //! The server creates nothing for a statement that it refuses. It deletes a topic only after the commit.
 
-use crate::catalogue::{Content, ENDED, PROGRESS, QUERY, RUN, RUN_VERSION, Run, Start};
+use crate::catalogue::{
+    Content, ENDED, PROGRESS, QUERY, RESET_RUN_VERSION, RUN, RUN_VERSION, Run, Start,
+};
 use crate::limits::{CHANGE_TIME_MAX, CLEANUP_TIME_MAX, RETRY_PAUSE};
 use crate::persistent::{self, Queries};
 use crate::refusal::{Outcome, Refusal};
@@ -135,8 +137,24 @@ async fn prepare(
                 persistent::check_progress(shared, query, run).await?;
             }
             (Ok(_), _) if matches!(statement, Statement::Pause(_) | Statement::Resume(_)) => {}
+            (Ok(query), old) if matches!(statement, Statement::ResetQuery(_)) => {
+                let damaged = || {
+                    Refusal::bad_statement(
+                        "the catalogue's record of the query's run is damaged; terminate the query",
+                    )
+                };
+                let old = old.ok_or_else(damaged)?;
+                let mut replaces = old.replaces.clone();
+                replaces.retain(|application| before.ended.contains_key(application));
+                replaces.push(old.application.clone());
+                let run = Run { version: RESET_RUN_VERSION, replaces, ..new_run(shared, id) };
+                let run = run_of(shared, query, Some(&run), &topics).await?;
+                changes.push(run.record(format!("{RUN}{id}"))?);
+                last.push(Change { key: format!("{PROGRESS}{id}"), value: None });
+                last.push(old.record(format!("{ENDED}{}", old.application))?);
+            }
             (Ok(query), run) => {
-                let run = run_of(shared, query, run, &topics, before.sequence).await?;
+                let run = run_of(shared, query, run, &topics).await?;
                 changes.push(run.record(format!("{RUN}{id}"))?);
             }
             (Err(_), run) => {
@@ -194,23 +212,27 @@ fn check_rights(
     before.sources().filter(is_changed).try_for_each(|it| rights.need(Operation::Read, &it.topic))
 }
 
+/// The name is random, because a catalogue that was deleted or restored gives out the same ids again.
+fn new_run(shared: &Shared, id: &str) -> Run {
+    Run {
+        version: RUN_VERSION,
+        application: shared
+            .config
+            .own_name(&format!("query_{id}_{:08x}", environment::seed() >> 32)),
+        internal_topics: Vec::new(),
+        starts: BTreeMap::new(),
+        replaces: Vec::new(),
+    }
+}
+
 /// The run of a new or replaced query. It also proves that the query has a topology and good settings.
 async fn run_of(
     shared: &Arc<Shared>,
     query: &Query,
     old: Option<&Run>,
     topics: &Topics,
-    sequence: u64,
 ) -> Outcome<Run> {
-    let mut run = match old {
-        Some(old) => old.clone(),
-        None => {
-            let (id, number) = (&query.id, format!("_{sequence}"));
-            let name = format!("query_{}{number}", id.strip_suffix(&number).unwrap_or(id));
-            let (application, starts) = (shared.config.own_name(&name), BTreeMap::new());
-            Run { version: RUN_VERSION, application, internal_topics: Vec::new(), starts }
-        }
-    };
+    let mut run = old.cloned().unwrap_or_else(|| new_run(shared, &query.id));
     // With fixed starts the query gets every record that is written after the statement has returned.
     let may_skip = old.is_none() && !matches!(query.kind, QueryKind::SourceTable);
     for source in

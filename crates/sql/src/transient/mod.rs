@@ -9,6 +9,7 @@ mod task;
 
 pub(crate) use pull::{PEER_PATH, answer_peer};
 pub(crate) use push::Pushes;
+pub(crate) use reader::Reader;
 pub(crate) use reply::{LINES, Layout, Reply};
 
 use crate::refusal::{Outcome, Refusal};

@@ -22,7 +22,7 @@ struct Source {
     is_paused: bool,
 }
 
-pub(super) struct Reader {
+pub(crate) struct Reader {
     admin: AdminClient,
     consumer: Consumer,
     topics: Topics,

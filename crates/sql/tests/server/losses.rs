@@ -100,6 +100,8 @@ async fn a_query_without_its_changelog_does_not_go_on() {
     client.await_state(&id, "ERROR", &reason).await;
     client.run(&format!("PAUSE {id};")).await;
     client.refused("/ksql", &format!("RESUME {id};"), 400, &reason).await;
+    client.run(&format!("RESET QUERY {id}; RESUME {id};")).await;
+    client.expect("SELECT * FROM per_city;", json!([["Ulm", 1]])).await;
     let again = format!("DROP TABLE per_city; SET 'auto.offset.reset'='earliest'; {PER_CITY}");
     client.run(&again).await;
     client.expect("SELECT * FROM per_city;", json!([["Ulm", 1]])).await;

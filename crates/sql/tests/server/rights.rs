@@ -34,6 +34,7 @@ async fn a_caller_needs_own_rights_on_the_topics() {
         ("/ksql", "DROP TABLE per_city;"),
         ("/ksql", "DROP CONNECTOR any;"),
         ("/ksql", &pause),
+        ("/ksql", &format!("RESET QUERY {id};")),
         ("/ksql", terminate),
     ] {
         bob.refused(path, sql, 403, "User:bob lacks").await;

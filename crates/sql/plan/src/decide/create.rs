@@ -1,5 +1,6 @@
 //! `CREATE` and `ALTER` of a stream or a table over a topic.
 
+use super::replace::Origin;
 use super::{Decision, NewSchema, Planner, Properties, replace};
 use crate::runtime::refusal;
 use crate::scope::is_reserved;
@@ -25,7 +26,14 @@ impl Planner<'_> {
         let source = self.define(create, properties).map_err(|it| it.or_at(name.position))?;
         if let Some(old) = old {
             self.check_changeable(old, name)?;
-            replace::check_source(old, &source).map_err(|error| error.or_at(name.position))?;
+            let is_listed = create.columns.iter().any(|column| column.role == Role::Value);
+            let origin = if is_listed || !source.value_format.format.has_registry() {
+                Origin::Statement
+            } else {
+                Origin::Registry
+            };
+            replace::check_source(old, &source, origin)
+                .map_err(|error| error.or_at(name.position))?;
         }
         let topic = properties.topic(&source, None, None, self.environment)?;
         let existing = self.environment.topics.get(&source.topic).map(|it| it.partitions);
@@ -130,7 +138,7 @@ impl Planner<'_> {
         // Records with one wrapped column can also be read with more columns.
         source.value_format.wrap = old.value_format.wrap.filter(|wrap| !wrap);
         check_columns(&source)
-            .and_then(|()| replace::check_source(old, &source))
+            .and_then(|()| replace::check_source(old, &source, Origin::Statement))
             .map_err(|error| error.or_at(name.position))?;
         Ok(Decision {
             reads: vec![source.topic.clone()],

@@ -3,7 +3,8 @@
 use super::create::exists;
 use super::insert::check_writable;
 use super::properties::is_legal;
-use super::{Decision, NewSchema, Planner, Properties, replace};
+use super::replace::Origin;
+use super::{Decision, NewSchema, NewTopic, Planner, Properties, replace};
 use crate::query::build_into;
 use crate::relation::Context;
 use crate::runtime::refusal;
@@ -33,16 +34,21 @@ impl Planner<'_> {
         if let Some(old) = old.filter(|_| !create.or_replace) {
             return exists(old, name, create.if_not_exists);
         }
-        let (sources, partitions) = environment.inputs(select, self.catalog)?;
+        let (sources, mut partitions) = environment.inputs(select, self.catalog)?;
+        let mut settings = environment.settings.kept();
+        let running = old.and_then(|old| self.catalog.owner(&old.name));
+        if let Some(running) = running {
+            replace::keep_partitioning(running, &mut partitions, &mut settings);
+        }
         let at_name = |error: SqlError| error.or_at(name.position);
         let inputs = Select { query: select, sources: &sources, partitions: &partitions };
-        let sink = self.sink(create, inputs, properties).map_err(at_name)?;
+        let sink = self.sink(create, inputs, properties, &settings).map_err(at_name)?;
         let prefix = if sink.kind == SourceKind::Stream { "CSAS" } else { "CTAS" };
         let mut query = Query {
             id: self.new_id(prefix, &name.text),
             kind: QueryKind::Create,
             sql: sink.sql.clone(),
-            settings: environment.settings.kept(),
+            settings,
             sources,
             sink,
             partitions,
@@ -50,20 +56,20 @@ impl Planner<'_> {
         };
         if let Some(old) = old {
             check_writable(old)
-                .and_then(|()| replace::check_source(old, &query.sink))
+                .and_then(|()| replace::check_source(old, &query.sink, Origin::Query))
                 .map_err(at_name)?;
         }
-        let running = old.and_then(|old| self.catalog.owner(&old.name));
         match running {
             Some(running) => {
                 replace::check_query(running, &query, &environment.functions).map_err(at_name)?;
                 (query.id, query.paused) = (running.id.clone(), running.paused);
+                if replace::keeps_source_rows(running)? {
+                    query.sources.clone_from(&running.sources);
+                }
             }
             None => self.check_free(&query.id)?,
         }
-        let model = query.sources.first().and_then(|from| environment.topics.get(&from.topic));
-        let retention = select.window.and_then(|window| window.retention_ms);
-        let topic = properties.topic(&query.sink, model.copied(), retention, environment)?;
+        let topic = self.sink_to_create(create, &query)?;
         let verb = if old.is_some() { "Replaced" } else { "Created" };
         let decision = Decision {
             create_topics: Vec::from_iter(topic),
@@ -78,16 +84,28 @@ impl Planner<'_> {
         self.start_writer(&query, decision).map_err(at_name)
     }
 
+    /// The topic of the results, unless it exists.
+    pub(super) fn sink_to_create(
+        &self,
+        create: &CreateAs,
+        query: &Query,
+    ) -> Result<Option<NewTopic>, SqlError> {
+        let (environment, properties) = (self.environment, Properties(&create.properties));
+        let model = query.sources.first().and_then(|from| environment.topics.get(&from.topic));
+        let retention = create.query.window.and_then(|window| window.retention_ms);
+        properties.topic(&query.sink, model.copied(), retention, environment)
+    }
+
     /// The stream or table that the results of a `SELECT` make.
     fn sink(
         &self,
         create: &CreateAs,
         select: Select<'_>,
         properties: Properties<'_>,
+        kept: &Settings,
     ) -> Result<Source, SqlError> {
         let (settings, runtime) = (self.environment.settings, self.environment.runtime());
-        let kept = settings.kept();
-        let cx = Context::persistent(&runtime, &kept);
+        let cx = Context::persistent(&runtime, kept);
         let mut selected = select.build(&cx, &mut Topology::new("plan"))?;
         let kind = selected.relation.kind;
         if kind != create.kind {

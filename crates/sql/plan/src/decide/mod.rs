@@ -6,6 +6,7 @@ mod insert;
 mod properties;
 mod remove;
 mod replace;
+mod reset;
 
 pub use insert::{Inserter, NewRecord, NewRow};
 
@@ -17,7 +18,7 @@ use headwater_sql_formats::{Part, Registry};
 use headwater_sql_syntax::{self as ast, Name, SqlError, Statement};
 use headwater_streams::Topology;
 use properties::Properties;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The id of a query holds so much of its sink's name, because it begins the names of topics.
@@ -33,7 +34,7 @@ pub struct Environment<'a> {
     pub settings: &'a Settings,
     /// At least the existing ones among [`topics_named`].
     pub topics: &'a BTreeMap<String, TopicInfo>,
-    /// It ends the id of a new query. No earlier query may have had it, because the id names state.
+    /// It ends the id of a new query. No earlier query of the catalogue may have had it.
     pub sequence: u64,
     /// Milliseconds since 1970.
     pub now_ms: i64,
@@ -160,6 +161,7 @@ pub fn plan(
         Statement::DropType { name, if_exists } => planner.drop_type(name, *if_exists),
         Statement::Pause(id) => planner.set_paused(id.as_ref(), true),
         Statement::Resume(id) => planner.set_paused(id.as_ref(), false),
+        Statement::ResetQuery(id) => planner.reset(id),
         Statement::Terminate(id) => planner.terminate(id.as_ref()),
         _ => Err(SqlError::new("the statement changes no stream, table, type or query")),
     }
@@ -170,6 +172,11 @@ pub fn topics_named(statement: &Statement, catalog: &Catalog, settings: &Setting
     let topic_of = |name: &Name| Some(catalog.source(name).ok()?.topic.clone());
     let (query, own) = match statement {
         Statement::Explain(inner) => return topics_named(inner, catalog, settings),
+        Statement::ResetQuery(id) => {
+            let Ok(query) = catalog.query(id) else { return Vec::new() };
+            let topics = query.partitions.keys().chain([&query.sink.topic]);
+            return BTreeSet::from_iter(topics).into_iter().cloned().collect();
+        }
         Statement::Query(query) => (Some(query), None),
         Statement::Create(create) => (None, Properties(&create.properties).text("KAFKA_TOPIC")),
         Statement::CreateAs(create) => {

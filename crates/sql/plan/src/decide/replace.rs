@@ -1,13 +1,39 @@
 //! The rules of `CREATE OR REPLACE`. Old records and old state must keep their meaning.
 
-use crate::select::{calls, expressions, relations, used_fields};
-use crate::{Query, Scope, Source};
+use crate::select::{calls, column_names, expressions, relations, used_fields};
+use crate::settings::REPARTITION_SOURCES;
+use crate::{Query, Scope, Settings, Source};
 use headwater_sql_expr::{FunctionKind, Functions};
 use headwater_sql_formats::{Format, FormatSpec, Part};
-use headwater_sql_syntax::{self as ast, Emit, Expr, SqlError};
+use headwater_sql_syntax::{self as ast, Column, Emit, Expr, Role, SourceKind, SqlError, SqlType};
+use std::collections::BTreeMap;
 
-/// A stream or a table may only gain columns at its end.
-pub(super) fn check_source(old: &Source, new: &Source) -> Result<(), SqlError> {
+/// The origin of the new value columns.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Origin {
+    Statement,
+    /// The registry has accepted the schema, so it may also lack old fields.
+    Registry,
+    Query,
+}
+
+/// The new definition of a stream or a table must read the old records.
+pub(super) fn check_source(old: &Source, new: &Source, origin: Origin) -> Result<(), SqlError> {
+    let reads_by_name = match new.value_format.format {
+        Format::Json | Format::JsonSr | Format::Avro => true,
+        // A query numbers its fields in their order, and other programs read them by number.
+        Format::Protobuf => origin != Origin::Query,
+        Format::ProtobufNosr | Format::Delimited | Format::Kafka | Format::None => false,
+    };
+    let is_kept = |old: &Column| match new.columns.iter().find(|new| new.name == old.name) {
+        Some(new) => new.role == old.role && holds(&new.ty, &old.ty, origin),
+        None => origin == Origin::Registry && old.role == Role::Value,
+    };
+    let columns = if reads_by_name {
+        (old.columns.iter().all(is_kept), "its columns, with the same or wider types")
+    } else {
+        (new.columns.starts_with(&old.columns), "its columns, before any new ones")
+    };
     let form = |source: &Source, part| {
         let spec = source.format(part);
         // DELIMITED writes one column as it writes the first of several.
@@ -17,17 +43,56 @@ pub(super) fn check_source(old: &Source, new: &Source) -> Result<(), SqlError> {
     };
     check_same(
         &old.title(),
+        "drop it, and create it again",
         &[
             (old.kind == new.kind, "its kind"),
             (old.topic == new.topic, "its topic"),
-            (old.keys_count() == new.keys_count(), "its key"),
-            (new.columns.starts_with(&old.columns), "its columns, before any new ones"),
+            (old.part(Part::Key) == new.part(Part::Key), "its key"),
+            columns,
             (old.key_format == new.key_format, "the format of its keys"),
             (form(old, Part::Value) == form(new, Part::Value), "the format of its values"),
             (old.window == new.window, "its windows"),
             (old.timestamp == new.timestamp, "its timestamp column"),
         ],
     )
+}
+
+/// Whether a column of the type `new` reads the values of the type `old`.
+fn holds(new: &SqlType, old: &SqlType, origin: Origin) -> bool {
+    match (new, old) {
+        (SqlType::BigInt, SqlType::Integer)
+        | (SqlType::Double, SqlType::Integer | SqlType::BigInt) => true,
+        (
+            SqlType::Decimal { precision, scale },
+            SqlType::Decimal { precision: old_precision, scale: old_scale },
+        ) => scale >= old_scale && precision + old_scale >= old_precision + scale,
+        (SqlType::Array(new), SqlType::Array(old)) => holds(new, old, origin),
+        (SqlType::Map(key, new), SqlType::Map(old_key, old)) => {
+            key == old_key && holds(new, old, origin)
+        }
+        (SqlType::Struct(new), SqlType::Struct(old)) => {
+            let new = BTreeMap::from_iter(new.iter().map(|(name, ty)| (name, ty)));
+            old.iter().all(|(name, old)| {
+                new.get(name).map_or(origin == Origin::Registry, |new| holds(new, old, origin))
+            })
+        }
+        _ => new == old,
+    }
+}
+
+/// The state of a running query stays in its partitions, even if a source has grown.
+pub(super) fn keep_partitioning(
+    running: &Query,
+    partitions: &mut BTreeMap<String, i32>,
+    settings: &mut Settings,
+) {
+    if partitions.keys().eq(running.partitions.keys()) {
+        partitions.clone_from(&running.partitions);
+    }
+    match running.settings.get(REPARTITION_SOURCES) {
+        Some(value) => settings.set(REPARTITION_SOURCES, value),
+        None => settings.unset(REPARTITION_SOURCES),
+    }
 }
 
 /// A running query may change its conditions and its calculations, but nothing that its stores or
@@ -46,14 +111,27 @@ pub(super) fn check_query(old: &Query, new: &Query, functions: &Functions) -> Re
         distinct
     };
     let read = |query: &ast::Query, sources: &[Source]| {
-        Vec::from_iter(sources.iter().map(|source| used_fields(query, &Scope::of(source, ""))))
+        Vec::from_iter(sources.iter().map(|source| {
+            let scope = Scope::of(source, "");
+            let fields = used_fields(query, &scope).into_iter().zip(scope.fields);
+            Vec::from_iter(fields.filter(|(is_used, _)| *is_used).map(|(_, it)| (it.name, it.ty)))
+        }))
+    };
+    // The arguments of aggregates cross the repartition topic in the order of their columns.
+    let keeps_columns = |exprs: Vec<&Expr>| {
+        let names = column_names(exprs.into_iter());
+        let [old, new] = [old, new].map(|query| {
+            let columns = query.sources.iter().flat_map(|source| &source.columns);
+            Vec::from_iter(columns.filter(|column| names.contains(&column.name)))
+        });
+        old == new
     };
     let is_final = |query: &ast::Query| query.emit == Some(Emit::Final);
-    let (is_joined, is_grouped) = (!before.joins.is_empty(), !before.group_by.is_empty());
-    let same_columns =
-        old.sources.iter().zip(&new.sources).all(|(old, new)| old.columns == new.columns);
+
+    let stores_results = old.sink.kind == SourceKind::Table && before.group_by.is_empty();
     check_same(
         &format!("the running query {}", old.id),
+        "TERMINATE it, repeat this statement, and recompute the results with RESET QUERY",
         &[
             (names(&before) == names(&after), "its sources"),
             (before.joins == after.joins, "its joins"),
@@ -62,18 +140,35 @@ pub(super) fn check_query(old: &Query, new: &Query, functions: &Functions) -> Re
             (before.window == after.window, "its WINDOW"),
             (is_final(&before) == is_final(&after), "its EMIT"),
             (aggregates(&before) == aggregates(&after), "its aggregate calls, in their order"),
-            (same_columns || !(is_joined || is_grouped), "the columns of its sources"),
             (
-                !is_joined || read(&before, &old.sources) == read(&after, &new.sources),
-                "the set of columns that its joins store",
+                keeps_columns(aggregates(&before)),
+                "the types and the order of the columns that it aggregates",
             ),
-            (!is_joined || old.partitions == new.partitions, "the partitions of its sources"),
+            (
+                before.group_by.iter().all(|key| keeps_columns(vec![key])),
+                "the types of the columns in its GROUP BY",
+            ),
+            (
+                !stores_results || new.sink.columns.starts_with(&old.sink.columns),
+                "the columns of its table, before any new ones",
+            ),
+            (
+                !keeps_source_rows(old)?
+                    || read(&before, &old.sources) == read(&after, &new.sources),
+                "the set of columns that its joins store, or that it repartitions",
+            ),
         ],
     )
 }
 
-fn check_same(subject: &str, rules: &[(bool, &str)]) -> Result<(), SqlError> {
+/// Whether stores or internal topics hold whole rows of the sources. Their columns must then stay in place.
+pub(super) fn keeps_source_rows(query: &Query) -> Result<bool, SqlError> {
+    let [only] = query.sources.as_slice() else { return Ok(true) };
+    Ok(only.kind == SourceKind::Table && query.settings.flag(REPARTITION_SOURCES)? == Some(true))
+}
+
+fn check_same(subject: &str, advice: &str, rules: &[(bool, &str)]) -> Result<(), SqlError> {
     rules.iter().find(|(holds, _)| !holds).map_or(Ok(()), |(_, what)| {
-        Err(SqlError::new(format!("{subject} must keep {what}: drop it, and create it again")))
+        Err(SqlError::new(format!("{subject} must keep {what}: {advice}")))
     })
 }

@@ -41,6 +41,7 @@ pub(crate) fn group(
     let keys = (0..grouping.keys.len()).map(|field| vec![field]).collect();
     // A key with a schema's id can have several forms, so its rows can lie in several partitions.
     let stays = grouping.is_input_key
+        && !cx.repartitions_sources()?
         && input.kind == SourceKind::Stream
         && input.window.is_none()
         && !sources.iter().any(|source| source.key_format.format.has_registry());

@@ -57,7 +57,10 @@ impl Condition {
         check_key_type(&one.expr, left_type)?;
         let method = method(clause, is_first, (left, &one), (right, &other))?;
         check_windows(clause, left, right, one.is_key && other.is_key)?;
-        if method != Method::Foreign && left.partitions != right.partitions {
+        if method != Method::Foreign
+            && left.partitions != right.partitions
+            && !cx.repartitions_sources()?
+        {
             return Err(clause.right.name.error(format!(
                 "a join needs the same number of partitions on both sides, but {} has {} and {} has {}; \
                  copy one of them with CREATE ... WITH (PARTITIONS = n) AS SELECT",

@@ -29,10 +29,11 @@ pub(crate) fn join(
     inputs: Vec<Input>,
     query: &Query,
 ) -> Result<Relation, SqlError> {
-    let mut sides = inputs.into_iter().map(Side::new);
-    let mut left = sides.next().ok_or_else(|| SqlError::new("the query has no source"))?;
+    let mut sides = inputs.into_iter().map(|input| Side::new(cx, input));
+    let mut left = sides.next().ok_or_else(|| SqlError::new("the query has no source"))??;
     let mut key_type = None;
     for (index, (right, clause)) in sides.zip(&query.joins).enumerate() {
+        let right = right?;
         let condition = Condition::read(cx, clause, index == 0, &left, &right)?;
         key_type = Some(condition.right.value.ty().clone());
         let merge = Merge { left: left.scope.fields.len(), right: right.scope.fields.len() };

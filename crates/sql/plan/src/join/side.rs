@@ -24,7 +24,7 @@ pub(super) struct Side {
     /// The name of the first source.
     pub name: String,
     pub partitions: i32,
-    /// `None` if the keys carry the id of a schema, because one key can then have several forms.
+    /// `None` if one key can lie in several partitions, as it can when it carries the id of a schema.
     placement: Option<Placement>,
 }
 
@@ -55,12 +55,14 @@ impl PartialEq for Placement {
 }
 
 impl Side {
-    pub fn new(Input { relation, source, partitions, .. }: Input) -> Self {
+    pub fn new(cx: &Context<'_>, input: Input) -> Result<Self, SqlError> {
+        let Input { relation, source, partitions, .. } = input;
+        let is_placed = !source.key_format.format.has_registry() && !cx.repartitions_sources()?;
         let fields = &relation.scope.fields;
         let exprs = |holders: &Vec<usize>| {
             holders.iter().filter_map(|index| Some(fields.get(*index)?.expr())).collect()
         };
-        Self {
+        Ok(Self {
             content: Content::Rows(relation.rows.assume_partitioned()),
             kind: relation.kind,
             keys: relation.keys.iter().map(exprs).collect(),
@@ -70,9 +72,8 @@ impl Side {
             window: relation.window,
             name: source.name.clone(),
             partitions,
-            placement: (!source.key_format.format.has_registry())
-                .then(|| Placement::Topic(source.into())),
-        }
+            placement: is_placed.then(|| Placement::Topic(source.into())),
+        })
     }
 
     pub fn placement(&self) -> Option<&Placement> {

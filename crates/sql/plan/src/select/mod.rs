@@ -24,6 +24,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The search for a name passes all columns of all sources, so their sum is bounded.
 const JOINED_COLUMNS_MAX: usize = 2 * COLUMNS_MAX;
 
+/// The topic that brings all updates of a table's key to one task. Stored queries rely on the name.
+const SOURCE_ROWS: &str = "source";
+
 /// A `SELECT` with the facts about its sources.
 #[derive(Clone, Copy)]
 pub(crate) struct Select<'a> {
@@ -135,6 +138,8 @@ impl Select<'_> {
             };
             if !self.query.joins.is_empty() {
                 relation.rows = relation.rows.map_values(move |row| Some(keep(row?, &used)));
+            } else if source.kind == SourceKind::Table && cx.repartitions_sources()? {
+                relation.rows = relation.rows.repartition(SOURCE_ROWS);
             }
             let partitions = self.partitions.get(topic).copied().unwrap_or(1);
             inputs.push(Input { relation, source: source.clone(), label, partitions });
@@ -153,6 +158,7 @@ impl Select<'_> {
             && query.joins.is_empty()
             && query.group_by.is_empty()
             && query.partition_by.is_empty()
+            && cx.repartitions_sources() != Ok(true)
         {
             let calculated = query.select.iter().filter_map(|item| match item {
                 SelectItem::Expr { expr: Expr { kind: ExprKind::Column { .. }, .. }, .. } => None,
@@ -198,7 +204,7 @@ pub(crate) fn used_fields(query: &ast::Query, scope: &Scope) -> Vec<bool> {
     used.collect()
 }
 
-fn column_names<'a>(exprs: impl Iterator<Item = &'a Expr>) -> BTreeSet<&'a String> {
+pub(crate) fn column_names<'a>(exprs: impl Iterator<Item = &'a Expr>) -> BTreeSet<&'a String> {
     let name = |node: &'a Expr| {
         if let ExprKind::Column { name, .. } = &node.kind { Some(name) } else { None }
     };

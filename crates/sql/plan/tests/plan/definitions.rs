@@ -104,7 +104,7 @@ fn a_replacement_keeps_what_the_state_depends_on() {
         (&replace("SUM(km) total FROM trips GROUP BY town"), "its columns"),
         (&replace("SUM(km) km FROM trips WINDOW SESSION (1 HOUR) GROUP BY town"), "windows"),
         ("ALTER TABLE sums ADD COLUMN x INT", "CREATE OR REPLACE"),
-        (&TRIPS.replace("STREAM", "OR REPLACE STREAM").replace("km INT", "km DOUBLE"), "columns"),
+        (&TRIPS.replace("STREAM", "OR REPLACE STREAM").replace("km INT", "km BYTES"), "columns"),
     ]);
     let wider = "SUM(km) km, SUM(km) * 2 twice FROM trips WHERE km > 0 GROUP BY town";
     let decision = service.run(&replace(wider));

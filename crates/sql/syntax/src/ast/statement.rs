@@ -149,6 +149,8 @@ pub enum Statement {
     Pause(Option<Name>),
     /// `RESUME query_id`, or `RESUME ALL` with `None`.
     Resume(Option<Name>),
+    /// `RESET QUERY query_id`.
+    ResetQuery(Name),
     /// `TERMINATE query_id`, or `TERMINATE ALL` with `None`.
     Terminate(Option<Name>),
 }

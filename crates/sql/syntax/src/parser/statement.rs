@@ -12,7 +12,7 @@ impl<'a> Parser<'a> {
             return self.query().map(Statement::Query);
         }
         self.expected.push("SELECT");
-        let rules: [(&str, Rule<'a>); 18] = [
+        let rules: [(&str, Rule<'a>); 19] = [
             ("CREATE", Self::create),
             ("INSERT", Self::insert),
             ("ALTER", Self::alter),
@@ -24,6 +24,10 @@ impl<'a> Parser<'a> {
             ("PRINT", Self::print),
             ("PAUSE", |parser| parser.query_id().map(Statement::Pause)),
             ("RESUME", |parser| parser.query_id().map(Statement::Resume)),
+            ("RESET", |parser| {
+                parser.expect("QUERY")?;
+                parser.name("the id of a query").map(Statement::ResetQuery)
+            }),
             ("TERMINATE", |parser| parser.query_id().map(Statement::Terminate)),
             ("SET", |parser| {
                 Ok(Statement::Set { name: parser.text()?, value: parser.assigned()? })

@@ -94,6 +94,7 @@ impl Display for Statement {
                 )
             }
             Self::Pause(id) => write!(f, "PAUSE {}", query_id(id)),
+            Self::ResetQuery(id) => write!(f, "RESET QUERY {id}"),
             Self::Resume(id) => write!(f, "RESUME {}", query_id(id)),
             Self::Terminate(id) => write!(f, "TERMINATE {}", query_id(id)),
         }

@@ -95,5 +95,7 @@ pause all;
 --> PAUSE ALL
 resume `ALL`;
 --> RESUME `ALL`
+reset query ctas_1;
+--> RESET QUERY CTAS_1
 terminate 1st;
 --> TERMINATE `1ST`

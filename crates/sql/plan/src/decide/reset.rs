@@ -1,0 +1,50 @@
+//! `RESET QUERY`. The query keeps its id and its statement, and the server gives it new state.
+
+use super::{Decision, NewTopic, Planner};
+use crate::settings::REPARTITION_SOURCES;
+use crate::{Query, QueryKind};
+use headwater_sql_syntax::{Name, SourceKind, SqlError, Statement, Types, parse_statement};
+
+impl Planner<'_> {
+    pub(super) fn reset(&self, id: &Name) -> Result<Decision, SqlError> {
+        let mut query = self.catalog.query(id)?.clone();
+        for source in &query.sources {
+            let count = self.environment.topic_of(source, id)?.partitions;
+            // The old and the new records of a key now lie in different partitions.
+            if query.partitions.insert(source.topic.clone(), count) != Some(count) {
+                query.settings.set(REPARTITION_SOURCES, "true");
+            }
+        }
+        let mut decision = Decision::nothing(format!("Reset {}.", query.id));
+        decision.stop.push(query.id.clone());
+        if query.kind != QueryKind::SourceTable {
+            self.check_only_writer(&query, id)?;
+            decision.writes.push(query.sink.topic.clone());
+            decision.create_topics.extend(self.missing_sink(&query, id)?);
+        }
+        self.start(&query, decision)
+    }
+
+    /// A reset deletes all rows in a table's topic.
+    fn check_only_writer(&self, query: &Query, id: &Name) -> Result<(), SqlError> {
+        let topic = &query.sink.topic;
+        let mut writers = self.catalog.queries().filter(|it| it.kind != QueryKind::SourceTable);
+        match writers.find(|it| it.id != query.id && it.sink.topic == *topic) {
+            Some(other) if query.sink.kind == SourceKind::Table => Err(id.error(format!(
+                "a reset would delete the rows that the query {} writes to '{topic}'",
+                other.id
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// A deleted sink comes back as the query's statement describes it.
+    fn missing_sink(&self, query: &Query, id: &Name) -> Result<Option<NewTopic>, SqlError> {
+        let environment = self.environment;
+        let Err(missing) = environment.topic_of(&query.sink, id) else { return Ok(None) };
+        let Statement::CreateAs(create) = parse_statement(&query.sql, &Types::new())? else {
+            return Err(missing);
+        };
+        self.sink_to_create(&create, query)
+    }
+}

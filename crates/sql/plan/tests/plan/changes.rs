@@ -1,0 +1,96 @@
+//! Changes of schemas under running queries, and `RESET QUERY`.
+
+use crate::service::*;
+use headwater_sql_syntax::Name;
+
+fn trips(columns: &str) -> String {
+    TRIPS.replace("STREAM", "OR REPLACE STREAM").replace("km INT, town STRING", columns)
+}
+
+#[test]
+fn an_aggregation_depends_only_on_the_columns_that_it_stores() {
+    let sums =
+        "CREATE OR REPLACE TABLE sums AS SELECT town, SUM(km), MAX(fare) FROM trips GROUP BY town";
+    let mut service = Service::with(&[&trips("km INT, fare INT, town STRING"), sums]);
+    service.run("ALTER STREAM trips ADD COLUMN tip INT");
+    service.run(&sums.replace("GROUP", "WHERE tip > 0 GROUP"));
+    service.run(&trips("bike STRING, town STRING, km INT, fare INT, tip BIGINT"));
+    assert_eq!(service.query(sums).id, "CTAS_SUMS_1");
+    for stored in ["fare INT, km INT", "km BIGINT, fare INT"] {
+        service.run(&trips(&format!("bike STRING, town STRING, {stored}, tip BIGINT")));
+        service.refuses(&[(sums, "RESET QUERY")]);
+    }
+    service.run("TERMINATE CTAS_SUMS_1");
+    let id = service.query(sums).id;
+    assert_eq!(service.run(&format!("RESET QUERY {id}")).start, [id]);
+}
+
+#[test]
+fn a_join_and_a_table_keep_the_layout_of_their_stored_rows() {
+    let join =
+        "CREATE OR REPLACE STREAM j AS SELECT rider, charge FROM trips JOIN bikes ON rider = id";
+    let table = "CREATE OR REPLACE TABLE t AS SELECT * FROM bikes";
+    let mut service = Service::with(&[TRIPS, BIKES, table]);
+    let before = service.query(join);
+    service.run(&BIKES.replace("TABLE", "OR REPLACE TABLE").replace("charge", "age INT, charge"));
+    assert_eq!(service.query(&format!("{join} WHERE charge > 0")).sources, before.sources);
+    service.refuses(&[(&format!("{join} WHERE age > 0"), "joins store"), (table, "RESET QUERY")]);
+    service.run(&table.replace('*', "id, charge, age"));
+}
+
+#[test]
+fn only_formats_with_named_fields_may_move_and_widen_columns() {
+    let (old, new) = ("km INT, town STRING", "bike STRING, km BIGINT, town STRING");
+    let copy = "CREATE OR REPLACE STREAM copied AS SELECT * FROM trips";
+    for format in ["json", "avro", "delimited", "protobuf_nosr"] {
+        let [old, new] = [old, new].map(|columns| trips(columns).replace("json", format));
+        let mut service = Service::with(&[&old, copy]);
+        if ["json", "avro"].contains(&format) {
+            service.run(&new);
+            service.run(copy);
+            assert!(service.columns("COPIED").contains("BIKE STRING, KM BIGINT"));
+            service.refuses(&[(&old, "its columns")]);
+        } else {
+            service.refuses(&[(&new, "its columns")]);
+        }
+    }
+    let mut service = Service::with(&[&trips("legs ARRAY<STRUCT<km DECIMAL(4, 1)>>")]);
+    service.refuses(&[
+        (&trips("legs ARRAY<STRUCT<km DECIMAL(4, 2)>>"), "its columns"),
+        (&trips("legs ARRAY<STRUCT<n INT>>"), "its columns"),
+    ]);
+    service.run(&trips("legs ARRAY<STRUCT<n INT, km DECIMAL(5, 2)>>"));
+}
+
+#[test]
+fn a_stream_follows_the_schema_in_the_registry() {
+    let on_topic = "WITH (kafka_topic='avro', value_format='avro')";
+    let inferred = format!("CREATE OR REPLACE STREAM s {on_topic}");
+    let writer = |name, items| {
+        format!("CREATE STREAM {name} {on_topic} AS SELECT rider, {items} FROM trips")
+    };
+    let (old, new) = (writer("a", "km, town"), writer("b", "1 AS n, CAST(km AS BIGINT) AS km"));
+    let service = Service::with(&[TRIPS, &old, &inferred, &new, &inferred]);
+    assert_eq!(service.columns("S"), "N INTEGER, KM BIGINT");
+}
+
+#[test]
+fn a_reset_repartitions_for_good_once_a_source_has_grown() {
+    let counts = "CREATE OR REPLACE TABLE n AS SELECT rider, COUNT(*) FROM trips GROUP BY rider";
+    let (mut service, reset) = (Service::with(&[TRIPS, counts]), "RESET QUERY CTAS_N_1");
+    for (partitions, statement, repartitions) in [
+        (3, reset, false),
+        (6, counts, false),
+        (6, reset, true),
+        (6, counts, true),
+        (6, reset, true),
+    ] {
+        service.topics.get_mut("trips").unwrap().partitions = partitions;
+        let decision = service.run(statement);
+        assert_eq!([decision.reads, decision.writes], [["trips"], ["N"]]);
+        let query = service.catalog.query(&Name::new("CTAS_N_1")).unwrap();
+        assert_eq!(query.table_store(&service.runtime).unwrap().is_routed, repartitions);
+    }
+    service.run(&counts.replace("TABLE n", "TABLE m WITH (kafka_topic='N')"));
+    service.refuses(&[(reset, "would delete the rows"), ("RESET QUERY x", "no persistent query")]);
+}
