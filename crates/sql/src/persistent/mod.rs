@@ -2,15 +2,14 @@
 //!
 //! [`Queries::reconcile`] tells each query's task what the catalogue wants, and `keeper` is that task.
 
-mod live_keys;
-mod reset;
-
 mod cleanup;
 mod failover;
 mod folder;
 mod keeper;
+mod live_keys;
 mod peers;
 mod progress;
+mod reset;
 pub(crate) mod statistics;
 
 pub(crate) use cleanup::{clean_up, remove_ended};

@@ -111,7 +111,7 @@ fn a_replacement_keeps_what_the_state_depends_on() {
     assert_eq!([decision.stop, decision.start], [["CTAS_SUMS_1"]; 2]);
     service.run("ALTER STREAM trips ADD COLUMN fare DOUBLE");
     assert!(service.columns("TRIPS").ends_with("TOWN STRING, FARE DOUBLE"));
-    service.refuses(&[(&replace(wider), "the columns of its sources")]);
+    assert_eq!(service.run(&replace(wider)).start, ["CTAS_SUMS_1"]);
 }
 
 #[test]
