@@ -34,6 +34,7 @@ fn run(topology: &Topology, cache_bytes: usize, batches: &[&[Input]]) -> (Vec<Op
         &mut World { stores: vec![MemoryStore::default(); plan.stores.len()], sent: Vec::new() };
     let mut task = Task::new(&plan, 0, 0, -1, 0, world).unwrap();
     task.set_cache_bytes(cache_bytes);
+    task.set_full_grace(true);
     for batch in batches {
         for &(name, key, value, timestamp) in *batch {
             let (key, value) = (key.to_be_bytes(), value.map(i64::to_be_bytes));
@@ -70,6 +71,29 @@ fn the_cache_passes_on_the_last_update_of_each_key() {
     let batch = [1, 2, 1, 1].map(|key| ("in", key, Some(0), 0));
     assert_eq!(run(&topology, 1 << 20, &[&batch, &batch]).0, [1, 3, 2, 6].map(Some));
     assert_eq!(run(&topology, 0, &[&batch]).0, [1, 1, 2, 3].map(Some));
+}
+
+#[test]
+fn a_session_takes_a_record_in_the_last_millisecond_of_its_grace_period() {
+    let mut topology = Topology::new("app");
+    let group = topology.stream::<i64, i64>("in").group_by_key();
+    let counts = group.sessions(Session::with_gap(SECOND).grace(SECOND)).count("counts");
+    counts.suppress("final", Suppress::until_window_closes()).to("out");
+    let inputs = [(1, 0), (2, 2_000), (1, 1_000), (2, 3_001)];
+    let inputs = inputs.map(|(key, time)| ("in", key, Some(0), time));
+    assert_eq!(run(&topology, 0, &[&inputs]).0, [Some(2)]);
+}
+
+#[test]
+fn a_left_join_waits_exactly_for_its_grace_period() {
+    let mut topology = Topology::new("app");
+    let [left, right] = ["l", "r"].map(|topic| topology.stream::<i64, i64>(topic));
+    let window = JoinWindow::of(SECOND).grace(SECOND * 5);
+    left.left_join("pairs", &right, window, |a, b| a + b.unwrap_or(&0)).to("out");
+    let inputs = [(1, 5_000), (2, 0), (3, 6_000), (4, 11_001), (5, 12_001)];
+    let mut inputs = inputs.map(|(key, time)| ("l", key, Some(key), time)).to_vec();
+    inputs.insert(3, ("r", 2, Some(20), 1_000));
+    assert_eq!(run(&topology, 0, &[&inputs]).0, [22, 1, 3].map(Some));
 }
 
 #[test]
