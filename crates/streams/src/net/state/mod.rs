@@ -8,6 +8,7 @@ mod folder;
 mod leaders;
 mod restore;
 mod store;
+mod transaction;
 
 pub(super) use folder::{Claim, Folder};
 pub(super) use leaders::find_leaders;
@@ -40,6 +41,9 @@ const CHECKPOINTS: TableDefinition<'_, &str, &str> = TableDefinition::new("/chec
 
 /// An application saves before its files lag by so many changelog records, which bounds the restoration after a crash.
 const UNSAVED_RECORDS_MAX: i64 = 4_000_000;
+
+/// A smaller save replaces too few pages to be worth a second commit.
+const LARGE_SAVE_BYTES_MIN: usize = 256 << 10;
 
 /// A scan lets its task work again after so many bytes.
 const PAGE_BYTES_MAX: usize = 4 << 20;
@@ -356,9 +360,8 @@ impl State {
     }
 
     fn write(&mut self) -> Result<(), redb::Error> {
-        let mut write = self.file()?.begin_write()?;
-        // Otherwise redb reads the whole file after a crash.
-        write.set_quick_repair(true);
+        let bytes: usize = self.stores.iter().map(|entry| entry.store.memtable.bytes()).sum();
+        let write = transaction::begin(self.file()?)?;
         for Entry { table, store, .. } in &mut self.stores {
             if let Some(name) = table {
                 store.save(&mut write.open_table(TableDefinition::new(name))?)?;
@@ -379,6 +382,9 @@ impl State {
         }
         drop((offsets, checkpoints));
         write.commit()?;
+        if bytes >= LARGE_SAVE_BYTES_MIN {
+            transaction::free_pages(self.file()?)?;
+        }
         self.saved_ms = wall_ms();
         self.load()
     }
