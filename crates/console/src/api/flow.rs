@@ -249,10 +249,12 @@ fn is_of_streams(topic: &str) -> bool {
     topic.ends_with("-changelog") || topic.ends_with("-repartition")
 }
 
-/// The server adds a number to the group of a query whose id the user has chosen.
+/// A query's group may have a hexadecimal suffix. Empty groups of earlier runs may still exist.
 fn group_of<'a>(sample: &'a Sample, query: &'a QueryLinks) -> &'a String {
-    let later = sample.groups.range(query.group.clone()..).map(|(id, _)| id);
-    let mut ends = later.map_while(|id| Some((id, id.strip_prefix(&query.group)?)));
-    let is_number = |end: &str| end.strip_prefix('_').is_some_and(|it| it.parse::<u64>().is_ok());
-    ends.find(|(_, end)| end.is_empty() || is_number(end)).map_or(&query.group, |(id, _)| id)
+    let later = sample.groups.range(query.group.clone()..);
+    let ends = later.map_while(|(id, group)| Some((id, group, id.strip_prefix(&query.group)?)));
+    let is_suffix =
+        |end: &str| end.strip_prefix('_').is_some_and(|it| u64::from_str_radix(it, 16).is_ok());
+    let runs = ends.filter(|(_, _, end)| end.is_empty() || is_suffix(end));
+    runs.min_by_key(|(_, group, _)| group.members == 0).map_or(&query.group, |(id, ..)| id)
 }

@@ -110,11 +110,14 @@ impl Step {
                 Drop { name, .. }
                 | DropType { name, .. }
                 | DropConnector { name, .. }
+                | ResetQuery(name)
                 | Terminate(Some(name)),
             ) => Some(&name.text),
             Ok(Terminate(None)) => Some("ALL"),
             Ok(_) => None,
-            Err(_) => ["DROP", "TERMINATE"].into_iter().find(|word| self.starts_with(word)),
+            Err(_) => {
+                ["DROP", "RESET", "TERMINATE"].into_iter().find(|word| self.starts_with(word))
+            }
         }
     }
 

@@ -89,7 +89,7 @@ function Workplace(): JSX.Element {
         <Loaded of={catalogue}>{(it) => <Catalogue {...it} insert={(statement) => handle.current?.insert(statement)} />}</Loaded>
       </div>
       {run?.confirm !== undefined && (
-        <Dialog title={`Drop or terminate ${run.confirm}`} closed={dismiss}>
+        <Dialog title={`Drop, reset or terminate ${run.confirm}`} closed={dismiss}>
           <Form submit="Run" command={commandFor(run.chosen.text, from)} confirm={run.confirm} run={async () => (start(run.chosen, from, run.confirm), "")}>
             <p>You cannot undo this. No statement has run yet.</p>
           </Form>
