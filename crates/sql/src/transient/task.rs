@@ -64,6 +64,7 @@ impl LocalTask {
             warnings: Throttle::default(),
         };
         let mut task = Task::whole(&plan, -1, now_ms(), &mut world).map_err(Refusal::failed)?;
+        task.set_full_grace(true);
         task.set_cache_bytes(cache_bytes);
         Ok(Self { task, world, moved_count: 0 })
     }

@@ -87,3 +87,22 @@ async fn rows_that_are_deleted_before_they_are_read_are_counted() {
     assert_eq!(answer.json().await, json!([1]));
     await_metric(&client, "headwater_sql_push_rows_skipped_total 1").await;
 }
+
+#[tokio::test]
+async fn an_outer_join_waits_for_the_partner_of_an_out_of_order_row() {
+    let cluster = Cluster::start();
+    let (_server, client) = cluster.server("a", &[]).await;
+    let now = jiff::Timestamp::now().as_millisecond();
+    for (name, time) in [("a", now), ("b", now + 1)] {
+        let script = format!(
+            "CREATE STREAM {name} (id INT KEY, n INT) WITH (kafka_topic='{name}', value_format='json', partitions=1);
+             INSERT INTO {name} (ROWTIME, id, n) VALUES ({time}, 1, 1);
+             INSERT INTO {name} (ROWTIME, id, n) VALUES ({}, 2, 2);",
+            time - 5000
+        );
+        client.run(&script).await;
+    }
+    let sql = "SELECT a.n, b.n FROM a LEFT JOIN b WITHIN 1 SECOND GRACE PERIOD 10 SECONDS \
+               ON a.id = b.id EMIT CHANGES LIMIT 2;";
+    assert_eq!(open(&client, sql, json!({})).await.rest().await, "[1,1][2,2]");
+}
