@@ -32,7 +32,9 @@ pub(super) async fn cluster_status(State(shared): Server) -> Response {
             "hostStoreLags": {"stateStoreLags": {}, "updateTimeMs": 0},
         })
     };
-    let mut servers = Map::new();
+    let (known, reachable) = (shared.queries.known_peers(), shared.queries.reachable_peers());
+    let mut servers: Map<_, _> =
+        known.iter().map(|peer| (peer.clone(), status(reachable.contains(peer)))).collect();
     servers.insert(shared.address.clone(), status(true));
     as_json(StatusCode::OK, &json!({"clusterStatus": servers}))
 }

@@ -135,7 +135,7 @@ impl Queries {
     }
 
     /// The other servers in the queries' groups, and former members that are still reachable.
-    fn known_peers(&self) -> BTreeSet<String> {
+    pub fn known_peers(&self) -> BTreeSet<String> {
         self.handles().iter().flat_map(StreamsHandle::peers).chain(self.reachable_peers()).collect()
     }
 

@@ -7,7 +7,7 @@ mod connectors;
 pub(crate) use change::borrowed;
 pub(crate) use connectors::ConnectApi;
 
-use crate::limits::{ANSWER_BYTES_MAX, COMMANDS_MAX};
+use crate::limits::{ANSWER_BYTES_MAX, COMMANDS_MAX, WARNINGS_MAX};
 use crate::persistent::statistics::{self, ByQuery};
 use crate::refusal::{Outcome, Refusal, as_json};
 use crate::session::Session;
@@ -90,7 +90,7 @@ impl Script<'_> {
         match &statement {
             Statement::Set { name, value } => {
                 warnings.extend(session.set(shared, name, value)?);
-                warnings.truncate(crate::limits::WARNINGS_MAX);
+                warnings.truncate(WARNINGS_MAX);
             }
             Statement::Unset(name) => session.unset(shared, name),
             Statement::Define { name, value } => session.variables.define(name, value),

@@ -34,6 +34,13 @@ async fn tools_learn_about_the_service_and_its_settings() {
     let request = json!({"ksql": "DEFINE a = 'b';", "streamsProperties": {"colour": "red"}});
     assert_eq!(client.send("POST", "/ksql", request.to_string()).await, (200, "[]".into()));
     client.run(&format!("SET 'processing.guarantee' = 'exactly_once'; {ORDERS} {PER_CITY}")).await;
+
+    let (_other, peer) = cluster.server("b", &[]).await;
+    let address = &peer.url["http://".len()..];
+    until(json!(true), async || {
+        get("/clusterStatus").await["clusterStatus"][address]["hostAlive"].clone()
+    })
+    .await;
 }
 
 #[tokio::test]
