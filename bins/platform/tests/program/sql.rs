@@ -20,7 +20,7 @@ fn statements_reach_the_embedded_registry_and_worker() {
             "SUCCESS",
         ),
         (create, "connector_info"),
-        (create, "LINES exists"),
+        (create, "LINES already exists"),
         ("LIST SOURCE CONNECTORS;", r#""className":"FileStreamSource""#),
         ("LIST SINK CONNECTORS;", r#""connectors":[]"#),
         ("DESCRIBE CONNECTOR lines;", "connector_description"),
