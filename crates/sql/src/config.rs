@@ -199,7 +199,7 @@ impl SqlConfig {
             connect: ConnectApi::from_settings(&mut given)?,
             log: LogConfig::read(&mut given, &service_id)?,
             guards: Guards::read(&mut given, &http)?,
-            settings: Settings::default().with_defaults(),
+            settings: Settings::default(),
             query_defaults,
             functions: Arc::new(Functions::new()),
             service_id,

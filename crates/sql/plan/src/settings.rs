@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 pub(crate) const WRAP_SINGLE_VALUES: &str = "ksql.persistence.wrap.single.values";
-/// Whether a JSON string is invalid as a BOOLEAN. A query that 0.1.1 stored lacks the setting, and accepts `"true"`.
+/// Whether a JSON string is invalid as a BOOLEAN, as in ksqlDB. It is off by default, because 0.1.1 accepts `"true"`.
 pub(crate) const STRICT_BOOLEANS: &str = "ksql.json.strict.booleans";
 pub(crate) const TOPIC_PREFIX: &str = "ksql.output.topic.name.prefix";
 pub(crate) const FAIL_ON_BAD_TIME: &str = "ksql.timestamp.throw.on.invalid";
@@ -38,13 +38,6 @@ const KEPT: [&str; 11] = [
 pub struct Settings(BTreeMap<String, String>);
 
 impl Settings {
-    /// Adds the defaults that hold for new statements, but not for the stored queries of older releases.
-    #[must_use]
-    pub fn with_defaults(mut self) -> Self {
-        self.0.entry(STRICT_BOOLEANS.to_owned()).or_insert_with(|| "true".to_owned());
-        self
-    }
-
     /// Adds or replaces a setting.
     pub fn set(&mut self, name: &str, value: &str) {
         self.0.insert(name.to_owned(), value.to_owned());

@@ -70,7 +70,7 @@ impl<'a> Session<'a> {
             case,
             cluster: Cluster::new(functions),
             catalog: Catalog::default(),
-            settings: case.settings.clone().with_defaults(),
+            settings: case.settings.clone(),
             variables: Variables::default(),
             waiting_topics: case.topics.iter().collect(),
             has_sent_inputs: false,
@@ -120,10 +120,7 @@ impl<'a> Session<'a> {
     fn run_statement(&mut self, statement: &Statement, text: &str) -> Result<(), Stop> {
         match statement {
             Statement::Set { name, value } => self.settings.set(name, value),
-            Statement::Unset(name) => {
-                self.settings.unset(name);
-                self.settings = self.settings.clone().with_defaults();
-            }
+            Statement::Unset(name) => self.settings.unset(name),
             Statement::Define { name, value } => self.variables.define(name, value),
             Statement::Undefine(name) => self.variables.undefine(name),
             Statement::RunScript(_) => {

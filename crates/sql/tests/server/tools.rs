@@ -63,18 +63,18 @@ async fn inserts_may_pause_between_rows_but_not_within_one() {
 }
 
 #[tokio::test]
-async fn a_quoted_boolean_is_a_bad_record_unless_a_setting_allows_it() {
+async fn a_quoted_boolean_is_a_bad_record_only_if_a_setting_says_so() {
     let cluster = Cluster::start();
     let (_server, client) = cluster.server("a", &[]).await;
     let script = "CREATE STREAM lamps (lit BOOLEAN) WITH (kafka_topic='lamps', value_format='json', partitions=1);
-                  CREATE STREAM checked AS SELECT * FROM lamps;
-                  SET 'ksql.json.strict.booleans' = 'false';
-                  CREATE STREAM lenient AS SELECT * FROM lamps;";
+                  CREATE STREAM lenient AS SELECT * FROM lamps;
+                  SET 'ksql.json.strict.booleans' = 'true';
+                  CREATE STREAM checked AS SELECT * FROM lamps;";
     client.run(script).await;
     for value in [r#"{"lit": "true"}"#, r#"{"lit": false}"#] {
         cluster.write(Record::to("lamps").value(value)).await;
     }
     client.expect("SELECT * FROM checked;", json!([[false]])).await;
     client.expect("SELECT * FROM lenient;", json!([[true], [false]])).await;
-    client.expect("SELECT * FROM lamps;", json!([[false]])).await;
+    client.expect("SELECT * FROM lamps;", json!([[true], [false]])).await;
 }
