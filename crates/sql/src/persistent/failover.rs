@@ -24,7 +24,7 @@ const EVICTION_TIME_MAX: Duration = Duration::from_secs(45);
 const STANDBYS: &str = "num.standby.replicas";
 
 pub(super) async fn watch_peers(shared: &Shared) {
-    let (queries, mut evictions) = (&shared.queries, JoinSet::new());
+    let (queries, mut evictions) = (&shared.queries, Vec::new());
     loop {
         let probes = join_all(queries.known_peers().into_iter().map(probe));
         let round = sleep(PROBE_INTERVAL);
@@ -32,11 +32,18 @@ pub(super) async fn watch_peers(shared: &Shared) {
         let dead = queries.peers.lock().step(probes);
         if !dead.is_empty() {
             tracing::warn!(servers = ?dead, "servers are unreachable; the others take their partitions");
+            let mut tasks = JoinSet::new();
             for handle in queries.handles() {
-                evictions.spawn(timeout(EVICTION_TIME_MAX, evict(handle, dead.clone())));
+                tasks.spawn(timeout(EVICTION_TIME_MAX, evict(handle, dead.clone())));
             }
+            evictions.push((dead, tasks));
         }
-        while evictions.try_join_next().is_some() {}
+        // A retry must not evict a server that has come back.
+        let reachable = queries.reachable_peers();
+        evictions.retain_mut(|(dead, tasks)| {
+            while tasks.try_join_next().is_some() {}
+            !tasks.is_empty() && !dead.iter().any(|it| reachable.contains(it))
+        });
         round.await;
     }
 }
