@@ -2,6 +2,7 @@
 
 use crate::config::{PREFIX, SqlConfig};
 use crate::limits::DEFAULT_FOLDERS_MAX;
+use rustix::fs::{Access, access};
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io;
@@ -26,7 +27,8 @@ impl Folder {
             .default_state_dir
             .as_ref()
             .filter(|default| default.exists() || !has_state(&usual().join(&name)));
-        let fixed = config.state_dir.as_ref().or(default);
+        let fixed =
+            config.state_dir.as_ref().or_else(|| default.filter(|it| is_writable(&it.join(&name))));
         let root = fixed.cloned().unwrap_or_else(usual);
         tracing::info!(directory = %root.display(), "the SQL server opens its state");
         let first_free = || {
@@ -81,6 +83,16 @@ impl Folder {
 fn has_state(service: &Path) -> bool {
     let entries = |path: &Path| fs::read_dir(path).into_iter().flatten().flatten();
     entries(service).any(|copy| entries(&copy.path()).next().is_some())
+}
+
+/// Creates the directory. If its disk is full or has failed, the broker in the same program must still start.
+fn is_writable(path: &Path) -> bool {
+    let outcome =
+        create(path).and_then(|()| access(path, Access::WRITE_OK).map_err(io::Error::from));
+    if let Err(error) = &outcome {
+        tracing::warn!(directory = %path.display(), %error, "cannot write the state directory; using a temporary one");
+    }
+    outcome.is_ok()
 }
 
 fn create(path: &Path) -> io::Result<()> {

@@ -141,3 +141,48 @@ async fn a_replaced_query_keeps_its_state_and_a_source_table_answers_many_keys()
     let many = "SELECT COUNT(*) FROM last WHERE id IN (0, 1, 2, 3, 4, 5, 6, 7, 8, 9);";
     client.expect(many, json!([[9]])).await;
 }
+
+#[tokio::test]
+async fn a_healthy_server_that_is_evicted_joins_again_and_counts_each_row_once() {
+    for protocol in ["streams", "classic"] {
+        let (cluster, protocol) = (Cluster::start(), ("ksql.streams.group.protocol", protocol));
+        let probed = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", probed.local_addr().unwrap());
+        let (_first, a) =
+            cluster.server("a", &[protocol, ("ksql.advertised.listener", &url)]).await;
+        let (_second, b) = cluster.server("b", &[protocol]).await;
+        let id = a.create(&format!("{ORDERS} {PER_CITY}")).await;
+        let (cities, mut count) = (["a", "b", "c", "d", "e", "f", "g", "h"], 0);
+        let mut order_and_get = async |client: &Client, path: &str| {
+            b.order(&cities).await;
+            count += cities.len();
+            client.send("GET", path, String::new()).await.1
+        };
+        let reached = "headwater_sql_reachable_peers 1";
+        until(true, async || order_and_get(&b, "/metrics").await.contains(reached)).await;
+        drop(probed);
+        until(false, async || order_and_get(&b, "/metrics").await.contains(reached)).await;
+
+        let mut rows_out = async || {
+            let text = order_and_get(&a, "/headwater/1/statistics").await;
+            serde_json::from_str::<serde_json::Value>(&text).unwrap()[&id]["rowsOut"].as_u64()
+        };
+        // The first commit may still precede the eviction.
+        for _ in 0..3 {
+            let before = rows_out().await;
+            until(true, async || rows_out().await > before).await;
+        }
+        a.expect("SELECT SUM(n) FROM per_city;", json!([[count]])).await;
+    }
+}
+
+#[tokio::test]
+async fn a_server_runs_although_it_cannot_create_its_default_state_directory() {
+    let cluster = Cluster::start();
+    let file = cluster.folder.path().join("file");
+    std::fs::write(&file, "").unwrap();
+    let settings = [("ksql.service.id", "failed-disk"), ("ksql.streams.state.dir", "")];
+    let (_server, client) =
+        start(cluster.config("a", &settings).default_state_dir(Some(file))).await;
+    assert_eq!(client.run("LIST QUERIES;").await["queries"], json!([]));
+}
