@@ -3,11 +3,12 @@
 use crate::typed::FormatError;
 use std::any::Any;
 use std::fmt::Display;
+use std::sync::Arc;
 
 /// Any error of the application's own code.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// The rule for a record that cannot be decoded or encoded, or whose closure fails or panics.
+/// The rule for a record that cannot be decoded or encoded, that a topic rejects, or whose closure fails or panics.
 ///
 /// The rule applies at the operator that failed. Other branches still get the record, and earlier
 /// operators keep their changes. An error of a store always stops the application.
@@ -22,6 +23,9 @@ pub enum OnError {
     /// As `Skip`, and the record goes to this topic with the `__streams.errors.*` headers.
     DeadLetter(String),
 }
+
+/// Replaces [`OnError`] for rejected records. `Ok` skips the record, and `Err` tells the user how to skip it.
+pub(crate) type OnRejected = Arc<dyn Fn(&TaskError) -> Result<(), &'static str> + Send + Sync>;
 
 /// A topology cannot run. The text lists all reasons.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -56,6 +60,8 @@ pub enum Failure {
     Store,
     /// A format needs a service that does not answer, such as a schema registry. No rule skips this.
     Unavailable,
+    /// A topic rejects a result or a row of a store because of its size, its timestamp or a missing key.
+    Rejected,
 }
 
 /// An operator failed. The text names the operator and the record.

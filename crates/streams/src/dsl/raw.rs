@@ -30,6 +30,16 @@ pub struct Draft<'a> {
 }
 
 impl Topology {
+    /// Sets a separate rule for records that a topic rejects. `Ok` skips the record.
+    /// `Err` stops the application, and its text tells the user how to skip such records.
+    #[doc(hidden)]
+    pub fn on_rejected(
+        &mut self,
+        rule: impl Fn(&TaskError) -> Result<(), &'static str> + Send + Sync + 'static,
+    ) {
+        self.0.graph().on_rejected = Some(Arc::new(rule));
+    }
+
     /// Reads a topic. `read` gets a record with its partition and offset, and gives a key, a value
     /// and a timestamp, or `None` to drop the record.
     #[doc(hidden)]

@@ -11,7 +11,7 @@ mod plan;
 pub use plan::{Plan, Subtopology, TopicKind, TopicSpec};
 
 use crate::data::{Change, RawRecord};
-use crate::error::{Failure, Flow, OnError, TaskError};
+use crate::error::{Failure, Flow, OnError, OnRejected, TaskError};
 use crate::store::StoreSpec;
 use crate::task::{Cx, Slot, Timer};
 use std::any::{Any, TypeId};
@@ -94,6 +94,7 @@ pub(crate) struct Graph {
     pub topics: Vec<TopicSpec>,
     pub stores: Vec<StoreSpec>,
     pub on_error: OnError,
+    pub on_rejected: Option<OnRejected>,
     pub in_memory: bool,
     pub renamed: BTreeMap<String, String>,
     pub problems: Vec<String>,

@@ -1,7 +1,7 @@
 //! Checks a graph, names its internal topics, and cuts it into subtopologies.
 
 use super::{Graph, Node, Role};
-use crate::error::{OnError, TopologyError};
+use crate::error::{OnError, OnRejected, TopologyError};
 use crate::store::{StoreKind, StoreSpec};
 use std::collections::BTreeSet;
 
@@ -25,6 +25,7 @@ pub struct Plan {
     /// The source node of each topic that a task reads.
     pub(crate) readers: Vec<Option<usize>>,
     pub(crate) skips_errors: bool,
+    pub(crate) on_rejected: Option<OnRejected>,
     pub(crate) dead_letters: Option<usize>,
 }
 
@@ -134,7 +135,7 @@ impl Graph {
                 readers[topic] = Some(node);
             }
         }
-        let Self { application_id, topics, stores, nodes, on_error, .. } = self;
+        let Self { application_id, topics, stores, nodes, on_error, on_rejected, .. } = self;
         let skips_errors = on_error != OnError::Fail;
         Ok(Plan {
             application_id,
@@ -145,6 +146,7 @@ impl Graph {
             nodes,
             readers,
             skips_errors,
+            on_rejected,
             dead_letters,
         })
     }

@@ -37,6 +37,7 @@ impl Shape {
     }
 
     pub fn add(self, cx: &mut Cx<'_>, store: usize, key: &[u8], add: Add<'_>) -> Flow {
+        cx.check_time(store)?;
         match self {
             Self::Whole => add_to_row(cx, store, key, Uses::One, add),
             Self::Hopping { size, advance, grace } => cx.with_buffers(|cx, [row]| {
@@ -98,6 +99,8 @@ fn add_to_session(
         // The application's code runs first. If it fails, the sessions stay as they are.
         let values: Vec<_> = near.iter().map(|(_, _, value)| value.as_slice()).collect();
         let new = add(&values, Uses::One, new)?;
+        let merged = fill(row, &[key, &end.to_be_bytes(), &start.to_be_bytes()]);
+        cx.check_update(store, Update { key: merged, new, old: None, timestamp: end })?;
         let mut write = |start: i64, end: i64, new, old| {
             let key = fill(row, &[key, &end.to_be_bytes(), &start.to_be_bytes()]);
             cx.update(store, Update { key, new, old, timestamp: end })

@@ -77,6 +77,7 @@ impl StreamJoin {
         value: Option<&[u8]>,
         forward: Forward<'_>,
     ) -> Flow {
+        cx.check_time(self.store(side))?;
         let time = cx.time;
         let times = self.times(cx)?;
         times.stream = times.stream.max(time);

@@ -11,4 +11,5 @@ pub(crate) mod metadata;
 pub(crate) mod reorder;
 pub(crate) mod stamp;
 pub(crate) mod topic_ids;
+pub(crate) mod topic_limits;
 pub(crate) mod watermark;

@@ -169,18 +169,14 @@ impl<'a> Cx<'a> {
         let (Origin { offset, record, .. }, partition) = (self.origin, self.state.partition);
         let node = self.node();
         error.0.reason = error.0.reason.chars().take(REASON_CHARS_MAX).collect();
-        error.0.place = match self.topic_name() {
-            Some(topic) => {
-                format!("{} failed at offset {offset} of {topic}-{partition}: ", node.name)
-            }
-            None => format!("{} failed in partition {partition}: ", node.name),
+        error.0.place = self.place();
+        let skips = match error.kind() {
+            Failure::Store | Failure::Unavailable => false,
+            Failure::Rejected => self.skips_rejected(&mut error),
+            _ => self.plan.skips_errors,
         };
         let never_started = node.wake.is_some() && self.state.timers.starting == Some(self.node);
-        if !self.plan.skips_errors
-            || matches!(error.kind(), Failure::Store | Failure::Unavailable)
-            || self.state.in_host
-            || never_started
-        {
+        if !skips || self.state.in_host || never_started {
             self.state.failed = Some(error);
             return;
         }
@@ -201,12 +197,23 @@ impl<'a> Cx<'a> {
         });
         let timestamp = if self.time < 0 { self.state.wall_time } else { self.time };
         let letter = RawRecord { headers: &[record.headers, &facts].concat(), timestamp, ..record };
-        self.send_record(topic, record.key.map_or(Route::Any, Route::Key), letter);
+        self.send_dead_letter(topic, letter);
     }
 
-    /// Writes a result to the partition of its key.
+    /// The start of an error's text. It names the operator and its input.
+    pub(super) fn place(&self) -> String {
+        let (node, partition, offset) =
+            (&self.node().name, self.state.partition, self.origin.offset);
+        match self.topic_name() {
+            Some(topic) => format!("{node} failed at offset {offset} of {topic}-{partition}: "),
+            None => format!("{node} failed in partition {partition}: "),
+        }
+    }
+
+    /// Writes a change of a table to the partition of its key. No rule skips it, because later changes build on it.
     pub fn send(&mut self, topic: usize, key: Option<&[u8]>, value: Option<&[u8]>) {
-        self.send_to(topic, key.map_or(Route::Any, Route::Key), key, value);
+        let headers = self.origin.record.headers;
+        self.send_or_fail(topic, RawRecord { key, value, timestamp: self.time, headers });
     }
 
     pub fn send_to(
@@ -218,7 +225,10 @@ impl<'a> Cx<'a> {
     ) {
         let record =
             RawRecord { key, value, timestamp: self.time, headers: self.origin.record.headers };
-        self.send_record(topic, route, record);
+        match self.check(topic, record) {
+            Ok(()) => self.send_record(topic, route, record),
+            Err(error) => self.handle(error),
+        }
     }
 
     pub(super) fn send_record(&mut self, topic: usize, route: Route<'_>, record: RawRecord<'_>) {

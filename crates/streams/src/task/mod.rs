@@ -8,6 +8,7 @@
 mod cache;
 mod calls;
 mod context;
+mod rejected;
 mod stores;
 mod timers;
 
@@ -41,6 +42,11 @@ pub enum Route<'a> {
 pub trait Host {
     /// A store of the task, or a global store.
     fn store(&mut self, store: usize) -> &mut dyn ByteStore;
+
+    /// Gives the reason if the host knows that the topic would reject the record.
+    fn check(&self, _topic: usize, _record: RawRecord<'_>) -> Result<(), String> {
+        Ok(())
+    }
 
     /// Writes a record. The host must not commit if this fails.
     fn send(&mut self, topic: usize, route: Route<'_>, record: RawRecord<'_>);

@@ -1,9 +1,9 @@
 //! An operator's way to its stores. Each write also reaches the changelog.
 
 use super::{Cx, Origin, Route};
-use crate::data::{Change, RawRecord, Reader, fill, put_sized};
+use crate::data::{Change, Reader, fill, put_sized};
 use crate::error::{Failure, Flow, StoreError, TaskError};
-use crate::store::{Marks, Open, Put, StoreKind, WindowRow, buffer};
+use crate::store::{Marks, Open, Put, StoreKind, WindowRow};
 use std::ops::RangeInclusive;
 
 /// A scan copies rows in pages, because the visitor may use the stores. Most scans end early, so
@@ -85,6 +85,7 @@ impl Cx<'_> {
     /// Writes a row at once. The changelog and the table's children get it now, or from the cache.
     pub fn update(&mut self, store: usize, mut update: Update<'_>) -> Flow {
         let spec = &self.plan.stores[store];
+        self.check_update(store, update)?;
         let put = self.open(store, |open| open.put(update.key, update.new, update.timestamp))?;
         if put == Put::Expired {
             self.drop_late()?;
@@ -109,19 +110,9 @@ impl Cx<'_> {
     fn publish(&mut self, store: usize, update: Update<'_>, put: Put) {
         let spec = &self.plan.stores[store];
         let Update { key, new, old, timestamp } = update;
-        if let Some(topic) = spec.changelog {
-            let timestamp = match spec.kind {
-                StoreKind::Versioned { .. } => timestamp,
-                StoreKind::KeyValue | StoreKind::Window { .. } if new.is_some() => timestamp,
-                _ => self.time,
-            };
-            let header =
-                (spec.kind == StoreKind::Buffer && new.is_some()).then(buffer::version_header);
-            let headers =
-                if spec.logs_headers { self.origin.record.headers } else { header.as_slice() };
-            let record = RawRecord { key: Some(key), value: new, timestamp, headers };
-            self.send_record(topic, Route::Partition(self.state.partition), record);
-        }
+        self.with_changelog(store, update, |cx, topic, record| {
+            cx.send_record(topic, Route::Partition(cx.state.partition), record);
+        });
         let Some(id) = spec.table else { return };
         let node = &self.plan.nodes[id];
         let Some(emit) = node.emit.as_ref().filter(|_| !node.children.is_empty()) else { return };

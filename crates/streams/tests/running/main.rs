@@ -5,6 +5,7 @@ mod bad_input;
 mod copies;
 mod examples;
 mod losses;
+mod rejected;
 mod secure;
 mod shop;
 mod simulated;

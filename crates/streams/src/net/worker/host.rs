@@ -6,7 +6,8 @@ use crate::net::Progress;
 use crate::net::global::GlobalStore;
 use crate::net::state::State;
 use crate::runtime::alignment::Alignment;
-use crate::runtime::stamp::{HEADER, Stamp};
+use crate::runtime::stamp::{HEADER, Stamp, Stamps};
+use crate::runtime::topic_limits::Outline;
 use crate::{Header, TaskError};
 use std::fmt::Display;
 
@@ -29,10 +30,13 @@ pub(super) struct Traffic {
 
 impl Default for Traffic {
     fn default() -> Self {
+        // The header counts for the size of the first record too.
+        let mut header = Header::null(HEADER);
+        Stamps::NONE.write(header.value.get_or_insert_default());
         Self {
             alignment: Alignment::new(0, Stamp::MIN, 0),
             counts: Progress::default(),
-            header: Header::null(HEADER),
+            header,
             drops: 0,
             drops_since_ms: 0,
         }
@@ -70,6 +74,12 @@ impl Host for TaskHost<'_> {
     fn store(&mut self, store: usize) -> &mut dyn ByteStore {
         (*self.is_dirty, self.global.store) = (true, store);
         self.state.store(store).unwrap_or(self.global)
+    }
+
+    fn check(&self, topic: usize, record: RawRecord<'_>) -> Result<(), String> {
+        let stamp =
+            self.global.application.watermarks.stages.writer(topic).map(|_| &self.traffic.header);
+        self.output.check(topic, Outline::of(record, stamp))
     }
 
     fn send(&mut self, topic: usize, route: Route<'_>, record: RawRecord<'_>) {

@@ -119,6 +119,7 @@ impl Worker {
     }
 
     async fn work_until_closed(&mut self) -> Result<(), StreamsError> {
+        let mut limits = BTreeMap::new();
         loop {
             self.layout = self.application.layout();
             let opened = tokio::select! {
@@ -128,8 +129,17 @@ impl Worker {
             };
             let outcome = match opened {
                 Ok(mut output) => {
-                    let outcome = self.work_with(&mut output).await;
+                    output.limits = limits;
+                    let mut outcome = self.work_with(&mut output).await;
                     drop(timeout(ABORT_TIME_MAX, output.abort()).await);
+                    if matches!(outcome, Err(StreamsError::Produce(_)))
+                        && output.learn_limits(&self.client).await
+                    {
+                        self.link.report.lock().rollbacks += 1;
+                        outcome = Ok(());
+                        sleep(RETRY_PAUSE).await;
+                    }
+                    limits = output.limits;
                     outcome
                 }
                 Err(error) => Err(error),
