@@ -15,7 +15,7 @@ use headwater_client::admin::{
 };
 use headwater_sql_plan::Query;
 use headwater_streams::StreamsError;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::time::sleep;
 
@@ -27,7 +27,7 @@ pub(crate) async fn check(shared: &Shared, query: &Query, run: &Run) -> Outcome 
     };
     let now = topics::find(&shared.admin, used.keys().cloned().collect()).await?;
     let (id, group) = (&query.id, &run.application);
-    let (offsets, mut options) = (committed(shared, group, false).await?, String::new());
+    let (offsets, mut lost) = (committed(shared, group, false).await?, BTreeMap::new());
     for (name, Used { topic_id, partitions }) in used {
         let Some(topic) = now.get(name).filter(|topic| topic.id.to_string() == *topic_id) else {
             if run.internal_topics.contains(name) {
@@ -42,26 +42,38 @@ pub(crate) async fn check(shared: &Shared, query: &Query, run: &Run) -> Outcome 
         let firsts = topics::offsets(&shared.admin, name, topic, OffsetSpec::Earliest).await?;
         let ends = topics::offsets(&shared.admin, name, topic, OffsetSpec::Latest).await?;
         let filled = (0..).zip(firsts.iter().zip(&ends)).filter(|(_, (first, end))| first < end);
-        let lost = filled.map(|it| it.0).filter(|it| partitions.contains(it) && is_lost(it));
-        let lost = Vec::from_iter(lost.map(|it| it.to_string())).join(",");
-        if !lost.is_empty() {
-            options += &format!(" --topic {name}:{lost}");
+        let numbers = filled.map(|it| it.0).filter(|it| partitions.contains(it) && is_lost(it));
+        let numbers = Vec::from_iter(numbers);
+        if !numbers.is_empty() {
+            lost.insert(name.clone(), numbers);
         }
     }
-    if options.is_empty() {
+    if lost.is_empty() {
         return Ok(());
     }
-    Err(Refusal::bad_statement(format_args!(
+    Err(offsets_lost(id, group, &lost))
+}
+
+fn offsets_lost(id: &str, group: &str, partitions: &BTreeMap<String, Vec<i32>>) -> Refusal {
+    let mut options = String::new();
+    for (topic, numbers) in partitions {
+        let numbers = Vec::from_iter(numbers.iter().map(i32::to_string)).join(",");
+        options += &format!(" --topic {topic}:{numbers}");
+    }
+    Refusal::bad_statement(format_args!(
         "the query {id} has lost its offsets (offsets.retention.minutes), and would read records \
          again; say where it goes on with `headwater group reset-offsets {group}{options}`, or \
          recompute it with RESET QUERY {id}"
-    )))
+    ))
 }
 
 /// The error of a query's application, with the way out that SQL has.
 pub(super) fn explain(query: &Query, error: StreamsError) -> Refusal {
     match error {
         StreamsError::StateLost { topic, .. } => state_lost(&query.id, &topic),
+        StreamsError::OffsetsLost { application, partitions, .. } => {
+            offsets_lost(&query.id, &application, &partitions)
+        }
         StreamsError::InternalTopic { .. } | StreamsError::NotCopartitioned { .. } => {
             Refusal::failed(format_args!(
                 "the query's state no longer fits the partitions of its sources; \
