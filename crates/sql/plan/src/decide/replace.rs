@@ -127,7 +127,6 @@ pub(super) fn check_query(old: &Query, new: &Query, functions: &Functions) -> Re
         old == new
     };
     let is_final = |query: &ast::Query| query.emit == Some(Emit::Final);
-
     let stores_results = old.sink.kind == SourceKind::Table && before.group_by.is_empty();
     check_same(
         &format!("the running query {}", old.id),
@@ -157,8 +156,22 @@ pub(super) fn check_query(old: &Query, new: &Query, functions: &Functions) -> Re
                     || read(&before, &old.sources) == read(&after, &new.sources),
                 "the set of columns that its joins store, or that it repartitions",
             ),
+            (
+                !keeps_source_rows(old)?
+                    || old.sources.iter().zip(&new.sources).all(|(old, new)| still_reads(old, new)),
+                "the columns of its sources",
+            ),
         ],
     )
+}
+
+/// Whether the old definition reads new records. Even an unused column can make a record unreadable.
+fn still_reads(old: &Source, new: &Source) -> bool {
+    if old.value_format.format == Format::Delimited {
+        return old.columns == new.columns;
+    }
+    let types = BTreeMap::from_iter(new.columns.iter().map(|it| (&it.name, &it.ty)));
+    old.columns.iter().all(|it| types.get(&it.name).is_none_or(|ty| **ty == it.ty))
 }
 
 /// Whether stores or internal topics hold whole rows of the sources. Their columns must then stay in place.

@@ -39,6 +39,20 @@ fn a_join_and_a_table_keep_the_layout_of_their_stored_rows() {
 }
 
 #[test]
+fn a_join_is_not_replaced_if_it_would_skip_the_new_records() {
+    let join =
+        "CREATE OR REPLACE STREAM j AS SELECT rider, charge FROM trips JOIN bikes ON rider = id";
+    for (format, new) in
+        [("json", "km BIGINT, town STRING"), ("delimited", "km INT, town STRING, tip INT")]
+    {
+        let [old, new] = ["km INT, town STRING", new].map(|it| trips(it).replace("json", format));
+        let mut service = Service::with(&[&old, BIKES, join]);
+        service.run(&new);
+        service.refuses(&[(join, "the columns of its sources")]);
+    }
+}
+
+#[test]
 fn only_formats_with_named_fields_may_move_and_widen_columns() {
     let (old, new) = ("km INT, town STRING", "bike STRING, km BIGINT, town STRING");
     let copy = "CREATE OR REPLACE STREAM copied AS SELECT * FROM trips";
