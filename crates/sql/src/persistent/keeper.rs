@@ -87,7 +87,7 @@ impl Keeper<'_> {
             let began = Instant::now();
             let outcome = self.run(&mut known).await;
             self.slot.status.send_modify(|status| {
-                status.running = None;
+                status.end_run();
                 let Err(Refusal { message, .. }) = &outcome else { return };
                 status.has_failed = true;
                 if status.failures.back() != Some(message) {

@@ -3,8 +3,9 @@
 use crate::support::*;
 use headwater_broker::testing::TestBroker;
 use headwater_client::admin::ListTransactions;
-use serde_json::json;
-use std::time::Instant;
+use headwater_producer::Record;
+use serde_json::{Value as Json, json};
+use std::time::{Instant, UNIX_EPOCH};
 
 const CITIES: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
 const TOTAL: &str = "SELECT SUM(n) FROM per_city;";
@@ -16,6 +17,66 @@ async fn metric(client: &Client, name: &str) -> Option<f64> {
     let page = client.send("GET", "/metrics", String::new()).await.1;
     let line = page.lines().find(|line| line.starts_with(&format!("headwater_sql_{name}")))?;
     line.rsplit(' ').next()?.parse().ok()
+}
+
+async fn progress(client: &Client, id: &str, names: &[&str]) -> Json {
+    let answer = client.run(&format!("EXPLAIN {id};")).await;
+    names.iter().map(|name| answer["queryDescription"]["progress"][name].clone()).collect()
+}
+
+#[tokio::test]
+async fn a_query_accounts_for_each_row_also_over_a_pause() {
+    let cluster = Cluster::start();
+    let (_server, client) = cluster.server("a", &[]).await;
+    client.run(&ORDERS.replace("partitions=4", "partitions=1")).await;
+    let window = "WINDOW TUMBLING (SIZE 1 SECOND, GRACE PERIOD 1 SECOND) GROUP";
+    let id = client.create(&PER_CITY.replace("GROUP", window)).await;
+    let now = UNIX_EPOCH.elapsed().unwrap().as_secs() * 1_000;
+    let order =
+        |ms, city| format!("INSERT INTO orders (ROWTIME, id, city) VALUES ({ms}, 1, {city});");
+    client.run(&(order(now, "'Ulm'") + &order(now - 60_000, "'Ulm'") + &order(now, "NULL"))).await;
+    until(json!([now]), async || progress(&client, &id, &["watermark"]).await).await;
+    cluster.write(Record::to("orders").value("no JSON")).await;
+    let counts = async || progress(&client, &id, &["rowsIn", "rowsOut", "late", "skipped"]).await;
+    until(json!([4, 1, 1, 2]), counts).await;
+
+    client.run(&format!("PAUSE {id};")).await;
+    until(None, async || metric(&client, "query_lag").await).await;
+    client.run(&order(now, "NULL").repeat(5)).await;
+    until(true, async || progress(&client, &id, &["lag"]).await[0].as_u64() >= Some(5)).await;
+    client.run(&format!("RESUME {id};")).await;
+    until(json!([9, 1, 1, 7]), counts).await;
+    until(Some(0.0), async || metric(&client, "query_lag").await).await;
+    let late = format!("query_late_rows_total{{query=\"{id}\"}}");
+    assert_eq!(metric(&client, &late).await, Some(1.0));
+    let table = client.run("DESCRIBE per_city EXTENDED;").await;
+    let text = table["sourceDescription"]["statistics"].as_str().unwrap();
+    assert!(text.starts_with(&format!("{id}: rows in 9, out 1, late 1, skipped 7;")), "{text}");
+}
+
+#[tokio::test]
+async fn each_operator_counts_the_rows_that_it_cannot_use() {
+    let cluster = Cluster::start();
+    let (_server, client) = cluster.server("a", &[]).await;
+    client.run(&ORDERS.replace("partitions=4", "partitions=1")).await;
+    client.run("INSERT INTO orders VALUES (0, NULL, 1.0); INSERT INTO orders VALUES (1, 'Ulm', 1.0);
+        CREATE TABLE cities (name STRING PRIMARY KEY, size INT) WITH (kafka_topic='cities', value_format='json', partitions=1);
+        CREATE SOURCE TABLE last (id BIGINT PRIMARY KEY, city STRING) WITH (kafka_topic='orders', value_format='json');").await;
+    cluster.write(Record::to("orders").key(&2_i64.to_be_bytes()[..])).await;
+    for (query, skipped) in [
+        ("TABLE a AS SELECT city, COUNT(*) FROM last GROUP BY city", 1),
+        ("STREAM c AS SELECT * FROM orders WHERE 1 / id > 5", 2),
+        ("STREAM d AS SELECT id, EXPLODE(SPLIT(city, ' ')) FROM orders", 1),
+    ] {
+        let id =
+            client.create(&format!("SET 'auto.offset.reset'='earliest'; CREATE {query};")).await;
+        let counts = async || (query, progress(&client, &id, &["rowsIn", "skipped"]).await);
+        until((query, json!([3, skipped])), counts).await;
+    }
+    // ksqlDB's Java client expects one sink for each persistent query.
+    let table = client.run("DESCRIBE last;").await;
+    let query = &table["sourceDescription"]["writeQueries"][0];
+    assert_eq!(json!([query["sinks"], query["sinkKafkaTopics"]]), json!([["LAST"], ["orders"]]));
 }
 
 fn patient_cluster() -> Cluster {

@@ -83,7 +83,11 @@ fn of_stream(
     shape: Shape,
     end: &End<'_>,
 ) -> Rows {
-    let rows = rows.flat_map(move |key, row| grouping.split(key, row?));
+    let rows = rows.flat_map_raw("KSTREAM-FLATMAP", move |key, row, is_skipped| {
+        let member = row.and_then(|row| grouping.split(key, row));
+        *is_skipped = member.is_none();
+        member
+    });
     let groups =
         if stays { rows.assume_partitioned() } else { rows.repartition(GROUPS) }.group_by_key();
     let (first, merger, store) = (aggregates.clone(), aggregates.clone(), end.cx.store(GROUPS));
@@ -107,10 +111,14 @@ fn of_stream(
 fn of_table(rows: &Rows, grouping: Grouping, aggregates: Arc<Aggregates>, end: &End<'_>) -> Rows {
     // The store keeps each row's group. A second calculation could name another, as RANDOM() would.
     let keys_count = grouping.keys.len();
-    let members = rows.map_values(move |row| {
-        let (key, mut row) = grouping.split(Key::default(), row?)?;
-        row.0.extend(key.values);
-        Some(row)
+    let members = rows.flat_map_raw("KSTREAM-MAPVALUES", move |key, row, is_skipped| {
+        let member = row.map(|row| grouping.split(Key::default(), row));
+        *is_skipped = matches!(member, Some(None));
+        let row = member.flatten().map(|(group, mut row)| {
+            row.0.extend(group.values);
+            row
+        });
+        [(key, row)]
     });
     let members = members.assume_partitioned().changes_to_table(end.cx.store(MEMBERS));
     let groups = members.group_by(GROUPS, move |_, mut row: Row| {

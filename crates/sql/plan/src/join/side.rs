@@ -141,7 +141,10 @@ impl Side {
 
     /// A record without a value takes no part in a join.
     pub fn stream(&self) -> Stream<Key, Row> {
-        self.rows().flat_map_values(|row| row)
+        self.rows().flat_map_raw("KSTREAM-FLATMAPVALUES", |key, row, is_skipped| {
+            *is_skipped = row.is_none();
+            row.map(|row| (key, row))
+        })
     }
 
     pub fn table(&self, cx: &Context<'_>, name: &str) -> Table<Key, Row> {

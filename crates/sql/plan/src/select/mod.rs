@@ -176,10 +176,23 @@ impl Select<'_> {
 /// A row that fails the condition leaves a stream, and becomes a tombstone in a table.
 fn filter(cx: &Context<'_>, relation: &mut Relation, condition: &Expr) -> Result<(), SqlError> {
     let condition = cx.binder.condition(&relation.scope, condition)?;
-    let holds = move |row: &Row| condition.holds(&row.0);
+    let holds = move |row: &Row, is_skipped: &mut bool| {
+        let outcome = condition.test(&row.0);
+        *is_skipped = outcome.is_none();
+        outcome == Some(true)
+    };
     relation.rows = match relation.kind {
-        SourceKind::Stream => relation.rows.filter(move |_, row| row.as_ref().is_some_and(&holds)),
-        SourceKind::Table => relation.rows.map_values(move |row| row.filter(&holds)),
+        SourceKind::Stream => {
+            relation.rows.flat_map_raw("KSTREAM-FILTER", move |key, row, is_skipped| {
+                *is_skipped = row.is_none();
+                row.filter(|row| holds(row, is_skipped)).map(|row| (key, Some(row)))
+            })
+        }
+        SourceKind::Table => {
+            relation.rows.flat_map_raw("KSTREAM-MAPVALUES", move |key, row, is_skipped| {
+                [(key, row.filter(|row| holds(row, is_skipped)))]
+            })
+        }
     };
     Ok(())
 }
