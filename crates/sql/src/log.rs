@@ -87,6 +87,7 @@ pub(crate) async fn write(mut lines: mpsc::Receiver<Line>, to: Option<(Producer,
         let (number, name) = match problem.kind {
             ProblemKind::Read => (0, "deserializationError"),
             ProblemKind::Calculate => (1, "recordProcessingError"),
+            ProblemKind::Produce => (2, "productionError"),
             ProblemKind::Write => (3, "serializationError"),
         };
         let (record_name, record) = match problem.kind {

@@ -5,6 +5,7 @@ use crate::relation::Context;
 use crate::runtime::{failure, refusal};
 use crate::settings::{FAIL_ON_BAD_TIME, FAIL_ON_READ, STRICT_BOOLEANS};
 use crate::source::{Clock, checked_time};
+use crate::write::handle_rejected;
 use crate::{Log, Problem, ProblemKind, Runtime, Settings, Source, Windowing};
 use bytes::Bytes;
 use headwater_formats::Value;
@@ -24,6 +25,8 @@ pub(crate) fn rows(
     used: &[bool],
     topology: &mut Topology,
 ) -> Result<Rows, SqlError> {
+    // A source table has a changelog and no sink, so the rule is set here.
+    handle_rejected(cx, topology)?;
     let new =
         |used| SourceReader::new(source, cx.runtime, cx.settings).map(|it| it.only(source, used));
     let reader = new(used)?;

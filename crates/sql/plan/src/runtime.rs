@@ -58,6 +58,8 @@ pub enum ProblemKind {
     Calculate,
     /// A row does not fit the format of the sink, or has no valid time.
     Write,
+    /// A topic rejects a row.
+    Produce,
 }
 
 impl Problem {

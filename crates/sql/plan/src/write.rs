@@ -8,7 +8,7 @@ use crate::{Problem, ProblemKind, Source, Windowing};
 use headwater_formats::Value;
 use headwater_sql_formats::{Error, Part, RowWriter};
 use headwater_sql_syntax::{Column, Identifier, SqlError, SqlType};
-use headwater_streams::Draft;
+use headwater_streams::{Draft, Topology};
 
 /// A row holds the columns of the sink's value.
 pub(crate) fn write(cx: &Context<'_>, rows: &Rows, sink: &Source) -> Result<(), SqlError> {
@@ -58,6 +58,18 @@ pub(crate) fn write(cx: &Context<'_>, rows: &Rows, sink: &Source) -> Result<(), 
             }
             Err((_, other)) => Err(failure(other)),
         }
+    });
+    Ok(())
+}
+
+/// Logs each row that the sink or an internal topic rejects, and skips it if the query's settings allow that.
+pub(crate) fn handle_rejected(cx: &Context<'_>, topology: &mut Topology) -> Result<(), SqlError> {
+    const WAY_OUT: &str =
+        "skip such rows: SET 'ksql.fail.on.production.error'='false' and replace the query";
+    let (log, fails) = (cx.runtime.log.clone(), cx.settings.flag(FAIL_ON_WRITE)?.unwrap_or(true));
+    topology.on_rejected(move |error| {
+        log(Problem::new(ProblemKind::Produce, error, None));
+        if fails { Err(WAY_OUT) } else { Ok(()) }
     });
     Ok(())
 }

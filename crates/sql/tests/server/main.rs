@@ -7,6 +7,7 @@ mod failures;
 mod losses;
 mod operations;
 mod processing_log;
+mod rejected;
 mod replay;
 mod rights;
 mod servers;
