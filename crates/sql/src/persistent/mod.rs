@@ -172,6 +172,11 @@ impl Slot {
         self.status.borrow().running.as_ref().map(|it| it.0.clone())
     }
 
+    /// `None` also while a failed query restarts: its rows are old, and it may fail at the same record again.
+    pub fn healthy_handle(&self) -> Option<StreamsHandle> {
+        self.handle().filter(|_| !self.status.borrow().has_failed)
+    }
+
     /// The state by ksqlDB's name.
     pub fn state(&self) -> &'static str {
         let is_paused = self.wanted().is_some_and(|it| it.query.paused);

@@ -1,6 +1,7 @@
 //! Rows that the broker rejects, and inserts into a recreated topic.
 
 use crate::support::*;
+use headwater_client::admin::{ListOffsets, OffsetSpec, PartitionKey};
 use headwater_producer::Record;
 use serde_json::json;
 
@@ -38,7 +39,10 @@ async fn an_insert_finds_its_partition_after_another_server_has_recreated_the_to
         other.run(&format!("CREATE STREAM visits (id STRING KEY, v INT) WITH (kafka_topic='visits', value_format='json', partitions={count});")).await;
         writer.run("INSERT INTO visits VALUES ('a0', 1);").await;
         let partition = (headwater_producer::murmur2(b"a0") & i32::MAX) % count;
-        other.expect("SELECT ROWPARTITION AS p FROM visits;", json!([[partition]])).await;
+        let partitions = [(PartitionKey::new("visits", partition), OffsetSpec::Latest)].into();
+        let ends =
+            cluster.admin().list_offsets(ListOffsets { partitions, ..Default::default() }).await;
+        assert_eq!(ends.into_values().next().unwrap().unwrap().offset, Some(1));
         other.run("DROP STREAM visits DELETE TOPIC;").await;
     }
 }
