@@ -17,6 +17,8 @@ use tokio::sync::Notify;
 const PAUSE_MIN: Duration = Duration::from_millis(40);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
+const WARNING_INTERVAL_MS: u64 = 30_000;
+
 #[derive(Default)]
 pub(super) struct Watermarks {
     pub stages: Stages,
@@ -30,6 +32,7 @@ pub(super) async fn follow(application: &Application) -> Infallible {
     let idle_ms = settings.idle_ms_max.unwrap_or(0);
     let mut tracker = Tracker::new(watermarks.stages.clone(), settings.commit_interval_ms, idle_ms);
     let (admin, mut last, mut pause) = (AdminClient::on(client.clone()), None, PAUSE_MIN);
+    let mut quiet_until_ms = 0;
     loop {
         watermarks.wanted.notified().await;
         pause = PAUSE_MAX.min(pause * 5 / 4);
@@ -41,7 +44,8 @@ pub(super) async fn follow(application: &Application) -> Infallible {
                 *watermarks.newest.lock() = Arc::new(tracker.observe(client.now_ms(), seen));
                 application.links.iter().for_each(|link| link.worker.notify_one());
             }
-            Err(error) if last.take().is_some() || watermarks.newest.lock().poll == 0 => {
+            Err(error) if client.now_ms() >= quiet_until_ms => {
+                quiet_until_ms = client.now_ms() + WARNING_INTERVAL_MS;
                 tracing::warn!(application = application.id, %error, "cannot read the watermarks");
             }
             Err(_) => {}

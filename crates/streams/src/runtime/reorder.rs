@@ -14,6 +14,9 @@ use std::sync::Arc;
 /// Each range takes another idle partition that gets still older records.
 const RANGES_MAX: usize = 48;
 
+/// A reader that cannot reach the end of so many polls waits for its own partition.
+const POLLS_BEHIND_MAX: u64 = 10;
+
 /// The records that a task has processed out of the log's order.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Processed(Vec<Range>);
@@ -36,6 +39,10 @@ impl Processed {
 
     pub fn forget_before(&mut self, offset: i64) {
         self.0.retain(|range| range.end > offset);
+    }
+
+    pub fn truncate(&mut self, end: i64) {
+        self.0.iter_mut().for_each(|range| range.end = range.end.min(end));
     }
 
     pub fn encode(&self) -> Vec<u8> {
@@ -95,6 +102,9 @@ pub(crate) struct ReorderBuffer {
     /// The upstream tasks that can hold a record back, by stamp. `None` until that is known.
     limits: Option<Vec<Upstream>>,
     has_new_records: bool,
+    is_behind: bool,
+    /// The partition to wait for until all tasks are known to use watermarks.
+    suspended_for: Option<Partition>,
 }
 
 impl ReorderBuffer {
@@ -110,6 +120,8 @@ impl ReorderBuffer {
             next: None,
             limits: None,
             has_new_records: false,
+            is_behind: false,
+            suspended_for: Some(at),
         }
     }
 
@@ -137,6 +149,9 @@ impl ReorderBuffer {
                 self.next = Some(Arc::clone(newest));
             }
         }
+        self.suspended_for = if newest.poll == 0 { Some(at) } else { newest.without_watermarks };
+        self.is_behind =
+            self.next.as_ref().is_some_and(|it| newest.poll > it.poll + POLLS_BEHIND_MAX);
         if std::mem::take(&mut self.has_new_records)
             || poll != self.current.as_ref().map(|it| it.poll)
         {
@@ -145,8 +160,7 @@ impl ReorderBuffer {
     }
 
     fn find_limits(&self) -> Option<Vec<Upstream>> {
-        let current = self.current.as_ref().filter(|it| it.without_watermarks.is_none())?;
-        let mut tasks = current.tasks.get(&self.writer)?.clone();
+        let mut tasks = self.current.as_ref()?.tasks.get(&self.writer)?.clone();
         for Upstream { stamp, .. } in &mut tasks {
             stamp.time =
                 self.times.get(&stamp.partition).map_or(stamp.time, |it| stamp.time.max(*it));
@@ -158,19 +172,33 @@ impl ReorderBuffer {
 
     /// Names the partition to wait for, if a smaller stamp may still come here. The record lies at `offset` of `at`.
     pub fn blocker(&self, stamp: Stamp, at: Partition, offset: i64) -> Option<Partition> {
-        if stamp <= self.watermark {
-            return None;
+        if self.suspended_for.is_some() || stamp <= self.watermark {
+            return self.suspended_for;
         }
-        let Some(limits) = &self.limits else {
-            return self.current.as_ref().and_then(|it| it.without_watermarks).or(Some(self.at));
-        };
+        let Some(limits) = &self.limits else { return Some(self.at) };
         let mut earlier = limits.iter().take_while(|task| task.stamp < stamp);
-        earlier.find(|task| task.caught_up.ends.get(at) <= Some(offset)).map(|task| task.behind)
+        let task = earlier.find(|task| task.caught_up.ends.get(at) <= Some(offset))?;
+        Some(if self.is_behind { self.at } else { task.behind })
     }
 
     /// Whether there is a first record, and no record can come before it.
     pub fn is_ready(&self) -> bool {
         self.first().is_some_and(|it| self.blocker(it.stamp, self.at, it.offset).is_none())
+    }
+
+    /// Whether only further records can make the first one safe.
+    pub fn must_read_on(&self) -> bool {
+        self.suspended_for.is_none() && !self.is_ready()
+    }
+
+    /// The log has lost its records from this offset on.
+    pub fn truncate(&mut self, end: i64) {
+        self.records.retain(|it| it.0.offset < end);
+        *self = Self {
+            records: std::mem::take(&mut self.records),
+            end,
+            ..Self::new(self.at, self.writer)
+        };
     }
 
     pub fn first(&self) -> Option<&Held> {
@@ -197,6 +225,16 @@ impl ReorderBuffer {
 mod tests {
     use super::*;
     use proptest::prelude::*;
+
+    #[test]
+    fn even_a_record_without_a_stamp_waits_for_a_copy_without_watermarks() {
+        let mut buffer = ReorderBuffer::new((1, 0), 0);
+        for (poll, without_watermarks) in [(1, Some((0, 3))), (2, None)] {
+            buffer
+                .update(&Arc::new(Snapshot { poll, without_watermarks, ..Snapshot::default() }), 0);
+            assert_eq!(buffer.blocker(Stamp::MIN, (1, 0), 0), without_watermarks);
+        }
+    }
 
     proptest! {
         #[test]

@@ -9,7 +9,7 @@ use crate::net::{StreamsError, TaskStatus, wall_ms};
 use crate::runtime::inputs::Inputs;
 use crate::runtime::merge::{Choice, Input, Merge};
 use crate::runtime::metadata::Metadata;
-use crate::runtime::reorder::{Processed, ReorderBuffer};
+use crate::runtime::reorder::ReorderBuffer;
 use crate::runtime::watermark::{Partition, Snapshot};
 use headwater_consumer::{Batch, Consumer, OffsetReset, Record, TopicPartition};
 use headwater_producer::PartitionKey;
@@ -19,6 +19,9 @@ use std::task::Context;
 /// The status names the partition that has held a task back for so long.
 const STALL_MS: u64 = 1_000;
 const STALL_WARNING_INTERVAL_MS: u64 = 30_000;
+
+/// Each batch that waits for a watermark keeps a broker's whole answer in memory.
+const BATCHES_MAX: usize = 16;
 
 /// A task gives way after so long, so that slow closures delay no commit.
 const SLICE_MS: u64 = 20;
@@ -49,6 +52,10 @@ pub(super) struct Source {
     /// The end when the task began. A fetch session does not repeat an end that it has told before.
     pub first_end: i64,
     pub is_paused: bool,
+    /// The end while the partition was paused, and the consumer's lag stood still.
+    pub known_end: Option<i64>,
+    /// The batches that have come since the queue was last empty.
+    pub batches: usize,
 }
 
 impl Source {
@@ -57,8 +64,12 @@ impl Source {
     }
 
     /// The offsets that a reset to this position has passed.
-    fn end_reset(&mut self, position: i64) -> u64 {
+    fn end_reset(&mut self, input: &mut Input, position: i64) -> u64 {
         let from = self.reset_from.take().unwrap_or(position);
+        if position < from {
+            input.processed.truncate(position);
+            input.buffer.iter_mut().for_each(|buffer| buffer.truncate(position));
+        }
         let count = u64::try_from(position - from).unwrap_or(0);
         if count > 0 {
             tracing::warn!(partition = %self.partition, from, count, "records were deleted before they were read");
@@ -106,7 +117,8 @@ impl Running {
             return Some(batch);
         };
         let mut records = batch.into_iter().peekable();
-        self.missed += source.end_reset(records.peek()?.offset());
+        self.missed += source.end_reset(input, records.peek()?.offset());
+        source.batches = if queue.records.is_empty() { 1 } else { source.batches + 1 };
         if !source.is_repartition {
             queue.records.extend(records);
             return None;
@@ -128,9 +140,8 @@ impl Running {
 
     /// The consumer leaves this offset of a partition, because the log no longer has it.
     pub fn note_reset(&mut self, partition: &TopicPartition, offset: Option<i64>) {
-        let all = self.sources.iter_mut().zip(&mut self.merge.inputs);
-        for (source, input) in all.filter(|it| it.0.partition == *partition) {
-            (source.reset_from, input.processed) = (offset.or(source.next), Processed::default());
+        for source in self.sources.iter_mut().filter(|it| it.partition == *partition) {
+            (source.reset_from, source.known_end) = (offset.or(source.next), None);
         }
     }
 
@@ -202,8 +213,12 @@ impl Running {
             let position = positions.position(&source.partition);
             let unread =
                 consumer.lag(&source.partition).or(position.map(|it| source.first_end - it));
+            if source.is_paused {
+                source.known_end = snapshot.ends.get(input.at);
+            }
+            let unread = unread.max(source.known_end.zip(position).map(|(end, next)| end - next));
             queue.is_caught_up = unread.is_some_and(|it| it <= 0);
-            self.missed += position.map_or(0, |position| source.end_reset(position));
+            self.missed += position.map_or(0, |position| source.end_reset(input, position));
             if let Some((buffer, position)) = input.buffer.as_mut().zip(position) {
                 buffer.update(snapshot, position);
             }
@@ -307,8 +322,13 @@ impl Running {
     ) -> Result<(), StreamsError> {
         let Merge { queued, inputs } = &self.merge;
         for ((source, queue), input) in self.sources.iter_mut().zip(&queued.queues).zip(inputs) {
-            let ready = input.buffer.as_ref().filter(|buffer| buffer.is_ready());
-            let is_full = ready.map_or(queue.records.len(), ReorderBuffer::count) > records_max;
+            let is_full = match &input.buffer {
+                Some(buffer) => buffer.count() > records_max && !buffer.must_read_on(),
+                None if self.has_watermarks && source.batches >= BATCHES_MAX => {
+                    !queue.records.is_empty()
+                }
+                None => queue.records.len() > records_max,
+            };
             match (std::mem::replace(&mut source.is_paused, is_full), is_full) {
                 (false, true) => consumer.pause(&source.partition)?,
                 (true, false) => consumer.resume(&source.partition)?,
