@@ -65,6 +65,7 @@ async fn each_operator_counts_the_rows_that_it_cannot_use() {
     cluster.write(Record::to("orders").key(&2_i64.to_be_bytes()[..])).await;
     for (query, skipped) in [
         ("TABLE a AS SELECT city, COUNT(*) FROM last GROUP BY city", 1),
+        ("STREAM b AS SELECT * FROM orders JOIN cities ON city = name", 2),
         ("STREAM c AS SELECT * FROM orders WHERE 1 / id > 5", 2),
         ("STREAM d AS SELECT id, EXPLODE(SPLIT(city, ' ')) FROM orders", 1),
     ] {

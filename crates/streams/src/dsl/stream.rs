@@ -271,7 +271,11 @@ impl<K: Data, V: Data> Stream<K, V> {
     fn through(&self, name: &str, partitions: Option<i32>, write: &dyn Fn(usize) -> Step) -> Self {
         let is_null = null_test::<K>();
         let filter = step(move |cx, pair: (K, V)| {
-            if cx.node().keeps_null_keys || !is_null(&pair.0) { cx.forward(pair) } else { Ok(()) }
+            if cx.node().keeps_null_keys || !is_null(&pair.0) {
+                return cx.forward(pair);
+            }
+            cx.report_drop(false);
+            Ok(())
         });
         let read = read::<K, V>(self.keys);
         Self::partitioned(self.place.repartition(name, partitions, filter, write, read), self.keys)

@@ -112,7 +112,8 @@ impl<'a> Cx<'a> {
         }
     }
 
-    fn report_drop(&mut self, is_late: bool) {
+    /// Tells the host, without a change to Java's count.
+    pub fn report_drop(&mut self, is_late: bool) {
         let dropped = Dropped {
             is_late,
             node: &self.node().name,
