@@ -14,7 +14,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use tokio::time::{Instant, sleep, timeout};
 
-/// A fetch that waits delays a join, which pauses and resumes its partitions. Other queries lose nothing by it.
+/// A fetch that waits delays joins and repartitions, which pause and resume partitions. Other queries lose nothing by it.
 const FETCH_WAIT_MS: u32 = 1_000;
 
 pub(super) async fn keep(shared: Arc<Shared>, id: String, slot: Arc<Slot>) {
@@ -54,10 +54,6 @@ pub(super) async fn keep(shared: Arc<Shared>, id: String, slot: Arc<Slot>) {
 pub(crate) fn streams_config(shared: &Shared, query: &Query) -> StreamsConfig {
     let own = OF_STREAMS.iter().filter_map(|name| Some((name, query.settings.get(name)?)));
     let config = own.fold(shared.config.streams.clone(), |it, (name, value)| it.set(name, value));
-    let config = match query.sources.len() {
-        1 => config.set("fetch.max.wait.ms", FETCH_WAIT_MS),
-        _ => config,
-    };
     config
         .set("main.consumer.auto.offset.reset", "earliest")
         .set("application.server", &shared.address)
@@ -200,6 +196,11 @@ impl Keeper<'_> {
             streams_config(self.shared, query).state_dir(&self.shared.queries.folder.path);
         if noted.is_some() {
             config = config.offsets_checked();
+        }
+        if query.sources.len() == 1
+            && !run.internal_topics.iter().any(|it| it.ends_with("-repartition"))
+        {
+            config = config.set("fetch.max.wait.ms", FETCH_WAIT_MS);
         }
         for (name, start) in &run.starts {
             if now.get(name).is_some_and(|topic| topic.id.to_string() == start.topic_id) {

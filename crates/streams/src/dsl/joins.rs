@@ -191,6 +191,7 @@ impl<K: Data, V: Data> Stream<K, V> {
         let (parent, rows) = (self.by_key(name), self.place.adopt(&table.place));
         parent.graph().skip_names(1);
         parent.graph().copartition(&[parent.node, rows.node]);
+        parent.graph().feed_lookup(rows.node, &table.stores);
         // Behind `suppress`, a lookup must not see an update that has not reached the buffer.
         if table.stores.len() > 1 {
             parent.graph().uncache(&table.stores);

@@ -114,6 +114,7 @@ impl Store {
             cached,
             scanned: false,
             logs_headers: false,
+            feeds_lookup: false,
             table: None,
             key_text,
             value_text,

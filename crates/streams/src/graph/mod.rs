@@ -79,6 +79,11 @@ impl Node {
         Self { name: name.into(), ..Self::default() }
     }
 
+    /// The parents, or the sink before a repartition topic.
+    fn inputs(&self) -> &[usize] {
+        if self.parents.is_empty() { self.fed_by.as_slice() } else { &self.parents }
+    }
+
     pub fn with_stores(mut self, stores: &[usize]) -> Self {
         self.stores.extend(stores);
         self
@@ -161,10 +166,17 @@ impl Graph {
     }
 
     pub fn keep_null_keys(&mut self, node: usize) {
-        for node in self.upstream(&[node], |node| {
-            if node.parents.is_empty() { node.fed_by.as_slice() } else { &node.parents }
-        }) {
+        for node in self.upstream(&[node], Node::inputs) {
             self.nodes[node].keeps_null_keys = true;
+        }
+    }
+
+    /// Marks the tables that feed the looked-up stores of a node. A cache in them would hide versions of a row.
+    pub fn feed_lookup(&mut self, node: usize, looked_up: &[usize]) {
+        let upstream = self.upstream(&[node], Node::inputs);
+        for (id, store) in self.stores.iter_mut().enumerate() {
+            store.feeds_lookup |=
+                !looked_up.contains(&id) && store.table.is_some_and(|it| upstream.contains(&it));
         }
     }
 

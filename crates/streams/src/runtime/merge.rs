@@ -6,7 +6,7 @@
 use super::inputs::Inputs;
 use super::reorder::{Held, Processed, ReorderBuffer};
 use super::stamp::Stamp;
-use super::watermark::Partition;
+use super::watermark::{Partition, Snapshots};
 
 /// The state of a source beside its queue.
 pub(crate) struct Input {
@@ -14,6 +14,8 @@ pub(crate) struct Input {
     /// It takes the place of the queue if the topic carries watermarks.
     pub buffer: Option<ReorderBuffer>,
     pub processed: Processed,
+    /// Proves that an empty queue has caught up. The consumer's lag is stale after a pause or an outage.
+    pub snapshots: Option<Snapshots>,
 }
 
 pub(crate) struct Merge<R> {
@@ -64,14 +66,27 @@ impl<R> Merge<R> {
 
     fn blocker(&self, time: i64, index: usize, offset_of: impl Fn(&R) -> i64) -> Option<Partition> {
         let input = self.inputs.get(index).filter(|it| !it.processed.is_full())?;
-        self.buffers().filter(|(_, buffer)| !buffer.is_ready()).find_map(|(other, buffer)| {
-            let stamp = Stamp { time, partition: if other < index { i32::MAX } else { i32::MIN } };
-            let (stamp, offset) = match input.buffer.as_ref().and_then(ReorderBuffer::first) {
-                Some(held) => (if other == index { held.stamp } else { stamp }, held.offset),
-                None => (stamp, offset_of(self.queued.queues.get(index)?.records.front()?)),
-            };
-            buffer.blocker(stamp, input.at, offset)
-        })
+        let held = input.buffer.as_ref().and_then(ReorderBuffer::first);
+        let offset = match held {
+            Some(held) => held.offset,
+            None => offset_of(self.queued.queues.get(index)?.records.front()?),
+        };
+        self.inputs.iter().zip(&self.queued.queues).enumerate().find_map(
+            |(number, (other, queue))| {
+                if let Some(snapshots) =
+                    other.snapshots.as_ref().filter(|_| queue.records.is_empty())
+                {
+                    return (!snapshots.has_all_before(input.at, offset)).then_some(other.at);
+                }
+                let stamp = match held {
+                    Some(held) if number == index => held.stamp,
+                    _ => {
+                        Stamp { time, partition: if number < index { i32::MAX } else { i32::MIN } }
+                    }
+                };
+                other.buffer.as_ref().filter(|it| !it.is_ready())?.blocker(stamp, input.at, offset)
+            },
+        )
     }
 
     fn take(&mut self, time: i64, index: usize) -> Option<Choice<R>> {

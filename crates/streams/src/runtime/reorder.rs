@@ -4,7 +4,7 @@
 //! it still holds, with a summary of the later records that it has processed.
 
 use super::stamp::{Stamp, Stamps};
-use super::watermark::{Partition, Snapshot, Upstream};
+use super::watermark::{Partition, Snapshot, Snapshots, Upstream};
 use crate::data::Reader;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -96,9 +96,7 @@ pub(crate) struct ReorderBuffer {
     watermark: Stamp,
     /// The time of the last stamp of each upstream task.
     times: BTreeMap<i32, i64>,
-    /// The newest snapshot that holds here, and the next one that will.
-    current: Option<Arc<Snapshot>>,
-    next: Option<Arc<Snapshot>>,
+    snapshots: Snapshots,
     /// The upstream tasks that can hold a record back, by stamp. `None` until that is known.
     limits: Option<Vec<Upstream>>,
     has_new_records: bool,
@@ -116,8 +114,7 @@ impl ReorderBuffer {
             end: 0,
             watermark: Stamp::MIN,
             times: BTreeMap::new(),
-            current: None,
-            next: None,
+            snapshots: Snapshots::default(),
             limits: None,
             has_new_records: false,
             is_behind: false,
@@ -139,28 +136,17 @@ impl ReorderBuffer {
     /// All records before `position` must have come.
     pub fn update(&mut self, newest: &Arc<Snapshot>, position: i64) {
         let at = self.at;
-        let holds = |it: &Snapshot| it.ends.get(at).is_some_and(|end| end <= position);
-        let poll = self.current.as_ref().map(|it| it.poll);
-        if holds(newest) {
-            (self.current, self.next) = (Some(Arc::clone(newest)), None);
-        } else {
-            self.current = self.next.take_if(|it| holds(it)).or(self.current.take());
-            if self.next.is_none() && newest.ends.get(at).is_some() {
-                self.next = Some(Arc::clone(newest));
-            }
-        }
+        let has_changed = self.snapshots.update(newest, at, position);
         self.suspended_for = if newest.poll == 0 { Some(at) } else { newest.without_watermarks };
         self.is_behind =
-            self.next.as_ref().is_some_and(|it| newest.poll > it.poll + POLLS_BEHIND_MAX);
-        if std::mem::take(&mut self.has_new_records)
-            || poll != self.current.as_ref().map(|it| it.poll)
-        {
+            self.snapshots.next.as_ref().is_some_and(|it| newest.poll > it.poll + POLLS_BEHIND_MAX);
+        if std::mem::take(&mut self.has_new_records) || has_changed {
             self.limits = self.find_limits();
         }
     }
 
     fn find_limits(&self) -> Option<Vec<Upstream>> {
-        let mut tasks = self.current.as_ref()?.tasks.get(&self.writer)?.clone();
+        let mut tasks = self.snapshots.current.as_ref()?.tasks.get(&self.writer)?.clone();
         for Upstream { stamp, .. } in &mut tasks {
             stamp.time =
                 self.times.get(&stamp.partition).map_or(stamp.time, |it| stamp.time.max(*it));

@@ -106,12 +106,42 @@ pub(crate) struct Upstream {
 pub(crate) struct Snapshot {
     /// Counts from 1.
     pub poll: u64,
+    pub start: Arc<Moment>,
     pub ends: Ends,
     /// By the index of the subtopology.
     pub tasks: BTreeMap<usize, Vec<Upstream>>,
     /// A partition whose last commit was made without watermarks. Nothing is reordered while there is one, because
     /// an older release would repeat the records that were processed behind a committed offset.
     pub without_watermarks: Option<Partition>,
+}
+
+/// The snapshots that a reader of one partition has reached, and will reach next.
+#[derive(Default)]
+pub(crate) struct Snapshots {
+    pub current: Option<Arc<Snapshot>>,
+    pub next: Option<Arc<Snapshot>>,
+}
+
+impl Snapshots {
+    /// Returns whether `current` has changed.
+    pub fn update(&mut self, newest: &Arc<Snapshot>, at: Partition, position: i64) -> bool {
+        let holds = |it: &Snapshot| it.ends.get(at).is_some_and(|end| end <= position);
+        let poll = self.current.as_ref().map(|it| it.poll);
+        if holds(newest) {
+            (self.current, self.next) = (Some(Arc::clone(newest)), None);
+        } else {
+            self.current = self.next.take_if(|it| holds(it)).or(self.current.take());
+            if self.next.is_none() && newest.ends.get(at).is_some() {
+                self.next = Some(Arc::clone(newest));
+            }
+        }
+        poll != self.current.as_ref().map(|it| it.poll)
+    }
+
+    /// Whether the reader has all that was written before this record of another partition.
+    pub fn has_all_before(&self, other: Partition, offset: i64) -> bool {
+        self.current.as_ref().is_some_and(|it| it.start.ends.get(other) > Some(offset))
+    }
 }
 
 /// A partition has caught up with `moment` when its committed offset reaches `end`.
@@ -185,7 +215,7 @@ impl Tracker {
         }
         let without_watermarks =
             committed.iter().find(|it| it.1.sent_time.is_none()).map(|it| *it.0);
-        Snapshot { poll: self.poll, ends, tasks, without_watermarks }
+        Snapshot { poll: self.poll, start: now, ends, tasks, without_watermarks }
     }
 }
 

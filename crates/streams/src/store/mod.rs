@@ -56,6 +56,8 @@ pub struct StoreSpec {
     /// Updates pass the record cache.
     pub cached: bool,
     pub(crate) scanned: bool,
+    /// Its updates lead to a table in which a stream looks up the row of its time.
+    pub(crate) feeds_lookup: bool,
     /// The changelog gets the headers of the input. Java does this in the stores of joins.
     pub(crate) logs_headers: bool,
     /// The node that forwards the store's updates.

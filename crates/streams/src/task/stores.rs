@@ -94,9 +94,10 @@ impl Cx<'_> {
             // The cache only needs to know that the row existed.
             update.old = update.old.map(|_| [].as_slice());
         }
+        let is_cached = spec.cached && !(spec.feeds_lookup && self.state.has_full_grace);
         let cache = &mut self.state.caches[store];
         // An update must not overtake the cache, even if the limit has just dropped to 0.
-        if (spec.cached && self.state.cache_bytes_max > 0)
+        if (is_cached && self.state.cache_bytes_max > 0)
             || spec.kind == StoreKind::Buffer
             || !cache.is_empty()
         {

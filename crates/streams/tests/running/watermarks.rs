@@ -109,3 +109,26 @@ fn a_stalled_partition_is_named_and_throttles_its_peer_over_a_restart() {
         assert_eq!(outcome(&start(config), 590).await, (590, 0));
     });
 }
+
+#[test]
+fn a_stream_sees_each_version_of_a_table_behind_a_cache_and_a_repartition() {
+    simulate(|mut customer, config| async move {
+        customer.create("prices", 2).await;
+        for price in ["1", "2", "3"] {
+            for topic in ["prices", "orders"] {
+                customer.time_ms += 1;
+                customer.send(topic, [("tea".into(), price.into())]).await;
+            }
+        }
+        let mut topology = Topology::new("shop");
+        let prices = topology.table::<String, String>("prices", "prices");
+        let prices = prices.updates().repartition("moved").to_table("copy");
+        let orders = topology.stream::<String, String>("orders");
+        orders.left_join_table("priced", &prices, |_, price| format!("{price:?}")).to("counts");
+        let (_copy, mut reader) = (Instance::start(topology, config), customer.reader("counts"));
+        for price in ["1", "2", "3"] {
+            let result = reader.poll_one().await.unwrap().value_as::<String>().unwrap();
+            assert_eq!(result, format!("{:?}", Some(price)));
+        }
+    });
+}

@@ -25,6 +25,12 @@ fn drawn_queries_equal_the_batch_computation() {
     assert_eq!(failures.inspect(|report| eprintln!("{report}")).count(), 0);
 }
 
+/// These seeds join a repartitioned input with a paused one, whose lag is stale.
+#[test]
+fn a_join_waits_for_a_partition_that_was_paused() {
+    assert_eq!([97, 174].map(|seed| simulated::failure(seed, &[])), [None, None]);
+}
+
 #[test]
 fn without_watermarks_the_results_differ() {
     let failure = |seed| simulated::failure(seed, &[("watermarks.enable", "false")]);

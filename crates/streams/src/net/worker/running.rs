@@ -10,7 +10,7 @@ use crate::runtime::inputs::Inputs;
 use crate::runtime::merge::{Choice, Input, Merge};
 use crate::runtime::metadata::Metadata;
 use crate::runtime::reorder::ReorderBuffer;
-use crate::runtime::watermark::{Partition, Snapshot};
+use crate::runtime::watermark::{Partition, Snapshot, Snapshots};
 use headwater_consumer::{Batch, Consumer, OffsetReset, Record, TopicPartition};
 use headwater_producer::PartitionKey;
 use std::sync::Arc;
@@ -52,8 +52,6 @@ pub(super) struct Source {
     /// The end when the task began. A fetch session does not repeat an end that it has told before.
     pub first_end: i64,
     pub is_paused: bool,
-    /// The end while the partition was paused, and the consumer's lag stood still.
-    pub known_end: Option<i64>,
     /// The batches that have come since the queue was last empty.
     pub batches: usize,
 }
@@ -96,10 +94,13 @@ impl Running {
     pub fn new(application: &Application, mut task: Task, sources: Vec<Source>) -> Self {
         task.set_full_grace(application.settings.watermarks);
         let stages = &application.watermarks.stages;
+        let checks_ends =
+            application.settings.watermarks && application.settings.idle_ms_max.is_some();
         let input = |source: &Source| {
             let at = (source.topic, source.partition.partition);
             let buffer = stages.writer(source.topic).map(|writer| ReorderBuffer::new(at, writer));
-            Input { at, buffer, processed: source.metadata.processed.clone() }
+            let snapshots = (checks_ends && !source.is_repartition).then(Snapshots::default);
+            Input { at, buffer, snapshots, processed: source.metadata.processed.clone() }
         };
         let times = sources.iter().map(|source| source.metadata.time);
         let queued = Inputs::new(times, application.settings.idle_ms_max);
@@ -141,7 +142,7 @@ impl Running {
     /// The consumer leaves this offset of a partition, because the log no longer has it.
     pub fn note_reset(&mut self, partition: &TopicPartition, offset: Option<i64>) {
         for source in self.sources.iter_mut().filter(|it| it.partition == *partition) {
-            (source.reset_from, source.known_end) = (offset.or(source.next), None);
+            source.reset_from = offset.or(source.next);
         }
     }
 
@@ -213,14 +214,13 @@ impl Running {
             let position = positions.position(&source.partition);
             let unread =
                 consumer.lag(&source.partition).or(position.map(|it| source.first_end - it));
-            if source.is_paused {
-                source.known_end = snapshot.ends.get(input.at);
-            }
-            let unread = unread.max(source.known_end.zip(position).map(|(end, next)| end - next));
             queue.is_caught_up = unread.is_some_and(|it| it <= 0);
             self.missed += position.map_or(0, |position| source.end_reset(input, position));
             if let Some((buffer, position)) = input.buffer.as_mut().zip(position) {
                 buffer.update(snapshot, position);
+            }
+            if let Some((snapshots, position)) = input.snapshots.as_mut().zip(position) {
+                snapshots.update(snapshot, input.at, position);
             }
             let held = input.buffer.as_ref().map_or(0, ReorderBuffer::count);
             source.position = position.or(source.position);
@@ -281,10 +281,10 @@ impl Running {
         if now_ms >= *warned_ms + STALL_WARNING_INTERVAL_MS {
             *warned_ms = now_ms;
             let reason = match application.watermarks.newest.lock().without_watermarks {
-                Some(_) => {
+                Some(_) if self.has_watermarks => {
                     "its last commit has no watermark; give all copies the same release and watermarks.enable"
                 }
-                None => "it may still have older records",
+                _ => "it may still have older records",
             };
             tracing::warn!(partition, "a task waits for a partition, because {reason}");
         }
@@ -324,7 +324,7 @@ impl Running {
         for ((source, queue), input) in self.sources.iter_mut().zip(&queued.queues).zip(inputs) {
             let is_full = match &input.buffer {
                 Some(buffer) => buffer.count() > records_max && !buffer.must_read_on(),
-                None if self.has_watermarks && source.batches >= BATCHES_MAX => {
+                None if input.snapshots.is_some() && source.batches >= BATCHES_MAX => {
                     !queue.records.is_empty()
                 }
                 None => queue.records.len() > records_max,

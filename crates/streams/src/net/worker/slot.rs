@@ -233,7 +233,7 @@ impl Slot {
             reset_from: None,
             first_end: 0,
             is_paused: false,
-            known_end: None,
+
             batches: 0,
         };
         topics
