@@ -221,9 +221,13 @@ impl Keeper<'_> {
 
     /// Waits until a topic is deleted. Another client might create it again, so the ids count.
     async fn watch(&self, known: &mut Topics) -> Refusal {
+        let mut was_running = false;
         loop {
             sleep(TOPICS_INTERVAL).await;
-            if self.slot.handle().is_some_and(|it| it.state() == StreamsState::Running) {
+            // A query that has only just started may not have reached the record at which it failed.
+            let is_running =
+                self.slot.handle().is_some_and(|it| it.state() == StreamsState::Running);
+            if std::mem::replace(&mut was_running, is_running) && is_running {
                 self.slot.status.send_modify(|status| status.has_failed = false);
             }
             let Ok(now) = topics::find(&self.shared.admin, self.topics()).await else { continue };

@@ -181,10 +181,9 @@ impl Slot {
     pub fn state(&self) -> &'static str {
         let is_paused = self.wanted().is_some_and(|it| it.query.paused);
         let status = self.status.borrow();
-        let runs = status.running.as_ref().is_some_and(|it| it.0.state() == StreamsState::Running);
         match () {
             () if is_paused => "PAUSED",
-            () if status.has_failed && !runs => "ERROR",
+            () if status.has_failed => "ERROR",
             () => "RUNNING",
         }
     }
