@@ -173,3 +173,14 @@ fn a_profile_says_where_the_cluster_is() {
     let told = String::from_utf8(output.stderr).unwrap();
     assert!(told.contains("profiles.toml") && told.contains("curent"), "{told}");
 }
+
+#[test]
+fn bash_completes_with_a_program_whose_path_needs_quotes() {
+    let directory = tempfile::tempdir().unwrap();
+    let program = directory.path().join("it's $here");
+    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_headwater"), &program).unwrap();
+    let script = r#"eval "$("$0" completions bash)"; COMP_WORDS=(headwater topi) COMP_CWORD=1
+        _clap_complete_headwater headwater topi; echo "${COMPREPLY[@]}""#;
+    let output = std::process::Command::new("bash").args(["-c", script]).arg(program).output();
+    assert_eq!(output.unwrap().stdout, b"topic\n");
+}

@@ -14,6 +14,7 @@ use std::path::Path;
 const PROGRAM: &str = "headwater";
 /// The variable by which a shell's script asks for completions.
 const VARIABLE: &str = "HEADWATER_COMPLETE";
+const PLACEHOLDER: &str = "path-of-headwater";
 
 /// Which shell's.
 #[derive(Debug, Args)]
@@ -34,8 +35,15 @@ impl Completions {
             .ok_or_else(|| Failure::failed(format!("{}: no completions", self.shell)))?;
         // In memory first: a reader that closes the pipe must not meet half a script.
         let mut text = Vec::new();
-        shell.write_registration(VARIABLE, PROGRAM, PROGRAM, &this_program(), &mut text)?;
-        Ok(std::io::stdout().write_all(&text)?)
+        // The script for bash would quote a path twice, so that path goes in afterwards.
+        let own = this_program();
+        let program = if self.shell == Shell::Bash { PLACEHOLDER } else { &own };
+        shell.write_registration(VARIABLE, PROGRAM, PROGRAM, program, &mut text)?;
+        let quoted = format!("'{}'", own.replace('\'', r"'\''"));
+        let text = String::from_utf8_lossy(&text)
+            .replace(&format!("\"{PLACEHOLDER}\""), PLACEHOLDER)
+            .replace(PLACEHOLDER, &quoted);
+        Ok(std::io::stdout().write_all(text.as_bytes())?)
     }
 }
 
