@@ -34,7 +34,9 @@ pub struct BindError {
 
 fn remedy(cause: &io::Error) -> &'static str {
     match cause.kind() {
-        io::ErrorKind::AddrInUse => "; stop the program that has the port, or change listeners",
+        io::ErrorKind::AddrInUse => {
+            "; stop the program that has the port, or choose another with --listen, --PART-listen or the service's listeners"
+        }
         io::ErrorKind::AddrNotAvailable => "; no interface of this machine has that address",
         io::ErrorKind::PermissionDenied => "; ports below 1024 need privileges",
         _ => "",
