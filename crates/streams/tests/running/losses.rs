@@ -8,7 +8,7 @@ use headwater_client::admin::{
 use headwater_producer::{
     Producer, ProducerConfig, Record, TransactionalConfig, TransactionalProducer,
 };
-use headwater_streams::{StreamsConfig, TaskPhase, Topology};
+use headwater_streams::{Lookup, StreamsConfig, TaskPhase, Topology};
 use std::path::Path;
 use std::time::Duration;
 
@@ -264,4 +264,37 @@ async fn a_crash_before_the_first_commit_interval_is_no_loss() {
     .await;
     copy.kill().await;
     start_joining(config).has(2, TaskPhase::Running).await;
+}
+
+#[tokio::test]
+async fn a_standby_that_verifies_its_state_answers_despite_an_open_transaction() {
+    let shop = Shop::open(&[("group.streams.num.standby.replicas", "1")]).await;
+    let copies = ["first", "second"].map(|name| start_joining(shop.config(name)));
+    let copies_with = async |value: &str| {
+        let mut count = 0;
+        for copy in &copies {
+            let page =
+                copy.handle.look_up_standby("joined", None, Lookup::Key(b"a".to_vec())).await;
+            let rows = page.map(|page| page.rows).unwrap_or_default();
+            count += rows.iter().filter(|(_, row)| row.value == value.as_bytes()).count();
+        }
+        count
+    };
+    add(&shop, "a", "1").await;
+    until(async || copies_with("1").await == 2).await;
+    let write = async |value: &'static str| {
+        let config = TransactionalConfig::new(ProducerConfig::new(""), value)
+            .timeout(Duration::from_secs(600));
+        let producer = TransactionalProducer::on(shop.customer.client.clone(), config).await;
+        let mut transaction = producer.unwrap().begin_owned();
+        let record = Record::to("shop-joined-changelog").key("a").value(value);
+        transaction.send(record).await.unwrap().await.unwrap();
+        transaction
+    };
+    let (mut first, _open) = (write("2").await, write("3").await);
+    // A standby verifies its state after 10 s without a committed record.
+    let early = until(async || copies_with("2").await > 0);
+    assert!(tokio::time::timeout(Duration::from_secs(11), early).await.is_err());
+    first.commit().await.unwrap();
+    until(async || copies_with("2").await > 0).await;
 }

@@ -106,6 +106,8 @@ pub(super) struct State {
     is_damaged: bool,
     /// A save has failed halfway, so the stores may lack rows.
     is_torn: bool,
+    /// The stores have reached the ends of their changelogs once, so they lack only newer changes.
+    pub has_caught_up: bool,
     account: Account,
     /// The last field, so that the file is closed before another thread gets it.
     claim: Claim,
@@ -143,6 +145,7 @@ impl State {
             page_cache_bytes: application.memory().page_cache_bytes(files),
             is_damaged: false,
             is_torn: false,
+            has_caught_up: false,
             account: Account::new(application.memory()),
             claim,
         };
@@ -284,7 +287,7 @@ impl State {
     }
 
     fn forget(&mut self) {
-        self.is_torn = false;
+        (self.is_torn, self.has_caught_up) = (false, false);
         for entry in &mut self.stores {
             let is_scanned = self.plan.stores.get(entry.index).is_none_or(|spec| spec.is_scanned());
             entry.store = Store::new(if is_scanned {

@@ -245,6 +245,7 @@ impl State {
         for log in &mut self.changelogs {
             log.next = log.next.max(consumer.position(&log.partition));
         }
+        self.has_caught_up |= self.remaining() == 0;
         if self.changelogs.iter().all(|log| consumer.lag(&log.partition) == Some(0)) {
             self.mark_current(wall_ms());
         }

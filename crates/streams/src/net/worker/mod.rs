@@ -434,10 +434,7 @@ impl Worker {
             let may_answer = |slot: &Slot| match slot.phase {
                 Phase::Running(_) => true,
                 // A standby that is still restoring would lack old rows.
-                Phase::Following(..) => {
-                    query.freshness == Freshness::MayLag && slot.state.remaining() == 0
-                }
-                _ => false,
+                _ => query.freshness == Freshness::MayLag && slot.state.has_caught_up,
             };
             // A query that is dropped counts as unavailable.
             let Some(slot) = self.slots.get_mut(&query.task).filter(|slot| may_answer(slot)) else {
