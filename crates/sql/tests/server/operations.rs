@@ -5,7 +5,7 @@ use headwater_broker::testing::TestBroker;
 use headwater_client::admin::ListTransactions;
 use headwater_producer::Record;
 use serde_json::{Value as Json, json};
-use std::time::{Instant, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 const CITIES: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
 const TOTAL: &str = "SELECT SUM(n) FROM per_city;";
@@ -136,10 +136,8 @@ async fn fail_over(protocol: &str) {
     .await;
 
     drop(first);
-    let began = Instant::now();
     b.order(&CITIES).await;
     b.expect(TOTAL, json!([[count + CITIES.len()]])).await;
-    eprintln!("{protocol}: the failover took {:?}", began.elapsed());
     until(0, open).await;
 }
 
