@@ -109,6 +109,12 @@ impl Hashed {
         places.into_iter().map(move |place| entry(&place)).map(|entry| (entry.key, entry.value))
     }
 
+    /// The same entries without the cost of sorting them.
+    pub fn unsaved_unsorted(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
+        let entries = self.index.iter().map(|place| read(&self.entries, *place));
+        entries.filter(|entry| entry.is_unsaved).map(|entry| (entry.key, entry.value))
+    }
+
     pub fn mark_saved(&mut self) {
         for place in &self.index {
             self.entries[*place as usize * ALIGN + 3] &= !UNSAVED.to_le_bytes()[3];

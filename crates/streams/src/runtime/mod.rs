@@ -2,6 +2,7 @@
 
 pub(crate) mod alignment;
 pub(crate) mod assignor;
+pub(crate) mod bloom;
 pub(crate) mod hashed;
 pub(crate) mod inputs;
 pub(crate) mod layout;

@@ -30,7 +30,7 @@ fn parts(mut offset: u64, mut length: usize) -> impl Iterator<Item = (u64, usize
     })
 }
 
-#[expect(clippy::indexing_slicing, reason = "`parts` stays within the block and the range")]
+#[allow(clippy::indexing_slicing, reason = "`parts` stays within the block and the range")]
 impl redb::StorageBackend for Blocks {
     fn len(&self) -> io::Result<u64> {
         Ok(self.0.metadata()?.len() / STORED as u64 * BLOCK as u64)

@@ -7,6 +7,7 @@ mod blocks;
 mod folder;
 mod leaders;
 mod restore;
+mod runs;
 mod store;
 mod transaction;
 
@@ -31,7 +32,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use store::Store;
 
-const FILE_FORMAT: u32 = 1;
+/// The formats that this release reads. It writes the last one. Format 1 has no sorted runs.
+const FILE_FORMATS: [u32; 2] = [1, 2];
 
 /// Holds the next offset of each changelog, and under the file's identity the time at which the state was current. No store has this name.
 const OFFSETS: TableDefinition<'_, &str, i64> = TableDefinition::new("/offsets");
@@ -135,7 +137,7 @@ impl State {
             changelogs: Vec::new(),
             file: None,
             identity: format!(
-                "{FILE_FORMAT} {STORE_FORMAT} {} {} {partition:?}",
+                "{STORE_FORMAT} {} {} {partition:?}",
                 layout.cluster_id, application.id
             ),
             saved_ms: 0,
@@ -316,7 +318,11 @@ impl State {
                 .sum()
         };
         let pages = if self.file.is_some() { self.page_cache_bytes } else { 0 };
-        self.account.set(Usage { evictable_bytes: bytes(true), fixed_bytes: bytes(false) + pages });
+        let filters: usize = self.stores.iter().map(|entry| entry.store.filter_bytes()).sum();
+        self.account.set(Usage {
+            evictable_bytes: bytes(true),
+            fixed_bytes: bytes(false) + pages + filters,
+        });
     }
 
     /// The first save creates the file.
@@ -338,7 +344,8 @@ impl State {
         let offsets = read.open_table(OFFSETS)?;
         let foreign =
             || redb::Error::Corrupted("the file belongs to other topics, stores or formats".into());
-        self.current_ms = offsets.get(&*self.identity)?.ok_or_else(foreign)?.value();
+        let [old, new] = self.identities();
+        self.current_ms = offsets.get(&*new)?.or(offsets.get(&*old)?).ok_or_else(foreign)?.value();
         let checkpoints = match read.open_table(CHECKPOINTS) {
             Err(TableError::TableDoesNotExist(_)) => None,
             table => Some(table?),
@@ -354,9 +361,10 @@ impl State {
             };
             log.saved = log.next.unwrap_or(0);
         }
+        let filter_bytes = self.filter_bytes_max();
         for Entry { table, store, .. } in &mut self.stores {
             if let Some(name) = table {
-                store.attach(read.open_table(TableDefinition::new(name))?)?;
+                store.attach(&read, name, filter_bytes)?;
             }
         }
         Ok(())
@@ -365,13 +373,16 @@ impl State {
     fn write(&mut self) -> Result<(), redb::Error> {
         let bytes: usize = self.stores.iter().map(|entry| entry.store.memtable.bytes()).sum();
         let write = transaction::begin(self.file()?)?;
+        let filter_bytes = self.filter_bytes_max();
         for Entry { table, store, .. } in &mut self.stores {
             if let Some(name) = table {
-                store.save(&mut write.open_table(TableDefinition::new(name))?)?;
+                store.save(&write, name, filter_bytes)?;
             }
         }
         let mut offsets = write.open_table(OFFSETS)?;
-        offsets.insert(&*self.identity, self.current_ms)?;
+        let [old, new] = self.identities();
+        offsets.remove(&*old)?;
+        offsets.insert(&*new, self.current_ms)?;
         let mut checkpoints = write.open_table(CHECKPOINTS)?;
         for log in &self.changelogs {
             let (name, Some(next)) = (log.partition.to_string(), log.next) else { continue };
@@ -390,6 +401,15 @@ impl State {
         }
         self.saved_ms = wall_ms();
         self.load()
+    }
+
+    fn identities(&self) -> [String; 2] {
+        FILE_FORMATS.map(|format| format!("{format} {}", self.identity))
+    }
+
+    /// For the Bloom filters of one store.
+    fn filter_bytes_max(&self) -> usize {
+        self.page_cache_bytes / self.stores.len().max(1)
     }
 
     fn failed(&self, cause: impl std::fmt::Display) -> StreamsError {

@@ -1,16 +1,21 @@
-//! One store of one task: a table in memory above a table in the task's file.
+//! One store of one task: a table in memory, above sorted runs and a B-tree in the task's file.
 
+use super::runs::{Entry, Runs};
 use crate::StoreError;
 use crate::core::ByteStore;
 use crate::runtime::memtable::Memtable;
-use redb::{ReadOnlyTable, StorageError, Table};
+use redb::{Error, ReadOnlyTable, ReadTransaction, TableDefinition, WriteTransaction};
+use std::ops::Range;
 
 type Bytes = &'static [u8];
 
 /// Scans may pass over so many tombstones before the store wants to be saved. A store that serves as a queue has many.
 const SKIPS_MAX: u64 = 1_000_000;
 
-/// The entries in the file.
+/// Changes of this total size wait in sorted runs. The upper limit bounds the time of their move to the B-tree.
+const RUNS_BYTES: Range<u64> = 256 << 10..256 << 20;
+
+/// The entries in the B-tree.
 struct Saved {
     table: ReadOnlyTable<Bytes, Bytes>,
     /// The new rows of a window store lie between the last two keys, because its progress comes last.
@@ -20,7 +25,9 @@ struct Saved {
 
 pub(super) struct Store {
     pub memtable: Memtable,
-    /// `None` if the file has no entries.
+    runs: Runs,
+    runs_bytes: Range<u64>,
+    /// `None` if the B-tree has no entries.
     saved: Option<Saved>,
     expired_below: Vec<u8>,
     skips: u64,
@@ -33,6 +40,8 @@ impl Store {
     pub fn new(memtable: Memtable) -> Self {
         Self {
             memtable,
+            runs: Runs::default(),
+            runs_bytes: RUNS_BYTES,
             saved: None,
             expired_below: Vec::new(),
             skips: 0,
@@ -45,7 +54,18 @@ impl Store {
         self.skips > SKIPS_MAX
     }
 
-    pub fn attach(&mut self, table: ReadOnlyTable<Bytes, Bytes>) -> Result<(), StorageError> {
+    pub fn filter_bytes(&self) -> usize {
+        self.runs.filter_bytes()
+    }
+
+    pub fn attach(
+        &mut self,
+        read: &ReadTransaction,
+        name: &str,
+        filter_bytes: usize,
+    ) -> Result<(), Error> {
+        self.runs = Runs::open(read, name, filter_bytes)?;
+        let table = read.open_table(TableDefinition::<Bytes, Bytes>::new(name))?;
         let mut keys =
             table.range::<&[u8]>(..)?.rev().map(|entry| entry.map(|(key, _)| key.value().to_vec()));
         let last = keys.next().transpose()?;
@@ -55,18 +75,36 @@ impl Store {
     }
 
     /// Writes all changes. The caller commits them, and attaches the new table.
-    pub fn save(&mut self, table: &mut Table<'_, Bytes, Bytes>) -> Result<(), StorageError> {
+    pub fn save(
+        &mut self,
+        write: &WriteTransaction,
+        name: &str,
+        filter_bytes: usize,
+    ) -> Result<(), Error> {
+        let mut table = write.open_table(TableDefinition::<Bytes, Bytes>::new(name))?;
         (self.skips, self.has_changes) = (0, false);
         if let Some(saved) = self.saved.take() {
             for entry in saved.table.range(..&*self.expired_below)? {
                 table.remove(entry?.0.value())?;
             }
         }
-        for (key, value) in self.memtable.unsaved(&[]) {
-            match value {
-                Some(value) => table.insert(key, value)?,
-                None => table.remove(key)?,
-            };
+        let runs = std::mem::take(&mut self.runs);
+        let bytes = runs.bytes() + self.memtable.bytes() as u64;
+        // Operators scan the other stores, and each scan would have to search all runs.
+        if let Memtable::Hashed(hashed) = &self.memtable
+            && bytes >= self.runs_bytes.start
+            && runs.bytes() < self.runs_bytes.end
+        {
+            runs.add(write, name, hashed, filter_bytes)?;
+        } else {
+            runs.scan(&[], self.memtable.unsaved(&[]), |(key, value)| {
+                match value {
+                    Some(value) => table.insert(key, value)?,
+                    None => table.remove(key)?,
+                };
+                Ok(true)
+            })?;
+            runs.delete(write, name, 0)?;
         }
         self.memtable.mark_saved();
         Ok(())
@@ -79,13 +117,16 @@ impl Store {
         (from <= &**before_last || has_last()).then_some(table)
     }
 
-    fn get_saved(
-        &mut self,
-        key: &[u8],
-    ) -> Result<Option<redb::AccessGuard<'static, Bytes>>, StoreError> {
-        self.saved_within(key, Some(key))
-            .map_or(Ok(None), |table| table.get(key))
-            .map_err(|cause| self.damaged(&cause))
+    fn get_saved(&mut self, key: &[u8], value: &mut Vec<u8>) -> Result<bool, StoreError> {
+        let mut get = || -> Result<bool, Error> {
+            if let Some(exists) = self.runs.get(key, value)? {
+                return Ok(exists);
+            }
+            let found =
+                self.saved_within(key, Some(key)).map_or(Ok(None), |table| table.get(key))?;
+            Ok(found.map(|found| value.extend_from_slice(found.value())).is_some())
+        };
+        get().map_err(|cause| self.damaged(&cause))
     }
 
     /// The visitor must end the scan at `to`.
@@ -94,29 +135,31 @@ impl Store {
         from: &[u8],
         to: Option<&[u8]>,
         mut visit: impl FnMut(&[u8], Option<&[u8]>) -> bool,
-    ) -> Result<(), StorageError> {
-        let mut newer = self.memtable.unsaved(from).peekable();
-        if let Some(table) = self.saved_within(from, to) {
-            for entry in table.range(from..)? {
-                let ((key, value), mut is_replaced) = (entry?, false);
-                while let Some((new_key, new_value)) =
-                    newer.next_if(|(new_key, _)| *new_key <= key.value())
-                {
-                    is_replaced = new_key == key.value();
-                    if !visit(new_key, new_value) {
-                        return Ok(());
-                    }
-                }
-                if !is_replaced && !visit(key.value(), Some(value.value())) {
-                    return Ok(());
+    ) -> Result<(), Error> {
+        let older = self.saved_within(from, to).map(|table| table.range(from..)).transpose()?;
+        let mut older = older.map(Iterator::peekable);
+        // Visits the B-tree up to a newer entry, or with `None` to its end.
+        let mut visit_up_to = |new: Option<Entry<'_>>| -> Result<bool, Error> {
+            let end = new.map(|it| it.0);
+            while let Some(older) = &mut older
+                && let Some(entry) = older.next_if(|it| {
+                    it.as_ref().ok().zip(end).is_none_or(|(it, end)| it.0.value() <= end)
+                })
+            {
+                let (key, value) = entry?;
+                if end != Some(key.value()) && !visit(key.value(), Some(value.value())) {
+                    return Ok(false);
                 }
             }
+            Ok(new.is_some_and(|(key, value)| visit(key, value)))
+        };
+        if self.runs.scan(from, self.memtable.unsaved(from), |new| visit_up_to(Some(new)))? {
+            visit_up_to(None)?;
         }
-        newer.all(|(key, value)| visit(key, value));
         Ok(())
     }
 
-    fn damaged(&mut self, cause: &StorageError) -> StoreError {
+    fn damaged(&mut self, cause: &Error) -> StoreError {
         self.is_damaged = true;
         StoreError::new(format!("the state file cannot be read: {cause}"))
     }
@@ -128,17 +171,19 @@ impl ByteStore for Store {
             value.extend_from_slice(found.unwrap_or_default());
             return Ok(found.is_some());
         }
-        let Some(found) = self.get_saved(key)? else { return Ok(false) };
-        value.extend_from_slice(found.value());
+        let start = value.len();
+        if !self.get_saved(key, value)? {
+            return Ok(false);
+        }
         if let Memtable::Hashed(hashed) = &mut self.memtable {
-            hashed.cache(key, found.value())?;
+            hashed.cache(key, value.get(start..).unwrap_or_default())?;
         }
         Ok(true)
     }
 
     fn put(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), StoreError> {
         self.has_changes = true;
-        if value.is_none() && self.get_saved(key)?.is_none() {
+        if value.is_none() && !self.get_saved(key, &mut Vec::new())? {
             self.memtable.remove(key);
             return Ok(());
         }
@@ -173,23 +218,31 @@ mod tests {
     use crate::core::MemoryStore;
     use crate::runtime::hashed::Hashed;
     use headwater_types::SplitMix64;
-    use redb::{Database, ReadableDatabase, TableDefinition};
+    use redb::{Database, ReadableDatabase};
 
     fn save(store: &mut Store, file: &Database) {
-        let (write, table) = (file.begin_write().unwrap(), TableDefinition::new("store"));
-        store.save(&mut write.open_table(table).unwrap()).unwrap();
+        let write = file.begin_write().unwrap();
+        store.save(&write, "store", 100).unwrap();
         write.commit().unwrap();
-        store.attach(file.begin_read().unwrap().open_table(table).unwrap()).unwrap();
+        store.attach(&file.begin_read().unwrap(), "store", 100).unwrap();
     }
 
     #[test]
     fn a_store_that_is_saved_and_evicted_reads_like_a_plain_map() {
-        for memtable in [Memtable::ordered(), Memtable::Hashed(Hashed::new(1))] {
+        let hashed = || Memtable::Hashed(Hashed::new(1));
+        for (memtable, runs_bytes, interval) in [
+            (Memtable::ordered(), RUNS_BYTES, 400),
+            (hashed(), RUNS_BYTES, 400),
+            (hashed(), 0..50_000, 20),
+        ] {
             let file = Database::builder()
                 .create_with_backend(redb::backends::InMemoryBackend::new())
                 .unwrap();
-            let (mut store, mut plain, mut random) =
-                (Store::new(memtable), MemoryStore::default(), SplitMix64::new(7));
+            let (mut store, mut plain, mut random) = (
+                Store { runs_bytes, ..Store::new(memtable) },
+                MemoryStore::default(),
+                SplitMix64::new(7),
+            );
             let mut bytes =
                 |most: u64| vec![(random.draw() % 4) as u8; (random.draw() % most) as usize];
             for step in 1..3000 {
@@ -205,14 +258,32 @@ mod tests {
                     (store.get(&from, &mut got).unwrap(), got, scanned)
                 });
                 assert_eq!(seen[0], seen[1], "step {step}");
-                if step % 400 == 0 {
+                if step % interval == 0 {
                     save(&mut store, &file);
                 }
-                if step % 800 == 0 {
+                if step % (2 * interval) == 0 {
                     store.memtable.clear();
                 }
             }
         }
+    }
+
+    #[test]
+    fn a_save_of_scattered_keys_does_not_rewrite_the_store() {
+        let file = Database::builder()
+            .create_with_backend(redb::backends::InMemoryBackend::new())
+            .unwrap();
+        let mut store = Store::new(Memtable::Hashed(Hashed::new(1)));
+        let [first, second] = [1, 10].map(|step| {
+            // An open reader keeps the replaced pages allocated.
+            let _reader = file.begin_read().unwrap();
+            for key in (0..10_000_u32).step_by(step) {
+                store.put(&key.to_be_bytes(), Some(&[step as u8; 100])).unwrap();
+            }
+            save(&mut store, &file);
+            file.begin_write().unwrap().stats().unwrap().allocated_pages()
+        });
+        assert!(first < 350 && second < first * 5 / 4, "{first} pages have become {second}");
     }
 
     #[test]
