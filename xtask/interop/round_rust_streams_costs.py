@@ -9,6 +9,8 @@ import time
 import zlib
 from pathlib import Path
 
+from confluent_kafka import Consumer, Producer, TopicPartition
+
 from brokers import kcat
 from folders import command_line
 from harness import case, equal, main
@@ -78,6 +80,52 @@ def a_start_after_a_kill_with_2_gb_of_state():
         wait_for(system, progress, 2 * KEYS + 100)
         say(f"figure: all tasks have committed a result {time.monotonic() - began:.1f} s after the start of the process, "
             f"which has used {cpu_seconds(system):.1f} s of CPU")
+
+
+@case
+def a_large_store_with_scattered_keys() -> None:
+    with site_with("input", "output") as site:
+        site.load("input", 5 * KEYS, 5 * KEYS)
+        system = site.start("ours", "latest", "latest")
+        wait_for(system, site.progress("latest", "input"), 5 * KEYS)
+        io = dict(line.split(": ") for line in Path(f"/proc/{system.process.pid}/io").read_text().splitlines())
+        stored = sum(file.stat().st_blocks * 512 for file in site.folder.glob("state-*/*/*.state"))
+        say(f"figure: {cpu_seconds(system) / (5 * KEYS) * 1e6:.1f} µs of CPU a record, "
+            f"{int(io['write_bytes']) >> 20} MiB written, files of {stored >> 20} MiB")
+
+
+def live_delays_ms(at: str, a_second: int) -> list[float]:
+    """Writes records for ten seconds. Gives the sorted times from a record to its committed result."""
+    producer = Producer({"bootstrap.servers": at, "linger.ms": 0})
+    consumer = Consumer({"bootstrap.servers": at, "group.id": "delays"})
+    consumer.assign([TopicPartition("output", number, 0) for number in range(PARTITIONS)])
+    began, sent, delays = time.time(), 0, []
+    while time.time() < began + 10:
+        if time.time() >= began + sent / a_second:
+            producer.produce("input", "live", f"key-{sent}")
+            sent += 1
+        if (result := consumer.poll(0.001)) is not None and result.timestamp()[1] > (began + 2) * 1000:
+            delays.append(time.time() * 1000 - result.timestamp()[1])
+    producer.flush(60)
+    consumer.close()
+    return sorted(delays)
+
+
+@case
+def watermarks_on_and_off() -> None:
+    with site_with("input", "output") as site:
+        site.load("input", RECORDS, KEYS)
+        for number, is_on in enumerate(["true", "false"] * 3):
+            name = f"regroup-{number}"
+            system, moved = site.start("ours", "regroup", name, f"watermarks.enable={is_on}"), f"{name}-by-end-repartition"
+            wait_for(system, site.progress(name, "input"), RECORDS)
+            wait_for(system, site.progress(name, moved), site.end(moved))
+            say(f"figure: watermarks {is_on}: {cpu_seconds(system) / RECORDS * 1e6:.2f} µs of CPU a record")
+            for a_second in [7, 200] if number < 2 else []:
+                delays = live_delays_ms(site.at, a_second)
+                say(f"figure: at {a_second} records a second, a result takes {delays[len(delays) // 2]:.0f} ms, "
+                    f"p95 {delays[len(delays) * 95 // 100]:.0f} ms")
+            system.kill()
 
 
 if __name__ == "__main__":

@@ -8,6 +8,7 @@ import os
 import re
 import time
 import zlib
+from functools import partial
 from pathlib import Path
 
 from brokers import kcat
@@ -61,7 +62,7 @@ def cpu_beside_kafka_streams() -> None:
             expected = results(site)
             with Server(site.at, workload, 0) as server:
                 name = server.serving().run(INPUT + query)[-1]["commandStatus"]["queryId"]
-                group = eventually(lambda: group_named(site, f"_headwater-sql-{workload}query_{name}_"))
+                group = eventually(partial(group_named, site, f"_headwater-sql-{workload}query_{name}_"))
                 wait_for(server, site.progress(group, "input"), RECORDS)
                 own_us = cpu_seconds(server) / RECORDS * 1e6
             say(f"figure: {workload}: {own_us:.2f} µs of CPU a record, Java {java_us:.2f}, ratio {own_us / java_us:.2f}")

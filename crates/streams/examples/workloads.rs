@@ -44,6 +44,11 @@ fn build(topology: &mut Topology, workload: &str) -> Result<(), BoxError> {
             .updates()
             .map_values(|_| true)
             .to("output"),
+        "regroup" => read("input")
+            .group_by("by-end", |key, _| key.chars().rev().take(3).collect::<String>())
+            .windowed(Tumbling::of(HOUR).grace(HOUR))
+            .count("counts")
+            .to("output"),
         "join" => {
             let window = JoinWindow::of(SECOND).grace(MINUTE);
             read("left")
