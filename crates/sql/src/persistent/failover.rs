@@ -30,19 +30,19 @@ pub(super) async fn watch_peers(shared: &Shared) {
         let round = sleep(PROBE_INTERVAL);
         let probes = probes.await;
         let dead = queries.peers.lock().step(probes);
-        if !dead.is_empty() {
-            tracing::warn!(servers = ?dead, "servers are unreachable; the others take their partitions");
+        for server in dead {
+            tracing::warn!(server, "a server is unreachable; the others take its partitions");
             let mut tasks = JoinSet::new();
             for handle in queries.handles() {
-                tasks.spawn(timeout(EVICTION_TIME_MAX, evict(handle, dead.clone())));
+                tasks.spawn(timeout(EVICTION_TIME_MAX, evict(handle, vec![server.clone()])));
             }
-            evictions.push((dead, tasks));
+            evictions.push((server, tasks));
         }
         // A retry must not evict a server that has come back.
         let reachable = queries.reachable_peers();
-        evictions.retain_mut(|(dead, tasks)| {
+        evictions.retain_mut(|(server, tasks)| {
             while tasks.try_join_next().is_some() {}
-            !tasks.is_empty() && !dead.iter().any(|it| reachable.contains(it))
+            !tasks.is_empty() && !reachable.contains(server)
         });
         round.await;
     }
