@@ -346,7 +346,10 @@ impl<K: Data, V: Data> GroupedTable<K, V> {
                 }
                 let timestamp = cx.time.max(time.unwrap_or(0));
                 // No rule may skip a rejected row: a later change would subtract what was never added.
-                cx.update(store, Update { key: row, new: encode(&sum)?.as_bytes(), old, timestamp })
+                encode(&sum)
+                    .and_then(|new| {
+                        cx.update(store, Update { key: row, new: new.as_bytes(), old, timestamp })
+                    })
                     .map_err(|error| TaskError::new(Failure::Store, error))
             })
         });

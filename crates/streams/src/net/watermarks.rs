@@ -3,9 +3,9 @@
 use super::application::Application;
 use crate::runtime::metadata::Metadata;
 use crate::runtime::watermark::{Committed, Ends, Observation, Snapshot, Stages, Tracker};
-use futures_util::future::join;
+use futures_util::future::{join, join_all};
 use headwater_client::admin::{ListGroupOffsets, ListOffsets, OffsetSpec, PartitionKey};
-use headwater_client::{AdminClient, AdminError};
+use headwater_client::{AdminClient, AdminError, MetadataRequestFor};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -16,6 +16,10 @@ use tokio::sync::Notify;
 /// The pause between two polls. It grows while nothing changes.
 const PAUSE_MIN: Duration = Duration::from_millis(40);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
+
+/// How long a poll waits for a partition's leader, and for a partition to get one.
+const LEADER_TIME_MAX: Duration = Duration::from_secs(5);
+const ELECTION_TIME_MAX: Duration = Duration::from_millis(200);
 
 const WARNING_INTERVAL_MS: u64 = 30_000;
 
@@ -78,9 +82,31 @@ async fn observe(
 }
 
 /// The ends include open transactions, because committed records may lie behind them.
+/// Each leader gets its own call, so that one that is down does not hold up the others' answers.
 async fn ends(admin: &AdminClient, keys: &[Vec<PartitionKey>]) -> Ends {
-    let partitions = keys.iter().flatten().map(|key| (key.clone(), OffsetSpec::Latest)).collect();
-    let listed = admin.list_offsets(ListOffsets { partitions, ..ListOffsets::default() }).await;
+    let (cluster, mut calls) = (admin.client().cluster(), BTreeMap::<_, ListOffsets>::new());
+    for key in keys.iter().flatten() {
+        let leader = cluster.leader(&key.topic, key.partition).map(|it| it.0);
+        calls.entry(leader).or_default().partitions.insert(key.clone(), OffsetSpec::Latest);
+    }
+    let mut answers = Vec::new();
+    for (leader, call) in calls {
+        let time = leader.map_or(ELECTION_TIME_MAX, |_| LEADER_TIME_MAX);
+        answers.push(tokio::time::timeout(time, admin.list_offsets(call)));
+    }
+    let answers = join_all(answers).await;
+    if answers.iter().any(Result::is_err) {
+        // A call that is cut short does not look for a new leader.
+        let topics = keys.iter().filter_map(|it| Some(it.first()?.topic.clone())).collect();
+        drop(
+            tokio::time::timeout(
+                LEADER_TIME_MAX,
+                admin.client().refresh(&MetadataRequestFor::Topics(topics)),
+            )
+            .await,
+        );
+    }
+    let listed = BTreeMap::from_iter(answers.into_iter().flatten().flatten());
     let end = |key: &PartitionKey| listed.get(key)?.as_ref().ok()?.offset;
     Ends(keys.iter().map(|keys| keys.iter().map(end).collect()).collect())
 }

@@ -64,8 +64,7 @@ impl Alignment {
     /// Moves the watermark over the chunks that all peers have passed.
     pub fn update(&mut self, newest: &Snapshot) {
         for chunk in &mut self.chunks {
-            // The next poll may have begun already.
-            chunk.poll.get_or_insert(newest.poll + 2);
+            chunk.poll.get_or_insert(newest.later_poll());
         }
         let Some(tasks) = newest.tasks.get(&self.subtopology) else { return };
         while let Some(&Chunk { stamp, poll, bytes }) = self.chunks.front() {

@@ -6,7 +6,7 @@
 use super::inputs::Inputs;
 use super::reorder::{Held, Processed, ReorderBuffer};
 use super::stamp::Stamp;
-use super::watermark::{Partition, Snapshots};
+use super::watermark::{Partition, Snapshots, Waiting};
 
 /// The state of a source beside its queue.
 pub(crate) struct Input {
@@ -16,6 +16,8 @@ pub(crate) struct Input {
     pub processed: Processed,
     /// Proves that an empty queue has caught up. The consumer's lag is stale after a pause or an outage.
     pub snapshots: Option<Snapshots>,
+    /// A poll that starts after the last batch has come.
+    pub later_poll: Option<u64>,
 }
 
 pub(crate) struct Merge<R> {
@@ -71,12 +73,14 @@ impl<R> Merge<R> {
             Some(held) => held.offset,
             None => offset_of(self.queued.queues.get(index)?.records.front()?),
         };
+        let record =
+            Waiting { at: input.at, offset, later_poll: input.later_poll.unwrap_or(u64::MAX) };
         self.inputs.iter().zip(&self.queued.queues).enumerate().find_map(
             |(number, (other, queue))| {
                 if let Some(snapshots) =
                     other.snapshots.as_ref().filter(|_| queue.records.is_empty())
                 {
-                    return (!snapshots.has_all_before(input.at, offset)).then_some(other.at);
+                    return (!snapshots.has_all_before(record)).then_some(other.at);
                 }
                 let stamp = match held {
                     Some(held) if number == index => held.stamp,
@@ -84,7 +88,7 @@ impl<R> Merge<R> {
                         Stamp { time, partition: if number < index { i32::MAX } else { i32::MIN } }
                     }
                 };
-                other.buffer.as_ref().filter(|it| !it.is_ready())?.blocker(stamp, input.at, offset)
+                other.buffer.as_ref().filter(|it| !it.is_ready())?.blocker(stamp, record)
             },
         )
     }

@@ -4,7 +4,7 @@
 //! it still holds, with a summary of the later records that it has processed.
 
 use super::stamp::{Stamp, Stamps};
-use super::watermark::{Partition, Snapshot, Snapshots, Upstream};
+use super::watermark::{Partition, Snapshot, Snapshots, Upstream, Waiting};
 use crate::data::Reader;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -156,20 +156,21 @@ impl ReorderBuffer {
         Some(tasks)
     }
 
-    /// Names the partition to wait for, if a smaller stamp may still come here. The record lies at `offset` of `at`.
-    pub fn blocker(&self, stamp: Stamp, at: Partition, offset: i64) -> Option<Partition> {
+    /// Names the partition to wait for, if a smaller stamp may still come here.
+    pub fn blocker(&self, stamp: Stamp, record: Waiting) -> Option<Partition> {
         if self.suspended_for.is_some() || stamp <= self.watermark {
             return self.suspended_for;
         }
         let Some(limits) = &self.limits else { return Some(self.at) };
         let mut earlier = limits.iter().take_while(|task| task.stamp < stamp);
-        let task = earlier.find(|task| task.caught_up.ends.get(at) <= Some(offset))?;
+        let task = earlier.find(|task| !task.caught_up.is_after(record))?;
         Some(if self.is_behind { self.at } else { task.behind })
     }
 
     /// Whether there is a first record, and no record can come before it.
     pub fn is_ready(&self) -> bool {
-        self.first().is_some_and(|it| self.blocker(it.stamp, self.at, it.offset).is_none())
+        let waiting = |offset| Waiting { at: self.at, offset, later_poll: u64::MAX };
+        self.first().is_some_and(|it| self.blocker(it.stamp, waiting(it.offset)).is_none())
     }
 
     /// Whether only further records can make the first one safe.
@@ -218,7 +219,8 @@ mod tests {
         for (poll, without_watermarks) in [(1, Some((0, 3))), (2, None)] {
             buffer
                 .update(&Arc::new(Snapshot { poll, without_watermarks, ..Snapshot::default() }), 0);
-            assert_eq!(buffer.blocker(Stamp::MIN, (1, 0), 0), without_watermarks);
+            let record = Waiting { at: (1, 0), offset: 0, later_poll: 9 };
+            assert_eq!(buffer.blocker(Stamp::MIN, record), without_watermarks);
         }
     }
 

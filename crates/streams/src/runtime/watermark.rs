@@ -91,6 +91,21 @@ pub(crate) struct Moment {
     pub ends: Ends,
 }
 
+/// A record that waits in a task.
+#[derive(Clone, Copy)]
+pub(crate) struct Waiting {
+    pub at: Partition,
+    pub offset: i64,
+    /// This poll starts after the record has come. It decides if the log is offline, or has lost the record.
+    pub later_poll: u64,
+}
+
+impl Moment {
+    pub fn is_after(&self, record: Waiting) -> bool {
+        self.poll >= record.later_poll || self.ends.get(record.at) > Some(record.offset)
+    }
+}
+
 /// A task as its peers and the tasks behind it see it.
 #[derive(Clone)]
 pub(crate) struct Upstream {
@@ -113,6 +128,13 @@ pub(crate) struct Snapshot {
     /// A partition whose last commit was made without watermarks. Nothing is reordered while there is one, because
     /// an older release would repeat the records that were processed behind a committed offset.
     pub without_watermarks: Option<Partition>,
+}
+
+impl Snapshot {
+    /// A poll that has not started yet. The next one may have.
+    pub fn later_poll(&self) -> u64 {
+        self.poll + 2
+    }
 }
 
 /// The snapshots that a reader of one partition has reached, and will reach next.
@@ -139,8 +161,8 @@ impl Snapshots {
     }
 
     /// Whether the reader has all that was written before this record of another partition.
-    pub fn has_all_before(&self, other: Partition, offset: i64) -> bool {
-        self.current.as_ref().is_some_and(|it| it.start.ends.get(other) > Some(offset))
+    pub fn has_all_before(&self, record: Waiting) -> bool {
+        self.current.as_ref().is_some_and(|it| it.start.is_after(record))
     }
 }
 
@@ -276,6 +298,13 @@ mod tests {
         polls(tracker, 0, 0, -1, 10);
         assert_eq!(polls(tracker, 5_000, 10, 5, 20), [0, 0]);
         assert_eq!(polls(tracker, 10_000, 20, 5, 30), [2, 2]);
+    }
+
+    #[test]
+    fn a_later_poll_releases_a_record_that_the_log_has_lost() {
+        let record = Waiting { at: (0, 0), offset: 1_000, later_poll: 3 };
+        let moment = |poll| Moment { poll, ends: Ends(vec![vec![Some(900)]]) };
+        assert_eq!([2, 3].map(|poll| moment(poll).is_after(record)), [false, true]);
     }
 
     #[test]

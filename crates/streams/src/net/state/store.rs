@@ -82,6 +82,7 @@ impl Store {
         filter_bytes: usize,
     ) -> Result<(), Error> {
         let mut table = write.open_table(TableDefinition::<Bytes, Bytes>::new(name))?;
+        let has_many_tombstones = self.wants_saving();
         (self.skips, self.has_changes) = (0, false);
         if let Some(saved) = self.saved.take() {
             for entry in saved.table.range(..&*self.expired_below)? {
@@ -92,6 +93,7 @@ impl Store {
         let bytes = runs.bytes() + self.memtable.bytes() as u64;
         // Operators scan the other stores, and each scan would have to search all runs.
         if let Memtable::Hashed(hashed) = &self.memtable
+            && !has_many_tombstones
             && bytes >= self.runs_bytes.start
             && runs.bytes() < self.runs_bytes.end
         {

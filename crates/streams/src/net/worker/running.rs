@@ -100,7 +100,13 @@ impl Running {
             let at = (source.topic, source.partition.partition);
             let buffer = stages.writer(source.topic).map(|writer| ReorderBuffer::new(at, writer));
             let snapshots = (checks_ends && !source.is_repartition).then(Snapshots::default);
-            Input { at, buffer, snapshots, processed: source.metadata.processed.clone() }
+            Input {
+                at,
+                buffer,
+                snapshots,
+                later_poll: None,
+                processed: source.metadata.processed.clone(),
+            }
         };
         let times = sources.iter().map(|source| source.metadata.time);
         let queued = Inputs::new(times, application.settings.idle_ms_max);
@@ -119,6 +125,7 @@ impl Running {
         };
         let mut records = batch.into_iter().peekable();
         self.missed += source.end_reset(input, records.peek()?.offset());
+        input.later_poll = None;
         source.batches = if queue.records.is_empty() { 1 } else { source.batches + 1 };
         if !source.is_repartition {
             queue.records.extend(records);
@@ -222,6 +229,7 @@ impl Running {
             if let Some((snapshots, position)) = input.snapshots.as_mut().zip(position) {
                 snapshots.update(snapshot, input.at, position);
             }
+            input.later_poll.get_or_insert(snapshot.later_poll());
             let held = input.buffer.as_ref().map_or(0, ReorderBuffer::count);
             source.position = position.or(source.position);
             if held == 0 {
