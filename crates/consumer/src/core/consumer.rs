@@ -144,6 +144,7 @@ impl Consumer {
         if let Some(hint) = self.hints.pop_front() {
             return Action::Learn(hint);
         }
+        self.positions.note_topic_ids(cluster);
         if self.closing != Closing::No {
             return self.poll_closing(now_ms, cluster);
         }

@@ -25,6 +25,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 struct Source {
     session: Session,
     under_way: bool,
+    /// Kafka 2.8 to 3.0 has topic ids, but fetches by name. Its answers prove no id.
+    fetches_by_id: bool,
     /// The broker is left alone until then.
     resume_ms: u64,
     backoff: Backoff,
@@ -109,6 +111,7 @@ impl Fetcher {
         let source = self.sources.entry(broker).or_insert_with(|| Source {
             session: Session::default(),
             under_way: false,
+            fetches_by_id: false,
             resume_ms: 0,
             backoff: Backoff::new(settings.backoff, seed),
         });
@@ -183,6 +186,7 @@ impl Fetcher {
         source.session.answered(response.session_id);
         let mut answers = Vec::new();
         for topic in response.responses {
+            source.fetches_by_id = !topic.topic_id.is_zero();
             for data in topic.partitions {
                 let wish = source.session.wish(&topic.topic, topic.topic_id, data.partition_index);
                 // A partition that was not asked for has no place to go to.
@@ -196,7 +200,8 @@ impl Fetcher {
             self.take_partition(now_ms, broker, (&at, wish), data, positions, &mut news);
         }
         // An answer leaves out partitions without news, so it confirms their topic ids too.
-        for (at, wish) in self.sources.get(&broker).into_iter().flat_map(|it| it.session.wishes()) {
+        let source = self.sources.get(&broker).filter(|it| it.fetches_by_id);
+        for (at, wish) in source.into_iter().flat_map(|it| it.session.wishes()) {
             if let Some(assigned) = positions.current(at, wish.generation)
                 && assigned.refused.is_none()
                 && !wish.topic_id.is_zero()

@@ -9,7 +9,7 @@ use super::offsets::CommittedOffset;
 use super::partition::TopicPartition;
 use super::settings::{OffsetReset, StartAt};
 use headwater_client::core::admin::{ListedOffset, OffsetSpec, PartitionKey};
-use headwater_client::core::{AdminError, Refusal};
+use headwater_client::core::{AdminError, Cluster, Refusal};
 use headwater_types::{BrokerId, LeaderEpoch, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,6 +51,8 @@ pub(super) struct Assigned {
     pub fetching: Fetching,
     /// The topic that the position belongs to. Only a fetch proves it, because metadata may be stale.
     pub topic_id: Option<TopicId>,
+    /// The id that the metadata gives for the topic's name.
+    current_topic_id: Option<TopicId>,
     /// The first offset that the application may have got since the partition came, or since it has said
     /// where to read.
     pub first: Option<i64>,
@@ -146,6 +148,7 @@ impl Positions {
             generation,
             fetching: Fetching::Nowhere,
             topic_id: None,
+            current_topic_id: None,
             first: None,
             next: None,
             processed: None,
@@ -239,6 +242,14 @@ impl Positions {
                 self.get_lost(source);
                 Some(error)
             }
+        }
+    }
+
+    /// A commit names its topic, so the offsets of a deleted topic would count for its successor.
+    pub(super) fn note_topic_ids(&mut self, cluster: &Cluster) {
+        for (source, assigned) in &mut self.partitions {
+            let id = cluster.topic(&source.topic).map(|topic| topic.id);
+            assigned.current_topic_id = id.filter(|id| !id.is_zero());
         }
     }
 
@@ -398,7 +409,8 @@ impl Assigned {
 
     /// What may be committed: nothing from the first record on that is still worked on.
     pub(super) fn committable(&self) -> Option<Place> {
-        let processed = self.processed?;
+        let is_recreated = self.topic_id.zip(self.current_topic_id).is_some_and(|(a, b)| a != b);
+        let processed = self.processed.filter(|_| !is_recreated)?;
         match self.held.first() {
             Some(&held) if held < processed.offset => Some(Place::at(held)),
             _ => Some(processed),

@@ -1,12 +1,19 @@
 //! Another client recreates the topic that the consumer reads.
 
 use crate::common::{broker, client, create, numbers, read, soon, write};
-use headwater_client::AdminClient;
-use headwater_client::core::admin::{DeleteTopics, TopicKey};
+use headwater_client::core::admin::{DeleteTopics, ListGroupOffsets, TopicKey};
+use headwater_client::{AdminClient, Client};
 use headwater_consumer::{
     Consumer, ConsumerConfig, ConsumerError, OffsetReset, StartAt, TopicPartition,
 };
 use headwater_protocol::records::Codec;
+
+async fn recreate(client: &Client, values: &[String]) {
+    let call = DeleteTopics { topics: [TopicKey::Name("t".into())].into(), ..Default::default() };
+    AdminClient::on(client.clone()).delete_topics(call).await;
+    create(client, "t", 1).await;
+    write(client, "t", 0, values, Codec::None).await;
+}
 
 #[tokio::test]
 async fn a_position_in_the_old_topic_does_not_count_in_the_new_one() {
@@ -22,11 +29,7 @@ async fn a_position_in_the_old_topic_does_not_count_in_the_new_one() {
         // The new log is longer than the old one, and then shorter.
         for (offset, values) in [(3, numbers(10..15)), (5, numbers(20..22))] {
             consumer.pause(&partition).unwrap();
-            let topics = [TopicKey::Name("t".into())].into();
-            let call = DeleteTopics { topics, ..Default::default() };
-            AdminClient::on(client.clone()).delete_topics(call).await;
-            create(&client, "t", 1).await;
-            write(&client, "t", 0, &values, Codec::None).await;
+            recreate(&client, &values).await;
             consumer.resume(&partition).unwrap();
             if reset == OffsetReset::None {
                 let error = ConsumerError::TopicRecreated { partition: partition.clone(), offset };
@@ -36,6 +39,35 @@ async fn a_position_in_the_old_topic_does_not_count_in_the_new_one() {
             assert_eq!(read(&mut consumer, values.len()).await, values);
         }
     }
+}
+
+#[tokio::test]
+async fn a_position_in_the_old_topic_is_not_committed_for_the_new_one() {
+    let broker = broker().await;
+    let (client, partition) = (client(&broker.bootstrap()), TopicPartition::new("t", 0));
+    create(&client, "t", 1).await;
+    write(&client, "t", 0, &numbers(0..3), Codec::None).await;
+    let properties = [
+        ("bootstrap.servers", broker.bootstrap()),
+        ("group.id", "g".into()),
+        ("enable.auto.commit", "false".into()),
+    ];
+    let mut consumer = Consumer::from_properties(properties).unwrap();
+    consumer.assign([(partition.clone(), StartAt::Earliest)]);
+    assert_eq!(read(&mut consumer, 3).await, numbers(0..3));
+    consumer.pause(&partition).unwrap();
+    recreate(&client, &numbers(10..15)).await;
+    // The consumer learns the new id, and then does some other work.
+    let topics = headwater_client::MetadataRequestFor::Topics(vec!["t".into()]);
+    consumer.client().refresh(&topics).await.unwrap();
+    create(&client, "other", 1).await;
+    write(&client, "other", 0, &numbers(0..1), Codec::None).await;
+    consumer.assign_more([(TopicPartition::new("other", 0), StartAt::Earliest)]);
+    read(&mut consumer, 1).await;
+    soon(consumer.commit()).await.unwrap();
+    let call = ListGroupOffsets { groups: vec!["g".into()], require_stable: false };
+    let offsets = AdminClient::on(client).list_group_offsets(call).await.remove("g").unwrap();
+    assert_eq!(Vec::from_iter(offsets.unwrap().into_keys().map(|it| it.topic)), ["other"]);
 }
 
 #[test]
