@@ -154,6 +154,13 @@ pub(crate) async fn wait_for_ddl(wire: &mut Wire, xid: u32) -> Result<bool, Erro
     Ok(true)
 }
 
+/// Whether `synchronous_standby_names` may cover the connector.
+pub(crate) async fn may_be_standby(wire: &mut Wire) -> Result<bool, Error> {
+    let sql = "select strpos(names, '*') + strpos(names, lower(current_setting('application_name'))) > 0 \
+        from lower(current_setting('synchronous_standby_names')) as names";
+    Ok(wire.row(sql).await?.flag(0))
+}
+
 /// The transactions that may have changed the table, and whose end others may not see yet. A transaction keeps its
 /// locks until its commit is visible.
 pub(crate) async fn writers(wire: &mut Wire, table: u32) -> Result<BTreeSet<u32>, Error> {

@@ -53,6 +53,7 @@ pub(crate) async fn run(
         sent: None,
         batch_bytes: 0,
         next_heartbeat: Instant::now(),
+        invisible_xid: None,
     };
     tokio::select! {
         Err(error) = stream.read() => Err(error),
@@ -83,25 +84,6 @@ async fn confirm(
     }
 }
 
-/// A connection whose catalogue shows the DDL of the transaction `xid`, which the server is sending.
-async fn borrow_after(task: &Task<'_>, xid: Option<u32>) -> Result<Wire, Error> {
-    let mut wire = task.borrow().await?;
-    if let Some(xid) = xid
-        && !catalog::wait_for_ddl(&mut wire, xid).await?
-    {
-        let fact = format!(
-            "the transaction {xid} has changed a table, but its commit is still not visible: check the \
-             standbys in synchronous_standby_names"
-        );
-        // An invisible partition looks like an unrelated table, so its rows would be dropped.
-        if catalog::tables(&mut wire, task.config).await?.iter().any(|it| it.is_partitioned) {
-            return Err(Error::transient(fact));
-        }
-        task.warn(format!("{fact}; the task continues with the earlier catalogue"));
-    }
-    Ok(wire)
-}
-
 struct Stream<'a> {
     task: &'a Task<'a>,
     reader: Reader,
@@ -110,6 +92,8 @@ struct Stream<'a> {
     sent: Option<(Position, Instant)>,
     batch_bytes: usize,
     next_heartbeat: Instant,
+    /// The transaction for which the task has waited in vain.
+    invisible_xid: Option<u32>,
 }
 
 impl Stream<'_> {
@@ -129,7 +113,8 @@ impl Stream<'_> {
                     Frame::Data(lsn, message) => self.changes.apply(lsn, message)?,
                 }
                 if let Some(row) = self.changes.signal.take() {
-                    self.task.give_back(borrow_after(self.task, self.changes.xid()).await?);
+                    let wire = self.borrow_after_ddl(true).await?;
+                    self.task.give_back(wire);
                     self.changes.window.obey(&row).await?;
                 }
                 self.release().await?;
@@ -190,8 +175,10 @@ impl Stream<'_> {
         } else {
             self.changes.channels.remove(&oid);
         }
-        let (mut wire, mut layout) = (borrow_after(task, self.changes.xid()).await?, None);
-        if task.config.captures(&relation.schema, &relation.name) {
+        let is_captured = task.config.captures(&relation.schema, &relation.name);
+        let is_read = is_captured || self.changes.channels.contains(&oid);
+        let (mut wire, mut layout) = (self.borrow_after_ddl(is_read).await?, None);
+        if is_captured {
             let known = catalog::columns(&mut wire, oid).await?;
             let types = catalog::types(&mut wire, &relation.columns).await?;
             layout = Some(Layout::new(task, relation, &known, &types)?);
@@ -201,6 +188,37 @@ impl Stream<'_> {
         task.give_back(wire);
         self.changes.layouts.insert(oid, layout);
         Ok(())
+    }
+
+    /// A connection whose catalogue shows the DDL of the current transaction. `is_read` says whether the task
+    /// reads the changed table.
+    async fn borrow_after_ddl(&mut self, is_read: bool) -> Result<Wire, Error> {
+        let mut wire = self.task.borrow().await?;
+        let Some(xid) = self.changes.xid() else { return Ok(wire) };
+        let has_waited = self.invisible_xid == Some(xid);
+        if !has_waited && catalog::wait_for_ddl(&mut wire, xid).await? {
+            return Ok(wire);
+        }
+        let fact = format!(
+            "the transaction {xid} has changed a table, but its commit is still not visible: check the \
+             standbys in synchronous_standby_names"
+        );
+        // An invisible partition looks like an unrelated table, so its rows would be dropped.
+        // But if the commit waits for this task, a retry would block it for good.
+        if !is_read
+            && (!catalog::may_be_standby(&mut wire).await?
+                || catalog::tables(&mut wire, self.task.config)
+                    .await?
+                    .iter()
+                    .any(|it| it.is_partitioned))
+        {
+            return Err(Error::transient(fact));
+        }
+        if !has_waited {
+            self.invisible_xid = Some(xid);
+            self.task.warn(format!("{fact}; the task continues with the earlier catalogue"));
+        }
+        Ok(wire)
     }
 
     async fn heartbeat(&mut self) -> Result<(), Error> {

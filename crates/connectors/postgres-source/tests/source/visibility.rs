@@ -46,13 +46,14 @@ async fn a_new_partition_that_is_not_captured_stops_the_task() {
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn a_partition_that_stays_invisible_loses_no_row() {
-    let database = start(ROOT).await;
+    // The partitioned table is as invisible as its partition.
+    let (database, sql) = (start("").await, format!("{ROOT}; {CREATE}"));
     let (narrow, wide) = (database.worker(&[ONLY_ROOT]), database.worker(&[]));
     narrow.drain().await;
     let (ended, has_ended) = tokio::sync::oneshot::channel();
     tokio::join!(
         async { ended.send(narrow.run().await).unwrap() },
-        commit_late(&database, CREATE, async {
+        commit_late(&database, &sql, async {
             tokio::time::pause();
             tokio::time::advance(Duration::from_secs(61)).await;
             tokio::time::resume();
