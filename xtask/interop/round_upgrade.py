@@ -16,7 +16,7 @@ from brokers import CLI, Folder, kcat
 from harness import PATIENCE_S, case, equal, eventually, main, run
 from nodes import PORTS, member
 
-RELEASE = "d163843e"
+RELEASE = "039070b3"
 AT = ",".join(f"127.0.0.1:{port}" for port in PORTS.values())
 PARTITIONS = 6
 
