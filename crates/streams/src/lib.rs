@@ -37,6 +37,7 @@
 //! - A write reaches the store at once. The cache holds back only the changelog record and the forward.
 //! - Watermarks only order a task's input: `runtime/alignment.rs` stamps records, `watermark.rs` observes the
 //!   upstream tasks, and `reorder.rs` and `merge.rs` sort. The operators are the same with and without them.
+//!   `writers.rs` also observes other applications that write a source.
 //! - A failed task refuses all work.
 //! - Before an active task restores, it asks the changelogs' other replicas for their leader.
 //! - A task's file holds only committed state, with its changelog offsets.
@@ -71,6 +72,8 @@ pub mod core {
     pub use crate::graph::{Plan, Subtopology, TopicKind, TopicSpec};
     #[cfg(feature = "net")]
     pub use crate::runtime::inputs::{Inputs, Next};
+    #[cfg(feature = "net")]
+    pub use crate::runtime::writers::WriterInput;
     pub use crate::store::{
         ByteStore, Found, MemoryStore, Page, STORE_FORMAT, StoreKind, StoreSpec,
     };

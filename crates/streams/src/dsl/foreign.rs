@@ -238,6 +238,6 @@ fn notify(cx: &mut Cx<'_>, store: usize, topic: usize, key: &[u8], value: Option
 fn answer(cx: &mut Cx<'_>, topic: usize, to: Subscription<'_>, value: Option<&[u8]>) {
     let route = to.partition.map_or(Route::Key(to.key), Route::Partition);
     cx.with_buffers(|cx, [out]| {
-        cx.send_to(topic, route, Some(to.key), Some(write_answer(out, to.hash, value)))
+        cx.send_change(topic, route, Some(to.key), Some(write_answer(out, to.hash, value)))
     });
 }

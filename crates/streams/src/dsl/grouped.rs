@@ -2,7 +2,7 @@
 
 use super::{Keys, Place, Session, Store, Stream, Table, WindowKeys, Windows};
 use crate::data::{Change, Data, InSession, Item, Windowed, encode, fill, null_test, stored};
-use crate::error::{Failure, TaskError};
+use crate::error::TaskError;
 use crate::graph::{Node, Step, step, wrong_type};
 use crate::operators::aggregate::{Shape, Uses};
 use crate::operators::formats::{parse_change, write_change};
@@ -345,12 +345,10 @@ impl<K: Data, V: Data> GroupedTable<K, V> {
                     sum = Some(add(&key, value, sum));
                 }
                 let timestamp = cx.time.max(time.unwrap_or(0));
+                let new = encode(&sum)?;
                 // No rule may skip a rejected row: a later change would subtract what was never added.
-                encode(&sum)
-                    .and_then(|new| {
-                        cx.update(store, Update { key: row, new: new.as_bytes(), old, timestamp })
-                    })
-                    .map_err(|error| TaskError::new(Failure::Store, error))
+                cx.update(store, Update { key: row, new: new.as_bytes(), old, timestamp })
+                    .inspect_err(|error| cx.fail_if_rejected(error))
             })
         });
         Table::stored(source.child(Node::new(name, step).with_stores(&[store])), store, None)

@@ -1,9 +1,9 @@
 //! Sources and sinks whose formats are chosen at run time. Streaming SQL uses them.
 
-use super::{Stream, Topology};
+use super::{Place, Stream, Topology};
 use crate::data::{Item, RawRecord};
 use crate::error::{BoxError, TaskError};
-use crate::graph::{Node, Role, step};
+use crate::graph::{Node, Role, Step, step};
 use crate::task::Route;
 use std::sync::Arc;
 
@@ -27,6 +27,8 @@ pub struct Draft<'a> {
     pub suffix_bytes: usize,
     /// Milliseconds since 1970. It begins as the time of the input.
     pub timestamp: i64,
+    /// Whether a record without a key keeps the number of its partition, and so its order.
+    pub keeps_partition: bool,
 }
 
 impl Topology {
@@ -77,24 +79,79 @@ impl<K: Item, V: Item> Stream<K, V> {
         write: impl Fn(K, V, &mut Draft<'_>) -> Result<bool, BoxError> + Send + Sync + 'static,
     ) {
         let topic = self.place.graph().external_topic(topic);
-        let step = step(move |cx, pair: (K, V)| {
-            cx.with_buffers(|cx, [key, value]| {
-                let (has_key, has_value, timestamp) = (false, false, cx.time);
-                let mut draft =
-                    Draft { key, value, has_key, has_value, suffix_bytes: 0, timestamp };
-                if !write(pair.0, pair.1, &mut draft).map_err(TaskError::returned)? {
-                    return cx.drop_record();
-                }
-                let key = draft.has_key.then_some(draft.key.as_slice());
-                let value = draft.has_value.then_some(draft.value.as_slice());
-                let route = key.map_or(Route::Any, |key| {
-                    Route::Key(&key[..key.len().saturating_sub(draft.suffix_bytes)])
-                });
-                cx.at(draft.timestamp).send_to(topic, route, key, value);
-                Ok(())
-            })
-        });
-        let node = Node::new(self.place.name("KSTREAM-SINK"), step);
-        self.place.child(Node { role: Role::Sink(topic), ..node });
+        self.place.sink(topic, send_draft(topic, write));
     }
+
+    /// As [`to_raw`](Self::to_raw), but each partition gets its records in the order of event time.
+    ///
+    /// They pass through the topic `APP-NAME-repartition`, whose readers merge them by their watermarks.
+    /// `partitions` is the count of `topic`, so that each of its partitions has one writer.
+    #[doc(hidden)]
+    pub fn to_raw_in_order(
+        &self,
+        topic: &str,
+        name: &str,
+        partitions: i32,
+        suffix_bytes: usize,
+        write: impl Fn(K, V, &mut Draft<'_>) -> Result<bool, BoxError> + Send + Sync + 'static,
+    ) {
+        let name = format!("{name}-repartition");
+        let between = self.place.repartition_topic(&name, Some(partitions));
+        let read = step(|cx, ()| {
+            cx.accept(cx.time)?;
+            cx.forward(())
+        });
+        let source = self.place.through(
+            between,
+            Node::new(format!("{name}-sink"), send_draft(between, write)),
+            Node::new(format!("{name}-source"), read),
+        );
+        let topic = self.place.graph().external_topic(topic);
+        let copy = step(move |cx, ()| {
+            let RawRecord { key, value, .. } = cx.origin.record;
+            let route = route(key, suffix_bytes).unwrap_or(Route::Own(cx.state.partition));
+            cx.send_to(topic, route, key, value);
+            Ok(())
+        });
+        source.sink(topic, copy);
+    }
+}
+
+impl Place {
+    fn sink(&self, topic: usize, step: Step) {
+        self.child(Node { role: Role::Sink(topic), ..Node::new(self.name("KSTREAM-SINK"), step) });
+    }
+}
+
+fn send_draft<K: Item, V: Item>(
+    topic: usize,
+    write: impl Fn(K, V, &mut Draft<'_>) -> Result<bool, BoxError> + Send + Sync + 'static,
+) -> Step {
+    step(move |cx, pair: (K, V)| {
+        cx.with_buffers(|cx, [key, value]| {
+            let mut draft = Draft {
+                key,
+                value,
+                has_key: false,
+                has_value: false,
+                suffix_bytes: 0,
+                timestamp: cx.time,
+                keeps_partition: false,
+            };
+            if !write(pair.0, pair.1, &mut draft).map_err(TaskError::returned)? {
+                return cx.drop_record();
+            }
+            let key = draft.has_key.then_some(draft.key.as_slice());
+            let value = draft.has_value.then_some(draft.value.as_slice());
+            let keyless =
+                if draft.keeps_partition { Route::Own(cx.state.partition) } else { Route::Any };
+            let route = route(key, draft.suffix_bytes).unwrap_or(keyless);
+            cx.at(draft.timestamp).send_to(topic, route, key, value);
+            Ok(())
+        })
+    })
+}
+
+fn route(key: Option<&[u8]>, suffix_bytes: usize) -> Option<Route<'_>> {
+    key.and_then(|key| key.get(..key.len().saturating_sub(suffix_bytes))).map(Route::Key)
 }

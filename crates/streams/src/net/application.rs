@@ -1,6 +1,7 @@
 //! The things that the parts of one application share, and the link between a worker and its group member.
 
 use super::config::Settings;
+use super::group::address;
 use super::handle::Control;
 use super::memory::{Memory, Tenant};
 use super::metrics::Report;
@@ -10,8 +11,8 @@ use super::{ReadError, StreamsError};
 use crate::core::{Page, Plan, Subtopology, TopicKind};
 use crate::runtime::assignor::Tasks;
 use crate::runtime::layout::{Layout, TaskKey};
-use headwater_client::Client;
 use headwater_client::protocol::messages::streams_group_heartbeat as wire;
+use headwater_client::{Client, ErrorCode};
 use headwater_consumer::{GroupMember, OffsetReset};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -46,6 +47,14 @@ pub(super) struct Application {
 impl Application {
     pub fn layout(&self) -> Arc<Layout> {
         Arc::clone(&self.layout.lock())
+    }
+
+    /// The endpoints of the other copies in the group.
+    pub fn peers(&self) -> Vec<String> {
+        let own = self.settings.endpoint.as_ref().map(ToString::to_string);
+        let endpoints = self.endpoints.lock();
+        let all = endpoints.iter().map(|it| address(&it.user_endpoint.host, it.user_endpoint.port));
+        all.filter(|it| Some(it) != own.as_ref()).collect()
     }
 
     pub fn memory(&self) -> &Arc<Memory> {
@@ -142,6 +151,9 @@ pub enum Lookup {
     From(Vec<u8>),
 }
 
+/// If the coordinator is silent for longer, the group may have evicted the member.
+const UNANSWERED_MS_MAX: u64 = 5_000;
+
 #[derive(Default)]
 pub(super) struct Link {
     /// The worker's number, from 1.
@@ -157,9 +169,38 @@ pub(super) struct Link {
     pub is_silent: AtomicBool,
     /// The member expects new tasks until then.
     pub hurry_until_ms: AtomicU64,
+    /// The time of the first call to the coordinator since its last answer.
+    unanswered_since_ms: Mutex<Option<u64>>,
 }
 
 impl Link {
+    pub fn new(number: usize) -> Self {
+        Self { number, ..Self::default() }
+    }
+
+    /// Awaits a call, and notes whether the coordinator has answered it. `code` gives the answer's error code.
+    pub async fn call<T, E>(
+        &self,
+        now_ms: u64,
+        call: impl Future<Output = Result<T, E>>,
+        code: fn(&T) -> i16,
+    ) -> Result<T, E> {
+        use ErrorCode::{CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator};
+        self.unanswered_since_ms.lock().get_or_insert(now_ms);
+        let answer = call.await?;
+        if !matches!(
+            ErrorCode::from_code(code(&answer)),
+            Some(NotCoordinator | CoordinatorNotAvailable | CoordinatorLoadInProgress)
+        ) {
+            *self.unanswered_since_ms.lock() = None;
+        }
+        Ok(answer)
+    }
+
+    pub fn is_unanswered(&self, now_ms: u64) -> bool {
+        self.unanswered_since_ms.lock().is_some_and(|since| now_ms > since + UNANSWERED_MS_MAX)
+    }
+
     pub fn assign(&self, active: Tasks, standby: Tasks, member: Option<GroupMember>) {
         self.change(|it| {
             (it.active, it.standby, it.member, it.is_settled) = (active, standby, member, true)

@@ -45,7 +45,7 @@ pub enum StreamsError {
         found: i32,
     },
     /// The group runs another topology.
-    #[error("another topology runs under this application id: {}; take a new id, or stop all copies and delete the group", .differences.join("; "))]
+    #[error("another topology runs under this application id: {}; take a new id, or stop all copies and drop their state and offsets with `headwater streams delete`", .differences.join("; "))]
     OtherTopology {
         /// One sentence for each difference.
         differences: Vec<String>,

@@ -123,7 +123,9 @@ impl Member {
             if !self.is_due(member.due_ms()).await {
                 continue;
             }
-            let outcome = streams_heartbeat(&self.client, &member.request()).await;
+            let request = member.request();
+            let heartbeat = streams_heartbeat(&self.client, &request);
+            let outcome = self.link.call(self.client.now_ms(), heartbeat, |it| it.error_code).await;
             match member.answered(self.client.now_ms(), outcome) {
                 Ok(Some(StreamsEvent::Assigned(tasks))) => {
                     self.link.assign(keys(&tasks.active), keys(&tasks.standby), member.identity())

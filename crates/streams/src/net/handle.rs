@@ -6,6 +6,7 @@ use super::worker::partition_of;
 use super::{Progress, ReadError, StreamsError};
 use crate::core::{Found, Page, Subtopology};
 use crate::runtime::layout::{Layout, TaskKey};
+use crate::runtime::writers::WriterInput;
 use headwater_client::Address;
 use headwater_client::metrics::Metrics;
 use headwater_client::typed::{Deserialize, Serialize};
@@ -179,10 +180,20 @@ impl StreamsHandle {
     /// The endpoints of the other copies in the group.
     #[doc(hidden)]
     pub fn peers(&self) -> Vec<String> {
-        let Some(application) = self.application.upgrade() else { return Vec::new() };
-        let (own, endpoints) = (self.endpoint(), application.endpoints.lock());
-        let all = endpoints.iter().map(|it| address(&it.user_endpoint.host, it.user_endpoint.port));
-        all.filter(|it| Some(it) != own.as_ref()).collect()
+        self.application.upgrade().map(|it| it.peers()).unwrap_or_default()
+    }
+
+    /// Names the inputs of the applications that write a source topic, in the order in which records pass them.
+    /// The source then counts as caught up only if they have caught up too. None of them may wait for this application.
+    #[doc(hidden)]
+    pub fn set_writers(&self, source: &str, inputs: Vec<WriterInput>) {
+        let Some(application) = self.application.upgrade() else { return };
+        let mut writers = application.watermarks.writers.lock();
+        match application.plan.topics.iter().position(|topic| topic.name == source) {
+            Some(index) if inputs.is_empty() => _ = writers.remove(&index),
+            Some(index) => _ = writers.insert(index, inputs),
+            None => {}
+        }
     }
 
     /// Removes the copies with these endpoints from the group, and aborts their transactions.

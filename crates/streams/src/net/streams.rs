@@ -104,9 +104,7 @@ impl Streams {
             tenant: Tenant::new(&threads.memory),
             folder,
             control: Arc::new(Control::default()),
-            links: (1..=workers)
-                .map(|number| Arc::new(Link { number, ..Link::default() }))
-                .collect(),
+            links: (1..=workers).map(|number| Arc::new(Link::new(number))).collect(),
             layout: Default::default(),
             topics_in_doubt: Default::default(),
             watermarks: Watermarks { stages, ..Watermarks::default() },

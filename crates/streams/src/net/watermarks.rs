@@ -3,11 +3,14 @@
 use super::application::Application;
 use crate::runtime::metadata::Metadata;
 use crate::runtime::watermark::{Committed, Ends, Observation, Snapshot, Stages, Tracker};
-use futures_util::future::{join, join_all};
-use headwater_client::admin::{ListGroupOffsets, ListOffsets, OffsetSpec, PartitionKey};
+use crate::runtime::writers::{Step, WriterInput};
+use futures_util::future::{join, join_all, try_join_all};
+use headwater_client::admin::{
+    GroupOffsets, ListGroupOffsets, ListOffsets, OffsetSpec, PartitionKey,
+};
 use headwater_client::{AdminClient, AdminError, MetadataRequestFor};
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +30,8 @@ const WARNING_INTERVAL_MS: u64 = 30_000;
 pub(super) struct Watermarks {
     pub stages: Stages,
     pub newest: Mutex<Arc<Snapshot>>,
+    /// By the index of a source topic: the inputs of the applications that write it.
+    pub writers: Mutex<BTreeMap<usize, Vec<WriterInput>>>,
     /// Asks for a poll.
     pub wanted: Notify,
 }
@@ -68,9 +73,14 @@ async fn observe(
         Vec::from_iter((0..count).map(|partition| PartitionKey::new(&topic.name, partition)))
     }));
     // An older offset is safe, so there is no need to wait for open transactions.
-    let call = ListGroupOffsets { groups: vec![application.id.clone()], require_stable: false };
+    let inputs = application.watermarks.writers.lock().clone();
+    let groups = inputs.values().flatten().map(|it| &it.group).chain([&application.id]);
+    let groups = BTreeSet::from_iter(groups).into_iter().cloned().collect();
+    let call = ListGroupOffsets { groups, require_stable: false };
     let (before, groups) = join(ends(admin, &keys), admin.list_group_offsets(call)).await;
-    let offsets = groups.into_values().next().transpose()?.unwrap_or_default();
+    let groups = groups.into_iter().map(|(group, offsets)| Ok((group, offsets?)));
+    let mut groups = groups.collect::<Result<BTreeMap<_, _>, AdminError>>()?;
+    let offsets = groups.remove(&application.id).unwrap_or_default();
     let mut committed = BTreeMap::new();
     for (topic, keys) in keys.iter().enumerate() {
         for (key, found) in keys.iter().filter_map(|key| offsets.get_key_value(key)) {
@@ -78,7 +88,36 @@ async fn observe(
             committed.insert((topic, key.partition), Committed { offset, sent_time });
         }
     }
-    Ok(Observation { before, committed, after: ends(admin, &keys).await })
+    let steps = inputs.into_iter().map(async |(topic, inputs)| {
+        Ok::<_, AdminError>((topic, steps(admin, inputs, &groups).await?))
+    });
+    let (after, writers) = join(ends(admin, &keys), try_join_all(steps)).await;
+    Ok(Observation { before, committed, after, writers: writers?.into_iter().collect() })
+}
+
+/// A topic that does not exist has no partitions to wait for.
+async fn steps(
+    admin: &AdminClient,
+    inputs: Vec<WriterInput>,
+    groups: &BTreeMap<String, GroupOffsets>,
+) -> Result<Vec<Step>, AdminError> {
+    let client = admin.client();
+    if inputs.iter().any(|it| client.cluster().topic(&it.topic).is_none()) {
+        let topics = inputs.iter().map(|it| it.topic.clone()).collect();
+        client.refresh(&MetadataRequestFor::Topics(topics)).await?;
+    }
+    let cluster = client.cluster();
+    let keys = Vec::from_iter(inputs.iter().map(|WriterInput { topic, .. }| {
+        let numbers = cluster.topic(topic).into_iter().flat_map(|it| it.partitions.keys());
+        Vec::from_iter(numbers.map(|number| PartitionKey::new(topic, *number)))
+    }));
+    let Ends(ends) = ends(admin, &keys).await;
+    let step = |(input, (keys, ends)): (WriterInput, (&Vec<_>, Vec<_>))| {
+        let committed = |key| Some(groups.get(&input.group)?.get(key)?.offset);
+        let offsets = keys.iter().map(|key| committed(key).unwrap_or(0)).zip(ends).collect();
+        Step { input, offsets }
+    };
+    Ok(inputs.into_iter().zip(keys.iter().zip(ends)).map(step).collect())
 }
 
 /// The ends include open transactions, because committed records may lie behind them.

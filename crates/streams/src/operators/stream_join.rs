@@ -7,11 +7,14 @@ use super::formats::{list_items, push_to_list};
 use crate::data::{Reader, fill, split_time};
 use crate::error::{Flow, TaskError};
 use crate::graph::wrong_type;
-use crate::task::Cx;
+use crate::task::{Cx, Update};
 
 /// After a search has passed more open windows than this, a late record does not bring the next
 /// search forward. Java limits this cost by the wall clock instead.
 const CHEAP_SEARCH_ROWS_MAX: usize = 1_024;
+
+/// The timestamp and the sequence number follow the key in a side's store.
+const ROW_SUFFIX_BYTES: usize = size_of::<i64>() + size_of::<i32>();
 
 /// The numbers are those in the changelog.
 #[derive(Clone, Copy, PartialEq)]
@@ -77,7 +80,7 @@ impl StreamJoin {
         value: Option<&[u8]>,
         forward: Forward<'_>,
     ) -> Flow {
-        cx.check_time(self.store(side))?;
+        self.check(cx, side, key, value)?;
         let time = cx.time;
         let times = self.times(cx)?;
         times.stream = times.stream.max(time);
@@ -119,6 +122,16 @@ impl StreamJoin {
     /// A partner may be this much newer than a record of the side.
     fn reach(&self, side: Side) -> i64 {
         if side == Side::Left { self.after } else { self.before }
+    }
+
+    /// A record that a changelog rejects must join nothing, and close no window.
+    fn check(&self, cx: &mut Cx<'_>, side: Side, key: Option<&[u8]>, new: Option<&[u8]>) -> Flow {
+        self.alone_store.map_or(Ok(()), |store| cx.check_time(store))?;
+        cx.with_buffers(|cx, [row]| {
+            let row = fill(row, &[key.unwrap_or_default(), &[0; ROW_SUFFIX_BYTES]]);
+            let (new, timestamp) = (key.and(new), cx.time);
+            cx.check_update(self.store(side), Update { key: row, new, old: None, timestamp })
+        })
     }
 
     fn times<'c>(&self, cx: &'c mut Cx<'_>) -> Flow<&'c mut Times> {

@@ -80,7 +80,7 @@ impl<R> Merge<R> {
                 if let Some(snapshots) =
                     other.snapshots.as_ref().filter(|_| queue.records.is_empty())
                 {
-                    return (!snapshots.has_all_before(record)).then_some(other.at);
+                    return (!snapshots.has_all_before(other.at.0, record)).then_some(other.at);
                 }
                 let stamp = match held {
                     Some(held) if number == index => held.stamp,

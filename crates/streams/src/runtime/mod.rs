@@ -14,3 +14,4 @@ pub(crate) mod stamp;
 pub(crate) mod topic_ids;
 pub(crate) mod topic_limits;
 pub(crate) mod watermark;
+pub(crate) mod writers;

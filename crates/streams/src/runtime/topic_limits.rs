@@ -13,14 +13,17 @@ const LIFETIME_MS: i64 = 300_000;
 const TRANSIT_MS: i64 = 5_000;
 /// With more rejected sizes of compressed records in one lifetime, the application stops.
 const SIZES_MAX: usize = 4_096;
-/// The producer counts a batch header and the longest frame of a record.
-const OVERHEAD_BYTES: usize = 61 + 21;
+const BATCH_HEADER_BYTES: usize = 61;
+/// The producer counts the longest frame of a record.
+const FRAME_BYTES_MAX: usize = 21;
+/// The attributes, and the deltas of the timestamp and the offset, in a batch's first record.
+const FIRST_FRAME_BYTES: usize = 3;
 
 /// What the limits look at.
 #[derive(Clone, Copy)]
 pub(crate) struct Outline {
-    /// The size of a batch with only this record, as the producer counts it.
-    pub bytes: usize,
+    /// The size of the key, the value and the headers.
+    body_bytes: usize,
     pub timestamp: i64,
     pub has_key: bool,
 }
@@ -28,15 +31,28 @@ pub(crate) struct Outline {
 impl Outline {
     /// `extra` is a header that the record has yet to get.
     pub fn of(record: RawRecord<'_>, extra: Option<&Header>) -> Self {
-        let varint =
-            |number: usize| (usize::BITS - number.leading_zeros() + 1).div_ceil(7) as usize;
         let part = |part: Option<&[u8]>| part.map_or(1, |part| varint(part.len()) + part.len());
         let header = |it: &Header| part(Some(it.name.as_bytes())) + part(it.value.as_deref());
         let headers = record.headers.iter().chain(extra);
         let headers = varint(headers.clone().count()) + headers.map(header).sum::<usize>();
-        let bytes = OVERHEAD_BYTES + part(record.key) + part(record.value) + headers;
-        Self { bytes, timestamp: record.timestamp, has_key: record.key.is_some() }
+        let body_bytes = part(record.key) + part(record.value) + headers;
+        Self { body_bytes, timestamp: record.timestamp, has_key: record.key.is_some() }
     }
+
+    /// The size that the producer compares with its limits.
+    pub fn estimated_bytes(self) -> usize {
+        BATCH_HEADER_BYTES + FRAME_BYTES_MAX + self.body_bytes
+    }
+
+    /// The size of an uncompressed batch with only this record.
+    fn bytes(self) -> usize {
+        let record = FIRST_FRAME_BYTES + self.body_bytes;
+        BATCH_HEADER_BYTES + varint(record) + record
+    }
+}
+
+fn varint(number: usize) -> usize {
+    (usize::BITS - number.leading_zeros() + 1).div_ceil(7) as usize
 }
 
 /// The broker's answer about one record.
@@ -59,7 +75,7 @@ pub(crate) struct TopicLimits {
 }
 
 impl TopicLimits {
-    /// Returns whether [`check`](Self::check) now stops the record. `configured_bytes` is `max.message.bytes`, if it is known.
+    /// Returns whether a retry can pass, or [`check`](Self::check) now stops the record. `configured_bytes` is `max.message.bytes`, if it is known.
     pub fn learn(
         &mut self,
         rejection: &Rejection,
@@ -67,29 +83,30 @@ impl TopicLimits {
         now_ms: i64,
     ) -> bool {
         if now_ms >= self.expires_ms {
-            *self = Self::default();
+            *self = Self { expires_ms: now_ms + LIFETIME_MS, ..Self::default() };
         }
-        self.expires_ms = now_ms + LIFETIME_MS;
-        let record = rejection.record;
+        let (record, mut has_come) = (rejection.record, false);
         match rejection.code {
             ErrorCode::MessageTooLarge if !rejection.is_compressed => {
-                let bounds = [self.bytes_max, configured_bytes, Some(record.bytes - 1)];
+                let bounds = [self.bytes_max, configured_bytes, Some(record.bytes() - 1)];
                 self.bytes_max = bounds.into_iter().flatten().min();
             }
             ErrorCode::MessageTooLarge if self.sizes.len() < SIZES_MAX => {
-                self.sizes.insert(record.bytes);
+                self.sizes.insert(record.bytes());
             }
             // A batch has one code, so only the message tells what is wrong with this record.
             ErrorCode::InvalidTimestamp | ErrorCode::InvalidRecord => {
                 self.needs_key |= rejection.message.contains("without key");
                 if let Some((first, last)) = accepted_times(&rejection.message) {
+                    has_come = last < record.timestamp && record.timestamp <= now_ms;
                     let [first, last] = [first, last].map(|time| time.saturating_sub(now_ms));
-                    self.window = Some((first - (first / 2).clamp(-TRANSIT_MS, 0), last));
+                    // The answer may be old. The present must not count as too far ahead.
+                    self.window = Some((first - (first / 2).clamp(-TRANSIT_MS, 0), last.max(0)));
                 }
             }
             _ => {}
         }
-        self.check(record, now_ms).is_err()
+        has_come || self.check(record, now_ms).is_err()
     }
 
     /// Gives the reason why the broker would reject the record, and the setting that decides.
@@ -97,7 +114,7 @@ impl TopicLimits {
         if now_ms >= self.expires_ms {
             return Ok(());
         }
-        let Outline { bytes, timestamp, has_key } = record;
+        let (bytes, Outline { timestamp, has_key, .. }) = (record.bytes(), record);
         // The producer stamps a record without a timestamp.
         let (window, ahead) =
             (self.window.filter(|_| timestamp >= 0), timestamp.saturating_sub(now_ms));

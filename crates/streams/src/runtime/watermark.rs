@@ -4,6 +4,7 @@
 //! no record that existed before. Only the observer decides that, because a task's own claim would outlive its crash.
 
 use super::stamp::Stamp;
+use super::writers::{Step, Writers};
 use crate::core::{Plan, TopicKind};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -82,6 +83,8 @@ pub(crate) struct Observation {
     pub before: Ends,
     pub committed: BTreeMap<Partition, Committed>,
     pub after: Ends,
+    /// By source topic, if other applications write it. Their offsets are older than `after` too.
+    pub writers: BTreeMap<usize, Vec<Step>>,
 }
 
 /// The start of a poll, with the records that existed then. The default lies before all records.
@@ -122,6 +125,8 @@ pub(crate) struct Snapshot {
     /// Counts from 1.
     pub poll: u64,
     pub start: Arc<Moment>,
+    /// By source topic: the last moment that its writers have caught up with.
+    pub written: BTreeMap<usize, Arc<Moment>>,
     pub ends: Ends,
     /// By the index of the subtopology.
     pub tasks: BTreeMap<usize, Vec<Upstream>>,
@@ -160,22 +165,23 @@ impl Snapshots {
         poll != self.current.as_ref().map(|it| it.poll)
     }
 
-    /// Whether the reader has all that was written before this record of another partition.
-    pub fn has_all_before(&self, record: Waiting) -> bool {
-        self.current.as_ref().is_some_and(|it| it.start.is_after(record))
+    /// Whether the reader of `topic` has all that was written before this record of another partition.
+    pub fn has_all_before(&self, topic: usize, record: Waiting) -> bool {
+        let current = self.current.as_ref();
+        current.is_some_and(|it| it.written.get(&topic).unwrap_or(&it.start).is_after(record))
     }
 }
 
 /// A partition has caught up with `moment` when its committed offset reaches `end`.
-struct Target {
-    end: i64,
-    moment: Arc<Moment>,
-    set_ms: u64,
+pub(super) struct Target {
+    pub end: i64,
+    pub moment: Arc<Moment>,
+    pub set_ms: u64,
 }
 
 #[derive(Default)]
-struct Input {
-    caught_up: Arc<Moment>,
+pub(super) struct Input {
+    pub caught_up: Arc<Moment>,
     target: Option<Target>,
     sent_time: i64,
     /// When `sent_time` last changed.
@@ -189,17 +195,22 @@ pub(crate) struct Tracker {
     idle_ms: u64,
     poll: u64,
     inputs: BTreeMap<Partition, Input>,
+    writers: BTreeMap<usize, Writers>,
 }
 
 impl Tracker {
     pub fn new(stages: Stages, commit_interval_ms: u64, idle_ms: u64) -> Self {
-        Self { stages, commit_interval_ms, idle_ms, poll: 0, inputs: BTreeMap::new() }
+        let (inputs, writers) = Default::default();
+        Self { stages, commit_interval_ms, idle_ms, poll: 0, inputs, writers }
     }
 
     pub fn observe(&mut self, now_ms: u64, seen: Observation) -> Snapshot {
         self.poll += 1;
-        let Observation { before, committed, after: ends } = seen;
+        let Observation { before, committed, after: ends, writers } = seen;
         let now = Arc::new(Moment { poll: self.poll, ends: before });
+        let written = BTreeMap::from_iter(writers.iter().map(|(topic, steps)| {
+            (*topic, self.writers.entry(*topic).or_default().observe(now_ms, &now, steps))
+        }));
         let recent_ms = self.commit_interval_ms.saturating_add(CAUGHT_UP_MS_MAX);
         let mut tasks = BTreeMap::<usize, Vec<Upstream>>::new();
         for (index, sources) in &self.stages.sources {
@@ -207,7 +218,8 @@ impl Tracker {
             for &topic in sources {
                 let writers = self.stages.writer(topic).and_then(|writer| tasks.get(&writer));
                 let slowest = writers.and_then(|all| all.iter().min_by_key(|it| it.caught_up.poll));
-                let moment = slowest.map_or(&now, |it| &it.caught_up);
+                let moment =
+                    slowest.map_or(written.get(&topic).unwrap_or(&now), |it| &it.caught_up);
                 for partition in 0..ends.count(topic) {
                     let at = (topic, partition);
                     let (input, commit) = (self.inputs.entry(at).or_default(), committed.get(&at));
@@ -237,13 +249,13 @@ impl Tracker {
         }
         let without_watermarks =
             committed.iter().find(|it| it.1.sent_time.is_none()).map(|it| *it.0);
-        Snapshot { poll: self.poll, start: now, ends, tasks, without_watermarks }
+        Snapshot { poll: self.poll, start: now, written, ends, tasks, without_watermarks }
     }
 }
 
 impl Input {
     /// The newest target that the committed offset has reached. An open target stays, so that a busy task can reach it.
-    fn reach(&mut self, offset: i64, mut next: Option<Target>) -> Option<Target> {
+    pub fn reach(&mut self, offset: i64, mut next: Option<Target>) -> Option<Target> {
         if let Some(reached) = next.take_if(|it| offset >= it.end) {
             self.target = None;
             return Some(reached);
@@ -279,7 +291,8 @@ mod tests {
     fn polls(tracker: &mut Tracker, now_ms: u64, offset: i64, time: i64, end: i64) -> [u64; 2] {
         let ends = Ends(vec![vec![Some(end)], vec![Some(0)]]);
         let committed = [((0, 0), Committed { offset, sent_time: Some(time) })].into();
-        let seen = Observation { before: ends.clone(), committed, after: ends };
+        let seen =
+            Observation { before: ends.clone(), committed, after: ends, ..Default::default() };
         let snapshot = tracker.observe(now_ms, seen);
         [0, 1].map(|index| snapshot.tasks[&index][0].caught_up.poll)
     }

@@ -182,6 +182,7 @@ impl<'a> Cx<'a> {
             return;
         }
         self.state.dropped += 1;
+        self.state.is_rejected |= error.kind() == Failure::Rejected;
         self.host.skipped(&error);
         let Some(topic) = self.plan.dead_letters else { return };
         let facts = [
@@ -213,8 +214,19 @@ impl<'a> Cx<'a> {
 
     /// Writes a change of a table to the partition of its key. No rule skips it, because later changes build on it.
     pub fn send(&mut self, topic: usize, key: Option<&[u8]>, value: Option<&[u8]>) {
+        self.send_change(topic, key.map_or(Route::Any, Route::Key), key, value);
+    }
+
+    /// As [`send`](Self::send), to another partition.
+    pub fn send_change(
+        &mut self,
+        topic: usize,
+        route: Route<'_>,
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+    ) {
         let headers = self.origin.record.headers;
-        self.send_or_fail(topic, RawRecord { key, value, timestamp: self.time, headers });
+        self.send_or_fail(topic, route, RawRecord { key, value, timestamp: self.time, headers });
     }
 
     pub fn send_to(

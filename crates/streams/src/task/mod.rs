@@ -36,6 +36,8 @@ pub enum Route<'a> {
     Key(&'a [u8]),
     /// The record has no key.
     Any,
+    /// The task's own partition, if the topic has one partition for each task. Otherwise the same as `Any`.
+    Own(i32),
 }
 
 /// The world around a task.
@@ -105,6 +107,10 @@ pub(crate) struct State {
     dropped: u64,
     /// The host knows that the current record is late.
     is_late: bool,
+    /// A topic has rejected a result of the current record.
+    is_rejected: bool,
+    /// The nodes that have yet to start.
+    unstarted: Vec<usize>,
     /// The task's own stores. A store comes before the stores that its updates reach.
     stores: Vec<usize>,
     /// By store.
@@ -135,24 +141,35 @@ impl Task {
         now: i64,
         host: &mut dyn Host,
     ) -> Flow<Self> {
+        let mut task = Self::unstarted(plan, subtopology, partition, stream_time, now, host)?;
+        task.start(host).map(|()| task)
+    }
+
+    /// As [`new`](Self::new), but it writes nothing before [`start`](Self::start).
+    pub(crate) fn unstarted(
+        plan: &Arc<Plan>,
+        subtopology: usize,
+        partition: i32,
+        stream_time: i64,
+        now: i64,
+        host: &mut dyn Host,
+    ) -> Flow<Self> {
         let state = State { partition, stream_time, wall_time: now, ..State::default() };
         let part = &plan.subtopologies[subtopology];
-        Self::start(plan, &part.nodes, State { stores: part.stores.clone(), ..state }, host)
+        let (stores, unstarted) = (part.stores.clone(), part.nodes.clone());
+        Self::load(plan, State { stores, unstarted, ..state }, host)
     }
 
     /// Starts one task for all subtopologies, as Java's test driver does.
     pub fn whole(plan: &Arc<Plan>, stream_time: i64, now: i64, host: &mut dyn Host) -> Flow<Self> {
         let stores = (0..plan.stores.len()).collect();
-        let state = State { stream_time, wall_time: now, stores, ..State::default() };
-        Self::start(plan, &Vec::from_iter(0..plan.nodes.len()), state, host)
+        let unstarted = (0..plan.nodes.len()).collect();
+        let state = State { stream_time, wall_time: now, stores, unstarted, ..State::default() };
+        let mut task = Self::load(plan, state, host)?;
+        task.start(host).map(|()| task)
     }
 
-    fn start(
-        plan: &Arc<Plan>,
-        nodes: &[usize],
-        mut state: State,
-        host: &mut dyn Host,
-    ) -> Flow<Self> {
+    fn load(plan: &Arc<Plan>, mut state: State, host: &mut dyn Host) -> Flow<Self> {
         state.marks.resize_with(plan.stores.len(), Default::default);
         state.caches.resize_with(plan.stores.len(), Default::default);
         state.slots.resize_with(plan.nodes.len(), Default::default);
@@ -164,12 +181,16 @@ impl Task {
             let newest = node.stores.iter().map(|store| cx.state.marks[*store].now.newest).max();
             cx.state.times.push(newest.unwrap_or(0));
         }
-        // Later processors start first, because a processor may forward while it starts.
-        for &node in nodes.iter().rev() {
+        Ok(Self { plan: plan.clone(), state })
+    }
+
+    /// Starts the processors. Later ones come first, because a processor may forward while it starts.
+    pub(crate) fn start(&mut self, host: &mut dyn Host) -> Flow {
+        let mut cx = Cx::new(&self.plan, &mut self.state, host);
+        while let Some(node) = cx.state.unstarted.pop() {
             cx.wake(node, None);
         }
-        cx.finish()?;
-        Ok(Self { plan: plan.clone(), state })
+        cx.finish()
     }
 
     /// Names the partition of the next records, for a task that reads all partitions.
@@ -196,8 +217,14 @@ impl Task {
         let Some(node) = self.plan.readers[topic] else {
             return Err(TaskError::new(Failure::Process, "the task does not read this topic"));
         };
+        let stream_time = self.state.stream_time;
+        self.state.is_rejected = false;
         let mut cx = Cx::new(&self.plan, &mut self.state, host);
         cx.caused_by(Origin { topic: Some(topic), offset, record }).call(node, &mut Some(()));
+        if cx.state.is_rejected {
+            // A record from the future would fire the timers, and they would never be due again.
+            cx.state.stream_time = stream_time;
+        }
         cx.run_timers(Clock::Stream);
         cx.finish()
     }

@@ -50,17 +50,29 @@ impl Cx<'_> {
     }
 
     /// Writes a record that no rule may skip. If the topic rejects its timestamp, it gets the wall clock's.
-    pub(super) fn send_or_fail(&mut self, topic: usize, mut record: RawRecord<'_>) {
+    pub(super) fn send_or_fail(
+        &mut self,
+        topic: usize,
+        route: Route<'_>,
+        mut record: RawRecord<'_>,
+    ) {
         let checked = self.check(topic, record).or_else(|_| {
             record.timestamp = self.state.wall_time;
             self.check(topic, record)
         });
         match checked {
-            Ok(()) => self.send_record(topic, record.key.map_or(Route::Any, Route::Key), record),
-            Err(mut error) => {
-                error.0.place = self.place();
-                self.state.failed.get_or_insert(error);
-            }
+            Ok(()) => self.send_record(topic, route, record),
+            Err(error) => self.fail_if_rejected(&error),
+        }
+    }
+
+    /// Stops the task whatever the rule says. The rule for rejected records still gets the error, to report it.
+    pub fn fail_if_rejected(&mut self, error: &TaskError) {
+        if error.kind() == Failure::Rejected && self.state.failed.is_none() {
+            let mut error = error.clone();
+            error.0.place = self.place();
+            self.plan.on_rejected.iter().for_each(|rule| _ = rule(&error));
+            self.state.failed = Some(error);
         }
     }
 
@@ -68,7 +80,9 @@ impl Cx<'_> {
     pub(super) fn send_dead_letter(&mut self, topic: usize, letter: RawRecord<'_>) {
         let fits =
             self.check(topic, RawRecord { timestamp: self.state.wall_time, ..letter }).is_ok();
-        self.send_or_fail(topic, RawRecord { value: letter.value.filter(|_| fits), ..letter });
+        let route = letter.key.map_or(Route::Any, Route::Key);
+        let letter = RawRecord { value: letter.value.filter(|_| fits), ..letter };
+        self.send_or_fail(topic, route, letter);
     }
 
     /// Returns whether the rule skips a rejected record. If not, the error tells how to change that.

@@ -8,7 +8,7 @@ use headwater_client::admin::{
 use headwater_producer::{
     Producer, ProducerConfig, Record, TransactionalConfig, TransactionalProducer,
 };
-use headwater_streams::{Lookup, StreamsConfig, TaskPhase, Topology};
+use headwater_streams::{Lookup, ReadError, StreamsConfig, TaskPhase, Topology};
 use std::path::Path;
 use std::time::Duration;
 
@@ -91,6 +91,68 @@ async fn a_deleted_group_or_source_stops_the_application_until_it_has_offsets() 
     let call = AlterGroupOffsets { group: "shop".into(), offsets: old };
     shop.customer.admin().alter_group_offsets(call).await.into_values().for_each(Result::unwrap);
     round(&shop, 6).await;
+}
+
+#[tokio::test]
+async fn a_source_that_is_recreated_while_it_is_empty_counts_once() {
+    let shop = Shop::open(&[]).await;
+    let copy = shop.start("only");
+    until(async || offsets(&shop).await.keys().filter(|key| key.topic == "orders").count() == 2)
+        .await;
+    delete(&shop, "orders").await;
+    shop.customer.create("orders", PARTITIONS).await;
+    shop.customer.order(1).await;
+    shop.customer.expect(1).await;
+    copy.close().await;
+    round(&shop, 2).await;
+}
+
+#[tokio::test]
+async fn a_task_without_state_stops_too_after_the_group_was_deleted() {
+    let shop = Shop::open(&[]).await;
+    let start = || {
+        let mut topology = Topology::new("shop");
+        topology.stream::<String, String>("orders").to("counts");
+        topology.stream::<String, String>("counts").group_by_key().count("n");
+        Instance::start(topology, shop.config("only"))
+    };
+    shop.customer.order(1).await;
+    let copy = start();
+    until(async || {
+        shop.customer.is_consumed("orders").await && shop.customer.is_consumed("counts").await
+    })
+    .await;
+    copy.close().await;
+    let call = DeleteGroups { groups: vec!["shop".into()] };
+    shop.customer.admin().delete_groups(call).await.into_values().for_each(Result::unwrap);
+    assert_stops(start(), "--topic counts:0,1 --topic orders:0,1").await;
+    assert_eq!(offsets(&shop).await.len(), 0);
+}
+
+#[tokio::test]
+async fn a_copy_that_is_cut_off_from_its_group_gives_no_current_rows() {
+    let mut shop = Shop::open(&[]).await;
+    let copies = [1, 2].map(|port| {
+        let config = shop.config(&port.to_string()).set("http.listener", "none");
+        start_joining(config.set("application.server", format!("127.0.0.1:{port}")))
+    });
+    add(&shop, "a", "1").await;
+    let key = "a".to_owned();
+    let read = async |copy: &Instance| copy.handle.get::<String>("joined", &key).await;
+    until(async || {
+        let [first, second] = [read(&copies[0]).await, read(&copies[1]).await];
+        matches!(
+            (first, second),
+            (Ok(Some(_)), Err(ReadError::Elsewhere { endpoint: Some(_) }))
+                | (Err(ReadError::Elsewhere { endpoint: Some(_) }), Ok(Some(_)))
+        )
+    })
+    .await;
+    until(async || copies.iter().all(|copy| !copy.handle.peers().is_empty())).await;
+    shop.broker.stop();
+    until(async || read(&copies[0]).await.is_err() && read(&copies[1]).await.is_err()).await;
+    shop.broker.restart();
+    until(async || read(&copies[0]).await.is_ok() || read(&copies[1]).await.is_ok()).await;
 }
 
 #[tokio::test]

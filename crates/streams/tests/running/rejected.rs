@@ -2,7 +2,7 @@
 
 use crate::shop::{CITIES, Instance, PARTITIONS, Shop, soon, topology, until};
 use headwater_client::admin::{CreateTopics, NewTopic};
-use headwater_streams::{OnError, Topology};
+use headwater_streams::{JoinWindow, MINUTE, OnError, Topology};
 
 const TWO_HOURS_MS: i64 = 7_200_000;
 const AHEAD: &str = "message.timestamp.after.max.ms";
@@ -97,6 +97,70 @@ async fn a_row_that_the_changelog_rejects_stays_out_of_the_store() {
     send(&shop, &["c."]).await;
     let values = read(&shop, "counts").await;
     assert_eq!(values[values.len() - 2..], ["ab", "abc."]);
+}
+
+#[tokio::test]
+async fn a_learned_limit_admits_the_largest_record_that_the_topic_takes() {
+    let shop = Shop::open(&[]).await;
+    create(&shop, "strict", &[("max.message.bytes", "1000")]).await;
+    let [over, largest] = [930, 929].map(|bytes| "x".repeat(bytes));
+    send(&shop, &[&over, &largest, "."]).await;
+    let mut topology = Topology::new("shop");
+    topology.on_error(OnError::Skip).stream::<String, String>("orders").to("strict");
+    let _copy = Instance::start(topology, shop.config("only"));
+    assert_eq!(read(&shop, "strict").await, [&largest, "."]);
+}
+
+#[tokio::test]
+async fn a_record_that_a_join_cannot_store_joins_nothing() {
+    let shop = Shop::open(&[]).await;
+    create(&shop, "payments", &[]).await;
+    shop.customer.send("payments", [("k".into(), "paid".into())]).await;
+    let mut topology = Topology::new("shop");
+    let payments = topology.on_error(OnError::Skip).stream::<String, String>("payments");
+    let orders = topology.stream::<String, String>("orders");
+    let last = |order: &String, _: &String| order[order.len() - 1..].to_owned();
+    orders.join("paid", &payments, JoinWindow::of(MINUTE), last).to("counts");
+    let _copy =
+        Instance::start(topology, shop.config("only").set("topic.max.message.bytes", 1_000));
+    until(async || shop.customer.is_consumed("payments").await).await;
+    send(&shop, &["a", &"x".repeat(2_000), "."]).await;
+    assert_eq!(read(&shop, "counts").await, ["a", "."]);
+}
+
+#[tokio::test]
+async fn no_rule_skips_an_answer_of_a_foreign_key_join() {
+    let shop = Shop::open(&[]).await;
+    create(&shop, "cities", &[]).await;
+    let mut topology = Topology::new("shop");
+    let cities = topology.on_error(OnError::Skip).table::<String, String>("cities", "cities");
+    let orders = topology.table::<String, String>("orders", "orders");
+    orders.join_foreign("joined", &cities, |city| Some(city.clone()), |_, _| String::new());
+    // The city fits its changelog. The answer also holds the order's key.
+    shop.customer.send("cities", [("Ulm".into(), "x".repeat(800))]).await;
+    shop.customer.send("orders", [("k".repeat(300), "Ulm".into())]).await;
+    let config = shop.config("only").set("topic.max.message.bytes", 1_000);
+    let error = Instance::start(topology, config).error().await;
+    assert!(error.contains("response") && error.contains("max.message.bytes"), "{error}");
+}
+
+#[tokio::test]
+async fn a_skipped_record_from_the_future_does_not_advance_the_stream_time() {
+    let mut shop = Shop::open(&[("log.message.timestamp.after.max.ms", "86400000")]).await;
+    create(&shop, "strict", &[(AHEAD, "3600000")]).await;
+    for (step_ms, value) in [(TWO_HOURS_MS, "ahead"), (-TWO_HOURS_MS, ".")] {
+        shop.customer.time_ms += step_ms;
+        send(&shop, &[value]).await;
+    }
+    for _ in ["first", "restarted"] {
+        let mut topology = Topology::new("shop");
+        topology.on_error(OnError::Skip).stream::<String, String>("orders").to("strict");
+        let copy = Instance::start(topology, shop.config("only"));
+        assert_eq!(read(&shop, "strict").await, ["."]);
+        let time = || copy.handle.tasks().iter().filter_map(|it| it.stream_time).max();
+        until(async || time() == Some(shop.customer.time_ms)).await;
+        copy.close().await;
+    }
 }
 
 #[tokio::test]

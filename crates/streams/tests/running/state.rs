@@ -52,6 +52,15 @@ async fn a_file_of_0_1_1_is_kept_and_gets_checkpoints() {
         let table = redb::TableDefinition::<&str, &str>::new("/checkpoints");
         assert_eq!(redb::ReadableTableMetadata::len(&write.open_table(table).unwrap()).unwrap(), 1);
         write.delete_table(table).unwrap();
+        {
+            use redb::ReadableTable;
+            let table = redb::TableDefinition::<&str, i64>::new("/offsets");
+            let mut offsets = write.open_table(table).unwrap();
+            let keys = offsets.iter().unwrap().map(|it| it.unwrap().0.value().to_owned());
+            let identity = keys.filter(|key| key.starts_with("2 ")).last().unwrap();
+            let time = offsets.remove(&*identity).unwrap().unwrap().value();
+            offsets.insert(&*identity.replacen('2', "1", 1), time).unwrap();
+        }
         write.commit().unwrap();
         drop(file);
         assert_eq!(round(&shop, number).await, 0);

@@ -53,7 +53,8 @@ impl Member {
             }
             let is_due = self.is_due(member.due_ms()).await;
             let Some(call) = member.request().filter(|_| is_due) else { continue };
-            let outcome = coordinate(&self.client, &application.id, call).await;
+            let call = coordinate(&self.client, &application.id, call);
+            let outcome = self.link.call(self.client.now_ms(), call, |it| it.code()).await;
             let event = member
                 .answered(self.client.now_ms(), outcome)
                 .or_else(|error| match error {

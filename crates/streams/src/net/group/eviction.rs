@@ -1,6 +1,7 @@
 //! Removes the members of dead copies from the group before their sessions time out, and aborts their transactions.
 //!
-//! A mistake costs a rebalance and no data: the brokers fence a copy that still runs, and it joins again.
+//! After a mistake the brokers fence the copy, and it joins again. Without transactions its last results still arrive,
+//! as they do after a session timeout.
 
 use super::classic::claim_in;
 use crate::net::StreamsError;

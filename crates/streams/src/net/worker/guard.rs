@@ -24,6 +24,8 @@ pub(super) struct Guard {
     all_sources: Vec<String>,
     own_sources: Vec<String>,
     repartition_sinks: Vec<String>,
+    /// The changelogs and repartition topics of the whole application.
+    all_internal: Vec<String>,
     changelogs: Vec<PartitionKey>,
     has_checked_offsets: bool,
 }
@@ -34,6 +36,7 @@ impl Guard {
         let own = || application.subtopology(task).into_iter().map(|(_, one)| one);
         let is_repartition = |topic: &&usize| application.is_kind(**topic, TopicKind::Repartition);
         let all = application.plan.subtopologies.iter();
+        let internal = application.plan.topics.iter().filter(|it| it.kind != TopicKind::External);
         Self {
             group: application.id.clone(),
             layout: application.layout(),
@@ -44,6 +47,7 @@ impl Guard {
                 .filter(is_repartition)
                 .map(name)
                 .collect(),
+            all_internal: internal.map(|topic| topic.name.clone()).collect(),
             changelogs,
             has_checked_offsets: application.settings.has_checked_offsets,
         }
@@ -99,7 +103,7 @@ impl Guard {
     async fn topics(
         &self,
         client: &Client,
-        sources: &[Source],
+        sources: &mut [Source],
     ) -> Result<BTreeMap<String, Entry>, StreamsError> {
         let mut names: Vec<_> = sources.iter().map(|it| it.partition.topic.to_string()).collect();
         names.extend(self.written().cloned());
@@ -108,10 +112,13 @@ impl Guard {
             .await
             .map_err(AdminError::from)?;
         let cluster = client.cluster();
+        let id_of =
+            |name: &str| cluster.topic(name).map(|it| it.id).or(self.layout.ids.get(name).copied());
+        for source in sources {
+            source.topic_id = id_of(&source.partition.topic).filter(|id| !id.is_zero());
+        }
         let entry = |name: String| {
-            let id =
-                cluster.topic(&name).map(|it| it.id).or(self.layout.ids.get(&name).copied())?;
-            Entry::new(&self.layout.cluster_id, &name, id).map(|entry| (name, entry))
+            Entry::new(&self.layout.cluster_id, &name, id_of(&name)?).map(|entry| (name, entry))
         };
         Ok(names.into_iter().filter_map(entry).collect())
     }
@@ -119,11 +126,14 @@ impl Guard {
     /// Whether a task without offsets has run before, and would read records again.
     ///
     /// A changelog partition has one writer. A repartition topic is a witness only for the subtopology as a whole.
+    /// A subtopology that writes neither has only the whole application's topics as a witness.
     async fn has_run(&self, client: &Client, own: &[PartitionKey]) -> Result<bool, StreamsError> {
-        let (all, sinks) =
-            (self.partitions(&self.own_sources), self.partitions(&self.repartition_sinks));
+        let [inputs, sinks, all_inputs, all_internal] =
+            [&self.own_sources, &self.repartition_sinks, &self.all_sources, &self.all_internal]
+                .map(|topics| self.partitions(topics));
         Ok(self.has_lost_all(client, own, &self.changelogs).await?
-            || self.has_lost_all(client, &all, &sinks).await?)
+            || self.has_lost_all(client, &inputs, &sinks).await?
+            || self.has_lost_all(client, &all_inputs, &all_internal).await?)
     }
 
     async fn has_lost_all(

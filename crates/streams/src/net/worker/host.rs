@@ -21,6 +21,8 @@ const HELD_BYTES: usize = 80;
 /// What a task has sent and dropped.
 pub(super) struct Traffic {
     pub alignment: Alignment,
+    /// The number of tasks in the subtopology.
+    pub tasks: usize,
     /// Since the last commit.
     pub counts: Progress,
     header: Header,
@@ -35,6 +37,7 @@ impl Default for Traffic {
         Stamps::NONE.write(header.value.get_or_insert_default());
         Self {
             alignment: Alignment::new(0, Stamp::MIN, 0),
+            tasks: 0,
             counts: Progress::default(),
             header,
             drops: 0,
@@ -85,7 +88,11 @@ impl Host for TaskHost<'_> {
     fn send(&mut self, topic: usize, route: Route<'_>, record: RawRecord<'_>) {
         *self.is_dirty = true;
         let application = &self.global.application;
-        let Traffic { alignment, counts, header, .. } = &mut *self.traffic;
+        let Traffic { alignment, tasks, counts, header, .. } = &mut *self.traffic;
+        let route = match route {
+            Route::Own(own) if self.output.partitions(topic) == *tasks => Route::Partition(own),
+            route => route,
+        };
         if application.watermarks.stages.writer(topic).is_none() {
             let is_result = application.is_kind(topic, TopicKind::External)
                 && application.plan.dead_letters != Some(topic);

@@ -20,7 +20,9 @@ use super::{ReadError, StreamsError, TaskPhase, wall_ms};
 use crate::StoreError;
 use crate::runtime::layout::{Layout, TaskKey};
 use headwater_client::Client;
-use headwater_consumer::{Batch, Consumer, ConsumerError, OffsetReset, Settings, StartAt};
+use headwater_consumer::{
+    Batch, Consumer, ConsumerError, OffsetReset, Settings, StartAt, TopicPartition,
+};
 use output::Output;
 use slot::{Phase, Slot};
 use std::collections::BTreeMap;
@@ -293,6 +295,11 @@ impl Worker {
         }
         // Each queued record keeps a broker's whole answer in memory, so the tasks finish theirs first.
         if !was_busy && let Some(batch) = self.poll_input(cx)? {
+            if self.is_recreated(batch.source()) {
+                let partition = batch.source().clone();
+                self.lost_position = Some(ConsumerError::TopicRecreated { partition, offset: 0 });
+                return Poll::Ready(Ok(()));
+            }
             self.slots
                 .values_mut()
                 .filter_map(Slot::running)
@@ -330,6 +337,15 @@ impl Worker {
         } else {
             Poll::Pending
         }
+    }
+
+    /// The consumer enters a recreated topic silently if it has read nothing yet. The task would commit the old id.
+    fn is_recreated(&mut self, partition: &TopicPartition) -> bool {
+        let now = self.consumers.input.client().cluster().topic(&partition.topic).map(|it| it.id);
+        let mut sources =
+            self.slots.values_mut().filter_map(Slot::running).flat_map(|it| &it.sources);
+        let checked = sources.find(|it| it.partition == *partition).and_then(|it| it.topic_id);
+        checked.zip(now).is_some_and(|(checked, now)| checked != now && !now.is_zero())
     }
 
     /// The worker resets lost offsets itself, because `auto.offset.reset` does not count for repartition topics.
@@ -427,12 +443,16 @@ impl Worker {
     }
 
     fn answer_queries(&mut self) -> Result<(), StoreError> {
-        let is_ready = |task: &TaskKey| self.slots.get(task).is_none_or(|slot| !slot.is_dirty);
+        let is_ready = |task: &TaskKey| self.slots.get(task).is_none_or(Slot::is_readable);
         let ready: Vec<_> =
             self.link.queries.lock().extract_if(.., |query| is_ready(&query.task)).collect();
+        // Another copy may have taken the tasks over.
+        let is_cut_off = !ready.is_empty()
+            && self.link.is_unanswered(self.client.now_ms())
+            && !self.application.peers().is_empty();
         for query in ready {
             let may_answer = |slot: &Slot| match slot.phase {
-                Phase::Running(_) => true,
+                Phase::Running(_) => !is_cut_off || query.freshness == Freshness::MayLag,
                 // A standby that is still restoring would lack old rows.
                 _ => query.freshness == Freshness::MayLag && slot.state.has_caught_up,
             };

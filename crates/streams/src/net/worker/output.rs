@@ -115,7 +115,7 @@ impl Output {
 
     /// Gives the reason if the producer would reject the record, or the topic is known to.
     pub fn check(&self, topic: usize, record: Outline) -> Result<(), String> {
-        let (bytes, max) = (record.bytes, self.bytes_max);
+        let (bytes, max) = (record.estimated_bytes(), self.bytes_max);
         if bytes > max {
             return Err(format!(
                 "it has {bytes} bytes, and the producer takes {max}; raise max.request.size and the topic's max.message.bytes"
@@ -163,13 +163,17 @@ impl Output {
         self.open.iter().chain(last.map(|it| &it.0))
     }
 
+    pub fn partitions(&self, topic: usize) -> usize {
+        self.topics.get(topic).map_or(0, |topic| topic.partitions.unsigned_abs() as usize)
+    }
+
     /// Takes a record without waiting. [`Output::drain`] tells of an error.
     pub fn send(&mut self, index: usize, route: Route<'_>, raw: RawRecord<'_>) {
         let Some(topic) = self.topics.get_mut(index) else { return };
         let partition = match route {
             Route::Partition(partition) => Some(partition),
             Route::Key(key) => partition_of(key, topic.partitions),
-            Route::Any => None,
+            Route::Any | Route::Own(_) => None,
         };
         let RawRecord { key, value, timestamp, headers } = raw;
         let record = Record {

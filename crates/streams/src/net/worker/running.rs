@@ -11,6 +11,7 @@ use crate::runtime::merge::{Choice, Input, Merge};
 use crate::runtime::metadata::Metadata;
 use crate::runtime::reorder::ReorderBuffer;
 use crate::runtime::watermark::{Partition, Snapshot, Snapshots};
+use headwater_client::TopicId;
 use headwater_consumer::{Batch, Consumer, OffsetReset, Record, TopicPartition};
 use headwater_producer::PartitionKey;
 use std::sync::Arc;
@@ -46,6 +47,8 @@ pub(super) struct Source {
     pub committed: Option<i64>,
     /// That of the last commit.
     pub metadata: Metadata,
+    /// The topic that the guard has checked, if the broker has topic ids.
+    pub topic_id: Option<TopicId>,
     pub is_repartition: bool,
     /// The offset that was out of range, until the new position is known.
     pub reset_from: Option<i64>,
@@ -80,6 +83,8 @@ pub(super) struct Running {
     pub task: Task,
     /// In the order of the queues.
     pub sources: Vec<Source>,
+    /// A processor may write when it starts, so that waits for the first commit.
+    pub is_started: bool,
     merge: Merge<Record>,
     has_watermarks: bool,
     /// The task's count of dropped records that the status has already.
@@ -112,7 +117,16 @@ impl Running {
         let queued = Inputs::new(times, application.settings.idle_ms_max);
         let merge = Merge::new(queued, sources.iter().map(input).collect());
         let has_watermarks = !stages.is_empty();
-        Self { task, sources, merge, has_watermarks, dropped: 0, missed: 0, stall_ms: None }
+        Self {
+            task,
+            sources,
+            is_started: false,
+            merge,
+            has_watermarks,
+            dropped: 0,
+            missed: 0,
+            stall_ms: None,
+        }
     }
 
     /// Queues a batch, or gives it back if it belongs to another task.
@@ -162,6 +176,9 @@ impl Running {
         status: &mut TaskStatus,
     ) -> Result<u64, StreamsError> {
         let (now_ms, wall_ms) = (consumer.client().now_ms(), wall_ms());
+        if !std::mem::replace(&mut self.is_started, true) {
+            self.task.start(host)?;
+        }
         let snapshot = Arc::clone(&host.global.application.watermarks.newest.lock());
         let lag = self.read_positions(consumer, &snapshot);
         host.traffic.counts.missed += std::mem::take(&mut self.missed);
@@ -314,7 +331,8 @@ impl Running {
                 source.next = buffer.lowest_offset().or(source.position).or(source.next);
             }
             input.processed.forget_before(source.next.unwrap_or(0));
-            source.metadata.time = queue.time;
+            // The time of a skipped record does not count.
+            source.metadata.time = queue.time.min(self.task.stream_time());
             source.metadata.sent_time = self.has_watermarks.then_some(sent_time);
             source.metadata.processed.clone_from(&input.processed);
         }

@@ -129,7 +129,10 @@ impl Slot {
                 let (application, sources) = (Arc::clone(application), std::mem::take(sources));
                 let index =
                     application.subtopology(self.key).map_or(usize::MAX, |(index, _)| index);
-                self.traffic.alignment = alignment(&application, index, self.key, &sources);
+                let wire = application.wire.get(index);
+                let tasks = wire.map_or(1, |one| application.layout().tasks(one).count());
+                self.traffic.tasks = tasks;
+                self.traffic.alignment = alignment(&application, index, self.key, tasks, &sources);
                 let host = &mut TaskHost {
                     state: &mut self.state,
                     output,
@@ -137,7 +140,7 @@ impl Slot {
                     traffic: &mut self.traffic,
                     is_dirty: &mut self.is_dirty,
                 };
-                let task = Task::new(
+                let task = Task::unstarted(
                     &application.plan,
                     index,
                     self.key.partition,
@@ -184,7 +187,12 @@ impl Slot {
         self.is_dirty || matches!(&self.phase, Phase::Running(running) if running.needs_commit())
     }
 
-    /// Whether the task must commit before it processes a record. The guard relies on that.
+    /// Whether the stores hold only committed rows, and the processors have started.
+    pub fn is_readable(&self) -> bool {
+        !self.is_dirty && !matches!(&self.phase, Phase::Running(running) if !running.is_started)
+    }
+
+    /// Whether the task must commit before it starts its processors or processes a record. The guard relies on that.
     pub fn must_commit_first(&self) -> bool {
         let Phase::Running(running) = &self.phase else { return false };
         running.sources.iter().any(|source| source.committed.is_none() && source.next.is_some())
@@ -229,11 +237,11 @@ impl Slot {
             committed: None,
             position: None,
             metadata: Metadata::default(),
+            topic_id: None,
             is_repartition: application.is_kind(topic, TopicKind::Repartition),
             reset_from: None,
             first_end: 0,
             is_paused: false,
-
             batches: 0,
         };
         topics
@@ -250,12 +258,11 @@ fn alignment(
     application: &Application,
     index: usize,
     key: TaskKey,
+    tasks: usize,
     sources: &[Source],
 ) -> Alignment {
     let times = sources.iter().filter_map(|source| source.metadata.sent_time);
     let time = times.max().filter(|_| !application.watermarks.stages.is_empty()).unwrap_or(-1);
-    let tasks =
-        application.wire.get(index).map_or(1, |one| application.layout().tasks(one).count());
     let bytes = application.memory().reorder_bytes() / tasks.max(1);
     Alignment::new(index, Stamp { time, partition: key.partition }, bytes)
 }
