@@ -9,7 +9,7 @@
 use crate::config::SqlConfig;
 use crate::limits::{CATCH_UP_TIME_MAX, CHANGE_TIME_MAX, REFUSALS_MAX};
 use crate::refusal::{Outcome, Refusal};
-use headwater_sql_plan::{Catalog, Change};
+use headwater_sql_plan::{Catalog, Change, Query};
 use headwater_state_topic::{
     Entry, Fencing, OpenError, State, StateTopic, TopicSpec, WriteError, Writer,
 };
@@ -25,9 +25,9 @@ pub(crate) const RUN: &str = "run/";
 pub(crate) const ENDED: &str = "ended/";
 pub(crate) const PROGRESS: &str = "progress/";
 
-pub(crate) const RUN_VERSION: u32 = 1;
-/// The version while [`Run::replaces`] is not empty. It keeps a server of 0.1.1 from starting the run too early.
-pub(crate) const RESET_RUN_VERSION: u32 = 2;
+const RUN_VERSION: u32 = 1;
+/// It keeps a server of 0.1.1 from starting a run before its reset has ended, or with another topology.
+const NEWER_RUN_VERSION: u32 = 2;
 pub(crate) const PROGRESS_VERSION: u32 = 1;
 
 /// The facts of a query that stay the same from its creation to its end or its reset.
@@ -52,6 +52,22 @@ pub(crate) struct Start {
 }
 
 impl Run {
+    pub fn new(application: String) -> Self {
+        Self {
+            version: RUN_VERSION,
+            application,
+            internal_topics: Vec::new(),
+            starts: BTreeMap::new(),
+            replaces: Vec::new(),
+        }
+    }
+
+    /// The same run with the oldest version that describes it.
+    pub fn versioned(self, query: &Query) -> Self {
+        let is_newer = !self.replaces.is_empty() || query.has_added_repartitions();
+        Self { version: if is_newer { NEWER_RUN_VERSION } else { RUN_VERSION }, ..self }
+    }
+
     pub fn record(&self, key: String) -> Outcome<Change> {
         Ok(Change { key, value: Some(serde_json::to_vec(self).map_err(Refusal::failed)?) })
     }
@@ -127,7 +143,7 @@ impl State for Follower {
                 _ => return content.catalog.apply(key, record.value),
             };
             put(runs, name, record.value, |run| {
-                matches!(run.version, RUN_VERSION | RESET_RUN_VERSION)
+                matches!(run.version, RUN_VERSION | NEWER_RUN_VERSION)
             });
         });
     }

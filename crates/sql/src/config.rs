@@ -1,6 +1,6 @@
 //! The server's settings, under the names of `ksql-server.properties`.
 
-use crate::limits::{INSERTS_IDLE_TIME_MAX, LASTING_QUERIES_MAX, PUSH_QUERIES_MAX};
+use crate::limits::{INSERTS_IDLE_TIME_MAX, PERSISTENT_QUERIES_MAX, PUSH_QUERIES_MAX};
 use crate::session::{OF_SQL, OF_STREAMS, OFFSET_RESET};
 use crate::statements::ConnectApi;
 use crate::topics::Patterns;
@@ -319,7 +319,7 @@ impl Guards {
             push_queries_max: given.parsed("ksql.max.push.queries")?.unwrap_or(PUSH_QUERIES_MAX),
             persistent_queries_max: given
                 .parsed("ksql.query.persistent.active.limit")?
-                .unwrap_or(LASTING_QUERIES_MAX),
+                .unwrap_or(PERSISTENT_QUERIES_MAX),
         })
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// The defaults of `ksql.max.push.queries` and `ksql.query.persistent.active.limit`.
 pub const PUSH_QUERIES_MAX: usize = 100;
-pub const LASTING_QUERIES_MAX: usize = 1_000;
+pub const PERSISTENT_QUERIES_MAX: usize = 1_000;
 
 /// The stores of all push queries together.
 pub const PUSH_STORE_BYTES_MAX: usize = 256 << 20;

@@ -25,7 +25,7 @@ pub(crate) const OF_STREAMS: [&str; 5] = [
 ];
 
 /// The settings that the planner, the functions and pull queries read. Any other name causes a warning.
-pub(crate) const OF_SQL: [&str; 18] = [
+pub(crate) const OF_SQL: [&str; 19] = [
     "ksql.fail.on.deserialization.error",
     "ksql.fail.on.production.error",
     "ksql.functions.collect_list.limit",
@@ -42,6 +42,7 @@ pub(crate) const OF_SQL: [&str; 18] = [
     "ksql.query.pull.range.scan.enabled",
     "ksql.query.pull.stream.enabled",
     "ksql.query.pull.table.scan.enabled",
+    "ksql.query.repartition.results",
     "ksql.query.repartition.sources",
     "ksql.timestamp.throw.on.invalid",
 ];

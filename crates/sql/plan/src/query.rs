@@ -4,7 +4,8 @@
 
 use crate::data::{Row, decode};
 use crate::relation::{Context, Stored};
-use crate::select::{Projection, Select};
+use crate::select::{Projection, Select, drops_key};
+use crate::settings::{REPARTITION_SOURCES, RESULT_PARTITIONS};
 use crate::source::columns_text;
 use crate::write::write;
 use crate::{Runtime, Settings, Source};
@@ -78,6 +79,12 @@ impl Query {
         })
     }
 
+    /// Whether the settings add repartition topics. Release 0.1.1 would build the topology without them.
+    pub fn has_added_repartitions(&self) -> bool {
+        self.settings.flag(REPARTITION_SOURCES) == Ok(Some(true))
+            || self.settings.get(RESULT_PARTITIONS).is_some()
+    }
+
     fn build(
         &self,
         runtime: &Runtime,
@@ -87,7 +94,7 @@ impl Query {
         let select = Select { query: &query, sources: &self.sources, partitions: &self.partitions };
         let Projection { rows, store, .. } = build_into(&cx, select, &self.sink, topology)?;
         if self.kind != QueryKind::SourceTable {
-            write(&cx, &rows, &self.sink)?;
+            write(&cx, &rows, &self.sink, drops_key(&query))?;
         }
         Ok(store)
     }

@@ -20,6 +20,8 @@ pub(crate) struct Relation {
     pub keys: Vec<Vec<usize>>,
     /// The format that a sink inherits.
     pub key_format: FormatSpec,
+    /// The format of the key's bytes that chose each row's partition. `None` if other bytes chose it.
+    pub placed_by: Option<FormatSpec>,
     pub window: Option<Windowing>,
     /// The store of an aggregation.
     pub store: Option<Stored>,
@@ -69,6 +71,11 @@ impl<'a> Context<'a> {
     /// Whether a source may have one key in several partitions. A push query reads them all in one task.
     pub fn repartitions_sources(&self) -> Result<bool, SqlError> {
         Ok(self.is_persistent && self.settings.flag(REPARTITION_SOURCES)? == Some(true))
+    }
+
+    /// Whether the bytes of a key give its partition. They do not if they carry the id of a schema.
+    pub fn is_placed(&self, source: &Source) -> Result<bool, SqlError> {
+        Ok(!source.key_format.format.has_registry() && !self.repartitions_sources()?)
     }
 
     pub fn store(&self, name: &str) -> Store {

@@ -17,13 +17,18 @@ pub(crate) const FAIL_ON_WRITE: &str = "ksql.fail.on.production.error";
 pub(crate) const OPTIONAL_KEYS: &str = "ksql.new.query.planner.enabled";
 /// With this setting, a query does not rely on the partition in which a source has a key.
 pub(crate) const REPARTITION_SOURCES: &str = "ksql.query.repartition.sources";
+/// Whether a stream's results pass through a repartition topic, which puts them in the order of time.
+pub(crate) const REPARTITION_RESULTS: &str = "ksql.query.repartition.results";
+/// The partitions of that topic. Only the planner sets it, and a query without it has no such topic.
+pub(crate) const RESULT_PARTITIONS: &str = "ksql.query.repartition.results.partitions";
 
 /// A persistent query keeps these settings, also with `ksql.streams.` before them.
-const KEPT: [&str; 11] = [
+const KEPT: [&str; 12] = [
     FAIL_ON_BAD_TIME,
     FAIL_ON_READ,
     FAIL_ON_WRITE,
     OPTIONAL_KEYS,
+    REPARTITION_RESULTS,
     REPARTITION_SOURCES,
     "auto.offset.reset",
     "cache.max.bytes.buffering",
@@ -66,6 +71,14 @@ impl Settings {
     /// All settings, by name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+
+    /// Takes the other's value, or its lack of one.
+    pub(crate) fn copy(&mut self, other: &Self, name: &str) {
+        match other.get(name) {
+            Some(value) => self.set(name, value),
+            None => self.unset(name),
+        }
     }
 
     pub(crate) fn default_format(&self, part: Part) -> Result<Option<Format>, SqlError> {

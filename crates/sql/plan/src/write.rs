@@ -3,15 +3,23 @@
 use crate::data::{Key, Row, Rows};
 use crate::relation::Context;
 use crate::runtime::{failure, refusal};
-use crate::settings::FAIL_ON_WRITE;
+use crate::settings::{FAIL_ON_WRITE, RESULT_PARTITIONS};
 use crate::{Problem, ProblemKind, Source, Windowing};
 use headwater_formats::Value;
 use headwater_sql_formats::{Error, Part, RowWriter};
 use headwater_sql_syntax::{Column, Identifier, SqlError, SqlType};
 use headwater_streams::{Draft, Topology};
 
-/// A row holds the columns of the sink's value.
-pub(crate) fn write(cx: &Context<'_>, rows: &Rows, sink: &Source) -> Result<(), SqlError> {
+/// The topic that puts the results in order. Stored queries rely on the name.
+const RESULTS: &str = "results";
+
+/// A row holds the columns of the sink's value. With `spreads`, rows without a key go to any partition.
+pub(crate) fn write(
+    cx: &Context<'_>,
+    rows: &Rows,
+    sink: &Source,
+    spreads: bool,
+) -> Result<(), SqlError> {
     let writer = |part| sink.with_layout(part, |layout| layout.writer(&cx.runtime.registry));
     let writer = Writer {
         keys: writer(Part::Key).map_err(refusal)?,
@@ -22,7 +30,8 @@ pub(crate) fn write(cx: &Context<'_>, rows: &Rows, sink: &Source) -> Result<(), 
     let (clock, fails) = (sink.clock()?, cx.settings.flag(FAIL_ON_WRITE)?.unwrap_or(true));
     let (log, topic) = (cx.runtime.log.clone(), sink.topic.clone());
     let [key_columns, value_columns] = [Part::Key, Part::Value].map(|part| sink.part(part));
-    rows.to_raw(&sink.topic, move |mut key, mut row, draft| {
+    let fill = move |mut key: Key, mut row: Option<Row>, draft: &mut Draft<'_>| {
+        draft.keeps_partition = !spreads;
         let report = |part: Part, values: &[Value], cause: &str| {
             let message = format!("a row does not fit {topic}: {cause}");
             let problem = Problem::new(ProblemKind::Write, message, Some(&topic));
@@ -58,7 +67,15 @@ pub(crate) fn write(cx: &Context<'_>, rows: &Rows, sink: &Source) -> Result<(), 
             }
             Err((_, other)) => Err(failure(other)),
         }
-    });
+    };
+    let partitions = cx.settings.get(RESULT_PARTITIONS).and_then(|it| it.parse().ok());
+    match partitions.filter(|count| *count > 0) {
+        Some(count) => {
+            let bounds = sink.window.map_or(0, |it| if it == Windowing::Session { 2 } else { 1 });
+            rows.to_raw_in_order(&sink.topic, RESULTS, count, bounds * size_of::<i64>(), fill);
+        }
+        None => rows.to_raw(&sink.topic, fill),
+    }
     Ok(())
 }
 

@@ -1,6 +1,6 @@
 //! The task that keeps one query running: it starts the application, watches its topics, and restarts it.
 
-use super::{Slot, Wanted, progress, reset};
+use super::{Slot, Wanted, progress, reset, writers};
 use crate::limits::{
     FAILURES_MAX, RENEWAL_TIME_MAX, RESTART_PAUSE_MAX, RESTART_PAUSE_MIN, TOPICS_INTERVAL,
 };
@@ -119,6 +119,7 @@ impl Keeper<'_> {
         let mut running = pin!(streams.run());
         let reason = tokio::select! {
             biased;
+            never = writers::follow(self.shared, &self.wanted.query, &handle) => match never {},
             ended = &mut running => return ended.map_err(|it| progress::explain(&self.wanted.query, it)),
             () = self.outdated() => Ok(()),
             deleted = self.watch(known) => Err(deleted),
@@ -189,6 +190,7 @@ impl Keeper<'_> {
                 query.id
             )));
         }
+        progress::check_sink(self.shared, query, &now).await?;
         for topic in self.topics().iter().filter(|it| !run.internal_topics.contains(it)) {
             topics::existing(&now, topic)?;
         }

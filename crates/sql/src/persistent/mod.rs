@@ -11,10 +11,11 @@ mod peers;
 mod progress;
 mod reset;
 pub(crate) mod statistics;
+mod writers;
 
 pub(crate) use cleanup::{clean_up, remove_ended};
 pub(crate) use keeper::streams_config;
-pub(crate) use progress::{check as check_progress, renew_paused};
+pub(crate) use progress::{check as check_progress, check_sink, renew_paused};
 
 use crate::catalogue::{Content, Run};
 use crate::config::SqlConfig;
@@ -200,6 +201,12 @@ impl Slot {
             });
         }
         all
+    }
+
+    /// The reason for the state `ERROR`.
+    pub fn current_failure(&self) -> Option<String> {
+        let status = self.status.borrow();
+        status.failures.back().filter(|_| status.has_failed).cloned()
     }
 
     pub fn failures(&self) -> Vec<String> {

@@ -10,10 +10,13 @@ use crate::refusal::{Outcome, Refusal};
 use crate::shared::Shared;
 use crate::topics::{self, Topics};
 use futures_util::future::join_all;
+use headwater_client::ErrorCode;
 use headwater_client::admin::{
-    AlterGroupOffsets, GroupOffsets, GroupState, ListGroupOffsets, OffsetSpec, PartitionKey,
+    AlterGroupOffsets, ConfigResource, DescribeConfigs, GroupOffsets, GroupState, ListGroupOffsets,
+    OffsetSpec, PartitionKey,
 };
-use headwater_sql_plan::Query;
+use headwater_sql_plan::{Query, QueryKind};
+use headwater_sql_syntax::SourceKind;
 use headwater_streams::StreamsError;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -52,6 +55,33 @@ pub(crate) async fn check(shared: &Shared, query: &Query, run: &Run) -> Outcome 
         return Ok(());
     }
     Err(offsets_lost(id, group, &lost))
+}
+
+/// Refuses the topic of a table if it was recreated without compaction, as any client's request can do.
+///
+/// It accepts a topic whose settings the server may not read.
+pub(crate) async fn check_sink(shared: &Shared, query: &Query, now: &Topics) -> Outcome {
+    let (content, name) = (shared.catalogue.now(), &query.sink.topic);
+    let noted = content.progress.get(&query.id).and_then(|it| it.topics.get(name));
+    let is_recreated =
+        noted.zip(now.get(name)).is_some_and(|(a, b)| a.topic_id != b.id.to_string());
+    if !is_recreated || query.kind != QueryKind::Create || query.sink.kind != SourceKind::Table {
+        return Ok(());
+    }
+    let resources = [(ConfigResource::topic(name), Some(vec!["cleanup.policy".to_owned()]))].into();
+    let call = DescribeConfigs { resources, synonyms: false, documentation: false };
+    let found = match shared.admin.client().run(call).await.into_values().next().transpose() {
+        Err(error) if error.error_code() == Some(ErrorCode::TopicAuthorizationFailed) => None,
+        found => found?,
+    };
+    if found.and_then(|mut all| all.pop()?.value).is_none_or(|it| it.contains("compact")) {
+        return Ok(());
+    }
+    Err(Refusal::bad_statement(format_args!(
+        "the topic {name} was recreated without compaction, so retention would delete the table's rows; \
+         set its cleanup.policy to compact, or delete it and run RESET QUERY {}",
+        query.id
+    )))
 }
 
 fn offsets_lost(id: &str, group: &str, partitions: &BTreeMap<String, Vec<i32>>) -> Refusal {

@@ -8,7 +8,7 @@
 
 use super::live_keys::{Key, LiveKeys};
 use super::remove_ended;
-use crate::catalogue::{RUN, RUN_VERSION, Run};
+use crate::catalogue::{RUN, Run};
 use crate::refusal::{Outcome, Refusal};
 use crate::shared::Shared;
 use crate::topics;
@@ -50,7 +50,7 @@ pub(super) async fn finish(shared: &Shared, query: &Query, run: &Run) -> Outcome
 }
 
 async fn mark_done(shared: &Shared, query: &Query, run: &Run) -> Outcome {
-    let done = Run { version: RUN_VERSION, replaces: Vec::new(), ..run.clone() };
+    let done = Run { replaces: Vec::new(), ..run.clone() }.versioned(query);
     let record = done.record(format!("{RUN}{}", query.id))?;
     let mut turn = shared.catalogue.turn().await;
     let content = turn.begin().await?;
@@ -75,6 +75,8 @@ async fn delete_rows(shared: &Shared, query: &Query, run: &Run) -> Outcome {
         if content.runs.get(&query.id) != Some(run) {
             return Err(Refusal::unavailable("the query has changed"));
         }
+        // A paused query is reset only at RESUME, and another writer may have come meanwhile.
+        query.check_only_writer(&content.catalog)?;
         let mut keys = scan(reader, first).await?;
         while !keys.rows.is_empty() {
             let transaction = producer.begin();

@@ -2,9 +2,7 @@
 //!
 //! The server creates nothing for a statement that it refuses. It deletes a topic only after the commit.
 
-use crate::catalogue::{
-    Content, ENDED, PROGRESS, QUERY, RESET_RUN_VERSION, RUN, RUN_VERSION, Run, Start,
-};
+use crate::catalogue::{Content, ENDED, PROGRESS, QUERY, RUN, Run, Start};
 use crate::limits::{CHANGE_TIME_MAX, CLEANUP_TIME_MAX, RETRY_PAUSE};
 use crate::persistent::{self, Queries};
 use crate::refusal::{Outcome, Refusal};
@@ -23,7 +21,6 @@ use headwater_sql_plan::{
 };
 use headwater_sql_syntax::{Name, Statement};
 use headwater_streams::core::TopicKind;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -147,7 +144,8 @@ async fn prepare(
                 let mut replaces = old.replaces.clone();
                 replaces.retain(|application| before.ended.contains_key(application));
                 replaces.push(old.application.clone());
-                let run = Run { version: RESET_RUN_VERSION, replaces, ..new_run(shared, id) };
+                persistent::check_sink(shared, query, &topics).await?;
+                let run = Run { replaces, ..new_run(shared, id) };
                 let run = run_of(shared, query, Some(&run), &topics).await?;
                 changes.push(run.record(format!("{RUN}{id}"))?);
                 last.push(Change { key: format!("{PROGRESS}{id}"), value: None });
@@ -214,15 +212,7 @@ fn check_rights(
 
 /// The name is random, because a catalogue that was deleted or restored gives out the same ids again.
 fn new_run(shared: &Shared, id: &str) -> Run {
-    Run {
-        version: RUN_VERSION,
-        application: shared
-            .config
-            .own_name(&format!("query_{id}_{:08x}", environment::seed() >> 32)),
-        internal_topics: Vec::new(),
-        starts: BTreeMap::new(),
-        replaces: Vec::new(),
-    }
+    Run::new(shared.config.own_name(&format!("query_{id}_{:08x}", environment::seed() >> 32)))
 }
 
 /// The run of a new or replaced query. It also proves that the query has a topology and good settings.
@@ -252,7 +242,7 @@ async fn run_of(
         run.internal_topics.extend(internal.map(|topic| topic.name.clone()));
         run.internal_topics.sort();
         run.internal_topics.dedup();
-        Ok(run)
+        Ok(run.versioned(&query))
     })
     .await
 }

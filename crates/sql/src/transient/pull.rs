@@ -278,7 +278,7 @@ impl Pull {
                 "the query {id} is paused; RESUME it"
             )));
         }
-        let handle = slot.healthy_handle().ok_or_else(|| match slot.failures().pop() {
+        let handle = slot.healthy_handle().ok_or_else(|| match slot.current_failure() {
             Some(reason) => {
                 Refusal::unavailable(format_args!("the query {id} has failed: {reason}"))
             }

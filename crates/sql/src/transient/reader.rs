@@ -154,13 +154,35 @@ impl Reader {
 
     async fn check_topics(&mut self) -> Outcome {
         let now = topics::find(&self.admin, self.topics.keys().cloned().collect()).await;
-        if let Some(topic) = now.ok().and_then(|now| topics::deleted(&self.topics, &now)) {
-            return Err(Refusal::failed(format_args!("the topic {topic} was deleted")));
+        if let Ok(now) = now {
+            if let Some(topic) = topics::deleted(&self.topics, &now) {
+                return Err(Refusal::failed(format_args!("the topic {topic} was deleted")));
+            }
+            if !self.is_bounded {
+                self.add_partitions(&now);
+            }
         }
         self.checked = Instant::now();
         // A log can shrink, and the reader must not wait for its old end.
         self.has_stale_ends |= self.checks_ends && !self.has_ended();
         Ok(())
+    }
+
+    /// Reads added partitions from their start. The sources stay in the order of their topics.
+    fn add_partitions(&mut self, now: &Topics) {
+        let mut index = 0;
+        for (name, topic) in &mut self.topics {
+            index += topic.size.partitions.unsigned_abs() as usize;
+            let count = now.get(name).map_or(0, |it| it.size.partitions);
+            for number in topic.size.partitions..count {
+                let partition = TopicPartition::new(name.as_str(), number);
+                self.consumer.assign_more([(partition.clone(), StartAt::Earliest)]);
+                self.sources.insert(index, Source { partition, end: 0, is_paused: false });
+                self.inputs.queues.splice(index..index, Inputs::new([-1], None).queues);
+                (index, topic.size.partitions) = (index + 1, number + 1);
+                self.has_stale_ends |= self.checks_ends;
+            }
+        }
     }
 
     async fn update_ends(&mut self) -> Outcome {

@@ -50,6 +50,32 @@ async fn a_query_in_a_classic_group_survives_added_partitions() {
 }
 
 #[tokio::test]
+async fn a_push_query_reads_added_partitions() {
+    let cluster = Cluster::start();
+    let (_server, client) = cluster.server("a", &[]).await;
+    client.run(ORDERS).await;
+    let sql = json!({"sql": "SELECT city FROM orders EMIT CHANGES LIMIT 2;"});
+    let mut answer = client.open("/query-stream", sql).await;
+    answer.json().await;
+    order_in(&cluster, 0, "Ulm").await;
+    assert_eq!(answer.json().await, json!(["Ulm"]));
+    grow_orders(&cluster).await;
+    order_in(&cluster, 5, "Kiel").await;
+    assert_eq!(answer.json().await, json!(["Kiel"]));
+}
+
+#[tokio::test]
+async fn a_reset_at_resume_spares_the_rows_of_a_later_query() {
+    let cluster = Cluster::start();
+    let (_server, client) = cluster.server("a", &[]).await;
+    let id = client.create(&format!("{ORDERS} {PER_CITY}")).await;
+    client.run(&format!("PAUSE {id}; RESET QUERY {id};")).await;
+    client.run(&PER_CITY.replace("per_city", "other WITH (kafka_topic='PER_CITY')")).await;
+    client.run(&format!("RESUME {id};")).await;
+    client.await_state(&id, "ERROR", "would delete the rows").await;
+}
+
+#[tokio::test]
 async fn a_reset_brings_together_the_keys_that_added_partitions_have_split() {
     let cluster = Cluster::start();
     let (_server, client) = cluster.server("a", &[]).await;

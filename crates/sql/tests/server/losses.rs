@@ -125,5 +125,14 @@ async fn a_deleted_sink_stops_its_query_until_somebody_creates_it_and_resumes() 
     let (_server, client) = cluster.server("a", &[]).await;
     client.await_state(&id, "ERROR", way_out).await;
     client.run(&format!("PAUSE {id}; RESUME {id};")).await;
+    client.await_state(&id, "ERROR", "recreated without compaction").await;
+    client.refused("/ksql", &format!("RESET QUERY {id};"), 400, "without compaction").await;
+    cluster.delete("PER_CITY").await;
+    let configs = [("cleanup.policy".to_owned(), "compact".to_owned())].into();
+    let topics = [("PER_CITY".to_owned(), NewTopic { configs, ..Default::default() })].into();
+    let created =
+        cluster.admin().create_topics(CreateTopics { topics, ..Default::default() }).await;
+    assert!(created.values().all(Result::is_ok));
+    client.run(&format!("PAUSE {id}; RESUME {id};")).await;
     client.expect("SELECT * FROM per_city;", json!([["Ulm", 2]])).await;
 }

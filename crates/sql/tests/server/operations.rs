@@ -2,8 +2,8 @@
 
 use crate::support::*;
 use headwater_broker::testing::TestBroker;
-use headwater_client::admin::ListTransactions;
-use headwater_producer::Record;
+use headwater_client::admin::{DeleteRecords, ListTransactions, PartitionKey};
+use headwater_producer::{Record, TransactionalProducer};
 use serde_json::{Value as Json, json};
 use std::time::UNIX_EPOCH;
 
@@ -49,9 +49,50 @@ async fn a_query_accounts_for_each_row_also_over_a_pause() {
     until(Some(0.0), async || metric(&client, "query_lag").await).await;
     let late = format!("query_late_rows_total{{query=\"{id}\"}}");
     assert_eq!(metric(&client, &late).await, Some(1.0));
+    assert_eq!(metric(&client, "query_watermark_seconds").await, Some(now as f64 / 1e3));
     let table = client.run("DESCRIBE per_city EXTENDED;").await;
     let text = table["sourceDescription"]["statistics"].as_str().unwrap();
     assert!(text.starts_with(&format!("{id}: rows in 9, out 1, late 1, skipped 7;")), "{text}");
+}
+
+#[tokio::test]
+async fn rows_that_retention_deletes_during_a_pause_are_counted() {
+    let cluster = Cluster::start();
+    let (_server, client) = cluster.server("a", &[]).await;
+    client.run(&ORDERS.replace("partitions=4", "partitions=1")).await;
+    let id = client.create(PER_CITY).await;
+    client.order(&["Ulm"]).await;
+    client.expect(TOTAL, json!([[1]])).await;
+    client.run(&format!("PAUSE {id};")).await;
+    until(None, async || metric(&client, "query_lag").await).await;
+    client.order(&CITIES).await;
+    let before = [(PartitionKey::new("orders", 0), None)].into();
+    let deleted =
+        cluster.admin().delete_records(DeleteRecords { before, timeout_ms: 60_000 }).await;
+    assert!(deleted.values().all(Result::is_ok));
+    client.order(&["Ulm"]).await;
+    client.run(&format!("RESUME {id};")).await;
+    client.expect(TOTAL, json!([[2]])).await;
+    until(Some(8.0), async || metric(&client, "query_missed_rows_total").await).await;
+}
+
+#[tokio::test]
+async fn a_query_names_the_partition_that_holds_it_back() {
+    let cluster = Cluster::start();
+    let (_server, client) = cluster.server("a", &[]).await;
+    client.run(&format!("{ORDERS} {PER_CITY}")).await;
+    let own = [("transactional.id", "open"), ("transaction.timeout.ms", LONG_MS)];
+    let properties = cluster.properties.iter().map(|it| (&*it.0, &*it.1)).chain(own);
+    let mut producer = TransactionalProducer::from_properties(properties).await.unwrap();
+    let transaction = producer.begin();
+    let order = |partition| Record::to("orders").value(r#"{"city": "Ulm"}"#).partition(partition);
+    transaction.send(order(3)).await.unwrap().await.unwrap();
+    cluster.write(order(0)).await;
+    let page = async || client.send("GET", "/metrics", String::new()).await.1;
+    until(true, async || page().await.contains(r#"partition="orders-3"} 1"#)).await;
+    transaction.commit().await.unwrap();
+    client.expect(TOTAL, json!([[2]])).await;
+    until(None, async || metric(&client, "query_waiting").await).await;
 }
 
 #[tokio::test]

@@ -57,6 +57,7 @@ impl Planner<'_> {
         if let Some(old) = old {
             check_writable(old)
                 .and_then(|()| replace::check_source(old, &query.sink, Origin::Query))
+                .and_then(|()| replace::check_readers(self.catalog, &query.sink))
                 .map_err(at_name)?;
         }
         match running {
@@ -70,15 +71,20 @@ impl Planner<'_> {
             None => self.check_free(&query.id)?,
         }
         let topic = self.sink_to_create(create, &query)?;
+        if running.is_none() {
+            self.order_results(&mut query, topic.as_ref())?;
+        }
         let verb = if old.is_some() { "Replaced" } else { "Created" };
+        let note = running.map(|it| replace::note_on_partitioning(it, environment.settings));
         let decision = Decision {
             create_topics: Vec::from_iter(topic),
             changes: vec![Change::source(&query.sink)?],
             stop: Vec::from_iter(running.map(|running| running.id.clone())),
             ..Decision::nothing(format!(
-                "{verb} {} with the query {}.",
+                "{verb} {} with the query {}.{}",
                 query.sink.title(),
-                query.id
+                query.id,
+                note.unwrap_or_default()
             ))
         };
         self.start_writer(&query, decision).map_err(at_name)
@@ -182,7 +188,7 @@ impl Planner<'_> {
             },
         )?;
         let (sources, partitions) = environment.inputs(select, self.catalog)?;
-        let query = Query {
+        let mut query = Query {
             id: id.unwrap_or_else(|| self.new_id("INSERTQUERY", "")),
             kind: QueryKind::Insert,
             sql: self.statement.to_string(),
@@ -199,6 +205,7 @@ impl Planner<'_> {
         let runtime = environment.runtime();
         let cx = Context::persistent(&runtime, &query.settings);
         build_into(&cx, inputs, sink, &mut Topology::new("plan"))?;
+        self.order_results(&mut query, None)?;
         let decision = Decision::nothing(format!("Started the query {}.", query.id));
         self.start_writer(&query, decision).map_err(at_target)
     }

@@ -3,6 +3,7 @@
 mod create;
 mod create_as;
 mod insert;
+mod order;
 mod properties;
 mod remove;
 mod replace;

@@ -86,6 +86,10 @@ impl Planner<'_> {
     pub(super) fn set_paused(&self, id: Option<&Name>, paused: bool) -> Result<Decision, SqlError> {
         let (mut decision, mut ids) = (Decision::default(), Vec::new());
         for query in self.chosen(id)?.into_iter().filter(|query| query.paused != paused) {
+            let writers = query.sources.iter().filter_map(|it| self.catalog.owner(&it.name));
+            for writer in writers.filter(|it| !paused && it.kind == QueryKind::Create) {
+                super::replace::check_reader(query, &writer.sink, "")?;
+            }
             decision.concerns(query);
             decision.changes.push(Change::query(&Query { paused, ..query.clone() })?);
             ids.push(query.id.clone());

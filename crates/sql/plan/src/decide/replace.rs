@@ -1,12 +1,15 @@
 //! The rules of `CREATE OR REPLACE`. Old records and old state must keep their meaning.
 
 use crate::select::{calls, column_names, expressions, relations, used_fields};
-use crate::settings::REPARTITION_SOURCES;
-use crate::{Query, Scope, Settings, Source};
+use crate::settings::{REPARTITION_RESULTS, REPARTITION_SOURCES, RESULT_PARTITIONS};
+use crate::{Catalog, Query, Scope, Settings, Source};
 use headwater_sql_expr::{FunctionKind, Functions};
 use headwater_sql_formats::{Format, FormatSpec, Part};
 use headwater_sql_syntax::{self as ast, Column, Emit, Expr, Role, SourceKind, SqlError, SqlType};
 use std::collections::BTreeMap;
+
+/// These settings shape a query's topics, so only a reset changes them.
+const PARTITIONING: [&str; 2] = [REPARTITION_SOURCES, REPARTITION_RESULTS];
 
 /// The origin of the new value columns.
 #[derive(Clone, Copy, PartialEq)]
@@ -21,8 +24,8 @@ pub(super) enum Origin {
 pub(super) fn check_source(old: &Source, new: &Source, origin: Origin) -> Result<(), SqlError> {
     let reads_by_name = match new.value_format.format {
         Format::Json | Format::JsonSr | Format::Avro => true,
-        // A query numbers its fields in their order, and other programs read them by number.
-        Format::Protobuf => origin != Origin::Query,
+        // The server numbers its fields in their order, and other programs read them by number.
+        Format::Protobuf => origin == Origin::Registry,
         Format::ProtobufNosr | Format::Delimited | Format::Kafka | Format::None => false,
     };
     let is_kept = |old: &Column| match new.columns.iter().find(|new| new.name == old.name) {
@@ -57,6 +60,28 @@ pub(super) fn check_source(old: &Source, new: &Source, origin: Origin) -> Result
     )
 }
 
+/// Refuses to widen a column that a running query reads.
+pub(super) fn check_readers(catalog: &Catalog, sink: &Source) -> Result<(), SqlError> {
+    let mut running = catalog.readers(&sink.name).filter(|it| !it.paused);
+    running
+        .try_for_each(|reader| check_reader(reader, sink, "PAUSE it, repeat this statement, and "))
+}
+
+/// A query keeps the columns of its sources. It would round a wider value, or skip its row.
+pub(super) fn check_reader(reader: &Query, sink: &Source, first: &str) -> Result<(), SqlError> {
+    let types = BTreeMap::from_iter(sink.columns.iter().map(|it| (&it.name, &it.ty)));
+    let is_narrow = |column: &&Column| {
+        types.get(&column.name).is_some_and(|ty| !holds(&column.ty, ty, Origin::Registry))
+    };
+    let read = reader.sources.iter().filter(|it| it.name == sink.name);
+    read.flat_map(|it| &it.columns).find(is_narrow).map_or(Ok(()), |Column { name, ty, .. }| {
+        Err(SqlError::new(format!(
+            "the query {} reads {name} as {ty}, which is too narrow: {first}run CREATE OR REPLACE for that query",
+            reader.id
+        )))
+    })
+}
+
 /// Whether a column of the type `new` reads the values of the type `old`.
 fn holds(new: &SqlType, old: &SqlType, origin: Origin) -> bool {
     match (new, old) {
@@ -89,10 +114,25 @@ pub(super) fn keep_partitioning(
     if partitions.keys().eq(running.partitions.keys()) {
         partitions.clone_from(&running.partitions);
     }
-    match running.settings.get(REPARTITION_SOURCES) {
-        Some(value) => settings.set(REPARTITION_SOURCES, value),
-        None => settings.unset(REPARTITION_SOURCES),
+    for name in PARTITIONING.into_iter().chain([RESULT_PARTITIONS]) {
+        settings.copy(&running.settings, name);
     }
+}
+
+/// The session's settings that a reset applies. Sources stay repartitioned, because their keys stay split.
+pub(super) fn changed_partitioning(query: &Query, session: &Settings) -> Vec<&'static str> {
+    let is_changed = |name: &&str| match session.flag(name) {
+        Ok(None) => false,
+        Ok(Some(false)) if *name == REPARTITION_SOURCES => false,
+        wanted => wanted != query.settings.flag(name),
+    };
+    PARTITIONING.into_iter().filter(is_changed).collect()
+}
+
+/// A sentence about each setting that the replacement ignores.
+pub(super) fn note_on_partitioning(running: &Query, session: &Settings) -> String {
+    let note = |name| format!(" The setting {name} takes effect with RESET QUERY {}.", running.id);
+    changed_partitioning(running, session).into_iter().map(note).collect()
 }
 
 /// A running query may change its conditions and its calculations, but nothing that its stores or
@@ -128,9 +168,15 @@ pub(super) fn check_query(old: &Query, new: &Query, functions: &Functions) -> Re
     };
     let is_final = |query: &ast::Query| query.emit == Some(Emit::Final);
     let stores_results = old.sink.kind == SourceKind::Table && before.group_by.is_empty();
+    let setting = match old.settings.flag(REPARTITION_SOURCES)? {
+        Some(true) => format!("SET '{REPARTITION_SOURCES}'='true', "),
+        _ => String::new(),
+    };
     check_same(
         &format!("the running query {}", old.id),
-        "TERMINATE it, repeat this statement, and recompute the results with RESET QUERY",
+        &format!(
+            "TERMINATE it, {setting}repeat this statement, and recompute the results with RESET QUERY"
+        ),
         &[
             (names(&before) == names(&after), "its sources"),
             (before.joins == after.joins, "its joins"),

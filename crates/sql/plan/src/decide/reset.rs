@@ -1,13 +1,17 @@
 //! `RESET QUERY`. The query keeps its id and its statement, and the server gives it new state.
 
+use super::replace::changed_partitioning;
 use super::{Decision, NewTopic, Planner};
 use crate::settings::REPARTITION_SOURCES;
-use crate::{Query, QueryKind};
+use crate::{Catalog, Query, QueryKind};
 use headwater_sql_syntax::{Name, SourceKind, SqlError, Statement, Types, parse_statement};
 
 impl Planner<'_> {
     pub(super) fn reset(&self, id: &Name) -> Result<Decision, SqlError> {
         let mut query = self.catalog.query(id)?.clone();
+        for name in changed_partitioning(&query, self.environment.settings) {
+            query.settings.copy(self.environment.settings, name);
+        }
         for source in &query.sources {
             let count = self.environment.topic_of(source, id)?.partitions;
             // The old and the new records of a key now lie in different partitions.
@@ -18,24 +22,12 @@ impl Planner<'_> {
         let mut decision = Decision::nothing(format!("Reset {}.", query.id));
         decision.stop.push(query.id.clone());
         if query.kind != QueryKind::SourceTable {
-            self.check_only_writer(&query, id)?;
+            query.check_only_writer(self.catalog).map_err(|error| error.or_at(id.position))?;
             decision.writes.push(query.sink.topic.clone());
             decision.create_topics.extend(self.missing_sink(&query, id)?);
+            self.order_results(&mut query, decision.create_topics.first())?;
         }
         self.start(&query, decision)
-    }
-
-    /// A reset deletes all rows in a table's topic.
-    fn check_only_writer(&self, query: &Query, id: &Name) -> Result<(), SqlError> {
-        let topic = &query.sink.topic;
-        let mut writers = self.catalog.queries().filter(|it| it.kind != QueryKind::SourceTable);
-        match writers.find(|it| it.id != query.id && it.sink.topic == *topic) {
-            Some(other) if query.sink.kind == SourceKind::Table => Err(id.error(format!(
-                "a reset would delete the rows that the query {} writes to '{topic}'",
-                other.id
-            ))),
-            _ => Ok(()),
-        }
     }
 
     /// A deleted sink comes back as the query's statement describes it.
@@ -46,5 +38,23 @@ impl Planner<'_> {
             return Err(missing);
         };
         self.sink_to_create(&create, query)
+    }
+}
+
+impl Query {
+    /// A reset deletes all rows in a table's topic.
+    ///
+    /// # Errors
+    /// Another query writes to that topic.
+    pub fn check_only_writer(&self, catalog: &Catalog) -> Result<(), SqlError> {
+        let topic = &self.sink.topic;
+        let mut writers = catalog.queries().filter(|it| it.kind != QueryKind::SourceTable);
+        match writers.find(|it| it.id != self.id && it.sink.topic == *topic) {
+            Some(other) if self.sink.kind == SourceKind::Table => Err(SqlError::new(format!(
+                "a reset would delete the rows that the query {} writes to '{topic}'",
+                other.id
+            ))),
+            _ => Ok(()),
+        }
     }
 }

@@ -58,6 +58,7 @@ pub(crate) fn group(
         scope,
         keys,
         key_format: input.key_format,
+        placed_by: None,
         window: shape.windowing(),
         store: Some(stored(results, !stays)),
     })

@@ -188,6 +188,10 @@ fn join_window(before_ms: i64, after_ms: i64, grace_ms: Option<i64>) -> JoinWind
 /// Finds the columns that hold the key, and adds one if there is none.
 fn finish(side: Side, key_type: Option<SqlType>) -> Relation {
     let mut rows = side.rows();
+    let placed_by = match side.placement() {
+        Some(Placement::Topic(source)) => Some(source.key_format.clone()),
+        Some(Placement::Internal) | None => None,
+    };
     let Side { kind, mut scope, keys, is_full, key_format, window, .. } = side;
     let holders = |equals: &Vec<Expr>| -> Vec<usize> {
         let mut fields = Vec::new();
@@ -214,7 +218,8 @@ fn finish(side: Side, key_type: Option<SqlType>) -> Relation {
             (key, row)
         });
     }
-    Relation { rows: rows.assume_partitioned(), kind, scope, keys, key_format, window, store: None }
+    let rows = rows.assume_partitioned();
+    Relation { rows, kind, scope, keys, key_format, placed_by, window, store: None }
 }
 
 /// `ROWKEY`, or `ROWKEY_n` with the next number that no column has.

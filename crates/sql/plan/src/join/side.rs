@@ -57,7 +57,7 @@ impl PartialEq for Placement {
 impl Side {
     pub fn new(cx: &Context<'_>, input: Input) -> Result<Self, SqlError> {
         let Input { relation, source, partitions, .. } = input;
-        let is_placed = !source.key_format.format.has_registry() && !cx.repartitions_sources()?;
+        let is_placed = cx.is_placed(&source)?;
         let fields = &relation.scope.fields;
         let exprs = |holders: &Vec<usize>| {
             holders.iter().filter_map(|index| Some(fields.get(*index)?.expr())).collect()

@@ -133,6 +133,7 @@ impl Select<'_> {
                 scope,
                 keys: (0..source.keys_count()).map(|index| vec![index]).collect(),
                 key_format: source.key_format.clone(),
+                placed_by: cx.is_placed(source)?.then(|| source.key_format.clone()),
                 window: source.window,
                 store: None,
             };

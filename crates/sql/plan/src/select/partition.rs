@@ -62,7 +62,7 @@ pub(super) fn partition(
         parts.push(Part { calculation, needs_value });
     }
     relation.keys = (width..scope.fields.len()).map(|field| vec![field]).collect();
-    relation.window = None;
+    (relation.window, relation.placed_by) = (None, None);
     relation.rows = relation.rows.map(move |key, row| {
         let size = &mut RowSize::default();
         if let Some(Row(mut row)) = row {

@@ -108,3 +108,79 @@ fn a_reset_repartitions_for_good_once_a_source_has_grown() {
     service.run(&counts.replace("TABLE n", "TABLE m WITH (kafka_topic='N')"));
     service.refuses(&[(reset, "would delete the rows"), ("RESET QUERY x", "no persistent query")]);
 }
+
+#[test]
+fn a_reset_applies_the_setting_that_a_replacement_ignores() {
+    let counts = "CREATE OR REPLACE TABLE n AS SELECT rider, COUNT(*) FROM trips GROUP BY rider";
+    let mut service = Service::with(&[TRIPS, counts]);
+    service.settings.set("ksql.query.repartition.sources", "true");
+    assert!(service.run(counts).message.ends_with("takes effect with RESET QUERY CTAS_N_1."));
+    assert!(!service.query(counts).has_added_repartitions());
+    let query = service.query("RESET QUERY CTAS_N_1");
+    assert!(query.table_store(&service.runtime).unwrap().is_routed);
+    service.settings.set("ksql.query.repartition.sources", "false");
+    assert!(!service.run(counts).message.contains("RESET"));
+    assert!(service.query("RESET QUERY CTAS_N_1").has_added_repartitions());
+    let other = counts.replace("COUNT(*)", "COUNT(km)");
+    service.refuses(&[(&other, "SET 'ksql.query.repartition.sources'='true'")]);
+}
+
+#[test]
+fn a_query_does_not_widen_a_column_that_a_running_query_reads() {
+    let copy = "CREATE OR REPLACE STREAM a AS SELECT rider, km FROM trips";
+    let wider = copy.replace("km", "km * 1.5e0 AS km");
+    let sums = "CREATE TABLE t AS SELECT rider, SUM(km) FROM a GROUP BY rider";
+    let mut service = Service::with(&[TRIPS, copy, sums, &copy.replace("km", "km, town")]);
+    let wider = wider.replace(" FROM", ", town FROM");
+    service.refuses(&[(&wider, "CTAS_T_2 reads KM as INTEGER")]);
+    service.run("PAUSE CTAS_T_2");
+    service.run(&wider);
+    service.refuses(&[("RESUME CTAS_T_2", "too narrow")]);
+}
+
+#[test]
+fn the_fields_that_the_server_numbers_stay_in_place() {
+    let [old, new] = ["a STRING, b STRING", "b STRING, a STRING"]
+        .map(|columns| trips(columns).replace("json", "protobuf"));
+    Service::with(&[&old]).refuses(&[(&new, "its columns, before any new ones")]);
+}
+
+#[test]
+fn results_are_repartitioned_if_several_tasks_would_write_to_a_partition() {
+    let keyless =
+        "CREATE STREAM bare (km INT) WITH (kafka_topic='bare', value_format='json', partitions=3)";
+    let join = "SELECT * FROM trips JOIN";
+    for (rest, partitions) in [
+        ("AS SELECT * FROM trips WHERE km > 1", None),
+        ("AS SELECT * FROM trips PARTITION BY rider", None),
+        ("AS SELECT * FROM bare", None),
+        (&format!("AS {join} bikes ON town = id"), None),
+        ("AS SELECT * FROM trips PARTITION BY town", Some(3)),
+        ("AS SELECT km FROM trips PARTITION BY NULL", Some(3)),
+        ("WITH (partitions=5) AS SELECT * FROM trips", Some(5)),
+        ("WITH (key_format='json') AS SELECT * FROM trips", Some(3)),
+        (&format!("AS {join} bare WITHIN 1 HOUR ON trips.km = bare.km"), Some(3)),
+    ] {
+        let mut service = Service::with(&[TRIPS, BIKES, keyless]);
+        let query = service.query(&format!("CREATE STREAM s {rest}"));
+        let plan = query.topology("q", &service.runtime).unwrap().plan().unwrap();
+        let topic = plan.topics.iter().find(|it| it.name == "q-results-repartition");
+        assert_eq!(topic.map(|it| it.partitions.unwrap()), partitions, "{rest}");
+    }
+}
+
+#[test]
+fn only_a_reset_changes_whether_results_are_repartitioned() {
+    let moved = "CREATE OR REPLACE STREAM s AS SELECT * FROM trips PARTITION BY town";
+    let (mut service, setting) = (Service::with(&[TRIPS]), "ksql.query.repartition.results");
+    service.settings.set(setting, "false");
+    assert!(!service.query(moved).has_added_repartitions());
+    service.settings.unset(setting);
+    for (statement, is_ordered) in [(moved, false), ("RESET QUERY CSAS_S_1", false)] {
+        assert_eq!(service.query(statement).has_added_repartitions(), is_ordered);
+    }
+    service.settings.set(setting, "true");
+    for (statement, is_ordered) in [(moved, false), ("RESET QUERY CSAS_S_1", true), (moved, true)] {
+        assert_eq!(service.query(statement).has_added_repartitions(), is_ordered);
+    }
+}

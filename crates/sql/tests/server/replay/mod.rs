@@ -4,6 +4,7 @@
 
 mod batch;
 mod case;
+mod chains;
 mod simulated;
 mod topics;
 mod topology;
