@@ -156,8 +156,8 @@ pub(crate) async fn wait_for_ddl(wire: &mut Wire, xid: u32) -> Result<bool, Erro
 
 /// Whether `synchronous_standby_names` may cover the connector.
 pub(crate) async fn may_be_standby(wire: &mut Wire) -> Result<bool, Error> {
-    let sql = "select strpos(names, '*') + strpos(names, lower(current_setting('application_name'))) > 0 \
-        from lower(current_setting('synchronous_standby_names')) as names";
+    let sql = "select regexp_split_to_array(lower(current_setting('synchronous_standby_names')), \
+        '[[:space:],()\"]+') && array['*', lower(current_setting('application_name'))]";
     Ok(wire.row(sql).await?.flag(0))
 }
 

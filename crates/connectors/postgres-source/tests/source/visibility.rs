@@ -8,8 +8,11 @@ const ONLY_ROOT: (&str, &str) = ("table.include.list", "public.t");
 const CREATE: &str = "create table late partition of t for values in (2); insert into t values (2)";
 
 async fn start(sql: &str) -> Database {
-    let database =
-        Database::start(&["synchronous_standby_names=absent", "synchronous_commit=local"]).await;
+    let database = Database::start(&[
+        "synchronous_standby_names=headwater_absent",
+        "synchronous_commit=local",
+    ])
+    .await;
     database.run(sql).await;
     database
 }
