@@ -181,6 +181,10 @@ impl SqlConfig {
         }
         let query_defaults =
             streams.clone().into_iter().filter(|it| OF_STREAMS.contains(&it.0.as_str())).collect();
+        if streams.get("watermarks.enable").is_none_or(|it| !it.eq_ignore_ascii_case("false")) {
+            // Queries learn of each other through commits, also with at_least_once.
+            streams.entry("commit.interval.ms".to_owned()).or_insert_with(|| "100".to_owned());
+        }
         let streams = StreamsConfig::from_properties(client.iter().chain(&streams));
         streams.client().map_err(|error| ConfigError(format!("{STREAMS}*: {error}")))?;
         let registry = given.take("ksql.schema.registry.", "ksql.");

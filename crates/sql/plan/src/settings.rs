@@ -17,7 +17,7 @@ pub(crate) const FAIL_ON_WRITE: &str = "ksql.fail.on.production.error";
 pub(crate) const OPTIONAL_KEYS: &str = "ksql.new.query.planner.enabled";
 /// With this setting, a query does not rely on the partition in which a source has a key.
 pub(crate) const REPARTITION_SOURCES: &str = "ksql.query.repartition.sources";
-/// Whether a stream's results pass through a repartition topic, which puts them in the order of time.
+/// Whether the results pass through a repartition topic, which puts them in the order of time.
 pub(crate) const REPARTITION_RESULTS: &str = "ksql.query.repartition.results";
 /// The partitions of that topic. Only the planner sets it, and a query without it has no such topic.
 pub(crate) const RESULT_PARTITIONS: &str = "ksql.query.repartition.results.partitions";

@@ -9,7 +9,8 @@ use crate::session::OF_STREAMS;
 use crate::shared::{Shared, blocking};
 use crate::topics::{self, Topics};
 use headwater_sql_plan::{Query, QueryKind, Runtime};
-use headwater_streams::{Streams, StreamsConfig, StreamsState};
+use headwater_sql_syntax::SourceKind;
+use headwater_streams::{Streams, StreamsConfig, StreamsError, StreamsState};
 use std::pin::pin;
 use std::sync::Arc;
 use tokio::time::{Instant, sleep, timeout};
@@ -41,6 +42,7 @@ pub(super) async fn keep(shared: Arc<Shared>, id: String, slot: Arc<Slot>) {
         if let Some(application) = application(&wanted).filter(|it| Some(it) != next.as_ref())
             && !is_closed
         {
+            slot.status.send_modify(|status| status.failures.clear());
             let shared = Arc::clone(&shared);
             drop(
                 tokio::task::spawn_blocking(move || shared.queries.folder.remove(&application))
@@ -120,7 +122,10 @@ impl Keeper<'_> {
         let reason = tokio::select! {
             biased;
             never = writers::follow(self.shared, &self.wanted.query, &handle) => match never {},
-            ended = &mut running => return ended.map_err(|it| progress::explain(&self.wanted.query, it)),
+            ended = &mut running => {
+                let Err(error) = ended else { return Ok(()) };
+                return Err(self.explain(error, known).await);
+            }
             () = self.outdated() => Ok(()),
             deleted = self.watch(known) => Err(deleted),
         };
@@ -133,6 +138,17 @@ impl Keeper<'_> {
         let ended = running.await;
         self.put_aside(known).await;
         ended.map_err(Refusal::failed)
+    }
+
+    /// The application takes a recreated source for lost offsets.
+    async fn explain(&self, error: StreamsError, known: &Topics) -> Refusal {
+        if matches!(error, StreamsError::OffsetsLost { .. })
+            && let Ok(now) = topics::find(&self.shared.admin, self.topics()).await
+            && let Some(topic) = topics::deleted(known, &now)
+        {
+            return Refusal::failed(format_args!("the topic {topic} was deleted"));
+        }
+        progress::explain(&self.wanted.query, error)
     }
 
     /// Prepares a query that has stopped for a long rest. The offset of a quiet partition may be old already.
@@ -196,6 +212,10 @@ impl Keeper<'_> {
         }
         let mut config =
             streams_config(self.shared, query).state_dir(&self.shared.queries.folder.path);
+        // A join can read such a table, and needs each row as it was at the time of its own.
+        if query.sink.kind == SourceKind::Table && query.sink.window.is_none() {
+            config = config.keep_history();
+        }
         if noted.is_some() {
             config = config.offsets_checked();
         }

@@ -23,7 +23,7 @@ use crate::shared::Shared;
 use folder::Folder;
 use headwater_sql_formats::Registry;
 use headwater_sql_plan::{Query, TableStore};
-use headwater_streams::{StreamThreads, StreamsHandle, StreamsState};
+use headwater_streams::{StreamThreads, StreamsHandle, TaskPhase, TaskStatus};
 use parking_lot::Mutex;
 use peers::Peers;
 use statistics::Statistics;
@@ -193,9 +193,10 @@ impl Slot {
         let status = self.status.borrow();
         let mut all = status.ended.clone();
         if let Some((handle, _)) = &status.running {
-            // An application that is still joining its group knows no lag.
-            let has_joined = handle.state() == StreamsState::Running || !handle.tasks().is_empty();
-            all.merge(match has_joined {
+            // An application knows no lag until it has tasks, and they have asked for their offsets.
+            let tasks = handle.tasks();
+            let has_asked = |it: &TaskStatus| it.phase != TaskPhase::Restoring || it.lag > 0;
+            all.merge(match !tasks.is_empty() && tasks.iter().all(has_asked) {
                 true => Statistics::of_running(handle.progress()),
                 false => Statistics::counts_of(&handle.progress()),
             });

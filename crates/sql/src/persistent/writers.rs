@@ -1,6 +1,6 @@
 //! Tells a query which other queries write its sources, so that it waits for their backlog.
 
-use crate::catalogue::Content;
+use crate::catalogue::{Content, Run};
 use crate::shared::Shared;
 use headwater_sql_plan::{Query, QueryKind};
 use headwater_streams::StreamsHandle;
@@ -20,7 +20,7 @@ pub(super) async fn follow(shared: &Shared, query: &Query, handle: &StreamsHandl
             let mut steps = Vec::new();
             for writer in upstream(&content, query, &source.topic) {
                 let Some(run) = content.runs.get(&writer.id) else { continue };
-                let inputs = || inputs(shared, writer, &run.application).unwrap_or_default();
+                let inputs = || inputs(shared, writer, run).unwrap_or_default();
                 steps
                     .extend_from_slice(known.entry(run.application.clone()).or_insert_with(inputs));
             }
@@ -55,11 +55,14 @@ fn upstream<'a>(content: &'a Content, reader: &Query, topic: &str) -> Vec<&'a Qu
 }
 
 /// The sources and the repartition topics, in the order in which rows pass them.
-fn inputs(shared: &Shared, query: &Query, application: &str) -> Option<Vec<WriterInput>> {
-    let plan = query.topology(application, &shared.runtime(&query.id)).ok()?.plan().ok()?;
+fn inputs(shared: &Shared, query: &Query, run: &Run) -> Option<Vec<WriterInput>> {
+    let plan = query.topology(&run.application, &shared.runtime(&query.id)).ok()?.plan().ok()?;
     // The topics are numbered in the order of their operators.
     let read = BTreeSet::from_iter(plan.subtopologies.iter().flat_map(|one| &one.sources));
-    read.into_iter()
-        .map(|it| Some(WriterInput::new(application, &plan.topics.get(*it)?.name)))
-        .collect()
+    let input = |index: &usize| {
+        let topic = &plan.topics.get(*index)?.name;
+        let starts = run.starts.get(topic).map(|it| it.offsets.clone()).unwrap_or_default();
+        Some(WriterInput::new(&run.application, topic, starts))
+    };
+    read.into_iter().map(input).collect()
 }

@@ -51,6 +51,7 @@ pub struct StreamsConfig {
     starts: BTreeMap<String, Vec<i64>>,
     creates_sinks: bool,
     has_checked_offsets: bool,
+    keeps_history: bool,
 }
 
 impl StreamsConfig {
@@ -72,6 +73,7 @@ impl StreamsConfig {
             starts: BTreeMap::new(),
             creates_sinks: true,
             has_checked_offsets: false,
+            keeps_history: false,
         }
     }
 
@@ -132,6 +134,15 @@ impl StreamsConfig {
     #[must_use]
     pub fn offsets_checked(self) -> Self {
         Self { has_checked_offsets: true, ..self }
+    }
+
+    /// The default cache merges only updates within one commit interval of event time, so a backlog gives a table the
+    /// history of a live run. A cache size in the settings turns this off.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn keep_history(self) -> Self {
+        let sizes = ["statestore.cache.max.bytes", "cache.max.bytes.buffering"];
+        Self { keeps_history: sizes.iter().all(|name| self.get(name).is_none()), ..self }
     }
 
     /// A new client with these settings, for a program that also creates topics, writes or reads.
@@ -239,6 +250,7 @@ impl StreamsConfig {
             starts: self.starts.clone(),
             creates_sinks: self.creates_sinks,
             has_checked_offsets: self.has_checked_offsets,
+            keeps_history: self.keeps_history,
             client: ClientConfig::new(Vec::new()),
             group: GroupSettings::new(application),
             consumer: headwater_consumer::Settings::default(),
@@ -298,6 +310,7 @@ pub(super) struct Settings {
     pub starts: BTreeMap<String, Vec<i64>>,
     pub creates_sinks: bool,
     pub has_checked_offsets: bool,
+    pub keeps_history: bool,
     pub client: ClientConfig,
     pub group: GroupSettings,
     /// Without a group: the application commits for itself.

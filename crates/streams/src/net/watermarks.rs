@@ -114,7 +114,9 @@ async fn steps(
     let Ends(ends) = ends(admin, &keys).await;
     let step = |(input, (keys, ends)): (WriterInput, (&Vec<_>, Vec<_>))| {
         let committed = |key| Some(groups.get(&input.group)?.get(key)?.offset);
-        let offsets = keys.iter().map(|key| committed(key).unwrap_or(0)).zip(ends).collect();
+        let starts = input.starts.iter().copied().chain(std::iter::repeat(0));
+        let offsets = keys.iter().zip(starts).map(|(key, start)| committed(key).unwrap_or(start));
+        let offsets = offsets.zip(ends).collect();
         Step { input, offsets }
     };
     Ok(inputs.into_iter().zip(keys.iter().zip(ends)).map(step).collect())

@@ -91,6 +91,7 @@ pub(crate) struct Observation {
 #[derive(Default)]
 pub(crate) struct Moment {
     pub poll: u64,
+    pub at_ms: u64,
     pub ends: Ends,
 }
 
@@ -207,7 +208,7 @@ impl Tracker {
     pub fn observe(&mut self, now_ms: u64, seen: Observation) -> Snapshot {
         self.poll += 1;
         let Observation { before, committed, after: ends, writers } = seen;
-        let now = Arc::new(Moment { poll: self.poll, ends: before });
+        let now = Arc::new(Moment { poll: self.poll, at_ms: now_ms, ends: before });
         let written = BTreeMap::from_iter(writers.iter().map(|(topic, steps)| {
             (*topic, self.writers.entry(*topic).or_default().observe(now_ms, &now, steps))
         }));
@@ -230,8 +231,11 @@ impl Tracker {
                     let target = |end| Target { end, moment: Arc::clone(moment), set_ms: now_ms };
                     let offset = commit.map_or(0, |it| it.offset);
                     if let Some(reached) = input.reach(offset, ends.get(at).map(target))
+                        // The lag of a source includes that of its writers.
+                        && let since_ms =
+                            written.get(&topic).map_or(reached.set_ms, |_| reached.moment.at_ms)
                         // A task that lags steadily holds results back only while its time moves.
-                        && (now_ms - reached.set_ms <= recent_ms || input.sent_ms <= reached.set_ms)
+                        && (now_ms - since_ms <= recent_ms || input.sent_ms <= since_ms)
                         && now_ms - input.sent_ms >= self.idle_ms
                     {
                         input.caught_up = reached.moment;
@@ -261,6 +265,8 @@ impl Input {
             return Some(reached);
         }
         let reached = self.target.take_if(|it| offset >= it.end);
+        // A log that was recreated or truncated may never reach its old end.
+        self.target.take_if(|old| next.as_ref().is_some_and(|next| next.end < old.end));
         self.target = self.target.take().or(next);
         reached
     }
@@ -280,6 +286,7 @@ impl Upstream {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::runtime::writers::WriterInput;
 
     /// Topic 0 feeds subtopology 0, which feeds subtopology 1 through topic 1.
     fn tracker(idle_ms: u64) -> Tracker {
@@ -314,9 +321,33 @@ mod tests {
     }
 
     #[test]
+    fn a_task_catches_up_with_a_log_that_has_become_shorter() {
+        let tracker = &mut tracker(0);
+        polls(tracker, 0, 0, -1, 1_000);
+        polls(tracker, 100, 0, -1, 10);
+        assert_eq!(polls(tracker, 200, 10, 5, 20), [2, 2]);
+    }
+
+    #[test]
+    fn a_task_does_not_catch_up_while_the_writer_of_its_source_lags() {
+        let mut tracker = tracker(0);
+        // The task has read all of its source, and its time moves.
+        for (now_ms, writer, poll) in [(0, (0, 10), 0), (5_000, (10, 20), 0), (5_100, (20, 20), 3)]
+        {
+            let ends = Ends(vec![vec![Some(writer.0)], vec![Some(0)]]);
+            let own = Committed { offset: writer.0, sent_time: Some(writer.0) };
+            let input = WriterInput::new("writer", "input", Vec::new());
+            let step = Step { input, offsets: vec![(writer.0, Some(writer.1))] };
+            let (committed, writers) = ([((0, 0), own)].into(), [(0, vec![step])].into());
+            let seen = Observation { before: ends.clone(), committed, after: ends, writers };
+            assert_eq!(tracker.observe(now_ms, seen).tasks[&0][0].caught_up.poll, poll);
+        }
+    }
+
+    #[test]
     fn a_later_poll_releases_a_record_that_the_log_has_lost() {
         let record = Waiting { at: (0, 0), offset: 1_000, later_poll: 3 };
-        let moment = |poll| Moment { poll, ends: Ends(vec![vec![Some(900)]]) };
+        let moment = |poll| Moment { poll, at_ms: 0, ends: Ends(vec![vec![Some(900)]]) };
         assert_eq!([2, 3].map(|poll| moment(poll).is_after(record)), [false, true]);
     }
 

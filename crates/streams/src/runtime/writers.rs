@@ -14,12 +14,13 @@ use std::sync::Arc;
 pub struct WriterInput {
     pub(crate) group: String,
     pub(crate) topic: String,
+    pub(crate) starts: Vec<i64>,
 }
 
 impl WriterInput {
-    /// The writer's application id, and the topic.
-    pub fn new(group: &str, topic: &str) -> Self {
-        Self { group: group.to_owned(), topic: topic.to_owned() }
+    /// `group` is the writer's application id. `starts` has its offsets until it commits, or is empty for 0.
+    pub fn new(group: &str, topic: &str, starts: Vec<i64>) -> Self {
+        Self { group: group.to_owned(), topic: topic.to_owned(), starts }
     }
 }
 
@@ -80,7 +81,7 @@ mod tests {
             (5, (20, 20), (20, 20), 5),
         ] {
             let steps = [("source", source), ("repartition", repartition)].map(|(name, at)| Step {
-                input: WriterInput::new("writer", name),
+                input: WriterInput::new("writer", name, Vec::new()),
                 offsets: vec![(at.0, Some(at.1))],
             });
             let now = Arc::new(Moment { poll, ..Moment::default() });

@@ -79,6 +79,12 @@ impl<'a> Cx<'a> {
                 format_args!("the timestamp {time} is negative"),
             ));
         }
+        // No operator has seen the record yet, so the caches can forward.
+        if let Some(span) = self.state.cache_span_ms.filter(|_| time > self.state.cache_until) {
+            self.state.cache_until = time.saturating_add(span);
+            self.empty_caches();
+            self.state.is_rejected = false;
+        }
         self.time = time;
         self.state.stream_time = self.state.stream_time.max(time);
         Ok(())

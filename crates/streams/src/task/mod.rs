@@ -119,6 +119,10 @@ pub(crate) struct State {
     caches: Vec<cache::Cache>,
     cache_bytes: usize,
     cache_bytes_max: usize,
+    /// The event time that the updates in the caches may cover.
+    cache_span_ms: Option<i64>,
+    /// A later record empties the caches first.
+    cache_until: i64,
     /// By node.
     slots: Vec<Slot>,
     /// By node: the largest timestamp that it has seen.
@@ -265,6 +269,7 @@ impl Task {
     pub fn flush(&mut self, host: &mut dyn Host) -> Flow {
         let mut cx = Cx::new(&self.plan, &mut self.state, host);
         cx.empty_caches();
+        cx.state.cache_until = -1;
         for index in 0..cx.state.stores.len() {
             cx.open(cx.state.stores[index], |open| open.save())?;
         }
@@ -278,6 +283,12 @@ impl Task {
     pub fn set_full_grace(&mut self, is_on: bool) {
         self.state.has_full_grace = is_on;
         self.state.marks.iter_mut().for_each(|marks| marks.is_inclusive = is_on);
+    }
+
+    /// Empties the caches whenever event time has advanced by so much.
+    #[cfg(feature = "net")]
+    pub(crate) fn set_cache_span(&mut self, ms: i64) {
+        self.state.cache_span_ms = Some(ms);
     }
 
     /// Limits the record cache. With 0 the task forwards every update.

@@ -1,7 +1,7 @@
-//! Decides whether the results of a stream pass through a repartition topic on their way to the sink.
+//! Decides whether the results of a query pass through a repartition topic on their way to the sink.
 //!
 //! If several tasks write to one partition, a backlog reaches it out of order. A query that reads the sink would then drop
-//! rows as late. The repartition topic gives each partition one writer, which merges the rows by their time.
+//! rows as late, or join outdated ones. The repartition topic gives each partition one writer, which merges the rows by their time.
 
 use super::{NewTopic, Planner};
 use crate::Query;
@@ -22,8 +22,9 @@ impl Planner<'_> {
         let existing = self.environment.topics.get(&query.sink.topic).map(|it| it.partitions);
         let Some(partitions) = new_sink.map(|it| it.partitions).or(existing) else { return Ok(()) };
         let is_wanted = match query.settings.flag(REPARTITION_RESULTS)? {
-            _ if query.sink.kind == SourceKind::Table => false,
             Some(is_wanted) => is_wanted,
+            // No query can read a table with windows.
+            None if query.sink.kind == SourceKind::Table && query.sink.window.is_some() => false,
             None => self.mixes_partitions(query, partitions)?,
         };
         if is_wanted {

@@ -76,7 +76,8 @@ pub(super) fn check_reader(reader: &Query, sink: &Source, first: &str) -> Result
     let read = reader.sources.iter().filter(|it| it.name == sink.name);
     read.flat_map(|it| &it.columns).find(is_narrow).map_or(Ok(()), |Column { name, ty, .. }| {
         Err(SqlError::new(format!(
-            "the query {} reads {name} as {ty}, which is too narrow: {first}run CREATE OR REPLACE for that query",
+            "the query {} reads {name} as {ty}, which is too narrow: {first}replace that query. \
+             If it joins, stores the column or is an INSERT INTO, TERMINATE it and compute its results again",
             reader.id
         )))
     })

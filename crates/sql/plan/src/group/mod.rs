@@ -58,7 +58,7 @@ pub(crate) fn group(
         scope,
         keys,
         key_format: input.key_format,
-        placed_by: None,
+        placed_by: input.placed_by.filter(|_| stays),
         window: shape.windowing(),
         store: Some(stored(results, !stays)),
     })

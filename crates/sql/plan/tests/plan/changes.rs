@@ -160,9 +160,13 @@ fn results_are_repartitioned_if_several_tasks_would_write_to_a_partition() {
         ("WITH (partitions=5) AS SELECT * FROM trips", Some(5)),
         ("WITH (key_format='json') AS SELECT * FROM trips", Some(3)),
         (&format!("AS {join} bare WITHIN 1 HOUR ON trips.km = bare.km"), Some(3)),
+        ("AS SELECT rider, COUNT(*) FROM trips GROUP BY rider", None),
+        ("AS SELECT town, COUNT(*) FROM trips GROUP BY town", Some(3)),
+        ("AS SELECT town, COUNT(*) FROM trips WINDOW TUMBLING (SIZE 1 HOUR) GROUP BY town", None),
     ] {
         let mut service = Service::with(&[TRIPS, BIKES, keyless]);
-        let query = service.query(&format!("CREATE STREAM s {rest}"));
+        let kind = if rest.contains("GROUP") { "TABLE" } else { "STREAM" };
+        let query = service.query(&format!("CREATE {kind} s {rest}"));
         let plan = query.topology("q", &service.runtime).unwrap().plan().unwrap();
         let topic = plan.topics.iter().find(|it| it.name == "q-results-repartition");
         assert_eq!(topic.map(|it| it.partitions.unwrap()), partitions, "{rest}");

@@ -92,6 +92,32 @@ async fn a_join_waits_for_the_query_that_writes_its_table() {
 }
 
 #[tokio::test]
+async fn a_join_sees_the_history_of_a_table_that_was_computed_from_a_backlog() {
+    let cluster = Cluster::start();
+    let (_server, client) = cluster.server("a", &[]).await;
+    let on = |topic| format!("WITH (kafka_topic='{topic}', value_format='json', partitions=4);");
+    let mut script = ["tiers", "orders"]
+        .map(|it| format!("CREATE STREAM {it} (customer STRING, round INT) {}", on(it)))
+        .concat();
+    let mut time = start_ms();
+    for (round, topic) in [(1, "tiers"), (1, "orders"), (2, "tiers"), (2, "orders"), (3, "tiers")] {
+        for customer in 0..12 {
+            time += 1_000;
+            script += &format!(
+                "INSERT INTO {topic} (ROWTIME, customer, round) VALUES ({time}, 'c{customer}', {round});"
+            );
+        }
+    }
+    script += "SET 'auto.offset.reset'='earliest';
+        CREATE TABLE newest AS SELECT customer, LATEST_BY_OFFSET(round) AS round FROM tiers GROUP BY customer;
+        CREATE STREAM joined AS SELECT o.customer, o.round AS own, t.round AS found
+        FROM orders o LEFT JOIN newest t ON o.customer = t.customer;";
+    client.run(&script).await;
+    let rounds = "SELECT own, found, COUNT(*) FROM joined GROUP BY own, found ORDER BY own;";
+    client.expect(rounds, json!([[1, 1, 12], [2, 2, 12]])).await;
+}
+
+#[tokio::test]
 async fn queries_in_a_cycle_do_not_wait_for_each_other() {
     let cluster = Cluster::start();
     let (_server, client) = cluster.server("a", &[]).await;

@@ -97,7 +97,11 @@ pub(super) struct Running {
 
 impl Running {
     pub fn new(application: &Application, mut task: Task, sources: Vec<Source>) -> Self {
-        task.set_full_grace(application.settings.watermarks);
+        let settings = &application.settings;
+        task.set_full_grace(settings.watermarks);
+        if settings.watermarks && settings.keeps_history {
+            task.set_cache_span(i64::try_from(settings.commit_interval_ms).unwrap_or(i64::MAX));
+        }
         let stages = &application.watermarks.stages;
         let checks_ends =
             application.settings.watermarks && application.settings.idle_ms_max.is_some();

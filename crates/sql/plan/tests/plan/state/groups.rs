@@ -205,7 +205,7 @@ fn stores_and_topics_keep_their_names() {
     );
     assert_eq!(
         internal_names(&table("city, COUNT(*) FROM shops GROUP BY city")),
-        ["groups-changelog", "groups-repartition", "members-changelog"]
+        ["groups-changelog", "groups-repartition", "members-changelog", "results-repartition"]
     );
 }
 
