@@ -195,7 +195,9 @@ impl Slot {
         if let Some((handle, _)) = &status.running {
             // An application knows no lag until it has tasks, and they have asked for their offsets.
             let tasks = handle.tasks();
-            let has_asked = |it: &TaskStatus| it.phase != TaskPhase::Restoring || it.lag > 0;
+            let has_asked = |it: &TaskStatus| {
+                it.phase != TaskPhase::Restoring || it.lag > 0 || it.remaining > 0
+            };
             all.merge(match !tasks.is_empty() && tasks.iter().all(has_asked) {
                 true => Statistics::of_running(handle.progress()),
                 false => Statistics::counts_of(&handle.progress()),

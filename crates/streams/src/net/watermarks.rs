@@ -115,8 +115,12 @@ async fn steps(
     let step = |(input, (keys, ends)): (WriterInput, (&Vec<_>, Vec<_>))| {
         let committed = |key| Some(groups.get(&input.group)?.get(key)?.offset);
         let starts = input.starts.iter().copied().chain(std::iter::repeat(0));
-        let offsets = keys.iter().zip(starts).map(|(key, start)| committed(key).unwrap_or(start));
-        let offsets = offsets.zip(ends).collect();
+        let offsets = keys.iter().zip(starts).zip(ends).map(|((key, start), end)| {
+            // A start behind the end belongs to a deleted topic.
+            let start = if Some(start) <= end { start } else { 0 };
+            (committed(key).unwrap_or(start), end)
+        });
+        let offsets = offsets.collect();
         Step { input, offsets }
     };
     Ok(inputs.into_iter().zip(keys.iter().zip(ends)).map(step).collect())

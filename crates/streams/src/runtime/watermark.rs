@@ -207,20 +207,27 @@ impl Tracker {
 
     pub fn observe(&mut self, now_ms: u64, seen: Observation) -> Snapshot {
         self.poll += 1;
-        let Observation { before, committed, after: ends, writers } = seen;
+        let Observation { before, committed, after: ends, writers: seen_steps } = seen;
         let now = Arc::new(Moment { poll: self.poll, at_ms: now_ms, ends: before });
-        let written = BTreeMap::from_iter(writers.iter().map(|(topic, steps)| {
+        let written = BTreeMap::from_iter(seen_steps.iter().map(|(topic, steps)| {
             (*topic, self.writers.entry(*topic).or_default().observe(now_ms, &now, steps))
         }));
         let recent_ms = self.commit_interval_ms.saturating_add(CAUGHT_UP_MS_MAX);
         let mut tasks = BTreeMap::<usize, Vec<Upstream>>::new();
         for (index, sources) in &self.stages.sources {
-            let mut own = BTreeMap::<i32, Upstream>::new();
+            let (mut own, mut busy) = (BTreeMap::<i32, Upstream>::new(), BTreeSet::new());
+            let mut writers_time = None;
             for &topic in sources {
                 let writers = self.stages.writer(topic).and_then(|writer| tasks.get(&writer));
                 let slowest = writers.and_then(|all| all.iter().min_by_key(|it| it.caught_up.poll));
                 let moment =
                     slowest.map_or(written.get(&topic).unwrap_or(&now), |it| &it.caught_up);
+                let lagging =
+                    writers.into_iter().flatten().filter(|it| it.caught_up.poll < self.poll);
+                writers_time = lagging.map(|it| it.stamp.time).chain(writers_time).min();
+                // Each step of another application's pipeline takes its own time.
+                let steps = seen_steps.get(&topic).map_or(0, Vec::len) as u64;
+                let recent_ms = recent_ms.saturating_mul(steps + 1);
                 for partition in 0..ends.count(topic) {
                     let at = (topic, partition);
                     let (input, commit) = (self.inputs.entry(at).or_default(), committed.get(&at));
@@ -240,6 +247,11 @@ impl Tracker {
                     {
                         input.caught_up = reached.moment;
                     }
+                    if ends.get(at).is_none_or(|end| offset < end)
+                        || (writers.is_none() && input.caught_up.poll < self.poll)
+                    {
+                        busy.insert(partition);
+                    }
                     let cause = slowest.filter(|it| it.caught_up.poll < self.poll);
                     let new = Upstream {
                         stamp: Stamp { time, partition },
@@ -248,6 +260,10 @@ impl Tracker {
                     };
                     own.entry(partition).and_modify(|task| task.combine(&new)).or_insert(new);
                 }
+            }
+            // A task without input has come as far as its writers, although it has sent nothing.
+            for (_, task) in own.iter_mut().filter(|it| !busy.contains(it.0)) {
+                task.stamp.time = task.stamp.time.max(writers_time.unwrap_or(-1));
             }
             tasks.insert(*index, own.into_values().collect());
         }
@@ -318,6 +334,17 @@ mod tests {
         polls(tracker, 0, 0, -1, 10);
         assert_eq!(polls(tracker, 5_000, 10, 5, 20), [0, 0]);
         assert_eq!(polls(tracker, 10_000, 20, 5, 30), [2, 2]);
+    }
+
+    #[test]
+    fn the_time_of_a_lagging_writer_passes_through_a_task_without_input() {
+        let ends = Ends(vec![vec![Some(100), Some(0), Some(100)], vec![Some(0), Some(7)]]);
+        let sent = |time| Committed { offset: 10, sent_time: Some(time) };
+        let committed = [((0, 0), sent(50)), ((0, 2), sent(40))].into();
+        let seen =
+            Observation { before: ends.clone(), committed, after: ends, ..Default::default() };
+        let snapshot = tracker(0).observe(0, seen);
+        assert_eq!(Vec::from_iter(snapshot.tasks[&1].iter().map(|it| it.stamp.time)), [40, -1]);
     }
 
     #[test]

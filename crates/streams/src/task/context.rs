@@ -80,8 +80,7 @@ impl<'a> Cx<'a> {
             ));
         }
         // No operator has seen the record yet, so the caches can forward.
-        if let Some(span) = self.state.cache_span_ms.filter(|_| time > self.state.cache_until) {
-            self.state.cache_until = time.saturating_add(span);
+        if time > self.state.cache_until {
             self.empty_caches();
             self.state.is_rejected = false;
         }

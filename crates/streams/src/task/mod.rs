@@ -174,6 +174,7 @@ impl Task {
     }
 
     fn load(plan: &Arc<Plan>, mut state: State, host: &mut dyn Host) -> Flow<Self> {
+        state.cache_until = i64::MAX;
         state.marks.resize_with(plan.stores.len(), Default::default);
         state.caches.resize_with(plan.stores.len(), Default::default);
         state.slots.resize_with(plan.nodes.len(), Default::default);
@@ -269,7 +270,6 @@ impl Task {
     pub fn flush(&mut self, host: &mut dyn Host) -> Flow {
         let mut cx = Cx::new(&self.plan, &mut self.state, host);
         cx.empty_caches();
-        cx.state.cache_until = -1;
         for index in 0..cx.state.stores.len() {
             cx.open(cx.state.stores[index], |open| open.save())?;
         }

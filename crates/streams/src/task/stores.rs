@@ -101,6 +101,9 @@ impl Cx<'_> {
             || spec.kind == StoreKind::Buffer
             || !cache.is_empty()
         {
+            if let Some(span) = self.state.cache_span_ms {
+                self.state.cache_until = self.state.cache_until.min(self.time.saturating_add(span));
+            }
             self.state.cache_bytes += cache.put(update, self.origin, self.time);
         } else {
             self.publish(store, update, put);
@@ -148,6 +151,7 @@ impl Cx<'_> {
                 self.state.caches[store] = cache;
             }
         }
+        self.state.cache_until = i64::MAX;
     }
 
     /// Visits the rows `from <= key < to` in their local layout, until the visitor returns false.
