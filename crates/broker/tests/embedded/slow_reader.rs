@@ -3,7 +3,7 @@
 
 #![allow(clippy::expect_used, clippy::indexing_slicing, reason = "helpers of tests")]
 
-use headwater_broker::{Broker, BrokerOptions};
+use headwater_broker::{Broker, BrokerOptions, ServerConfig};
 use headwater_protocol::Request;
 use headwater_protocol::header::encode_request;
 use headwater_protocol::messages::api_versions::ApiVersionsRequest;
@@ -19,6 +19,16 @@ use std::time::Duration;
 const PATIENCE: Duration = Duration::from_secs(60);
 /// More than the kernel keeps for a socket on either side.
 const ANSWER_BYTES_MIN: usize = 16 << 20;
+
+/// Long values make a large answer cheaply. From short ones alone, an unoptimised broker needs many seconds for it.
+async fn start() -> Broker {
+    let names = ["expected.issuer", "scope", "scope.claim.name", "sub.claim.name"];
+    let lines = names.map(|name| format!("sasl.oauthbearer.{name}={}\n", "x".repeat(30_000)));
+    let config = ServerConfig::embedded().properties("server.properties", &lines.concat());
+    let mut options = BrokerOptions::ephemeral().expect("the settings are fixed");
+    options.server = config.expect("valid lines").build().expect("valid settings");
+    Broker::start(options).await.expect("a broker starts")
+}
 
 fn connect(bootstrap: &str) -> TcpStream {
     let stream = TcpStream::connect(bootstrap).expect("the broker listens");
@@ -53,7 +63,7 @@ fn huge_request() -> DescribeConfigsRequest {
         ..DescribeConfigsResource::default()
     };
     DescribeConfigsRequest {
-        resources: vec![resource; 600],
+        resources: vec![resource; 70],
         include_synonyms: true,
         include_documentation: true,
         ..DescribeConfigsRequest::default()
@@ -62,8 +72,7 @@ fn huge_request() -> DescribeConfigsRequest {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn others_are_served_while_a_client_does_not_read() {
-    let options = BrokerOptions::ephemeral().expect("the settings are fixed");
-    let broker = Broker::start(options).await.expect("a broker starts");
+    let broker = start().await;
     let bootstrap = broker.bootstrap();
     let talk = move || {
         let slow = connect(&bootstrap);
@@ -95,8 +104,7 @@ async fn others_are_served_while_a_client_does_not_read() {
 /// Requests that are pipelined are handled as their answers are taken, each of them and in order.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn pipelined_requests_are_answered_in_order_as_their_answers_are_read() {
-    let options = BrokerOptions::ephemeral().expect("the settings are fixed");
-    let broker = Broker::start(options).await.expect("a broker starts");
+    let broker = start().await;
     let bootstrap = broker.bootstrap();
     let talk = move || {
         let slow = connect(&bootstrap);
@@ -111,6 +119,7 @@ async fn pipelined_requests_are_answered_in_order_as_their_answers_are_read() {
         (&slow).write_all(&bytes).expect("sent");
         for correlation_id in 0..8u32 {
             let length = read_length(&slow);
+            assert!(length >= ANSWER_BYTES_MIN, "{length} bytes do not block a socket");
             let mut answered = [0; 4];
             (&slow).read_exact(&mut answered).expect("an answer in time");
             assert_eq!(u32::from_be_bytes(answered), correlation_id);
