@@ -111,7 +111,7 @@ fn the_unit_needs_a_formatted_log_directory_and_writes_where_it_may() {
     let mut all = Running::start(command.args(PARTS.map(|part| format!("--{part}-listen=0"))));
     all.after("console   listens on");
     assert!(all.after("broker    stores in").ends_with("/var/lib/headwater"));
-    assert!(folder.path().join("var/cache/headwater").is_dir(), "SQL's state");
+    assert!(folder.path().join("var/lib/headwater/.sql-state").is_dir(), "SQL's state");
     assert_eq!(all.stop().0, 0);
 
     let (code, said) = finish(&mut unit(&folder, "ExecStartPre="));
