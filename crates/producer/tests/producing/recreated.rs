@@ -13,13 +13,22 @@ async fn recreate(bootstrap: &str, partitions: i32) {
     create_topic(bootstrap, "t", partitions).await;
 }
 
+/// A producer that knows the topic. With a backoff, a refresh of its metadata could come while the topic is deleted.
+async fn producer(bootstrap: &str) -> Producer {
+    let mut config = config(bootstrap);
+    config.backoff.initial_ms = 0;
+    let producer = Producer::new(config).unwrap();
+    producer.disable_topic_creation();
+    producer.send(Record::to("t")).await.unwrap().await.unwrap();
+    producer
+}
+
 #[tokio::test]
 async fn keys_follow_the_new_number_of_partitions_in_order() {
     let broker = broker().await;
     let bootstrap = broker.bootstrap();
     create_topic(&bootstrap, "t", 1).await;
-    let producer = Producer::new(config(&bootstrap)).unwrap();
-    producer.send(Record::to("t")).await.unwrap().await.unwrap();
+    let producer = producer(&bootstrap).await;
     for count in [4, 4, 3, 1] {
         recreate(&bootstrap, count).await;
         let mut sent = Vec::new();
@@ -46,8 +55,7 @@ async fn a_record_that_names_its_partition_stays_there_or_fails() {
     let broker = broker().await;
     let bootstrap = broker.bootstrap();
     create_topic(&bootstrap, "t", 3).await;
-    let producer = Producer::new(config(&bootstrap)).unwrap();
-    producer.send(Record::to("t")).await.unwrap().await.unwrap();
+    let producer = producer(&bootstrap).await;
     recreate(&bootstrap, 2).await;
     let sent = [0, 1, 2].map(|to| producer.try_send(Record::to("t").key("k").partition(to)));
     let gone = ProduceError::UnknownPartition { topic: "t".into(), partition: 2, partitions: 2 };
