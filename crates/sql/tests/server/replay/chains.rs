@@ -75,10 +75,10 @@ async fn a_join_waits_for_the_query_that_writes_its_table() {
     client.run(&format!("PAUSE {id};")).await;
     let start = start_ms();
     let join = client
-        .create(&format!(
+        .create(
             "CREATE TABLE newest AS SELECT id, LATEST_BY_OFFSET(name) AS name FROM copied GROUP BY id;
-             CREATE STREAM named AS SELECT o.id, name FROM orders o LEFT JOIN newest t ON o.id = t.id;"
-        ))
+             CREATE STREAM named AS SELECT o.id, name FROM orders o LEFT JOIN newest t ON o.id = t.id;",
+        )
         .await;
     // The paused query must have stopped before the name comes.
     let page = async || client.send("GET", "/metrics", String::new()).await.1;
