@@ -1,0 +1,1 @@
+//! A connector that writes records to tables of PostgreSQL, MySQL and MariaDB.

@@ -1,0 +1,1 @@
+//! A connector that polls tables and queries of PostgreSQL, MySQL and MariaDB.

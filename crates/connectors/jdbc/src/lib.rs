@@ -1,0 +1,1 @@
+//! JDBC URLs and connections for the JDBC source and sink.

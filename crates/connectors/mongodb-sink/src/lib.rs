@@ -1,0 +1,1 @@
+//! A connector that writes records to MongoDB.

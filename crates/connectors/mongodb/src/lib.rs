@@ -1,0 +1,1 @@
+//! Connections to MongoDB for connectors, and its extended JSON.

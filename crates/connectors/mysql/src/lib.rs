@@ -1,0 +1,1 @@
+//! Connections to MySQL and MariaDB for connectors: TLS, quoting and errors.
