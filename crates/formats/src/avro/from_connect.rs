@@ -188,7 +188,11 @@ impl Writer {
         }
         self.text("connect.doc", schema.doc());
         self.member("connect.version", schema.version().map(number));
-        let parameters = schema.parameters().iter().filter(|(key, _)| key != names::FIELD_DEFAULT);
+        let is_plain_long = (schema.kind(), schema.logical()) == (Type::Int64, None);
+        let time = schema.parameter(Logical::AVRO_TIME).filter(|_| is_plain_long);
+        let parameters = schema.parameters().iter().filter(|(key, _)| {
+            key != names::FIELD_DEFAULT && (time.is_none() || key != Logical::AVRO_TIME)
+        });
         let parameters: Vec<_> =
             parameters.map(|(key, value)| (key.clone(), string(value))).collect();
         self.member(
@@ -203,12 +207,15 @@ impl Writer {
         self.text("connect.type", is_narrow.then_some(schema.kind().as_str()));
         self.text(
             "logicalType",
-            schema.logical().map(|logical| match logical {
-                Logical::Decimal { .. } => "decimal",
-                Logical::Date => "date",
-                Logical::Time => "time-millis",
-                Logical::Timestamp => "timestamp-millis",
-            }),
+            schema
+                .logical()
+                .map(|logical| match logical {
+                    Logical::Decimal { .. } => "decimal",
+                    Logical::Date => "date",
+                    Logical::Time => "time-millis",
+                    Logical::Timestamp => "timestamp-millis",
+                })
+                .or(time),
         );
         for (key, value) in schema.parameters().iter().filter(|(key, _)| key.starts_with("avro")) {
             self.text(key, Some(value));

@@ -3,6 +3,7 @@
 //! Confluent's converter refuses a field of the type null. Here it is an optional string that is
 //! always null. A default that does not fit its type is left out.
 
+use super::clock::Clock;
 use super::decode::decode;
 use super::from_json::JsonEncoder;
 use super::names;
@@ -148,6 +149,12 @@ impl Mapper<'_> {
                 node.int("precision").filter(|digits| *digits != names::USUAL_PRECISION);
             builder = with(builder, Logical::PRECISION, "", precision)
                 .parameter(Logical::SCALE, scale.to_string());
+        }
+        if matches!(node.kind, Kind::Long)
+            && !matches!(op, Op::Timestamp)
+            && let Some(time) = Clock::of(node, op).and(node.logical_type())
+        {
+            builder = builder.parameter(Logical::AVRO_TIME, time);
         }
         if let Kind::Fixed { size, .. } = node.kind {
             builder = builder.parameter(names::FIXED_SIZE, size.to_string());

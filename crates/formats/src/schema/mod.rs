@@ -159,6 +159,9 @@ impl Logical {
     pub const SCALE: &str = "scale";
     /// The parameter that holds a decimal's precision, by the custom of Confluent and Debezium.
     pub const PRECISION: &str = "connect.decimal.precision";
+    /// The parameter of an `int64` that names one of Avro's times which Connect has no type for: `time-micros`,
+    /// `timestamp-micros`, `timestamp-nanos`, or `local-timestamp-` with `millis`, `micros` or `nanos`.
+    pub const AVRO_TIME: &str = "logicalType";
 }
 
 /// The identity of the parts of an array, a map or a struct. See [`Schema::shape_id`].
