@@ -45,9 +45,13 @@
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
+#[doc(hidden)]
+pub mod adjustment;
 mod connector;
 mod definition;
 mod error;
+#[doc(hidden)]
+pub mod pattern;
 mod progress;
 mod record;
 mod setting;

@@ -1,27 +1,21 @@
 //! Lists of regular expressions that choose schemas, tables and columns.
 
+use headwater_connector::pattern::Pattern;
 use headwater_connector::{Finding, Setting, Settings};
-use regex::bytes::{Regex, RegexBuilder};
 
 /// Expressions that match a whole name, in any case.
 #[derive(Debug, Default)]
-pub struct Patterns(Vec<Regex>);
+pub struct Patterns(Vec<Pattern>);
 
 impl Patterns {
     /// Reads the expressions between commas. `\,` is a comma within an expression.
     pub fn parse(setting: &str, list: &str) -> Result<Self, Finding> {
-        let build =
-            |text: &str| RegexBuilder::new(text).unicode(false).case_insensitive(true).build();
         let list = list.replace("\\,", "\0");
         let texts = list.split(',').map(str::trim).filter(|text| !text.is_empty());
         let compile = |text: &str| {
             let text = text.replace('\0', ",");
-            // The text must be valid alone, or a `)` in it would escape the anchors.
-            build(&text).and_then(|_| build(&format!("(?s)^(?:{text})$"))).map_err(|error| {
-                let error = error.to_string();
-                let reason = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
-                Finding::new(setting, format!("'{text}' is not a regular expression: {reason}"))
-            })
+            Pattern::whole_in_any_case(&text)
+                .map_err(|reason| Finding::new(setting, format!("'{text}': {reason}")))
         };
         texts.map(compile).collect::<Result<_, _>>().map(Self)
     }
@@ -31,10 +25,12 @@ impl Patterns {
     }
 
     pub fn matches(&self, name: &str) -> bool {
-        // The expressions work on bytes. In the second spelling a `.` matches a whole letter, as in Java.
-        let narrow: Vec<u8> =
-            name.chars().map(|it| if it.is_ascii() { it as u8 } else { 0xff }).collect();
-        self.0.iter().any(|it| it.is_match(name.as_bytes()) || it.is_match(&narrow))
+        self.0.iter().any(|it| it.matches(name))
+    }
+
+    /// For lists that hide data. See [`Pattern::may_match`].
+    pub fn may_match(&self, name: &str) -> bool {
+        self.0.iter().any(|it| it.may_match(name))
     }
 }
 
@@ -60,11 +56,11 @@ impl Filter {
 
     /// Whether the exclude list has the name. An include list only passes over other names.
     pub fn excludes(&self, name: &str) -> bool {
-        self.exclude.matches(name)
+        self.exclude.may_match(name)
     }
 
     pub fn allows(&self, name: &str) -> bool {
-        (self.include.is_empty() || self.include.matches(name)) && !self.exclude.matches(name)
+        (self.include.is_empty() || self.include.matches(name)) && !self.excludes(name)
     }
 }
 
@@ -85,7 +81,7 @@ mod tests {
 
     #[test]
     fn a_bad_expression_is_refused() {
-        for text in ["a)|(b", "(?!a).*", "["] {
+        for text in ["a)|(b", r"\p{L}", "["] {
             assert!(Patterns::parse("x", text).is_err(), "{text}");
         }
     }

@@ -55,7 +55,7 @@ impl Masks {
 
     /// The mask of the column with this full name.
     pub fn find(&self, column: &str) -> Option<&Mask> {
-        self.0.iter().find(|(patterns, _)| patterns.matches(column)).map(|(_, mask)| mask)
+        self.0.iter().find(|(patterns, _)| patterns.may_match(column)).map(|(_, mask)| mask)
     }
 }
 

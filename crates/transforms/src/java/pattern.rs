@@ -1,71 +1,10 @@
-//! Java's regular expressions and replacements, on an engine that takes linear time.
+//! Java's replacements in texts that match a regular expression.
 
-use regex::bytes::{Regex, RegexBuilder};
+use headwater_connector::pattern::Pattern;
 
 /// An expression that must match the whole text, as with `Matcher.matches`.
-pub(crate) fn whole(pattern: &str) -> Result<Regex, String> {
-    let pattern = translate(pattern)?;
-    // Alone it must be valid too, or a stray bracket could close the group around it.
-    compile(&pattern)?;
-    compile(&format!(r"\A(?:{pattern})\z"))
-}
-
-fn compile(pattern: &str) -> Result<Regex, String> {
-    // Without Unicode, `\w`, `\d` and `(?i)` mean ASCII, as in Java.
-    RegexBuilder::new(pattern).unicode(false).build().map_err(|error| {
-        let error = error.to_string();
-        let reason = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
-        format!("the regular expression cannot be used: {reason}")
-    })
-}
-
-/// Rewrites or refuses the syntax to which the two engines give different meanings.
-fn translate(pattern: &str) -> Result<String, String> {
-    let refuse =
-        |what: &str| Err(format!("the regular expression has {what}, which is not supported"));
-    let (mut out, mut rest) = (String::new(), pattern);
-    let (mut class_depth, mut after_repeat) = (0_usize, false);
-    while let Some(next) = rest.chars().next() {
-        let here = rest;
-        rest = rest.strip_prefix(next).unwrap_or_default();
-        let was_after_repeat = std::mem::take(&mut after_repeat);
-        match next {
-            '\\' => {
-                let mut characters = rest.chars();
-                let escaped = characters.next();
-                rest = characters.as_str();
-                match escaped {
-                    Some('Q') => {
-                        let (quoted, after) = rest.split_once(r"\E").unwrap_or((rest, ""));
-                        out += &regex::escape(quoted);
-                        rest = after;
-                    }
-                    Some(literal @ ('<' | '>')) => out.push(literal),
-                    Some('v') => return refuse(r"\v"),
-                    _ => out.extend([Some('\\'), escaped].into_iter().flatten()),
-                }
-                continue;
-            }
-            '[' if class_depth > 0 && rest.starts_with(':') => return refuse("[: in a class"),
-            '[' => class_depth += 1,
-            ']' => class_depth = class_depth.saturating_sub(1),
-            '-' | '~' if class_depth > 0 && rest.starts_with(next) => {
-                return refuse("-- or ~~ in a class");
-            }
-            '+' if was_after_repeat => return refuse("a possessive quantifier"),
-            '*' | '+' | '?' | '}' => after_repeat = class_depth == 0,
-            '(' if class_depth == 0 => {
-                let flags = here.strip_prefix("(?").unwrap_or_default().chars();
-                let mut flags = flags.take_while(|it| it.is_ascii_alphabetic() || *it == '-');
-                if flags.any(|flag| !"ims-".contains(flag)) {
-                    return refuse("a flag other than i, m and s");
-                }
-            }
-            _ => {}
-        }
-        out.push(next);
-    }
-    Ok(out)
+pub(crate) fn whole(pattern: &str) -> Result<Pattern, String> {
+    Pattern::whole(pattern)?.only_as_in_java()
 }
 
 enum Piece {
@@ -75,23 +14,19 @@ enum Piece {
 
 /// Renames a text that matches as a whole, with `Matcher.replaceFirst`.
 pub(crate) struct Rewrite {
-    whole: Regex,
-    first: Regex,
+    whole: Pattern,
+    first: Pattern,
     pieces: Vec<Piece>,
 }
 
 impl Rewrite {
     /// A rewrite without a replacement yet.
     pub fn new(pattern: &str) -> Result<Self, String> {
-        Ok(Self {
-            whole: whole(pattern)?,
-            first: compile(&translate(pattern)?)?,
-            pieces: Vec::new(),
-        })
+        Ok(Self { whole: whole(pattern)?, first: Pattern::anywhere(pattern)?, pieces: Vec::new() })
     }
 
     pub fn replacement(mut self, replacement: &str) -> Result<Self, String> {
-        let groups = self.first.captures_len();
+        let groups = self.first.regex().captures_len();
         let digit = |it: &char| it.to_digit(10).map(|digit| digit as usize);
         let mut characters = replacement.chars().peekable();
         while let Some(next) = characters.next() {
@@ -101,7 +36,7 @@ impl Rewrite {
                     let name = std::iter::from_fn(|| characters.next_if(|it| *it != '}'));
                     let name: String = name.collect();
                     characters.next().ok_or("a ${ has no }")?;
-                    let group = self.first.capture_names().position(|it| it == Some(&name));
+                    let group = self.first.regex().capture_names().position(|it| it == Some(&name));
                     Piece::Group(group.ok_or(format!("the expression has no group {name}"))?)
                 }
                 '$' => {
@@ -128,18 +63,17 @@ impl Rewrite {
 
     /// The new text, if `text` matches.
     pub fn apply(&self, text: &str) -> Option<String> {
-        let text = Some(text.as_bytes()).filter(|text| self.whole.is_match(text))?;
+        let text = Some(text).filter(|text| self.whole.matches(text))?;
         // Java searches again, so the match that it replaces may be shorter than the text.
-        let groups = self.first.captures(text)?;
+        let groups = self.first.regex().captures(text).ok()??;
         let found = groups.get(0)?;
-        let mut out = text.get(..found.start())?.to_vec();
+        let mut out = text.get(..found.start())?.to_owned();
         for piece in &self.pieces {
             match piece {
-                Piece::Text(it) => out.extend(it.encode_utf8(&mut [0; 4]).as_bytes()),
-                Piece::Group(it) => out.extend(groups.get(*it).iter().flat_map(|it| it.as_bytes())),
+                Piece::Text(it) => out.push(*it),
+                Piece::Group(it) => out.extend(groups.get(*it).map(|it| it.as_str())),
             }
         }
-        out.extend(text.get(found.end()..)?);
-        Some(String::from_utf8_lossy(&out).into_owned())
+        Some(out + text.get(found.end()..)?)
     }
 }

@@ -23,7 +23,7 @@ pub(crate) fn is_tombstone(_: &Settings) -> Result<Predicate, Finding> {
 pub(crate) fn topic_matches(settings: &Settings) -> Result<Predicate, Finding> {
     let regex =
         pattern::whole(settings.text(PATTERN)).map_err(|it| Finding::new(PATTERN.name, it))?;
-    Ok(Box::new(move |record| regex.is_match(record.topic.as_bytes())))
+    Ok(Box::new(move |record| regex.matches(&record.topic)))
 }
 
 struct Filter;

@@ -93,8 +93,7 @@ fn wrong_settings_are_refused_by_their_full_names() {
 
 #[test]
 fn expressions_that_would_mean_something_else_are_refused() {
-    for regex in [r"(a)\1", "(?>a)", r"\p{Alpha}", "(?U)a", "a{2}+", "[[:alpha:]]", "[a--b]", r"\v"]
-    {
+    for regex in [r"\h", r"\p{Alpha}", "(?U)a", "[[:alpha:]]", "[a--b]", r"\v"] {
         let config = single("RegexRouter", &[("regex", regex), ("replacement", "x")]);
         assert_eq!(names(Chain::new(&config).unwrap_err()), ["transforms.t.regex"], "{regex}");
     }

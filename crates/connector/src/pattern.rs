@@ -1,0 +1,170 @@
+//! Java's regular expressions, as users write them in a connector's config.
+
+use fancy_regex::{Regex, RegexBuilder};
+
+/// The steps back that one match may take. Only look-around and back references need any.
+const BACKTRACKING_STEPS_MAX: usize = 1_000_000;
+
+/// A compiled expression. As in Java, `\w`, `\d`, `\s` and `(?i)` know only ASCII.
+#[derive(Clone, Debug)]
+pub struct Pattern {
+    regex: Regex,
+    /// A construct to which Java gives another meaning.
+    difference: Option<&'static str>,
+}
+
+impl Pattern {
+    /// Matches anywhere in a text, as `Matcher.find` does.
+    pub fn anywhere(pattern: &str) -> Result<Self, String> {
+        let (pattern, difference) = translate(pattern)?;
+        let built = RegexBuilder::new(&pattern).backtrack_limit(BACKTRACKING_STEPS_MAX).build();
+        let regex = built.map_err(|error| format!("it is not a regular expression: {error}"))?;
+        Ok(Self { regex, difference })
+    }
+
+    /// Matches a whole text, as `Matcher.matches` does.
+    pub fn whole(pattern: &str) -> Result<Self, String> {
+        Self::anchored("", pattern)
+    }
+
+    /// Matches a whole text in any case, as Debezium's include lists do.
+    pub fn whole_in_any_case(pattern: &str) -> Result<Self, String> {
+        Self::anchored("is", pattern)
+    }
+
+    fn anchored(flags: &str, pattern: &str) -> Result<Self, String> {
+        // It must be valid alone too, or a stray bracket could close the group around it.
+        let Self { regex, difference } = Self::anywhere(pattern)?;
+        let anchored = format!(r"\A(?{flags}:{regex})\z");
+        let built = RegexBuilder::new(&anchored).backtrack_limit(BACKTRACKING_STEPS_MAX).build();
+        let regex = built.map_err(|error| format!("it is not a regular expression: {error}"))?;
+        Ok(Self { regex, difference })
+    }
+
+    /// Rejects the constructs that work here, but mean something else in Java.
+    pub fn only_as_in_java(self) -> Result<Self, String> {
+        self.difference.map_or(Ok(self), |what| Err(unsupported(what)))
+    }
+
+    /// A match that needs too many steps is logged, and counts as none.
+    pub fn matches(&self, text: &str) -> bool {
+        self.decide(text).unwrap_or(false)
+    }
+
+    /// For settings that hide data: a match that needs too many steps is logged, and counts as one.
+    pub fn may_match(&self, text: &str) -> bool {
+        self.decide(text).unwrap_or(true)
+    }
+
+    fn decide(&self, text: &str) -> Option<bool> {
+        let regex = &self.regex;
+        let log =
+            |error: &_| tracing::error!("simplify the expression {regex}: for {text}: {error}");
+        regex.is_match(text).inspect_err(log).ok()
+    }
+
+    /// The engine, for groups and replacements.
+    pub fn regex(&self) -> &Regex {
+        &self.regex
+    }
+}
+
+fn unsupported(what: &str) -> String {
+    format!("the regular expression has {what}, which is not supported")
+}
+
+/// Rewrites Java's syntax into the engine's, and names a construct that the two read differently.
+fn translate(pattern: &str) -> Result<(String, Option<&'static str>), String> {
+    let (mut out, mut rest, mut difference) = (String::new(), pattern, None);
+    let mut class_depth = 0_usize;
+    while let Some(next) = rest.chars().next() {
+        rest = rest.strip_prefix(next).unwrap_or_default();
+        match next {
+            '\\' => {
+                let mut characters = rest.chars();
+                let escaped = characters.next().ok_or("it ends with a backslash")?;
+                rest = characters.as_str();
+                match escaped {
+                    'Q' => {
+                        let (quoted, after) = rest.split_once(r"\E").unwrap_or((rest, ""));
+                        out += &fancy_regex::escape(quoted);
+                        rest = after;
+                    }
+                    'w' => out += "[0-9A-Za-z_]",
+                    'W' => out += "[^0-9A-Za-z_]",
+                    'd' => out += "[0-9]",
+                    'D' => out += "[^0-9]",
+                    's' => out += r"[ \t-\r]",
+                    'S' => out += r"[^ \t-\r]",
+                    '<' | '>' => out.push(escaped),
+                    'v' => (out, difference) = (out + r"\v", Some(r"\v")),
+                    'p' | 'P' | 'h' | 'H' | 'g' | 'G' | 'K' | 'N' | 'O' | '0' => {
+                        return Err(unsupported(&format!(r"\{escaped}")));
+                    }
+                    _ => out.extend(['\\', escaped]),
+                }
+                continue;
+            }
+            '[' => {
+                if class_depth > 0 && rest.starts_with(':') {
+                    difference = Some("[: in a class");
+                }
+                class_depth += 1;
+            }
+            ']' => class_depth = class_depth.saturating_sub(1),
+            '-' | '~' if class_depth > 0 && rest.starts_with(next) => {
+                difference = Some("-- or ~~ in a class");
+            }
+            '(' if class_depth == 0 => {
+                let flags = rest.strip_prefix('?').unwrap_or_default().chars();
+                let mut flags = flags.take_while(|it| it.is_ascii_alphabetic() || *it == '-');
+                if flags.any(|flag| !"ims-".contains(flag)) {
+                    difference = Some("a flag other than i, m and s");
+                }
+            }
+            _ if class_depth == 0 && !next.is_ascii() => {
+                out += &format!("(?-i:{next})");
+                continue;
+            }
+            _ => {}
+        }
+        out.push(next);
+    }
+    Ok((out, difference))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn expressions_match_as_in_java() {
+        for (pattern, text, expected) in [
+            (r"public\.(?!flyway).*", "public.orders", true),
+            (r"public\.(?!flyway).*", "public.flyway_history", false),
+            ("^((?!_tmp).)*$", "größe_tmp", false),
+            ("(?!größe).*", "größe", false),
+            (".*(?<!_old)", "orders_old", false),
+            ("gr..e", "größe", true),
+            (r"\w+", "größe", false),
+            (r"[\w.]+\d\s\S", "a.b1 ß", true),
+            (r"(a)\1b*+", "aab", true),
+            (r"\Qa.b\E", "axb", false),
+            ("(?i)ab", "AB", true),
+            ("(?i)ä+", "Ä", false),
+            ("a|ab", "ab", true),
+        ] {
+            assert_eq!(
+                Pattern::whole(pattern).unwrap().matches(text),
+                expected,
+                "{pattern} {text}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_match_that_takes_too_long_hides_data() {
+        let (pattern, text) = (Pattern::whole(r"((?!x)a+)+\1b").unwrap(), "a".repeat(40) + "cb");
+        assert!(!pattern.matches(&text) && pattern.may_match(&text));
+    }
+}
