@@ -8,6 +8,7 @@ use crate::core::Address;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
+use hyper::client::conn::http1::SendRequest;
 use hyper::{Request, Uri};
 use hyper_util::rt::TokioIo;
 use std::convert::Infallible;
@@ -68,11 +69,22 @@ impl<'a> Call<'a> {
     /// # Errors
     /// The URL is malformed, or no whole answer came within the limits. No status code is an error.
     pub async fn send(self) -> io::Result<Response> {
+        self.send_on(&mut None).await
+    }
+
+    /// Sends the request on the connection in `kept`, which must lead to the URL's server, or else on a new one.
+    /// After a whole answer, `kept` has the connection for the next call.
+    ///
+    /// # Errors
+    /// As for [`send`](Self::send). The server may also have closed the kept connection.
+    pub async fn send_on(self, kept: &mut Option<KeptConnection>) -> io::Result<Response> {
         let (timeout, bytes_max) = (self.timeout, self.bytes_max);
         let whole = async {
-            let Streamed { status, body, mut connection } = self.exchange().await?;
-            let body = carry(&mut connection, Limited::new(body, bytes_max).collect()).await;
-            Ok(Response { status, body: body.map_err(io::Error::other)?.to_bytes() })
+            let Streamed { status, body, mut connection } = self.exchange(kept.take()).await?;
+            let body = carry(&mut connection.carrier, Limited::new(body, bytes_max).collect());
+            let body = body.await.map_err(io::Error::other)?.to_bytes();
+            *kept = Some(connection);
+            Ok(Response { status, body })
         };
         tokio::time::timeout(timeout, whole).await.map_err(|_| late("no answer", timeout))?
     }
@@ -83,12 +95,12 @@ impl<'a> Call<'a> {
     /// The URL is malformed, or no head came in time.
     pub async fn open(self) -> io::Result<Streamed> {
         let timeout = self.timeout;
-        tokio::time::timeout(timeout, self.exchange())
+        tokio::time::timeout(timeout, self.exchange(None))
             .await
             .map_err(|_| late("no answer", timeout))?
     }
 
-    async fn exchange(self) -> io::Result<Streamed> {
+    async fn exchange(self, mut kept: Option<KeptConnection>) -> io::Result<Streamed> {
         let Target { address, is_tls, host, path } = Target::parse(self.url)?;
         let mut request = Request::builder()
             .method(self.method)
@@ -99,22 +111,44 @@ impl<'a> Call<'a> {
             request = request.header(name, value);
         }
         let request = request.body(Full::new(Bytes::from(self.body))).map_err(io::Error::other)?;
-        let mut streams = TcpTransport.connect(&address, self.timeout).await?;
-        if is_tls {
-            streams = Security::https(self.tls)?.handshake(streams, &address).await?;
+        if let Some(KeptConnection { sender, carrier }) = &mut kept
+            && carry(carrier, sender.ready()).await.is_err()
+        {
+            kept = None;
         }
-        let Streams { reader, writer } = streams;
+        let mut connection = match kept {
+            Some(connection) => connection,
+            None => {
+                let mut streams = TcpTransport.connect(&address, self.timeout).await?;
+                if is_tls {
+                    streams = Security::https(self.tls)?.handshake(streams, &address).await?;
+                }
+                KeptConnection::new(streams).await?
+            }
+        };
+        let answer = carry(&mut connection.carrier, connection.sender.send_request(request)).await;
+        let (head, body) = answer.map_err(with_cause)?.into_parts();
+        Ok(Streamed { status: head.status.as_u16(), body, connection })
+    }
+}
+
+/// A connection between two calls. Dropping it closes it.
+pub struct KeptConnection {
+    sender: SendRequest<Full<Bytes>>,
+    carrier: Carrier,
+}
+
+impl KeptConnection {
+    async fn new(Streams { reader, writer }: Streams) -> io::Result<Self> {
         let stream = TokioIo::new(tokio::io::join(reader, writer));
-        let (mut sender, connection) =
+        let (sender, connection) =
             hyper::client::conn::http1::handshake(stream).await.map_err(with_cause)?;
         // The connection gives its errors to the request. One behind a whole answer does not count.
-        let mut connection: Carrier = Box::pin(async {
+        let carrier: Carrier = Box::pin(async {
             drop(connection.await);
             std::future::pending().await
         });
-        let answer = carry(&mut connection, sender.send_request(request)).await;
-        let (head, body) = answer.map_err(with_cause)?.into_parts();
-        Ok(Streamed { status: head.status.as_u16(), body, connection })
+        Ok(Self { sender, carrier })
     }
 }
 
@@ -123,7 +157,7 @@ pub struct Streamed {
     /// The status code.
     pub status: u16,
     body: Incoming,
-    connection: Carrier,
+    connection: KeptConnection,
 }
 
 impl Streamed {
@@ -132,7 +166,7 @@ impl Streamed {
     /// # Errors
     /// The connection broke before the end.
     pub async fn next(&mut self) -> io::Result<Option<Bytes>> {
-        let frame = carry(&mut self.connection, self.body.frame()).await;
+        let frame = carry(&mut self.connection.carrier, self.body.frame()).await;
         let frame = frame.transpose().map_err(with_cause)?;
         Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
     }
