@@ -60,6 +60,14 @@ pub struct SinkContext {
 pub trait Topics: Debug + Send + Sync {
     /// The id that the topic has now. An old broker gives none.
     async fn id(&self, topic: &str) -> Result<Option<String>, Error>;
+
+    /// The offset that the next record of each partition will get. By default none is known.
+    async fn ends(
+        &self,
+        _partitions: &[TopicPartition],
+    ) -> Result<BTreeMap<TopicPartition, i64>, Error> {
+        Ok(BTreeMap::new())
+    }
 }
 
 /// Takes rejected records while a [`put`](SinkTask::put) is under way. The worker implements it.
