@@ -1,6 +1,8 @@
 //! A connector that brings records into Kafka.
 
-use crate::{Connector, Error, Progress, Record, Settings};
+use crate::{
+    Connector, Error, Progress, Record, ScanContext, Settings, SignalRecord, SignalTopic, Watermark,
+};
 use async_trait::async_trait;
 use serde_json::Value as Json;
 
@@ -34,6 +36,30 @@ pub trait Source: Connector {
     ) -> Result<(), Error> {
         Ok(())
     }
+
+    /// Reads the current rows of the captured tables, so that the worker can compare them with their topics.
+    ///
+    /// 1. Name each captured table to [`ScanContext::wants`], also an empty one and one that a snapshot leaves out.
+    /// 2. Send the rows of the wanted tables through `context.send`, as a snapshot would: in Debezium's envelope, with
+    ///    the same topics, keys, filters and masks. The order is free, and the worker ignores `source` and the times.
+    /// 3. Ask the server for the end of its log **after the last row**, and return it.
+    ///
+    /// The rows need no common snapshot. Each row must be committed, and must be no older than the call. So each table
+    /// may have its own transaction. A row that nobody changes during the scan must be sent.
+    ///
+    /// The scan runs beside the task, possibly on another worker. It must change nothing in the database, use no
+    /// replication slot or server id, and take no lock that blocks writers. The worker stops it by dropping the future.
+    /// One verification calls it several times, and the first call wants no table.
+    ///
+    /// # Errors
+    /// The database cannot be read, or the config streams no changes. The default says that scans are not supported.
+    async fn scan(
+        &self,
+        _settings: &Settings,
+        _context: &dyn ScanContext,
+    ) -> Result<Watermark, Error> {
+        Err(Error::fatal("this kind of connector does not support verification"))
+    }
 }
 
 /// The worker's side of a source task. Partitions and offsets are JSON objects with plain values, as in Java.
@@ -57,6 +83,20 @@ pub trait SourceContext: Send + Sync {
     /// The newest offset of this task that Kafka has stored, with all records before it. The other system may forget
     /// what lies before that offset.
     fn committed(&self, partition: &Json) -> Option<Json>;
+
+    /// The next record of a topic for signals, if one has arrived. It does not wait, and is cheap enough for a loop.
+    ///
+    /// `position` is that of the last record, or the stored one at the task's start. A task reads only one topic.
+    ///
+    /// # Errors
+    /// After a transient error the worker keeps trying, so the task may continue and call again.
+    fn poll_signal(
+        &self,
+        _topic: &SignalTopic,
+        _position: Option<&str>,
+    ) -> Result<Option<SignalRecord>, Error> {
+        Err(Error::fatal("this worker cannot read signals from a topic"))
+    }
 }
 
 /// Records, and the offsets from which a task would go on after them.

@@ -3,5 +3,5 @@
 mod recorder;
 mod server;
 
-pub use recorder::{Recorded, Recorder};
+pub use recorder::{Recorded, Recorder, Scanned};
 pub use server::Server;

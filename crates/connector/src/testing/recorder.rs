@@ -1,6 +1,9 @@
 //! A stand-in for the worker, which keeps a source's records and its offset in memory.
 
-use crate::{Batch, Error, Json, Progress, Record, Settings, Source, SourceContext};
+use crate::{
+    Batch, Error, Json, Progress, Record, ScanContext, ScanTable, Settings, SignalRecord,
+    SignalTopic, Source, SourceContext, Watermark,
+};
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use std::time::Duration;
@@ -15,6 +18,19 @@ pub struct Recorder {
     pub state: Mutex<Recorded>,
     at_start: Mutex<Option<Json>>,
     progress: Progress,
+    tables: Mutex<Vec<ScanTable>>,
+}
+
+/// The result of [`Recorder::scan`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Scanned {
+    /// The tables that the source has named.
+    pub tables: Vec<ScanTable>,
+    /// Their rows.
+    pub records: Vec<Record>,
+    /// A running task's [`Recorded::offset`] must reach it.
+    pub watermark: Watermark,
 }
 
 /// The things that a [`Recorder`] has taken, and the faults that it plays.
@@ -33,6 +49,8 @@ pub struct Recorded {
     pub is_waiting: bool,
     /// Kafka stores nothing.
     pub withholds_commits: bool,
+    /// The keys and values in the topic for signals.
+    signals: Vec<(String, String)>,
 }
 
 impl Recorder {
@@ -47,6 +65,22 @@ impl Recorder {
             (state.is_waiting, state.records_past_offset) = (false, 0);
         }
         source.run(settings, self).await
+    }
+
+    /// Scans all tables. It changes nothing in this recorder, so its task may be running.
+    ///
+    /// # Errors
+    /// The scan's error.
+    pub async fn scan(&self, source: &dyn Source, settings: &Settings) -> Result<Scanned, Error> {
+        let context = Self::default();
+        context.at_start.lock().clone_from(&self.state.lock().offset);
+        let watermark = source.scan(settings, &context).await?;
+        Ok(Scanned { records: context.take(), tables: context.tables.into_inner(), watermark })
+    }
+
+    /// Appends a record to the topic for signals. `key` is the connector's `topic.prefix`.
+    pub fn signal(&self, key: &str, value: impl std::fmt::Display) {
+        self.state.lock().signals.push((key.to_owned(), value.to_string()));
     }
 
     /// Takes the records so far.
@@ -108,5 +142,23 @@ impl SourceContext for Recorder {
     fn committed(&self, _: &Json) -> Option<Json> {
         let state = self.state.lock();
         state.offset.clone().filter(|_| !state.withholds_commits)
+    }
+
+    fn poll_signal(
+        &self,
+        _: &SignalTopic,
+        position: Option<&str>,
+    ) -> Result<Option<SignalRecord>, Error> {
+        let next: usize = position.unwrap_or("0").parse().map_err(Error::fatal)?;
+        let signal = self.state.lock().signals.get(next).cloned();
+        Ok(signal.map(|(key, value)| SignalRecord::new(key, value, (next + 1).to_string())))
+    }
+}
+
+impl ScanContext for Recorder {
+    fn wants(&self, table: ScanTable) -> bool {
+        let is_readable = table.unreadable.is_none();
+        self.tables.lock().push(table);
+        is_readable
     }
 }

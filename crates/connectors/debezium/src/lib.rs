@@ -38,6 +38,8 @@ pub mod modes;
 #[doc(hidden)]
 pub mod names;
 #[doc(hidden)]
+pub mod scan;
+#[doc(hidden)]
 pub mod settings;
 #[doc(hidden)]
 pub mod table;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 const ADJUSTMENTS: &[&str] = &["none", "avro", "avro_unicode"];
 
-const PREFIX: Setting = Setting::text(
+pub(crate) const PREFIX: Setting = Setting::text(
     "topic.prefix",
     "The first part of each topic's name. The offsets are stored under it.",
 )
@@ -131,9 +131,23 @@ const TRANSACTIONS: Setting = Setting::flag(
 const TRANSACTION_TOPIC: Setting =
     Setting::text("topic.transaction", "The last part of the name of those records' topic.")
         .or("transaction");
+const SNAPSHOT_DELAY: Setting = Setting::new(
+    "snapshot.delay.ms",
+    Kind::Long,
+    "The wait before a snapshot at the task's start.",
+)
+.between(0, i32::MAX as i64)
+.or("0");
+const STREAMING_DELAY: Setting = Setting::new(
+    "streaming.delay.ms",
+    Kind::Long,
+    "The wait between that snapshot and the stream.",
+)
+.between(0, i32::MAX as i64)
+.or("0");
 
 const NO_CLASSES: &str = "the worker runs no Java classes";
-const NO_SOURCE_TYPES: &str = "the connector adds no source types or comments to schemas";
+const NO_SOURCE_TYPES: &str = "the connector adds no source types to schemas";
 
 /// A source joins these, `incremental::SETTINGS` and its own settings to one table.
 pub const COMMON: &[Setting] = &[
@@ -166,6 +180,8 @@ pub const COMMON: &[Setting] = &[
     HEARTBEAT_QUERY,
     TRANSACTIONS,
     TRANSACTION_TOPIC,
+    SNAPSHOT_DELAY,
+    STREAMING_DELAY,
     Setting::refused("converters", NO_CLASSES),
     Setting::refused("post.processors", NO_CLASSES),
     Setting::refused("transaction.metadata.factory", NO_CLASSES)
@@ -176,12 +192,13 @@ pub const COMMON: &[Setting] = &[
     Setting::refused("notification.enabled.channels", "the task's status shows the progress"),
     Setting::refused("column.propagate.source.type", NO_SOURCE_TYPES),
     Setting::refused("datatype.propagate.source.type", NO_SOURCE_TYPES),
-    Setting::refused("include.schema.comments", NO_SOURCE_TYPES).or("false"),
     Setting::refused("sanitize.field.names", "set field.name.adjustment.mode=avro").or("false"),
     Setting::refused("guardrail.collections.max", "the connector does not count tables").or("0"),
     Setting::ignored("database.history*"),
     Setting::ignored("schema.history.*"),
     Setting::ignored("include.schema.changes"),
+    // Debezium puts comments only into its descriptions of tables and beside propagated source types.
+    Setting::ignored("include.schema.comments"),
     Setting::ignored("max.batch.size"),
     Setting::ignored("max.queue.size*"),
     Setting::ignored("poll.interval.ms"),
@@ -222,6 +239,10 @@ pub struct Common {
     pub heartbeat_topic: ByteString,
     pub heartbeat_query: Option<String>,
     pub transaction_topic: Option<ByteString>,
+    /// The source sleeps so long before it starts an initial snapshot, while it holds no lock and no transaction.
+    pub snapshot_delay: Duration,
+    /// The source sleeps so long after it has sent that snapshot, unless no stream follows.
+    pub streaming_delay: Duration,
 }
 
 impl Common {
@@ -249,7 +270,9 @@ impl Common {
         }
         let topic =
             |first, last| ByteString::from(names::topic(&format!("{first}{delimiter}{last}")));
-        let heartbeat = Duration::from_millis(settings.number(HEARTBEAT).unsigned_abs());
+        crate::incremental::check_channels(settings)?;
+        let millis = |setting| Duration::from_millis(settings.number(setting).unsigned_abs());
+        let heartbeat = millis(HEARTBEAT);
         Ok(Self {
             prefix: prefix.into(),
             delimiter: delimiter.to_owned(),
@@ -277,6 +300,8 @@ impl Common {
             transaction_topic: settings
                 .flag(TRANSACTIONS)
                 .then(|| topic(prefix, settings.text(TRANSACTION_TOPIC))),
+            snapshot_delay: millis(SNAPSHOT_DELAY),
+            streaming_delay: millis(STREAMING_DELAY),
         })
     }
 

@@ -8,7 +8,8 @@
 //! 2. It reads the inserts into a table that [`Signals::is_channel`] names, even if the lists leave that table out.
 //!    The first three columns are id, type and data. It hands them to [`parse`](Incremental::parse), and the result to
 //!    [`apply`](Incremental::apply), before it sends an offset past that insert. It leaves out an insert that the stored
-//!    offset covers.
+//!    offset covers. For signals from a topic it calls [`poll`](Incremental::poll) between two transactions, and at
+//!    least once a second while the log is quiet. It hands that result to `apply` too.
 //! 3. Between two transactions it asks for a [`request`](Incremental::request). It then **reads no change** until it
 //!    has filled a [`Chunk`] in the order of the table's key, has asked the server for the end of its log, and has
 //!    handed both to [`hold`](Incremental::hold). That end is the high watermark. The source's own place in the log is
@@ -53,14 +54,17 @@ mod plan;
 mod signal;
 #[cfg(test)]
 mod tests;
+mod topic;
 
 pub use chunk::{CHUNK_BYTES_MAX, Chunk};
 pub use signal::{SETTINGS, Signal, Signals};
+pub(crate) use topic::check_channels;
 
-use headwater_connector::{Error, Json, json};
+use headwater_connector::{Error, Json, SourceContext, json};
 use plan::Plan;
 use signal::Action;
 use std::fmt::Display;
+use topic::Channel;
 
 /// The value of `source.snapshot`.
 pub const MARK: &str = "incremental";
@@ -99,6 +103,11 @@ pub struct Incremental<R> {
     rows_max: usize,
     tables_done: u64,
     warning: Option<String>,
+    kafka: Option<Channel>,
+    /// The plan has the effect of each signal before this position in the topic.
+    position: Option<String>,
+    /// The warning is about a topic that cannot be read.
+    is_unreachable: bool,
 }
 
 impl<R> Incremental<R> {
@@ -114,12 +123,18 @@ impl<R> Incremental<R> {
             rows_max: signals.chunk_size,
             tables_done: 0,
             warning: None,
+            kafka: signals.kafka.clone(),
+            position: offset.and_then(|it| it.get(topic::POSITION)?.as_str()).map(str::to_owned),
+            is_unreachable: false,
         })
     }
 
-    /// Adds the unfinished snapshots to an offset.
+    /// Adds the unfinished snapshots and the position in the topic for signals to an offset.
     pub fn store(&self, offset: &mut Json) {
         self.plan.store(offset);
+        if let (Some(fields), Some(position)) = (offset.as_object_mut(), &self.position) {
+            fields.insert(topic::POSITION.to_owned(), position.as_str().into());
+        }
     }
 
     /// The progress and the last warning. It is null until there is one of them.
@@ -146,9 +161,49 @@ impl<R> Incremental<R> {
         })
     }
 
+    /// The next signal from the topic, if the config has one. It does not wait. The caller passes the signal to
+    /// [`apply`](Self::apply) before it polls again.
+    ///
+    /// # Errors
+    /// The topic cannot be read until a person acts. An error that may pass gives a warning instead.
+    pub fn poll(&mut self, context: &dyn SourceContext) -> Result<Option<Signal>, Error> {
+        while let Some(channel) = &self.kafka {
+            let record = match context.poll_signal(&channel.topic, self.position.as_deref()) {
+                Ok(Some(record)) => record,
+                Ok(None) => break,
+                Err(error) if error.is_transient() => {
+                    self.warn(error);
+                    self.is_unreachable = true;
+                    break;
+                }
+                Err(error) => return Err(error),
+            };
+            // Several connectors may share the topic.
+            let is_own = record.key == channel.key.as_bytes();
+            if std::mem::take(&mut self.is_unreachable) {
+                self.warning = None;
+            }
+            match (!record.value.is_empty()).then(|| topic::parts(&record.value)) {
+                None => {}
+                Some(_) if !is_own => {
+                    tracing::info!("skipped a signal whose key is not topic.prefix")
+                }
+                Some(Err(fault)) => self.warn(format_args!("a signal is left out: {fault}")),
+                Some(Ok([id, kind, data])) => {
+                    if let Some(signal) = self.parse(&id, &kind, &data) {
+                        return Ok(Some(Signal { position: Some(record.position), ..signal }));
+                    }
+                }
+            }
+            self.position = Some(record.position);
+        }
+        Ok(None)
+    }
+
     /// Obeys a signal. `captured` has the full names of the tables that the connector's lists allow.
     pub fn apply(&mut self, signal: Signal, captured: &[String]) {
-        let Signal { id, action } = signal;
+        let Signal { id, action, position } = signal;
+        self.position = position.or(self.position.take());
         match action {
             Action::Execute(order) => {
                 self.warning = None;
@@ -259,6 +314,6 @@ impl<R> Incremental<R> {
     fn warn(&mut self, warning: impl Display) {
         let warning: String = warning.to_string().chars().take(WARNING_CHARS_MAX).collect();
         tracing::warn!("{warning}");
-        self.warning = Some(warning);
+        (self.warning, self.is_unreachable) = (Some(warning), false);
     }
 }

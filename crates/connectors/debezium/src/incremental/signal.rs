@@ -1,6 +1,7 @@
 //! The settings for signals, and the meaning of one signal.
 
 use super::plan::Wanted;
+use super::topic::{self, Channel};
 use headwater_connector::{Json, Kind, Setting, Settings};
 use regex::bytes::{Regex, RegexBuilder};
 
@@ -20,14 +21,17 @@ const CHUNK_SIZE: Setting = Setting::new(
 )
 .between(1, i32::MAX as i64)
 .or("1024");
-const ONE_CHANNEL: &str = "the connector takes signals only from signal.data.collection";
 
 /// The settings of a source that takes signals.
 pub const SETTINGS: &[Setting] = &[
     COLLECTION,
     CHUNK_SIZE,
-    Setting::refused("signal.enabled.channels", ONE_CHANNEL).or("source"),
-    Setting::refused("signal.kafka.topic", ONE_CHANNEL),
+    topic::CHANNELS,
+    topic::TOPIC,
+    topic::SERVERS,
+    topic::GROUP,
+    topic::CONSUMER,
+    Setting::ignored("signal.kafka.poll.timeout.ms"),
     Setting::ignored("signal.poll.interval.ms"),
     Setting::ignored("signal.emit.failure.*"),
     Setting::ignored("incremental.snapshot.allow.schema.changes"),
@@ -37,17 +41,20 @@ pub const SETTINGS: &[Setting] = &[
 ];
 
 /// The values of [`SETTINGS`].
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Signals {
     channels: Vec<String>,
+    pub(super) kafka: Option<Channel>,
     pub(super) chunk_size: usize,
 }
 
 impl Signals {
     /// Reads the settings.
     pub fn new(settings: &Settings) -> Self {
+        let tables = settings.list(COLLECTION).into_iter().map(unquote);
         Self {
-            channels: settings.list(COLLECTION).into_iter().map(unquote).collect(),
+            channels: tables.filter(|_| topic::is_enabled(settings, "source")).collect(),
+            kafka: Channel::new(settings),
             chunk_size: usize::try_from(settings.number(CHUNK_SIZE)).unwrap_or(1).max(1),
         }
     }
@@ -68,6 +75,8 @@ impl Signals {
 pub struct Signal {
     pub(super) id: String,
     pub(super) action: Action,
+    /// The position after a signal from the topic.
+    pub(super) position: Option<String>,
 }
 
 #[derive(Debug)]
@@ -107,7 +116,7 @@ impl Signal {
                 ));
             }
         };
-        Ok(Some(Self { id: id.to_owned(), action }))
+        Ok(Some(Self { id: id.to_owned(), action, position: None }))
     }
 }
 

@@ -184,3 +184,55 @@ fn the_tables_of_debeziums_offset_start_again() {
         assert!(load(Some(&unknown)).is_err(), "{unknown}");
     }
 }
+
+fn with_channels(channels: &str) -> Settings {
+    let given = [
+        ("topic.prefix", "shop"),
+        ("signal.enabled.channels", channels),
+        ("signal.data.collection", "s.signals"),
+        ("signal.kafka.bootstrap.servers", "a:1"),
+        ("signal.consumer.bootstrap.servers", "b:2"),
+    ];
+    let given = given.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+    Settings::parse(&[crate::settings::COMMON, SETTINGS].concat(), &given).unwrap()
+}
+
+#[test]
+fn only_enabled_channels_are_read() {
+    let kafka = Signals::new(&with_channels("kafka"));
+    assert!(!kafka.is_channel("s.signals"));
+    let topic = kafka.kafka.unwrap().topic;
+    assert_eq!((&*topic.name, &*topic.consumer["bootstrap.servers"]), ("shop-signal", "b:2"));
+    assert_eq!(topic.consumer["group.id"], "kafka-signal");
+    let source = Signals::new(&with_channels("source"));
+    assert!(source.is_channel("s.signals") && source.kafka.is_none());
+    assert!(check_channels(&with_channels("source, jmx")).unwrap_err().message.contains("jmx"));
+}
+
+#[test]
+fn a_signal_from_the_topic_is_applied_once_across_restarts() {
+    let signals = Signals::new(&with_channels("source,kafka"));
+    let context = headwater_connector::testing::Recorder::default();
+    let restart = |core: &Incremental<u8>| {
+        let mut offset = json!({"lsn": 1});
+        core.store(&mut offset);
+        Incremental::<u8>::new(&signals, Some(&offset)).unwrap()
+    };
+    let execute =
+        |table| json!({"type": "execute-snapshot", "data": {"data-collections": [table]}});
+    context.signal("other", execute("s.b"));
+    context.signal("shop", "{");
+    context.signal("shop", execute("s.a"));
+    let mut core = Incremental::new(&signals, None).unwrap();
+    assert!(core.poll(&context).unwrap().is_some());
+    assert!(core.warning.as_ref().unwrap().contains("not JSON"));
+    // The task ends before it has applied the signal.
+    let mut core = restart(&core);
+    let signal = core.poll(&context).unwrap().unwrap();
+    core.apply(signal, &CAPTURED.map(str::to_owned));
+    assert_eq!(tables(&core), ["s.a"]);
+    hold(&mut core, &[1], None);
+    assert_eq!(core.release(10), Some(vec![1]));
+    let mut core = restart(&core);
+    assert!(core.poll(&context).unwrap().is_none() && core.table().is_none());
+}

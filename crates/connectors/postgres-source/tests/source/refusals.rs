@@ -21,7 +21,7 @@ async fn a_setting_that_would_not_protect_is_refused() {
         &[("snapshot.select.statement.overrides.public.t", "select 1")],
         &[("skipped.operations", "x")],
         &[("slot.name", "a'b")],
-        &[("signal.enabled.channels", "source,kafka")],
+        &[("signal.enabled.channels", "source,jmx")],
         &[("post.processors", "reselect")],
     ];
     for case in cases {
