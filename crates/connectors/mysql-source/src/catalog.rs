@@ -5,9 +5,9 @@ use crate::charset::{Charset, Charsets};
 use crate::column::{Column, Definition, Kind};
 use crate::input::from_hex;
 use crate::server::Server;
-use crate::session::{Fault, Row, Session, quote};
 use crate::settings::Config;
 use crate::statement::{Token, Tokens};
+use headwater_mysql::{Fault, Row, Session, quote_name};
 use std::fmt::{self, Display};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,7 +22,7 @@ impl Name {
     }
 
     pub(crate) fn quoted(&self) -> String {
-        format!("{}.{}", quote(&self.database), quote(&self.table))
+        format!("{}.{}", quote_name(&self.database), quote_name(&self.table))
     }
 
     pub(crate) fn lowercase(&self) -> Self {

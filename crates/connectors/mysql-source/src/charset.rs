@@ -1,9 +1,9 @@
 //! Turns the texts of the log, which have their column's character set, into UTF-8.
 
-use crate::session::Session;
 use encoding_rs::{BIG5, EUC_JP, EUC_KR, Encoding, GB18030, GBK, SHIFT_JIS, UTF_16BE, UTF_16LE};
 use headwater_connector::Error;
 use headwater_debezium::modes::hex;
+use headwater_mysql::Session;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

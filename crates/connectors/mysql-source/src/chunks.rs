@@ -7,7 +7,7 @@ use crate::column::{Column, Definition, Kind};
 use crate::layout::Layout;
 use crate::position::Position;
 use crate::server;
-use crate::session::{Fault, Row, Session, Spare, quote};
+use crate::session::Spare;
 use crate::snapshot::{cells, places, select_list};
 use crate::tables::{Mapped, covers};
 use crate::task::{Provenance, Task};
@@ -15,6 +15,7 @@ use crate::values::Origin;
 use headwater_connector::{Error, Json, json};
 use headwater_debezium::envelope::{Change, constant};
 use headwater_debezium::incremental::{Chunk, Incremental, MARK, Request};
+use headwater_mysql::{Fault, Row, Session, quote_name};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -172,7 +173,7 @@ impl Chunks {
         let cursor = |name: &str| request.cursor.as_ref().and_then(|it| it.get(name)).cloned();
         let mut last = cursor("last");
         if last.is_none() {
-            let order = key.list(|it| format!("{} desc", quote(&it.name)));
+            let order = key.list(|it| format!("{} desc", quote_name(&it.name)));
             let row = session
                 .row(&format!("select {marks} from {table} order by {order} limit 1"))
                 .await?;
@@ -186,7 +187,7 @@ impl Chunks {
         let sql = format!(
             "select {}, {marks} from {table} where ({from}) and not ({past}) and ({condition}\n) order by {} limit {} {lock}",
             select_list(definition, layout.places().chain(definition.key.iter().copied())),
-            key.list(|it| quote(&it.name)),
+            key.list(|it| quote_name(&it.name)),
             request.rows_max,
         );
         let mut rows = session.select(&sql, &texts).await?;
@@ -251,7 +252,7 @@ impl Key<'_> {
                 };
                 texts.extend((!is_number(column)).then_some(mark));
                 let sign = if terms.len() + 1 == count { '>' } else { '=' };
-                terms.push(format!("{} {sign} {value}", quote(&column.name)));
+                terms.push(format!("{} {sign} {value}", quote_name(&column.name)));
             }
             cases.push(terms.join(" and "));
         }
@@ -267,7 +268,7 @@ fn is_number(column: &Column) -> bool {
 
 /// The expression that gives a column's value as the text for a cursor.
 fn mark(column: &Column) -> String {
-    let name = quote(&column.name);
+    let name = quote_name(&column.name);
     match column.kind {
         Kind::Bit(_) | Kind::Enum(_) | Kind::Set(_) => {
             format!("cast(cast({name} as unsigned) as char)")

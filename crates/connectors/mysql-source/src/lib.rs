@@ -47,7 +47,6 @@ mod stream;
 mod table_map;
 mod tables;
 mod task;
-mod tls;
 mod values;
 
 use headwater_connector::{

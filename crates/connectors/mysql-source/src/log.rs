@@ -6,11 +6,11 @@ use crate::gtid::GtidSet;
 use crate::input::malformed;
 use crate::position::{FILE_START, Place};
 use crate::server::Server;
-use crate::session::{Fault, Session, within};
 use crate::settings::Config;
 use crate::statement::Statement;
 use futures_util::StreamExt;
 use headwater_connector::Error;
+use headwater_mysql::{Fault, within};
 use mysql_async::{BinlogStream, BinlogStreamRequest};
 
 /// The time between two heartbeats of an idle server.
@@ -70,7 +70,7 @@ impl Log {
         request: BinlogStreamRequest<'_>,
         more_variables: &str,
     ) -> Result<Self, Fault> {
-        let mut session = Session::open(config).await?;
+        let mut session = config.connect().await?;
         if Server::read(&mut session).await?.identity != server.identity {
             return Err(Error::transient("another server has answered at the same address").into());
         }

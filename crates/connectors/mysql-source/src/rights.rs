@@ -4,15 +4,15 @@ use crate::catalog::{self, Listed};
 use crate::log::Log;
 use crate::position::{FILE_START, Place};
 use crate::server::{self, Server};
-use crate::session::{Session, quote};
 use crate::settings::{Config, HOST, Locking, QUERY, SnapshotMode, USER};
 use headwater_connector::{Error, Finding};
+use headwater_mysql::{Session, quote_name};
 
 /// No more tables are named as unreadable.
 const NAMED_TABLES_MAX: usize = 20;
 
 pub(crate) async fn validate(config: &Config) -> Result<Vec<Finding>, Error> {
-    let mut session = Session::open(config).await?;
+    let mut session = config.connect().await?;
     let server = Server::read(&mut session).await?;
     let tables = catalog::tables(&mut session, config).await?;
     let mut findings = to_stream(&mut session, config, &server, &tables).await?;
@@ -133,7 +133,7 @@ impl Config {
 async fn user(session: &mut Session) -> Result<String, Error> {
     let row = session.row("select current_user()").await?;
     let (name, host) = row.text(0).rsplit_once('@').unwrap_or_default();
-    Ok(format!("{}@{}", quote(name), quote(host)))
+    Ok(format!("{}@{}", quote_name(name), quote_name(host)))
 }
 
 fn lacks(user: &str, right: &str, object: &str) -> Finding {

@@ -2,9 +2,9 @@
 
 use crate::gtid::GtidSet;
 use crate::position::{Place, Position};
-use crate::session::{Fault, Row, Session};
 use bytestring::ByteString;
 use headwater_connector::Error;
+use headwater_mysql::{Fault, Row, Session};
 use std::collections::BTreeMap;
 
 const SYNTAX_ERROR: u16 = 1064;

@@ -1,18 +1,15 @@
 //! The connector's table of settings, and their checked values.
 
 use crate::catalog::Name;
-use crate::tls::{self, Tls};
 use headwater_connector::{Finding, Json, Kind, Setting, Settings, json};
 use headwater_debezium::filter::Filter;
 use headwater_debezium::incremental::{self, Signals};
 use headwater_debezium::modes::TimeMode;
 use headwater_debezium::settings::{COMMON, Common};
-use mysql_async::OptsBuilder;
+use headwater_mysql::{SettingNames, SslMode, Store, Target};
 use std::sync::LazyLock;
 use std::time::Duration;
 
-/// The greatest row or event that a server sends.
-const PACKET_BYTES_MAX: usize = 1 << 30;
 const SYSTEM_DATABASES: [&str; 4] = ["mysql", "information_schema", "performance_schema", "sys"];
 
 const fn millis(name: &'static str, doc: &'static str) -> Setting {
@@ -33,6 +30,22 @@ const SERVER_ID: Setting = Setting::new(
 )
 .between(1, u32::MAX as i64)
 .required();
+const SSL_MODE: Setting =
+    Setting::text("database.ssl.mode", "The use of TLS, by the names of MySQL or of MariaDB.")
+        .one_of(SslMode::NAMES)
+        .or("preferred");
+const TRUSTSTORE: Setting = Setting::text(
+    "database.ssl.truststore",
+    "The file with the trusted authorities, in PEM, JKS or PKCS12. With it, each mode checks the server's chain.",
+);
+const TRUSTSTORE_PASSWORD: Setting =
+    Setting::new("database.ssl.truststore.password", Kind::Password, "Its password.");
+const KEYSTORE: Setting = Setting::text(
+    "database.ssl.keystore",
+    "The file with the client's key and certificate, in PEM, JKS or PKCS12.",
+);
+const KEYSTORE_PASSWORD: Setting =
+    Setting::new("database.ssl.keystore.password", Kind::Password, "Its password.");
 const STATEMENTS: Setting = Setting::text(
     "database.initial.statements",
     "Statements between semicolons that each new connection runs. `;;` is a semicolon within one.",
@@ -119,11 +132,11 @@ const OWN: &[Setting] = &[
     USER,
     PASSWORD,
     SERVER_ID,
-    tls::MODE,
-    tls::TRUSTSTORE,
-    tls::TRUSTSTORE_PASSWORD,
-    tls::KEYSTORE,
-    tls::KEYSTORE_PASSWORD,
+    SSL_MODE,
+    TRUSTSTORE,
+    TRUSTSTORE_PASSWORD,
+    KEYSTORE,
+    KEYSTORE_PASSWORD,
     STATEMENTS,
     CONNECT_TIMEOUT,
     QUERY_TIMEOUT,
@@ -214,11 +227,9 @@ pub(crate) struct Config {
     pub signals: Signals,
     /// The value of `source.connector`. It follows the class, and not the server.
     pub connector: &'static str,
-    pub login: OptsBuilder,
-    pub tls: Tls,
+    pub target: Target,
     pub statements: Vec<String>,
     pub server_id: u32,
-    pub connect_timeout: Duration,
     pub query_timeout: Duration,
     pub silence_max: Duration,
     pub lock_seconds: i64,
@@ -247,25 +258,18 @@ impl Config {
             0 => Duration::MAX,
             millis => Duration::from_millis(millis.unsigned_abs()),
         };
-        let login = OptsBuilder::default()
-            .ip_or_hostname(settings.text(HOST))
-            .tcp_port(settings.number(PORT) as u16)
-            .user(settings.get(USER))
-            .pass(settings.get(PASSWORD))
-            .prefer_socket(false)
-            .tcp_keepalive(Some(limit(SILENCE).min(Duration::from_secs(60))))
-            .max_allowed_packet(Some(PACKET_BYTES_MAX));
+        let mut target = target(settings)?;
+        target.connect_timeout = limit(CONNECT_TIMEOUT);
+        target.keepalive = target.keepalive.min(limit(SILENCE));
         let statements = settings.text(STATEMENTS).replace(";;", "\0");
         let statements = statements.split(';').filter(|it| !it.trim().is_empty());
         Ok(Self {
             common,
             signals: Signals::new(settings),
             connector: if is_mariadb { "mariadb" } else { "mysql" },
-            login,
-            tls: Tls::new(settings)?,
+            target,
             statements: statements.map(|it| it.replace('\0', ";")).collect(),
             server_id: settings.number(SERVER_ID) as u32,
-            connect_timeout: limit(CONNECT_TIMEOUT),
             query_timeout: limit(QUERY_TIMEOUT),
             silence_max: limit(SILENCE),
             lock_seconds: (settings.number(LOCK_TIMEOUT) / 1000).max(1),
@@ -311,6 +315,25 @@ impl Config {
     pub(crate) fn reads(&self, name: &Name) -> bool {
         self.captures(name) || self.signals.is_channel(&name.to_string())
     }
+}
+
+fn target(settings: &Settings) -> Result<Target, Finding> {
+    let text = |setting| settings.get(setting).map(str::to_owned);
+    let store = |path, password| Some(Store { path: text(path)?, password: text(password) });
+    let port = settings.number(PORT) as u16;
+    let mut target = Target::new(settings.text(HOST), port, settings.text(USER));
+    target.password = text(PASSWORD);
+    target.ssl_mode =
+        settings.text(SSL_MODE).parse().map_err(|error| Finding::new(SSL_MODE.name, error))?;
+    target.truststore = store(TRUSTSTORE, TRUSTSTORE_PASSWORD);
+    target.keystore = store(KEYSTORE, KEYSTORE_PASSWORD);
+    target.names = SettingNames {
+        login: "database.user and database.password",
+        ssl_mode: SSL_MODE.name,
+        truststore: TRUSTSTORE.name,
+        keystore: KEYSTORE.name,
+    };
+    target.check().map(|()| target)
 }
 
 pub(crate) fn is_system(database: &str) -> bool {

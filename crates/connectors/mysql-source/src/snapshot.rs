@@ -6,7 +6,6 @@ use crate::column::Definition;
 use crate::layout::Layout;
 use crate::position::{Place, Position};
 use crate::rights::NEEDS_GTIDS;
-use crate::session::{Session, quote};
 use crate::settings::Locking;
 use crate::tables::Tables;
 use crate::task::{BATCH_BYTES_MAX, BATCH_RECORDS_MAX, Provenance, Task};
@@ -14,6 +13,7 @@ use crate::values::Origin;
 use headwater_connector::{Error, json};
 use headwater_debezium::envelope::{Change, Emitter, snapshot_mark};
 use headwater_debezium::incremental::Incremental;
+use headwater_mysql::{Session, quote_name};
 
 /// An open transaction, and the position of the log that it sees.
 pub(crate) struct View {
@@ -40,7 +40,7 @@ struct Output<'a> {
 impl View {
     pub(crate) async fn open(task: &Task<'_>, known: &mut Tables) -> Result<Self, Error> {
         let (config, server) = (task.config, &task.server);
-        let mut session = Session::open(config).await?;
+        let mut session = config.connect().await?;
         session.query("set session transaction isolation level repeatable read").await?;
         let limit = if server.is_mariadb { "max_statement_time" } else { "max_execution_time" };
         session.query(&format!("set {limit} = 0")).await?;
@@ -175,7 +175,7 @@ impl Output<'_> {
 
 /// Holds back all commits. Hosted servers may refuse that, and the lock then covers the captured tables.
 async fn lock(task: &Task<'_>) -> Result<Session, Error> {
-    let mut session = Session::open(task.config).await?;
+    let mut session = task.config.connect().await?;
     match session.query("flush tables with read lock").await {
         Err(fault) if fault.is_denied() => {
             let tables = catalog::tables(&mut session, task.config).await?;
@@ -192,7 +192,7 @@ async fn lock(task: &Task<'_>) -> Result<Session, Error> {
 
 pub(crate) fn select_list(definition: &Definition, places: impl Iterator<Item = usize>) -> String {
     let names: Vec<_> =
-        places.filter_map(|it| definition.columns.get(it)).map(|it| quote(&it.name)).collect();
+        places.filter_map(|it| definition.columns.get(it)).map(|it| quote_name(&it.name)).collect();
     if names.is_empty() { "null".to_owned() } else { names.join(", ") }
 }
 

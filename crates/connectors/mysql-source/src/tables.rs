@@ -13,12 +13,13 @@ use crate::layout::Layout;
 use crate::log::{Log, ended};
 use crate::position::Place;
 use crate::server;
-use crate::session::{Session, Spare, within};
+use crate::session::Spare;
 use crate::statement::Statement;
 use crate::table_map::{self, Storage, TableMap};
 use crate::task::Task;
 use bytes::Bytes;
 use headwater_connector::Error;
+use headwater_mysql::{Session, within};
 use std::collections::BTreeMap;
 
 /// The connector keeps no more descriptions of tables between two transactions.

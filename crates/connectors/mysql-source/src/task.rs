@@ -5,7 +5,6 @@ use crate::charset::Charsets;
 use crate::log::Log;
 use crate::position::{FILE_START, Place, Position};
 use crate::server::{self, Server};
-use crate::session::{LOG_UNREADABLE, Session};
 use crate::settings::{Config, SnapshotMode};
 use crate::snapshot::View;
 use crate::tables::Tables;
@@ -15,6 +14,7 @@ use headwater_debezium::envelope::{constant, now_nanos, source_schema};
 use headwater_debezium::incremental::Incremental;
 use headwater_debezium::{optional, required};
 use headwater_formats::{Schema, Type, Value};
+use headwater_mysql::{LOG_UNREADABLE, Session};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -64,7 +64,7 @@ pub(crate) async fn run(config: &Config, context: &dyn SourceContext) -> Result<
     if mode == InitialOnly && stored.take().is_some_and(|it| !it.is_in_snapshot) {
         return Ok(());
     }
-    let mut session = Session::open(config).await?;
+    let mut session = config.connect().await?;
     let task = Task::new(config, context, &mut session).await?;
     let listed = catalog::tables(&mut session, config).await?;
     rights::demand(&rights::to_stream(&mut session, config, &task.server, &listed).await?)?;
@@ -124,7 +124,7 @@ pub(crate) async fn run(config: &Config, context: &dyn SourceContext) -> Result<
     let log = match log {
         Some(log) => log,
         None => {
-            session = Session::open(config).await?;
+            session = config.connect().await?;
             let is_again_possible = matches!(mode, WhenNeeded | Always);
             let fail =
                 |gap: String| if is_again_possible { Error::transient(gap) } else { lost(&gap) };

@@ -1,1 +1,33 @@
 //! Connections to MySQL and MariaDB for connectors: TLS, quoting and errors.
+//!
+//! Only Headwater's own connectors use this crate. Its items are hidden from the documentation, and any release may
+//! change them. A `Target` opens a connection of the driver, and a `Session` adds time limits to it.
+//!
+//! ```
+//! use headwater_mysql::{Target, quote_name};
+//!
+//! let mut target = Target::new("db", 3306, "cdc");
+//! target.password = Some("hunter2".to_owned());
+//! target.ssl_mode = "VERIFY_IDENTITY".parse()?;
+//! assert!(!format!("{target:?}").contains("hunter2"));
+//! assert_eq!(quote_name("a`b"), "`a``b`");
+//! # Ok::<(), headwater_connector::Error>(())
+//! ```
+
+#![allow(missing_docs, reason = "all items are hidden")]
+
+mod error;
+mod session;
+mod target;
+#[cfg(feature = "testing")]
+#[doc(hidden)]
+pub mod testing;
+mod tls;
+
+#[doc(hidden)]
+pub use {
+    error::{Fault, LOG_UNREADABLE, classify, within},
+    session::{Row, Rows, Session, quote_name},
+    target::{SettingNames, Target},
+    tls::{SslMode, Store},
+};

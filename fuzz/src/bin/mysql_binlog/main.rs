@@ -4,6 +4,7 @@
 #![allow(dead_code, reason = "the connector uses the rest")]
 #![allow(clippy::expect_used, reason = "a panic reports a finding")]
 
+extern crate self as headwater_mysql;
 extern crate self as mysql_async;
 
 #[path = "../../../../crates/connectors/mysql-source/src"]
@@ -25,7 +26,7 @@ use bytes::Bytes;
 use headwater_connector::Error;
 use input::Input;
 use source::{cell, charset, column, event, gtid, input, jsonb, position, statement, table_map};
-use stubs::{self as catalog, self as session, CHARSETS, GnoInterval, Sid, Value};
+use stubs::{self as catalog, CHARSETS, GnoInterval, Session, Sid, Value};
 
 libfuzzer_sys::fuzz_target!(init: std::sync::LazyLock::force(&CHARSETS), |data: &[u8]| {
     // A compressed event may be a thousand times as long as its bytes.
