@@ -52,6 +52,7 @@ mod definition;
 mod error;
 #[doc(hidden)]
 pub mod pattern;
+mod position;
 mod progress;
 mod record;
 mod scan;
@@ -70,6 +71,9 @@ pub use connector::Connector;
 pub use definition::Definition;
 pub use error::Error;
 pub use headwater_formats as formats;
+#[doc(hidden)]
+pub use position::Checkpoints;
+pub use position::{SinkPosition, SinkStart, StartReason};
 pub use progress::Progress;
 pub use record::{Data, Header, Origin, Record};
 pub use scan::{Difference, ScanContext, ScanTable, Watermark};

@@ -1,7 +1,9 @@
 //! A record between a connector, the transforms and the converters.
 
+use crate::position::{Checkpoints, Proof, SinkPosition};
 use bytestring::ByteString;
 use headwater_formats::{Schema, Value};
+use std::sync::Arc;
 
 /// A value with its schema.
 ///
@@ -35,6 +37,7 @@ pub struct Origin {
     pub partition: i32,
     /// The offset.
     pub offset: i64,
+    proof: Proof,
 }
 
 /// A record of a source or of a sink.
@@ -82,7 +85,20 @@ impl Header {
 impl Origin {
     /// A place.
     pub fn new(topic: impl Into<ByteString>, partition: i32, offset: i64) -> Self {
-        Self { topic: topic.into(), partition, offset }
+        Self { topic: topic.into(), partition, offset, proof: Proof::default() }
+    }
+
+    /// The position after this record, for a sink that keeps its own offsets.
+    ///
+    /// It builds a text. So keep the origin of the last record, which is cheap to clone, and call this for each commit.
+    pub fn position(&self) -> SinkPosition {
+        let checkpoint = self.proof.0.as_ref().and_then(|it| it.after(self.offset));
+        SinkPosition::new(self.offset.saturating_add(1), checkpoint)
+    }
+
+    #[doc(hidden)]
+    pub fn with_checkpoints(self, checkpoints: Arc<dyn Checkpoints>) -> Self {
+        Self { proof: Proof(Some(checkpoints)), ..self }
     }
 }
 

@@ -1,6 +1,8 @@
 //! A connector that takes records out of Kafka.
+//!
+//! [`SinkTask::positions`] describes how a sink keeps its own offsets.
 
-use crate::{Connector, Error, Progress, Record, Settings};
+use crate::{Connector, Error, Progress, Record, Settings, SinkPosition, SinkStart};
 use async_trait::async_trait;
 use bytestring::ByteString;
 use std::collections::BTreeMap;
@@ -35,6 +37,18 @@ pub trait Sink: Connector {
     ) -> Result<(), Error> {
         Ok(())
     }
+
+    /// As [`alter_offsets`](Self::alter_offsets), which it calls by default, for a sink whose keys have the
+    /// [`reader`](SinkContext::reader). The sink removes the checkpoint of each offset that it sets.
+    async fn alter_positions(
+        &self,
+        settings: &Settings,
+        name: &str,
+        _reader: &str,
+        offsets: Option<&BTreeMap<TopicPartition, Option<i64>>>,
+    ) -> Result<(), Error> {
+        self.alter_offsets(settings, name, offsets).await
+    }
 }
 
 /// The worker's side of a sink task.
@@ -53,6 +67,10 @@ pub struct SinkContext {
     pub reporter: Option<Arc<dyn Reporter>>,
     /// The worker's knowledge of topics.
     pub topics: Option<Arc<dyn Topics>>,
+    /// Identifies the Kafka cluster and the consumer group, in at most 64 ASCII letters, digits, `-` and `_`.
+    ///
+    /// A sink puts it into the key of its stored positions, so that two clusters or groups do not share one.
+    pub reader: String,
 }
 
 /// Tells a topic from an earlier one of the same name, whose offsets mean nothing now. The worker implements it.
@@ -98,12 +116,41 @@ impl SinkContext {
 /// One task of a sink. The worker makes one call at a time.
 #[async_trait]
 pub trait SinkTask: Send {
-    /// The task gets these partitions. A sink that keeps its own offsets returns the next offset of those that it knows.
+    /// The task gets these partitions. It may return the next offset of those that it knows.
+    ///
+    /// The worker cannot tell which log such an offset belongs to, so prefer [`positions`](Self::positions).
     async fn open(
         &mut self,
         _partitions: &[TopicPartition],
     ) -> Result<BTreeMap<TopicPartition, i64>, Error> {
         Ok(BTreeMap::new())
+    }
+
+    /// The task gets these partitions, and returns the positions that it has stored. By default it calls
+    /// [`open`](Self::open).
+    ///
+    /// A sink that keeps its own offsets judges none of them. It does three things:
+    /// 1. Here it returns each position as it was stored, checkpoint included.
+    /// 2. In [`resume`](Self::resume) it stores each start that differs from the stored position.
+    /// 3. Together with its data it stores the [`position`](crate::Origin::position) of each partition's last record.
+    ///
+    /// Offsets never go back while a partition is open. If a topic is recreated or restored, the worker flushes the
+    /// task, closes the partition and opens it again. If it cannot decide on a start, it calls [`close`](Self::close)
+    /// instead of `resume`.
+    async fn positions(
+        &mut self,
+        partitions: &[TopicPartition],
+    ) -> Result<BTreeMap<TopicPartition, SinkPosition>, Error> {
+        let offsets = self.open(partitions).await?.into_iter();
+        Ok(offsets.map(|(partition, next)| (partition, SinkPosition::new(next, None))).collect())
+    }
+
+    /// Tells where each partition of the last call of [`positions`](Self::positions) starts, and why. A sink without
+    /// its own offsets gets this call too.
+    ///
+    /// The worker has already logged the reason, and shows a warning if a person should know.
+    async fn resume(&mut self, _starts: &BTreeMap<TopicPartition, SinkStart>) -> Result<(), Error> {
+        Ok(())
     }
 
     /// Writes records. Those of one partition are in order, and each has its [`origin`](Record::origin).
