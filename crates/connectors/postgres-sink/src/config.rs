@@ -1,18 +1,10 @@
 //! The settings of both classes, and their meaning for one connector.
 
-use crate::url;
-use headwater_connector::{Finding, Kind, Setting, Settings};
+use headwater_connector::{Finding, Setting, Settings};
+use headwater_jdbc::{DRIVER_OPTIONS, PASSWORD, SSL_PASSWORD, Url};
+pub(crate) use headwater_jdbc::{URL, USER, finding};
 use headwater_postgres::Target;
-use std::collections::BTreeMap;
 
-pub(crate) const URL: Setting = Setting::text(
-    "connection.url",
-    "The database, as `jdbc:postgresql://host:5432/database?sslmode=verify-full`.",
-)
-.required();
-pub(crate) const USER: Setting =
-    Setting::text("connection.user", "The role that logs in.").also(&["connection.username"]);
-const PASSWORD: Setting = Setting::new("connection.password", Kind::Password, "Its password.");
 const MODE: Setting = Setting::text("insert.mode", "The statement for a record.")
     .or("insert")
     .one_of(&["insert", "upsert", "update"]);
@@ -100,8 +92,8 @@ pub(crate) const SETTINGS: &[Setting] = &[
     URL,
     USER,
     PASSWORD,
-    Setting::new("connection.sslpassword", Kind::Password, "The password of the client's key."),
-    Setting::text("connection.ssl*", "The same as the URL's `sslmode`, `sslrootcert` and so on."),
+    SSL_PASSWORD,
+    DRIVER_OPTIONS,
     MODE,
     DELETES,
     TRUNCATES,
@@ -266,23 +258,9 @@ impl Config {
     }
 }
 
-/// A finding under the name that the person has used.
-pub(crate) fn finding(
-    settings: &Settings,
-    of: Setting,
-    message: impl std::fmt::Display,
-) -> Finding {
-    let used = settings.given().keys().find(|name| of.has_name(name));
-    Finding::new(used.map_or(of.name, String::as_str), message)
-}
-
 fn target(settings: &Settings) -> Result<Target, Finding> {
-    let mut properties = BTreeMap::new();
-    for (name, value) in settings.given().iter().filter(|(_, value)| !value.is_empty()) {
-        // The originals hand these to the driver.
-        let name = name.strip_prefix("hibernate.").unwrap_or(name).strip_prefix("connection.");
-        properties.extend(name.map(|name| (name.to_owned(), value.clone())));
+    match Url::new(settings)?.target {
+        headwater_jdbc::Target::Postgres(target) => Ok(target),
+        _ => Err(Finding::new(URL.name, "this connector writes only to PostgreSQL")),
     }
-    properties.extend(settings.get(USER).map(|user| ("user".to_owned(), user.to_owned())));
-    url::parse(settings.text(URL), properties).map_err(|rule| Finding::new(URL.name, rule))
 }

@@ -30,7 +30,6 @@ mod sql;
 mod task;
 mod text;
 mod types;
-mod url;
 
 use config::Config;
 use headwater_connector::{
