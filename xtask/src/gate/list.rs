@@ -50,7 +50,7 @@ const CONNECTORS: [Input; 3] = [Built("connect"), Built("registry"), Files("crat
 /// includes. The step "other ignored tests" runs the rest.
 const IGNORED_TESTS: [(&str, &str, &[Input]); 14] = [
     ("PostgreSQL source", "postgres-source", &[]),
-    ("PostgreSQL sink", "postgres-sink", &[]),
+    ("JDBC sink", "jdbc-sink", &[]),
     ("MySQL source", "mysql-source", &[]),
     ("MongoDB source", "mongodb-source", &[]),
     ("S3 sink", "s3-sink", &[]),

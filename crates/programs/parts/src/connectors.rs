@@ -21,7 +21,7 @@ const FEATURES: [(&str, &[&str]); 6] = [
         ],
     ),
     (
-        "postgres-sink",
+        "jdbc-sink",
         &[
             "io.confluent.connect.jdbc.JdbcSinkConnector",
             "io.debezium.connector.jdbc.JdbcSinkConnector",
@@ -55,8 +55,8 @@ pub(crate) fn worker(config: WorkerConfig) -> Worker {
     let worker = worker
         .with(headwater_mongodb_source::MongodbSource::default())
         .with(headwater_mongodb_source::MongodbEventSource::default());
-    #[cfg(feature = "postgres-sink")]
-    let worker = worker.with(headwater_postgres_sink::PostgresSink::default());
+    #[cfg(feature = "jdbc-sink")]
+    let worker = worker.with(headwater_jdbc_sink::JdbcSink::default());
     #[cfg(feature = "s3-sink")]
     let worker = worker.with(headwater_s3_sink::S3Sink::default());
     #[cfg(feature = "search-sink")]
@@ -96,7 +96,7 @@ mod tests {
             ("io.debezium.connector.postgresql.PostgresConnector", "postgres-source"),
             ("MariaDbConnector", "mysql-source"),
             ("MongoSource", "mongodb-source"),
-            ("JdbcSink", "postgres-sink"),
+            ("JdbcSink", "jdbc-sink"),
             (" S3SinkConnector ", "s3-sink"),
             ("OpenSearchSink", "search-sink"),
         ] {

@@ -4,14 +4,14 @@
     feature = "postgres-source",
     feature = "mongodb-source",
     feature = "mysql-source",
-    feature = "postgres-sink",
+    feature = "jdbc-sink",
     feature = "s3-sink",
     feature = "search-sink"
 ))]
 
+use headwater_jdbc_sink::JdbcSink;
 use headwater_mongodb_source::{MongodbEventSource, MongodbSource};
 use headwater_mysql_source::MysqlSource;
-use headwater_postgres_sink::PostgresSink;
 use headwater_postgres_source::PostgresSource;
 use headwater_s3_sink::S3Sink;
 use headwater_search_sink::SearchSink;
@@ -32,7 +32,7 @@ fn the_reference_page_is_fresh() {
         &MongodbSource::default(),
         &MongodbEventSource::default(),
         &MysqlSource::default(),
-        &PostgresSink::default(),
+        &JdbcSink::default(),
         &S3Sink::default(),
         &SearchSink::default(),
     ]);

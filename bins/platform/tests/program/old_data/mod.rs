@@ -4,7 +4,7 @@
 //! `cargo xtask old-data` archives the result. Its tests give later rounds to this version, and compare the output with
 //! a computation over all input. The archives never change, so round 0 must not change either.
 
-#![cfg(all(feature = "postgres-source", feature = "postgres-sink", feature = "s3-sink"))]
+#![cfg(all(feature = "postgres-source", feature = "jdbc-sink", feature = "s3-sink"))]
 
 mod files;
 mod postgres;

@@ -37,7 +37,7 @@ async fn a_crash_of_the_server_is_transient_and_keeps_the_offset() {
     put(&mut task, 5, vec![row(0, "a")]).await;
     db.server.kill();
     assert!(task.put(&from(6, [row(0, "b")])).await.unwrap_err().is_transient());
-    let refusal = PostgresSink::default().start(&db.settings(""), context(false)).await;
+    let refusal = JdbcSink::default().start(&db.settings(""), context(false)).await;
     assert!(refusal.is_err_and(|error| error.is_transient()));
     db.server.start_again(&[]);
     assert_eq!(open(&db, &context(false)).await.1, Some(6));
@@ -95,7 +95,7 @@ async fn offsets_belong_to_one_topic_and_a_person_may_change_them() {
     put(&mut task, 0, vec![row(0, "b")]).await;
     assert_eq!(open(&db, &with("new")).await.1, Some(1));
 
-    let (sink, settings) = (PostgresSink::default(), db.settings(""));
+    let (sink, settings) = (JdbcSink::default(), db.settings(""));
     for next in [Some(7), None, Some(8)] {
         let offsets = BTreeMap::from([(("t".into(), 0), next)]);
         sink.alter_offsets(&settings, "it's", Some(&offsets)).await.unwrap();

@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::time::SystemTime;
 
 async fn findings(db: &Database, more: &str) -> String {
-    let findings = PostgresSink::default().validate(&db.settings(more)).await;
+    let findings = JdbcSink::default().validate(&db.settings(more)).await;
     findings.iter().map(|finding| format!("{finding}\n")).collect()
 }
 
@@ -54,7 +54,7 @@ async fn validate_names_each_cure() {
     let error = db.task(&format!("{ann} {UPSERT}")).await.put(&from(1, [row(1, "b")])).await;
     assert!(error.is_err_and(|error| !error.is_transient()));
     let required = db.settings(&format!("{ann} exactly.once=required"));
-    assert!(PostgresSink::default().start(&required, context).await.is_err());
+    assert!(JdbcSink::default().start(&required, context).await.is_err());
 }
 
 #[tokio::test]

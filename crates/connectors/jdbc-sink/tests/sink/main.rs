@@ -11,8 +11,8 @@ use headwater_connector::{
     Connector, Data, Origin, Properties, Record, Settings, Sink, SinkContext, SinkTask,
 };
 use headwater_formats::{Schema, SchemaBuilder, Type, Value};
+use headwater_jdbc_sink::JdbcSink;
 use headwater_postgres::testing::Server;
-use headwater_postgres_sink::PostgresSink;
 use tokio_postgres::{Client, SimpleQueryMessage};
 
 const UPSERT: &str = "insert.mode=upsert pk.mode=record_key delete.enabled=true auto.create=true";
@@ -61,11 +61,11 @@ impl Database {
         for (name, value) in all.split_whitespace().map(|pair| pair.split_once('=').unwrap()) {
             given.insert(name.to_owned(), value.to_owned());
         }
-        Settings::parse(PostgresSink::default().settings(), &given).unwrap()
+        Settings::parse(JdbcSink::default().settings(), &given).unwrap()
     }
 
     async fn task_in(&self, more: &str, context: &SinkContext) -> Box<dyn SinkTask> {
-        PostgresSink::default().start(&self.settings(more), context.clone()).await.unwrap()
+        JdbcSink::default().start(&self.settings(more), context.clone()).await.unwrap()
     }
 
     /// A task that tolerates errors, and has the partition 0 of the topic `t`.
