@@ -30,6 +30,7 @@ pub(crate) fn write(
     let (clock, fails) = (sink.clock()?, cx.settings.flag(FAIL_ON_WRITE)?.unwrap_or(true));
     let (log, topic) = (cx.runtime.log.clone(), sink.topic.clone());
     let [key_columns, value_columns] = [Part::Key, Part::Value].map(|part| sink.part(part));
+    let sets_time = clock.is_some();
     let fill = move |mut key: Key, mut row: Option<Row>, draft: &mut Draft<'_>| {
         draft.keeps_partition = !spreads;
         let report = |part: Part, values: &[Value], cause: &str| {
@@ -72,7 +73,14 @@ pub(crate) fn write(
     match partitions.filter(|count| *count > 0) {
         Some(count) => {
             let bounds = sink.window.map_or(0, |it| if it == Windowing::Session { 2 } else { 1 });
-            rows.to_raw_in_order(&sink.topic, RESULTS, count, bounds * size_of::<i64>(), fill);
+            rows.to_raw_in_order(
+                &sink.topic,
+                RESULTS,
+                count,
+                bounds * size_of::<i64>(),
+                sets_time,
+                fill,
+            );
         }
         None => rows.to_raw(&sink.topic, fill),
     }

@@ -137,6 +137,7 @@ impl<K: Item, V: Item> Stream<K, V> {
             );
             node.stores.push(store.index);
         }
+        node.sets_time = true;
         node.wake = Some(Arc::new(move |cx, timer| match timer {
             Some(timer) => {
                 lend(cx, |processor: &mut P, context| processor.on_timer(context, timer))

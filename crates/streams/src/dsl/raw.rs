@@ -86,6 +86,7 @@ impl<K: Item, V: Item> Stream<K, V> {
     ///
     /// They pass through the topic `APP-NAME-repartition`, whose readers merge them by their watermarks.
     /// `partitions` is the count of `topic`, so that each of its partitions has one writer.
+    /// `sets_time` says that `write` can change the timestamp.
     #[doc(hidden)]
     pub fn to_raw_in_order(
         &self,
@@ -93,6 +94,7 @@ impl<K: Item, V: Item> Stream<K, V> {
         name: &str,
         partitions: i32,
         suffix_bytes: usize,
+        sets_time: bool,
         write: impl Fn(K, V, &mut Draft<'_>) -> Result<bool, BoxError> + Send + Sync + 'static,
     ) {
         let name = format!("{name}-repartition");
@@ -103,7 +105,7 @@ impl<K: Item, V: Item> Stream<K, V> {
         });
         let source = self.place.through(
             between,
-            Node::new(format!("{name}-sink"), send_draft(between, write)),
+            Node { sets_time, ..Node::new(format!("{name}-sink"), send_draft(between, write)) },
             Node::new(format!("{name}-source"), read),
         );
         let topic = self.place.graph().external_topic(topic);

@@ -68,6 +68,8 @@ pub(crate) struct Node {
     pub sends_old: bool,
     /// A later left or outer join takes records without a key (KIP-962).
     pub keeps_null_keys: bool,
+    /// It can give a record another timestamp.
+    pub sets_time: bool,
 }
 
 impl Node {

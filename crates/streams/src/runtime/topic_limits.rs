@@ -19,7 +19,7 @@ const FRAME_BYTES_MAX: usize = 21;
 /// The attributes, and the deltas of the timestamp and the offset, in a batch's first record.
 const FIRST_FRAME_BYTES: usize = 3;
 
-/// What the limits look at.
+/// The properties of a record that a topic's limits apply to.
 #[derive(Clone, Copy)]
 pub(crate) struct Outline {
     /// The size of the key, the value and the headers.

@@ -22,6 +22,8 @@ pub(crate) struct Stages {
     writers: Vec<Option<usize>>,
     /// The index and the sources of each subtopology. Writers come before their readers.
     sources: Vec<(usize, Vec<usize>)>,
+    /// The subtopologies that can give a record another timestamp.
+    setting_time: BTreeSet<usize>,
 }
 
 impl Stages {
@@ -44,7 +46,13 @@ impl Stages {
             .map(|topic| writer(topic).filter(|it| !upstream_topics(*it).contains(&topic)));
         let mut sources = Vec::from_iter(all.iter().map(|it| it.sources.clone()).enumerate());
         sources.sort_by_cached_key(|(index, _)| upstream_topics(*index).len());
-        Self { writers: writers.collect(), sources }
+        let sets_time = |node: &usize| plan.nodes.get(*node).is_some_and(|it| it.sets_time);
+        let setting_time = all.iter().enumerate().filter(|it| it.1.nodes.iter().any(sets_time));
+        Self {
+            writers: writers.collect(),
+            sources,
+            setting_time: setting_time.map(|it| it.0).collect(),
+        }
     }
 
     pub fn writer(&self, topic: usize) -> Option<usize> {
@@ -205,75 +213,110 @@ impl Tracker {
         Self { stages, commit_interval_ms, idle_ms, poll: 0, inputs, writers }
     }
 
-    pub fn observe(&mut self, now_ms: u64, seen: Observation) -> Snapshot {
+    pub fn observe(&mut self, now_ms: u64, mut seen: Observation) -> Snapshot {
         self.poll += 1;
-        let Observation { before, committed, after: ends, writers: seen_steps } = seen;
-        let now = Arc::new(Moment { poll: self.poll, at_ms: now_ms, ends: before });
-        let written = BTreeMap::from_iter(seen_steps.iter().map(|(topic, steps)| {
-            (*topic, self.writers.entry(*topic).or_default().observe(now_ms, &now, steps))
+        let before = std::mem::take(&mut seen.before);
+        let start = Arc::new(Moment { poll: self.poll, at_ms: now_ms, ends: before });
+        let written = BTreeMap::from_iter(seen.writers.iter().map(|(topic, steps)| {
+            (*topic, self.writers.entry(*topic).or_default().observe(now_ms, &start, steps))
         }));
-        let recent_ms = self.commit_interval_ms.saturating_add(CAUGHT_UP_MS_MAX);
-        let mut tasks = BTreeMap::<usize, Vec<Upstream>>::new();
-        for (index, sources) in &self.stages.sources {
-            let (mut own, mut busy) = (BTreeMap::<i32, Upstream>::new(), BTreeSet::new());
-            let mut writers_time = None;
-            for &topic in sources {
-                let writers = self.stages.writer(topic).and_then(|writer| tasks.get(&writer));
-                let slowest = writers.and_then(|all| all.iter().min_by_key(|it| it.caught_up.poll));
-                let moment =
-                    slowest.map_or(written.get(&topic).unwrap_or(&now), |it| &it.caught_up);
-                let lagging =
-                    writers.into_iter().flatten().filter(|it| it.caught_up.poll < self.poll);
-                writers_time = lagging.map(|it| it.stamp.time).chain(writers_time).min();
-                // Each step of another application's pipeline takes its own time.
-                let steps = seen_steps.get(&topic).map_or(0, Vec::len) as u64;
-                let recent_ms = recent_ms.saturating_mul(steps + 1);
-                for partition in 0..ends.count(topic) {
-                    let at = (topic, partition);
-                    let (input, commit) = (self.inputs.entry(at).or_default(), committed.get(&at));
-                    let time = commit.and_then(|it| it.sent_time).unwrap_or(-1);
-                    if std::mem::replace(&mut input.sent_time, time) != time {
-                        input.sent_ms = now_ms;
-                    }
-                    let target = |end| Target { end, moment: Arc::clone(moment), set_ms: now_ms };
-                    let offset = commit.map_or(0, |it| it.offset);
-                    if let Some(reached) = input.reach(offset, ends.get(at).map(target))
-                        // The lag of a source includes that of its writers.
-                        && let since_ms =
-                            written.get(&topic).map_or(reached.set_ms, |_| reached.moment.at_ms)
-                        // A task that lags steadily holds results back only while its time moves.
-                        && (now_ms - since_ms <= recent_ms || input.sent_ms <= since_ms)
-                        && now_ms - input.sent_ms >= self.idle_ms
-                    {
-                        input.caught_up = reached.moment;
-                    }
-                    if ends.get(at).is_none_or(|end| offset < end)
-                        || (writers.is_none() && input.caught_up.poll < self.poll)
-                    {
-                        busy.insert(partition);
-                    }
-                    let cause = slowest.filter(|it| it.caught_up.poll < self.poll);
-                    let new = Upstream {
-                        stamp: Stamp { time, partition },
-                        caught_up: Arc::clone(&input.caught_up),
-                        behind: cause.map_or(at, |it| it.behind),
-                    };
-                    own.entry(partition).and_modify(|task| task.combine(&new)).or_insert(new);
-                }
-            }
-            // A task without input has come as far as its writers, although it has sent nothing.
-            for (_, task) in own.iter_mut().filter(|it| !busy.contains(it.0)) {
-                task.stamp.time = task.stamp.time.max(writers_time.unwrap_or(-1));
-            }
-            tasks.insert(*index, own.into_values().collect());
-        }
         let without_watermarks =
-            committed.iter().find(|it| it.1.sent_time.is_none()).map(|it| *it.0);
-        Snapshot { poll: self.poll, start: now, written, ends, tasks, without_watermarks }
+            seen.committed.iter().find(|it| it.1.sent_time.is_none()).map(|it| *it.0);
+        let (ends, tasks) = (std::mem::take(&mut seen.after), BTreeMap::new());
+        let mut snapshot =
+            Snapshot { poll: self.poll, start, written, ends, tasks, without_watermarks };
+        for (index, sources) in self.stages.sources.clone() {
+            let tasks = self.observe_tasks(index, &sources, &seen, &snapshot);
+            snapshot.tasks.insert(index, tasks);
+        }
+        snapshot
+    }
+
+    /// The tasks of one subtopology. `so_far` has those of its writers.
+    fn observe_tasks(
+        &mut self,
+        index: usize,
+        sources: &[usize],
+        seen: &Observation,
+        so_far: &Snapshot,
+    ) -> Vec<Upstream> {
+        let Snapshot { poll, start: now, written, ends, tasks, .. } = so_far;
+        let (mut own, mut busy) = (BTreeMap::<i32, Upstream>::new(), BTreeSet::new());
+        let mut writers_time = None;
+        for &topic in sources {
+            let writers = self.stages.writer(topic).and_then(|writer| tasks.get(&writer));
+            let slowest = writers.and_then(|all| all.iter().min_by_key(|it| it.caught_up.poll));
+            let moment = slowest.map_or(written.get(&topic).unwrap_or(now), |it| &it.caught_up);
+            let lagging = writers.into_iter().flatten().filter(|it| it.caught_up.poll < *poll);
+            writers_time = lagging.map(|it| it.stamp.time).chain(writers_time).min();
+            let patience = Patience {
+                recent_ms: self.commit_interval_ms.saturating_add(CAUGHT_UP_MS_MAX),
+                idle_ms: self.idle_ms,
+                writer_steps: seen.writers.get(&topic).map(Vec::len),
+            };
+            for partition in 0..ends.count(topic) {
+                let at = (topic, partition);
+                let (input, commit) = (self.inputs.entry(at).or_default(), seen.committed.get(&at));
+                let target = |end| Target { end, moment: Arc::clone(moment), set_ms: now.at_ms };
+                input.observe(now.at_ms, commit, ends.get(at).map(target), patience);
+                if ends.get(at).is_none_or(|end| commit.map_or(0, |it| it.offset) < end)
+                    || (writers.is_none() && input.caught_up.poll < *poll)
+                {
+                    busy.insert(partition);
+                }
+                let new = Upstream {
+                    stamp: Stamp { time: input.sent_time, partition },
+                    caught_up: Arc::clone(&input.caught_up),
+                    behind: slowest
+                        .filter(|it| it.caught_up.poll < *poll)
+                        .map_or(at, |it| it.behind),
+                };
+                own.entry(partition).and_modify(|task| task.combine(&new)).or_insert(new);
+            }
+        }
+        // A task without input has come as far as its writers, although it has sent nothing. Their time says
+        // nothing about its results if it gives them other timestamps.
+        let writers_time = writers_time.filter(|_| !self.stages.setting_time.contains(&index));
+        for (_, task) in own.iter_mut().filter(|it| !busy.contains(it.0)) {
+            task.stamp.time = task.stamp.time.max(writers_time.unwrap_or(-1));
+        }
+        own.into_values().collect()
     }
 }
 
+/// The times within which a busy partition still counts as caught up.
+#[derive(Clone, Copy)]
+struct Patience {
+    recent_ms: u64,
+    idle_ms: u64,
+    /// The inputs of the other applications that write the topic, if there are any.
+    writer_steps: Option<usize>,
+}
+
 impl Input {
+    fn observe(
+        &mut self,
+        now_ms: u64,
+        commit: Option<&Committed>,
+        next: Option<Target>,
+        patience: Patience,
+    ) {
+        let Patience { recent_ms, idle_ms, writer_steps } = patience;
+        let time = commit.and_then(|it| it.sent_time).unwrap_or(-1);
+        if std::mem::replace(&mut self.sent_time, time) != time {
+            self.sent_ms = now_ms;
+        }
+        let Some(reached) = self.reach(commit.map_or(0, |it| it.offset), next) else { return };
+        // The lag of a source includes that of its writers, and each of their steps takes its own time.
+        let since_ms = writer_steps.map_or(reached.set_ms, |_| reached.moment.at_ms);
+        let total_ms = recent_ms.saturating_mul(writer_steps.unwrap_or(0) as u64 + 1);
+        let is_recent = now_ms - reached.set_ms <= recent_ms && now_ms - since_ms <= total_ms;
+        // A task that lags steadily holds results back only while its time moves.
+        if (is_recent || self.sent_ms <= since_ms) && now_ms - self.sent_ms >= idle_ms {
+            self.caught_up = reached.moment;
+        }
+    }
+
     /// The newest target that the committed offset has reached. An open target stays, so that a busy task can reach it.
     pub fn reach(&mut self, offset: i64, mut next: Option<Target>) -> Option<Target> {
         if let Some(reached) = next.take_if(|it| offset >= it.end) {
@@ -307,7 +350,11 @@ mod tests {
     /// Topic 0 feeds subtopology 0, which feeds subtopology 1 through topic 1.
     fn tracker(idle_ms: u64) -> Tracker {
         let sources = vec![(0, vec![0]), (1, vec![1])];
-        Tracker::new(Stages { writers: vec![None, Some(0)], sources }, 100, idle_ms)
+        Tracker::new(
+            Stages { writers: vec![None, Some(0)], sources, ..Stages::default() },
+            100,
+            idle_ms,
+        )
     }
 
     /// The polls with which both tasks have caught up. Topic 1 is empty.
@@ -337,14 +384,31 @@ mod tests {
     }
 
     #[test]
-    fn the_time_of_a_lagging_writer_passes_through_a_task_without_input() {
+    fn the_time_of_a_lagging_writer_passes_through_an_idle_task_that_keeps_timestamps() {
         let ends = Ends(vec![vec![Some(100), Some(0), Some(100)], vec![Some(0), Some(7)]]);
         let sent = |time| Committed { offset: 10, sent_time: Some(time) };
         let committed = [((0, 0), sent(50)), ((0, 2), sent(40))].into();
         let seen =
             Observation { before: ends.clone(), committed, after: ends, ..Default::default() };
-        let snapshot = tracker(0).observe(0, seen);
-        assert_eq!(Vec::from_iter(snapshot.tasks[&1].iter().map(|it| it.stamp.time)), [40, -1]);
+        for (setting_time, expected) in [(None, [40, -1]), (Some(1), [-1, -1])] {
+            let mut tracker = tracker(0);
+            tracker.stages.setting_time.extend(setting_time);
+            let snapshot = tracker.observe(0, seen.clone());
+            assert_eq!(Vec::from_iter(snapshot.tasks[&1].iter().map(|it| it.stamp.time)), expected);
+        }
+    }
+
+    #[test]
+    fn only_the_writers_of_a_source_get_more_time_for_their_steps() {
+        let patience = Patience { recent_ms: 600, idle_ms: 0, writer_steps: Some(2) };
+        for (writers_ms, own_ms, poll) in [(1_200, 600, 1), (1_300, 600, 0), (0, 700, 0)] {
+            let moment = Arc::new(Moment { poll: 1, ..Moment::default() });
+            let target = Target { end: 10, moment, set_ms: writers_ms };
+            let (mut input, commit) =
+                (Input::default(), Committed { offset: 10, sent_time: Some(5) });
+            input.observe(writers_ms + own_ms, Some(&commit), Some(target), patience);
+            assert_eq!(input.caught_up.poll, poll, "{writers_ms} {own_ms}");
+        }
     }
 
     #[test]
