@@ -35,6 +35,7 @@ mod error;
 mod java;
 mod kafka;
 mod plugin;
+mod tombstone;
 
 pub use chain::Chain;
 pub use error::TransformError;

@@ -1,10 +1,11 @@
 //! The table of classes, and the traits of transforms and predicates.
 
 use crate::data::Side;
-use crate::debezium::{document, outbox, row};
+use crate::debezium::{document, logical, mongo_outbox, outbox, row};
 use crate::error::Result;
 use crate::kafka::{cast, extract, flatten, headers, insert, mask, predicates};
 use crate::kafka::{replace, route, schema_metadata, timestamp};
+use crate::tombstone;
 use headwater_connector::{ByteString, Finding, Kind, Record, Setting, Settings};
 
 pub(crate) trait Transform: Send + Sync {
@@ -107,6 +108,27 @@ static PLUGINS: &[Plugin] = &[
         document::SETTINGS,
         Build::Whole(document::build),
     ),
+    Plugin::new(
+        "io.debezium.connector.mongodb.transforms.outbox.MongoEventRouter",
+        mongo_outbox::SETTINGS,
+        Build::Whole(mongo_outbox::build),
+    ),
+    Plugin::new(
+        "io.debezium.transforms.ByLogicalTableRouter",
+        logical::BY_TABLE,
+        Build::Whole(logical::by_table),
+    ),
+    Plugin::new(
+        "io.debezium.transforms.ToLogicalTopicRouter",
+        logical::TO_TOPIC,
+        Build::Whole(logical::to_topic),
+    ),
+    Plugin::new(
+        "io.confluent.connect.transforms.TombstoneHandler",
+        tombstone::SETTINGS,
+        Build::Whole(tombstone::build),
+    )
+    .strict(),
     kafka!("HasHeaderKey", predicates::HEADER, predicates::has_header, Predicate).strict(),
     kafka!("RecordIsTombstone", &[], predicates::is_tombstone, Predicate).strict(),
     kafka!("TopicNameMatches", predicates::TOPIC, predicates::topic_matches, Predicate).strict(),

@@ -1,10 +1,10 @@
 //! Reads MongoDB's Extended JSON, in its old and its new form.
 
 use super::shape::narrow;
-use crate::data::{Entries, entry};
+use crate::data::{Entries, at, entries, entry};
 use crate::error::{Result, failure};
 use crate::java::date_format::DateFormat;
-use crate::java::number;
+use crate::java::number::{self, Printer};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use headwater_connector::ByteString;
@@ -25,10 +25,86 @@ impl Reader {
     }
 
     pub fn read(&self, text: &ByteString) -> Result<Value> {
-        let value = self.json.decode(text.as_bytes());
-        let mut value = value.or_else(|_| self.json.decode(&wrap_bare_doubles(text).into()))?;
+        let mut value = self.parse(text)?;
         self.convert(&mut value)?;
         Ok(value)
+    }
+
+    /// A document's field `name` in the canonical form, indented as Java's driver does it.
+    pub fn indented(&self, document: &ByteString, name: &str) -> Result<String> {
+        let mut value = entry(entries(&mut self.parse(document)?)?, name).clone();
+        self.make_canonical(&mut value)?;
+        let mut out = Vec::new();
+        self.indent(&value, 0, &mut out)?;
+        Ok(String::from_utf8_lossy(&out).into_owned())
+    }
+
+    fn parse(&self, text: &ByteString) -> Result<Value> {
+        let value = self.json.decode(text.as_bytes());
+        Ok(value.or_else(|_| self.json.decode(&wrap_bare_doubles(text).into()))?)
+    }
+
+    fn make_canonical(&self, value: &mut Value) -> Result<()> {
+        let object = |fields: &[(&str, &Value)]| {
+            Value::Map(fields.iter().map(|(name, it)| ((*name).into(), (*it).clone())).collect())
+        };
+        let number =
+            |name, it: &Value| Printer::default().print(it).map(|it| object(&[(name, &it)]));
+        *value = match &mut *value {
+            Value::Array(items) => {
+                return items.iter_mut().try_for_each(|it| self.make_canonical(it));
+            }
+            Value::Map(entries) => match (self.scalar(entries)?, entries.first()) {
+                (None, _) => {
+                    return entries.iter_mut().try_for_each(|it| self.make_canonical(&mut it.1));
+                }
+                (Some(Value::Timestamp(millis)), Some((key, _)))
+                    if key.as_str() == Some("$date") =>
+                {
+                    object(&[("$date", &number("$numberLong", &millis.into())?)])
+                }
+                (Some(Value::Bytes(_)), Some((_, text @ Value::String(_)))) => {
+                    let parts = [("base64", text), ("subType", entry(entries, "$type"))];
+                    object(&[("$binary", &object(&parts))])
+                }
+                (Some(Value::Struct(regex)), _) => {
+                    let parts = [("pattern", at(&regex, 0)), ("options", at(&regex, 1))];
+                    object(&[("$regularExpression", &object(&parts))])
+                }
+                _ => return Ok(()),
+            },
+            scalar => match self.convert(scalar).map(|()| &*scalar)? {
+                it @ Value::Int32(_) => number("$numberInt", it)?,
+                it @ Value::Int64(_) => number("$numberLong", it)?,
+                it @ Value::Float64(_) => number("$numberDouble", it)?,
+                _ => return Ok(()),
+            },
+        };
+        Ok(())
+    }
+
+    fn indent(&self, value: &Value, depth: usize, out: &mut Vec<u8>) -> Result<()> {
+        let (parts, [open, close]): (Vec<_>, _) = match value {
+            Value::Map(all) => (all.iter().map(|it| (Some(&it.0), &it.1)).collect(), *b"{}"),
+            Value::Array(all) => (all.iter().map(|it| (None, it)).collect(), *b"[]"),
+            scalar => return Ok(self.json.encode(scalar, out)?),
+        };
+        out.push(open);
+        for (index, (key, part)) in parts.iter().enumerate() {
+            out.extend(if index > 0 { ",\n" } else { "\n" }.bytes());
+            out.extend(b"  ".repeat(depth + 1));
+            if let Some(key) = key {
+                self.json.encode(key, out)?;
+                out.extend(b": ");
+            }
+            self.indent(part, depth + 1, out)?;
+        }
+        if !parts.is_empty() {
+            out.push(b'\n');
+            out.extend(b"  ".repeat(depth));
+        }
+        out.push(close);
+        Ok(())
     }
 
     /// The JSON reader bounds the depth.

@@ -42,7 +42,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     Setting::ignored("replace.null.with.default"),
 ];
 
-const GAPS: Gaps =
+pub(super) const GAPS: Gaps =
     Gaps { null: Some(Type::String), empty_array: Some(Type::String), names_empty: false };
 const ID: &str = "_id";
 

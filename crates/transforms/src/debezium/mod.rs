@@ -3,6 +3,8 @@
 mod bson;
 mod change;
 pub(crate) mod document;
+pub(crate) mod logical;
+pub(crate) mod mongo_outbox;
 pub(crate) mod outbox;
 pub(crate) mod row;
 mod shape;

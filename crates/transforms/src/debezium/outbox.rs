@@ -11,23 +11,27 @@ use headwater_connector::formats::json::JsonCodec;
 use headwater_connector::formats::{Schema, SchemaBuilder, Type, Value};
 use headwater_connector::{ByteString, Data, Finding, Header, Kind, Record, Setting, Settings};
 
-const ON_UPDATE: Setting = Setting::text("table.op.invalid.behavior", "The answer to an update.")
-    .one_of(&["warn", "error", "fatal"])
-    .or("warn")
-    .also(&["debezium.op.invalid.behavior"]);
-const ID: Setting = Setting::text("table.field.event.id", "The column for the header id.").or("id");
-const KEY: Setting = Setting::text("table.field.event.key", "The key's column.").or("aggregateid");
-const TIME: Setting = Setting::text("table.field.event.timestamp", "The timestamp's column.");
-const PAYLOAD: Setting =
+pub(super) const ON_UPDATE: Setting =
+    Setting::text("table.op.invalid.behavior", "The answer to an update.")
+        .one_of(&["warn", "error", "fatal"])
+        .or("warn")
+        .also(&["debezium.op.invalid.behavior"]);
+pub(super) const ID: Setting =
+    Setting::text("table.field.event.id", "The column for the header id.").or("id");
+pub(super) const KEY: Setting =
+    Setting::text("table.field.event.key", "The key's column.").or("aggregateid");
+pub(super) const TIME: Setting =
+    Setting::text("table.field.event.timestamp", "The timestamp's column.");
+pub(super) const PAYLOAD: Setting =
     Setting::text("table.field.event.payload", "The value's column.").or("payload");
-const VERSION: Setting =
+pub(super) const VERSION: Setting =
     Setting::text("table.field.event.schema.version", "The column with the schema's version.");
-const PLACEMENT: Setting = Setting::new(
+pub(super) const PLACEMENT: Setting = Setting::new(
     "table.fields.additional.placement",
     Kind::List,
     "Items of column:place[:name]. The place is header, envelope or partition.",
 );
-const MISSING: Setting =
+pub(super) const MISSING: Setting =
     Setting::text("table.field.additional.missing", "The answer if such a column is missing.")
         .one_of(&["error", "ignore"])
         .or("error");
@@ -36,15 +40,17 @@ const OLD_MISSING: Setting = Setting::new(
     Kind::Boolean,
     "The earlier setting for a missing column.",
 );
-const ROUTE: Setting = Setting::text("route.by.field", "The topic's column.").or("aggregatetype");
-const REGEX: Setting = Setting::text("route.topic.regex", "A regular expression for that column.")
-    .or("(?<routedByValue>.*)");
-const REPLACEMENT: Setting =
+pub(super) const ROUTE: Setting =
+    Setting::text("route.by.field", "The topic's column.").or("aggregatetype");
+pub(super) const REGEX: Setting =
+    Setting::text("route.topic.regex", "A regular expression for that column.")
+        .or("(?<routedByValue>.*)");
+pub(super) const REPLACEMENT: Setting =
     Setting::text("route.topic.replacement", "The topic.").or("outbox.event.${routedByValue}");
-const TOMBSTONES: Setting =
+pub(super) const TOMBSTONES: Setting =
     Setting::new("route.tombstone.on.empty.payload", Kind::Boolean, "An empty payload deletes.")
         .or("false");
-const EXPAND: Setting =
+pub(super) const EXPAND: Setting =
     Setting::new("table.expand.json.payload", Kind::Boolean, "Makes a JSON object a struct.")
         .or("false");
 const NULLS: Setting =
@@ -180,10 +186,8 @@ impl Transform for EventRouter {
             Plan::new(schema, &self.settings, &self.placements, self.plans_made)
         })?;
         let event = plan.event.open(value)?;
-        match at(event, plan.operation).as_str() {
-            Some("d" | "t") => return Ok(false),
-            Some("u") => return on_update(self.settings.text(ON_UPDATE), &record.topic),
-            _ => {}
+        if !is_insert(at(event, plan.operation), self.settings.text(ON_UPDATE), &record.topic)? {
+            return Ok(false);
         }
         let mut after = take(event, plan.after.position);
         let row = plan.row.open(&mut after)?;
@@ -237,8 +241,12 @@ impl Transform for EventRouter {
     }
 }
 
-fn on_update(answer: &str, topic: &str) -> Result<bool> {
-    match answer {
+/// Whether an event is routed. `on_update` is the value of `table.op.invalid.behavior`.
+pub(super) fn is_insert(operation: &Value, on_update: &str, topic: &str) -> Result<bool> {
+    if operation.as_str() != Some("u") {
+        return Ok(!matches!(operation.as_str(), Some("d" | "t")));
+    }
+    match on_update {
         "fatal" => return Err(failure!("a row of the outbox was updated")),
         "error" => tracing::error!("the outbox router skips an update in the topic {topic}"),
         _ => tracing::warn!("the outbox router skips an update in the topic {topic}"),

@@ -20,7 +20,7 @@ pub(crate) const BY_TIME: &[Setting] = &[TOPIC_FORMAT, TIME_FORMAT];
 
 pub(crate) struct RegexRouter {
     rewrite: Rewrite,
-    topics: Memo<ByteString, ByteString>,
+    topics: Memo<ByteString, Option<ByteString>>,
 }
 
 pub(crate) fn by_regex(settings: &Settings) -> Built {
@@ -37,13 +37,18 @@ impl RegexRouter {
     }
 
     pub fn route(&mut self, topic: &ByteString) -> ByteString {
+        self.rewrite(topic).unwrap_or_else(|| topic.clone())
+    }
+
+    /// The new topic, if the expression matches.
+    pub fn rewrite(&mut self, topic: &ByteString) -> Option<ByteString> {
         if let Some(known) = self.topics.get(topic) {
             return known.clone();
         }
         // A copy, because the topic may be a slice that keeps a whole batch alive.
         let old = ByteString::from(&**topic);
-        let new = self.rewrite.apply(&old).map_or_else(|| old.clone(), ByteString::from);
-        let weight = (old.len() + new.len()) / FIELD_BYTES;
+        let new = self.rewrite.apply(&old).map(ByteString::from);
+        let weight = (old.len() + new.as_ref().map_or(0, |new| new.len())) / FIELD_BYTES;
         self.topics.insert(old, new.clone(), weight);
         new
     }

@@ -219,3 +219,14 @@ fn extreme_times_give_a_result_or_an_error() {
         assert!(convert("unix", "yyyy H", text.into()).is_err(), "{text}");
     }
 }
+
+#[test]
+fn the_tombstone_handler_drops_or_fails_only_tombstones() {
+    for (behavior, expected) in [("ignore", Some(false)), ("", Some(false)), ("fail", None)] {
+        let mut chain = Chain::new(&single("TombstoneHandler", &[("behavior", behavior)])).unwrap();
+        let mut passes = |value| {
+            chain.apply(Record::new("t", Data::schemaless(1), value)).ok().map(|it| it.is_some())
+        };
+        assert_eq!([passes(Data::NULL), passes(Data::schemaless(0))], [expected, Some(true)]);
+    }
+}

@@ -42,7 +42,8 @@ fn each_record_gets_the_result_that_java_gives() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    for plugin in plugins() {
+    // Confluent's licence keeps its classes from the oracle.
+    for plugin in plugins().iter().filter(|it| !it.class.starts_with("io.confluent.")) {
         let class = plugin.class.split('$').next().unwrap();
         assert!(classes.iter().any(|tested| class.ends_with(tested)), "{class} has no case");
     }
