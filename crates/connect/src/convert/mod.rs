@@ -2,6 +2,7 @@
 //!
 //! A converter does its work by name once for each schema, and then only by position.
 
+mod apicurio;
 mod body;
 mod by_schema;
 mod header;
@@ -13,14 +14,17 @@ mod registry;
 #[cfg(test)]
 mod tests;
 mod text;
+mod writer;
 
 pub(crate) use header::HeaderConverter;
 pub(crate) use headwater_registry_client::Part;
 pub(crate) use plain::lossy_text;
+pub(crate) use registry::for_reading;
 pub(crate) use text::write_display;
 
+use apicurio::ApicurioConverter;
 use bytes::Bytes;
-use headwater_connector::{Data, Finding, Properties, Setting, Settings};
+use headwater_connector::{ByteString, Data, Finding, Properties, Setting, Settings};
 use headwater_formats::{FormatError, Type};
 use headwater_registry_client::{RegistryClient, SchemaType};
 use json::JsonConverter;
@@ -36,13 +40,16 @@ enum Class {
     Plain(Type),
     Json,
     Registry(SchemaType),
+    Apicurio,
     SimpleHeader,
 }
 
-const CLASSES: [(&str, Class); 13] = [
+const CLASSES: [(&str, Class); 14] = [
     ("io.confluent.connect.avro.AvroConverter", Class::Registry(SchemaType::Avro)),
     ("io.confluent.connect.json.JsonSchemaConverter", Class::Registry(SchemaType::Json)),
     ("io.confluent.connect.protobuf.ProtobufConverter", Class::Registry(SchemaType::Protobuf)),
+    // It follows Confluent's class, which the short name `AvroConverter` means.
+    ("io.apicurio.registry.utils.converter.AvroConverter", Class::Apicurio),
     ("org.apache.kafka.connect.converters.BooleanConverter", Class::Plain(Type::Boolean)),
     ("org.apache.kafka.connect.converters.ByteArrayConverter", Class::Plain(Type::Bytes)),
     ("org.apache.kafka.connect.converters.DoubleConverter", Class::Plain(Type::Float64)),
@@ -61,7 +68,8 @@ impl Class {
         let given = given.trim();
         let short = |name: &'static str| name.rsplit('.').next().unwrap_or(name);
         let mut classes = CLASSES.into_iter().filter(|(_, class)| class.serves(is_header));
-        let names: Vec<_> = classes.clone().map(|(name, _)| short(name)).collect();
+        let shown = |(name, class)| if class == Self::Apicurio { name } else { short(name) };
+        let names: Vec<_> = classes.clone().map(shown).collect();
         let found = classes.find(|(name, _)| {
             let rest = short(name).strip_prefix(given);
             *name == given || matches!(rest, Some("" | "Converter" | "HeaderConverter"))
@@ -74,7 +82,7 @@ impl Class {
 
     fn serves(self, is_header: bool) -> bool {
         match self {
-            Self::Registry(_) => !is_header,
+            Self::Registry(_) | Self::Apicurio => !is_header,
             Self::SimpleHeader => is_header,
             Self::Plain(_) | Self::Json => true,
         }
@@ -86,6 +94,7 @@ impl Class {
             Self::Plain(_) | Self::SimpleHeader => &[],
             Self::Json => json::SETTINGS,
             Self::Registry(format) => registry::settings(format),
+            Self::Apicurio => apicurio::settings(),
         }
     }
 }
@@ -145,6 +154,7 @@ pub(crate) struct Converter(Format);
 enum Format {
     Local(Local),
     Registry(Box<RegistryConverter>),
+    Apicurio(Box<ApicurioConverter>),
 }
 
 impl Converter {
@@ -161,6 +171,9 @@ impl Converter {
             Class::Registry(format) => {
                 Format::Registry(RegistryConverter::new(format, &settings, part)?.into())
             }
+            Class::Apicurio => Format::Apicurio(
+                ApicurioConverter::new(&settings, part).map_err(|it| vec![it])?.into(),
+            ),
             _ => Format::Local(Local::new(class, &settings)?),
         }))
     }
@@ -175,6 +188,24 @@ impl Converter {
         match &mut self.0 {
             Format::Local(local) => local.encode(data, out),
             Format::Registry(registry) => registry.encode(topic, data, out).await,
+            Format::Apicurio(apicurio) => apicurio.encode(topic, data, out).await,
+        }
+    }
+
+    /// Adds the headers that belong to the last [`encode`](Self::encode).
+    pub(crate) fn add_headers(&self, headers: &mut Vec<(ByteString, Option<Vec<u8>>)>) {
+        if let Format::Apicurio(apicurio) = &self.0 {
+            apicurio.add_headers(headers);
+        }
+    }
+
+    /// Reads the headers of the record for the next [`decode`](Self::decode).
+    pub(crate) fn read_headers<'a>(
+        &mut self,
+        headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
+    ) {
+        if let Format::Apicurio(apicurio) = &mut self.0 {
+            apicurio.read_headers(headers);
         }
     }
 
@@ -187,7 +218,8 @@ impl Converter {
         match (&mut self.0, bytes) {
             (Format::Local(local), _) => local.decode(bytes),
             (Format::Registry(registry), Some(bytes)) => registry.decode(bytes).await,
-            (Format::Registry(_), None) => Ok(Data::NULL),
+            (Format::Apicurio(apicurio), Some(bytes)) => apicurio.decode(bytes).await,
+            (_, None) => Ok(Data::NULL),
         }
     }
 }

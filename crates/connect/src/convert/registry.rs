@@ -1,29 +1,27 @@
 //! Confluent's converters for Avro, Protobuf and JSON Schema, whose schemas are in a registry.
 
 use super::body::Body;
-use super::by_schema::BySchema;
 use super::mapping::{Mapping, Spare};
+use super::writer::{Plan, Writer, Writers};
 use super::{CACHED_MAX, ConvertError, Part};
 use bytes::Bytes;
-use headwater_connector::{Data, Finding, Kind, Setting, Settings};
+use headwater_connector::{Data, Finding, Kind, Properties, Setting, Settings};
 use headwater_formats::framing::{self, SchemaId};
-use headwater_formats::{Codec, ProtobufNulls, Schema, Value, schema_text};
+use headwater_formats::{Codec, ProtobufNulls, Schema, schema_text};
 use headwater_registry_client::{
     Definition, Deleted, ParsedSchema, RegistryClient, RegistryError, SchemaType, Version,
 };
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
-/// The pairs of a schema and a topic that a converter keeps. A full cache starts again.
-const WRITERS_MAX: usize = 10_000;
 /// Confluent's code for a registry in the mode READONLY or IMPORT.
 const NOT_PERMITTED: u32 = 42205;
 
-const fn flag(name: &'static str, doc: &'static str) -> Setting {
+pub(super) const fn flag(name: &'static str, doc: &'static str) -> Setting {
     Setting::new(name, Kind::Boolean, doc)
 }
 
-const fn only(name: &'static str, value: &'static str, reason: &'static str) -> Setting {
+pub(super) const fn only(name: &'static str, value: &'static str, reason: &'static str) -> Setting {
     Setting::refused(name, reason).or(value)
 }
 
@@ -72,7 +70,7 @@ const COMMON: &[Setting] = &[
     Setting::refused("*.schema.id.serializer", "the schema's id stands before the payload"),
     Setting::ignored("schemas.cache.*"),
 ];
-const AVRO: &[Setting] = &[
+pub(super) const AVRO: &[Setting] = &[
     flag(
         "enhanced.avro.schema.support",
         "Either way an enum stays one, and the members of a union have short names.",
@@ -102,6 +100,17 @@ const PROTOBUF: &[Setting] = &[
     only("wrapper.for.raw.primitives", "true", "a record that is a wrapper is a primitive value"),
 ];
 
+/// These change only how records are written.
+const OF_WRITERS: [&str; 4] =
+    ["connect.meta.data", "decimal.format", "object.additional.properties", "scrub.invalid.names"];
+
+/// The settings that count for a sink, which only reads.
+pub(crate) fn for_reading(properties: &Properties) -> Properties {
+    let mut properties = properties.clone();
+    properties.retain(|name, _| !OF_WRITERS.contains(&name.as_str()));
+    properties
+}
+
 pub(super) fn settings(format: SchemaType) -> &'static [Setting] {
     static TABLES: LazyLock<[Vec<Setting>; 3]> =
         LazyLock::new(|| [AVRO, PROTOBUF, JSON_SCHEMA].map(|own| [COMMON, own].concat()));
@@ -122,18 +131,6 @@ enum Choice {
     Id(i32),
 }
 
-/// Writes the values of one of the connector's schemas with one schema of the registry.
-struct Plan {
-    body: Body,
-    mapping: Mapping,
-}
-
-struct Writer {
-    /// The magic byte, the id and Protobuf's indexes.
-    prefix: Vec<u8>,
-    plan: Arc<Plan>,
-}
-
 pub(super) struct RegistryConverter {
     client: RegistryClient,
     format: SchemaType,
@@ -144,9 +141,7 @@ pub(super) struct RegistryConverter {
     strategy: String,
     fills_optional: bool,
     nulls: ProtobufNulls,
-    /// By the schema and the topic.
-    writers: BySchema<BTreeMap<String, Writer>>,
-    writers_count: usize,
+    writers: Writers,
     readers: BTreeMap<(SchemaId, Vec<u32>), Body>,
     /// The format of each schema in `readers`.
     formats: BTreeMap<SchemaId, SchemaType>,
@@ -187,8 +182,7 @@ impl RegistryConverter {
             strategy: strategy.rsplit('.').next().unwrap_or_default().to_owned(),
             fills_optional: !settings.flag(KEEPS_NULLS),
             nulls,
-            writers: BySchema::default(),
-            writers_count: 0,
+            writers: Writers::default(),
             readers: BTreeMap::new(),
             formats: BTreeMap::new(),
         })
@@ -204,27 +198,16 @@ impl RegistryConverter {
             return Ok(false);
         }
         let Some(schema) = &data.schema else {
-            return Err(ConvertError::record(format_args!(
-                "the {} has no schema, and {} needs one: use JsonConverter for such records",
-                self.part, self.format
-            )));
+            return Err(ConvertError::without_schema(self.part, self.format));
         };
-        let topics = self.writers.get(schema);
-        if let Some(writer) = topics.as_ref().and_then(|topics| topics.get(topic)) {
+        if let Some(writer) = self.writers.get(schema, topic) {
             return writer.write(&data.value, out);
         }
-        let plan = topics.and_then(|topics| Some(topics.values().next()?.plan.clone()));
+        let plan = self.writers.plan(schema);
         // The box keeps the future of each record small.
         let writer = Box::pin(self.writer(topic, schema, plan)).await?;
         let outcome = writer.write(&data.value, out);
-        if self.writers_count >= WRITERS_MAX {
-            (self.writers, self.writers_count) = (BySchema::default(), 0);
-        }
-        self.writers_count += 1;
-        match self.writers.get(schema) {
-            Some(topics) => drop(topics.insert(topic.to_owned(), writer)),
-            None => self.writers.insert(schema, [(topic.to_owned(), writer)].into()),
-        }
+        self.writers.insert(schema, topic, writer);
         outcome
     }
 
@@ -265,7 +248,7 @@ impl RegistryConverter {
         };
         let mut prefix = Vec::new();
         framing::write(SchemaId::Id(id), plan.body.codec().indexes(), &mut prefix);
-        Ok(Writer { prefix, plan })
+        Ok(Writer { id: id.into(), prefix, plan })
     }
 
     fn subject(&self, topic: &str, name: Option<&str>) -> Result<String, ConvertError> {
@@ -316,16 +299,13 @@ impl RegistryConverter {
     }
 }
 
-impl Writer {
-    fn write(&self, value: &Value, out: &mut Vec<u8>) -> Result<bool, ConvertError> {
-        let (value, start) = (self.plan.mapping.apply(value)?, out.len());
-        out.extend_from_slice(&self.prefix);
-        self.plan.body.encode(&value, out).inspect_err(|_| out.truncate(start))?;
-        Ok(true)
-    }
-}
-
 impl ConvertError {
+    pub(super) fn without_schema(part: Part, format: SchemaType) -> Self {
+        Self::record(format_args!(
+            "the {part} has no schema, and {format} needs one: use JsonConverter for such records"
+        ))
+    }
+
     fn of_subject(self, subject: &str) -> Self {
         Self { message: format!("the subject {subject}: {self}"), ..self }
     }

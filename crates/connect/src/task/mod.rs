@@ -155,7 +155,7 @@ impl Runtime {
         let worker = Environment::new(config).map_err(|it| refused(&it))?;
         // The defaults of the tasks must work for a connector that overrides nothing.
         let (mut checked, none) = (Checked::default(), Properties::new());
-        Pipeline::new(&worker.properties, &none, &mut checked);
+        Pipeline::new(&worker.properties, &none, false, &mut checked);
         Clients::new(&worker, &none, false, &mut checked);
         for warning in &checked.warnings {
             tracing::warn!("the worker's setting {warning}");

@@ -2,7 +2,7 @@
 
 use super::environment::{REGISTRY, below};
 use crate::connector_config::Checked;
-use crate::convert::{ConvertError, Converter, HeaderConverter, Part};
+use crate::convert::{ConvertError, Converter, HeaderConverter, Part, for_reading};
 use bytes::Bytes;
 use headwater_connector::{ByteString, Finding, Header, Origin, Properties, Record};
 use headwater_transforms::Chain;
@@ -124,15 +124,24 @@ pub(crate) struct Pipeline {
 }
 
 impl Pipeline {
-    pub fn new(worker: &Properties, config: &Properties, checked: &mut Checked) -> Option<Self> {
+    pub fn new(
+        worker: &Properties,
+        config: &Properties,
+        is_source: bool,
+        checked: &mut Checked,
+    ) -> Option<Self> {
         let both = (worker, config);
+        let converter = |class: &str, own: &Properties, part| match is_source {
+            true => Converter::new(class, own, part),
+            false => Converter::new(class, &for_reading(own), part),
+        };
         let key =
             Step::new(("key.converter", "KEY_CONVERTER", JSON), both, checked, |class, own| {
-                Converter::new(class, own, Part::Key)
+                converter(class, own, Part::Key)
             });
         let names = ("value.converter", "VALUE_CONVERTER", JSON);
         let value =
-            Step::new(names, both, checked, |class, own| Converter::new(class, own, Part::Value));
+            Step::new(names, both, checked, |class, own| converter(class, own, Part::Value));
         let names = ("header.converter", "HEADER_CONVERTER", SIMPLE);
         let header = Step::new(names, both, checked, HeaderConverter::new);
         let chain = checked.keep(Chain::new(config));
@@ -167,6 +176,7 @@ impl Pipeline {
             bytes.clear();
             let encoded = step.converter.encode(&record.topic, data, bytes).await;
             *is_there = encoded.map_err(|error| step.fault(&error))?;
+            step.converter.add_headers(&mut out.headers);
         }
         Ok(())
     }
@@ -177,6 +187,9 @@ impl Pipeline {
         topic: &ByteString,
         raw: &headwater_consumer::Record,
     ) -> Result<Record, Fault> {
+        for step in [&mut self.key, &mut self.value] {
+            step.converter.read_headers(raw.headers().map(|it| (it.key, it.value)));
+        }
         let (key, value) = raw.clone().into_parts();
         let key = self.key.converter.decode(topic, key.as_ref()).await;
         let key = key.map_err(|error| self.key.fault(&error))?;

@@ -14,7 +14,7 @@ fn a_class_has_three_names_and_an_unknown_one_lists_all() {
     assert!(HeaderConverter::new("AvroConverter", &Properties::new()).is_err());
     assert!(refusal("String", "converter.encoding=UTF-16").starts_with("converter.encoding"));
     assert!(refusal("Json", "schema.content={}").starts_with("schema.content"));
-    assert_eq!(plugins().len(), 22);
+    assert_eq!(plugins().len(), 23);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Tests of the converters, and the values that they share.
 
+mod apicurio;
 mod local;
 mod registry;
 

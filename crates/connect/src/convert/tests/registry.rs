@@ -204,3 +204,21 @@ fn a_setting_that_cannot_be_honoured_is_refused_without_its_secret() {
         assert!(!text.contains("hunter2"), "{text}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sink_learns_avros_finer_times_and_takes_the_settings_of_writers() {
+    let registry = start().await.unwrap();
+    let text = r#"{"type":"record","name":"R","fields":[
+        {"name":"at","type":{"type":"long","logicalType":"timestamp-micros"}}]}"#;
+    let client = RegistryClient::new(&registry.url()).unwrap();
+    let id = client.register("t-value", &Definition::new(SchemaType::Avro, text)).await.unwrap();
+    let given = format!("schema.registry.url={} connect.meta.data=false", registry.url());
+    assert!(refusal("Avro", &given).contains("connect.meta.data"));
+    let mut sink = Converter::new("Avro", &for_reading(&properties(&given)), Part::Value).unwrap();
+    let bytes = [&[0][..], &id.to_be_bytes(), &[2]].concat();
+    let schema = sink.decode("t", Some(&bytes.into())).await.unwrap().schema.unwrap();
+    let at = schema.field("at").unwrap().schema();
+    assert_eq!(at.parameter(headwater_formats::Logical::AVRO_TIME), Some("timestamp-micros"));
+    let (again, _) = headwater_formats::schema_text(&schema, SchemaType::Avro).unwrap();
+    assert!(again.contains(r#"{"type":"long","logicalType":"timestamp-micros"}"#), "{again}");
+}
