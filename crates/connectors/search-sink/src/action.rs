@@ -1,11 +1,13 @@
 //! Turns a record into its lines of a `_bulk` request.
 
-use crate::config::{Config, Id, Nulls};
-use crate::{document, index};
+use crate::config::{Config, Id, Nulls, Routing};
+use crate::document;
+use crate::time::Mapped;
 use headwater_connector::{Json, Origin, Record};
 use headwater_formats::Value;
 use headwater_formats::json::JsonCodec;
 use serde_json::Map;
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 /// The server refuses a whole request that has a longer id.
 const ID_BYTES_MAX: usize = 512;
@@ -26,6 +28,7 @@ pub(crate) struct Action {
     pub verb: Verb,
     pub index: String,
     pub id: Option<String>,
+    pub routing: Option<String>,
     pub lines: Vec<u8>,
 }
 
@@ -36,6 +39,8 @@ pub(crate) enum Refusal {
     Invalid(String),
     /// `behavior.on.malformed.documents` decides.
     Malformed(String),
+    /// `behavior.on.version.conflict` decides.
+    Conflict(String),
 }
 
 impl From<&str> for Refusal {
@@ -49,8 +54,8 @@ impl Action {
     pub fn of(
         config: &Config,
         codec: &JsonCodec,
-        place: usize,
-        record: &Record,
+        (place, record): (usize, &Record),
+        (index, mapped): (String, Option<&Mapped>),
     ) -> Result<Option<Self>, Refusal> {
         let source = config.id(&record.topic);
         let verb = match (record.value.value.is_null(), config.nulls) {
@@ -69,16 +74,31 @@ impl Action {
         };
         let origin = record.origin.as_ref().ok_or("the record has no offset")?;
         let id = id(source, record, origin)?;
-        let index = index::name(&config.target, &record.topic).map_err(Refusal::Invalid)?;
+        let mut source_text = Vec::new();
+        if verb != Verb::Delete {
+            let document = document::document(config, record, mapped).map_err(Refusal::Invalid)?;
+            let encoded = codec.encode(&document, &mut source_text);
+            encoded.map_err(|it| Refusal::Invalid(it.to_string()))?;
+            if source_text.first() != Some(&b'{') {
+                return Err(Refusal::Malformed(format!(
+                    "a document must be an object, but the value's type is {}; check value.converter",
+                    document.type_name()
+                )));
+            }
+        }
+        let routing = routing(&config.routing, record, &source_text)?;
         let mut head = Map::new();
         head.insert("_index".to_owned(), index.as_str().into());
         head.extend(id.as_deref().map(|id| ("_id".to_owned(), id.into())));
+        head.extend(routing.as_deref().map(|it| ("routing".to_owned(), it.into())));
         if verb == Verb::Update {
             head.insert("retry_on_conflict".to_owned(), UPDATE_RETRIES.into());
         } else if source == Id::Key && verb != Verb::Create && !config.upserts {
             // Updates count versions by themselves, so a delete among them has no version either.
             head.insert("version".to_owned(), version(config, record, origin)?.into());
-            head.insert("version_type".to_owned(), "external".into());
+            // An equal offset is the same record, or its successor in a recreated topic. Either may be written.
+            let kind = if config.version_header.is_some() { "external" } else { "external_gte" };
+            head.insert("version_type".to_owned(), kind.into());
         }
         let (name, before, after) = match verb {
             Verb::Index => ("index", "", "\n"),
@@ -86,29 +106,54 @@ impl Action {
             Verb::Update => ("update", "{\"doc\":", ",\"doc_as_upsert\":true}\n"),
             Verb::Delete => ("delete", "", ""),
         };
-        let mut lines = format!("{{\"{name}\":{}}}\n{before}", Json::Object(head)).into_bytes();
-        if verb != Verb::Delete {
-            let start = lines.len();
-            let document = document::document(config, record).map_err(Refusal::Invalid)?;
-            codec.encode(&document, &mut lines).map_err(|it| Refusal::Invalid(it.to_string()))?;
-            if lines.get(start) != Some(&b'{') {
-                return Err(Refusal::Malformed(format!(
-                    "a document must be an object, but the value's type is {}; check value.converter",
-                    document.type_name()
-                )));
-            }
-        }
-        lines.extend_from_slice(after.as_bytes());
-        Ok(Some(Self { place, verb, index, id, lines }))
+        let head = format!("{{\"{name}\":{}}}\n{before}", Json::Object(head));
+        let lines = [head.as_bytes(), &source_text, after.as_bytes()].concat();
+        Ok(Some(Self { place, verb, index, id, routing, lines }))
     }
+
+    /// A hash of the index and the id.
+    pub fn document(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        (&self.index, &self.id).hash(&mut hasher);
+        hasher.finish()
+    }
+
+    /// Whether `stored` has each field of this action's document. An ingest pipeline may have added others.
+    pub fn is_stored_as(&self, stored: &Json) -> bool {
+        let source = self.lines.split(|it| *it == b'\n').nth(1).unwrap_or_default();
+        serde_json::from_slice::<Map<String, Json>>(source)
+            .is_ok_and(|it| it.iter().all(|(name, value)| stored.get(name) == Some(value)))
+    }
+}
+
+fn routing(routing: &Routing, record: &Record, source: &[u8]) -> Result<Option<String>, Refusal> {
+    let (text, origin) = match routing {
+        Routing::None => return Ok(None),
+        Routing::Key => (key_text(&record.key.value), "the key"),
+        Routing::Value(path) => {
+            let text =
+                match serde_json::from_slice::<Json>(source).unwrap_or_default().pointer(path) {
+                    Some(Json::String(text)) => Some(text.clone()),
+                    Some(Json::Number(number)) => Some(number.to_string()),
+                    _ => None,
+                };
+            (text, path.as_str())
+        }
+    };
+    text.filter(|it| !it.is_empty()).map(Some).ok_or_else(|| {
+        Refusal::Invalid(format!("routing.type needs a string or a number in {origin}"))
+    })
+}
+
+fn key_text(key: &Value) -> Option<String> {
+    key.as_str().map(str::to_owned).or_else(|| key.as_i64().map(|it| it.to_string()))
 }
 
 fn id(source: Id, record: &Record, origin: &Origin) -> Result<Option<String>, Refusal> {
     let id = match (source, &record.key.value) {
         (Id::Server, _) => return Ok(None),
         (Id::Position, _) => format!("{}+{}+{}", record.topic, origin.partition, origin.offset),
-        (Id::Key, Value::String(key)) => key.to_string(),
-        (Id::Key, key) => key.as_i64().map(|number| number.to_string()).ok_or_else(|| {
+        (Id::Key, key) => key_text(key).ok_or_else(|| {
             Refusal::Invalid(format!(
                 "an id must be a string or an integer, but the key's type is {}; set key.ignore, or use the transform ExtractField$Key",
                 key.type_name()
@@ -151,7 +196,9 @@ mod tests {
     }
 
     fn lines(config: &str, record: &Record) -> Result<Vec<Json>, Refusal> {
-        let action = Action::of(&example(config), &JsonCodec::schemaless(), 0, record)?;
+        let config = example(config);
+        let index = crate::index::name(&config.target, &record.topic).unwrap();
+        let action = Action::of(&config, &JsonCodec::schemaless(), (0, record), (index, None))?;
         let text = String::from_utf8(action.map(|it| it.lines).unwrap_or_default()).unwrap();
         Ok(text.lines().map(|line| serde_json::from_str(line).unwrap()).collect())
     }
@@ -159,11 +206,14 @@ mod tests {
     #[test]
     fn each_mode_has_its_lines() {
         let id = "k\"}}\n{";
-        let versioned = |version| json!({"_index": "orders", "_id": id, "version": version, "version_type": "external"});
+        let versioned = |version, kind| json!({"_index": "orders", "_id": id, "version": version, "version_type": kind});
         let plain = json!({"a": "x\ny"});
         for (config, expected) in [
-            ("", [json!({"index": versioned(7)}), plain.clone()]),
-            ("external.version.header=v", [json!({"index": versioned(41)}), plain.clone()]),
+            ("", [json!({"index": versioned(7, "external_gte")}), plain.clone()]),
+            (
+                "external.version.header=v",
+                [json!({"index": versioned(41, "external")}), plain.clone()],
+            ),
             (
                 "topic.key.ignore=Orders",
                 [json!({"index": {"_index": "orders", "_id": "Orders+2+7"}}), plain.clone()],
@@ -189,7 +239,7 @@ mod tests {
         let tombstone = record(id, Data::NULL);
         assert_eq!(
             lines("behavior.on.null.values=delete", &tombstone).unwrap(),
-            [json!({"delete": versioned(7)})]
+            [json!({"delete": versioned(7, "external_gte")})]
         );
         assert!(lines("connector.class=OpensearchSinkConnector", &tombstone).unwrap().is_empty());
         assert!(matches!(lines("", &tombstone), Err(Refusal::Invalid(_))));

@@ -18,7 +18,8 @@ const OF_DOCUMENT: &[&str] = &[
 ];
 
 /// An `illegal_argument_exception` with one of these texts would meet every document.
-const OF_INDEX: &[&str] = &["op_type", "no write index", "pipeline with id", "require_alias"];
+const OF_INDEX: &[&str] =
+    &["op_type", "no write index", "pipeline with id", "require_alias", "custom routing"];
 
 /// The answer to a request, or one item of the answer to `_bulk`.
 pub(crate) struct Answer {
@@ -31,8 +32,8 @@ pub(crate) struct Answer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Written,
-    /// The server has this version or a newer one.
-    Repeat,
+    /// The server keeps the document that it has.
+    Conflict,
     Retry,
     Malformed,
     /// Somebody has deleted the index.
@@ -48,6 +49,24 @@ impl Answer {
     /// The type of the error.
     pub fn kind(&self) -> &str {
         self.text("/error/type")
+    }
+
+    /// The index of an error. For a data stream it is the backing index.
+    pub fn index(&self) -> &str {
+        self.text("/error/index")
+    }
+
+    /// The version that has caused a conflict.
+    pub fn stored_version(&self) -> Option<i64> {
+        let (_, rest) = self.text("/error/reason").rsplit_once("current version [")?;
+        rest.split_once(']')?.0.parse().ok()
+    }
+
+    /// Whether a processor of an ingest pipeline has failed on the document. The status is often 500 then.
+    fn is_of_processor(&self) -> bool {
+        self.status != 429
+            && (self.kind() == "fail_processor_exception"
+                || self.body.pointer("/error/header/processor_type").is_some())
     }
 
     pub fn reason(&self) -> String {
@@ -74,12 +93,12 @@ impl Answer {
     }
 
     pub fn error(&self, deed: &str) -> Error {
-        let cure = match self.status {
+        let fix = match self.status {
             401 => "; check connection.username and connection.password",
-            403 if !self.may_pass() => "; give the user this right",
+            403 if !self.may_pass() => "; give the user this permission",
             _ => "",
         };
-        let message = format!("the connector cannot {deed}: {}{cure}", self.reason());
+        let message = format!("the connector cannot {deed}: {}{fix}", self.reason());
         if self.may_pass() { Error::transient(message) } else { Error::fatal(message) }
     }
 
@@ -108,8 +127,10 @@ impl Answer {
             (404, "index_not_found_exception") => Verdict::Gone,
             // An update has no version, so it has lost a race with another writer.
             (409, _) if verb == Verb::Update => Verdict::Retry,
-            (409, "version_conflict_engine_exception") => Verdict::Repeat,
-            (_, kind) if OF_DOCUMENT.contains(&kind) => Verdict::Malformed,
+            (409, "version_conflict_engine_exception") => Verdict::Conflict,
+            (_, kind) if OF_DOCUMENT.contains(&kind) || self.is_of_processor() => {
+                Verdict::Malformed
+            }
             _ if self.may_pass() => Verdict::Retry,
             (400, "illegal_argument_exception")
                 if !OF_INDEX.iter().any(|it| self.text("/error/reason").contains(it)) =>
@@ -129,19 +150,21 @@ mod tests {
     #[test]
     fn each_error_has_its_verdict() {
         use Verb::{Create, Delete, Index, Update};
-        use Verdict::{Fatal, Gone, Malformed, Repeat, Retry, Written};
+        use Verdict::{Conflict, Fatal, Gone, Malformed, Retry, Written};
         for (verb, status, kind, reason, expected) in [
             (Index, 201, "", "", Written),
             (Delete, 404, "", "", Written),
             (Index, 404, "index_not_found_exception", "", Gone),
-            (Index, 409, "version_conflict_engine_exception", "", Repeat),
-            (Create, 409, "version_conflict_engine_exception", "", Repeat),
+            (Index, 409, "version_conflict_engine_exception", "", Conflict),
+            (Create, 409, "version_conflict_engine_exception", "", Conflict),
             (Update, 409, "version_conflict_engine_exception", "", Retry),
             (Index, 429, "es_rejected_execution_exception", "", Retry),
             (Index, 503, "unavailable_shards_exception", "", Retry),
             (Index, 403, "cluster_block_exception", "", Retry),
             (Index, 400, "index_closed_exception", "", Retry),
             (Index, 400, "mapper_parsing_exception", "", Malformed),
+            (Index, 500, "fail_processor_exception", "", Malformed),
+            (Index, 500, "i_o_exception", "", Retry),
             (Index, 400, "document_parsing_exception", "", Malformed),
             (Index, 400, "illegal_argument_exception", "immense term", Malformed),
             (Index, 400, "illegal_argument_exception", "no write index is defined", Fatal),

@@ -1,6 +1,7 @@
 //! The settings of both vendors, and their meaning for one connector.
 
 use headwater_connector::{Finding, Kind, Setting, Settings};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 const fn number(name: &'static str, least: i64, doc: &'static str) -> Setting {
@@ -23,6 +24,18 @@ pub(crate) const PROTOCOL: Setting =
         .one_of(&["PLAINTEXT", "SSL"]);
 pub(crate) const TIMEOUT: Setting =
     number("read.timeout.ms", 1, "The time for one request and its answer.").or("60000");
+pub(crate) const IDLE: Setting = number(
+    "max.connection.idle.time.ms",
+    -1,
+    "A connection that was idle so long is not used again.",
+)
+.or("60000");
+const LINGER: Setting = number(
+    "linger.ms",
+    0,
+    "A task that has caught up waits so long for more records, but at most 10 seconds.",
+)
+.or("1");
 const BATCH: Setting = number("batch.size", 1, "The most documents in one request.").or("2000");
 const BYTES: Setting = number(
     "bulk.size.bytes",
@@ -83,10 +96,39 @@ const MALFORMED: Setting = Setting::text(
 .one_of(&["ignore", "warn", "fail", "report"]);
 const CONFLICTS: Setting = Setting::text(
     "behavior.on.version.conflict",
-    "The server has this version or a newer one. `warn` logs it.",
+    "The fate of a record that conflicts with a stored document and is no replay. The default is `fail` for Aiven's class. For Confluent's it is a dead letter if errors are tolerated, and else `warn`.",
 )
-.or("ignore")
-.one_of(&["ignore", "warn"]);
+.one_of(&["ignore", "warn", "fail", "report"]);
+const ROUTING: Setting =
+    Setting::text("routing.type", "The part of a record that chooses the shard.")
+        .or("none")
+        .one_of(&["none", "key", "value"]);
+const ROUTING_PATH: Setting = Setting::text(
+    "routing.type.record.value.path",
+    "The field for `routing.type=value`, as a JSON Pointer such as `/tenant`.",
+);
+const RESOURCE_KIND: Setting = Setting::text(
+    "external.resource.usage",
+    "The connector writes to existing indices, data streams or aliases, and creates none.",
+)
+.or("disabled")
+.one_of(&[
+    "disabled",
+    "index",
+    "datastream",
+    "alias_index",
+    "alias_datastream",
+    "none",
+    "data_stream",
+    "index_alias",
+    "data_stream_alias",
+])
+.also(&["existing.resource.type"]);
+pub(crate) const RESOURCES: Setting = Setting::list(
+    "topic.to.external.resource.mapping",
+    "Their names, as `topic:name`. A topic without one fails the task.",
+)
+.also(&["topic.to.existing.resource.mapping"]);
 const DROPS: Setting =
     Setting::flag("drop.invalid.message", "A record that gives no document never fails the task.");
 const STREAM_TYPE: Setting = Setting::text(
@@ -121,6 +163,8 @@ pub(crate) const SETTINGS: &[Setting] = &[
     Setting::text("elastic.https.ssl.*", "Kafka's settings of TLS, such as `truststore.location`.")
         .also(&["connection.ssl.*"]),
     TIMEOUT,
+    IDLE,
+    LINGER,
     BATCH,
     BYTES,
     RETRIES,
@@ -137,6 +181,10 @@ pub(crate) const SETTINGS: &[Setting] = &[
     NULLS,
     MALFORMED,
     CONFLICTS,
+    ROUTING,
+    ROUTING_PATH,
+    RESOURCE_KIND,
+    RESOURCES,
     DROPS,
     STREAM_TYPE,
     DATASET,
@@ -150,22 +198,27 @@ pub(crate) const SETTINGS: &[Setting] = &[
     Setting::refused("proxy.host", "the connector uses no proxy"),
     refused_secret("proxy.password", "the connector uses no proxy"),
     Setting::refused("topic.index.map", "use the transform RegexRouter"),
-    Setting::refused("topic.to.external.resource.mapping", "use the transform RegexRouter"),
-    Setting::refused("topic.to.existing.resource.mapping", "use the transform RegexRouter"),
+    Setting::refused(
+        "connection.trust.all.certificates",
+        "give the server's authority in a trust store",
+    )
+    .or("false"),
     Setting::ignored("connection.compression"),
     Setting::ignored("connection.timeout.ms"),
     Setting::ignored("flush.synchronously"),
     Setting::ignored("flush.timeout.ms"),
-    Setting::ignored("linger.ms"),
     Setting::ignored("max.buffered.records"),
-    Setting::ignored("max.connection.idle.time.ms"),
+    Setting::ignored("max.external.resource.mappings"),
     Setting::ignored("max.in.flight.requests"),
     Setting::ignored("proxy.port"),
+    Setting::ignored("proxy.username"),
     Setting::ignored("type.name"),
 ];
 
 /// The default of the servers' `http.max_content_length`.
 const REQUEST_BYTES_MAX: usize = 100 << 20;
+/// A task neither commits nor stops while it lingers.
+const LINGER_MAX: Duration = Duration::from_secs(10);
 pub(crate) const TIME_FIELD: &str = "@timestamp";
 
 /// The source of a document's id.
@@ -181,6 +234,24 @@ pub(crate) enum Nulls {
     Ignore,
     Delete,
     Fail,
+}
+
+/// The fate of a record with a version conflict.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Conflicts {
+    Ignore,
+    Warn,
+    /// A dead letter if errors are tolerated, and else a warning.
+    Report,
+    Fail,
+}
+
+/// The source of a document's routing value.
+pub(crate) enum Routing {
+    None,
+    Key,
+    /// With a JSON Pointer.
+    Value(String),
 }
 
 /// The kind of place that gets the documents.
@@ -211,6 +282,9 @@ impl Topics {
 
 pub(crate) struct Config {
     pub target: Target,
+    /// The existing index, data stream or alias of each topic. Without it the connector creates them.
+    pub resources: Option<BTreeMap<String, String>>,
+    pub routing: Routing,
     pub upserts: bool,
     keyless: Topics,
     keyless_id: Id,
@@ -221,7 +295,8 @@ pub(crate) struct Config {
     pub drops_invalid: bool,
     pub drops_malformed: bool,
     pub logs_malformed: bool,
-    pub logs_conflicts: bool,
+    pub conflicts: Conflicts,
+    pub linger: Option<Duration>,
     pub documents_max: usize,
     pub bytes_max: usize,
     pub retries: u32,
@@ -236,7 +311,9 @@ impl Config {
         let has_server_ids = settings.flag(SERVER_IDS);
         let size = |setting| usize::try_from(settings.number(setting)).unwrap_or(usize::MAX);
         let config = Self {
-            target: target(settings)?,
+            target: target(settings, is_aivens)?,
+            resources: resources(settings)?,
+            routing: routing(settings)?,
             upserts: settings.text(METHOD) == "upsert",
             keyless: topics(settings.flag(IGNORES_KEY) || has_server_ids, KEYLESS),
             keyless_id: match settings.text(STRATEGY) {
@@ -257,7 +334,16 @@ impl Config {
             drops_invalid: settings.flag(DROPS),
             drops_malformed: matches!(settings.text(MALFORMED), "ignore" | "warn"),
             logs_malformed: settings.text(MALFORMED) == "warn",
-            logs_conflicts: settings.text(CONFLICTS) == "warn",
+            conflicts: match settings.get(CONFLICTS) {
+                Some("ignore") => Conflicts::Ignore,
+                Some("warn") => Conflicts::Warn,
+                None if !is_aivens => Conflicts::Report,
+                _ => Conflicts::Fail,
+            },
+            // A request takes longer than the default.
+            linger: Some(settings.number(LINGER).unsigned_abs())
+                .filter(|it| *it > 1)
+                .map(|it| Duration::from_millis(it).min(LINGER_MAX)),
             documents_max: size(BATCH),
             bytes_max: size(BYTES).min(REQUEST_BYTES_MAX),
             retries: settings.number(RETRIES).try_into().unwrap_or_default(),
@@ -270,6 +356,8 @@ impl Config {
             refuse(NULLS, "a data stream takes only new documents; use ignore or fail")
         } else if config.upserts && config.keyless_id == Id::Server {
             refuse(METHOD, "an upsert needs an id, so the server cannot make the ids")
+        } else if config.nulls == Nulls::Delete && matches!(config.routing, Routing::Value(_)) {
+            refuse(ROUTING, "a tombstone has no value to route its delete by; use key")
         } else {
             Ok(config)
         }
@@ -288,15 +376,59 @@ fn owned(list: Vec<&str>) -> Vec<String> {
     list.into_iter().map(str::to_owned).collect()
 }
 
-fn target(settings: &Settings) -> Result<Target, Finding> {
+fn routing(settings: &Settings) -> Result<Routing, Finding> {
+    match (settings.text(ROUTING), settings.text(ROUTING_PATH)) {
+        ("key", _) => Ok(Routing::Key),
+        ("value", path) if path.starts_with('/') => Ok(Routing::Value(path.to_owned())),
+        ("value", _) => Err(Finding::new(ROUTING_PATH.name, "give a JSON Pointer such as /tenant")),
+        _ => Ok(Routing::None),
+    }
+}
+
+fn has_resources(settings: &Settings) -> bool {
+    !matches!(settings.text(RESOURCE_KIND), "disabled" | "none")
+}
+
+fn resources(settings: &Settings) -> Result<Option<BTreeMap<String, String>>, Finding> {
+    let wrong = |reason: String| Finding::new(RESOURCES.name, reason);
+    let mut names = BTreeMap::new();
+    for pair in settings.list(RESOURCES) {
+        let (topic, name) =
+            pair.split_once(':').ok_or_else(|| wrong(format!("write {pair} as topic:name")))?;
+        let name = crate::index::checked(name.trim().to_owned()).map_err(wrong)?;
+        if names.insert(topic.trim().to_owned(), name).is_some() {
+            return Err(wrong(format!("it names the topic {topic} twice")));
+        }
+    }
+    if has_resources(settings) == names.is_empty() {
+        return Err(wrong(format!("give it together with {}, or neither", RESOURCE_KIND.name)));
+    }
+    Ok(has_resources(settings).then_some(names))
+}
+
+fn target(settings: &Settings, is_aivens: bool) -> Result<Target, Finding> {
     let kind = settings.text(STREAM_TYPE).to_lowercase();
+    let is_stream = match has_resources(settings) {
+        true => settings.text(RESOURCE_KIND).contains("stream"),
+        false => settings.flag(STREAMS),
+    };
     match (kind != "none", settings.get(DATASET)) {
+        (true, _) if has_resources(settings) => {
+            Err(Finding::new(STREAM_TYPE.name, format!("give it or {}", RESOURCE_KIND.name)))
+        }
+        (false, None) if is_stream && has_resources(settings) && !is_aivens => {
+            Ok(Target::Dataset {
+                start: String::new(),
+                namespace: String::new(),
+                times: owned(settings.list(TIME_FIELDS)),
+            })
+        }
         (true, Some(dataset)) => Ok(Target::Dataset {
             start: format!("{kind}-{dataset}-"),
             namespace: settings.text(NAMESPACE).to_owned(),
             times: owned(settings.list(TIME_FIELDS)),
         }),
-        (false, None) if settings.flag(STREAMS) => Ok(Target::Stream {
+        (false, None) if is_stream => Ok(Target::Stream {
             start: settings.get(PREFIX).map(|prefix| format!("{prefix}-")).unwrap_or_default(),
             time: settings.get(TIME_FIELDS).unwrap_or(TIME_FIELD).to_owned(),
             template: settings.get(TEMPLATE).map(str::to_owned),

@@ -1,6 +1,7 @@
 //! Turns a record's value into a document, and its schema into a mapping.
 
 use crate::config::{Config, TIME_FIELD, Target};
+use crate::time::{Mapped, Unit};
 use headwater_connector::{Json, Record, json};
 use headwater_formats::limits::VALUE_DEPTH_MAX;
 use headwater_formats::{Logical, Schema, ShapeId, Type, Value};
@@ -10,25 +11,31 @@ const MAPPED_FIELDS_MAX: usize = 1000;
 const MAPPED_DEPTH_MAX: usize = 20;
 
 /// The record's value without its schema. A struct becomes a map.
-pub(crate) fn document(config: &Config, record: &Record) -> Result<Value, String> {
+pub(crate) fn document(
+    config: &Config,
+    record: &Record,
+    field: Option<&Mapped>,
+) -> Result<Value, String> {
     let is_mapped = !config.schemaless.contains(&record.topic);
-    let walk = Walk { is_mapped, compacts: config.compacts_maps, fills: true, depth: 0 };
+    let walk = Walk { is_mapped, compacts: config.compacts_maps, fills: true, depth: 0, field };
     let mut document = match &record.value.schema {
         Some(schema) => walk.value(schema, &record.value.value)?,
         None => record.value.value.clone(),
     };
     if let Value::Map(fields) = &mut document {
-        stamp(&config.target, fields, record.timestamp);
+        stamp(&config.target, fields, record);
     }
     Ok(document)
 }
 
 /// Gives a document of a data stream its time.
-fn stamp(target: &Target, fields: &mut Vec<(Value, Value)>, timestamp: Option<i64>) {
+fn stamp(target: &Target, fields: &mut Vec<(Value, Value)>, record: &Record) {
     let field = |name: &str| {
-        fields.iter().find(|(key, _)| key.as_str() == Some(name)).map(|(_, value)| value.clone())
+        let (_, value) = fields.iter().find(|(key, _)| key.as_str() == Some(name))?;
+        let unit = record.value.schema.as_ref().and_then(|it| Unit::of(&it.field(name)?.schema()));
+        unit.and_then(|it| it.date(value)).or_else(|| Some(value.clone()))
     };
-    let own = timestamp.map(Value::Int64);
+    let own = record.timestamp.map(Value::Int64);
     let (name, time) = match target {
         Target::Index => return,
         Target::Dataset { times, .. } if times.is_empty() => (TIME_FIELD, own),
@@ -42,16 +49,29 @@ fn stamp(target: &Target, fields: &mut Vec<(Value, Value)>, timestamp: Option<i6
 }
 
 #[derive(Clone, Copy)]
-struct Walk {
+struct Walk<'a> {
     /// Otherwise decimals and maps have the form of `JsonConverter`.
     is_mapped: bool,
     compacts: bool,
     /// Whether a default replaces null. Inside a default none does, which bounds the document's size.
     fills: bool,
     depth: usize,
+    /// The value's place in the index's mapping.
+    field: Option<&'a Mapped>,
 }
 
-impl Walk {
+impl Walk<'_> {
+    fn enter(self, name: &str) -> Self {
+        Self { field: self.field.and_then(|it| it.field(name)), ..self }
+    }
+
+    /// A field that the index maps as a number keeps its number.
+    fn date(self, schema: &Schema, value: &Value) -> Option<Value> {
+        let unit = Unit::of(schema)?;
+        let is_date = self.field.and_then(|it| it.is_date);
+        is_date.unwrap_or(self.is_mapped && unit.maps_to_date).then(|| unit.date(value))?
+    }
+
     fn value(mut self, schema: &Schema, value: &Value) -> Result<Value, String> {
         self.depth += 1;
         if self.depth > VALUE_DEPTH_MAX {
@@ -67,7 +87,8 @@ impl Walk {
             Value::Struct(values) if values.len() == schema.fields().len() => {
                 let mut fields = Vec::with_capacity(values.len());
                 for (field, value) in schema.fields().zip(values) {
-                    fields.push((field.name().into(), self.value(&field.schema(), value)?));
+                    let value = self.enter(field.name()).value(&field.schema(), value)?;
+                    fields.push((field.name().into(), value));
                 }
                 Value::Map(fields)
             }
@@ -82,17 +103,20 @@ impl Walk {
                     schema.key_schema().zip(schema.value_schema()).ok_or_else(mismatch)?;
                 self.map(&keys, &values, entries)?
             }
-            other => other.clone(),
+            other => self.date(schema, other).unwrap_or_else(|| other.clone()),
         })
     }
 
     fn map(self, keys: &Schema, values: &Schema, map: &[(Value, Value)]) -> Result<Value, String> {
         let mut entries = Vec::with_capacity(map.len());
+        let is_object = keys.kind() == Type::String && (self.compacts || !self.is_mapped);
         for (key, value) in map {
-            entries.push((self.value(keys, key)?, self.value(values, value)?));
+            let name = if is_object { key.as_str().unwrap_or_default() } else { "value" };
+            let value = self.enter(name).value(values, value)?;
+            entries.push((self.enter("key").value(keys, key)?, value));
         }
         let entries = entries.into_iter();
-        if keys.kind() == Type::String && (self.compacts || !self.is_mapped) {
+        if is_object {
             let named = |(key, value): (Value, _)| match key {
                 Value::Null => ("null".into(), value),
                 key => (key, value),
@@ -141,6 +165,7 @@ impl Mapper {
         let kind = match (schema.logical(), schema.kind()) {
             (Some(Logical::Decimal { .. }), _) | (_, Type::Float64) => "double",
             (Some(_), _) => "date",
+            _ if Unit::of(schema).is_some_and(|it| it.maps_to_date) => "date",
             (_, Type::Boolean) => "boolean",
             (_, Type::Int8) => "byte",
             (_, Type::Int16) => "short",

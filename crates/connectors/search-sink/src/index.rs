@@ -1,8 +1,9 @@
 //! Names an index or a data stream, and creates it with its mapping.
 
 use crate::answer::Answer;
-use crate::config::{TIME_FIELD, Target};
+use crate::config::{Config, RESOURCES, TIME_FIELD, Target};
 use crate::servers::Servers;
+use crate::time::Mapped;
 use headwater_connector::{Error, Json, json};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
@@ -28,31 +29,41 @@ pub(crate) fn name(target: &Target, topic: &str) -> Result<String, String> {
             start.to_lowercase() + &cut(&namespace.replace("${topic}", topic), NAMESPACE_CHARS_MAX)
         }
     };
+    checked(name).map_err(|reason| format!("{reason}; use the transform RegexRouter"))
+}
+
+pub(crate) fn checked(name: String) -> Result<String, String> {
     let is_odd = |it: char| it.is_control() || "\\/*?\"<>|, #:".contains(it);
     if !(1..=NAME_BYTES_MAX).contains(&name.len())
         || name.starts_with(['-', '_', '+'])
         || name.contains(is_odd)
     {
-        return Err(format!("{name:?} is no name for an index; use the transform RegexRouter"));
+        return Err(format!("{name:?} is no name for an index"));
     }
     Ok(name)
 }
 
 /// Creates the index or the data stream if it is missing. It gets `mapping` unless it has one.
+///
+/// Returns the fields that were mapped before.
 pub(crate) async fn prepare(
     servers: &mut Servers,
-    target: &Target,
+    config: &Config,
     name: &str,
     mapping: Option<Json>,
-) -> Result<(), Error> {
+) -> Result<Mapped, Error> {
+    let (target, mut mapped) = (&config.target, Mapped::default());
     let path = utf8_percent_encode(name, ESCAPED).to_string();
     let of_mapping = format!("{path}/_mapping");
     let mut found = servers.call("GET", &of_mapping, &[]).await?;
     // A user who may only write relies on the server to create the index.
     if found.status == 403 && mapping.is_none() {
-        return Ok(());
+        return Ok(mapped);
     }
-    if found.status == 404 {
+    if found.status == 404 && config.resources.is_some() {
+        let setting = RESOURCES.name;
+        return Err(Error::fatal(format!("{name} does not exist: create it, or change {setting}")));
+    } else if found.status == 404 {
         create(servers, target, name, &path).await?;
         found = servers.call("GET", &of_mapping, &[]).await?;
     }
@@ -74,7 +85,9 @@ pub(crate) async fn prepare(
         let answer = servers.call("PUT", &of_mapping, mapping.to_string().as_bytes()).await?;
         answer.accepted(&format!("map {name} by the schema (schema.ignore turns that off)"))?;
     }
-    Ok(())
+    let indices = indices.as_object().into_iter().flatten();
+    indices.filter_map(|(_, it)| it.get("mappings")).for_each(|it| mapped.add(it));
+    Ok(mapped)
 }
 
 async fn create(

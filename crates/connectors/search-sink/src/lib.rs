@@ -1,7 +1,7 @@
 //! A connector that writes records to Elasticsearch and OpenSearch.
 //!
 //! It takes the configs of Confluent's and of Aiven's sink. A record's offset is the version of its document, so a
-//! record that comes again changes nothing.
+//! record that comes again never replaces a later one.
 //!
 //! ```
 //! use headwater_connector::Connector;
@@ -22,8 +22,11 @@ mod answer;
 mod config;
 mod document;
 mod index;
+mod outcome;
+mod replay;
 mod servers;
 mod task;
+mod time;
 
 use config::Config;
 use headwater_connector::{

@@ -1,13 +1,14 @@
 //! The servers of one cluster: their URLs, the login, and one call that tries each in turn.
 
 use crate::answer::Answer;
-use crate::config::{PASSWORD, PROTOCOL, TIMEOUT, URL, USER};
+use crate::config::{IDLE, PASSWORD, PROTOCOL, TIMEOUT, URL, USER};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use headwater_client::Security;
-use headwater_client::http::Call;
+use headwater_client::http::{Call, KeptConnection};
 use headwater_connector::{Error, Finding, Json, Settings};
-use std::time::Duration;
+use std::io::ErrorKind;
+use std::time::{Duration, Instant};
 
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -20,6 +21,9 @@ pub(crate) struct Servers {
     authorization: Option<String>,
     tls: Option<Security>,
     timeout: Duration,
+    /// The connection to the first server, and the time of its last answer.
+    kept: Option<(KeptConnection, Instant)>,
+    idle_max: Duration,
 }
 
 impl Servers {
@@ -57,6 +61,8 @@ impl Servers {
             tls: tls
                 .map_err(|it| Finding::new(URL.name, format_args!("TLS cannot start: {it}")))?,
             timeout: Duration::from_millis(settings.number(TIMEOUT).unsigned_abs()),
+            kept: None,
+            idle_max: settings.number(IDLE).try_into().map_or(Duration::MAX, Duration::from_millis),
         })
     }
 
@@ -64,11 +70,12 @@ impl Servers {
     pub fn prefer(&mut self, steps: usize) {
         let steps = steps % self.urls.len();
         self.urls.rotate_left(steps);
+        self.kept.take_if(|_| steps > 0);
     }
 
     pub async fn log_in(&mut self) -> Result<(), Error> {
         let answer = self.send("GET", "", &[], self.timeout.min(LOGIN_TIMEOUT)).await?;
-        // The server knows the user, who may write without the right to monitor the cluster.
+        // The server knows the user, who may write without permission to monitor the cluster.
         if answer.status == 403 {
             return Ok(());
         }
@@ -103,9 +110,11 @@ impl Servers {
         let mut headers = vec![("content-type", format!("application/{kind}"))];
         headers.extend(self.authorization.clone().map(|value| ("authorization", value)));
         let mut failures = Vec::new();
+        let kept = self.kept.take().filter(|(_, since)| since.elapsed() < self.idle_max);
+        let mut kept = kept.map(|(connection, _)| connection);
         for (place, base) in self.urls.iter().enumerate() {
             let url = format!("{base}/{path}");
-            let call = Call {
+            let call = || Call {
                 method,
                 url: &url,
                 headers: headers.clone(),
@@ -114,9 +123,16 @@ impl Servers {
                 timeout,
                 bytes_max: ANSWER_BYTES_MAX,
             };
-            match call.send().await {
+            let was_kept = kept.is_some();
+            let mut outcome = call().send_on(&mut kept).await;
+            // A server or a load balancer may close an idle connection at any time.
+            if was_kept && outcome.as_ref().is_err_and(|it| it.kind() != ErrorKind::TimedOut) {
+                outcome = call().send_on(&mut kept).await;
+            }
+            match outcome {
                 Ok(response) => {
                     self.prefer(place);
+                    self.kept = kept.map(|connection| (connection, Instant::now()));
                     let body = serde_json::from_slice(&response.body).unwrap_or_default();
                     return Ok(Answer { status: response.status, body });
                 }

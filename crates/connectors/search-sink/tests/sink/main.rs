@@ -1,4 +1,4 @@
-//! The sink against a scripted server, and against OpenSearch.
+//! The sink against a scripted server, and against OpenSearch and Elasticsearch.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
@@ -7,10 +7,12 @@ mod scripted;
 
 use headwater_connector::{
     Connector, Data, Error, Origin, Properties, Record, Settings, Sink, SinkContext, SinkTask,
-    Written,
+    TopicPartition, Topics, Written, async_trait,
 };
 use headwater_formats::json::JsonCodec;
 use headwater_search_sink::SearchSink;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Pairs such as `a=b c=d`.
 fn properties(url: &str, pairs: &str) -> Properties {
@@ -25,6 +27,28 @@ fn settings(url: &str, pairs: &str) -> Settings {
 
 async fn start(url: &str, pairs: &str) -> Result<Box<dyn SinkTask>, Error> {
     SearchSink::default().start(&settings(url, pairs), SinkContext::default()).await
+}
+
+/// All partitions end at this offset.
+#[derive(Debug)]
+struct End(i64);
+
+#[async_trait]
+impl Topics for End {
+    async fn id(&self, _: &str) -> Result<Option<String>, Error> {
+        Ok(None)
+    }
+
+    async fn ends(&self, all: &[TopicPartition]) -> Result<BTreeMap<TopicPartition, i64>, Error> {
+        Ok(all.iter().map(|it| (it.clone(), self.0)).collect())
+    }
+}
+
+/// A task whose partitions end at `end`, and its context.
+async fn start_before(end: i64, url: &str, pairs: &str) -> (Box<dyn SinkTask>, SinkContext) {
+    let mut context = SinkContext::default();
+    context.topics = Some(Arc::new(End(end)));
+    (SearchSink::default().start(&settings(url, pairs), context.clone()).await.unwrap(), context)
 }
 
 /// Records from offset 0 on, each from a key and a value in JSON.

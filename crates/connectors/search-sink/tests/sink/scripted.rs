@@ -1,45 +1,65 @@
 //! Answers that a real server gives only under load.
 
-use crate::{properties, records, rejected, settings, start};
+use crate::{properties, records, rejected, settings, start, start_before};
 use headwater_connector::{Connector, Json, Settings, json};
 use headwater_search_sink::SearchSink;
+use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::mpsc;
 
 const LOGIN: &str = "connection.username=u connection.password=hunter2";
 
+/// The server closes a connection without notice after so many requests.
+const REQUESTS_MAX: usize = 4;
+
 /// It knows one user. `script` gets the ids of each `_bulk`, and the receiver gets them too.
+///
+/// It serves one connection at a time, and keeps it open.
 async fn serve(
     mut script: impl FnMut(&[&str]) -> (u16, Json) + Send + 'static,
+) -> (String, mpsc::UnboundedReceiver<String>) {
+    serve_connections(move |_, ids| script(ids)).await
+}
+
+/// `script` also gets the number of the connection.
+async fn serve_connections(
+    mut script: impl FnMut(usize, &[&str]) -> (u16, Json) + Send + 'static,
 ) -> (String, mpsc::UnboundedReceiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let (sender, seen) = mpsc::unbounded_channel();
     tokio::spawn(async move {
-        loop {
+        for connection in 0.. {
             let mut stream = BufReader::new(listener.accept().await.unwrap().0);
-            let mut head = String::new();
-            while stream.read_line(&mut head).await.unwrap() > 2 {}
-            let length = head.lines().find_map(|it| it.strip_prefix("content-length: "));
-            let mut body = vec![0; length.map_or(0, |it| it.parse().unwrap())];
-            stream.read_exact(&mut body).await.unwrap();
-            let (status, answer) = if !head.contains("authorization: Basic dTpodW50ZXIy\r\n") {
-                (401, Json::Null)
-            } else if head.starts_with("POST /_bulk") {
-                let lines = serde_json::Deserializer::from_slice(&body).into_iter::<Json>();
-                let lines: Vec<_> = lines.map(Result::unwrap).collect();
-                let heads = lines.iter().filter_map(|it| it.as_object()?.values().next());
-                let ids: Vec<_> = heads.filter_map(|it| it["_id"].as_str()).collect();
-                drop(sender.send(ids.concat()));
-                script(&ids)
-            } else {
-                (200, json!({"version": {"number": "8.17.0"}}))
-            };
-            let answer = answer.to_string();
-            let text =
-                format!("HTTP/1.1 {status} X\r\ncontent-length: {}\r\n\r\n{answer}", answer.len());
-            stream.write_all(text.as_bytes()).await.unwrap();
+            for _ in 0..REQUESTS_MAX {
+                let mut head = String::new();
+                while stream.read_line(&mut head).await.unwrap_or(0) > 2 {}
+                if head.is_empty() {
+                    break;
+                }
+                let length = head.lines().find_map(|it| it.strip_prefix("content-length: "));
+                let mut body = vec![0; length.map_or(0, |it| it.parse().unwrap())];
+                stream.read_exact(&mut body).await.unwrap();
+                let (status, answer) = if !head.contains("authorization: Basic dTpodW50ZXIy\r\n") {
+                    (401, Json::Null)
+                } else if head.starts_with("POST /_bulk") {
+                    let lines = serde_json::Deserializer::from_slice(&body).into_iter::<Json>();
+                    let lines: Vec<_> = lines.map(Result::unwrap).collect();
+                    let heads = lines.iter().filter_map(|it| it.as_object()?.values().next());
+                    let ids: Vec<_> = heads.filter_map(|it| it["_id"].as_str()).collect();
+                    drop(sender.send(ids.concat()));
+                    script(connection, &ids)
+                } else {
+                    (200, json!({"version": {"number": "8.17.0"}}))
+                };
+                let answer = answer.to_string();
+                let text = format!(
+                    "HTTP/1.1 {status} X\r\ncontent-length: {}\r\n\r\n{answer}",
+                    answer.len()
+                );
+                stream.write_all(text.as_bytes()).await.unwrap();
+            }
         }
     });
     (url, seen)
@@ -144,12 +164,54 @@ async fn validation_logs_in_and_refuses_what_it_cannot_honour() {
         (&url, "elastic.security.protocol=SSL", "asks for TLS"),
         (&secure, "elastic.https.ssl.truststore.location=missing.jks", "missing.jks"),
         (&secure, "connection.ssl.truststore.location=missing.jks", "missing.jks"),
+        (&url, "routing.type=value", "JSON Pointer"),
+        (&url, "existing.resource.type=index", "together with"),
+        (&url, "topic.to.existing.resource.mapping=a:b", "together with"),
         (&url, "data.stream.enabled=true write.method=upsert", "only new documents"),
     ] {
         let message = sink.validate(&settings(url, pairs)).await.remove(0).message;
         assert!(message.contains(expected) && !message.contains("hunter2"), "{message}");
     }
-    for pairs in ["kerberos.keytab.path=a", "proxy.host=a", "aws.region=a"] {
+    for pairs in [
+        "kerberos.keytab.path=a",
+        "proxy.host=a",
+        "aws.region=a",
+        "connection.trust.all.certificates=true",
+    ] {
         assert!(Settings::parse(sink.settings(), &properties(&url, pairs)).is_err(), "{pairs}");
     }
+}
+
+#[tokio::test]
+async fn a_connection_serves_many_requests_and_is_replaced_when_the_server_closes_it() {
+    let (sender, connections) = mpsc::unbounded_channel();
+    let (url, _seen) = serve_connections(move |connection, _| {
+        sender.send(connection.to_string()).unwrap();
+        items(&[201])
+    })
+    .await;
+    let mut task = start(&url, &format!("{LOGIN} max.retries=0")).await.unwrap();
+    for _ in 0..7 {
+        assert!(rejected(task.put(&records("t", &[("a", "{}")])).await).is_empty());
+    }
+    // The login and the mapping take two requests of the first connection.
+    assert_eq!(all(connections).concat(), "0011112");
+}
+
+#[tokio::test]
+async fn a_task_lingers_only_when_it_has_caught_up() {
+    let (url, _seen) = serve(|ids| items(&vec![201; ids.len()])).await;
+    let (mut task, _) = start_before(1, &url, &format!("{LOGIN} linger.ms=300")).await;
+    let began = std::time::Instant::now();
+    task.put(&records("t", &[("a", "{}")])).await.unwrap();
+    assert!(began.elapsed() >= Duration::from_millis(300));
+    drop(task);
+
+    let (mut task, _) = start_before(1000, &url, &format!("{LOGIN} linger.ms=300")).await;
+    let backlog = records("t", &[("a", "{}"); 200]);
+    let began = std::time::Instant::now();
+    for record in backlog.chunks(1) {
+        task.put(record).await.unwrap();
+    }
+    assert!(began.elapsed() < Duration::from_millis(300) * 100);
 }
