@@ -1,133 +1,102 @@
-//! Reads, creates and widens tables.
+//! Finds, creates and widens tables.
 
 use crate::change::table_of_confluent;
 use crate::config::Config;
-use crate::layout::{Column, Failure};
-use crate::text::Form;
+use crate::database::{ColumnTypes, Database, Dialect, Failure, TableName};
+use crate::layout::Column;
 use headwater_connector::Error;
-use headwater_postgres::{classify, quote_name, quote_text};
-use std::collections::BTreeMap;
-use tokio_postgres::Client;
 
-/// Each column's type without domain and without length. A cast to a length would cut a long text in silence.
-const TYPES: &str = "WITH RECURSIVE c(name, type) AS (
-    SELECT attname::text, atttypid FROM pg_attribute
-    WHERE attrelid = to_regclass($1) AND attnum > 0 AND NOT attisdropped
-    UNION ALL SELECT name, typbasetype FROM c JOIN pg_type t ON t.oid = type AND typtype = 'd')
-    SELECT name, format_type(type, -1) FROM c JOIN pg_type t ON t.oid = type AND typtype <> 'd'";
-
-/// Connects, and sets the session up.
-pub(crate) async fn connect(config: &Config) -> Result<Client, Error> {
-    let client = config.target.connect().await?;
-    let zone = quote_text(&config.zone);
-    // The timeout frees the locks of a worker that hangs in a transaction.
-    let set = format!(
-        "SET idle_in_transaction_session_timeout = '5min'; SET client_min_messages = warning; \
-         SET default_transaction_isolation = 'read committed'; SET timezone = {zone}"
-    );
-    // PostgreSQL reads the sign in `GMT+2` the other way round than Java.
-    if config.zone.contains(['+', '-']) && !config.zone.contains('/') {
-        return Err(Error::fatal("the time zone is an offset: give a name such as Europe/Paris"));
-    }
-    client.batch_execute(&set).await.map_err(|error| classify(&error))?;
-    Ok(client)
-}
-
-/// Runs DDL while no other task does, because `IF NOT EXISTS` fails in a race.
-pub(crate) async fn define(client: &Client, ddl: &str) -> Result<(), tokio_postgres::Error> {
-    client
-        .batch_execute(&format!("SELECT pg_advisory_xact_lock(hashtext('headwater')); {ddl}"))
-        .await
-}
-
-pub(crate) async fn exists(client: &Client, table: &str) -> Result<bool, tokio_postgres::Error> {
-    client.query_one("SELECT to_regclass($1) IS NOT NULL", &[&table]).await?.try_get(0)
-}
-
-/// The table for the name, and whether it exists. A table that Confluent's class has filled stays in use.
+/// The table for the name, and its columns if it exists. A table that Confluent's class has filled stays in use.
 pub(crate) async fn locate(
-    client: &Client,
+    database: &mut dyn Database,
     config: &Config,
     topic: &str,
-    table: &str,
-) -> Result<(String, bool), Error> {
-    for name in [Some(table.to_owned()), table_of_confluent(config, topic)].into_iter().flatten() {
-        if exists(client, &name).await.map_err(|error| classify(&error))? {
-            return Ok((name, true));
-        }
+    table: TableName,
+) -> Result<(TableName, Option<ColumnTypes>), Failure> {
+    let types = database.columns(&table).await?;
+    if types.is_none()
+        && let Some(other) = table_of_confluent(config, topic)
+        && let Some(types) = database.columns(&other).await?
+    {
+        return Ok((other, Some(types)));
     }
-    Ok((table.to_owned(), false))
+    Ok((table, types))
 }
 
-pub(crate) fn missing(config: &Config, table: &str) -> String {
-    let cure = if config.is_debezium { "schema.evolution=basic" } else { "auto.create=true" };
-    format!("the table {table} does not exist: create it, or set {cure}")
+pub(crate) fn missing(config: &Config, table: &TableName) -> String {
+    let fix = if config.is_debezium { "schema.evolution=basic" } else { "auto.create=true" };
+    let hidden =
+        if config.dialect == Dialect::Mysql { ", or the user has no permission on it" } else { "" };
+    format!("the table {table} does not exist{hidden}: create it, or set {fix}")
 }
 
 pub(crate) async fn create(
-    client: &Client,
+    database: &mut dyn Database,
     config: &Config,
-    table: &str,
+    table: &TableName,
     columns: &[Column],
-) -> Result<(), Failure> {
-    let parts = columns.iter().map(|column| column.definition(config));
-    let mut parts = parts.collect::<Result<Vec<_>, _>>()?;
+) -> Result<ColumnTypes, Failure> {
+    let mut parts = Vec::new();
+    for column in columns {
+        parts.push(definition(database, config, column)?);
+    }
     let keys = columns.iter().filter(|column| column.is_key);
-    let keys: Vec<_> = keys.map(|column| quote_name(&column.name)).collect();
+    let keys: Vec<_> = keys.map(|column| config.dialect.quote_name(&column.name)).collect();
     parts.extend((!keys.is_empty()).then(|| format!("PRIMARY KEY ({})", keys.join(", "))));
-    alter(client, &format!("CREATE TABLE IF NOT EXISTS {table} ({})", parts.join(", "))).await
+    database.create(table, &parts.join(", ")).await?;
+    database.columns(table).await?.ok_or_else(|| changing(table))
 }
 
-/// Adds the columns that the table lacks, and gives each column the cast to its type.
+/// Adds the columns that the table lacks, and binds each column to its type. If one cannot be added, the record is
+/// rejected.
 pub(crate) async fn fit(
-    client: &Client,
+    database: &mut dyn Database,
     config: &Config,
-    table: &str,
+    table: &TableName,
+    mut types: ColumnTypes,
     columns: &mut [Column],
 ) -> Result<(), Failure> {
-    let mut known = types(client, table).await?;
     let mut additions = Vec::new();
-    for column in columns.iter().filter(|column| !known.contains_key(&column.name)) {
-        let cure = match () {
+    for column in columns.iter() {
+        let fix = match () {
+            () if types.contains_key(&config.column_key(&column.name)) => continue,
             () if column.is_key => "add it, or correct the key's fields",
             () if !config.widens && config.is_debezium => "add it, or set schema.evolution=basic",
             () if !config.widens => "add it, or set auto.evolve=true",
-            () if !column.is_optional && column.default.is_none() => {
+            () if !column.schema.is_optional() && column.schema.default_value().is_none() => {
                 "add it by hand, because the field is not optional and has no default"
             }
             () => {
-                additions.push(format!("ADD COLUMN IF NOT EXISTS {}", column.definition(config)?));
+                additions.push(definition(database, config, column)?);
                 continue;
             }
         };
-        let name = quote_name(&column.name);
-        return Err(Error::fatal(format_args!("{table} has no column {name}: {cure}")).into());
+        let name = config.dialect.quote_name(&column.name);
+        return Err(Failure::Record(format!("{table} has no column {name}: {fix}")));
     }
     if !additions.is_empty() {
-        alter(client, &format!("ALTER TABLE {table} {}", additions.join(", "))).await?;
-        known = types(client, table).await?;
+        database.add_columns(table, &additions).await.map_err(|failure| match failure {
+            Failure::Denied(error) => Failure::Denied(Error::fatal(format_args!(
+                "{table} needs the columns {}: add them, or let the user alter the table ({error})",
+                additions.join(", ")
+            ))),
+            failure => failure,
+        })?;
+        types = database.columns(table).await?.unwrap_or_default();
     }
     for column in columns {
-        let changed = || Error::transient(format_args!("{table} changes at this moment"));
-        let kind = known.get(&column.name).ok_or_else(changed)?;
-        let is_zoned = column.is_instant && (kind == "date" || kind.starts_with("time"));
-        let is_zoned = is_zoned && !kind.ends_with(']');
-        column.cast = format!("{}::{kind}", if is_zoned { "::timestamptz" } else { "" });
-        if column.form == Form::Hstore && !kind.ends_with("hstore") {
-            column.form = Form::JsonObject;
-        }
+        let stored = types.remove(&config.column_key(&column.name));
+        column.bind(config, stored.ok_or_else(|| changing(table))?);
     }
     Ok(())
 }
 
-async fn alter(client: &Client, ddl: &str) -> Result<(), Failure> {
-    define(client, ddl).await.map_err(|error| classify(&error).into())
+fn definition(database: &dyn Database, config: &Config, column: &Column) -> Result<String, String> {
+    let rest = database.definition(column);
+    let rest = rest.map_err(|reason| format!("field {}: {reason}", column.name))?;
+    Ok(format!("{} {rest}", config.dialect.quote_name(&column.name)))
 }
 
-async fn types(client: &Client, table: &str) -> Result<BTreeMap<String, String>, Error> {
-    let pairs = client
-        .query(TYPES, &[&table])
-        .await
-        .and_then(|rows| rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect());
-    pairs.map_err(|error| classify(&error))
+fn changing(table: &TableName) -> Failure {
+    Error::transient(format_args!("another session is changing {table}")).into()
 }

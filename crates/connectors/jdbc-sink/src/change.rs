@@ -1,13 +1,14 @@
 //! Finds in a record the change that it asks for, and the table.
 
 use crate::config::Config;
+use crate::database::TableName;
 use headwater_connector::Record;
 use headwater_formats::{Schema, Type, Value};
-use headwater_postgres::quote_name;
+use headwater_jdbc::Target;
 use std::borrow::Cow;
 
 pub(crate) enum Change<'a> {
-    /// The fields of a row.
+    /// The fields of a row, or a string as its only field.
     Write(Cow<'a, Schema>, &'a [Value]),
     Delete,
     Truncate,
@@ -21,6 +22,9 @@ pub(crate) fn change_of<'a>(config: &Config, record: &'a Record) -> Result<Chang
         (_, Value::Null) if config.deletes || config.is_debezium => return Ok(deletion),
         (_, Value::Null) => return Err("it is a tombstone, and delete.enabled is false".into()),
         (Some(schema), Value::Struct(fields)) => (schema, fields),
+        (Some(schema), text @ Value::String(_)) if !config.is_debezium => {
+            return Ok(Change::Write(Cow::Borrowed(schema), std::slice::from_ref(text)));
+        }
         _ => {
             return Err(
                 "the value is no struct with a schema: use a converter with schemas".to_owned()
@@ -70,12 +74,12 @@ pub(crate) fn source_field<'a>(record: &'a Record, name: &str) -> Option<&'a str
     source.get(schema.field(name)?.index())?.as_str()
 }
 
-/// The quoted name of a table. Only a dot of the format itself separates the schema from the table.
+/// The name of a table. Only a dot of the format itself separates the schema from the table.
 pub(crate) fn table_name<'a>(
     config: &Config,
     topic: &str,
     source: impl Fn(&str) -> Option<&'a str>,
-) -> Result<String, String> {
+) -> Result<TableName, String> {
     let (mut names, mut name) = (Vec::new(), String::new());
     let mut rest = config.table_format.as_str();
     while let Some(letter) = rest.chars().next() {
@@ -98,23 +102,24 @@ pub(crate) fn table_name<'a>(
         rest = rest.get(letter.len_utf8()..).unwrap_or_default();
     }
     names.push(name);
-    quote_path(config, names.iter().map(String::as_str))
+    path(config, names.iter().map(String::as_str))
 }
 
 /// Confluent's class reads `shop.public.orders` as database, schema and table, also in a topic's name.
-pub(crate) fn table_of_confluent(config: &Config, topic: &str) -> Option<String> {
+pub(crate) fn table_of_confluent(config: &Config, topic: &str) -> Option<TableName> {
     let name = config.table_format.replace("${topic}", topic);
     let mut parts = name.split('.');
     match name.matches('.').count() {
         _ if config.is_debezium || !topic.contains('.') => return None,
         1 => {}
-        2 if parts.next() == Some(config.target.database.as_str()) => {}
+        2 if matches!(&config.url.target, Target::Postgres(it) if parts.next() == Some(&it.database)) =>
+            {}
         _ => return None,
     }
-    quote_path(config, parts).ok()
+    path(config, parts).ok()
 }
 
-fn quote_path<'a>(config: &Config, names: impl Iterator<Item = &'a str>) -> Result<String, String> {
-    let quoted = names.map(|name| config.stored_name(name).map(|name| quote_name(&name)));
-    Ok(quoted.collect::<Result<Vec<_>, _>>()?.join("."))
+fn path<'a>(config: &Config, names: impl Iterator<Item = &'a str>) -> Result<TableName, String> {
+    let parts = names.map(|name| config.stored_name(name)).collect::<Result<_, _>>()?;
+    Ok(TableName::new(config.dialect, parts))
 }

@@ -1,9 +1,10 @@
 //! The settings of both classes, and their meaning for one connector.
 
+use crate::database::{Dialect, TableName};
 use headwater_connector::{Finding, Setting, Settings};
-use headwater_jdbc::{DRIVER_OPTIONS, PASSWORD, SSL_PASSWORD, Url};
-pub(crate) use headwater_jdbc::{URL, USER, finding};
-use headwater_postgres::Target;
+use headwater_jdbc::{
+    DIALECT, DRIVER_OPTIONS, PASSWORD, SSL_PASSWORD, Target, URL, USER, Url, finding,
+};
 
 const MODE: Setting = Setting::text("insert.mode", "The statement for a record.")
     .or("insert")
@@ -32,7 +33,16 @@ const EXCLUDE: Setting = Setting::list(
     "field.exclude.list",
     "These fields are not written, each as `field` or `topic:field`.",
 );
-pub(crate) const TABLE: Setting = Setting::text(
+const VALUE_COLUMN: Setting = Setting::text(
+    "string.output.value.column.name",
+    "Confluent's class writes a value that is a string, and not a struct, to this column.",
+)
+.or("record_value");
+const ALLOWS_LOSS: Setting = Setting::flag(
+    "allow.precision.loss",
+    "The database may round a value to fit its column, or drop a part of a time. By default such a record is rejected.",
+);
+const TABLE: Setting = Setting::text(
     "collection.name.format",
     "The table, as `table` or `schema.table`, with `${topic}` and Debezium's `${source.table}` and the like.",
 )
@@ -55,17 +65,17 @@ const EVOLUTION: Setting =
         .one_of(&["none", "basic"]);
 const QUOTES: Setting = Setting::flag(
     "quote.identifiers",
-    "Debezium's class keeps the capitals in names only with `true`.",
+    "Debezium's class keeps the capitals in PostgreSQL's names only with `true`.",
 );
 const QUOTES_SQL: Setting = Setting::text(
     "quote.sql.identifiers",
-    "Confluent's class turns the capitals in names into small letters with `never`.",
+    "Confluent's class turns the capitals in PostgreSQL's names into small letters with `never`.",
 )
 .or("always")
 .one_of(&["always", "never"]);
-pub(crate) const ZONE: Setting = Setting::text(
+const ZONE: Setting = Setting::text(
     "db.timezone",
-    "The time zone of `timestamp` columns for Confluent's class, and of the session for both.",
+    "The time zone of columns without one, such as `timestamp` in PostgreSQL and `datetime` in MySQL.",
 )
 .or("UTC")
 .also(&["use.time.zone", "database.time_zone"]);
@@ -94,6 +104,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     PASSWORD,
     SSL_PASSWORD,
     DRIVER_OPTIONS,
+    DIALECT,
     MODE,
     DELETES,
     TRUNCATES,
@@ -101,6 +112,8 @@ pub(crate) const SETTINGS: &[Setting] = &[
     KEY_FIELDS,
     INCLUDE,
     EXCLUDE,
+    VALUE_COLUMN,
+    ALLOWS_LOSS,
     TABLE,
     NAMING,
     CREATES,
@@ -113,8 +126,6 @@ pub(crate) const SETTINGS: &[Setting] = &[
     HIDES,
     ONCE,
     OFFSETS,
-    Setting::refused("dialect.name", "the connector writes only to PostgreSQL")
-        .or("PostgreSqlDatabaseDialect"),
     Setting::refused("column.naming.strategy", "rename fields with the transform ReplaceField")
         .or("io.debezium.connector.jdbc.naming.DefaultColumnNamingStrategy"),
     Setting::refused("collection.table.format", "use collection.name.format").or("${table}"),
@@ -135,7 +146,8 @@ pub(crate) const SETTINGS: &[Setting] = &[
 ];
 
 /// PostgreSQL cuts a longer name.
-const NAME_BYTES_MAX: usize = 63;
+const POSTGRES_NAME_BYTES_MAX: usize = 63;
+const MYSQL_NAME_CHARS_MAX: usize = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode {
@@ -154,7 +166,8 @@ pub(crate) enum KeyMode {
 
 #[derive(Debug)]
 pub(crate) struct Config {
-    pub target: Target,
+    pub url: Url,
+    pub dialect: Dialect,
     pub is_debezium: bool,
     pub mode: Mode,
     pub key_mode: KeyMode,
@@ -164,11 +177,13 @@ pub(crate) struct Config {
     pub creates: bool,
     pub widens: bool,
     pub table_format: String,
+    pub value_column: String,
+    pub allows_loss: bool,
     pub zone: String,
     pub replaces_null: bool,
     pub hides_values: bool,
     /// `None` leaves the offsets to Kafka.
-    pub offsets_table: Option<String>,
+    pub offsets_table: Option<TableName>,
     pub requires_once: bool,
     keeps_capitals: bool,
     include: Vec<String>,
@@ -187,8 +202,15 @@ impl Config {
             class.starts_with("io.debezium.") || (!class.contains('.') && has_its_names);
         let list = |setting| settings.list(setting).into_iter().map(str::to_owned).collect();
         let evolves = settings.text(EVOLUTION) == "basic";
+        let url = Url::new(settings)?;
+        let dialect = match url.target {
+            Target::Postgres(_) => Dialect::Postgres,
+            Target::Mysql(_) => Dialect::Mysql,
+        };
+        let offsets_table = settings.text(OFFSETS).split('.').map(str::to_owned).collect();
         let config = Self {
-            target: target(settings)?,
+            url,
+            dialect,
             is_debezium,
             mode: match settings.text(MODE) {
                 "upsert" => Mode::Upsert,
@@ -207,10 +229,13 @@ impl Config {
             creates: evolves || settings.flag(CREATES),
             widens: evolves || settings.flag(WIDENS),
             table_format: settings.text(TABLE).to_owned(),
+            value_column: settings.text(VALUE_COLUMN).to_owned(),
+            allows_loss: settings.flag(ALLOWS_LOSS),
             zone: settings.text(ZONE).to_owned(),
             replaces_null: !is_debezium && settings.flag(DEFAULTS),
             hides_values: settings.flag(HIDES),
-            offsets_table: (settings.text(ONCE) != "off").then(|| settings.text(OFFSETS).into()),
+            offsets_table: (settings.text(ONCE) != "off")
+                .then(|| TableName::new(dialect, offsets_table)),
             requires_once: settings.text(ONCE) == "required",
             keeps_capitals: if is_debezium {
                 settings.flag(QUOTES)
@@ -248,19 +273,27 @@ impl Config {
             && !self.exclude.iter().any(names_it)
     }
 
+    pub fn has_field_lists(&self) -> bool {
+        !self.include.is_empty() || !self.exclude.is_empty()
+    }
+
     /// The name as the catalogue has it. Statements always quote it.
     pub fn stored_name(&self, name: &str) -> Result<String, String> {
-        if name.is_empty() || name.contains('\0') {
-            return Err(format!("{name:?} cannot be a name in PostgreSQL"));
+        let is_mysql = self.dialect == Dialect::Mysql;
+        let is_too_long = is_mysql && name.chars().count() > MYSQL_NAME_CHARS_MAX;
+        if name.is_empty() || name.contains('\0') || is_too_long {
+            return Err(format!("{name:?} cannot be the name of a table or column"));
         }
-        let cut = (0..=NAME_BYTES_MAX).rev().find_map(|end| name.get(..end)).unwrap_or_default();
+        if is_mysql {
+            return Ok(name.to_owned());
+        }
+        let cut = (0..=POSTGRES_NAME_BYTES_MAX).rev().find_map(|end| name.get(..end));
+        let cut = cut.unwrap_or_default();
         Ok(if self.keeps_capitals { cut.to_owned() } else { cut.to_ascii_lowercase() })
     }
-}
 
-fn target(settings: &Settings) -> Result<Target, Finding> {
-    match Url::new(settings)?.target {
-        headwater_jdbc::Target::Postgres(target) => Ok(target),
-        _ => Err(Finding::new(URL.name, "this connector writes only to PostgreSQL")),
+    /// Two stored names with the same key mean the same column.
+    pub fn column_key(&self, name: &str) -> String {
+        if self.dialect == Dialect::Mysql { name.to_lowercase() } else { name.to_owned() }
     }
 }

@@ -1,34 +1,15 @@
 //! The columns that the records of one pair of schemas fill.
 
+use crate::column_type::{Class, ColumnType};
 use crate::config::{Config, KeyMode};
-use crate::text::{self, Form};
-use crate::types::column_of;
+use crate::database::Failure;
+use crate::form::{self, Form};
+use crate::text;
 use headwater_connector::Error;
-use headwater_formats::{Logical, Schema, Type, Value};
-use headwater_postgres::{quote_name, quote_text};
+use headwater_formats::{Schema, SchemaBuilder, Type, Value};
 use std::collections::BTreeSet;
 
 const KAFKA_COLUMNS: [&str; 3] = ["__connect_topic", "__connect_partition", "__connect_offset"];
-
-/// The reason why a record is not written.
-#[derive(Debug)]
-pub(crate) enum Failure {
-    /// Only this record is at fault.
-    Record(String),
-    Task(Error),
-}
-
-impl From<String> for Failure {
-    fn from(reason: String) -> Self {
-        Self::Record(reason)
-    }
-}
-
-impl From<Error> for Failure {
-    fn from(error: Error) -> Self {
-        Self::Task(error)
-    }
-}
 
 /// The place of a column's value in a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,61 +22,56 @@ pub(crate) enum Place {
     InRow(usize),
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Column {
     pub name: String,
     pub place: Place,
-    pub form: Form,
-    /// The type of a new column.
-    pub new_type: String,
+    pub schema: Schema,
     pub is_key: bool,
-    pub is_optional: bool,
-    pub default: Option<Value>,
-    /// The value is a point in time, which a `timestamp` column gets in the session's zone.
+    /// The value is a point in time, which a column without a zone gets in the zone of the config.
     pub is_instant: bool,
-    /// The casts from text to the type that the table has.
-    pub cast: String,
+    /// [`bind`](Self::bind) sets the type and the form.
+    pub stored: ColumnType,
+    pub form: Form,
 }
 
 impl Column {
     fn new(config: &Config, name: &str, place: Place, schema: &Schema) -> Result<Self, String> {
-        let (new_type, form) = column_of(schema, config.is_debezium)
-            .map_err(|reason| format!("field {name}: {reason}"))?;
-        Ok(Self {
-            form,
-            is_optional: schema.is_optional(),
-            default: schema.default_value().cloned(),
-            is_instant: !config.is_debezium && schema.logical() == Some(Logical::Timestamp),
-            ..Self::plain(config, name, place, &new_type)?
-        })
-    }
-
-    fn plain(config: &Config, name: &str, place: Place, new_type: &str) -> Result<Self, String> {
         Ok(Self {
             name: config.stored_name(name)?,
             place,
-            form: Form::Plain,
-            new_type: new_type.to_owned(),
+            schema: schema.clone(),
             is_key: false,
-            is_optional: false,
-            default: None,
-            is_instant: false,
-            cast: String::new(),
+            is_instant: !config.is_debezium && form::is_instant(schema),
+            stored: ColumnType::default(),
+            form: Form::Plain,
         })
     }
 
-    /// Its part of `CREATE TABLE` and of `ADD COLUMN`.
-    pub fn definition(&self, config: &Config) -> Result<String, String> {
-        let mut definition = format!("{} {}", quote_name(&self.name), self.new_type);
-        if let Some(default) = &self.default {
-            let mut literal = Vec::new();
-            text::write(&self.form, default, &mut literal)?;
-            definition += &format!(" DEFAULT {}", quote_text(&String::from_utf8_lossy(&literal)));
+    /// Sets the type that the table has.
+    pub fn bind(&mut self, config: &Config, stored: ColumnType) {
+        self.form = Form::for_column(&self.schema, &stored, config);
+        self.stored = stored;
+    }
+
+    /// Whether a new column is `NOT NULL`.
+    pub fn is_required(&self, config: &Config) -> bool {
+        !self.schema.is_optional() && (config.is_debezium || self.schema.default_value().is_none())
+    }
+
+    /// Appends the text of a value that is not null, if the column would keep that value.
+    pub fn write(&self, config: &Config, value: &Value, out: &mut Vec<u8>) -> Result<(), String> {
+        let start = out.len();
+        text::write(&self.form, value, out)?;
+        // The text is in UTC, so it does not show whether the time is midnight in another zone.
+        let is_shifted =
+            self.is_instant && self.stored.class == Class::Date && config.zone != "UTC";
+        if is_shifted && !config.allows_loss {
+            let fix = "change the column, or set allow.precision.loss=true";
+            return Err(format!("a date would lose the time of day: {fix}"));
         }
-        if !self.is_optional && (config.is_debezium || self.default.is_none()) {
-            definition += " NOT NULL";
-        }
-        Ok(definition)
+        let text = out.get(start..).unwrap_or_default();
+        self.stored.check(&self.form, value, text, config.allows_loss)
     }
 }
 
@@ -120,20 +96,39 @@ pub(crate) fn columns(
             };
             vec![Column::new(config, name, Place::WholeKey, key)?]
         }
-        (KeyMode::RecordValue, _, Some(row)) => of_struct(config, topic, row, Place::InRow)?,
+        (KeyMode::RecordValue, _, Some(row)) if row.kind() == Type::Struct => {
+            of_struct(config, topic, row, Place::InRow)?
+        }
+        (KeyMode::RecordValue, ..) => {
+            return Err("the value has no fields for the key: change pk.mode".to_owned().into());
+        }
         _ => return Err("the record has no key with a schema".to_owned().into()),
     };
     columns.iter_mut().for_each(|column| column.is_key = true);
-    let keys: BTreeSet<_> = columns.iter().map(|column| column.name.clone()).collect();
+    let keys: BTreeSet<_> = columns.iter().map(|column| config.column_key(&column.name)).collect();
+    if row.is_some_and(|row| row.kind() == Type::String) {
+        if config.has_field_lists() {
+            return Err("the value is a string, so the field lists cannot apply".to_owned().into());
+        }
+        let schema = plain(SchemaBuilder::new(Type::String).optional())?;
+        columns.push(Column::new(config, &config.value_column, Place::InRow(0), &schema)?);
+    }
     for field in row.iter().flat_map(|row| row.fields()) {
         let name = field.name();
-        if config.writes(topic, name) && !keys.contains(&config.stored_name(name)?) {
+        if config.writes(topic, name)
+            && !keys.contains(&config.column_key(&config.stored_name(name)?))
+        {
             columns.push(Column::new(config, name, Place::InRow(field.index()), &field.schema())?);
         }
     }
     let mut seen = BTreeSet::new();
-    if let Some(twice) = columns.iter().find(|column| !seen.insert(&column.name)) {
-        return Err(format!("two fields have the column {}", quote_name(&twice.name)).into());
+    if let Some(twice) = columns.iter().find(|column| !seen.insert(config.column_key(&column.name)))
+    {
+        return Err(format!(
+            "two fields have the column {}",
+            config.dialect.quote_name(&twice.name)
+        )
+        .into());
     }
     if columns.is_empty() {
         return Err("the record has no field to write: check the field lists".to_owned().into());
@@ -146,9 +141,18 @@ fn of_kafka(config: &Config) -> Result<Vec<Column>, String> {
         [topic, partition, offset] if !config.is_debezium => [&**topic, partition, offset],
         _ => KAFKA_COLUMNS,
     };
-    let places = [(Place::Topic, "text"), (Place::Partition, "integer"), (Place::Offset, "bigint")];
-    let column = |(name, (place, kind))| Column::plain(config, name, place, kind);
+    let places = [
+        (Place::Topic, Type::String),
+        (Place::Partition, Type::Int32),
+        (Place::Offset, Type::Int64),
+    ];
+    let column =
+        |(name, (place, kind))| Column::new(config, name, place, &plain(SchemaBuilder::new(kind))?);
     names.into_iter().zip(places).map(column).collect()
+}
+
+fn plain(schema: SchemaBuilder) -> Result<Schema, String> {
+    schema.build().map_err(|error| error.to_string())
 }
 
 fn of_struct(

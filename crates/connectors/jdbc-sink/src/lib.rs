@@ -1,4 +1,4 @@
-//! A connector that writes records to tables of PostgreSQL.
+//! A connector that writes records to tables of PostgreSQL, MySQL and MariaDB.
 //!
 //! It takes the configs of Confluent's and of Debezium's JDBC sink. Each batch is one transaction, which also
 //! holds the batch's offsets.
@@ -13,23 +13,27 @@
 //!
 //! # Internals
 //!
-//! Start reading at `task.rs`. Values travel as parameters, and names are always quoted. `headwater-postgres` has
-//! the authentication, TLS and quoting that the sink shares with the source.
+//! Start reading at `task.rs`. `database.rs` has the trait behind which the dialects differ, and `column_type.rs`
+//! checks that a column keeps a value unchanged. Names and values in statements are always quoted.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
 mod catalogue;
 mod change;
+mod column_type;
 mod config;
+mod database;
+mod form;
+mod json;
 mod layout;
+mod mysql;
 mod offsets;
+mod permissions;
 mod plan;
-mod rights;
+mod postgres;
 mod rows;
-mod sql;
 mod task;
 mod text;
-mod types;
 
 use config::Config;
 use headwater_connector::{
@@ -37,8 +41,9 @@ use headwater_connector::{
     async_trait,
 };
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-/// The sink. A worker takes it with `Worker::with`.
+/// The sink. `connection.url` chooses the database. A worker takes it with `Worker::with`.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct JdbcSink;
@@ -58,7 +63,7 @@ impl Connector for JdbcSink {
 
     async fn validate(&self, settings: &Settings) -> Vec<Finding> {
         match Config::new(settings) {
-            Ok(config) => rights::check(settings, &config).await,
+            Ok(config) => permissions::check(settings, &Arc::new(config)).await,
             Err(finding) => vec![finding],
         }
     }
@@ -72,7 +77,7 @@ impl Sink for JdbcSink {
         context: SinkContext,
     ) -> Result<Box<dyn SinkTask>, Error> {
         let config = Config::new(settings).map_err(Error::fatal)?;
-        Ok(Box::new(task::Task::start(config, context).await?))
+        Ok(Box::new(task::Task::start(Arc::new(config), context).await?))
     }
 
     async fn alter_offsets(
@@ -81,10 +86,16 @@ impl Sink for JdbcSink {
         name: &str,
         offsets: Option<&BTreeMap<TopicPartition, Option<i64>>>,
     ) -> Result<(), Error> {
-        let config = Config::new(settings).map_err(Error::fatal)?;
-        let Some(table) = offsets::table(&config) else { return Ok(()) };
-        let client = catalogue::connect(&config).await?;
-        let altered = offsets::alter(&client, &table, name, offsets).await;
-        altered.map_err(|error| headwater_postgres::classify(&error))
+        offsets::alter(settings, name, None, offsets).await
+    }
+
+    async fn alter_positions(
+        &self,
+        settings: &Settings,
+        name: &str,
+        reader: &str,
+        offsets: Option<&BTreeMap<TopicPartition, Option<i64>>>,
+    ) -> Result<(), Error> {
+        offsets::alter(settings, name, Some(reader), offsets).await
     }
 }

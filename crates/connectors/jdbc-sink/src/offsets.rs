@@ -1,143 +1,157 @@
-//! The table of offsets. A task moves an offset in the transaction of its rows, and only from the value that it knows.
+//! The table of offsets. A task moves a position in the transaction of its rows, and only from the value that it knows.
+//!
+//! Both versions of a row have the same columns, because the user may lack the permission to alter the table.
+//!
+//! | `version` | `topic` | `topic_id` |
+//! |---|---|---|
+//! | 1, shared by all clusters | the topic | the topic's id, or null |
+//! | 2 | the topic, `@` and the worker's `reader` | the worker's checkpoint, or null |
+//!
+//! A task without a row of its own offers the shared row to the worker. If the worker continues from it, the task
+//! retires that row: it sets the version 2 and the offset -1. A worker of release 0.1.1 then stops, and does not write
+//! the same records again.
 
-use crate::catalogue;
 use crate::config::Config;
-use headwater_connector::{ByteString, Error, Record, SinkContext, TopicPartition};
-use headwater_postgres::{classify, quote_name, quote_text};
+use crate::database::{self, Constraints, Database, Dialect, Failure, TableName, fields};
+use headwater_connector::{
+    Error, Record, Settings, SinkContext, SinkPosition, SinkStart, TopicPartition,
+};
 use std::collections::BTreeMap;
-use tokio_postgres::error::SqlState;
-use tokio_postgres::{Client, Statement};
+use std::sync::Arc;
 
-/// The meaning of a row. A task refuses a greater one.
-const VERSION: i16 = 1;
+const SHARED_VERSION: i16 = 1;
+/// A task rejects a row with a greater one.
+const VERSION: i16 = 2;
+pub(crate) const PERMISSIONS: [&str; 4] = ["SELECT", "INSERT", "UPDATE", "DELETE"];
 
-const COLUMNS: &str = "connector text, topic text, partition integer, topic_id text, \
-    next_offset bigint NOT NULL, version smallint NOT NULL, PRIMARY KEY (connector, topic, partition)";
+/// The values of the columns `topic` and `partition`.
+type Key = (String, i32);
 
-/// A partition's row as this task has last seen it.
-#[derive(Clone, Default)]
-struct Known {
-    /// The column `next_offset`, if the row exists.
-    next: Option<i64>,
-    topic_id: Option<String>,
+/// The rows of one connector.
+struct Table {
+    name: TableName,
+    dialect: Dialect,
+    /// The connector's name as a literal.
+    connector: String,
+    /// The quoted name of the column. MySQL reserves the word.
+    partition: String,
 }
 
-/// The rows after a transaction.
-pub(crate) struct Moves(BTreeMap<TopicPartition, Known>);
+/// A partition's position as this task has last seen it.
+enum Known {
+    Own(SinkPosition),
+    Shared(SinkPosition),
+}
+
+/// The positions after a transaction. `None` only checks that the task still has the partition.
+pub(crate) struct Moves(BTreeMap<TopicPartition, Option<SinkPosition>>);
+
+impl Moves {
+    /// The positions after the first `count` records.
+    ///
+    /// The partition of the next record is checked too, because a task without it must not reject that record.
+    pub fn past(records: &[Record], count: usize) -> Self {
+        let mut lasts = BTreeMap::new();
+        for (index, record) in records.iter().enumerate().take(count + 1) {
+            let Some(origin) = &record.origin else { continue };
+            let last = lasts.entry((&origin.topic, origin.partition)).or_insert(None);
+            if index < count {
+                *last = Some(origin);
+            }
+        }
+        let moves = lasts.into_iter().map(|((topic, partition), last)| {
+            ((topic.clone(), partition), last.map(|origin| origin.position()))
+        });
+        Self(moves.collect())
+    }
+}
 
 pub(crate) struct Offsets {
-    read: Statement,
-    swap: Statement,
+    table: Table,
+    reader: String,
     known: BTreeMap<TopicPartition, Known>,
-}
-
-/// The quoted name of the table, if the config uses one.
-pub(crate) fn table(config: &Config) -> Option<String> {
-    let names = config.offsets_table.as_ref()?.split('.');
-    Some(names.map(quote_name).collect::<Vec<_>>().join("."))
-}
-
-/// Whether the user may read and write the existing table.
-pub(crate) async fn is_usable(client: &Client, table: &str) -> Result<bool, tokio_postgres::Error> {
-    let query = "SELECT bool_and(has_table_privilege($1::text, r)) \
-        FROM unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) r";
-    client.query_one(query, &[&table]).await?.try_get(0)
-}
-
-pub(crate) fn cure(table: &str) -> String {
-    format!(
-        "the user may not create or write the table {table}: grant CREATE on its schema, or all rights on the table"
-    )
 }
 
 impl Offsets {
     /// Creates the table if it is missing. `None` means that Kafka alone keeps the offsets.
     pub async fn start(
-        client: &Client,
+        database: &mut dyn Database,
         config: &Config,
         context: &SinkContext,
     ) -> Result<Option<Self>, Error> {
         context.progress.set("delivery", "at-least-once");
-        let Some(table) = table(config) else { return Ok(None) };
-        match Self::prepare(client, &table).await {
-            Ok(Some(offsets)) => {
+        let Some(table) = Table::new(config, &context.name) else { return Ok(None) };
+        match table.prepare(database).await {
+            Ok(true) => {
                 context.progress.set("delivery", "exactly-once");
                 context.progress.set("warning", serde_json::Value::Null);
-                return Ok(Some(offsets));
+                let reader = context.reader.clone();
+                return Ok(Some(Self { table, reader, known: BTreeMap::new() }));
             }
-            Err(error) if error.code() != Some(&SqlState::INSUFFICIENT_PRIVILEGE) => {
-                return Err(classify(&error));
-            }
-            _ if config.requires_once => return Err(Error::fatal(cure(&table))),
-            _ => {}
+            Ok(false) | Err(Failure::Denied(_)) => {}
+            Err(failure) => return Err(failure.into()),
         }
-        let warning = format!("a crash may write records twice, because {}", cure(&table));
+        let problem = format!(
+            "the user may not create or write the table {}: grant CREATE on its schema, and {} on the table",
+            table.name,
+            PERMISSIONS.join(", ")
+        );
+        if config.requires_once {
+            return Err(Error::fatal(problem));
+        }
+        let warning = format!("a crash may write records twice, because {problem}");
         tracing::warn!(connector = context.name, "{warning}");
         context.progress.set("warning", warning);
         Ok(None)
     }
 
-    async fn prepare(client: &Client, table: &str) -> Result<Option<Self>, tokio_postgres::Error> {
-        if !catalogue::exists(client, table).await? {
-            let create = format!("CREATE TABLE IF NOT EXISTS {table} ({COLUMNS})");
-            catalogue::define(client, &create).await?;
-        }
-        if !is_usable(client, table).await? {
-            return Ok(None);
-        }
-        // The lock waits for a transaction of the partition's earlier owner.
-        let read = format!(
-            "SELECT next_offset, topic_id, version FROM {table} \
-             WHERE connector = $1 AND topic = $2 AND partition = $3 FOR UPDATE"
-        );
-        let swap = format!(
-            "WITH m AS (SELECT * FROM unnest($2::text[], $3::int[], $4::text[], $5::bigint[], $6::bigint[])
-                 m(topic, partition, topic_id, old, new)),
-             added AS (INSERT INTO {table} (connector, topic, partition, topic_id, next_offset, version)
-                 SELECT $1::text, topic, partition, topic_id, new, {VERSION} FROM m WHERE old IS NULL
-                 ON CONFLICT DO NOTHING RETURNING 1),
-             moved AS (UPDATE {table} t SET next_offset = m.new, topic_id = m.topic_id FROM m
-                 WHERE (t.connector, t.topic, t.partition, t.next_offset) = ($1::text, m.topic, m.partition, m.old)
-                 RETURNING 1)
-             SELECT 1 FROM added UNION ALL SELECT 1 FROM moved"
-        );
-        let (read, swap) = (client.prepare(&read).await?, client.prepare(&swap).await?);
-        Ok(Some(Self { read, swap, known: BTreeMap::new() }))
-    }
-
-    /// The next offsets of the partitions. A row for an earlier topic of the same name gives none.
+    /// The stored positions of the partitions.
     pub async fn open(
         &mut self,
-        client: &Client,
-        context: &SinkContext,
+        database: &mut dyn Database,
         partitions: &[TopicPartition],
-    ) -> Result<BTreeMap<TopicPartition, i64>, Error> {
-        let (mut starts, mut ids) = (BTreeMap::new(), BTreeMap::new());
-        for place @ (topic, partition) in partitions {
-            if !ids.contains_key(topic) {
-                ids.insert(topic, topic_id(context, topic).await?);
+    ) -> Result<BTreeMap<TopicPartition, SinkPosition>, Failure> {
+        let keys = |partition| [key(partition, Some(&self.reader)), key(partition, None)];
+        let all: Vec<Key> = partitions.iter().flat_map(keys).collect();
+        database.begin(Constraints::AsDeclared).await?;
+        let mut rows = self.table.lock(database, &all).await?;
+        database.end("COMMIT").await?;
+        let mut positions = BTreeMap::new();
+        for partition in partitions {
+            let own = rows.remove(&key(partition, Some(&self.reader))).map(Known::Own);
+            self.known.remove(partition);
+            if let Some(known) = own.or(rows.remove(&key(partition, None)).map(Known::Shared)) {
+                let (Known::Own(position) | Known::Shared(position)) = &known;
+                positions.insert(partition.clone(), position.clone());
+                self.known.insert(partition.clone(), known);
             }
-            let mut known = Known { next: None, topic_id: ids.get(topic).cloned().flatten() };
-            let name: &str = topic;
-            let found = client.query_opt(&self.read, &[&context.name, &name, partition]).await;
-            let found = found.and_then(|row| {
-                row.map(|row| Ok((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?))).transpose()
-            });
-            let found: Option<(i64, Option<String>, i16)> = found.map_err(|it| classify(&it))?;
-            if let Some((next, id, version)) = found {
-                if version > VERSION {
-                    return Err(Error::fatal(
-                        "a newer release has written the table of offsets: upgrade this worker",
-                    ));
-                }
-                if id.is_none() || known.topic_id.is_none() || id == known.topic_id {
-                    starts.insert(place.clone(), next);
-                }
-                known.next = Some(next);
-            }
-            self.known.insert(place.clone(), known);
         }
-        Ok(starts)
+        Ok(positions)
+    }
+
+    /// Stores the starts that the worker has chosen.
+    pub async fn resume(
+        &mut self,
+        database: &mut dyn Database,
+        starts: &BTreeMap<TopicPartition, SinkStart>,
+    ) -> Result<(), Failure> {
+        let mut moves = Moves(BTreeMap::new());
+        for (partition, start) in starts {
+            match self.known.get(partition) {
+                Some(Known::Own(position)) if *position == start.position => continue,
+                // The shared row may be another cluster's, which still needs it.
+                Some(Known::Shared(_)) if start.reason.reuses_offsets() => {
+                    self.known.remove(partition);
+                }
+                _ => {}
+            }
+            moves.0.insert(partition.clone(), Some(start.position.clone()));
+        }
+        database.begin(Constraints::AsDeclared).await?;
+        self.store(database, &moves).await?;
+        database.end("COMMIT").await?;
+        self.confirm(moves);
+        Ok(())
     }
 
     pub fn close(&mut self, partitions: &[TopicPartition]) {
@@ -146,85 +160,199 @@ impl Offsets {
         }
     }
 
-    /// Moves the offsets past the first `count` records, in the open transaction.
-    ///
-    /// The partition of the record after them is checked too, because a task without it must not reject that record.
-    pub async fn advance(
-        &self,
-        client: &Client,
-        context: &SinkContext,
-        records: &[Record],
-        count: usize,
-    ) -> Result<Moves, Error> {
-        let mut ends = BTreeMap::new();
-        for (index, record) in records.iter().enumerate().take(count + 1) {
-            let Some(origin) = &record.origin else { continue };
-            let next = origin.offset.saturating_add(i64::from(index < count));
-            let ends = ends.entry((&origin.topic, origin.partition));
-            ends.or_insert((origin.offset, next)).1 = next;
-        }
-        let (mut moves, mut olds) = (BTreeMap::new(), Vec::new());
-        for ((topic, partition), (first, next)) in ends {
-            let place = (topic.clone(), partition);
-            let mut known = self.known.get(&place).cloned().unwrap_or_default();
-            // Offsets go back when the topic was made anew.
-            if known.next.is_some_and(|old| first < old) {
-                known.topic_id = topic_id(context, topic).await?;
+    /// Writes the positions in the open transaction. It fails if another task has changed one of them.
+    pub async fn store(&self, database: &mut dyn Database, moves: &Moves) -> Result<(), Failure> {
+        let (mut keys, mut expected, mut statements) = (Vec::new(), BTreeMap::new(), String::new());
+        for (partition, next) in &moves.0 {
+            let (own, known) = (key(partition, Some(&self.reader)), self.known.get(partition));
+            match known {
+                Some(Known::Own(position)) => drop(expected.insert(own.clone(), position)),
+                Some(Known::Shared(position)) => {
+                    let shared = key(partition, None);
+                    if next.is_some() {
+                        statements += &self.table.update(&shared, &SinkPosition::new(-1, None));
+                    }
+                    keys.push(shared.clone());
+                    expected.insert(shared, position);
+                }
+                None => {}
             }
-            olds.push(known.next.replace(next));
-            moves.insert(place, known);
+            statements.extend(next.as_ref().map(|next| match known {
+                Some(Known::Own(_)) => self.table.update(&own, next),
+                _ => self.table.insert(&own, next, VERSION),
+            }));
+            keys.push(own);
         }
-        let topics: Vec<&str> = moves.keys().map(|(topic, _)| &**topic).collect();
-        let partitions: Vec<i32> = moves.keys().map(|(_, partition)| *partition).collect();
-        let ids: Vec<_> = moves.values().map(|known| known.topic_id.as_deref()).collect();
-        let news: Vec<_> = moves.values().map(|known| known.next).collect();
-        let name = &context.name;
-        let moved =
-            client.execute(&self.swap, &[name, &topics, &partitions, &ids, &olds, &news]).await;
-        if moved.map_err(|error| classify(&error))? != olds.len() as u64 {
-            return Err(Error::transient(
-                "another task has moved this connector's offsets in the database, so the batch was rolled back",
-            ));
+        let moved = |detail: &str| {
+            Failure::Task(Error::transient(format_args!(
+                "another task has moved this connector's offsets in the database, so the transaction was rolled back{detail}"
+            )))
+        };
+        let rows = self.table.lock(database, &keys).await?;
+        if !rows.iter().eq(expected.iter().map(|(key, position)| (key, *position))) {
+            return Err(moved(""));
         }
-        Ok(Moves(moves))
+        match run(database, &statements).await {
+            // No lock keeps another task from inserting the same row.
+            Err(Failure::Record(reason)) => Err(moved(&format!(": {reason}"))),
+            outcome => outcome,
+        }
     }
 
     /// The transaction of `moves` is committed.
     pub fn confirm(&mut self, moves: Moves) {
-        self.known.extend(moves.0);
-    }
-}
-
-async fn topic_id(context: &SinkContext, topic: &ByteString) -> Result<Option<String>, Error> {
-    match &context.topics {
-        Some(topics) => topics.id(topic).await,
-        None => Ok(None),
-    }
-}
-
-/// Sets or removes the rows of a stopped connector, in one transaction.
-pub(crate) async fn alter(
-    client: &Client,
-    table: &str,
-    name: &str,
-    offsets: Option<&BTreeMap<TopicPartition, Option<i64>>>,
-) -> Result<(), tokio_postgres::Error> {
-    if !catalogue::exists(client, table).await? || !is_usable(client, table).await? {
-        return Ok(());
-    }
-    let name = quote_text(name);
-    let delete = format!("DELETE FROM {table} WHERE connector = {name}");
-    let Some(offsets) = offsets else { return client.batch_execute(&delete).await };
-    let mut statements = String::new();
-    for ((topic, partition), next) in offsets {
-        let topic = quote_text(topic);
-        statements += &format!("{delete} AND topic = {topic} AND partition = {partition};");
-        if let Some(next) = next {
-            statements += &format!(
-                "INSERT INTO {table} (connector, topic, partition, next_offset, version) \
-                 VALUES ({name}, {topic}, {partition}, {next}, {VERSION});"
-            );
+        for (partition, position) in moves.0 {
+            self.known.extend(position.map(|position| (partition, Known::Own(position))));
         }
     }
-    client.batch_execute(&statements).await
+}
+
+/// Sets or removes the rows of a stopped connector, in one transaction. Without a reader it does so for all readers.
+pub(crate) async fn alter(
+    settings: &Settings,
+    name: &str,
+    reader: Option<&str>,
+    offsets: Option<&BTreeMap<TopicPartition, Option<i64>>>,
+) -> Result<(), Error> {
+    let config = Arc::new(Config::new(settings).map_err(Error::fatal)?);
+    let Some(table) = Table::new(&config, name) else { return Ok(()) };
+    let mut database = database::connect(&config).await?;
+    let database = &mut *database;
+    if database.columns(&table.name).await?.is_none()
+        || !database.missing_grants(&table.name, &PERMISSIONS).await?.is_empty()
+    {
+        return Ok(());
+    }
+    database.begin(Constraints::AsDeclared).await?;
+    let mut statements = String::new();
+    for key in table.read(database, "TRUE").await?.keys() {
+        let (topic, owner) = key.0.split_once('@').map_or((&*key.0, None), |(a, b)| (a, Some(b)));
+        let is_ours = reader.is_none() || owner.is_none() || owner == reader;
+        if is_ours && offsets.is_none_or(|all| all.contains_key(&(topic.into(), key.1))) {
+            statements += &table.delete(key);
+        }
+    }
+    let version = if reader.is_some() { VERSION } else { SHARED_VERSION };
+    for (partition, next) in offsets.into_iter().flatten() {
+        let Some(next) = *next else { continue };
+        let key = key(partition, reader);
+        // `read` has left out a retired row.
+        statements += &table.delete(&key);
+        statements += &table.insert(&key, &SinkPosition::new(next, None), version);
+    }
+    run(database, &statements).await?;
+    Ok(database.end("COMMIT").await?)
+}
+
+/// The key of a reader's row, or of the shared row. No topic's name has an `@`.
+fn key((topic, partition): &TopicPartition, reader: Option<&str>) -> Key {
+    (reader.map_or_else(|| topic.to_string(), |reader| format!("{topic}@{reader}")), *partition)
+}
+
+async fn run(database: &mut dyn Database, statements: &str) -> Result<(), Failure> {
+    if statements.is_empty() { Ok(()) } else { database.query(statements).await.map(drop) }
+}
+
+impl Table {
+    fn new(config: &Config, connector: &str) -> Option<Self> {
+        let (name, dialect) = (config.offsets_table.clone()?, config.dialect);
+        let (connector, partition) =
+            (dialect.quote_text(connector), dialect.quote_name("partition"));
+        Some(Self { name, dialect, connector, partition })
+    }
+
+    /// Creates the table if it is missing, and returns whether the user may read and write it.
+    async fn prepare(&self, database: &mut dyn Database) -> Result<bool, Failure> {
+        if database.columns(&self.name).await?.is_none() {
+            // MySQL's texts would make no difference between upper and lower case.
+            let text = if self.dialect == Dialect::Mysql { "varbinary(1024)" } else { "text" };
+            let partition = &self.partition;
+            let columns = format!(
+                "connector {text}, topic {text}, {partition} integer, topic_id {text}, next_offset bigint NOT NULL, \
+                 version smallint NOT NULL, PRIMARY KEY (connector, topic, {partition})"
+            );
+            database.create(&self.name, &columns).await?;
+        }
+        database.check_table(&self.name, &[]).await?;
+        Ok(database.missing_grants(&self.name, &PERMISSIONS).await?.is_empty())
+    }
+
+    /// Reads these rows. The lock waits for a transaction of the partition's earlier owner.
+    async fn lock(
+        &self,
+        database: &mut dyn Database,
+        keys: &[Key],
+    ) -> Result<BTreeMap<Key, SinkPosition>, Failure> {
+        if keys.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        let conditions: Vec<_> = keys.iter().map(|key| self.is_key(key)).collect();
+        self.read(database, &conditions.join(" OR ")).await
+    }
+
+    /// Locks and reads the connector's rows that meet the condition, except for retired ones.
+    async fn read(
+        &self,
+        database: &mut dyn Database,
+        condition: &str,
+    ) -> Result<BTreeMap<Key, SinkPosition>, Failure> {
+        let Self { name, connector, partition, .. } = self;
+        let query = format!(
+            "SELECT topic, {partition}, next_offset, topic_id, version FROM {name} \
+             WHERE connector = {connector} AND ({condition}) FOR UPDATE"
+        );
+        let mut rows = BTreeMap::new();
+        for row in database.query(&query).await? {
+            let [topic, partition, next, proof, version] = fields(row)?;
+            let (Ok(partition), Ok(next), Ok(version @ ..=VERSION)) =
+                (partition.parse(), next.parse(), version.parse::<i16>())
+            else {
+                let problem =
+                    "a newer release has written the table of offsets: upgrade this worker";
+                return Err(Error::fatal(problem).into());
+            };
+            let (mut position, proof) =
+                (SinkPosition::new(next, None), Some(proof).filter(|it| !it.is_empty()));
+            match version {
+                SHARED_VERSION => position.topic_id = proof,
+                _ if topic.contains('@') => position.checkpoint = proof,
+                _ => continue,
+            }
+            rows.insert((topic, partition), position);
+        }
+        Ok(rows)
+    }
+
+    fn insert(&self, (topic, number): &Key, position: &SinkPosition, version: i16) -> String {
+        let Self { name, connector, partition, .. } = self;
+        let (topic, checkpoint) = (self.dialect.quote_text(topic), self.checkpoint(position));
+        format!(
+            "INSERT INTO {name} (connector, topic, {partition}, topic_id, next_offset, version) \
+             VALUES ({connector}, {topic}, {number}, {checkpoint}, {}, {version});",
+            position.next
+        )
+    }
+
+    fn update(&self, key: &Key, position: &SinkPosition) -> String {
+        let Self { name, connector, .. } = self;
+        let (next, checkpoint, is_key) =
+            (position.next, self.checkpoint(position), self.is_key(key));
+        format!(
+            "UPDATE {name} SET next_offset = {next}, topic_id = {checkpoint}, version = {VERSION} \
+             WHERE connector = {connector} AND {is_key};"
+        )
+    }
+
+    fn delete(&self, key: &Key) -> String {
+        let Self { name, connector, .. } = self;
+        format!("DELETE FROM {name} WHERE connector = {connector} AND {};", self.is_key(key))
+    }
+
+    fn is_key(&self, (topic, number): &Key) -> String {
+        format!("topic = {} AND {} = {number}", self.dialect.quote_text(topic), self.partition)
+    }
+
+    fn checkpoint(&self, position: &SinkPosition) -> String {
+        position.checkpoint.as_ref().map_or("NULL".to_owned(), |it| self.dialect.quote_text(it))
+    }
 }

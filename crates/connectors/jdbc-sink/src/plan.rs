@@ -1,42 +1,51 @@
-//! Keeps the columns and the prepared statements for each table and pair of schemas.
+//! Keeps the table and its columns for each pair of schemas.
 
 use crate::catalogue;
 use crate::change::{Change, source_field, table_name};
 use crate::config::{Config, KeyMode, Mode};
-use crate::layout::{self, Column, Failure};
-use crate::sql;
+use crate::database::{Database, Failure, TableName};
+use crate::layout::{self, Column};
 use headwater_connector::{ByteString, Error, Record};
 use headwater_formats::Schema;
-use headwater_postgres::classify;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio_postgres::error::SqlState;
-use tokio_postgres::{Client, Statement};
 
-/// The age at which plans are made anew, so that they follow a person's changes of a table.
+/// The age at which plans are rebuilt, so that they follow a person's changes of a table.
 const AGE_MAX: Duration = Duration::from_secs(60);
 /// The count of plans for one topic.
 const PLANS_MAX: usize = 256;
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Action {
+    Write(Mode),
+    Delete,
+    Truncate,
+}
+
 /// The way of one kind of record into its table.
 pub(crate) struct Plan {
-    /// A truncation has none.
+    pub table: TableName,
+    pub action: Action,
+    /// The key's columns come first. A truncation has none.
     pub columns: Vec<Column>,
-    pub statement: Statement,
-    /// The statement for rows with Debezium's placeholder.
-    pub keeping: Option<Statement>,
-    /// A later row of the same key makes an earlier one needless.
-    pub last_wins: bool,
+}
+
+impl Plan {
+    /// Whether a row replaces the row of its key, so that an earlier row of that key is needless.
+    pub fn last_wins(&self) -> bool {
+        !matches!(self.action, Action::Write(Mode::Insert) | Action::Truncate)
+    }
 }
 
 struct Entry {
     /// It is only kept if the record's `source` is a part of it.
-    table: Option<String>,
+    table: Option<TableName>,
     is_truncation: bool,
     key: Option<Schema>,
     row: Option<Schema>,
-    plan: Arc<Plan>,
+    /// The reason for a rejection is kept too, so that such records cost no queries.
+    plan: Result<Arc<Plan>, String>,
 }
 
 #[derive(Default)]
@@ -55,7 +64,7 @@ impl Plans {
     /// The plan for a record, or `None` if there is nothing to do. It may run DDL, so no transaction must be open.
     pub async fn get(
         &mut self,
-        client: &Client,
+        database: &mut dyn Database,
         config: &Config,
         record: &Record,
         change: &Change<'_>,
@@ -81,65 +90,53 @@ impl Plans {
         if let Some(entry) =
             self.by_topic.get(&record.topic).and_then(|all| all.iter().rfind(is_it))
         {
-            return Ok(Some(Arc::clone(&entry.plan)));
+            return Ok(Some(entry.plan.clone()?));
         }
         let columns = match change {
             Change::Truncate => Vec::new(),
             _ => layout::columns(config, &record.topic, key, row)?,
         };
-        let made = make(client, config, &record.topic, name()?, columns, change).await?;
-        let Some(plan) = made.map(Arc::new) else { return Ok(None) };
+        let plan = match make(database, config, &record.topic, name()?, columns, change).await {
+            Ok(None) => return Ok(None),
+            Ok(Some(plan)) => Ok(Arc::new(plan)),
+            Err(Failure::Record(reason)) => Err(reason),
+            Err(failure) => return Err(failure),
+        };
         self.oldest.get_or_insert_with(Instant::now);
         let entries = self.by_topic.entry(record.topic.clone()).or_default();
         if entries.len() == PLANS_MAX {
             entries.remove(0);
         }
         let (key, row) = (key.cloned(), row.cloned());
-        entries.push(Entry { table, is_truncation, key, row, plan: Arc::clone(&plan) });
-        Ok(Some(plan))
+        entries.push(Entry { table, is_truncation, key, row, plan: plan.clone() });
+        Ok(Some(plan?))
     }
 }
 
 async fn make(
-    client: &Client,
+    database: &mut dyn Database,
     config: &Config,
     topic: &str,
-    table: String,
+    table: TableName,
     mut columns: Vec<Column>,
     change: &Change<'_>,
 ) -> Result<Option<Plan>, Failure> {
-    let is_write = matches!(change, Change::Write(..));
-    let (table, exists) = catalogue::locate(client, config, topic, &table).await?;
-    match (exists, config.creates) {
-        (true, _) => {}
-        (false, false) => return Err(Error::fatal(catalogue::missing(config, &table)).into()),
-        (false, true) if is_write => catalogue::create(client, config, &table, &columns).await?,
-        (false, true) => return Ok(None),
-    }
-    catalogue::fit(client, config, &table, &mut columns).await?;
-    let text = match change {
-        Change::Write(..) => sql::write(&table, &columns, config.mode, false),
-        Change::Truncate => format!("TRUNCATE {table}"),
-        _ => sql::delete(&table, &columns),
+    let action = match change {
+        Change::Write(..) => Action::Write(config.mode),
+        Change::Truncate => Action::Truncate,
+        _ => Action::Delete,
     };
-    let statement = client.prepare(&text).await.map_err(|error| explain(&error))?;
-    let changes_rows = is_write && config.mode != Mode::Insert;
-    let mut keeping = None;
-    if changes_rows {
-        let text = sql::write(&table, &columns, config.mode, true);
-        keeping = Some(client.prepare(&text).await.map_err(|error| explain(&error))?);
-    }
-    let last_wins = changes_rows || matches!(change, Change::Delete);
-    Ok(Some(Plan { columns, statement, keeping, last_wins }))
-}
-
-/// The error of a statement that writes rows.
-pub(crate) fn explain(error: &tokio_postgres::Error) -> Error {
-    let general = classify(error);
-    if error.code() == Some(&SqlState::INVALID_COLUMN_REFERENCE) {
-        return Error::fatal(format_args!(
-            "{general}: give the table a primary key of the key's fields"
-        ));
-    }
-    general
+    let (table, types) = catalogue::locate(database, config, topic, table).await?;
+    let types = match (types, action) {
+        (Some(types), _) => types,
+        _ if !config.creates => return Err(Error::fatal(catalogue::missing(config, &table)).into()),
+        (None, Action::Write(_)) => catalogue::create(database, config, &table, &columns).await?,
+        (None, _) => return Ok(None),
+    };
+    let is_upsert = action == Action::Write(Mode::Upsert);
+    let key = columns.iter().filter(|column| column.is_key && is_upsert);
+    let key: Vec<&str> = key.map(|column| column.name.as_str()).collect();
+    database.check_table(&table, &key).await?;
+    catalogue::fit(database, config, &table, types, &mut columns).await?;
+    Ok(Some(Plan { table, action, columns }))
 }

@@ -1,41 +1,36 @@
 //! One task: it writes each call's records and their offsets in one transaction.
 
-use crate::catalogue;
 use crate::change::change_of;
 use crate::config::Config;
-use crate::layout::Failure;
-use crate::offsets::Offsets;
-use crate::plan::{Plans, explain};
+use crate::database::{self, Constraints, Database, Failure};
+use crate::offsets::{Moves, Offsets};
+use crate::plan::Plans;
 use crate::rows::Rows;
 use headwater_connector::{
-    Error, Record, SinkContext, SinkTask, TopicPartition, Written, async_trait,
+    Error, Record, SinkContext, SinkPosition, SinkStart, SinkTask, TopicPartition, Written,
+    async_trait,
 };
-use headwater_postgres::classify;
 use std::collections::BTreeMap;
-use tokio_postgres::Client;
+use std::sync::Arc;
 
 pub(crate) struct Task {
-    config: Config,
+    config: Arc<Config>,
     context: SinkContext,
-    client: Client,
+    database: Box<dyn Database>,
     plans: Plans,
     offsets: Option<Offsets>,
 }
 
 impl Task {
-    pub async fn start(config: Config, context: SinkContext) -> Result<Self, Error> {
-        let client = catalogue::connect(&config).await?;
-        let offsets = Offsets::start(&client, &config, &context).await?;
-        Ok(Self { config, context, client, plans: Plans::default(), offsets })
+    pub async fn start(config: Arc<Config>, context: SinkContext) -> Result<Self, Error> {
+        let mut database = database::connect(&config).await?;
+        let offsets = Offsets::start(&mut *database, &config, &context).await?;
+        Ok(Self { config, context, database, plans: Plans::default(), offsets })
     }
 
     /// Whether the task goes no further than the records that it has rejected.
     fn must_stop(&self, written: &Written) -> bool {
         !self.context.tolerates_errors && !written.rejected.is_empty()
-    }
-
-    async fn run(&self, statements: &str) -> Result<(), Error> {
-        self.client.batch_execute(statements).await.map_err(|error| classify(&error))
     }
 
     /// Turns records into rows, and makes the tables ready for them.
@@ -45,7 +40,7 @@ impl Task {
             match self.add(&mut rows, index, record).await {
                 Ok(()) => {}
                 Err(Failure::Record(reason)) => written.reject(index, reason),
-                Err(Failure::Task(error)) => return Err(error),
+                Err(failure) => return Err(failure.into()),
             }
             if self.must_stop(&written) {
                 break;
@@ -55,24 +50,46 @@ impl Task {
     }
 
     async fn add(&mut self, rows: &mut Rows, index: usize, record: &Record) -> Result<(), Failure> {
-        let change = change_of(&self.config, record)?;
-        if let Some(plan) = self.plans.get(&self.client, &self.config, record, &change).await? {
-            rows.push(&self.config, index, record, &change, plan)?;
+        let (database, config) = (&mut *self.database, &*self.config);
+        let change = change_of(config, record)?;
+        if let Some(plan) = self.plans.get(database, config, record, &change).await? {
+            rows.push(database, config, index, record, &change, plan)?;
         }
         Ok(())
     }
 
-    /// Writes all that the server takes. It halves a refused part until single records are left.
-    async fn sift(&self, rows: &Rows, written: &mut Written) -> Result<(), Error> {
+    /// Writes the records if none of them is rejected, and returns whether it has.
+    async fn write_all(&mut self, records: &[Record]) -> Result<bool, Error> {
+        let (rows, mut written) = self.prepare(records).await?;
+        if !written.rejected.is_empty() {
+            return Ok(false);
+        }
+        self.database.begin(Constraints::AsDeclared).await?;
+        let outcome = match self.database.send(&rows, &rows.list).await {
+            Ok(()) => self.commit(records, &mut written).await,
+            failed => failed,
+        };
+        match outcome {
+            Ok(()) => Ok(true),
+            Err(Failure::Task(error)) if error.is_transient() => Err(error),
+            Err(_) => Ok(self.database.end("ROLLBACK").await.map(|()| false)?),
+        }
+    }
+
+    /// Writes all that the server takes. It halves a rejected part until single records are left.
+    async fn write_valid(&mut self, rows: &Rows, written: &mut Written) -> Result<(), Failure> {
         let mut parts = vec![rows.list.as_slice()];
         while let Some(part) = parts.pop() {
-            self.run("SAVEPOINT part").await?;
-            let Err(error) = rows.send(&self.client, part).await else {
-                self.run("RELEASE part").await?;
-                continue;
+            self.database.query("SAVEPOINT part").await?;
+            let reason = match self.database.send(rows, part).await {
+                Ok(()) => {
+                    self.database.query("RELEASE SAVEPOINT part").await?;
+                    continue;
+                }
+                Err(Failure::Record(reason)) => reason,
+                Err(failure) => return Err(failure),
             };
-            let reason = self.reason(&error).ok_or_else(|| explain(&error))?;
-            self.run("ROLLBACK TO part; RELEASE part").await?;
+            self.database.query("ROLLBACK TO SAVEPOINT part; RELEASE SAVEPOINT part").await?;
             match part {
                 [row] if self.context.tolerates_errors => written.reject(row.index, reason),
                 [row] => {
@@ -90,80 +107,61 @@ impl Task {
         Ok(())
     }
 
-    /// The reason, if the rows are at fault and not the table or the server.
-    fn reason(&self, error: &tokio_postgres::Error) -> Option<String> {
-        let error = error.as_db_error()?;
-        let state = error.code().code();
-        // Two rows of one key, bad values, constraints, a view's check, a limit, and a trigger's RAISE.
-        let is_of_rows = matches!(state.get(..2), Some("21" | "22" | "23" | "44" | "54"))
-            || state == "P0001"
-            // The statements are prepared, so this is the syntax of a value, such as an hstore.
-            || state == "42601";
-        let message = if self.config.hides_values { "[hidden]" } else { error.message() };
-        is_of_rows.then(|| format!("PostgreSQL refuses the row: {message} (SQLSTATE {state})"))
-    }
-
-    /// Ends the transaction. The inner error is the server's answer to `COMMIT`.
-    async fn commit(
-        &mut self,
-        records: &[Record],
-        written: &mut Written,
-    ) -> Result<Result<(), tokio_postgres::Error>, Error> {
+    async fn commit(&mut self, records: &[Record], written: &mut Written) -> Result<(), Failure> {
         let stop = written.rejected.first().filter(|_| self.must_stop(written));
         let count = stop.map_or(records.len(), |rejected| rejected.index);
-        let moves = match &self.offsets {
-            Some(offsets) => {
-                Some(offsets.advance(&self.client, &self.context, records, count).await?)
-            }
-            None => None,
-        };
-        if moves.is_some() && self.context.tolerates_errors {
+        let Some(offsets) = &mut self.offsets else { return self.database.end("COMMIT").await };
+        let moves = Moves::past(records, count);
+        offsets.store(&mut *self.database, &moves).await?;
+        if self.context.tolerates_errors {
             // After the commit these records never come again, so Kafka must have their dead letters first.
             self.context.report(written).await?;
         }
-        let outcome = self.client.batch_execute("COMMIT").await;
-        if let (Ok(()), Some(offsets), Some(moves)) = (&outcome, &mut self.offsets, moves) {
-            offsets.confirm(moves);
-        }
-        Ok(outcome)
+        self.database.end("COMMIT").await?;
+        offsets.confirm(moves);
+        Ok(())
     }
 }
 
 #[async_trait]
 impl SinkTask for Task {
+    /// Only a program that wraps this task, and does not forward `positions`, calls it.
     async fn open(
         &mut self,
         partitions: &[TopicPartition],
     ) -> Result<BTreeMap<TopicPartition, i64>, Error> {
+        let positions = self.positions(partitions).await?.into_iter();
+        Ok(positions.map(|(partition, position)| (partition, position.next)).collect())
+    }
+
+    async fn positions(
+        &mut self,
+        partitions: &[TopicPartition],
+    ) -> Result<BTreeMap<TopicPartition, SinkPosition>, Error> {
         match &mut self.offsets {
-            Some(offsets) => offsets.open(&self.client, &self.context, partitions).await,
+            Some(offsets) => Ok(offsets.open(&mut *self.database, partitions).await?),
             None => Ok(BTreeMap::new()),
         }
     }
 
+    async fn resume(&mut self, starts: &BTreeMap<TopicPartition, SinkStart>) -> Result<(), Error> {
+        match &mut self.offsets {
+            Some(offsets) => Ok(offsets.resume(&mut *self.database, starts).await?),
+            None => Ok(()),
+        }
+    }
+
     async fn put(&mut self, records: &[Record]) -> Result<Written, Error> {
-        if records.is_empty() {
+        self.plans.forget_old();
+        if records.is_empty() || self.write_all(records).await? {
             return Ok(Written::default());
         }
-        self.plans.forget_old();
-        let (rows, mut written) = self.prepare(records).await?;
-        self.run("BEGIN").await?;
-        let outcome = match rows.send(&self.client, &rows.list).await {
-            Ok(()) => self.commit(records, &mut written).await?,
-            refused => refused,
-        };
-        match outcome.map_err(|error| classify(&error)) {
-            Ok(()) => return Ok(written),
-            Err(error) if error.is_transient() => return Err(error),
-            Err(_) => self.run("ROLLBACK").await?,
-        }
         // A person may have changed a table, so no record is rejected on an old plan.
-        drop(rows);
         self.plans = Plans::default();
         let (rows, mut written) = self.prepare(records).await?;
-        self.run("BEGIN; SET CONSTRAINTS ALL IMMEDIATE").await?;
-        self.sift(&rows, &mut written).await?;
-        self.commit(records, &mut written).await?.map_err(|error| classify(&error))?;
+        self.database.begin(Constraints::Immediate).await?;
+        self.write_valid(&rows, &mut written).await?;
+        self.commit(records, &mut written).await?;
         Ok(written)
     }
 

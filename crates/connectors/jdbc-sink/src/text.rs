@@ -1,6 +1,8 @@
-//! Writes values in the text that PostgreSQL reads.
+//! Writes values as texts. These are the forms that PostgreSQL reads, and MySQL's literals are made from them.
 
-use headwater_formats::{Decimal, Schema, Value};
+use crate::form::Form;
+use crate::json;
+use headwater_formats::{Decimal, Value};
 use std::fmt::{Arguments, Display};
 use std::io::Write;
 
@@ -11,43 +13,14 @@ const UNAVAILABLE_UUID: &str = "b68a35a7-17ad-35b3-af2a-ae46edb4545a";
 /// Its form in an hstore that is sent as JSON.
 const UNAVAILABLE_JSON: &str = r#"{"__debezium_unavailable_value":"__debezium_unavailable_value"}"#;
 
-const MICROS_A_DAY: i128 = 86_400_000_000;
+const NANOS_A_SECOND: u128 = 1_000_000_000;
+const NANOS_A_DAY: i128 = 86_400_000_000_000;
 /// Debezium's numbers for `infinity` and `-infinity`, in every unit.
 const INFINITY: i64 = 9_223_372_036_825_200_000;
 const MINUS_INFINITY: i64 = -9_223_372_036_832_400_000;
 /// The same for a date.
 const INFINITE_DAYS: [(i64, &str); 2] =
     [(2_146_033_979, "infinity"), (-2_147_472_691, "-infinity")];
-/// PostgreSQL's longest bit string.
-const BITS_MAX: usize = 83_886_080;
-
-/// The meaning of a value beyond its own type. A number is the count of nanoseconds in one unit.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Form {
-    Plain,
-    Days,
-    Time(i64),
-    Timestamp(i64),
-    /// A text by ISO 8601, whose year may have a sign.
-    Zoned,
-    Micros,
-    /// With the count of bits, if it is fixed.
-    Bits(Option<usize>),
-    /// A struct of the scale and the bytes, at these places.
-    ScaledDecimal(usize, usize),
-    /// A struct of x and y, at these places.
-    Point(usize, usize),
-    Hstore,
-    JsonObject,
-    Array(Box<Form>),
-}
-
-impl Form {
-    pub fn bits(schema: &Schema) -> Self {
-        let length = schema.parameter("length").and_then(|length| length.parse().ok());
-        Self::Bits(length.filter(|length| (1..=BITS_MAX).contains(length)))
-    }
-}
 
 pub(crate) fn is_unavailable(value: &Value) -> bool {
     let is_it = |value: &Value| match value {
@@ -66,11 +39,18 @@ pub(crate) fn is_unavailable(value: &Value) -> bool {
     }
 }
 
+/// The text of a value that is not null.
+pub(crate) fn of(form: &Form, value: &Value) -> Result<String, String> {
+    let mut text = Vec::new();
+    write(form, value, &mut text)?;
+    String::from_utf8(text).map_err(|error| error.to_string())
+}
+
 /// Appends a value that is not null.
 pub(crate) fn write(form: &Form, value: &Value, out: &mut Vec<u8>) -> Result<(), String> {
     match (form, value, value.as_i64()) {
         (Form::Days, _, Some(days)) => date(days, out),
-        (Form::Time(unit), _, Some(count)) => clock(micros(count, *unit), out),
+        (Form::Time(unit), _, Some(count)) => clock(nanos(count, *unit), out),
         (Form::Timestamp(unit), _, Some(count)) => timestamp(count, *unit, out),
         (Form::Micros, _, Some(count)) => put(out, format_args!("{count} microseconds")),
         (Form::Micros, Value::Float64(count), _) => put(out, format_args!("{count} microseconds")),
@@ -109,11 +89,8 @@ pub(crate) fn write(form: &Form, value: &Value, out: &mut Vec<u8>) -> Result<(),
                 quoted(&Form::Plain, value, out)?;
             }
         }
-        (Form::JsonObject, Value::Map(entries), _) => json_object(entries, out)?,
+        (Form::Json(schema), ..) => json::write(schema, value, out)?,
         (.., Some(number)) => show(&number, out),
-        (_, Value::String(text), _) if text.contains('\0') => {
-            return Err("PostgreSQL cannot store the character NUL in a text".to_owned());
-        }
         (Form::Zoned, Value::String(text), _) => zoned(text, out),
         (_, Value::String(text), _) => out.extend_from_slice(text.as_bytes()),
         (_, Value::Boolean(truth), _) => show(truth, out),
@@ -121,16 +98,20 @@ pub(crate) fn write(form: &Form, value: &Value, out: &mut Vec<u8>) -> Result<(),
         (_, Value::Float64(number), _) => float(number, *number, out),
         (_, Value::Decimal(number), _) => show(number, out),
         (_, Value::Date(days), _) => date((*days).into(), out),
-        (_, Value::Time(millis), _) => clock(i128::from(*millis) * 1000, out),
+        (_, Value::Time(millis), _) => clock(nanos((*millis).into(), 1_000_000), out),
         (_, Value::Timestamp(millis), _) => timestamp(*millis, 1_000_000, out),
         (_, Value::Bytes(bytes), _) => {
             let digit = |half: u8| half + if half < 10 { b'0' } else { b'a' - 10 };
             out.extend(b"\\x");
             out.extend(bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]));
         }
-        _ => return Err(format!("a {} does not fit the schema", value.type_name())),
+        _ => return Err(mismatch(value)),
     }
     Ok(())
+}
+
+pub(crate) fn mismatch(value: &Value) -> String {
+    format!("a {} does not fit the schema", value.type_name())
 }
 
 fn put(out: &mut Vec<u8>, text: Arguments<'_>) {
@@ -138,7 +119,7 @@ fn put(out: &mut Vec<u8>, text: Arguments<'_>) {
     drop(out.write_fmt(text));
 }
 
-fn show(value: &impl Display, out: &mut Vec<u8>) {
+pub(crate) fn show(value: &impl Display, out: &mut Vec<u8>) {
     put(out, format_args!("{value}"));
 }
 
@@ -167,28 +148,6 @@ fn quoted(form: &Form, value: &Value, out: &mut Vec<u8>) -> Result<(), String> {
     Ok(())
 }
 
-fn json_object(entries: &[(Value, Value)], out: &mut Vec<u8>) -> Result<(), String> {
-    let plain = |value: &Value| {
-        let mut text = Vec::new();
-        write(&Form::Plain, value, &mut text).map(|()| String::from_utf8_lossy(&text).into_owned())
-    };
-    out.push(b'{');
-    for (place, (key, value)) in entries.iter().enumerate() {
-        out.extend((place > 0).then_some(b','));
-        put(out, format_args!("{}:", serde_json::Value::String(plain(key)?)));
-        match value {
-            Value::Null => out.extend(b"null"),
-            Value::Boolean(_) | Value::Float32(_) | Value::Float64(_) | Value::Decimal(_) => {
-                show(&plain(value)?, out);
-            }
-            _ if value.as_i64().is_some() => show(&plain(value)?, out),
-            _ => show(&serde_json::Value::String(plain(value)?), out),
-        }
-    }
-    out.push(b'}');
-    Ok(())
-}
-
 /// The lowest byte comes first, and leading zeros may be missing.
 fn bits(bytes: &[u8], length: Option<usize>, out: &mut Vec<u8>) {
     let is_set = |bit: &usize| bytes.get(bit / 8).is_some_and(|byte| byte >> (bit % 8) & 1 == 1);
@@ -197,14 +156,19 @@ fn bits(bytes: &[u8], length: Option<usize>, out: &mut Vec<u8>) {
     out.extend(places.map(|bit| if is_set(&bit) { b'1' } else { b'0' }));
 }
 
-fn micros(count: i64, unit: i64) -> i128 {
-    (i128::from(count) * i128::from(unit)).div_euclid(1000)
+fn nanos(count: i64, unit: i64) -> i128 {
+    i128::from(count) * i128::from(unit)
 }
 
-fn clock(micros: i128, out: &mut Vec<u8>) {
-    let (seconds, fraction) = (micros.div_euclid(1_000_000), micros.rem_euclid(1_000_000));
+/// MySQL's times may be negative, and longer than a day.
+fn clock(nanos: i128, out: &mut Vec<u8>) {
+    out.extend((nanos < 0).then_some(b'-'));
+    let nanos = nanos.unsigned_abs();
+    let (seconds, fraction) = (nanos / NANOS_A_SECOND, nanos % NANOS_A_SECOND);
     let (hour, minute, second) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
-    put(out, format_args!("{hour:02}:{minute:02}:{second:02}.{fraction:06}"));
+    let (fraction, digits) =
+        if fraction % 1000 == 0 { (fraction / 1000, 6) } else { (fraction, 9) };
+    put(out, format_args!("{hour:02}:{minute:02}:{second:02}.{fraction:0digits$}"));
 }
 
 fn zoned(text: &str, out: &mut Vec<u8>) {
@@ -228,10 +192,10 @@ fn timestamp(count: i64, unit: i64, out: &mut Vec<u8>) {
     if count >= INFINITY || count <= MINUS_INFINITY {
         return show(&if count > 0 { "infinity" } else { "-infinity" }, out);
     }
-    let micros = micros(count, unit);
-    let era = day(micros.div_euclid(MICROS_A_DAY), out);
+    let nanos = nanos(count, unit);
+    let era = day(nanos.div_euclid(NANOS_A_DAY), out);
     out.push(b' ');
-    clock(micros.rem_euclid(MICROS_A_DAY), out);
+    clock(nanos.rem_euclid(NANOS_A_DAY), out);
     put(out, format_args!("+00{era}"));
 }
 
@@ -272,12 +236,10 @@ mod tests {
             (Form::Bits(Some(10)), Value::Bytes(vec![5, 1].into()), "0100000101"),
             (Form::Plain, Value::Bytes(vec![0, 0xaf].into()), "\\x00af"),
             (Form::Array(Form::Plain.into()), texts, r#"{"a\"\\,",NULL,"NULL"}"#),
-            (Form::Hstore, map.clone(), r#""a\""=>"1","b"=>NULL"#),
-            (Form::JsonObject, map, r#"{"a\"":1,"b":null}"#),
+            (Form::Hstore, map, r#""a\""=>"1","b"=>NULL"#),
+            (Form::Time(1), (-1i64).into(), "-00:00:00.000000001"),
         ] {
-            let mut out = Vec::new();
-            write(&form, &value, &mut out).unwrap();
-            assert_eq!(String::from_utf8(out).unwrap(), expected);
+            assert_eq!(of(&form, &value).unwrap(), expected);
         }
     }
 }

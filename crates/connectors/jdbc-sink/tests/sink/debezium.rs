@@ -2,10 +2,10 @@
 
 use crate::*;
 
-const CLASS: &str = "connector.class=io.debezium.connector.jdbc.JdbcSinkConnector \
+pub const CLASS: &str = "connector.class=io.debezium.connector.jdbc.JdbcSinkConnector \
     insert.mode=upsert primary.key.mode=record_key schema.evolution=basic";
 
-fn event(op: &str, id: i32, after: Data) -> Record {
+pub fn event(op: &str, id: i32, after: Data) -> Record {
     let source = fields(vec![("table", optional(Type::String), "Or.ders".into())]);
     let part = |name, data: Data| (name, data.schema.unwrap().to_builder(), data.value);
     let parts = vec![
@@ -18,6 +18,10 @@ fn event(op: &str, id: i32, after: Data) -> Record {
     record
 }
 
+pub fn of(kind: Type, name: &str) -> SchemaBuilder {
+    optional(kind).name(format!("io.debezium.{name}"))
+}
+
 fn change(op: &str, id: i32, text: &str) -> Record {
     let json = optional(Type::String).name("io.debezium.data.Json");
     let secret = ("secret", optional(Type::String), "hidden".into());
@@ -28,6 +32,17 @@ fn change(op: &str, id: i32, text: &str) -> Record {
 #[ignore = "needs PostgreSQL"]
 async fn envelopes_change_the_table() {
     let db = Database::start().await;
+    envelopes(&db, "shop_public_orders").await;
+
+    let more = "quote.identifiers=true collection.name.format=public.${source.table} field.include.list=id,V";
+    let mut task = db.task(&format!("{CLASS} {more}")).await;
+    let records = vec![change("c", 1, "1"), change("d", 1, ""), tombstone(1), change("t", 0, "")];
+    assert!(put(&mut task, 10, records).await.is_empty());
+    assert_eq!(db.ask(r#"SELECT "V", * FROM "Or.ders""#).await, ["1|1|1"]);
+}
+
+pub async fn envelopes<S>(db: &Database<S>, table: &str) {
+    db.clear().await;
     let more =
         "delete.enabled=true truncate.enabled=true field.exclude.list=shop.public.Orders:secret";
     let mut task = db.task(&format!("{CLASS} {more}")).await;
@@ -42,23 +57,17 @@ async fn envelopes_change_the_table() {
         change("u", 1, same),
         change("u", 1, same),
         change("d", 2, ""),
+        change("u", 4, same),
         change("?", 3, "3"),
     ];
-    assert_eq!(put(&mut task, 0, records).await, [9]);
-    assert_eq!(db.ask("TABLE shop_public_orders").await, ["1|[1]"]);
-
-    let more = "quote.identifiers=true collection.name.format=public.${source.table} field.include.list=id,V";
-    let mut task = db.task(&format!("{CLASS} {more}")).await;
-    let records = vec![change("c", 1, "1"), change("d", 1, ""), tombstone(1), change("t", 0, "")];
-    assert!(put(&mut task, 10, records).await.is_empty());
-    assert_eq!(db.ask(r#"SELECT "V", * FROM "Or.ders""#).await, ["1|1|1"]);
+    assert_eq!(put(&mut task, 0, records).await, [10]);
+    assert_eq!(db.ask(&format!("SELECT * FROM {table} ORDER BY id")).await, ["1|[1]", "4|∅"]);
 }
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn logical_types_get_their_columns() {
     let db = Database::start().await;
-    let of = |kind, name: &str| optional(kind).name(format!("io.debezium.{name}"));
     let bytes = |bytes: &'static [u8]| Value::Bytes(bytes.into());
     let scaled = of(Type::Struct, "data.VariableScaleDecimal")
         .field("scale", optional(Type::Int32).build().unwrap())

@@ -1,4 +1,4 @@
-//! Logins, rights and TLS.
+//! Logins, permissions, TLS and PgBouncer.
 
 use crate::*;
 use headwater_security::issue::Authority;
@@ -6,14 +6,9 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::time::SystemTime;
 
-async fn findings(db: &Database, more: &str) -> String {
-    let findings = JdbcSink::default().validate(&db.settings(more)).await;
-    findings.iter().map(|finding| format!("{finding}\n")).collect()
-}
-
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn validate_names_each_cure() {
+async fn validate_names_each_fix() {
     let db = Database::start().await;
     db.ask(
         "CREATE ROLE ann LOGIN PASSWORD 'hunter2'; REVOKE CREATE ON SCHEMA public FROM PUBLIC;
@@ -22,12 +17,13 @@ async fn validate_names_each_cure() {
     .await;
     let ann = "connection.user=ann connection.password=hunter2";
     let no_database = format!("connection.url=jdbc:postgresql://127.0.0.1:{}/x", db.server.port());
-    assert_eq!(findings(&db, &format!("{ann} topics=t")).await, "");
-    for (more, cures) in [
+    assert_eq!(db.findings(&format!("{ann} topics=t")).await, "");
+    for (more, fixes) in [
         ("connection.password=hunter3", &["correct the user or the password"][..]),
         ("connection.password=", &["asks for a password"]),
         (&no_database, &["create the database"]),
-        ("connection.url=jdbc:mysql://127.0.0.1/x", &["only to PostgreSQL"]),
+        ("connection.url=jdbc:sqlite:x", &["only PostgreSQL, MySQL and MariaDB"]),
+        ("dialect.name=MySqlDatabaseDialect", &["needs PostgreSqlDatabaseDialect"]),
         ("connection.sslmode=require", &["ssl=on"]),
         ("primary.key.mode=none insert.mode=upsert", &["primary.key.mode: upsert"]),
         ("topics=absent", &["auto.create=true"]),
@@ -35,12 +31,12 @@ async fn validate_names_each_cure() {
         ("exactly.once=required", &["GRANT CREATE ON SCHEMA \"public\""]),
         (
             &format!("{UPSERT} auto.evolve=true topics=t,u"),
-            &["GRANT SELECT", "GRANT UPDATE", "GRANT DELETE", "OWNER TO", "GRANT CREATE"],
+            &["GRANT SELECT", "GRANT UPDATE", "GRANT DELETE", "GRANT CREATE"],
         ),
     ] {
-        let found = findings(&db, &format!("{ann} {more}")).await;
-        assert_eq!(found.lines().count(), cures.len(), "{found}");
-        assert!(cures.iter().all(|cure| found.contains(cure)), "{found}");
+        let found = db.findings(&format!("{ann} {more}")).await;
+        assert_eq!(found.lines().count(), fixes.len(), "{found}");
+        assert!(fixes.iter().all(|fix| found.contains(fix)), "{found}");
         assert!(!found.contains("hunter"));
     }
 
@@ -51,6 +47,11 @@ async fn validate_names_each_cure() {
     assert!(facts["warning"].as_str().unwrap().contains("grant CREATE"));
     let mut task = db.task(&format!("{ann} pk.mode=record_key")).await;
     assert!(put(&mut task, 0, vec![row(1, "a")]).await.is_empty());
+    let mut task = db.task(&format!("{ann} auto.evolve=true pk.mode=record_key")).await;
+    assert!(put(&mut task, 1, vec![row(2, "no column is missing")]).await.is_empty());
+    let wider = keyed(3, fields(vec![("w", optional(Type::Int32), 1.into())]));
+    let error = task.put(&from(2, [wider])).await.unwrap_err();
+    assert!(error.to_string().contains(r#"needs the columns "w" integer"#), "{error}");
     let error = db.task(&format!("{ann} {UPSERT}")).await.put(&from(1, [row(1, "b")])).await;
     assert!(error.is_err_and(|error| !error.is_transient()));
     let required = db.settings(&format!("{ann} exactly.once=required"));
@@ -104,8 +105,28 @@ async fn each_sslmode_checks_as_much_as_it_promises() {
     ] {
         let query = query.replace('@', &format!("{}/", folder.display()));
         let url = format!("jdbc:postgresql://{host}:{}/postgres?{query}", db.server.port());
-        let found = findings(&db, &format!("connection.url={url}")).await;
+        let found = db.findings(&format!("connection.url={url}")).await;
         assert!(found.contains(complaint), "{query}: {found}");
         assert_eq!(found.is_empty(), complaint.is_empty(), "{query}: {found}");
     }
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL and PgBouncer"]
+async fn pgbouncer_may_give_each_transaction_another_session() {
+    let mut db = Database::start().await;
+    // The reset after each transaction has the effect of another session.
+    let arguments = [&*db.server.port().to_string(), "server_reset_query_always=1"];
+    let pooler = headwater_connector::testing::Server::start("pgbouncer", &arguments);
+    let url = format!("jdbc:postgresql://127.0.0.1:{}/postgres?prepareThreshold=0", pooler.port());
+    db.login += &format!(" connection.url={url} exactly.once=required");
+    assert_eq!(db.findings(&format!("{UPSERT} topics=t")).await, "");
+    rows::changes_keep_their_order(&db).await;
+    offsets::all(&db).await;
+
+    db.clear().await;
+    let mut task = db.task("auto.create=true db.timezone=Asia/Tokyo").await;
+    let time = keyed(1, fields(vec![("at", SchemaBuilder::timestamp(), Value::Timestamp(0))]));
+    assert!(put(&mut task, 0, vec![time]).await.is_empty());
+    assert_eq!(db.ask("TABLE t").await, ["1970-01-01 09:00:00"]);
 }

@@ -7,7 +7,11 @@ use std::collections::BTreeMap;
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn the_table_is_as_if_each_change_had_run_alone() {
-    let db = Database::start().await;
+    changes_keep_their_order(&Database::start().await).await;
+}
+
+pub async fn changes_keep_their_order<S>(db: &Database<S>) {
+    db.clear().await;
     let mut task = db.task(UPSERT).await;
     let (mut model, mut seed) = (BTreeMap::new(), 7u32);
     for batch in 0..4 {
@@ -24,36 +28,50 @@ async fn the_table_is_as_if_each_change_had_run_alone() {
             }
         }
         assert!(put(&mut task, batch * 1000, records).await.is_empty());
-        assert_eq!(db.ask("TABLE t ORDER BY id").await, Vec::from_iter(model.values().cloned()));
+        assert_eq!(
+            db.ask("SELECT * FROM t ORDER BY id").await,
+            Vec::from_iter(model.values().cloned())
+        );
     }
 }
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn each_mode_and_each_source_of_keys_writes_its_rows() {
-    let db = Database::start().await;
+    modes_and_keys(&Database::start().await).await;
+}
+
+pub async fn modes_and_keys<S>(db: &Database<S>) {
+    db.clear().await;
     let both = || vec![row(1, "a"), row(1, "b")];
     put(&mut db.task("auto.create=true table.name.format=plain").await, 0, both()).await;
-    assert_eq!(db.ask("TABLE plain").await, ["a", "b"]);
+    assert_eq!(db.ask("SELECT * FROM plain").await, ["a", "b"]);
     put(&mut db.task("auto.create=true table.name.format=k pk.mode=kafka").await, 2, both()).await;
-    assert_eq!(db.ask("TABLE k").await, ["t|0|2|a", "t|0|3|b"]);
+    assert_eq!(db.ask("SELECT * FROM k").await, ["t|0|2|a", "t|0|3|b"]);
     let mut task = db.task("auto.create=true pk.mode=record_key").await;
     assert_eq!(put(&mut task, 4, both()).await, [1]);
     let mut task = db.task("insert.mode=update pk.mode=record_key").await;
     put(&mut task, 6, vec![row(1, "c"), row(2, "absent"), row(1, "d")]).await;
-    assert_eq!(db.ask("TABLE t").await, ["1|d"]);
+    assert_eq!(db.ask("SELECT * FROM t").await, ["1|d"]);
 
     let text = |name| (name, optional(Type::String), Value::from(name));
     let wide = keyed(1, fields(vec![text("a"), text("secret"), text("c")]));
     let more =
         "auto.create=true table.name.format=w pk.mode=record_value pk.fields=c fields.whitelist=a";
     put(&mut db.task(more).await, 9, vec![wide]).await;
-    assert_eq!(db.ask("TABLE w").await, ["c|a"]);
+    assert_eq!(db.ask("SELECT * FROM w").await, ["c|a"]);
     let mut simple = row(0, "x");
     simple.key = Data::new(optional(Type::String).build().unwrap(), "name");
     let more = "auto.create=true table.name.format=s pk.mode=record_key pk.fields=k";
     put(&mut db.task(more).await, 10, vec![simple]).await;
     assert_eq!(db.ask("SELECT k, v FROM s").await, ["name|x"]);
+
+    let string = || keyed(1, Data::new(optional(Type::String).build().unwrap(), "text"));
+    let more = "auto.create=true table.name.format=r pk.mode=record_key";
+    assert!(put(&mut db.task(more).await, 11, vec![string()]).await.is_empty());
+    assert_eq!(db.ask("SELECT id, record_value FROM r").await, ["1|text"]);
+    let mut task = db.task(&format!("{more} fields.whitelist=a")).await;
+    assert!(rejection(&mut task, string()).await.contains("field lists"));
 }
 
 #[tokio::test]
@@ -107,14 +125,23 @@ async fn names_stay_data_and_tables_widen() {
     assert_eq!(db.ask(r#"TABLE public."a.b""c"; TABLE old"#).await, ["1|new", "1|new"]);
 
     let required = keyed(1, fields(vec![("w", SchemaBuilder::new(Type::Int32), 1.into())]));
-    for (more, cure) in [
-        ("auto.evolve=true", "add it by hand"),
-        ("", "auto.evolve=true"),
-        ("table.name.format=absent", "auto.create=true"),
-    ] {
-        let error = db.task(more).await.put(&from(4, [required.clone()])).await.unwrap_err();
-        assert!(!error.is_transient() && error.to_string().contains(cure), "{error}");
+    for (more, fix) in [("auto.evolve=true", "add it by hand"), ("", "auto.evolve=true")] {
+        let reason = rejection(&mut db.task(more).await, required.clone()).await;
+        assert!(reason.contains(fix), "{reason}");
     }
+    let error = db.task("table.name.format=absent").await.put(&[required]).await.unwrap_err();
+    assert!(!error.is_transient() && error.to_string().contains("auto.create=true"), "{error}");
+    a_missing_column_rejects_only_its_records(&db).await;
+}
+
+pub async fn a_missing_column_rejects_only_its_records<S>(db: &Database<S>) {
+    db.clear().await;
+    let wider = || keyed(2, fields(vec![("w", optional(Type::Int32), 2.into())]));
+    let mut task = db.task(UPSERT).await;
+    assert_eq!(put(&mut task, 0, vec![row(1, "a"), wider(), wider(), row(3, "c")]).await, [1, 2]);
+    db.ask("ALTER TABLE t ADD w int").await;
+    assert!(put(&mut task, 4, vec![wider()]).await.is_empty());
+    assert_eq!(db.ask("SELECT * FROM t ORDER BY id").await, ["1|a|∅", "2|∅|2", "3|c|∅"]);
 }
 
 #[tokio::test]

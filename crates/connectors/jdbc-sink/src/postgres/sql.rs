@@ -2,15 +2,27 @@
 
 use crate::config::Mode;
 use crate::layout::Column;
+use crate::plan::Action;
+use crate::rows::Run;
 use crate::text::UNAVAILABLE;
+use headwater_formats::Type;
 use headwater_postgres::quote_name;
 
+pub(super) fn statement(run: &Run<'_>) -> String {
+    let (table, columns) = (run.plan.table.to_string(), &run.plan.columns);
+    match run.plan.action {
+        Action::Write(mode) => write(&table, columns, mode, run.keeps),
+        Action::Delete => delete(&table, columns),
+        Action::Truncate => format!("TRUNCATE {table}"),
+    }
+}
+
 /// With `keeps`, a column keeps its value where the record has Debezium's placeholder.
-pub(crate) fn write(table: &str, columns: &[Column], mode: Mode, keeps: bool) -> String {
+fn write(table: &str, columns: &[Column], mode: Mode, keeps: bool) -> String {
     let (rows, same_key) = (rows(columns), same_key(columns));
     let name = |_: usize, column: &Column| quote_name(&column.name);
     let value = |place: usize, column: &Column| {
-        let new = format!("u.c{place}{}", column.cast);
+        let new = cast(place, column);
         if !keeps || column.is_key {
             return new;
         }
@@ -39,8 +51,25 @@ pub(crate) fn write(table: &str, columns: &[Column], mode: Mode, keeps: bool) ->
     }
 }
 
-pub(crate) fn delete(table: &str, keys: &[Column]) -> String {
+fn delete(table: &str, keys: &[Column]) -> String {
     format!("DELETE FROM {table} t USING {} WHERE {}", rows(keys), same_key(keys))
+}
+
+/// A cell in the type of its column. A cast to a type with a length would cut a long text in silence.
+fn cast(place: usize, column: &Column) -> String {
+    let name = column.stored.name.as_str();
+    let is_integer =
+        matches!(column.schema.kind(), Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64);
+    let through = match name {
+        // The text 10.00 is no integer.
+        "smallint" | "integer" | "bigint" if !is_integer => "::numeric",
+        "smallint[]" | "integer[]" | "bigint[]" => "::numeric[]",
+        _ if column.is_instant && column.stored.class.is_time() && !column.stored.is_array => {
+            "::timestamptz"
+        }
+        _ => "",
+    };
+    format!("u.c{place}{through}::{name}")
 }
 
 fn rows(columns: &[Column]) -> String {
@@ -55,7 +84,7 @@ fn same_key(columns: &[Column]) -> String {
         columns,
         |column| column.is_key,
         " AND ",
-        |place, column| format!("t.{} = u.c{place}{}", quote_name(&column.name), column.cast),
+        |place, column| format!("t.{} = {}", quote_name(&column.name), cast(place, column)),
     )
 }
 
@@ -72,20 +101,20 @@ fn join(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::column_type::ColumnType;
+    use crate::form::Form;
     use crate::layout::Place;
-    use crate::text::Form;
+    use headwater_formats::SchemaBuilder;
 
     fn column(name: &str, is_key: bool) -> Column {
         Column {
             name: name.to_owned(),
             place: Place::WholeKey,
-            form: Form::Plain,
-            new_type: String::new(),
+            schema: SchemaBuilder::new(Type::Int32).build().unwrap(),
             is_key,
-            is_optional: false,
-            default: None,
             is_instant: false,
-            cast: "::int".to_owned(),
+            stored: ColumnType { name: "int".to_owned(), ..ColumnType::default() },
+            form: Form::Plain,
         }
     }
 
