@@ -267,6 +267,9 @@ impl WorkerConfig {
             ));
         }
         let http = http(&settings)?;
+        if let Some(warning) = unreachable(&settings) {
+            tracing::warn!("{warning}");
+        }
         let advertised = Advertised {
             scheme: settings.get(ADVERTISED_SCHEME).map(str::to_owned),
             host: settings.get(ADVERTISED_HOST).map(str::to_owned),
@@ -344,6 +347,20 @@ fn http(settings: &Settings) -> Result<HttpSettings, ConfigError> {
         own.extend(settings.get(setting).map(|value| (name.to_owned(), value.to_owned())));
     }
     HttpSettings::from_properties(&own, DEFAULT_PORT).map_err(ConfigError::new)
+}
+
+/// Java's worker listens on all interfaces by default, so the settings for its container images have no `listeners`.
+fn unreachable(settings: &Settings) -> Option<String> {
+    let names = [ADVERTISED_HOST.name, ADVERTISED_PORT.name, REST_PORT.name, "rest.host.name"];
+    let name = names.into_iter().find(|name| settings.given().contains_key(*name))?;
+    let port = settings.get(REST_PORT).map_or_else(|| DEFAULT_PORT.to_string(), str::to_owned);
+    settings.list(LISTENERS).is_empty().then(|| {
+        format!(
+            "{name} is set, but the worker listens on 127.0.0.1 alone, where neither other machines nor a container's \
+             published port reach it: set listeners=http://0.0.0.0:{port} (CONNECT_LISTENERS), with a login or with \
+             authentication.method=OPEN (CONNECT_AUTHENTICATION_METHOD)"
+        )
+    })
 }
 
 /// Two groups on one topic would run each other's connectors, so the default follows the group.
@@ -460,6 +477,14 @@ mod tests {
             WorkerConfig::from_properties(open).unwrap().http.listeners()[0].host,
             "0.0.0.0"
         );
+    }
+
+    #[test]
+    fn a_containers_settings_without_listeners_give_a_warning() {
+        let warning = |lines| unreachable(&Settings::parse(TABLE, &properties(lines)).unwrap());
+        let image = warning("rest.port=9000 rest.advertised.host.name=connect").unwrap();
+        assert!(image.contains("listeners=http://0.0.0.0:9000"), "{image}");
+        assert_eq!([warning(""), warning("rest.port=1 listeners=http://:1")], [None, None]);
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! The settings that all connectors share, and the check of a connector's whole config.
 
 use crate::plugins::{Plugin, Plugins};
-use crate::task::{Clients, Creation, Environment, Pipeline, Secrets, whole_match};
+use crate::task::{Clients, Creation, Environment, Pipeline, Secrets};
+use headwater_connector::pattern::Pattern;
 use headwater_connector::{Finding, Kind, Properties, Setting, Settings, Source};
 use headwater_transforms::Chain;
 
@@ -28,7 +29,7 @@ pub(crate) const RETRY_DELAY_MAX: Setting = Setting::new(
 .between(0, i64::MAX);
 pub(crate) const TOLERANCE: Setting = Setting::text(
     "errors.tolerance",
-    "With all, a task skips a record that a converter, a transform or the sink rejects.",
+    "With all, a task skips a record that a converter, a transform or the sink rejects, or that is too large for Kafka.",
 )
 .or("none")
 .one_of(&["none", "all"]);
@@ -252,8 +253,8 @@ fn check_sink(common: &Settings, checked: &mut Checked) {
             return checked.refuse(TOPICS.name, "a sink takes topics or topics.regex, not both");
         }
         (false, None) => dead.is_some_and(|dead| topics.contains(&dead)),
-        (true, Some(pattern)) => match whole_match(pattern) {
-            Ok(pattern) => dead.is_some_and(|dead| pattern.is_match(dead.as_bytes())),
+        (true, Some(pattern)) => match Pattern::whole(pattern) {
+            Ok(pattern) => dead.is_some_and(|dead| pattern.matches(dead)),
             Err(reason) => return checked.refuse(TOPICS_REGEX.name, reason),
         },
     };

@@ -54,7 +54,7 @@
 //! - An offset moves only after Kafka or the sink has all earlier records and dead letters.
 //! - A member stops the tasks that it gives up before it rejoins.
 //! - Only the leader writes configs.
-//! - `herder/plan.rs`, `herder/reconcile.rs` and `task/ledger.rs` do no I/O.
+//! - `herder/plan.rs`, `herder/reconcile.rs`, `task/ledger.rs` and `task/start.rs` do no I/O.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

@@ -1,12 +1,13 @@
 //! A worker: its connectors, its start and its stop.
 
 use crate::builtin::{FileSink, FileSource, Generator};
-use crate::config::WorkerConfig;
+use crate::config::{WorkerConfig, joined};
+use crate::connector_config::Checked;
 use crate::error::StartError;
 use crate::herder::{Crew, Herder, TargetState};
 use crate::plugins::Plugins;
 use crate::rest::Loggers;
-use crate::task::{Environment, Runtime};
+use crate::task::{Clients, Environment, Runtime};
 use headwater_client::AdminClient;
 use headwater_client::admin::DescribeCluster;
 use headwater_connector::{Definition, Finding, Properties, Sink, Source};
@@ -98,6 +99,20 @@ impl Worker {
         let worker = Environment::new(&self.config)?;
         let (checked, _) = crate::connector_config::read(&worker, &self.plugins, config);
         if checked.errors.is_empty() { Ok(checked.warnings) } else { Err(checked.errors) }
+    }
+
+    /// Checks the worker's settings for the clients of its tasks, as a start does. It gives the warnings.
+    #[doc(hidden)]
+    pub fn check_clients(&self) -> Result<Vec<String>, String> {
+        let worker = Environment::new(&self.config).map_err(|it| joined(&it))?;
+        let mut checked = Checked::default();
+        Clients::new(&worker, &Properties::new(), false, &mut checked);
+        match checked.errors.is_empty() {
+            true => {
+                Ok(checked.warnings.iter().map(|it| worker.secrets.hide(&it.to_string())).collect())
+            }
+            false => Err(worker.secrets.hide(&joined(&checked.errors))),
+        }
     }
 
     /// Runs until Ctrl-C or SIGTERM, and then stops cleanly.

@@ -5,7 +5,7 @@ use super::reconcile::wanted;
 use super::shared::{Role, Shared};
 use crate::config::WorkerConfig;
 use bytes::Bytes;
-use headwater_client::ErrorCode;
+use headwater_client::{AdminClient, ErrorCode};
 use headwater_membership::{Assignor, Candidate, Error, Event, GroupOptions, Membership};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -70,10 +70,27 @@ impl Assignor for Planner {
     }
 }
 
+/// One membership of this worker. While it lasts, no other worker gets the tasks that this one runs.
+#[derive(Clone)]
+pub(super) struct Seat {
+    admin: AdminClient,
+    group: String,
+    member_id: String,
+}
+
+impl Seat {
+    /// Asks the coordinator, because a worker that has stalled does not know yet that it was removed.
+    pub async fn is_held(&self) -> Result<bool, headwater_client::AdminError> {
+        let described = self.admin.describe_groups([self.group.clone()]).await;
+        let group = described.into_values().next().transpose()?;
+        Ok(group.is_some_and(|it| it.members.iter().any(|member| member.id == self.member_id)))
+    }
+}
+
 pub(super) struct Group {
     pub membership: Membership,
     memory: Arc<Mutex<Memory>>,
-    id: String,
+    pub seat: Seat,
     /// The tasks that this worker may run.
     pub share: Works,
     /// It has an assignment, and has not begun to join again.
@@ -98,7 +115,11 @@ impl Group {
         Self {
             membership: Membership::join(config.connect.client(), options, planner),
             memory,
-            id: config.group_id.clone(),
+            seat: Seat {
+                admin: AdminClient::on(config.connect.client()),
+                group: config.group_id.clone(),
+                member_id: String::new(),
+            },
             share: Works::new(),
             is_stable: false,
             leads: false,
@@ -112,9 +133,10 @@ impl Group {
             self.lost();
             return Role::Outside(format!(
                 "The leader of group {} has sent no usable assignment.",
-                self.id
+                self.seat.group
             ));
         };
+        member_id.clone_into(&mut self.seat.member_id);
         self.share = plan.shares.get(member_id).map(|it| it.works.clone()).unwrap_or_default();
         (self.is_stable, self.leads, self.rounds) = (true, member_id == leader, self.rounds + 1);
         let role = match self.leads {
@@ -144,9 +166,9 @@ impl Group {
             Some(ErrorCode::InconsistentGroupProtocol) => format!(
                 "group {} has members of another program, such as Java's Connect workers, and this worker cannot \
                  share a group with them: stop them all first, or set another group.id and other topics",
-                self.id
+                self.seat.group
             ),
-            _ => format!("the worker cannot join group {}: {error}", self.id),
+            _ => format!("the worker cannot join group {}: {error}", self.seat.group),
         }
     }
 

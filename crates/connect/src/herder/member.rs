@@ -213,12 +213,19 @@ impl Member {
     fn is_current(&self, work: Work) -> IsCurrent {
         // The shared state holds the task's handle.
         let shared = Arc::downgrade(&self.shared);
+        let seat = self.group.as_ref().map(|it| it.seat.clone());
         Arc::new(move || {
-            let (shared, work) = (shared.upgrade(), work.clone());
+            let (shared, work, seat) = (shared.upgrade(), work.clone(), seat.clone());
             Box::pin(async move {
                 let Some(shared) = shared else { return Ok(false) };
                 shared.configs.catch_up().await.map_err(headwater_connector::Error::transient)?;
-                Ok(shared.configs.read(|it| wanted(it, shared.fences).contains(&work)))
+                let is_wanted = shared.configs.read(|it| wanted(it, shared.fences).contains(&work));
+                match seat.filter(|_| is_wanted) {
+                    Some(seat) => {
+                        seat.is_held().await.map_err(headwater_connector::Error::transient)
+                    }
+                    None => Ok(is_wanted),
+                }
             })
         })
     }

@@ -167,8 +167,17 @@ impl Api {
     }
 
     fn write_metrics(&self, out: &mut String) {
+        let connectors = self.herder.connectors();
+        let statuses = connectors.iter().filter_map(|name| self.herder.status(name));
+        let failed =
+            statuses.filter(|it| it.connector.state == crate::herder::State::Failed).count();
         for (name, value, help) in [
-            ("connectors", self.herder.connectors().len(), "Connectors of the workers' group."),
+            ("connectors", connectors.len(), "Connectors of the workers' group."),
+            (
+                "failed_connectors",
+                failed,
+                "Connectors of the group that cannot create their tasks.",
+            ),
             ("is_leader", self.herder.is_leader().into(), "1 if this worker makes the changes."),
         ] {
             let name = format!("headwater_connect_{name}");

@@ -6,7 +6,7 @@ use super::environment::{Environment, below};
 use crate::connector_config::Checked;
 use headwater_client::{AdminClient, AdminError, ClientConfig, ConfigError, Disposition, Security};
 use headwater_connector::{Error, Finding, Properties};
-use headwater_consumer::{Consumer, ConsumerConfig, ConsumerError};
+use headwater_consumer::{Consumer, ConsumerConfig, ConsumerError, OffsetReset, Settings};
 use headwater_producer::{ProduceError, Producer, TransactionalConfig, TransactionalProducer};
 use std::fmt::Display;
 use std::time::Duration;
@@ -22,6 +22,10 @@ const TRANSACTION_TIME_SHORT: Duration = Duration::from_secs(60);
 
 /// A client that a connector points to another server does not inherit the worker's own login. It still gets `producer.*` and `consumer.*`.
 const REDIRECTIONS: [&str; 2] = ["bootstrap.servers", "sasl.oauthbearer.token.endpoint.url"];
+
+/// Confluent's interceptors for Control Center. They only report, so a client may run without them.
+const MONITORING_INTERCEPTORS: &str = "io.confluent.monitoring.clients.interceptor.";
+const INTERCEPTORS: &str = "interceptor.classes";
 
 /// The checked settings of a connector's clients.
 pub(crate) struct Clients {
@@ -87,6 +91,10 @@ impl Clients {
         Some((config.settings.group?.id, admin))
     }
 
+    pub fn sink_group(&self) -> Result<(String, AdminClient), Error> {
+        self.group().ok_or_else(|| Error::fatal("a sink needs a consumer with a group.id"))
+    }
+
     pub fn producer(&self, client_id: String) -> Result<OwnProducer, Error> {
         let (security, config) = self.producer_named(client_id);
         Producer::with_security(config.producer, security).map(OwnProducer).map_err(Error::fatal)
@@ -116,7 +124,8 @@ impl Clients {
         }
     }
 
-    pub fn consumer(&self, client_id: &str) -> Result<(Consumer, usize), Error> {
+    /// Also returns the user's settings. The task applies `auto.offset.reset` itself, so that no reset is silent.
+    pub fn consumer(&self, client_id: &str) -> Result<(Consumer, Settings), Error> {
         let (security, mut config) =
             self.consumer.clone().ok_or_else(|| Error::fatal("a source has no consumer"))?;
         if config.client.connection.client_id.as_ref().is_some_and(|id| id.is_empty()) {
@@ -124,8 +133,9 @@ impl Clients {
         }
         config.settings.auto_commit_ms = None;
         config.settings.prefetch_bytes = PREFETCH_BYTES;
-        let records_max = config.settings.poll_records_max;
-        Ok((Consumer::with_security(config, security).map_err(Error::fatal)?, records_max))
+        let settings = config.settings.clone();
+        config.settings.offset_reset = OffsetReset::None;
+        Ok((Consumer::with_security(config, security).map_err(Error::fatal)?, settings))
     }
 
     fn producer_named(&self, client_id: String) -> (Security, TransactionalConfig) {
@@ -174,6 +184,14 @@ impl Layers<'_> {
             true => format!("{prefix}{name}"),
             false => format!("{kind}.{name}"),
         };
+        let only_monitors = |classes: &String| {
+            classes.split(',').all(|it| it.trim().starts_with(MONITORING_INTERCEPTORS))
+        };
+        if all.get(INTERCEPTORS).is_some_and(only_monitors) {
+            all.remove(INTERCEPTORS);
+            let message = "Confluent's monitoring interceptors are ignored; read the worker's /metrics instead";
+            self.checked.warnings.push(Finding::new(full(INTERCEPTORS), message));
+        }
         loop {
             let error = match Security::with_config(&all, &parse) {
                 Ok(parsed) => return Some(parsed),
@@ -255,6 +273,12 @@ pub(crate) fn produce_error(mut error: &ProduceError) -> Error {
         _ => error.disposition() == Disposition::Fatal,
     };
     classified(error, error.remedy(), is_fatal)
+}
+
+/// Whether the producer or a broker has rejected a record, or its transaction, for the record's size.
+pub(super) fn is_too_large(error: &ProduceError) -> bool {
+    matches!(error, ProduceError::RecordTooLarge { .. })
+        || error.error_code() == Some(headwater_client::ErrorCode::MessageTooLarge)
 }
 
 pub(crate) fn consumer_error(error: &ConsumerError) -> Error {

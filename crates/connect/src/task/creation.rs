@@ -2,23 +2,22 @@
 
 use super::clients::admin_error;
 use super::environment::below;
+use super::positions::refresh;
 use crate::connector_config::GROUPS;
 use headwater_client::admin::{CreateTopics, NewTopic};
 use headwater_client::{AdminClient, ErrorCode, MetadataRequestFor};
+use headwater_connector::pattern::Pattern;
 use headwater_connector::{Error, Finding, Settings};
-use regex::bytes::{Regex, RegexBuilder};
 
-/// A pattern that must match a whole name, as in Java.
-pub(crate) fn whole_match(pattern: &str) -> Result<Regex, String> {
-    let build = |pattern: &str| RegexBuilder::new(pattern).unicode(false).build();
-    build(pattern)
-        .and_then(|_| build(&format!("^(?:{pattern})$")))
-        .map_err(|_| format!("'{pattern}' is no regular expression that this worker can read"))
-}
+/// One request creates at most so many topics.
+const TOPICS_AT_ONCE: usize = 100;
+
+/// One request creates about so many partitions at most, because a controller limits the records of one change.
+const PARTITIONS_AT_ONCE: usize = 2_000;
 
 struct Group {
-    include: Vec<Regex>,
-    exclude: Vec<Regex>,
+    include: Vec<Pattern>,
+    exclude: Vec<Pattern>,
     topic: NewTopic,
 }
 
@@ -47,9 +46,13 @@ impl Creation {
         }
     }
 
+    pub fn has_rules(&self) -> bool {
+        self.default.is_some()
+    }
+
     /// The rule of the first group that has the topic.
     pub fn rule(&self, topic: &str) -> Option<&NewTopic> {
-        let any = |patterns: &[Regex]| patterns.iter().any(|it| it.is_match(topic.as_bytes()));
+        let any = |patterns: &[Pattern]| patterns.iter().any(|it| it.matches(topic));
         let group = self.groups.iter().find(|group| any(&group.include) && !any(&group.exclude));
         group.map(|group| &group.topic).or(self.default.as_ref())
     }
@@ -69,7 +72,9 @@ fn group(
     let [include, exclude] = ["include", "exclude"].map(|name| {
         let list = configs.remove(name).unwrap_or_default();
         let patterns = list.split(',').map(str::trim).filter(|it| !it.is_empty());
-        patterns.filter_map(|it| whole_match(it).map_err(|why| refuse(name, &why)).ok()).collect()
+        patterns
+            .filter_map(|it| Pattern::whole(it).map_err(|why| refuse(name, &why)).ok())
+            .collect()
     });
     let inherited = [
         ("partitions", default.map(|it| it.partitions), i32::MAX),
@@ -91,25 +96,29 @@ fn group(
     Group { include, exclude, topic }
 }
 
-/// Creates a topic unless it exists. `rule` gets the number of brokers. An existing topic needs no right to create it.
-pub(super) async fn create_if_missing(
+/// Creates those of the topics that do not exist. `rule` gets a topic and the number of brokers. An existing topic needs
+/// no permission to create it.
+pub(super) async fn create_missing(
     admin: &AdminClient,
-    topic: &str,
-    rule: impl FnOnce(usize) -> NewTopic,
+    topics: Vec<String>,
+    rule: impl Fn(&str, usize) -> Option<NewTopic>,
 ) -> Result<(), Error> {
-    let asked = MetadataRequestFor::Topics(vec![topic.to_owned()]);
-    admin.client().refresh(&asked).await.map_err(|error| admin_error(&error.into()))?;
+    refresh(admin.client(), MetadataRequestFor::Topics(topics.clone())).await?;
     let cluster = admin.client().cluster();
-    if cluster.topic_error(topic) != Some(ErrorCode::UnknownTopicOrPartition.code()) {
-        return Ok(());
-    }
-    let topics = [(topic.to_owned(), rule(cluster.brokers().len()))].into();
-    let call = CreateTopics { topics, ..CreateTopics::default() };
-    for outcome in admin.create_topics(call).await.into_values() {
-        match outcome {
-            Ok(_) => tracing::info!(topic, "created the topic"),
-            Err(error) if error.error_code() == Some(ErrorCode::TopicAlreadyExists) => {}
-            Err(error) => return Err(admin_error(&error)),
+    let unknown = Some(ErrorCode::UnknownTopicOrPartition.code());
+    let missing = topics.into_iter().filter(|topic| cluster.topic_error(topic) == unknown);
+    let missing: Vec<_> =
+        missing.filter_map(|it| rule(&it, cluster.brokers().len()).map(|new| (it, new))).collect();
+    let widest = missing.iter().filter_map(|(_, new)| usize::try_from(new.partitions?).ok()).max();
+    let at_once = (PARTITIONS_AT_ONCE / widest.unwrap_or(1).max(1)).clamp(1, TOPICS_AT_ONCE);
+    for topics in missing.chunks(at_once) {
+        let call = CreateTopics { topics: topics.iter().cloned().collect(), ..Default::default() };
+        for (topic, outcome) in admin.create_topics(call).await {
+            match outcome {
+                Ok(_) => tracing::info!(topic, "created the topic"),
+                Err(error) if error.error_code() == Some(ErrorCode::TopicAlreadyExists) => {}
+                Err(error) => return Err(admin_error(&error)),
+            }
         }
     }
     Ok(())

@@ -1,13 +1,15 @@
 //! The consumer of a sink task. It stays in its group while the sink is slow, paused or restarting.
 
 use super::clients::consumer_error;
-use super::status::Status;
+use super::positions::{Memory, Positions, refresh};
+use super::status::{Reading, Status};
 use super::supervisor::Task;
 use crate::connector_config::{ConnectorConfig, TOPICS, TOPICS_REGEX};
 use futures_util::FutureExt;
-use headwater_client::AdminClient;
 use headwater_client::admin::{ListOffsets, OffsetSpec, PartitionKey};
+use headwater_client::{AdminClient, Client, MetadataRequestFor};
 use headwater_connector::Error;
+use headwater_connector::pattern::Pattern;
 use headwater_consumer::{
     Batch, Consumer, ConsumerError, ConsumerHandle, Isolation, RebalanceListener, Record, StartAt,
     TopicPartition,
@@ -18,8 +20,8 @@ use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Notify;
-use tokio::task::AbortHandle;
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 /// While a call of the sink takes longer, the feed polls with all partitions paused.
@@ -30,6 +32,15 @@ const GATHERED_BYTES: usize = 2 << 20;
 
 /// The feed asks so often for the ends of its partitions.
 const ENDS_EVERY: Duration = Duration::from_secs(5);
+
+/// The feed lists all topics at least so often, if it matches `topics.regex` itself.
+const TOPICS_EVERY: Duration = Duration::from_secs(30);
+
+/// The pause after a failed listing, and the least pause after any.
+const TOPICS_PAUSE: Duration = Duration::from_secs(1);
+
+/// A pattern that matches no topic. The consumer takes no empty list of names.
+const NO_TOPIC: &str = "#";
 
 pub(super) type Partitions = BTreeSet<TopicPartition>;
 
@@ -61,18 +72,17 @@ impl RebalanceListener for Listener {
 
 pub(super) enum Next {
     Records(Vec<Record>),
-    /// Partitions have come or gone.
+    /// Partitions have come or gone, or one has no position any more.
     News,
     /// Partitions are about to go, or are lost.
     Leaving,
 }
 
 /// Shows the lag in the task's status until it is dropped.
-struct Gauge(Arc<Status>, AbortHandle);
+struct Gauge(Arc<Status>);
 
 impl Drop for Gauge {
     fn drop(&mut self) {
-        self.1.abort();
         *self.0.reading.lock() = None;
     }
 }
@@ -84,30 +94,63 @@ pub(super) struct Feed {
     news: Arc<News>,
     /// The partitions that are not paused.
     flowing: Partitions,
-    /// The first offset of each partition that the sink has got and not flushed.
-    pub unflushed: BTreeMap<TopicPartition, i64>,
+    pub positions: Positions,
+    pub memory: Memory,
+    /// The topics of a `topics.regex` that the consumer cannot match.
+    matching: Option<watch::Receiver<Vec<String>>>,
     /// A fatal error of the consumer, for the next poll.
     failure: Option<Error>,
     gauge: Gauge,
+    _watchers: JoinSet<()>,
 }
 
 impl Feed {
     pub fn open(task: &Task, config: &ConnectorConfig) -> Result<Self, Error> {
-        let (mut consumer, records_max) = config.clients.consumer(&task.client_id("consumer"))?;
+        let client_id = task.client_id("consumer");
+        let (mut consumer, settings) = config.clients.consumer(&client_id)?;
+        let (mut watchers, mut matching) = (JoinSet::new(), None);
         let news = Arc::new(News::default());
         consumer.on_rebalance(Listener(Arc::clone(&news)));
         let subscribed = match config.common.get(TOPICS_REGEX) {
-            Some(pattern) => consumer.subscribe_pattern(pattern),
+            Some(pattern) => match consumer.subscribe_pattern(pattern) {
+                // Neither the brokers nor the consumer know look-ahead.
+                Err(ConsumerError::Pattern { .. }) => {
+                    let pattern = Pattern::whole(pattern).map_err(Error::fatal)?;
+                    let age = Duration::from_millis(settings.metadata_age_max_ms);
+                    let (names, receiver) = watch::channel(Vec::new());
+                    matching = Some(receiver);
+                    watchers.spawn(watch_topics(consumer.client().clone(), pattern, age, names));
+                    consumer.subscribe_pattern(NO_TOPIC)
+                }
+                subscribed => subscribed,
+            },
             None => consumer.subscribe(config.common.list(TOPICS)),
         };
         subscribed.map_err(|error| consumer_error(&error))?;
-        *task.status.reading.lock() = Some((consumer.handle(), BTreeMap::new()));
-        let admin = AdminClient::on(consumer.client().clone());
-        let ends =
-            watch_ends(Arc::clone(&task.status), admin, consumer.handle(), consumer.isolation());
-        let gauge = Gauge(Arc::clone(&task.status), tokio::spawn(ends).abort_handle());
-        let (flowing, unflushed) = Default::default();
-        Ok(Self { consumer, records_max, news, flowing, unflushed, failure: None, gauge })
+        let reading = Reading { consumer: consumer.handle(), client_id, ends: BTreeMap::new() };
+        *task.status.reading.lock() = Some(reading);
+        let (admin, isolation) = (AdminClient::on(consumer.client().clone()), consumer.isolation());
+        let status = Arc::clone(&task.status);
+        watchers.spawn(watch_ends(
+            Arc::clone(&status),
+            admin.clone(),
+            consumer.handle(),
+            isolation,
+        ));
+        let (group, reset) =
+            (settings.group.map(|it| it.id).unwrap_or_default(), settings.offset_reset);
+        Ok(Self {
+            positions: Positions { admin, consumer: consumer.handle(), group, reset, isolation },
+            consumer,
+            records_max: settings.poll_records_max,
+            news,
+            flowing: Partitions::new(),
+            memory: Memory::default(),
+            matching,
+            failure: None,
+            gauge: Gauge(status),
+            _watchers: watchers,
+        })
     }
 
     /// The partitions of this member, and those that it has given up since the last call. A partition may be in both.
@@ -133,6 +176,14 @@ impl Feed {
             let polled = tokio::select! {
                 biased;
                 () = self.news.arrived.notified() => return Ok(Next::News),
+                Some(names) = next_names(&mut self.matching) => {
+                    let subscribed = match names.is_empty() {
+                        true => self.consumer.subscribe_pattern(NO_TOPIC),
+                        false => self.consumer.subscribe(names),
+                    };
+                    subscribed.map_err(|error| consumer_error(&error))?;
+                    continue;
+                }
                 polled = self.consumer.poll_until_revoked() => polled,
             };
             match polled {
@@ -145,9 +196,6 @@ impl Feed {
         loop {
             let length = |part: Option<&[u8]>| part.map_or(0, <[u8]>::len);
             bytes += batch.iter().map(|it| length(it.key()) + length(it.value())).sum::<usize>();
-            if let Some(first) = batch.first() {
-                self.unflushed.entry(batch.source().clone()).or_insert(first.offset());
-            }
             records.extend(batch);
             if bytes >= GATHERED_BYTES || records.len() >= self.records_max {
                 break;
@@ -210,13 +258,6 @@ impl Feed {
         matches!(self.consumer.group_member().now_or_never(), Some(Err(ConsumerError::Rebalanced)))
     }
 
-    /// Goes back to the records that the sink has not flushed.
-    pub fn rewind(&mut self) {
-        self.flow(&Partitions::new());
-        let places = std::mem::take(&mut self.unflushed).into_iter();
-        self.consumer.seek_unless_lost(places.map(|(it, offset)| (it, StartAt::Offset(offset))));
-    }
-
     pub async fn close(self) {
         // Without automatic commits it cannot fail.
         drop(self.consumer.close().await);
@@ -232,15 +273,54 @@ impl Feed {
 
     /// The consumer retries a transient error itself.
     fn keep(&mut self, error: &ConsumerError) {
-        match consumer_error(error) {
-            error if error.is_transient() => self.gauge.0.note(&error),
-            error => self.failure = Some(error),
+        match error {
+            // The run seeks before it lets a partition flow.
+            ConsumerError::NoOffset { .. } => {}
+            ConsumerError::OffsetOutOfRange { .. } | ConsumerError::TopicRecreated { .. } => {
+                self.news.arrived.notify_one();
+            }
+            ConsumerError::Truncated { partition, end, .. } => {
+                self.memory.truncated.insert(partition.clone(), *end);
+                self.news.arrived.notify_one();
+            }
+            _ => match consumer_error(error) {
+                error if error.is_transient() => self.gauge.0.note(&error),
+                error => self.failure = Some(error),
+            },
         }
     }
 
     async fn note(&mut self, error: &ConsumerError) {
         self.keep(error);
         tokio::task::yield_now().await;
+    }
+}
+
+async fn next_names(matching: &mut Option<watch::Receiver<Vec<String>>>) -> Option<Vec<String>> {
+    let names = matching.as_mut()?;
+    names.changed().await.ok()?;
+    Some(names.borrow_and_update().clone())
+}
+
+/// The consumer reports the errors of this client, so a failed listing is only repeated.
+async fn watch_topics(
+    client: Client,
+    pattern: Pattern,
+    metadata_age: Duration,
+    names: watch::Sender<Vec<String>>,
+) {
+    loop {
+        if refresh(&client, MetadataRequestFor::AllTopics).await.is_err() {
+            sleep(TOPICS_PAUSE).await;
+            continue;
+        }
+        let cluster = client.cluster();
+        let topics = cluster.topics().filter(|it| !it.internal && pattern.matches(&it.name));
+        let now: Vec<_> = topics.map(|it| it.name.clone()).collect();
+        if *names.borrow() != now {
+            names.send_replace(now);
+        }
+        sleep(metadata_age.clamp(TOPICS_PAUSE, TOPICS_EVERY)).await;
     }
 }
 
@@ -258,8 +338,8 @@ async fn watch_ends(
         let call = ListOffsets { partitions: keys.collect(), read_committed, ..Default::default() };
         let listed = admin.list_offsets(call).await.into_iter();
         let listed = listed.filter_map(|(key, end)| Some(((&key).into(), end.ok()?.offset?)));
-        if let Some((_, ends)) = &mut *status.reading.lock() {
-            *ends = listed.collect();
+        if let Some(reading) = &mut *status.reading.lock() {
+            reading.ends = listed.collect();
         }
     }
 }

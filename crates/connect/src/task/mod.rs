@@ -6,20 +6,25 @@ mod creation;
 mod environment;
 mod feed;
 mod ledger;
+mod mark;
+mod metrics;
 mod outlet;
 mod pipeline;
+mod positions;
 mod secrets;
 mod sink;
 mod source;
+mod start;
 mod status;
 mod supervisor;
 #[cfg(test)]
 mod tests;
 mod tolerance;
 mod transactions;
+mod writer;
 
 pub(crate) use clients::{Clients, OwnProducer, admin_error, produce_error};
-pub(crate) use creation::{Creation, whole_match};
+pub(crate) use creation::Creation;
 pub(crate) use environment::{Environment, STOP_TIMEOUT, WORKER_SETTINGS};
 pub(crate) use pipeline::Pipeline;
 pub(crate) use secrets::Secrets;
@@ -68,7 +73,7 @@ pub(crate) struct TaskSpec {
     pub is_current: IsCurrent,
 }
 
-/// Reads the newest configs, and tells whether they still have this task with this config.
+/// Asks Kafka whether the newest configs still have this task, and whether this worker is still in its group.
 pub(crate) type IsCurrent = Arc<dyn Fn() -> BoxFuture<'static, Result<bool, Error>> + Send + Sync>;
 
 /// The news of a task.
@@ -277,11 +282,12 @@ impl Runtime {
             Plugin::Sink(sink) => {
                 let changes = rows.as_deref().map(group::parse).transpose()?;
                 let alter = async {
+                    let (group, admin) = config.clients.sink_group()?;
+                    let reader = positions::reader(&admin, &group).await?;
                     // The group comes first, because it refuses while a task still runs.
-                    if let Some((group, admin)) = config.clients.group() {
-                        group::alter(&admin, &group, changes.as_ref()).await?;
-                    }
-                    bounded(sink.alter_offsets(&config.own, name, changes.as_ref())).await
+                    group::alter(&admin, &group, changes.as_ref()).await?;
+                    bounded(sink.alter_positions(&config.own, name, &reader, changes.as_ref()))
+                        .await
                 };
                 alter.await
             }
@@ -313,7 +319,7 @@ impl Runtime {
         // A task that is still stopping gives way to its successor.
         tasks.sort_by_key(|it| (it.connector.clone(), it.task));
         tasks.dedup_by_key(|it| (it.connector.clone(), it.task));
-        status::write_metrics(&tasks, self.0.budget.used_bytes(), out);
+        metrics::write(&tasks, self.0.budget.used_bytes(), out);
     }
 }
 

@@ -1,17 +1,18 @@
 //! Sends a source's records to Kafka within the worker's memory budget, and follows their acknowledgements.
 
 use super::budget::{Credit, Share};
-use super::clients::produce_error;
-use super::creation::create_if_missing;
+use super::clients::{is_too_large, produce_error};
+use super::creation::create_missing;
 use super::ledger::Ledger;
-use super::pipeline::{Encoded, Pipeline};
-use super::supervisor::{Task, Usage};
+use super::pipeline::{Encoded, Fault, Pipeline};
+use super::supervisor::Usage;
 use super::tolerance::{Retries, Tolerance};
-use headwater_client::AdminClient;
+use futures_util::future::try_join_all;
+use headwater_client::{AdminClient, Refusal, Subject};
 use headwater_connector::{ByteString, Error, Record};
 use headwater_producer::{Delivery, ProduceError, Producer, Transaction};
 use parking_lot::Mutex;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -30,8 +31,58 @@ const FULL_PAUSE: Duration = Duration::from_millis(10);
 pub(super) struct Flight<'a> {
     /// The number of the first record in the ledger.
     first: u64,
-    deliveries: Vec<Delivery>,
+    /// Each with the bytes of its record.
+    deliveries: Vec<(Delivery, usize)>,
     _memory: Credit<'a>,
+}
+
+/// The records that a broker has rejected in a transaction, by topic and size. Such a record aborts its transaction,
+/// so the next run skips it. A key has `true` once the open transaction has skipped its record.
+#[derive(Default)]
+pub(super) struct Oversized(Mutex<BTreeMap<(ByteString, usize), (bool, ProduceError)>>);
+
+impl Oversized {
+    /// The skipped records will not come again, and the topic's limit may be raised.
+    pub fn committed(&self) {
+        self.0.lock().retain(|_, (is_skipped, _)| !*is_skipped);
+    }
+
+    fn skip(&self, topic: &ByteString, bytes: usize) -> Option<ProduceError> {
+        let mut known = self.0.lock();
+        if known.is_empty() {
+            return None;
+        }
+        let (is_skipped, error) = known.get_mut(&(topic.clone(), bytes))?;
+        *is_skipped = true;
+        Some(error.clone())
+    }
+
+    /// Notes the rejected records of a flight, and returns whether it has any.
+    fn learn(&self, flight: &Flight<'_>) -> bool {
+        let rejected = flight.deliveries.iter().filter_map(|(delivery, bytes)| {
+            let error = delivery.try_place()?.err()?;
+            Some(((oversized_topic(&error)?.into(), *bytes), (false, error)))
+        });
+        let rejected: Vec<_> = rejected.collect();
+        let has_any = !rejected.is_empty();
+        self.0.lock().extend(rejected);
+        has_any
+    }
+}
+
+/// The topic of a record that a broker has found too large. The producer splits a batch until one record is left.
+fn oversized_topic(error: &ProduceError) -> Option<&str> {
+    match error {
+        ProduceError::Refused(Refusal { subject: Subject::Partition { topic, .. }, .. }) => {
+            is_too_large(error).then_some(topic)
+        }
+        _ => None,
+    }
+}
+
+fn too_large(error: &ProduceError) -> Fault {
+    let (class, message) = ("producer".to_owned(), produce_error(error).to_string());
+    Fault { stage: "KAFKA_PRODUCE", class, message, is_transient: false }
 }
 
 #[derive(Clone, Copy)]
@@ -42,7 +93,10 @@ pub(super) enum Way<'a> {
 
 impl Way<'_> {
     /// Waits for room as long as it takes.
-    pub async fn send(self, record: headwater_producer::Record<'_>) -> Result<Delivery, Error> {
+    pub async fn send(
+        self,
+        record: headwater_producer::Record<'_>,
+    ) -> Result<Delivery, ProduceError> {
         loop {
             let sent = match self {
                 Self::Plain(producer) => producer.send(record).await,
@@ -50,7 +104,27 @@ impl Way<'_> {
             };
             match sent {
                 Err(ProduceError::Full { .. }) => sleep(FULL_PAUSE).await,
-                sent => return sent.map_err(|error| produce_error(&error)),
+                sent => return sent,
+            }
+        }
+    }
+
+    /// Waits until the producer knows the topic. The brokers create it if their settings allow that.
+    async fn introduce(self, topic: &str) -> Result<(), ProduceError> {
+        match self {
+            Self::Plain(producer) => producer.partitions(topic).await.map(drop),
+            // A transaction has no such call. It rejects this record as soon as it knows the topic.
+            Self::Transaction(transaction) => {
+                let probe = headwater_producer::Record::to(topic);
+                match transaction
+                    .send(headwater_producer::Record { partition: Some(-1), ..probe })
+                    .await
+                {
+                    Err(ProduceError::UnknownPartition { .. } | ProduceError::Full { .. }) => {
+                        Ok(())
+                    }
+                    sent => sent.map(drop),
+                }
             }
         }
     }
@@ -62,7 +136,9 @@ pub(super) struct Outlet<'a> {
     encoded: Encoded,
     admin: AdminClient,
     usage: Usage,
-    created: BTreeSet<ByteString>,
+    /// The topics that the producer has seen.
+    known: BTreeSet<ByteString>,
+    oversized: &'a Oversized,
     ledger: &'a Mutex<Ledger>,
     share: &'a Share<'a>,
     flights: mpsc::UnboundedSender<Flight<'a>>,
@@ -72,36 +148,103 @@ impl<'a> Outlet<'a> {
     pub fn new(
         tolerance: Tolerance<'a>,
         pipeline: Pipeline,
-        ledger: &'a Mutex<Ledger>,
+        (ledger, oversized): (&'a Mutex<Ledger>, &'a Oversized),
         share: &'a Share<'a>,
         flights: mpsc::UnboundedSender<Flight<'a>>,
     ) -> Self {
         let (admin, usage) = (tolerance.config.clients.admin(), Usage::new());
-        let (encoded, created) = Default::default();
-        Self { tolerance, pipeline, encoded, admin, usage, created, ledger, share, flights }
+        let (encoded, known) = Default::default();
+        Self {
+            tolerance,
+            pipeline,
+            encoded,
+            admin,
+            usage,
+            known,
+            oversized,
+            ledger,
+            share,
+            flights,
+        }
     }
 
     /// After `Ok` the ledger knows all these records.
     pub async fn send(&mut self, records: Vec<Record>, way: Way<'_>) -> Result<(), Error> {
+        self.tolerance.task.status.read.fetch_add(records.len() as u64, Ordering::Relaxed);
+        let records = self.transform(records)?;
+        self.introduce_topics(&records, way).await?;
         let (mut credit, mut used, mut deliveries) = (None::<Credit<'a>>, 0, Vec::new());
-        self.usage.age();
         for record in records {
-            let Some(record) = self.prepare(record).await? else { continue };
+            if !self.encode(&record).await? {
+                continue;
+            }
             let bytes = self.encoded.bytes() + RECORD_OVERHEAD_BYTES;
+            if let Some(error) = self.oversized.skip(&record.topic, bytes) {
+                self.tolerance.judge(&too_large(&error), &record.topic)?;
+                continue;
+            }
             if credit.as_ref().is_none_or(|it| used + bytes > it.bytes()) {
                 // The task waits for its own records, so they must be on their way first.
                 self.launch(credit.take(), std::mem::take(&mut used), &mut deliveries);
                 credit = Some(self.share.take(bytes).await);
             }
-            used += bytes;
             let headers = self.encoded.headers();
-            deliveries.push(way.send(self.encoded.record(&record, &headers)).await?);
+            match way.send(self.encoded.record(&record, &headers)).await {
+                Ok(delivery) => {
+                    used += bytes;
+                    deliveries.push((delivery, bytes));
+                }
+                Err(error @ ProduceError::RecordTooLarge { .. }) => {
+                    self.tolerance.judge(&too_large(&error), &record.topic)?;
+                }
+                Err(error) => {
+                    // One of the earlier records may be the cause.
+                    self.launch(credit, used, &mut deliveries);
+                    return Err(produce_error(&error));
+                }
+            }
         }
         self.launch(credit, used, &mut deliveries);
         Ok(())
     }
 
-    fn launch(&mut self, credit: Option<Credit<'a>>, used: usize, deliveries: &mut Vec<Delivery>) {
+    /// Leaves out the records that are filtered or skipped.
+    fn transform(&mut self, records: Vec<Record>) -> Result<Vec<Record>, Error> {
+        let transform = |record: Record| {
+            let topic = record.topic.clone();
+            let judge = |fault| self.tolerance.judge(&fault, &topic).map(|()| None);
+            self.pipeline.transform(record).or_else(judge).transpose()
+        };
+        records.into_iter().filter_map(transform).collect()
+    }
+
+    /// Prepares all new topics of a batch together. One at a time, each would cost a round trip and the producer's
+    /// `retry.backoff.ms`.
+    async fn introduce_topics(&mut self, records: &[Record], way: Way<'_>) -> Result<(), Error> {
+        let (Tolerance { task, config }, mut new) = (self.tolerance, Vec::new());
+        self.usage.age();
+        for Record { topic, .. } in records {
+            if self.usage.note(task, topic) && self.known.insert(topic.clone()) {
+                new.push(topic.to_string());
+            }
+        }
+        if new.is_empty() {
+            return Ok(());
+        }
+        if config.creation.has_rules() {
+            let rule = |topic: &str, _| config.creation.rule(topic).cloned();
+            Box::pin(create_missing(&self.admin, new.clone(), rule)).await?;
+        }
+        let introductions: Vec<_> = new.iter().map(|topic| way.introduce(topic)).collect();
+        try_join_all(introductions).await.map(drop).map_err(|error| produce_error(&error))
+    }
+
+    fn launch(
+        &mut self,
+        credit: Option<Credit<'a>>,
+        used: usize,
+        deliveries: &mut Vec<(Delivery, usize)>,
+    ) {
         let Some(mut memory) = credit else { return };
         memory.keep(used);
         let deliveries = std::mem::take(deliveries);
@@ -110,56 +253,62 @@ impl<'a> Outlet<'a> {
         drop(self.flights.send(Flight { first, deliveries, _memory: memory }));
     }
 
-    /// Fills `encoded`, unless the record is filtered out or skipped.
-    async fn prepare(&mut self, record: Record) -> Result<Option<Record>, Error> {
-        let Tolerance { task, config } = self.tolerance;
-        let first_topic = record.topic.clone();
-        let record = match self.pipeline.transform(record) {
-            Ok(Some(record)) => record,
-            Ok(None) => return Ok(None),
-            Err(fault) => return self.tolerance.judge(&fault, &first_topic).map(|()| None),
-        };
+    /// Fills `encoded`. It returns false if the record is skipped.
+    async fn encode(&mut self, record: &Record) -> Result<bool, Error> {
         let mut retries = Retries::default();
-        while let Err(fault) = self.pipeline.encode(&record, &mut self.encoded).await {
+        while let Err(fault) = self.pipeline.encode(record, &mut self.encoded).await {
             if !fault.is_transient {
-                return self.tolerance.judge(&fault, &record.topic).map(|()| None);
+                return self.tolerance.judge(&fault, &record.topic).map(|()| false);
             }
             self.tolerance.retry(&fault, &mut retries).await?;
         }
-        if self.usage.note(task, &record.topic)
-            && let Some(rule) = config.creation.rule(&record.topic)
-            && self.created.insert(record.topic.clone())
-        {
-            Box::pin(create_if_missing(&self.admin, &record.topic, |_| rule.clone())).await?;
-        }
-        Ok(Some(record))
+        Ok(true)
     }
 }
 
-/// Tells the ledger of each acknowledged flight. It ends at the first failed record, or after the outlet's last flight.
+/// Tells the ledger of each acknowledged flight. It ends at the first record that fails and is not skipped, or after
+/// the outlet's last flight.
 pub(super) async fn acknowledge(
-    task: &Task,
+    tolerance: Tolerance<'_>,
     mut flights: mpsc::UnboundedReceiver<Flight<'_>>,
-    ledger: &Mutex<Ledger>,
+    (ledger, oversized): (&Mutex<Ledger>, &Oversized),
 ) -> Result<(), Error> {
+    let (status, is_transactional) =
+        (&tolerance.task.status, tolerance.task.shared.worker.is_exactly_once);
     while let Some(mut flight) = flights.recv().await {
-        let records = flight.deliveries.len() as u64;
-        for delivery in &mut flight.deliveries {
+        let (mut written, mut failure) = (0, None);
+        for (delivery, _) in &mut flight.deliveries {
             let mut outcome = delivery.try_place();
             while outcome.is_none() {
                 outcome = timeout(PATIENCE, &mut *delivery).await.ok();
                 if outcome.is_none() {
-                    task.status.note(&Error::transient("Kafka is not acknowledging records"));
+                    status.note(&Error::transient("Kafka is not acknowledging records"));
                 }
             }
-            match outcome {
-                // The task has aborted the transaction itself, and knows why.
-                Some(Err(ProduceError::Aborted)) => return Ok(()),
-                outcome => outcome.transpose().map_err(|error| produce_error(&error))?,
+            let Some(Err(error)) = outcome else {
+                written += 1;
+                continue;
             };
+            let Some(topic) = oversized_topic(&error).filter(|_| !is_transactional) else {
+                failure = Some(error);
+                break;
+            };
+            tolerance.judge(&too_large(&error), topic)?;
         }
-        ledger.lock().acknowledge(flight.first, records);
-        task.status.records.fetch_add(records, Ordering::Relaxed);
+        let Some(error) = failure else {
+            ledger.lock().acknowledge(flight.first, flight.deliveries.len() as u64);
+            status.records.fetch_add(written, Ordering::Relaxed);
+            continue;
+        };
+        if is_transactional && tolerance.skips() {
+            let all = std::iter::once(flight).chain(std::iter::from_fn(|| flights.try_recv().ok()));
+            if all.filter(|it| oversized.learn(it)).count() > 0 || is_too_large(&error) {
+                let text = "a record that is too large for its topic has aborted the transaction; the next one skips it";
+                return Err(Error::transient(text));
+            }
+        }
+        // If the task has aborted the transaction itself, it knows why.
+        return if error == ProduceError::Aborted { Ok(()) } else { Err(produce_error(&error)) };
     }
     Ok(())
 }

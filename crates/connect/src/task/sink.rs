@@ -1,62 +1,35 @@
 //! One run of a sink task. An offset is committed only after its record is durable in the sink, or Kafka has its dead letter.
+//!
+//! Each partition starts where `positions` says. If its log changes while it is open, it is closed and starts again.
 
-use super::clients::{admin_error, consumer_error};
 use super::feed::{Feed, Next, Partitions};
-use super::pipeline::{Fault, Pipeline};
+use super::mark::Mark;
+use super::pipeline::Pipeline;
+use super::positions::{self, ClusterTopics, Marks, Positions, Started, named, unnamed};
+use super::status::now_ms;
 use super::supervisor::{End, Target, Task, Usage};
-use super::tolerance::{DeadLetters, Retries, Tolerance};
-use crate::connector_config::{CLASS, ConnectorConfig};
-use headwater_client::AdminClient;
-use headwater_connector::{
-    ByteString, Error, Record, Rejected, Reporter, Sink, SinkContext, SinkTask, Topics, async_trait,
-};
-use headwater_consumer::{CommittedOffset, Record as Raw, StartAt, TopicPartition};
-use std::collections::BTreeMap;
+use super::tolerance::{DeadLetters, Tolerance};
+use super::writer::{Open, Reports, Writer};
+use crate::connector_config::ConnectorConfig;
+use headwater_connector::{Error, Sink, SinkContext, SinkPosition, SinkStart};
+use headwater_consumer::{Record as Raw, StartAt, TopicPartition};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 
-/// The pause between two calls of [`SinkTask::tick`].
+/// The pause between two calls of [`headwater_connector::SinkTask::tick`].
 const TICK_EVERY: Duration = Duration::from_secs(1);
+
+/// After Kafka has failed to answer, the task waits so long before it tries to start those partitions again.
+const START_PAUSE: Duration = Duration::from_secs(3);
 
 /// Says whether a commit may leave records in the sink's buffer.
 #[derive(Clone, Copy)]
 enum Buffer {
     Keep,
     Flush,
-}
-
-/// Rejected records, and the signal that Kafka has their dead letters.
-type Report = (Vec<Rejected>, oneshot::Sender<()>);
-
-#[derive(Debug)]
-struct Reports(mpsc::UnboundedSender<Report>);
-
-#[async_trait]
-impl Reporter for Reports {
-    async fn report(&self, rejected: Vec<Rejected>) -> Result<(), Error> {
-        let (done, outcome) = oneshot::channel();
-        drop(self.0.send((rejected, done)));
-        outcome.await.map_err(|_| Error::transient("the dead letters were not written"))
-    }
-}
-
-/// Asks the cluster that the task's consumer reads.
-#[derive(Debug)]
-struct TopicIds(AdminClient);
-
-#[async_trait]
-impl Topics for TopicIds {
-    async fn id(&self, topic: &str) -> Result<Option<String>, Error> {
-        match self.0.describe_topics([topic.to_owned()]).await.into_values().next() {
-            Some(Ok(topic)) => Ok((!topic.id.is_zero()).then(|| topic.id.to_string())),
-            // The task has just been given this topic, so the brokers do not agree yet.
-            Some(Err(error)) => Err(Error::transient(admin_error(&error))),
-            None => Ok(None),
-        }
-    }
 }
 
 pub(super) async fn run(
@@ -73,18 +46,17 @@ pub(super) async fn run(
     (context.task, context.progress) = (task.spec.task, task.status.progress.clone());
     context.tolerates_errors = tolerance.skips();
     context.reporter = Some(Arc::new(Reports(reporter)));
-    if let Some((_, admin)) = config.clients.group() {
-        context.topics = Some(Arc::new(TopicIds(admin)));
-    }
+    let (group, admin) = config.clients.sink_group()?;
+    context.topics = Some(Arc::new(ClusterTopics(admin.clone())));
     let starting = async {
-        let both = async {
-            Ok::<_, Error>((
-                sink.start(&config.own, context).await?,
-                DeadLetters::open(tolerance).await?,
-            ))
+        let parts = async {
+            let reader = positions::reader(&admin, &group).await?;
+            context.reader.clone_from(&reader);
+            let sink = sink.start(&config.own, context).await?;
+            Ok::<_, Error>((reader, sink, DeadLetters::open(tolerance).await?))
         };
         tokio::select! {
-            both = both => both.map(Some),
+            parts = parts => parts.map(Some),
             () = task.until(|target| target == Target::Stop) => Ok(None),
         }
     };
@@ -93,25 +65,34 @@ pub(super) async fn run(
         Some(feed) => feed.during(starting).await?,
         None => starting.await?,
     };
-    let Some((sink, letters)) = started else { return Ok(End::Halted) };
+    let Some((reader, sink, letters)) = started else { return Ok(End::Halted) };
     let feed = match kept {
         Some(feed) => feed,
         None => kept.insert(Feed::open(task, config)?),
     };
-    let writer = Writer { tolerance, sink, pipeline, letters, reports, usage: Usage::new() };
-    let mut run = Run { task, feed, writer, open: Partitions::new(), committed: BTreeMap::new() };
+    let (usage, positions, next_start) = (Usage::new(), feed.positions.clone(), Instant::now());
+    let writer =
+        Writer { tolerance, sink, pipeline, letters, reports, usage, open: BTreeMap::new() };
+    let (open, unflushed) = Default::default();
+    let mut run = Run { task, feed, positions, reader, writer, open, unflushed, next_start };
     let outcome = run.serve().await;
-    run.feed.rewind();
+    // The next run seeks before any partition flows.
+    run.feed.flow(&Partitions::new());
     outcome.map(|()| End::Halted)
 }
 
 struct Run<'a> {
     task: &'a Task,
     feed: &'a mut Feed,
+    positions: Positions,
+    /// The sink's [`SinkContext::reader`].
+    reader: String,
     writer: Writer<'a>,
-    /// The partitions that the sink has opened.
+    /// The keys of the writer's `open`.
     open: Partitions,
-    committed: BTreeMap<TopicPartition, i64>,
+    /// The first offset of each partition that the sink has got and not flushed.
+    unflushed: BTreeMap<TopicPartition, i64>,
+    next_start: Instant,
 }
 
 impl Run<'_> {
@@ -128,6 +109,7 @@ impl Run<'_> {
             }
             if tick <= Instant::now() {
                 self.feed.during(self.writer.sink.tick()).await?;
+                self.follow_group().await?;
                 tick = Instant::now() + TICK_EVERY;
             }
             if due <= Instant::now() {
@@ -142,7 +124,7 @@ impl Run<'_> {
                 () = sleep_until(due.min(tick)) => continue,
             };
             match next {
-                Next::Records(records) => self.write(&records).await?,
+                Next::Records(records) => self.write(records).await?,
                 Next::News => self.follow_group().await?,
                 Next::Leaving => {
                     self.commit(Buffer::Flush).await?;
@@ -158,23 +140,78 @@ impl Run<'_> {
         }
     }
 
+    /// Closes the partitions that are gone or stale, and starts those that are not open.
     async fn follow_group(&mut self) -> Result<(), Error> {
         let (owned, gone) = self.feed.take_news();
         self.close(&gone & &self.open).await?;
+        let stale: Partitions = self.open.iter().filter(|it| self.is_stale(it)).cloned().collect();
+        if !stale.is_empty() {
+            self.commit(Buffer::Flush).await?;
+            self.close(stale).await?;
+        }
         let new = &owned - &self.open;
-        if new.is_empty() {
+        if new.is_empty() || Instant::now() < self.next_start {
             return Ok(());
         }
-        let own = self.feed.during(self.writer.sink.open(&named(&new))).await?;
-        for ((topic, index), next) in own {
-            let partition = TopicPartition::new(&*topic, index);
-            if new.contains(&partition) && next >= 0 {
-                // An error says that the partition has gone, and the news follows.
-                drop(self.feed.consumer.seek(&partition, StartAt::Offset(next)));
-            }
+        let positions = self.positions.clone();
+        let Some(new) = self.ask(positions.available(new)).await? else { return Ok(()) };
+        if positions.reader() != self.reader {
+            return Err(Error::transient("the brokers belong to another cluster now"));
+        }
+        if new.is_empty() { Ok(()) } else { self.start(new).await }
+    }
+
+    async fn start(&mut self, new: Partitions) -> Result<(), Error> {
+        let names: Vec<_> = new.iter().map(named).collect();
+        let own = self.feed.during(self.writer.sink.positions(&names)).await?;
+        let (positions, memory) = (self.positions.clone(), self.feed.memory.clone());
+        let Some(started) = self.ask(positions.start(&new, &own, &memory)).await? else {
+            return self.close(new).await;
+        };
+        let mut starts = BTreeMap::new();
+        for (partition, Started { start, identity }) in started {
+            positions::report(&self.task.status, &partition, &start);
+            let mark = start.mark;
+            // An error says that the partition has gone, and the news follows.
+            drop(self.feed.consumer.seek(&partition, StartAt::Offset(mark.next)));
+            let position = SinkPosition::new(mark.next, Some(mark.encode()));
+            starts.insert(named(&partition), SinkStart::new(position, start.reason));
+            self.feed.memory.truncated.remove(&partition);
+            self.feed.memory.remember([(partition.clone(), mark)].into());
+            self.writer.open.insert(partition, Open { identity, mark, is_stale: false });
         }
         self.open.extend(new);
-        Ok(())
+        self.feed.during(self.writer.sink.resume(&starts)).await
+    }
+
+    /// Gives `None` after a transient error, and if the task must stop. The run goes on with the open partitions.
+    async fn ask<T>(
+        &mut self,
+        question: impl Future<Output = Result<T, Error>>,
+    ) -> Result<Option<T>, Error> {
+        let outcome = tokio::select! {
+            outcome = self.feed.during(Box::pin(question)) => outcome,
+            () = self.task.until(|target| target == Target::Stop) => return Ok(None),
+        };
+        match outcome {
+            Err(error) if error.is_transient() => {
+                self.task.status.note(&error);
+                self.next_start = Instant::now() + START_PAUSE;
+                Ok(None)
+            }
+            outcome => outcome.map(Some),
+        }
+    }
+
+    /// Whether the partition must start again.
+    fn is_stale(&self, partition: &TopicPartition) -> bool {
+        self.has_other_log(partition) || self.positions.consumer.needs_seek(partition)
+    }
+
+    fn has_other_log(&self, partition: &TopicPartition) -> bool {
+        let Some(open) = self.writer.open.get(partition) else { return false };
+        let scope = self.positions.scope(&partition.topic);
+        open.is_stale || scope.is_some_and(|(now, _)| open.mark.scope.change(now).is_some())
     }
 
     async fn close(&mut self, partitions: Partitions) -> Result<(), Error> {
@@ -182,14 +219,43 @@ impl Run<'_> {
             return Ok(());
         }
         self.open.retain(|it| !partitions.contains(it));
-        self.committed.retain(|it, _| !partitions.contains(it));
-        self.feed.during(self.writer.sink.close(&named(&partitions))).await
+        self.writer.open.retain(|it, _| !partitions.contains(it));
+        self.unflushed.retain(|it, _| !partitions.contains(it));
+        // A partition that starts again must not flow before its seek.
+        self.feed.flow(&Partitions::new());
+        let names: Vec<_> = partitions.iter().map(named).collect();
+        self.feed.during(self.writer.sink.close(&names)).await
     }
 
-    async fn write(&mut self, raws: &[Raw]) -> Result<(), Error> {
-        let writing = self.writer.write(raws, self.feed.records_max);
+    /// Takes out the records that may come from a recreated topic. The consumer misses one that appears before its
+    /// first fetch. Returns whether there were any.
+    fn hold_back(&mut self, raws: &mut Vec<Raw>) -> bool {
+        let (mut seen, mut held) = (BTreeSet::new(), Partitions::new());
+        for first in raws.chunk_by(|a, b| a.source() == b.source()).filter_map(<[Raw]>::first) {
+            let partition = first.source();
+            // The metadata may change between two runs of one partition, so only the first run decides.
+            if !seen.insert(partition) {
+                continue;
+            }
+            if !self.has_other_log(partition) {
+                self.unflushed.entry(partition.clone()).or_insert(first.offset());
+            } else {
+                held.insert(partition.clone());
+                drop(self.feed.consumer.seek(partition, StartAt::Offset(first.offset())));
+                self.writer.open.entry(partition.clone()).and_modify(|it| it.is_stale = true);
+            }
+        }
+        if !held.is_empty() {
+            raws.retain(|raw| !held.contains(raw.source()));
+        }
+        !held.is_empty()
+    }
+
+    async fn write(&mut self, mut raws: Vec<Raw>) -> Result<(), Error> {
+        let has_stale = self.hold_back(&mut raws);
+        let writing = self.writer.write(&raws, self.feed.records_max);
         let Some((rest, error)) = self.feed.during(writing).await? else {
-            return Ok(());
+            return if has_stale { self.follow_group().await } else { Ok(()) };
         };
         // The group's offset then names the record that has failed the task.
         for raw in rest.iter().rev() {
@@ -208,41 +274,33 @@ impl Run<'_> {
                 "the task has lost its partitions, because its group did not hear from it in time",
             ));
         }
-        let positions = self.feed.consumer.assignment().into_iter();
-        if !self.feed.unflushed.is_empty() {
+        let nexts = self.feed.consumer.assignment();
+        if !self.unflushed.is_empty() {
             let sink = &mut self.writer.sink;
             let held = match buffer {
                 Buffer::Keep => self.feed.during(sink.pre_commit()).await?,
                 Buffer::Flush => self.feed.during(sink.flush()).await.map(|()| BTreeMap::new())?,
             };
-            let place = |((topic, index), first): (headwater_connector::TopicPartition, i64)| {
-                (TopicPartition::new(&*topic, index), first)
-            };
-            self.feed.unflushed = held.into_iter().map(place).collect();
+            self.unflushed = held.iter().map(|(it, first)| (unnamed(it), *first)).collect();
         }
-        let durable = |it: &TopicPartition, next: i64| {
-            self.feed.unflushed.get(it).map_or(next, |first| next.min(*first))
+        let moved = |(partition, next): (TopicPartition, Option<i64>)| {
+            let mark = self.writer.open.get(&partition).filter(|it| !it.is_stale)?.mark;
+            let next = next?.min(self.unflushed.get(&partition).copied().unwrap_or(i64::MAX));
+            // The next start compares the times of two marks.
+            let time_ms = now_ms().max(mark.time_ms.saturating_add(1));
+            let new = Mark { next, taken: mark.taken.min(next), time_ms, ..mark };
+            (next != mark.next).then_some((partition, new))
         };
-        let moved: Vec<_> = positions
-            .filter_map(|(it, next)| Some((it.clone(), durable(&it, next?))))
-            .filter(|(it, next)| self.open.contains(it) && self.committed.get(it) != Some(next))
-            .collect();
+        let moved: Marks = nexts.into_iter().filter_map(moved).collect();
         if moved.is_empty() {
             return Ok(());
         }
-        let offsets = moved.iter().map(|(partition, offset)| {
-            let offset =
-                CommittedOffset { offset: *offset, leader_epoch: -1, metadata: String::new() };
-            (partition.clone(), offset)
-        });
-        let committing = self.feed.consumer.commit_offsets(offsets);
         let limit = self.task.shared.worker.flush_timeout;
-        let outcome = match self.feed.during(timeout(limit, committing)).await {
-            Ok(outcome) => outcome.map_err(|error| consumer_error(&error)),
-            Err(_) => Err(Error::transient("Kafka has not confirmed the offsets in time")),
-        };
-        match outcome {
-            Ok(()) => self.committed.extend(moved),
+        let committing = commit_checked(&self.positions, &mut self.writer.open, moved);
+        let outcome = self.feed.during(timeout(limit, committing)).await;
+        let late = |_| Err(Error::transient("Kafka has not confirmed the offsets in time"));
+        match outcome.unwrap_or_else(late) {
+            Ok(marks) => self.feed.memory.remember(marks),
             // The next commit makes up for it.
             Err(error) if error.is_transient() => self.task.status.note(&error),
             Err(error) => return Err(error),
@@ -251,93 +309,27 @@ impl Run<'_> {
     }
 }
 
-fn named(partitions: &Partitions) -> Vec<headwater_connector::TopicPartition> {
-    partitions.iter().map(|it| (ByteString::from(&*it.topic), it.partition)).collect()
-}
-
-/// Converts records and hands them to the sink.
-struct Writer<'a> {
-    tolerance: Tolerance<'a>,
-    sink: Box<dyn SinkTask>,
-    pipeline: Pipeline,
-    letters: DeadLetters<'a>,
-    reports: mpsc::UnboundedReceiver<Report>,
-    usage: Usage,
-}
-
-impl Writer<'_> {
-    /// If a record fails the task before it reaches the sink, this writes the records before it and returns the rest.
-    async fn write<'r>(
-        &mut self,
-        raws: &'r [Raw],
-        records_max: usize,
-    ) -> Result<Option<(&'r [Raw], Error)>, Error> {
-        let (mut records, mut origins) = (Vec::with_capacity(raws.len()), Vec::new());
-        let (mut topic, mut failure) = (ByteString::new(), None);
-        self.usage.age();
-        for (index, raw) in raws.iter().enumerate() {
-            if *topic != *raw.topic() {
-                topic = raw.topic().into();
-                self.usage.note(self.tolerance.task, &topic);
-            }
-            let mut retries = Retries::default();
-            let decoded = loop {
-                match self.pipeline.decode(&topic, raw).await {
-                    Err(it) if it.is_transient => self.tolerance.retry(&it, &mut retries).await?,
-                    decoded => break decoded,
-                }
-            };
-            match decoded.and_then(|record| self.pipeline.transform(record)) {
-                Ok(Some(record)) => {
-                    records.push(record);
-                    origins.push(raw);
-                }
-                Ok(None) => {}
-                Err(fault) => {
-                    if let Err(error) = self.letters.reject(raw, &fault).await? {
-                        failure = Some((raws.get(index..).unwrap_or_default(), error));
-                        break;
-                    }
-                }
-            }
+/// Commits the marks, and returns those that the group has now.
+///
+/// A restore or a deleted topic takes the last commit away. A new commit would hide that, so such a partition becomes
+/// stale instead.
+async fn commit_checked(
+    positions: &Positions,
+    open: &mut BTreeMap<TopicPartition, Open>,
+    mut marks: Marks,
+) -> Result<Marks, Error> {
+    let partitions: Vec<_> = marks.keys().cloned().collect();
+    let found = positions.committed(partitions).await?;
+    marks.retain(|partition, _| {
+        let Some(open) = open.get_mut(partition) else { return false };
+        open.is_stale = found.get(partition).is_none_or(|it| it.offset < open.mark.next);
+        !open.is_stale
+    });
+    positions.commit(&marks).await?;
+    for (partition, Mark { next, time_ms, .. }) in &marks {
+        if let Some(Open { mark, .. }) = open.get_mut(partition) {
+            (mark.next, mark.time_ms) = (*next, *time_ms);
         }
-        // A sink that keeps its own offsets passes the rejected records in `put`.
-        self.letters.settle().await?;
-        let puts = records.len().div_ceil(records_max.max(1)).max(1);
-        let length = records.len().div_ceil(puts).max(1);
-        for (records, origins) in records.chunks(length).zip(origins.chunks(length)) {
-            self.put(records, origins).await?;
-        }
-        Ok(failure)
     }
-
-    async fn put(&mut self, records: &[Record], origins: &[&Raw]) -> Result<(), Error> {
-        let (Tolerance { task, config }, letters) = (self.tolerance, &mut self.letters);
-        let class = config.common.text(CLASS);
-        let mut putting = self.sink.put(records);
-        loop {
-            let (rejected, done) = tokio::select! {
-                written = &mut putting => (written?.rejected, None),
-                Some((rejected, done)) = self.reports.recv() => (rejected, Some(done)),
-            };
-            let mut verdict = Ok(());
-            for Rejected { index, reason: message, .. } in rejected {
-                let raw = origins.get(index).ok_or_else(|| {
-                    Error::fatal("the connector has rejected a record that it did not get")
-                })?;
-                let class = class.to_owned();
-                let fault = Fault { stage: "TASK_PUT", class, message, is_transient: false };
-                verdict = letters.reject(raw, &fault).await?;
-                if verdict.is_err() {
-                    break;
-                }
-            }
-            letters.settle().await?;
-            verdict?;
-            let Some(done) = done else { break };
-            let _ = done.send(());
-        }
-        task.status.records.fetch_add(records.len() as u64, Ordering::Relaxed);
-        Ok(())
-    }
+    Ok(marks)
 }

@@ -1,15 +1,14 @@
 //! One run of a source task. The connector reads while the outlet sends, and offsets follow the acknowledgements.
 
 use super::ledger::Ledger;
-use super::outlet::{Outlet, Way, acknowledge};
+use super::outlet::{Outlet, Oversized, Way, acknowledge};
 use super::pipeline::Pipeline;
 use super::supervisor::{End, Target, Task};
 use super::tolerance::Tolerance;
-use super::transactions;
+use super::transactions::{self, Transactional};
 use crate::connector_config::ConnectorConfig;
 use crate::offsets::{Offsets, Partition, check_flat};
 use headwater_connector::{Batch, Error, Json, Progress, Source, SourceContext, async_trait};
-use headwater_producer::TransactionalProducer;
 use parking_lot::Mutex;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,6 +23,9 @@ pub(super) struct Run<'a> {
     pub committed: Mutex<Offsets>,
     /// The connector has returned `Ok`.
     pub is_finished: AtomicBool,
+    pub oversized: &'a Oversized,
+    /// A transaction of this run is committed.
+    pub has_committed: &'a AtomicBool,
     ledger: Mutex<Ledger>,
 }
 
@@ -74,7 +76,20 @@ pub(super) async fn run(
     config: &ConnectorConfig,
     source: &dyn Source,
     pipeline: Pipeline,
-    transactional: &mut Option<TransactionalProducer>,
+    kept: &mut Transactional,
+) -> Result<End, Error> {
+    match run_once(task, config, source, pipeline, kept).await {
+        Err(error) if !error.is_transient() => Err(kept.take_back(task, error).await),
+        outcome => outcome,
+    }
+}
+
+async fn run_once(
+    task: &Task,
+    config: &ConnectorConfig,
+    source: &dyn Source,
+    pipeline: Pipeline,
+    Transactional { producer: transactional, oversized, has_committed, .. }: &mut Transactional,
 ) -> Result<End, Error> {
     let prepare = async {
         if task.shared.worker.is_exactly_once {
@@ -87,12 +102,22 @@ pub(super) async fn run(
         () = task.until(|target| target == Target::Stop) => return Ok(End::Halted),
     };
     let (committed, is_finished) = (Mutex::new(first.clone()), AtomicBool::new(false));
-    let run = Run { task, config, source, committed, is_finished, ledger: Mutex::default() };
+    let run = Run {
+        task,
+        config,
+        source,
+        committed,
+        is_finished,
+        oversized,
+        has_committed,
+        ledger: Mutex::default(),
+    };
     let share = task.shared.budget.share();
     let ((sender, mut batches), (flights, landings)) =
         (mpsc::channel(1), mpsc::unbounded_channel());
     let context = Context { run: &run, first, batches: sender };
-    let outlet = Outlet::new(Tolerance { task, config }, pipeline, &run.ledger, &share, flights);
+    let (tolerance, books) = (Tolerance { task, config }, (&run.ledger, run.oversized));
+    let outlet = Outlet::new(tolerance, pipeline, books, &share, flights);
     // After an error of the outlet, the records before it are still acknowledged.
     let sending = async {
         Ok(match transactional {
@@ -101,7 +126,7 @@ pub(super) async fn run(
         })
     };
     let delivering =
-        async { tokio::try_join!(sending, acknowledge(task, landings, &run.ledger))?.0 };
+        async { tokio::try_join!(sending, acknowledge(tolerance, landings, books))?.0 };
     let outcome = tokio::select! {
         outcome = run.drive(context, delivering) => outcome,
         error = run.store_regularly() => Err(error),

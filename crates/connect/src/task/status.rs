@@ -4,27 +4,67 @@ use super::Secrets;
 use headwater_connector::{Error, Json, Progress, json};
 use headwater_consumer::{ConsumerHandle, TopicPartition};
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
-use std::fmt::Write;
-use std::sync::Arc;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+/// The status keeps so many warnings about offsets. The log has all.
+const WARNINGS_MAX: usize = 10;
+
+/// Milliseconds since 1970.
+pub(super) fn now_ms() -> u64 {
+    u64::try_from(headwater_client::environment::wall_time().as_millis()).unwrap_or_default()
+}
+
+/// A sink's consumer.
+pub(super) struct Reading {
+    pub consumer: ConsumerHandle,
+    pub client_id: String,
+    /// The ends of its partitions. A consumer that does not fetch learns no new ends itself.
+    pub ends: BTreeMap<TopicPartition, i64>,
+}
+
+impl Reading {
+    /// The records in Kafka that the sink has not read.
+    pub fn lags(&self) -> impl Iterator<Item = (TopicPartition, u64)> {
+        self.consumer.assignment().into_iter().filter_map(|(partition, position)| {
+            let listed = self.ends.get(&partition).zip(position).map(|(end, next)| end - next);
+            let lag = u64::try_from(self.consumer.lag(&partition).max(listed)?).ok()?;
+            Some((partition, lag))
+        })
+    }
+}
 
 #[derive(Default)]
 pub(super) struct Status {
     pub connector: String,
     pub task: usize,
+    /// It is unknown if the config is invalid.
+    pub is_source: OnceLock<bool>,
+    /// Java's name of the state, once the task has announced one.
+    pub state: Mutex<Option<&'static str>>,
     pub progress: Progress,
+    /// The records that came from the source, or from Kafka.
+    pub read: AtomicU64,
     /// The records that Kafka has acknowledged, or that the sink has got.
     pub records: AtomicU64,
+    /// The records that have failed for good, skipped or not.
+    pub failed: AtomicU64,
     pub skipped: AtomicU64,
+    pub retries: AtomicU64,
+    pub dead_letters: AtomicU64,
+    pub rejected_dead_letters: AtomicU64,
+    /// The offsets that retention has removed before the sink read them.
+    pub expired: AtomicU64,
     pub restarts: AtomicU64,
     /// The task waits for its next start.
     pub is_restarting: AtomicBool,
     pub secrets: Mutex<Secrets>,
     /// The text, and the time in milliseconds since 1970.
     pub last_error: Mutex<Option<(String, u64)>>,
-    /// A sink's consumer, with the ends of its partitions. A consumer that does not fetch learns no new ends itself.
-    pub reading: Mutex<Option<(ConsumerHandle, BTreeMap<TopicPartition, i64>)>>,
+    /// The newest comes last.
+    pub offset_warnings: Mutex<VecDeque<String>>,
+    pub reading: Mutex<Option<Reading>>,
 }
 
 impl Status {
@@ -35,25 +75,48 @@ impl Status {
         self.remember(error);
     }
 
+    /// Logs and remembers a warning about a sink's offsets.
+    pub fn warn(&self, text: String) {
+        let text = self.secrets.lock().hide(&text);
+        tracing::warn!("{text}");
+        let mut warnings = self.offset_warnings.lock();
+        if warnings.len() == WARNINGS_MAX {
+            warnings.pop_front();
+        }
+        warnings.push_back(text);
+    }
+
     pub fn hide(&self, error: &Error) -> String {
         self.secrets.lock().hide(&error.to_string())
     }
 
     /// `text` must hold no secret.
     pub fn remember(&self, text: String) {
-        let now = headwater_client::environment::wall_time().as_millis();
-        *self.last_error.lock() = Some((text, u64::try_from(now).unwrap_or_default()));
+        *self.last_error.lock() = Some((text, now_ms()));
     }
 
-    /// The records in Kafka that a sink has not read.
-    fn lag(&self) -> Option<u64> {
-        let reading = self.reading.lock();
-        let (consumer, ends) = reading.as_ref()?;
-        let lags = consumer.assignment().into_iter().filter_map(|(partition, position)| {
-            let listed = ends.get(&partition).zip(position).map(|(end, position)| end - position);
-            u64::try_from(consumer.lag(&partition).max(listed)?).ok()
-        });
-        Some(lags.sum())
+    /// A number among the connector's facts.
+    pub fn fact(&self, name: &str) -> Option<u64> {
+        self.progress.all().get(name)?.as_u64()
+    }
+
+    pub fn lag(&self) -> Option<u64> {
+        Some(self.reading.lock().as_ref()?.lags().map(|(_, lag)| lag).sum())
+    }
+
+    /// Logs the records that were skipped or dropped since `logged`, and updates it.
+    pub fn log_losses(&self, logged: &mut (u64, u64)) {
+        let now = (self.skipped.load(Ordering::Relaxed), self.fact("dropped").unwrap_or(0));
+        let before = std::mem::replace(logged, now);
+        if now.0 > before.0 {
+            let last_error = self.last_error.lock().clone().map(|(text, _)| text);
+            tracing::warn!(records = now.0 - before.0, last_error, "the task has skipped records");
+        }
+        if now.1 > before.1 {
+            let reason = self.progress.all().remove("last_drop_reason").unwrap_or_default();
+            let reason = self.secrets.lock().hide(reason.as_str().unwrap_or_default());
+            tracing::warn!(records = now.1 - before.1, reason, "the connector has dropped records");
+        }
     }
 
     pub fn details(&self) -> Json {
@@ -62,12 +125,15 @@ impl Status {
         let mut details: Json = progress.collect();
         self.secrets.lock().hide_json(&mut details);
         let (error, time) = self.last_error.lock().clone().unzip();
+        let warnings = Some(self.offset_warnings.lock().clone()).filter(|it| !it.is_empty());
         let own = [
             ("records", count(&self.records)),
             ("skipped", count(&self.skipped)),
+            ("expired", json!(Some(count(&self.expired)).filter(|it| *it != 0))),
             ("restarts", count(&self.restarts)),
             ("restarting", json!(self.is_restarting.load(Ordering::Relaxed))),
             ("lag", json!(self.lag())),
+            ("offset_warnings", json!(warnings)),
             ("last_error", json!(error)),
             ("last_error_time_ms", json!(time)),
         ];
@@ -77,27 +143,4 @@ impl Status {
         }
         details
     }
-}
-
-/// Writes the figures of all tasks in the text format of Prometheus.
-pub(super) fn write_metrics(tasks: &[Arc<Status>], buffered_bytes: usize, out: &mut String) {
-    type Figure = fn(&Status) -> Option<u64>;
-    let figures: [(&str, &str, Figure); 4] = [
-        ("records_total", "counter", |it| Some(it.records.load(Ordering::Relaxed))),
-        ("skipped_records_total", "counter", |it| Some(it.skipped.load(Ordering::Relaxed))),
-        ("restarts_total", "counter", |it| Some(it.restarts.load(Ordering::Relaxed))),
-        ("lag_records", "gauge", Status::lag),
-    ];
-    for (name, kind, figure) in figures {
-        let _ = writeln!(out, "# TYPE headwater_connect_task_{name} {kind}");
-        for status in tasks {
-            let Some(value) = figure(status) else { continue };
-            let connector =
-                status.connector.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
-            let labels = format!("connector=\"{connector}\",task=\"{}\"", status.task);
-            let _ = writeln!(out, "headwater_connect_task_{name}{{{labels}}} {value}");
-        }
-    }
-    let name = "headwater_connect_source_buffered_bytes";
-    let _ = writeln!(out, "# TYPE {name} gauge\n{name} {buffered_bytes}");
 }

@@ -2,11 +2,11 @@
 
 use super::feed::Feed;
 use super::status::Status;
+use super::transactions::Transactional;
 use super::{Shared, TaskEvent, TaskEventKind, TaskSpec, sink, source, tolerance};
 use crate::plugins::Plugin;
 use futures_util::FutureExt;
 use headwater_connector::{ByteString, Error};
-use headwater_producer::TransactionalProducer;
 use std::any::Any;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -22,6 +22,9 @@ const HEALTHY_AFTER: Duration = Duration::from_secs(30);
 
 /// A task names its topics again so often, because a person may have reset their list.
 const TOPICS_EVERY: Duration = Duration::from_secs(5);
+
+/// A task logs the count of its skipped and dropped records so often.
+const LOSSES_EVERY: Duration = Duration::from_secs(10);
 
 /// The state that the task's handle asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,11 +43,11 @@ pub(super) enum End {
     Halted,
 }
 
-/// The clients that outlive a restart. A new consumer would cost a rebalance, and a new producer would fence a successor.
+/// The clients that outlive a restart. A new consumer would cost a rebalance, and a new producer could fence a successor.
 #[derive(Default)]
 struct Kept {
     feed: Option<Feed>,
-    producer: Option<TransactionalProducer>,
+    transactional: Transactional,
 }
 
 pub(super) struct Task {
@@ -62,13 +65,22 @@ impl Task {
             sleep(self.shared.worker.stop_timeout).await;
             Error::transient("the task has not stored its last offsets in time")
         };
+        let mut logged = (0, 0);
+        let log_losses = async {
+            loop {
+                sleep(LOSSES_EVERY).await;
+                self.status.log_losses(&mut logged);
+            }
+        };
         let outcome = tokio::select! {
             // A busy task uses up each turn that the runtime gives it, so it comes last.
             biased;
             never = self.announce() => match never {},
+            () = log_losses => Ok(()),
             error = overdue => Err(error),
             outcome = guarded(Box::pin(self.supervise())) => outcome,
         };
+        self.status.log_losses(&mut logged);
         let Err(error) = outcome else { return };
         let error = self.status.hide(&error);
         self.status.remember(error.clone());
@@ -92,10 +104,11 @@ impl Task {
             // Each start asks the providers again, so a restart picks a new password up.
             let (config, pipeline) = self.shared.read(&self.spec.config)?;
             self.status.secrets.lock().clone_from(&config.secrets);
+            self.status.is_source.get_or_init(|| matches!(config.plugin, Plugin::Source(_)));
             let began = Instant::now();
             let outcome = match &config.plugin {
                 Plugin::Source(it) => {
-                    source::run(self, &config, &**it, pipeline, &mut kept.producer).await
+                    source::run(self, &config, &**it, pipeline, &mut kept.transactional).await
                 }
                 Plugin::Sink(it) => sink::run(self, &config, &**it, pipeline, &mut kept.feed).await,
             };
@@ -112,7 +125,7 @@ impl Task {
         if let Some(feed) = kept.feed {
             feed.close().await;
         }
-        if let Some(producer) = kept.producer {
+        if let Some(producer) = kept.transactional.producer {
             // The next task ends the transaction if this fails.
             drop(producer.close().await);
         }
@@ -164,6 +177,12 @@ impl Task {
     }
 
     fn tell(&self, kind: TaskEventKind) {
+        match kind {
+            TaskEventKind::Running => *self.status.state.lock() = Some("running"),
+            TaskEventKind::Paused => *self.status.state.lock() = Some("paused"),
+            TaskEventKind::Failed(_) => *self.status.state.lock() = Some("failed"),
+            TaskEventKind::UsesTopic(_) => {}
+        }
         let event =
             TaskEvent { connector: self.spec.connector.clone(), task: self.spec.task, kind };
         // The worker may be shutting down.

@@ -1,7 +1,7 @@
 //! The settings `errors.*`: retries, skipped records and dead letters.
 
-use super::clients::{OwnProducer, produce_error};
-use super::creation::create_if_missing;
+use super::clients::{OwnProducer, is_too_large, produce_error};
+use super::creation::create_missing;
 use super::environment::duration;
 use super::pipeline::Fault;
 use super::supervisor::Task;
@@ -11,6 +11,7 @@ use crate::connector_config::{
 };
 use headwater_client::admin::NewTopic;
 use headwater_connector::Error;
+use headwater_consumer::Record as Raw;
 use headwater_producer::{Delivery, Header, ProduceError, Record};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -24,6 +25,12 @@ const PAUSE_MIN: Duration = Duration::from_millis(10);
 
 /// A dead letter's headers hold at most so many characters of the error.
 const MESSAGE_CHARS_MAX: usize = 2_000;
+
+/// A dead letter that is too large keeps a key of at most so many bytes.
+const SHORT_KEY_BYTES_MAX: usize = 1_024;
+
+/// This header marks a dead letter that was too large. Its value is the size of the record's value in bytes.
+const OMITTED: &str = "__connect.errors.omitted.value.bytes";
 
 /// The pause after so many failures in a row.
 pub(super) fn pause(config: &ConnectorConfig, failures: u32) -> Duration {
@@ -58,6 +65,7 @@ impl Tolerance<'_> {
             return Err(error);
         }
         self.task.status.note(&error);
+        self.task.status.retries.fetch_add(1, Ordering::Relaxed);
         sleep(pause(self.config, retries.1).min(left)).await;
         retries.1 = retries.1.saturating_add(1);
         Ok(())
@@ -71,6 +79,7 @@ impl Tolerance<'_> {
             let record = config.common.flag(LOG_MESSAGES).then_some(&place);
             tracing::error!(stage, class = fault.class, record, reason, "a record has failed");
         }
+        task.status.failed.fetch_add(1, Ordering::Relaxed);
         let text = format!("{stage} failed for a record of {place}: {reason}");
         if !self.skips() {
             let cure = "errors.tolerance=all skips such records";
@@ -82,11 +91,18 @@ impl Tolerance<'_> {
     }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Form {
+    Whole,
+    /// It has an empty value, and headers that name the record's place.
+    Short,
+}
+
 /// Writes the rejected records of a sink to its dead letter topic, if it has one.
 pub(super) struct DeadLetters<'a> {
     tolerance: Tolerance<'a>,
     producer: Option<OwnProducer>,
-    deliveries: Vec<Delivery>,
+    deliveries: Vec<(Delivery, Raw, Fault)>,
 }
 
 impl<'a> DeadLetters<'a> {
@@ -94,63 +110,92 @@ impl<'a> DeadLetters<'a> {
         let Tolerance { task, config } = tolerance;
         let mut producer = None;
         if let Some(topic) = config.common.get(DEAD_TOPIC) {
-            let rule = |brokers: usize| {
+            let rule = |_: &str, brokers: usize| {
                 let wanted = config.common.number(DEAD_REPLICAS);
                 let replicas = wanted.min(i64::try_from(brokers).unwrap_or(wanted));
                 let replication_factor = i16::try_from(replicas).ok().filter(|it| *it > 0);
-                NewTopic { partitions: Some(1), replication_factor, ..NewTopic::default() }
+                Some(NewTopic { partitions: Some(1), replication_factor, ..NewTopic::default() })
             };
-            create_if_missing(&config.clients.admin(), topic, rule).await?;
+            create_missing(&config.clients.admin(), vec![topic.to_owned()], rule).await?;
             producer = Some(config.clients.producer(task.client_id("dlq-producer"))?);
         }
         Ok(Self { tolerance, producer, deliveries: Vec::new() })
     }
 
-    /// As in Java, the letter is written even if the task then fails. The inner error says that it must.
-    pub async fn reject(
-        &mut self,
-        raw: &headwater_consumer::Record,
-        fault: &Fault,
-    ) -> Result<Result<(), Error>, Error> {
-        if let Some(OwnProducer(producer)) = &self.producer {
-            let context = self.context(raw, fault);
-            let added = context.iter().map(|(name, value)| Header {
-                key: name.as_bytes(),
-                value: Some(value.as_bytes()),
-            });
-            let headers: Vec<_> = raw.headers().chain(added).collect();
-            let record = Record {
-                topic: self.tolerance.config.common.text(DEAD_TOPIC),
-                partition: None,
-                key: raw.key(),
-                value: raw.value(),
-                headers: &headers,
-                timestamp_ms: Some(raw.timestamp()).filter(|it| *it >= 0),
-            };
-            let delivery = loop {
-                match producer.send(record).await {
-                    Err(ProduceError::Full { .. }) => sleep(PAUSE_MIN).await,
-                    outcome => break outcome.map_err(|error| produce_error(&error))?,
-                }
-            };
-            self.deliveries.push(delivery);
+    /// As in Java, the dead letter is written even if the task then fails. The inner error says that it must.
+    pub async fn reject(&mut self, raw: &Raw, fault: &Fault) -> Result<Result<(), Error>, Error> {
+        match self.send(raw, fault, Form::Whole).await {
+            Ok(sent) => self.deliveries.extend(sent.map(|it| (it, raw.clone(), fault.clone()))),
+            Err(error) => self.shorten(raw, fault, &error).await?,
         }
         Ok(self.tolerance.judge(fault, &format!("{} at offset {}", raw.source(), raw.offset())))
     }
 
-    /// Waits until Kafka has all letters.
+    /// Waits until Kafka has all dead letters.
     pub async fn settle(&mut self) -> Result<(), Error> {
-        for delivery in std::mem::take(&mut self.deliveries) {
-            delivery.await.map_err(|error| produce_error(&error))?;
+        for (delivery, raw, fault) in std::mem::take(&mut self.deliveries) {
+            if let Err(error) = delivery.await {
+                self.shorten(&raw, &fault, &error).await?;
+            }
         }
         Ok(())
     }
 
-    fn context(&self, raw: &headwater_consumer::Record, fault: &Fault) -> Vec<(String, String)> {
-        let Tolerance { task, config } = self.tolerance;
-        if !config.common.flag(DEAD_HEADERS) {
-            return Vec::new();
+    /// Replaces a dead letter that has failed for its size. Any other error is returned.
+    async fn shorten(&self, raw: &Raw, fault: &Fault, error: &ProduceError) -> Result<(), Error> {
+        self.tolerance.task.status.rejected_dead_letters.fetch_add(1, Ordering::Relaxed);
+        if !is_too_large(error) {
+            return Err(produce_error(error));
         }
+        let (partition, offset) = (raw.source(), raw.offset());
+        tracing::warn!(%partition, offset, %error, "a dead letter is written without its value");
+        let sent = self.send(raw, fault, Form::Short).await.map_err(|it| produce_error(&it))?;
+        match sent {
+            Some(delivery) => delivery.await.map(drop).map_err(|it| produce_error(&it)),
+            None => Ok(()),
+        }
+    }
+
+    /// Gives `None` if the sink has no dead letter topic.
+    async fn send(
+        &self,
+        raw: &Raw,
+        fault: &Fault,
+        form: Form,
+    ) -> Result<Option<Delivery>, ProduceError> {
+        let Some(OwnProducer(producer)) = &self.producer else { return Ok(None) };
+        let Tolerance { task, config } = self.tolerance;
+        let is_whole = form == Form::Whole;
+        let mut context = Vec::new();
+        if !is_whole || config.common.flag(DEAD_HEADERS) {
+            context = self.context(raw, fault);
+        }
+        if !is_whole {
+            context.push((OMITTED.to_owned(), raw.value().map_or(0, <[u8]>::len).to_string()));
+        }
+        let added = context
+            .iter()
+            .map(|(name, value)| Header { key: name.as_bytes(), value: Some(value.as_bytes()) });
+        let headers: Vec<_> = raw.headers().filter(|_| is_whole).chain(added).collect();
+        let record = Record {
+            topic: config.common.text(DEAD_TOPIC),
+            partition: None,
+            key: raw.key().filter(|key| is_whole || key.len() <= SHORT_KEY_BYTES_MAX),
+            value: if is_whole { raw.value() } else { Some(&[]) },
+            headers: &headers,
+            timestamp_ms: Some(raw.timestamp()).filter(|it| *it >= 0),
+        };
+        task.status.dead_letters.fetch_add(1, Ordering::Relaxed);
+        loop {
+            match producer.send(record).await {
+                Err(ProduceError::Full { .. }) => sleep(PAUSE_MIN).await,
+                outcome => return outcome.map(Some),
+            }
+        }
+    }
+
+    fn context(&self, raw: &Raw, fault: &Fault) -> Vec<(String, String)> {
+        let Tolerance { task, config } = self.tolerance;
         let exception = "org.apache.kafka.connect.errors.DataException";
         let message = config.secrets.hide(&fault.message);
         let message: String = message.chars().take(MESSAGE_CHARS_MAX).collect();

@@ -3,21 +3,57 @@
 use super::Shared;
 use super::clients::produce_error;
 use super::environment::duration;
-use super::outlet::{Outlet, Way};
+use super::outlet::{Outlet, Oversized, Way};
 use super::source::{Run, offsets_of};
 use super::supervisor::Task;
 use crate::connector_config::{BOUNDARY, BOUNDARY_INTERVAL, ConnectorConfig};
 use crate::offsets::{Offsets, Store};
 use headwater_connector::{Batch, Error};
 use headwater_producer::{ProduceError, TransactionalProducer};
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
 /// Java's transactional id of a task.
 pub(super) fn id(shared: &Shared, connector: &str, task: usize) -> String {
     format!("{}-{connector}-{task}", shared.worker.group_id)
+}
+
+/// The state of an exactly-once task that outlives a restart.
+#[derive(Default)]
+pub(super) struct Transactional {
+    pub producer: Option<TransactionalProducer>,
+    pub oversized: Oversized,
+    /// A transaction was committed since the task last replaced its producer.
+    pub has_committed: AtomicBool,
+    has_replaced: bool,
+}
+
+impl Transactional {
+    /// Makes a fatal error transient if the producer is fenced although the task is still this worker's. The next run
+    /// then has a new producer.
+    ///
+    /// A worker that stalls just before it starts a producer fences the current task when it wakes up. No check of its
+    /// own can prevent that. A transaction that times out looks the same, so the task fails if it happens twice
+    /// without a commit.
+    pub async fn take_back(&mut self, task: &Task, error: Error) -> Error {
+        let may_replace = !self.has_replaced || *self.has_committed.get_mut();
+        let Some(producer) = self.producer.as_mut().filter(|_| may_replace) else { return error };
+        let probe = timeout(task.shared.worker.flush_timeout, producer.begin().commit()).await;
+        if !matches!(probe, Ok(Err(ProduceError::Fenced { .. }))) {
+            return error;
+        }
+        match (task.spec.is_current)().await {
+            Ok(true) => {
+                (self.producer, self.has_replaced) = (None, true);
+                *self.has_committed.get_mut() = false;
+                Error::transient(error)
+            }
+            Ok(false) => error,
+            Err(unanswered) => unanswered,
+        }
+    }
 }
 
 /// Makes sure that no other task writes this task's records, and that its stored offsets are final.
@@ -26,14 +62,20 @@ pub(super) async fn prepare(
     config: &ConnectorConfig,
     kept: &mut Option<TransactionalProducer>,
 ) -> Result<(), Error> {
+    if kept.is_none() {
+        // A worker that has lost the task must not fence its successor.
+        demand_current(task).await?;
+    }
     end_earlier_transactions(task, config, kept).await?;
     // The leader has fenced only the producers that had started before a new config.
+    demand_current(task).await
+}
+
+async fn demand_current(task: &Task) -> Result<(), Error> {
     match (task.spec.is_current)().await? {
         true => Ok(()),
         // The herder stops the task soon.
-        false => {
-            Err(Error::transient("the connector's config has changed while this task started"))
-        }
+        false => Err(Error::transient("the task has a new config or another worker by now")),
     }
 }
 
@@ -113,9 +155,12 @@ pub(super) async fn send(
         }
         for record in topic.records(&task.spec.connector, &open.offsets)? {
             // A record that fails later fails the commit.
-            drop(Way::Transaction(&transaction).send(record.record()).await?);
+            let sent = Way::Transaction(&transaction).send(record.record()).await;
+            drop(sent.map_err(|error| produce_error(&error))?);
         }
         transaction.commit().await.map_err(|error| produce_error(&error))?;
+        run.has_committed.store(true, Ordering::Relaxed);
+        run.oversized.committed();
         run.committed.lock().extend(open.offsets);
         if is_last {
             return Ok(());

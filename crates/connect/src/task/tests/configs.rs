@@ -53,3 +53,14 @@ async fn unknown_settings_warn_and_findings_hide_secrets() {
     }
     assert_eq!(rig.runtime.tasks_count(&config("tasks.max=3")), Ok(1));
 }
+
+#[test]
+fn a_check_passes_over_monitoring_interceptors_and_rejects_others() {
+    let check = |class: &str| {
+        let given = properties(&format!("consumer.interceptor.classes={class}"));
+        crate::Worker::new(crate::WorkerConfig::from_properties(given).unwrap()).check_clients()
+    };
+    let monitor = "io.confluent.monitoring.clients.interceptor.MonitoringConsumerInterceptor";
+    assert!(check(monitor).unwrap()[0].starts_with("consumer.interceptor.classes: Confluent's"));
+    assert!(check(&format!("{monitor},a.Decrypt")).unwrap_err().contains("interceptor.classes"));
+}

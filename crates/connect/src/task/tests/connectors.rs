@@ -3,7 +3,8 @@
 use headwater_connector::formats::Value;
 use headwater_connector::{
     Batch, Connector, Data, Error, Finding, Json, Kind, Record, Setting, Settings, Sink,
-    SinkContext, SinkTask, Source, SourceContext, TopicPartition, Written, async_trait, json,
+    SinkContext, SinkPosition, SinkStart, SinkTask, Source, SourceContext, StartReason,
+    TopicPartition, Written, async_trait, json,
 };
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +20,8 @@ const PANIC_AT: Setting = Setting::new("panic.at", Kind::Long, "").or("-1");
 const TOPIC: Setting = Setting::text("topic", "").or("numbers");
 const LOGIN: Setting = Setting::new("login", Kind::Password, "");
 const OWN_OFFSETS: Setting = Setting::new("own.offsets", Kind::Boolean, "").or("false");
+const OWN_POSITIONS: Setting = Setting::new("own.positions", Kind::Boolean, "").or("false");
+const TOPICS: Setting = Setting::new("first.topics", Kind::Long, "").or("0");
 
 pub fn partition() -> Json {
     json!({"a": 1, "b": 2})
@@ -46,7 +49,7 @@ impl Connector for Numbers {
     }
 
     fn settings(&self) -> &'static [Setting] {
-        &[COUNT, STRIDE, KEY_BYTES, HUGE_AT, PANIC_AT, TOPIC, LOGIN]
+        &[COUNT, STRIDE, KEY_BYTES, HUGE_AT, PANIC_AT, TOPIC, TOPICS, LOGIN]
     }
 
     async fn validate(&self, settings: &Settings) -> Vec<Finding> {
@@ -58,6 +61,11 @@ impl Connector for Numbers {
 #[async_trait]
 impl Source for Numbers {
     async fn run(&self, settings: &Settings, context: &dyn SourceContext) -> Result<(), Error> {
+        if settings.number(TOPICS) > 0 {
+            let record = |it| Record::new(format!("t{it}"), Data::NULL, Data::schemaless(it));
+            context.send(Batch::new((0..settings.number(TOPICS)).map(record).collect())).await?;
+            context.progress().count_dropped(2, "they are odd");
+        }
         let stored = context.offset(&partition()).await?;
         for number in stored.map_or(0, |it| it["next"].as_i64().unwrap())..settings.number(COUNT) {
             let committed = context.committed(&partition());
@@ -93,6 +101,12 @@ impl Source for Numbers {
 pub struct Content {
     pub rows: Vec<i64>,
     pub offsets: BTreeMap<TopicPartition, i64>,
+    pub positions: BTreeMap<TopicPartition, SinkPosition>,
+    /// The reason of each start.
+    pub reasons: Vec<StartReason>,
+    pub readers: BTreeSet<String>,
+    /// It fails once.
+    pub fails_to_resume: bool,
     /// It fails once when it flushes each of these.
     pub faults: BTreeSet<i64>,
     /// The task that has each partition.
@@ -116,6 +130,7 @@ struct TableTask {
     table: Table,
     context: SinkContext,
     has_offsets: bool,
+    has_positions: bool,
     buffer: Vec<i64>,
 }
 
@@ -125,7 +140,7 @@ impl Connector for Table {
     }
 
     fn settings(&self) -> &'static [Setting] {
-        &[OWN_OFFSETS]
+        &[OWN_OFFSETS, OWN_POSITIONS]
     }
 }
 
@@ -137,8 +152,10 @@ impl Sink for Table {
         context: SinkContext,
     ) -> Result<Box<dyn SinkTask>, Error> {
         let table = Table { content: self.content.clone(), gate: self.gate.clone() };
-        let has_offsets = settings.flag(OWN_OFFSETS);
-        Ok(Box::new(TableTask { table, context, has_offsets, buffer: Vec::new() }))
+        let has_positions = settings.flag(OWN_POSITIONS);
+        let has_offsets = settings.flag(OWN_OFFSETS) || has_positions;
+        self.content.lock().readers.insert(context.reader.clone());
+        Ok(Box::new(TableTask { table, context, has_offsets, has_positions, buffer: Vec::new() }))
     }
 }
 
@@ -157,6 +174,29 @@ impl SinkTask for TableTask {
         Ok(content.offsets.clone())
     }
 
+    async fn positions(
+        &mut self,
+        partitions: &[TopicPartition],
+    ) -> Result<BTreeMap<TopicPartition, SinkPosition>, Error> {
+        let offsets = self.open(partitions).await?.into_iter();
+        Ok(match self.has_positions {
+            true => self.table.content.lock().positions.clone(),
+            false => offsets.map(|(it, next)| (it, SinkPosition::new(next, None))).collect(),
+        })
+    }
+
+    async fn resume(&mut self, starts: &BTreeMap<TopicPartition, SinkStart>) -> Result<(), Error> {
+        let mut content = self.table.content.lock();
+        if std::mem::take(&mut content.fails_to_resume) {
+            return Err(Error::transient("the table is away"));
+        }
+        for (partition, start) in starts {
+            content.reasons.push(start.reason);
+            content.positions.insert(partition.clone(), start.position.clone());
+        }
+        Ok(())
+    }
+
     async fn put(&mut self, records: &[Record]) -> Result<Written, Error> {
         let mut written = Written::default();
         for (index, record) in records.iter().enumerate() {
@@ -173,8 +213,12 @@ impl SinkTask for TableTask {
         if self.has_offsets {
             self.flush().await?;
             let origins = records.iter().map(|it| it.origin.clone().unwrap());
-            let next = origins.map(|it| ((it.topic, it.partition), it.offset + 1));
-            self.table.content.lock().offsets.extend(next);
+            let mut content = self.table.content.lock();
+            for origin in origins {
+                let partition = (origin.topic.clone(), origin.partition);
+                content.offsets.insert(partition.clone(), origin.offset + 1);
+                content.positions.insert(partition, origin.position());
+            }
         }
         Ok(written)
     }

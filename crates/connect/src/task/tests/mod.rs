@@ -4,6 +4,7 @@ mod configs;
 mod connectors;
 mod exactly_once;
 mod offsets;
+mod positions;
 mod sinks;
 mod sources;
 
@@ -113,6 +114,13 @@ impl Rig {
     /// The sum of one field of all offsets.
     async fn stored(&self, config: &str, field: &str) -> i64 {
         self.offsets(config).await.iter().map(|(_, it)| it[field].as_i64().unwrap()).sum()
+    }
+
+    /// The value in the first line of the metrics that begins so.
+    fn metric(&self, beginning: &str) -> Option<u64> {
+        let mut page = String::new();
+        self.runtime.write_metrics(&mut page);
+        page.lines().find(|it| it.starts_with(beginning))?.rsplit(' ').next()?.parse().ok()
     }
 
     async fn read(&self, topic: &str) -> Vec<Record> {

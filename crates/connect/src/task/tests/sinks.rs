@@ -7,13 +7,13 @@ use headwater_producer::{Header, Record};
 const TABLE: &str = "connector.class=Table topics=in errors.retry.delay.max.ms=50";
 
 impl Rig {
-    async fn with_input(worker: &str, partitions: i32) -> Self {
+    pub async fn with_input(worker: &str, partitions: i32) -> Self {
         let rig = Self::new(worker).await;
         create(&rig.broker, "in", partitions, "").await;
         rig
     }
 
-    async fn feed(&self, values: impl IntoIterator<Item = impl ToString>) {
+    pub async fn feed(&self, values: impl IntoIterator<Item = impl ToString>) {
         let (producer, mut deliveries) = (producer(&self.broker), Vec::new());
         for value in values {
             let value = value.to_string();
@@ -26,13 +26,13 @@ impl Rig {
         }
     }
 
-    fn rows(&self) -> Vec<i64> {
+    pub fn rows(&self) -> Vec<i64> {
         let mut rows = self.table.content.lock().rows.clone();
         rows.sort_unstable();
         rows
     }
 
-    async fn until_committed(&self, records: i64) {
+    pub async fn until_committed(&self, records: i64) {
         until("the commit", async || self.stored(TABLE, "kafka_offset").await == records).await;
     }
 
@@ -102,6 +102,8 @@ async fn a_stuck_or_paused_sink_keeps_its_partitions_and_shows_its_lag() {
         rig.feed(lag - 2..=lag).await;
         task.until("lag", |it| it == lag).await;
     }
+    let lag = r#"kafka_consumer_fetch_manager_records_lag{clientId="connector-consumer-c-0",topic="in",partition="0"}"#;
+    assert_eq!(rig.metric(lag), Some(30));
     task.handle.pause();
     while task.next().await != TaskEventKind::Paused {}
     drop(gate);
@@ -116,7 +118,17 @@ async fn a_stuck_or_paused_sink_keeps_its_partitions_and_shows_its_lag() {
 async fn a_bad_record_fails_the_task_at_its_offset() {
     let rig = Rig::with_input("", 1).await;
     rig.feed(["0", "1", "{", "3"]).await;
-    let failure = rig.spawn(0, TABLE).failure().await;
+    let mut task = rig.spawn(0, TABLE);
+    let failure = task.failure().await;
+    for line in [
+        r#"kafka_connect_connector_status{connector="c",task="0",status="failed"}"#,
+        r#"kafka_connect_worker_connector_failed_task_count{connector="c"}"#,
+        r#"kafka_connect_task_error_total_record_errors{connector="c",task="0"}"#,
+    ] {
+        assert_eq!(rig.metric(line), Some(1), "{line}");
+    }
+    assert_eq!(rig.metric("kafka_connect_worker_connector_running_task_count"), Some(0));
+    assert_eq!(rig.metric("kafka_connect_sink_task_sink_record_send_total"), Some(2));
     assert!(failure.starts_with("VALUE_CONVERTER failed for a record of in-0 at offset 2"));
     assert_eq!((rig.rows(), rig.stored(TABLE, "kafka_offset").await), (vec![0, 1], 2));
 }
@@ -228,4 +240,38 @@ async fn a_task_that_has_lost_its_partitions_does_not_flush() {
     assert!(rig.rows().is_empty());
     task.handle.stop().await;
     assert_eq!(rig.rows(), Vec::from_iter(0..10));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_letter_that_is_too_large_loses_its_value() {
+    let rig = Rig::with_input("producer.max.request.size=9000", 1).await;
+    create(&rig.broker, "dead", 1, "max.message.bytes=3000").await;
+    // Key and value are equal. The broker rejects the first dead letter, and the producer the second.
+    rig.feed(["{".repeat(2_000), "{".repeat(5_000), "{".into(), "3".into()]).await;
+    let config = format!("{TABLE} errors.tolerance=all errors.deadletterqueue.topic.name=dead");
+    let _task = rig.spawn(0, &config);
+    rig.until_committed(4).await;
+    let describe = |it: &headwater_consumer::Record| {
+        let headers = ["offset", "omitted.value.bytes"]
+            .map(|name| it.header(&format!("__connect.errors.{name}")));
+        let parts = headers.into_iter().chain([it.value()]);
+        parts.map(|it| String::from_utf8_lossy(it.unwrap_or(b"-"))).collect::<Vec<_>>().join(" ")
+    };
+    let mut letters: Vec<_> = rig.read("dead").await.iter().map(describe).collect();
+    letters.sort();
+    assert_eq!(letters, ["- - {", "0 2000 ", "1 5000 "]);
+    assert_eq!(rig.rows(), [3]);
+    assert_eq!(rig.metric("kafka_connect_task_error_deadletterqueue_produce_failures"), Some(2));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pattern_with_look_ahead_finds_later_topics() {
+    let rig = Rig::new("consumer.metadata.max.age.ms=1000").await;
+    create(&rig.broker, "_in", 1, "").await;
+    let _task = rig.spawn(0, "connector.class=Table topics.regex=^(?!_).*in");
+    until("a tick", async || rig.table.content.lock().ticks > 0).await;
+    create(&rig.broker, "in", 1, "").await;
+    rig.feed(0..3).await;
+    rig.until_committed(3).await;
+    assert_eq!(Vec::from_iter(rig.table.content.lock().owners.keys()), [&("in".into(), 0)]);
 }

@@ -58,7 +58,7 @@ async fn a_stop_stores_the_offsets_and_a_pause_holds_the_source() {
 async fn no_offset_passes_a_refused_record() {
     let rig = Rig::new("").await;
     create(&rig.broker, "numbers", 1, "max.message.bytes=2000").await;
-    let config = "connector.class=Numbers huge.at=50 errors.tolerance=all";
+    let config = "connector.class=Numbers huge.at=50";
     let failure = rig.spawn(0, config).failure().await;
     assert!(failure.contains("max.message.bytes"), "{failure}");
     assert_eq!(rig.stored(config, "next").await, 50);
@@ -153,4 +153,39 @@ async fn a_record_that_a_transform_rejects_is_skipped_only_on_demand() {
     until("the end", async || rig.stored(config, "next").await == 100).await;
     let details = task.handle.details();
     assert_eq!((&details["skipped"], &details["records"]), (&100.into(), &0.into()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_record_that_is_too_large_is_skipped_on_demand() {
+    for worker in ["", "exactly.once.source.support=enabled"] {
+        // The producer or the broker rejects it.
+        for (producer, topic) in
+            [("producer.max.request.size=2000", ""), ("", "max.message.bytes=2000")]
+        {
+            let rig = Rig::new(&format!("{worker} {producer}")).await;
+            create(&rig.broker, "numbers", 1, topic).await;
+            let config = "connector.class=Numbers huge.at=55 offset.every=10 errors.tolerance=all";
+            let task = rig.spawn(0, config);
+            until("the end", async || rig.stored(config, "next").await == 100).await;
+            assert_eq!(rig.numbers_in("numbers").await, Vec::from_iter((0..55).chain(56..100)));
+            let details = task.handle.details();
+            assert_eq!(details["skipped"], 1, "{worker} {producer}: {details}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_new_topics_of_a_batch_are_created_together() {
+    let rules = "topic.creation.default.partitions=1 topic.creation.default.replication.factor=1";
+    for (worker, rules) in [("", ""), ("exactly.once.source.support=enabled", ""), ("", rules)] {
+        let rig = Rig::new(worker).await;
+        // One at a time, each of the topics would wait for this backoff, and the test would time out.
+        let backoff =
+            "producer.override.retry.backoff.ms=2000 producer.override.retry.backoff.max.ms=2000";
+        let task = rig.spawn(0, &format!("{NUMBERS} count=0 first.topics=120 {rules} {backoff}"));
+        task.until("records", |it| it == 120).await;
+        assert_eq!(rig.numbers_in("t119").await, [119]);
+        assert_eq!(rig.metric("kafka_connect_source_task_source_record_poll_total"), Some(120));
+        assert_eq!(rig.metric("headwater_connect_task_dropped_records_total"), Some(2));
+    }
 }

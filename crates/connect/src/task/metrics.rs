@@ -1,0 +1,119 @@
+//! The metrics of a worker's tasks, in the text format of Prometheus.
+//!
+//! A name that begins with `kafka_` is that of Java's worker under the JMX exporter's example rules for Connect.
+
+use super::status::Status;
+use std::collections::BTreeMap;
+use std::fmt::{Display, Write};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+type Figure = fn(&Status) -> Option<u64>;
+
+fn count(counter: &AtomicU64) -> Option<u64> {
+    Some(counter.load(Ordering::Relaxed))
+}
+
+fn of_source(status: &Status, counter: &AtomicU64) -> Option<u64> {
+    count(counter).filter(|_| status.is_source.get() == Some(&true))
+}
+
+fn of_sink(status: &Status, counter: &AtomicU64) -> Option<u64> {
+    count(counter).filter(|_| status.is_source.get() == Some(&false))
+}
+
+/// Each has the labels `connector` and `task`.
+const OF_TASK: &[(&str, Figure)] = &[
+    ("kafka_connect_source_task_source_record_poll_total", |it| of_source(it, &it.read)),
+    ("kafka_connect_source_task_source_record_write_total", |it| of_source(it, &it.records)),
+    ("kafka_connect_sink_task_sink_record_read_total", |it| of_sink(it, &it.read)),
+    ("kafka_connect_sink_task_sink_record_send_total", |it| of_sink(it, &it.records)),
+    ("kafka_connect_sink_task_partition_count", |it| {
+        Some(it.reading.lock().as_ref()?.consumer.assignment().len() as u64)
+    }),
+    ("kafka_connect_task_error_total_record_errors", |it| count(&it.failed)),
+    ("kafka_connect_task_error_total_record_failures", |it| {
+        Some(count(&it.failed)? + count(&it.retries)?)
+    }),
+    ("kafka_connect_task_error_total_records_skipped", |it| count(&it.skipped)),
+    ("kafka_connect_task_error_total_retries", |it| count(&it.retries)),
+    ("kafka_connect_task_error_deadletterqueue_produce_requests", |it| count(&it.dead_letters)),
+    ("kafka_connect_task_error_deadletterqueue_produce_failures", |it| {
+        count(&it.rejected_dead_letters)
+    }),
+    ("kafka_connect_task_error_last_error_timestamp", |it| {
+        Some(it.last_error.lock().as_ref().map_or(0, |(_, time_ms)| *time_ms))
+    }),
+    ("headwater_connect_task_records_total", |it| count(&it.records)),
+    ("headwater_connect_task_skipped_records_total", |it| count(&it.skipped)),
+    ("headwater_connect_task_dropped_records_total", |it| it.fact("dropped").or(Some(0))),
+    ("headwater_connect_task_expired_records_total", |it| of_sink(it, &it.expired)),
+    ("headwater_connect_task_restarts_total", |it| count(&it.restarts)),
+    ("headwater_connect_task_restarting", |it| {
+        Some(it.is_restarting.load(Ordering::Relaxed).into())
+    }),
+    ("headwater_connect_task_lag_records", Status::lag),
+    ("headwater_connect_task_lag_ms", |it| it.fact("lag_ms")),
+];
+
+/// The lines of each metric.
+#[derive(Default)]
+struct Page(BTreeMap<String, String>);
+
+impl Page {
+    fn add(&mut self, name: &str, labels: &[(&str, &dyn Display)], value: u64) {
+        let label = |(label, value): &(&str, &dyn Display)| {
+            let text = value.to_string().replace('\\', r"\\").replace('"', "\\\"");
+            format!("{label}=\"{}\"", text.replace('\n', r"\n"))
+        };
+        let labels = labels.iter().map(label).collect::<Vec<_>>().join(",");
+        let labels = if labels.is_empty() { labels } else { format!("{{{labels}}}") };
+        let _ = writeln!(self.0.entry(name.to_owned()).or_default(), "{name}{labels} {value}");
+    }
+}
+
+pub(super) fn write(tasks: &[Arc<Status>], buffered_bytes: usize, out: &mut String) {
+    let mut page = Page::default();
+    page.add("kafka_connect_worker_task_count", &[], tasks.len() as u64);
+    page.add("headwater_connect_source_buffered_bytes", &[], buffered_bytes as u64);
+    for tasks in tasks.chunk_by(|a, b| a.connector == b.connector) {
+        let Some(first) = tasks.first() else { continue };
+        for state in ["total", "running", "paused", "failed", "unassigned"] {
+            let counted = tasks.iter().filter(|it| ["total", state_of(it)].contains(&state));
+            let name = format!("kafka_connect_worker_connector_{state}_task_count");
+            page.add(&name, &[("connector", &first.connector)], counted.count() as u64);
+        }
+    }
+    for status in tasks {
+        let [connector, task]: [(&str, &dyn Display); 2] =
+            [("connector", &status.connector), ("task", &status.task)];
+        page.add(
+            "kafka_connect_connector_status",
+            &[connector, task, ("status", &state_of(status))],
+            1,
+        );
+        for (name, figure) in OF_TASK {
+            if let Some(value) = figure(status) {
+                page.add(name, &[connector, task], value);
+            }
+        }
+        let reading = status.reading.lock();
+        let Some(reading) = reading.as_ref() else { continue };
+        for (at, lag) in reading.lags() {
+            let labels: [(&str, &dyn Display); 3] = [
+                ("clientId", &reading.client_id),
+                ("topic", &at.topic),
+                ("partition", &at.partition),
+            ];
+            page.add("kafka_consumer_fetch_manager_records_lag", &labels, lag);
+        }
+    }
+    for (name, lines) in page.0 {
+        let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
+        let _ = write!(out, "# TYPE {name} {kind}\n{lines}");
+    }
+}
+
+fn state_of(status: &Status) -> &'static str {
+    status.state.lock().unwrap_or("unassigned")
+}

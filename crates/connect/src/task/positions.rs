@@ -1,0 +1,323 @@
+//! Asks Kafka about the offsets of a sink, and commits them with their marks. `start` makes the decisions.
+
+use super::clients::{admin_error, consumer_error};
+use super::feed::Partitions;
+use super::mark::{Mark, Scope, reader_name};
+use super::start::{Facts, Start, Stored};
+use super::status::{Status, now_ms};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use headwater_client::admin::{
+    ConfigResource, DescribeConfigs, ListOffsets, OffsetSpec, PartitionKey,
+};
+use headwater_client::{AdminClient, Client, MetadataRequestFor};
+use headwater_connector::{ByteString, Error, SinkPosition, StartReason, Topics, async_trait};
+use headwater_consumer::{
+    Checkpoint, CommittedOffset, ConsumerHandle, Isolation, OffsetReset, TopicIdentity,
+    TopicPartition, Verdict,
+};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering::Relaxed;
+
+/// A task verifies so many partitions at once. Each check fetches one batch.
+const VERIFICATIONS_AT_ONCE: usize = 8;
+
+/// A task remembers its last commit for so many partitions.
+const REMEMBERED_MAX: usize = 10_000;
+
+const GROUP_RETENTION: &str = "offsets.retention.minutes";
+
+pub(super) type Marks = BTreeMap<TopicPartition, Mark>;
+type Named = headwater_connector::TopicPartition;
+
+pub(super) fn named(partition: &TopicPartition) -> Named {
+    (ByteString::from(&*partition.topic), partition.partition)
+}
+
+pub(super) fn unnamed((topic, index): &Named) -> TopicPartition {
+    TopicPartition::new(&**topic, *index)
+}
+
+/// The value of `SinkContext::reader`.
+pub(super) async fn reader(admin: &AdminClient, group: &str) -> Result<String, Error> {
+    refresh(admin.client(), MetadataRequestFor::NoTopics).await?;
+    Ok(reader_name(admin.client().cluster().cluster_id().unwrap_or_default(), group))
+}
+
+pub(super) async fn refresh(client: &Client, wanted: MetadataRequestFor) -> Result<(), Error> {
+    client.refresh(&wanted).await.map_err(|error| admin_error(&error.into()))
+}
+
+async fn list(
+    admin: &AdminClient,
+    partitions: &Partitions,
+    spec: OffsetSpec,
+    isolation: Isolation,
+) -> Result<BTreeMap<TopicPartition, i64>, Error> {
+    let keys = partitions.iter().map(|it| (PartitionKey::new(&*it.topic, it.partition), spec));
+    let read_committed = isolation == Isolation::ReadCommitted;
+    let call = ListOffsets { partitions: keys.collect(), read_committed, ..Default::default() };
+    let mut offsets = BTreeMap::new();
+    for (key, listed) in admin.list_offsets(call).await {
+        let offset = listed.map_err(|error| admin_error(&error))?.offset;
+        offsets.extend(offset.map(|offset| ((&key).into(), offset)));
+    }
+    Ok(offsets)
+}
+
+/// Answers a sink's questions about the cluster that its consumer reads.
+#[derive(Debug)]
+pub(super) struct ClusterTopics(pub AdminClient);
+
+#[async_trait]
+impl Topics for ClusterTopics {
+    async fn id(&self, topic: &str) -> Result<Option<String>, Error> {
+        match self.0.describe_topics([topic.to_owned()]).await.into_values().next() {
+            Some(Ok(topic)) => Ok((!topic.id.is_zero()).then(|| topic.id.to_string())),
+            // The task has just been given this topic, so the brokers do not agree yet.
+            Some(Err(error)) => Err(Error::transient(admin_error(&error))),
+            None => Ok(None),
+        }
+    }
+
+    async fn ends(&self, partitions: &[Named]) -> Result<BTreeMap<Named, i64>, Error> {
+        let partitions = partitions.iter().map(unnamed).collect();
+        let ends = list(&self.0, &partitions, OffsetSpec::Latest, Isolation::ReadUncommitted);
+        Ok(ends.await?.iter().map(|(partition, end)| (named(partition), *end)).collect())
+    }
+}
+
+/// The facts about a partition's past that only the running task has. They outlive a restart of the sink.
+#[derive(Clone, Default)]
+pub(super) struct Memory {
+    pub committed: Marks,
+    pub truncated: BTreeMap<TopicPartition, i64>,
+}
+
+impl Memory {
+    pub fn remember(&mut self, marks: Marks) {
+        self.committed.extend(marks);
+        while self.committed.len() > REMEMBERED_MAX {
+            self.committed.pop_first();
+        }
+    }
+}
+
+/// A partition that has started.
+pub(super) struct Started {
+    pub start: Start,
+    pub identity: TopicIdentity,
+}
+
+/// The cluster and the group of a sink task.
+#[derive(Clone)]
+pub(super) struct Positions {
+    pub admin: AdminClient,
+    pub consumer: ConsumerHandle,
+    pub group: String,
+    pub reset: OffsetReset,
+    pub isolation: Isolation,
+}
+
+impl Positions {
+    /// By the consumer's latest metadata, which its fetches also use.
+    pub fn scope(&self, topic: &str) -> Option<(Scope, TopicIdentity)> {
+        let cluster = self.admin.client().cluster();
+        let (cluster_id, id) = (cluster.cluster_id().unwrap_or_default(), cluster.topic(topic)?.id);
+        Some((Scope::new(cluster_id, &self.group, id), TopicIdentity::new(cluster_id, id)))
+    }
+
+    pub fn reader(&self) -> String {
+        reader_name(self.admin.client().cluster().cluster_id().unwrap_or_default(), &self.group)
+    }
+
+    /// Leaves out the partitions without a leader, because they would hold the others up.
+    pub async fn available(&self, mut partitions: Partitions) -> Result<Partitions, Error> {
+        let topics: BTreeSet<_> = partitions.iter().map(|it| it.topic.to_string()).collect();
+        let client = self.admin.client();
+        refresh(client, MetadataRequestFor::Topics(topics.into_iter().collect())).await?;
+        let cluster = client.cluster();
+        partitions.retain(|it| cluster.leader(&it.topic, it.partition).is_some());
+        Ok(partitions)
+    }
+
+    /// Decides where the partitions start, and records that in the group.
+    pub async fn start(
+        &self,
+        partitions: &Partitions,
+        own: &BTreeMap<Named, SinkPosition>,
+        memory: &Memory,
+    ) -> Result<BTreeMap<TopicPartition, Started>, Error> {
+        let groups = self.committed(partitions.iter().cloned()).await?;
+        // The ends come after the stored offsets, so a valid offset never lies beyond them.
+        let ask = |spec| list(&self.admin, partitions, spec, Isolation::ReadUncommitted);
+        let (firsts, ends) = tokio::try_join!(ask(OffsetSpec::Earliest), ask(OffsetSpec::Latest))?;
+        let defaults = self.defaults(partitions, &firsts).await?;
+        let lacks_group =
+            |it: &TopicPartition| own.contains_key(&named(it)) && !groups.contains_key(it);
+        let retention_ms = match partitions.iter().any(lacks_group) {
+            true => self.retention_ms().await,
+            false => None,
+        };
+        let mut deciding = Vec::new();
+        for partition in partitions {
+            let known =
+                self.scope(&partition.topic).zip(firsts.get(partition).zip(ends.get(partition)));
+            let ((scope, identity), (first, end)) = known
+                .ok_or_else(|| Error::transient(format_args!("{partition} is not available")))?;
+            let facts = Facts {
+                scope,
+                log: *first..*end,
+                default: defaults.get(partition).copied(),
+                own: own
+                    .get(&named(partition))
+                    .filter(|it| it.next >= 0)
+                    .map(|it| of_sink(it, scope)),
+                group: groups.get(partition).map(|it| of_group(it, scope)),
+                earlier: memory.committed.get(partition).map(|it| stored(it.next, Some(*it))),
+                truncated: memory.truncated.get(partition).copied(),
+                retention_ms,
+                now_ms: now_ms(),
+            };
+            deciding.push(self.decide(partition, facts, identity));
+        }
+        let started = stream::iter(deciding).buffer_unordered(VERIFICATIONS_AT_ONCE);
+        let started: BTreeMap<_, Started> = started.try_collect().await?;
+        let marks = started.iter().map(|(partition, it)| (partition.clone(), it.start.mark));
+        self.commit(&marks.collect()).await?;
+        Ok(started)
+    }
+
+    /// The group's offsets, where it has some.
+    pub async fn committed(
+        &self,
+        partitions: impl IntoIterator<Item = TopicPartition>,
+    ) -> Result<BTreeMap<TopicPartition, CommittedOffset>, Error> {
+        let found = self.consumer.committed(partitions).await.map_err(|it| consumer_error(&it))?;
+        Ok(found.into_iter().filter_map(|(partition, offset)| Some((partition, offset?))).collect())
+    }
+
+    pub async fn commit(&self, marks: &Marks) -> Result<(), Error> {
+        if marks.is_empty() {
+            return Ok(());
+        }
+        let offsets = marks.iter().map(|(partition, mark)| {
+            let metadata = mark.encode();
+            (partition.clone(), CommittedOffset { offset: mark.next, leader_epoch: -1, metadata })
+        });
+        let committing = self.consumer.commit_offsets(offsets);
+        committing.await.map_err(|error| consumer_error(&error))
+    }
+
+    async fn decide(
+        &self,
+        partition: &TopicPartition,
+        mut facts: Facts,
+        identity: TopicIdentity,
+    ) -> Result<(TopicPartition, Started), Error> {
+        let mut verdicts: Vec<(Checkpoint, bool)> = Vec::new();
+        for stored in [&mut facts.own, &mut facts.group, &mut facts.earlier].into_iter().flatten() {
+            let mark = stored.mark.filter(|it| it.scope.change(facts.scope).is_none());
+            let Some(record) = mark.and_then(|it| it.record) else { continue };
+            stored.has_diverged = match verdicts.iter().find(|it| it.0 == record) {
+                Some((_, has_diverged)) => *has_diverged,
+                None => self.has_diverged(partition, &record).await?,
+            };
+            verdicts.push((record, stored.has_diverged));
+        }
+        let start = facts.decide().ok_or_else(|| {
+            Error::fatal(format_args!(
+                "{partition} has no offset within its log, and auto.offset.reset is none: stop the connector and set \
+                 the offset, or change consumer.override.auto.offset.reset"
+            ))
+        })?;
+        Ok((partition.clone(), Started { start, identity }))
+    }
+
+    async fn has_diverged(&self, at: &TopicPartition, record: &Checkpoint) -> Result<bool, Error> {
+        // The sink may have read an aborted record under another `isolation.level`.
+        let verdict = record.verify(self.admin.client(), at, Isolation::ReadUncommitted).await;
+        match verdict.map_err(|error| consumer_error(&error))? {
+            Verdict::Valid | Verdict::Unknown => Ok(false),
+            Verdict::Diverged => Ok(true),
+            other => Err(Error::transient(format_args!("{at}: {other}"))),
+        }
+    }
+
+    /// The offsets that `auto.offset.reset` names.
+    async fn defaults(
+        &self,
+        partitions: &Partitions,
+        firsts: &BTreeMap<TopicPartition, i64>,
+    ) -> Result<BTreeMap<TopicPartition, i64>, Error> {
+        let ask = |spec| list(&self.admin, partitions, spec, self.isolation);
+        Ok(match self.reset {
+            OffsetReset::None => BTreeMap::new(),
+            OffsetReset::Earliest => firsts.clone(),
+            OffsetReset::Latest => ask(OffsetSpec::Latest).await?,
+            OffsetReset::ByDuration(age) => {
+                let since_ms = u128::from(now_ms()).saturating_sub(age.as_millis());
+                let mut offsets = ask(OffsetSpec::Latest).await?;
+                offsets.extend(ask(OffsetSpec::Timestamp(since_ms.try_into().unwrap_or(0))).await?);
+                offsets
+            }
+        })
+    }
+
+    /// Gives `None` if the user may not read the brokers' configs.
+    async fn retention_ms(&self) -> Option<u64> {
+        let broker = self.admin.client().cluster().coordinator(&self.group)?;
+        let resources = [(ConfigResource::broker(broker), Some(vec![GROUP_RETENTION.to_owned()]))];
+        let call = DescribeConfigs { resources: resources.into(), ..Default::default() };
+        let entries = self.admin.describe_configs(call).await.into_values().next()?.ok()?;
+        let minutes = entries.into_iter().find(|it| it.name == GROUP_RETENTION)?.value?;
+        minutes.parse::<u64>().ok()?.checked_mul(60_000)
+    }
+}
+
+fn stored(next: i64, mark: Option<Mark>) -> Stored {
+    Stored { next, mark, is_of_other_topic: false, has_diverged: false }
+}
+
+fn of_sink(position: &SinkPosition, scope: Scope) -> Stored {
+    let mark = position.checkpoint.as_ref().and_then(|it| Mark::decode(it, position.next));
+    let id = position.topic_id.as_ref().filter(|_| mark.is_none() && !scope.topic.is_zero());
+    let is_of_other_topic = id.is_some_and(|id| *id != scope.topic.to_string());
+    Stored { is_of_other_topic, ..stored(position.next, mark) }
+}
+
+/// A tool that copies offsets to another group or cluster may copy their marks too. Those do not count.
+fn of_group(committed: &CommittedOffset, scope: Scope) -> Stored {
+    let is_own = |it: &Mark| (it.scope.cluster, it.scope.group) == (scope.cluster, scope.group);
+    stored(committed.offset, Mark::decode(&committed.metadata, committed.offset).filter(is_own))
+}
+
+/// Tells a person of each start that may surprise.
+pub(super) fn report(status: &Status, partition: &TopicPartition, start: &Start) {
+    let Start { mark: Mark { next, .. }, expired, .. } = start;
+    let cause = match start.reason {
+        StartReason::Continued => None,
+        StartReason::Recreated => Some("the topic was deleted and created again"),
+        StartReason::OtherCluster => Some("its stored offset belongs to another cluster"),
+        StartReason::Restored => {
+            Some("the log was restored or has lost records; some records may be written twice")
+        }
+        _ => Some("its consumer group was reset or replaced"),
+    };
+    if let Some(cause) = cause {
+        status.warn(format!("{partition}: the sink continues at offset {next}, because {cause}"));
+    }
+    if !expired.is_empty() {
+        status.expired.fetch_add(expired.end.abs_diff(expired.start), Relaxed);
+        status.warn(format!(
+            "{partition}: the offsets from {} to {} were removed before the sink read them; raise the topic's retention",
+            expired.start,
+            expired.end - 1
+        ));
+    }
+    if start.overrides_group {
+        status.warn(format!(
+            "{partition}: the sink continues at its own offset {next}, which its consumer group does not have; to read \
+             records again, stop the connector and use `headwater connector offsets`"
+        ));
+    }
+}

@@ -1,0 +1,281 @@
+//! Decides where a sink continues in a partition. It has no I/O and no clock.
+//!
+//! The sink's own position wins, unless its log has changed or its group was reset. Then the group's offset counts,
+//! and then the start of the log. In doubt records come twice, and none is skipped.
+
+use super::mark::{Mark, Scope};
+use headwater_connector::StartReason::{self, Continued, Recreated, Reset, Restored};
+use std::ops::Range;
+
+/// An offset that the sink or the group has stored.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Stored {
+    pub next: i64,
+    pub mark: Option<Mark>,
+    /// An earlier release has stored another topic's id with it.
+    pub is_of_other_topic: bool,
+    /// The log has another record at the place of the mark's record.
+    pub has_diverged: bool,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Facts {
+    pub scope: Scope,
+    pub log: Range<i64>,
+    /// The offset for `auto.offset.reset`, unless that is `none`.
+    pub default: Option<i64>,
+    pub own: Option<Stored>,
+    pub group: Option<Stored>,
+    /// This task's last commit. A recreated topic or a restore takes it away from the group.
+    pub earlier: Option<Stored>,
+    /// The consumer has found that the log was truncated to this offset.
+    pub truncated: Option<i64>,
+    /// The brokers keep the offsets of an empty group so long.
+    pub retention_ms: Option<u64>,
+    pub now_ms: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Start {
+    pub mark: Mark,
+    pub reason: StartReason,
+    /// The offsets that retention has removed before the sink got them.
+    pub expired: Range<i64>,
+    /// The sink's position wins, although a person may have reset the group.
+    pub overrides_group: bool,
+}
+
+/// The result of a rule, before retention is considered.
+#[derive(Clone, Copy)]
+struct Choice {
+    next: i64,
+    taken: i64,
+    reason: StartReason,
+    /// The mark that proves the log up to `next`.
+    proof: Option<Mark>,
+    overrides_group: bool,
+}
+
+impl Choice {
+    fn new(next: i64, reason: StartReason) -> Self {
+        Self { next, taken: next, reason, proof: None, overrides_group: false }
+    }
+}
+
+impl Facts {
+    /// Gives `None` if no stored offset is usable, and `auto.offset.reset=none` forbids another.
+    pub fn decide(&self) -> Option<Start> {
+        let Choice { next, taken, reason, proof, overrides_group } = self.choose()?;
+        let expired = next.min(self.log.start)..self.log.start;
+        if !expired.is_empty() {
+            self.default?;
+        }
+        let marks = || [self.own, self.group].into_iter().filter_map(|it| it?.mark);
+        let newest = marks().max_by_key(|it| it.generation);
+        let (generation, cause) = match newest {
+            Some(mark) if reason == Continued => (mark.generation, mark.cause),
+            Some(mark) => (self.now_ms.max(mark.generation.saturating_add(1)), reason),
+            None => (self.now_ms, reason),
+        };
+        let (scope, time_ms, record) = (self.scope, self.now_ms, proof.and_then(|it| it.record));
+        let next = next.max(self.log.start);
+        let mark = Mark { scope, generation, cause, time_ms, next, taken, record };
+        Some(Start { mark, reason, expired, overrides_group })
+    }
+
+    fn choose(&self) -> Option<Choice> {
+        let group_time_ms = self.group.and_then(|it| it.mark).map(|it| it.time_ms);
+        // Another task may have dealt with the change since this one's last commit.
+        let earlier = self.earlier.filter(|it| it.mark.map(|it| it.time_ms) > group_time_ms);
+        let lost = earlier.and_then(|it| self.change(&it));
+        let seen = lost.or(self.truncated.map(|_| Restored));
+        let seen = seen.or_else(|| self.group.and_then(|it| self.change(&it)));
+        let Some(own) = self.own else { return self.follow_group(seen.unwrap_or(Continued)) };
+        // A position without a mark proves nothing, and one with a mark may come from records after a gap.
+        let doubt = if own.mark.is_some() { lost } else { seen };
+        if let Some(reason) = self.change(&own).or(doubt) {
+            return self.follow_group(reason);
+        }
+        match own.mark.and_then(|mark| self.reset(&mark)) {
+            Some(reason) => self.follow_group(reason),
+            None => Some(self.follow_sink(own)),
+        }
+    }
+
+    /// The reason why an offset does not belong to the log.
+    fn change(&self, stored: &Stored) -> Option<StartReason> {
+        let changed = stored.mark.and_then(|it| it.scope.change(self.scope));
+        let changed = changed.or(stored.is_of_other_topic.then_some(Recreated));
+        changed.or((stored.has_diverged || stored.next > self.log.end).then_some(Restored))
+    }
+
+    /// The reason why the group overrides the sink's valid position.
+    fn reset(&self, own: &Mark) -> Option<StartReason> {
+        if own.scope.group != self.scope.group {
+            return Some(Reset);
+        }
+        let Some(group) = self.group else {
+            // The offset cannot have expired yet, so somebody has deleted it.
+            let age_ms = self.now_ms.saturating_sub(own.time_ms);
+            return self.retention_ms.is_some_and(|it| age_ms < it).then_some(Reset);
+        };
+        match group.mark {
+            None => (group.next != own.next).then_some(Reset),
+            Some(mark) if mark.generation <= own.generation => None,
+            Some(mark) if mark.cause == Continued => Some(Reset),
+            Some(mark) => Some(mark.cause),
+        }
+    }
+
+    fn follow_sink(&self, own: Stored) -> Choice {
+        let choice = Choice { proof: own.mark, ..Choice::new(own.next, Continued) };
+        let Some(group) = self.group else { return Choice { overrides_group: true, ..choice } };
+        let is_valid = self.change(&group).is_none() && self.truncated.is_none();
+        let has_only_skipped = match group.mark {
+            Some(mark) => {
+                mark.taken <= own.next && own.mark.is_none_or(|it| it.generation == mark.generation)
+            }
+            // An earlier release has committed it, after it had read the records that are gone now.
+            None => own.next < self.log.start,
+        };
+        if !(is_valid && has_only_skipped && own.next < group.next) {
+            let overrides_group = group.mark.is_none() && group.next < own.next;
+            return Choice { overrides_group, ..choice };
+        }
+        let next = if group.mark.is_some() { group.next } else { group.next.min(self.log.start) };
+        Choice { next, proof: group.mark, ..choice }
+    }
+
+    fn follow_group(&self, reason: StartReason) -> Option<Choice> {
+        let change = self.group.and_then(|it| self.change(&it));
+        let reason = change.filter(|_| !reason.reuses_offsets()).unwrap_or(reason);
+        let truncated = self.truncated.filter(|_| reason == Restored);
+        let next = match (self.group.filter(|_| change.is_none()), truncated) {
+            (Some(group), end) if end.is_none_or(|end| group.next <= end) => {
+                return Some(Choice { proof: group.mark, ..Choice::new(group.next, reason) });
+            }
+            (_, Some(end)) => self.default.and(Some(end.min(self.log.end)))?,
+            // The sink has read this topic before, so `latest` must not skip its new records.
+            _ if matches!(reason, Recreated | Restored) => {
+                self.default.and(Some(self.log.start))?
+            }
+            _ => self.default?,
+        };
+        Some(Choice::new(next, reason))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use headwater_client::Uuid;
+    use headwater_connector::StartReason::OtherCluster;
+
+    const SCOPE: Scope = Scope { cluster: 1, group: 1, topic: Uuid([1; 16]) };
+
+    fn plain(next: i64) -> Option<Stored> {
+        Some(Stored { next, mark: None, is_of_other_topic: false, has_diverged: false })
+    }
+
+    fn marked(next: i64, change: impl FnOnce(&mut Mark)) -> Option<Stored> {
+        let (scope, cause, taken) = (SCOPE, Continued, next);
+        let mut mark =
+            Mark { scope, generation: 5, cause, time_ms: 900, next, taken, record: None };
+        change(&mut mark);
+        plain(next).map(|it| Stored { mark: Some(mark), ..it })
+    }
+
+    fn at(next: i64) -> Option<Stored> {
+        marked(next, |_| {})
+    }
+
+    fn diverged(stored: Option<Stored>) -> Option<Stored> {
+        stored.map(|it| Stored { has_diverged: true, ..it })
+    }
+
+    /// The log has the offsets from 10 to 99, and `auto.offset.reset` is `latest`.
+    fn facts(own: Option<Stored>, group: Option<Stored>) -> Facts {
+        let (earlier, truncated, retention_ms) = (None, None, None);
+        let (scope, log, default) = (SCOPE, 10..100, Some(100));
+        Facts { scope, log, default, own, group, earlier, truncated, retention_ms, now_ms: 1000 }
+    }
+
+    fn outcome(facts: Facts) -> (i64, StartReason) {
+        facts.decide().map(|it| (it.mark.next, it.reason)).unwrap()
+    }
+
+    #[test]
+    fn each_pair_of_offsets_has_its_start() {
+        let other_topic = |it: &mut Mark| it.scope.topic = Uuid([2; 16]);
+        let old_release = plain(50).map(|it| Stored { is_of_other_topic: true, ..it });
+        let cases = [
+            ("a first start", None, None, 100, Continued),
+            ("Java's offset", None, plain(20), 20, Continued),
+            ("an upgrade after a crash", plain(50), plain(40), 50, Continued),
+            ("an upgrade after a restore of the sink", plain(30), plain(40), 30, Continued),
+            ("an upgrade on a new topic", old_release, None, 10, Recreated),
+            ("a crash", at(50), at(40), 50, Continued),
+            ("skipped records", at(50), marked(60, |it| it.taken = 50), 60, Continued),
+            ("a restore of the sink", at(30), marked(60, |it| it.taken = 50), 30, Continued),
+            ("a reset", at(50), plain(20), 20, Reset),
+            ("a reset past a record", at(50), plain(51), 51, Reset),
+            ("a reset to the same place", at(50), plain(50), 50, Continued),
+            ("a crash after a reset", at(50), marked(20, |it| it.generation = 6), 20, Reset),
+            ("a restored group", at(50), marked(20, |it| it.generation = 4), 50, Continued),
+            ("another group", marked(50, |it| it.scope.group = 2), None, 100, Reset),
+            ("another cluster", marked(50, |it| it.scope.cluster = 2), plain(20), 20, OtherCluster),
+            ("a new topic", marked(50, other_topic), None, 10, Recreated),
+            ("a late commit for a deleted topic", None, marked(50, other_topic), 10, Recreated),
+            ("a restore", diverged(at(50)), at(40), 40, Restored),
+            ("a restore that is not refilled", at(150), at(40), 40, Restored),
+            ("a restore of the topic alone", None, diverged(at(40)), 10, Restored),
+            ("a loss after the sink's position", at(30), diverged(at(40)), 30, Continued),
+        ];
+        for (case, own, group, next, reason) in cases {
+            assert_eq!(outcome(facts(own, group)), (next, reason), "{case}");
+        }
+    }
+
+    #[test]
+    fn a_running_task_knows_more_than_the_stored_offsets() {
+        let earlier = diverged(marked(50, |it| it.time_ms = 950));
+        assert_eq!(outcome(Facts { earlier, ..facts(at(70), at(40)) }), (40, Restored));
+        let newer = marked(60, |it| it.time_ms = 960);
+        assert_eq!(outcome(Facts { earlier, ..facts(at(70), newer) }), (70, Continued));
+        let truncated = Some(45);
+        assert_eq!(outcome(Facts { truncated, ..facts(None, diverged(at(50))) }), (45, Restored));
+        assert_eq!(outcome(Facts { truncated, ..facts(None, at(40)) }), (40, Restored));
+    }
+
+    #[test]
+    fn a_missing_offset_is_a_reset_only_if_it_cannot_have_expired() {
+        for (retention_ms, next) in [(Some(101), 100), (Some(100), 50), (None, 50)] {
+            let start = Facts { retention_ms, ..facts(at(50), None) }.decide().unwrap();
+            assert_eq!((start.mark.next, start.overrides_group), (next, next == 50));
+        }
+    }
+
+    #[test]
+    fn only_unread_offsets_count_as_expired() {
+        let skipped = marked(10, |it| it.taken = 4);
+        for (own, group, expired) in [
+            (None, at(4), 6),
+            (at(4), at(4), 6),
+            (at(4), skipped, 0),
+            (at(3), skipped, 7),
+            (plain(4), plain(20), 0),
+        ] {
+            let facts = facts(own, group);
+            let start = facts.decide().unwrap();
+            assert_eq!((start.mark.next, start.expired.count()), (10, expired));
+            assert_eq!(Facts { default: None, ..facts }.decide().is_some(), expired == 0);
+        }
+    }
+
+    #[test]
+    fn a_new_generation_exceeds_the_old_one_whatever_the_clock_says() {
+        let own = marked(50, |it| it.generation = 7000);
+        assert_eq!(facts(own, plain(20)).decide().unwrap().mark.generation, 7001);
+        assert_eq!(facts(own, plain(50)).decide().unwrap().mark.generation, 7000);
+    }
+}
