@@ -6,6 +6,8 @@ use crate::part::{Context, Facts, Fault, Kind, Mode, Part, Run, Running};
 use clap::{Arg, ArgMatches, Command, value_parser};
 use headwater_connect::{Definition, Worker, WorkerConfig};
 use headwater_service::logging;
+use std::collections::BTreeMap;
+use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use tracing::subscriber::{NoSubscriber, with_default};
@@ -31,10 +33,59 @@ pub(crate) const KIND: Kind = Kind {
 
 const CONNECTORS: &str = "connectors";
 
+/// The variables of Debezium's image. Each has its name after `CONNECT_`, and the image's default where ours differs.
+const OF_DEBEZIUM: [(&str, &str, Option<&str>); 14] = [
+    ("BOOTSTRAP_SERVERS", "BOOTSTRAP_SERVERS", None),
+    ("GROUP_ID", "GROUP_ID", Some("1")),
+    ("CONFIG_STORAGE_TOPIC", "CONFIG_STORAGE_TOPIC", None),
+    ("OFFSET_STORAGE_TOPIC", "OFFSET_STORAGE_TOPIC", None),
+    ("STATUS_STORAGE_TOPIC", "STATUS_STORAGE_TOPIC", Some("connect-status")),
+    ("KEY_CONVERTER", "KEY_CONVERTER", None),
+    ("VALUE_CONVERTER", "VALUE_CONVERTER", None),
+    // The port also makes the worker warn that it listens on loopback alone.
+    ("REST_PORT", "REST_PORT", Some("8083")),
+    ("REST_HOST_NAME", "REST_HOST_NAME", None),
+    ("ADVERTISED_HOST_NAME", "REST_ADVERTISED_HOST_NAME", None),
+    ("ADVERTISED_PORT", "REST_ADVERTISED_PORT", None),
+    ("OFFSET_FLUSH_INTERVAL_MS", "OFFSET_FLUSH_INTERVAL_MS", None),
+    ("OFFSET_FLUSH_TIMEOUT_MS", "OFFSET_FLUSH_TIMEOUT_MS", None),
+    ("SHUTDOWN_TIMEOUT", "TASK_SHUTDOWN_GRACEFUL_TIMEOUT_MS", None),
+];
+
+type Variables = BTreeMap<OsString, OsString>;
+
+/// Adds the `CONNECT_*` variables that Debezium's image derives from its own.
+///
+/// Names such as `GROUP_ID` have other uses too. So they count only beside one of the two that the image requires.
+fn with_debeziums(mut variables: Variables) -> Result<Variables, String> {
+    let get = |variables: &Variables, name: &str| {
+        variables.get(OsStr::new(name)).filter(|it| !it.is_empty()).cloned()
+    };
+    if ["CONFIG_STORAGE_TOPIC", "OFFSET_STORAGE_TOPIC"]
+        .iter()
+        .all(|it| get(&variables, it).is_none())
+    {
+        return Ok(variables);
+    }
+    for (name, rest, default) in OF_DEBEZIUM {
+        let ours = format!("{}{rest}", NAMES.variables);
+        let value = match (get(&variables, name), get(&variables, &ours)) {
+            (Some(value), Some(other)) if value != other => {
+                return Err(format!("the variables {name} and {ours} differ: remove one of them"));
+            }
+            (value, other) => value.or(other).or(default.map(OsString::from)),
+        };
+        variables.extend(value.map(|value| (ours.into(), value)));
+    }
+    Ok(variables)
+}
+
 struct ConnectPart {
     properties: Properties,
     connectors: Vec<Definition>,
     warnings: Facts,
+    /// Only `--check` shows these, because a start logs them.
+    client_warnings: Facts,
     /// The embedded registry's URL.
     registry: Option<Arc<OnceLock<String>>>,
     url: Arc<OnceLock<String>>,
@@ -52,13 +103,15 @@ fn options(command: Command, mode: Mode) -> Command {
 }
 
 fn prepare(matches: &ArgMatches, context: &mut Context) -> Result<Arc<dyn Part>, String> {
-    let properties = NAMES.gather(matches, context)?;
+    let properties =
+        NAMES.gather_from(matches, context, with_debeziums(std::env::vars_os().collect())?)?;
     let registry = context.registry.clone();
     let log_level = (context.mode == Mode::Alone).then(|| Arc::clone(&context.log_level));
     let mut part = ConnectPart {
         properties,
         connectors: Vec::new(),
         warnings: Vec::new(),
+        client_warnings: Vec::new(),
         registry,
         url: Arc::clone(context.connect.insert(Arc::default())),
         log_level,
@@ -66,6 +119,7 @@ fn prepare(matches: &ArgMatches, context: &mut Context) -> Result<Arc<dyn Part>,
     let config = part.config()?;
     let is_standalone = config.is_standalone();
     let worker = worker(config);
+    part.client_warnings = worker.check_clients()?.into_iter().map(|it| ("warning", it)).collect();
     for path in matches.try_get_many::<PathBuf>(CONNECTORS).ok().flatten().into_iter().flatten() {
         let of_file = |text: &dyn std::fmt::Display| format!("{}: {text}", path.display());
         if !is_standalone {
@@ -115,7 +169,8 @@ impl Part for ConnectPart {
     fn check(&self) -> Result<Facts, String> {
         let names = self.connectors.iter().filter_map(Definition::name);
         let names = names.map(|name| ("connector", name.to_owned())).collect();
-        Ok([self.properties.facts(), names, self.warnings.clone()].concat())
+        Ok([self.properties.facts(), names, self.client_warnings.clone(), self.warnings.clone()]
+            .concat())
     }
 
     fn run(self: Arc<Self>, Run { started, mut stop }: Run) -> Running {
@@ -148,5 +203,31 @@ impl Part for ConnectPart {
             worker.shutdown().await;
             outcome
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn settings(lines: &str) -> Result<String, String> {
+        let pairs = lines.split_whitespace().filter_map(|it| it.split_once('='));
+        let variables =
+            with_debeziums(pairs.map(|(name, value)| (name.into(), value.into())).collect())?;
+        let settings = crate::variables::settings(NAMES.variables, variables.into_iter())?;
+        Ok(settings.iter().map(|(name, value)| format!("{name}={value} ")).collect())
+    }
+
+    #[test]
+    fn debeziums_variables_count_only_beside_its_topics() {
+        assert_eq!(settings("GROUP_ID=1000 BOOTSTRAP_SERVERS=a:1").unwrap(), "");
+        assert_eq!(
+            settings("OFFSET_STORAGE_TOPIC=o ADVERTISED_HOST_NAME=h CONNECT_REST_PORT=1").unwrap(),
+            "group.id=1 offset.storage.topic=o rest.advertised.host.name=h rest.port=1 \
+             status.storage.topic=connect-status "
+        );
+        let conflict =
+            settings("CONFIG_STORAGE_TOPIC=c GROUP_ID=a CONNECT_GROUP_ID=b").unwrap_err();
+        assert!(conflict.contains("GROUP_ID and CONNECT_GROUP_ID"), "{conflict}");
     }
 }

@@ -6,6 +6,7 @@ use crate::part::{Context, Embedded, Facts, Fault, Mode};
 use crate::variables;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
@@ -75,6 +76,16 @@ impl Names {
 
     /// Reads the file, the environment and the options.
     pub fn gather(&self, matches: &ArgMatches, context: &Context) -> Result<Properties, String> {
+        self.gather_from(matches, context, std::env::vars_os().collect())
+    }
+
+    /// The same with these environment variables.
+    pub fn gather_from(
+        &self,
+        matches: &ArgMatches,
+        context: &Context,
+        environment: BTreeMap<OsString, OsString>,
+    ) -> Result<Properties, String> {
         let id = |option| self.id(context.mode, option);
         let all = |option| matches.get_many::<String>(&id(option)).unwrap_or_default();
         let mut given = BTreeMap::new();
@@ -82,7 +93,7 @@ impl Names {
             let entries = headwater_client::read_properties(path);
             given.extend(entries.map_err(|error| format!("the file is unusable: {error}"))?);
         }
-        given.extend(variables::settings(self.variables, std::env::vars_os())?);
+        given.extend(variables::settings(self.variables, environment.into_iter())?);
         for assignment in all("set") {
             let pair = assignment.split_once('=').filter(|(name, _)| !name.trim().is_empty());
             let (name, value) = pair.ok_or_else(|| format!("--{} takes KEY=VALUE", id("set")))?;
