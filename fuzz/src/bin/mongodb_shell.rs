@@ -7,7 +7,7 @@ extern crate bson;
 extern crate self as mongodb;
 
 #[allow(dead_code, reason = "the connector uses the rest")]
-#[path = "../../../crates/connectors/mongodb-source/src/parse.rs"]
+#[path = "../../../crates/connectors/mongodb/src/parse.rs"]
 mod parse;
 
 use bson::Bson;
@@ -19,7 +19,7 @@ libfuzzer_sys::fuzz_target!(|text: &str| {
     let is_plain = !text.contains('$') && !text.contains("\\u0024");
     match (read, serde_json::from_str(text).ok().filter(|_| is_plain)) {
         (Ok(bson), Some(json)) => assert!(is_same(&bson, &json), "{bson}"),
-        (Err(error), Some(_)) => assert!(error.contains("levels"), "{error}"),
+        (Err(error), Some(_)) => assert!(error.contains("at most"), "{error}"),
         (_, None) => {}
     }
 });
@@ -38,6 +38,7 @@ fn is_same(bson: &Bson, json: &Value) -> bool {
         (Bson::Int32(own), _) => json.as_f64() == Some(f64::from(*own)),
         (Bson::Int64(own), _) => json == own,
         (Bson::Double(own), _) => json.as_f64() == Some(*own) && !json.is_i64(),
+        (Bson::Decimal128(_), _) => json.is_number() && !json.is_i64(),
         (Bson::Null, _) => json.is_null(),
         _ => false,
     }

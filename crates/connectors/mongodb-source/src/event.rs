@@ -1,8 +1,8 @@
 //! The fields of a change event, and the token after which a stream resumes.
 
 use headwater_connector::Error;
+use headwater_mongodb::server::{Name, malformed};
 use mongodb::bson::{RawBsonRef, RawDocument, RawDocumentBuf, Timestamp};
-use std::fmt::Display;
 
 /// An event borrows its parts from the server's reply. A user's pipeline may have removed any of them.
 #[derive(Clone, Copy)]
@@ -70,6 +70,10 @@ impl<'a> Event<'a> {
         Ok(event)
     }
 
+    pub fn name(&self) -> Name {
+        Name { database: self.database.to_owned(), collection: self.collection.to_owned() }
+    }
+
     /// The time of the change in milliseconds. A server before 6.0 gives whole seconds.
     pub fn millis(&self) -> Option<i64> {
         self.wall_ms.or(self.time.map(|it| i64::from(it.time) * 1000))
@@ -126,10 +130,4 @@ pub(crate) fn each_field(
         }
     }
     Ok(())
-}
-
-pub(crate) fn malformed(error: impl Display) -> Error {
-    Error::fatal(format!(
-        "MongoDB has sent a document that is not valid BSON ({error}): leave it out with a pipeline"
-    ))
 }

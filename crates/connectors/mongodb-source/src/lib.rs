@@ -22,16 +22,17 @@
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
+mod copy;
+mod coverage;
 mod debezium;
 mod escaped;
 mod event;
 mod events;
-mod login;
-mod parse;
+mod history;
+mod lookup;
+mod permissions;
 mod print;
 mod reader;
-mod rights;
-mod server;
 mod stream;
 
 pub use debezium::MongodbSource;

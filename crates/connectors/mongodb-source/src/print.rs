@@ -1,13 +1,14 @@
 //! Prints BSON as JSON, with the bytes that MongoDB's Java driver prints.
 
 use crate::escaped::is_escaped;
-use crate::event::{each_field, malformed};
+use crate::event::each_field;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use headwater_connector::{ByteString, Error};
 use headwater_debezium::modes::iso_timestamp;
 use headwater_formats::Value;
 use headwater_formats::json::JsonCodec;
+use headwater_mongodb::server::malformed;
 use mongodb::bson::oid::ObjectId;
 use mongodb::bson::raw::cstr;
 use mongodb::bson::{RawBsonRef, RawDocument, RawDocumentBuf};

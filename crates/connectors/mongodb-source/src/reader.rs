@@ -3,20 +3,21 @@
 //! An offset never lies past an event whose records have not been handed over. A task that has stored an offset never
 //! goes on from a later place, unless its mode asks for a new snapshot after a gap.
 
+use crate::copy::{self, BATCH_BYTES_MAX, BATCH_RECORDS_MAX};
+use crate::coverage::Coverage;
 use crate::event::{Event, Start, just_before, token_time};
-use crate::server::{Fault, Name, REPLY_DOCUMENTS_MAX, Reply, Server};
+use crate::history::History;
+use crate::lookup::Lookups;
 use crate::stream::{Fragments, Watch};
 use headwater_connector::{Batch, Error, Json, Record, SourceContext, async_trait, json};
 use headwater_debezium::envelope::now_nanos;
-use mongodb::bson::{Document, RawDocument, RawDocumentBuf, Timestamp, doc};
-use mongodb::options::ConnectionString;
+use headwater_mongodb::login::Login;
+use headwater_mongodb::server::{Fault, Name, Reply, Server};
+use mongodb::bson::{Document, RawDocument, RawDocumentBuf, Timestamp};
 use std::convert::Infallible;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A batch is sent when it has this many records, or this many bytes of the server's documents.
-const BATCH_RECORDS_MAX: usize = 512;
-const BATCH_BYTES_MAX: usize = 512 << 10;
 /// The server waits only so long for an event while the format has other work.
 const BUSY_WAIT: Duration = Duration::from_millis(10);
 /// The time between two looks at whether Kafka has stored the first offset.
@@ -34,13 +35,16 @@ pub(crate) enum Snapshot {
 
 /// The part of a config that both connectors have. It has no `Debug`, because it holds a password.
 pub(crate) struct Plan {
-    pub login: ConnectionString,
+    pub login: Login,
     pub watch: Watch,
     pub partition: Json,
     pub snapshot: Snapshot,
     /// A task without an offset and without a snapshot starts at this time.
     pub first_time: Option<Timestamp>,
     pub heartbeat: Option<Duration>,
+    /// The waits before a snapshot, and between it and the stream.
+    pub snapshot_delay: Duration,
+    pub streaming_delay: Duration,
 }
 
 /// The meaning of a stored offset.
@@ -49,6 +53,7 @@ pub(crate) struct Stored {
     pub start: Option<Start>,
     /// The offset is from a snapshot that has not ended.
     pub is_in_snapshot: bool,
+    pub history: History,
 }
 
 /// The records and the offsets of one connector.
@@ -56,6 +61,14 @@ pub(crate) struct Stored {
 pub(crate) trait Format: Send + Sync {
     /// The records that the reader has not sent yet.
     fn records(&mut self) -> &mut Vec<Record>;
+
+    /// Whether the config asks for the changes of this collection.
+    fn captures(&self, name: &Name) -> bool;
+
+    /// It is false if the config captures no collection of this database.
+    fn captures_database(&self, _database: &str) -> bool {
+        true
+    }
 
     /// The offset after all records so far. There is none in the middle of records that belong together.
     fn offset(&self, token: &RawDocument, is_in_snapshot: bool) -> Result<Option<Json>, Error>;
@@ -94,15 +107,27 @@ pub(crate) async fn run(
     for fact in ["snapshot", "lag_ms"] {
         context.progress().set(fact, Json::Null);
     }
-    let (token, sent) = (RawDocumentBuf::new(), None);
-    let mut reader =
-        Reader { plan, server, context, format, token, sent, bytes: 0, is_owing: false };
+    plan.login.warn(context.progress());
+    let coverage = Coverage::check(&plan.watch.scope, server, format, context.progress()).await?;
+    let mut reader = Reader {
+        plan,
+        server,
+        context,
+        format,
+        coverage,
+        history: History::default(),
+        lookups: Lookups::new(context.progress()),
+        token: RawDocumentBuf::new(),
+        sent: None,
+        bytes: 0,
+        is_owing: false,
+    };
     loop {
         let starts_again = matches!(plan.snapshot, Snapshot::WhenNeeded | Snapshot::Always);
         match reader.run(std::mem::take(&mut stored)).await {
-            Err(Fault::Lost) if starts_again => {
-                let warning = "the oplog had lost the resume token, so the task took a new snapshot; the \
-                               deletes in the gap are lost";
+            Err(Fault::Lost(_)) if starts_again => {
+                let warning = "the server's oplog does not have the stored resume token, so the task took a \
+                               new snapshot; the deletes in the gap are lost";
                 tracing::warn!(connector = context.name(), "{warning}");
                 context.progress().set("warning", warning);
             }
@@ -116,6 +141,9 @@ struct Reader<'a> {
     server: &'a Server,
     context: &'a dyn SourceContext,
     format: &'a mut dyn Format,
+    coverage: Coverage<'a>,
+    history: History,
+    lookups: Lookups<'a>,
     /// The format has had each event up to this token.
     token: RawDocumentBuf,
     /// The last offset that was sent.
@@ -142,6 +170,13 @@ impl Reader<'_> {
             _ => is_new || stored.is_in_snapshot,
         };
         let streams = plan.snapshot != Snapshot::InitialOnly;
+        self.history = stored.history;
+        if streams || takes_snapshot {
+            self.history.check(plan, server, stored.start.as_ref()).await?;
+        }
+        if takes_snapshot {
+            tokio::time::sleep(plan.snapshot_delay).await;
+        }
         let first = plan.first_time.filter(|_| !takes_snapshot).map(Start::At);
         self.token = match stored.start.or(first) {
             Some(Start::After(token)) => token,
@@ -155,6 +190,9 @@ impl Reader<'_> {
         }
         if takes_snapshot {
             self.snapshot().await?;
+        }
+        if takes_snapshot && streams {
+            tokio::time::sleep(plan.streaming_delay).await;
         }
         if streams {
             self.stream().await?;
@@ -175,21 +213,15 @@ impl Reader<'_> {
 
     async fn snapshot(&mut self) -> Result<(), Fault> {
         let (server, progress) = (self.server, self.context.progress());
-        // Each read must see all changes before the token, also on a secondary or after an election.
-        let concern = doc! {"level": "majority", "afterClusterTime": server.time().await?};
+        // Each read must see all changes before the token.
+        let concern = server.majority_after_now().await?;
         let queries = self.format.queries(server).await?;
         let (count, mut estimate, mut rows) = (queries.len(), 0, 0_u64);
         for (name, _) in &queries {
-            let reply = server.command(&name.database, doc! {"count": &name.collection}).await?;
-            estimate += reply.get_i32("n").map(i64::from).or(reply.get_i64("n")).unwrap_or(0);
+            estimate += copy::estimate(server, name).await?;
         }
         for (done, (name, pipeline)) in queries.into_iter().enumerate() {
-            let command = doc! {
-                "aggregate": &name.collection, "pipeline": pipeline, "readConcern": &concern,
-                "cursor": {"batchSize": REPLY_DOCUMENTS_MAX},
-            };
-            let cursor = server.cursor(&name.database, command, None).await;
-            let mut cursor = cursor.map_err(|it| it.needing("find", &name.database))?;
+            let mut cursor = copy::open(server, &name, pipeline, &concern).await?;
             while let Some(reply) = cursor.next().await? {
                 let status = json!({
                     "table": name.full(), "tables_done": done, "tables": count, "rows": rows,
@@ -253,6 +285,11 @@ impl Reader<'_> {
                 joined = all;
                 event = Event::parse(&joined)?;
             }
+            let completed = self.lookups.complete(&self.plan.watch, self.server, &event).await?;
+            if let Some(completed) = &completed {
+                event = Event::parse(completed)?;
+            }
+            self.coverage.note(&event, self.format);
             self.format.before(&event)?;
             if self.is_full()
                 || (self.is_owing && self.format.offset(&self.token, false)?.is_some())
@@ -262,6 +299,7 @@ impl Reader<'_> {
             self.format.change(self.server, &event).await?;
             let token = event.token.ok_or_else(|| Error::fatal("the pipeline must keep _id"))?;
             token.clone_into(&mut self.token);
+            self.history.note(&self.plan.watch, &event);
             self.bytes += event.whole.as_bytes().len();
             (newest_ms, may_go_on) = (event.millis(), event.transaction.is_some());
         }
@@ -281,7 +319,8 @@ impl Reader<'_> {
 
     /// Sends the records so far. It sends an offset alone if that has moved.
     async fn flush(&mut self, is_in_snapshot: bool) -> Result<(), Error> {
-        let offset = self.format.offset(&self.token, is_in_snapshot)?;
+        let mut offset = self.format.offset(&self.token, is_in_snapshot)?;
+        offset.iter_mut().for_each(|offset| self.history.store(offset));
         let mut batch = Batch::new(std::mem::take(self.format.records()));
         (self.bytes, self.is_owing) = (0, offset.is_none());
         if batch.records.is_empty() && (offset.is_none() || offset == self.sent) {

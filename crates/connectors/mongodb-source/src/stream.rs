@@ -1,14 +1,27 @@
 //! A change stream: its command, and the joining of an event that the server has split.
 
-use crate::event::{Event, Start, malformed};
-use crate::server::{Cursor, Fault, Name, Server};
+use crate::event::{Event, Start};
 use headwater_connector::Error;
+use headwater_mongodb::login::Login;
+use headwater_mongodb::server::{Cursor, Fault, Listed, Name, Server, malformed};
 use mongodb::bson::{Bson, Document, RawDocumentBuf, doc};
 use std::time::Duration;
 
 const SPLIT_STAGE: &str = "$changeStreamSplitLargeEvent";
 /// The most parts of one event. Each has up to 16 MB, and the server splits only between top fields.
 const FRAGMENTS_MAX: i32 = 8;
+
+/// Logs in, and checks that the server has change streams.
+pub(crate) async fn connect(login: &Login) -> Result<Server, Fault> {
+    let server = Server::connect(login).await?;
+    if server.replica_set.is_none() && !server.is_sharded {
+        return Err(Fault::Other(Error::fatal(
+            "the server is not in a replica set, so it has no change streams: start it with --replSet \
+             and run rs.initiate()",
+        )));
+    }
+    Ok(server)
+}
 
 /// The part of the server that a stream watches.
 #[derive(Clone, Debug)]
@@ -24,6 +37,15 @@ impl Scope {
             Self::Deployment => !["admin", "config", "local"].contains(&name.database.as_str()),
             Self::Database(own) => *own == name.database,
             Self::Collection(own) => own == name,
+        }
+    }
+
+    /// It is empty for the deployment.
+    pub fn name(&self) -> String {
+        match self {
+            Self::Deployment => String::new(),
+            Self::Database(database) => database.clone(),
+            Self::Collection(name) => name.full(),
         }
     }
 
@@ -47,7 +69,8 @@ impl Scope {
         }
         let mut names = Vec::new();
         for database in self.databases(server).await?.iter().filter(|it| allows(it)) {
-            names.extend(server.collections(database).await?);
+            let listed = server.list(database, None).await?.into_iter();
+            names.extend(listed.filter(|it| it.1 == Listed::Collection).map(|it| it.0));
         }
         names.sort();
         Ok(names)
@@ -68,6 +91,8 @@ pub(crate) struct Watch {
     /// The fields of the stage `$changeStream`.
     pub options: Document,
     pub pipeline: Vec<Document>,
+    /// The pipeline may change or hide fields.
+    pub has_user_stages: bool,
     pub collation: Option<Document>,
     pub split: Split,
     /// The server waits so long for an event before it reports its place.

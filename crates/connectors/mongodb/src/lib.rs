@@ -1,1 +1,16 @@
-//! Connections to MongoDB for connectors, and its extended JSON.
+//! The code that the MongoDB sources and sinks share: the login, commands, errors and extended JSON.
+//!
+//! It has no public API. Use `headwater-mongodb-source` or `headwater-mongodb-sink`.
+
+#[doc(hidden)]
+pub mod login;
+mod options;
+#[doc(hidden)]
+pub mod parse;
+#[doc(hidden)]
+pub mod server;
+#[doc(hidden)]
+pub mod settings;
+#[cfg(feature = "testing")]
+#[doc(hidden)]
+pub mod testing;

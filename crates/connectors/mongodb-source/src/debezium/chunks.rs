@@ -4,13 +4,12 @@
 //! before each later change, so no change has to remove a document from the chunk.
 
 use super::records::Collection;
-use crate::event::malformed;
-use crate::parse;
-use crate::server::{Fault, Name, Server};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use headwater_connector::{Error, Json, Record, json};
 use headwater_debezium::incremental::{Chunk, MARK, Request};
+use headwater_mongodb::parse;
+use headwater_mongodb::server::{Fault, Name, Server, malformed};
 use mongodb::bson::{Bson, Document, RawDocument, Timestamp, doc};
 
 /// Returns the chunk, and the cursor for the next one unless the collection ends.

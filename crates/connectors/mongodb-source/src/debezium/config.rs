@@ -4,15 +4,15 @@ use super::fields::Rules;
 use super::settings::*;
 use crate::event::timestamp;
 use crate::reader::{Plan, Snapshot};
-use crate::server::Name;
 use crate::stream::{Scope, Split, Watch};
-use crate::{login, parse};
 use headwater_connector::{Finding, Setting, Settings, json};
 use headwater_debezium::filter::Filter;
 use headwater_debezium::incremental::Signals;
 use headwater_debezium::settings::Common;
+use headwater_mongodb::parse;
+use headwater_mongodb::server::{Fault, Name, Server};
+use headwater_mongodb::settings::{duration, login};
 use mongodb::bson::{Bson, Document, doc};
-use mongodb::options::{ConnectionString, Credential, Tls, TlsOptions};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -24,14 +24,14 @@ pub(super) struct Config {
     collections: Names,
     pub rules: Rules,
     /// The filters of the snapshot, by the collection's full name.
-    pub filters: BTreeMap<String, Document>,
+    filters: BTreeMap<String, Document>,
 }
 
 impl Config {
     pub fn new(settings: &Settings) -> Result<Self, Finding> {
         let (common, signals) = (Common::new(settings)?, Signals::new(settings));
         let plan = Plan {
-            login: connection(settings)?,
+            login: login(settings)?,
             watch: watch(settings, &common, &signals)?,
             partition: json!({"server_id": *common.prefix}),
             snapshot: match settings.text(SNAPSHOT_MODE) {
@@ -43,6 +43,8 @@ impl Config {
             },
             first_time: u64::try_from(settings.number(START_TIME)).ok().map(timestamp),
             heartbeat: common.heartbeat,
+            snapshot_delay: common.snapshot_delay,
+            streaming_delay: common.streaming_delay,
         };
         Ok(Self {
             databases: Names::new(settings, DATABASE_INCLUDE, DATABASE_EXCLUDE)?,
@@ -53,6 +55,18 @@ impl Config {
             signals,
             plan,
         })
+    }
+
+    pub async fn captured(&self, server: &Server) -> Result<Vec<Name>, Fault> {
+        let allows = |database: &str| self.databases.allows(database);
+        let mut names = self.plan.watch.scope.collections(server, &allows).await?;
+        names.retain(|name| self.captures(name));
+        Ok(names)
+    }
+
+    /// The stages through which a snapshot passes a collection.
+    pub fn snapshot_stages(&self, name: &Name) -> Vec<Document> {
+        self.filters.get(&name.full()).map(|it| doc! {"$match": it}).into_iter().collect()
     }
 
     pub fn captures(&self, name: &Name) -> bool {
@@ -88,48 +102,6 @@ impl Names {
     }
 }
 
-fn connection(settings: &Settings) -> Result<ConnectionString, Finding> {
-    let mut login = match (settings.get(CONNECTION), settings.get(HOSTS)) {
-        (Some(text), _) => login::parse(CONNECTION, text)?,
-        (None, Some(hosts)) => {
-            let hosts = hosts.replace(' ', "");
-            let text = match hosts.split_once('/') {
-                Some((set, hosts)) => format!("mongodb://{hosts}/?replicaSet={set}"),
-                None => format!("mongodb://{hosts}"),
-            };
-            login::parse(HOSTS, &text)?
-        }
-        (None, None) => return Err(Finding::new(CONNECTION.name, "it is required")),
-    };
-    if let Some(user) = settings.get(USER) {
-        let credential = login.credential.get_or_insert_with(Credential::default);
-        if credential.username.is_none() {
-            credential.username = Some(user.to_owned());
-            credential.password = settings.get(PASSWORD).map(str::to_owned);
-            credential.source.get_or_insert_with(|| settings.text(AUTH_SOURCE).to_owned());
-        }
-    }
-    if settings.flag(TLS)
-        && matches!(login.tls.get_or_insert(Tls::Enabled(TlsOptions::default())), Tls::Disabled)
-    {
-        return Err(Finding::new(
-            TLS.name,
-            "the connection string turns TLS off; change one of the two",
-        ));
-    }
-    for (timeout, setting) in [
-        (&mut login.connect_timeout, CONNECT_TIMEOUT),
-        (&mut login.server_selection_timeout, SELECTION_TIMEOUT),
-    ] {
-        *timeout = timeout.or(duration(settings, setting));
-    }
-    Ok(login)
-}
-
-fn duration(settings: &Settings, setting: Setting) -> Option<Duration> {
-    Some(Duration::from_millis(settings.number(setting).unsigned_abs())).filter(|it| !it.is_zero())
-}
-
 fn watch(settings: &Settings, common: &Common, signals: &Signals) -> Result<Watch, Finding> {
     let scope = match (settings.text(SCOPE), settings.get(TARGET)) {
         ("deployment", None) => Some(Scope::Deployment),
@@ -159,6 +131,7 @@ fn watch(settings: &Settings, common: &Common, signals: &Signals) -> Result<Watc
         Some("split") => Split::Always,
         Some(_) => Split::Never,
     });
+    let has_user_stages = !pipeline.is_empty() || settings.get(OVERSIZE) == Some("skip");
     match settings.text(PIPELINE_ORDER) {
         "internal_first" => pipeline.insert(0, wanted(settings, common, signals)),
         "user_first" => pipeline.push(wanted(settings, common, signals)),
@@ -173,7 +146,7 @@ fn watch(settings: &Settings, common: &Common, signals: &Signals) -> Result<Watc
         pipeline.insert(0, doc! {"$match": {"$expr": {"$and": both}}});
     }
     let wait = duration(settings, WAIT).unwrap_or(Duration::from_secs(1));
-    Ok(Watch { scope, options, pipeline, collation: None, split, wait })
+    Ok(Watch { scope, options, pipeline, has_user_stages, collation: None, split, wait })
 }
 
 /// A stage that spares the server and the network most events that the lists leave out. It may let too much pass,

@@ -1,10 +1,11 @@
 //! Removes and renames fields: in documents, and in the dotted paths of an update such as `cards.0.number`.
 
 use super::settings::{FIELD_EXCLUDE, FIELD_RENAMES};
-use crate::event::{each_field, malformed};
+use crate::event::each_field;
 use crate::print::{DEPTH_MAX, too_deep};
 use headwater_connector::{Error, Finding, Setting, Settings};
 use headwater_debezium::filter::Patterns;
+use headwater_mongodb::server::malformed;
 use mongodb::bson::raw::CStr;
 use mongodb::bson::{RawArrayBuf, RawBson, RawBsonRef, RawDocument, RawDocumentBuf};
 use std::borrow::Cow;

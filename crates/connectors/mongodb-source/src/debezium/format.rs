@@ -6,12 +6,12 @@ use super::{chunks, offset};
 use crate::event::{Event, just_before, names, ordinal};
 use crate::print::{Mode, Style};
 use crate::reader::Format;
-use crate::server::{Fault, Name, Server};
-use headwater_connector::{Data, Error, Json, Progress, Record, async_trait};
+use headwater_connector::{Data, Error, Json, Record, SourceContext, async_trait};
 use headwater_debezium::envelope::Emitter;
-use headwater_debezium::incremental::{Incremental, STATUS};
+use headwater_debezium::incremental::{Incremental, STATUS, Signal};
 use headwater_formats::Value;
-use mongodb::bson::{Document, RawBsonRef, RawDocument, Timestamp, doc};
+use headwater_mongodb::server::{Fault, Name, Server};
+use mongodb::bson::{Document, RawBsonRef, RawDocument, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ const COLLECTIONS_MAX: usize = 10_000;
 
 pub(super) struct Envelopes<'a> {
     config: &'a Config,
-    progress: &'a Progress,
+    context: &'a dyn SourceContext,
     emitter: Emitter<'a>,
     /// By full name. A collection that is not captured has `None`.
     collections: BTreeMap<String, Option<Arc<Collection>>>,
@@ -40,12 +40,12 @@ struct Open {
 impl<'a> Envelopes<'a> {
     pub fn new(
         config: &'a Config,
-        progress: &'a Progress,
+        context: &'a dyn SourceContext,
         offset: Option<&Json>,
     ) -> Result<Self, Error> {
         Ok(Self {
             config,
-            progress,
+            context,
             emitter: Emitter::new(&config.common, CONNECTOR)?,
             collections: BTreeMap::new(),
             full_name: String::new(),
@@ -68,13 +68,6 @@ impl<'a> Envelopes<'a> {
         let new = new.transpose()?.map(Arc::new);
         self.collections.insert(self.full_name.clone(), new.clone());
         Ok(new)
-    }
-
-    async fn captured(&self, server: &Server) -> Result<Vec<Name>, Fault> {
-        let allows = |database: &str| self.config.databases.allows(database);
-        let mut names = self.config.plan.watch.scope.collections(server, &allows).await?;
-        names.retain(|name| self.config.captures(name));
-        Ok(names)
     }
 
     fn push(&mut self, mut record: Record) {
@@ -124,9 +117,14 @@ impl<'a> Envelopes<'a> {
         };
         if let Some(signal) = self.incremental.parse(&text("_id")?, &text("type")?, &text("data")?)
         {
-            let captured: Vec<_> = self.captured(server).await?.iter().map(Name::full).collect();
-            self.incremental.apply(signal, &captured);
+            self.obey(server, signal).await?;
         }
+        Ok(())
+    }
+
+    async fn obey(&mut self, server: &Server, signal: Signal) -> Result<(), Fault> {
+        let captured: Vec<_> = self.config.captured(server).await?.iter().map(Name::full).collect();
+        self.incremental.apply(signal, &captured);
         Ok(())
     }
 
@@ -158,7 +156,7 @@ impl<'a> Envelopes<'a> {
                     event.operation
                 );
                 tracing::warn!("{warning}");
-                self.progress.set("warning", warning);
+                self.context.progress().set("warning", warning);
             }
         }
         Ok(())
@@ -169,6 +167,14 @@ impl<'a> Envelopes<'a> {
 impl Format for Envelopes<'_> {
     fn records(&mut self) -> &mut Vec<Record> {
         &mut self.emitter.records
+    }
+
+    fn captures(&self, name: &Name) -> bool {
+        self.config.captures(name)
+    }
+
+    fn captures_database(&self, database: &str) -> bool {
+        self.config.databases.allows(database)
     }
 
     /// A task that started within a transaction would count its changes from 1 again.
@@ -182,10 +188,10 @@ impl Format for Envelopes<'_> {
 
     async fn queries(&self, server: &Server) -> Result<Vec<(Name, Vec<Document>)>, Fault> {
         let query = |name: Name| {
-            let filter = self.config.filters.get(&name.full());
-            (name, filter.map(|it| doc! {"$match": it}).into_iter().collect())
+            let stages = self.config.snapshot_stages(&name);
+            (name, stages)
         };
-        let names = self.captured(server).await?.into_iter();
+        let names = self.config.captured(server).await?.into_iter();
         Ok(names.filter(|it| self.config.common.is_in_snapshot(&it.full())).map(query).collect())
     }
 
@@ -258,9 +264,12 @@ impl Format for Envelopes<'_> {
             self.end_transaction();
         }
         self.release(time);
+        while let Some(signal) = self.incremental.poll(self.context)? {
+            self.obey(server, signal).await?;
+        }
         self.read_chunk(server).await?;
         self.release(time);
-        self.progress.set(STATUS, self.incremental.status());
+        self.context.progress().set(STATUS, self.incremental.status());
         let holds = self.incremental.table().is_some_and(|it| self.incremental.holds(it));
         Ok(holds || self.incremental.request().is_some())
     }

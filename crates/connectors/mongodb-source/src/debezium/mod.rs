@@ -6,17 +6,20 @@ mod fields;
 mod format;
 mod offset;
 mod records;
+mod scan;
 mod settings;
 
+use crate::permissions;
 use crate::reader::{self, check_partition};
-use crate::rights;
-use crate::server::Server;
+use crate::stream::connect;
 use config::Config;
 use format::Envelopes;
 use headwater_connector::{
-    Connector, Error, Finding, Json, Setting, Settings, Source, SourceContext, async_trait, json,
+    Connector, Error, Finding, Json, ScanContext, Setting, Settings, Source, SourceContext,
+    Watermark, async_trait, json,
 };
 use headwater_debezium::incremental::Incremental;
+use headwater_mongodb::settings::CONNECTION;
 
 /// Sends a snapshot of MongoDB's collections, and then each change of their documents, in Debezium's format.
 #[derive(Clone, Copy, Debug, Default)]
@@ -37,7 +40,7 @@ impl Connector for MongodbSource {
         match Config::new(settings) {
             Ok(config) => {
                 let allows = |database: &str| config.databases.allows(database);
-                rights::validate(&config.plan, settings::CONNECTION, &allows).await
+                permissions::validate(&config.plan, CONNECTION, &allows).await
             }
             Err(finding) => vec![finding],
         }
@@ -48,7 +51,7 @@ impl Connector for MongodbSource {
 impl Source for MongodbSource {
     async fn run(&self, settings: &Settings, context: &dyn SourceContext) -> Result<(), Error> {
         let config = Config::new(settings).map_err(Error::fatal)?;
-        let server = Server::connect(&config.plan.login).await?;
+        let server = connect(&config.plan.login).await?;
         let mut offset = context.offset(&config.plan.partition).await?;
         if let (None, Some(set)) = (&offset, &server.replica_set) {
             // Debezium before 2.6 kept an offset for each replica set.
@@ -56,13 +59,21 @@ impl Source for MongodbSource {
                 context.offset(&json!({"server_id": *config.common.prefix, "rs": set})).await?;
         }
         let stored = offset::parse(offset.as_ref())?;
-        let mut format = Envelopes::new(&config, context.progress(), offset.as_ref())?;
+        let mut format = Envelopes::new(&config, context, offset.as_ref())?;
         reader::run(&config.plan, &server, context, &mut format, stored).await
     }
 
     /// It holds for the stream. A snapshot that is cut short starts again, as Debezium's does.
     fn is_exactly_once(&self, _settings: &Settings) -> bool {
         true
+    }
+
+    async fn scan(
+        &self,
+        settings: &Settings,
+        context: &dyn ScanContext,
+    ) -> Result<Watermark, Error> {
+        Ok(scan::run(&Config::new(settings).map_err(Error::fatal)?, context).await?)
     }
 
     fn check_offset(

@@ -1,6 +1,7 @@
 //! Reads and writes offsets in Debezium's form.
 
 use crate::event::{Start, token_time};
+use crate::history::History;
 use crate::reader::Stored;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -22,10 +23,11 @@ pub(super) fn parse(offset: Option<&Json>) -> Result<Stored, Error> {
     let field = |name| offset.get(name).filter(|it| !it.is_null());
     let number = |name| field(name).and_then(Json::as_u64).and_then(|it| u32::try_from(it).ok());
     let is_in_snapshot = field("initsync").is_some_and(|it| it == true || it == "true");
+    let history = History::parse(offset)?;
     let start = match field("resume_token") {
         Some(text) => text.as_str().and_then(token).map(Start::After),
         None if is_in_snapshot && number("sec").unwrap_or(0) == 0 => {
-            return Ok(Stored { start: None, is_in_snapshot });
+            return Ok(Stored { start: None, is_in_snapshot, history });
         }
         None => {
             let time = number("sec").filter(|it| *it > 0).zip(number("ord"));
@@ -34,7 +36,7 @@ pub(super) fn parse(offset: Option<&Json>) -> Result<Stored, Error> {
     };
     let invalid =
         "the offset has neither a valid resume_token nor sec and ord: correct it, or reset it";
-    Ok(Stored { start: Some(start.ok_or_else(|| Error::fatal(invalid))?), is_in_snapshot })
+    Ok(Stored { start: Some(start.ok_or_else(|| Error::fatal(invalid))?), is_in_snapshot, history })
 }
 
 /// The token is BSON in Base64. Before Debezium 2.6 it was the hex digits of the field `_data`.

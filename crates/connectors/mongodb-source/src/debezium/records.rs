@@ -2,13 +2,13 @@
 
 use super::config::Config;
 use super::fields::Fields;
-use crate::event::{Event, malformed};
+use crate::event::Event;
 use crate::print::{Mode, Style};
-use crate::server::Name;
 use headwater_connector::{ByteString, Data, Error, Record};
 use headwater_debezium::envelope::{constant, now_nanos, source_schema};
 use headwater_debezium::{named, optional, required, transaction};
 use headwater_formats::{Schema, SchemaBuilder, Type, Value};
+use headwater_mongodb::server::{Name, malformed};
 use mongodb::bson::{RawBsonRef, RawDocument};
 
 /// The value of `source.connector`.

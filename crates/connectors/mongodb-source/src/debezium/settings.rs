@@ -1,36 +1,11 @@
 //! The table of Debezium's settings for MongoDB.
 
-use crate::login::NO_STORES;
 use headwater_connector::{Kind, Setting};
 use headwater_debezium::incremental;
 use headwater_debezium::settings::COMMON;
+use headwater_mongodb::settings::{LOGIN, millis};
 use std::sync::LazyLock;
 
-const fn millis(name: &'static str, doc: &'static str) -> Setting {
-    Setting::new(name, Kind::Int, doc).between(0, i32::MAX as i64)
-}
-
-pub(super) const CONNECTION: Setting = Setting::new(
-    "mongodb.connection.string",
-    Kind::Password,
-    "The servers, as in `mongodb://db:27017/?replicaSet=rs0`. It may hold the login and the options for TLS.",
-);
-pub(super) const HOSTS: Setting = Setting::text(
-    "mongodb.hosts",
-    "The older form of the servers, as in `rs0/a:27017,b:27017`. It counts without a connection string.",
-);
-pub(super) const USER: Setting =
-    Setting::text("mongodb.user", "The user, unless the connection string has one.");
-pub(super) const PASSWORD: Setting =
-    Setting::new("mongodb.password", Kind::Password, "That user's password.");
-pub(super) const AUTH_SOURCE: Setting =
-    Setting::text("mongodb.authsource", "The database that has that user.").or("admin");
-pub(super) const TLS: Setting = Setting::flag("mongodb.ssl.enabled", "Connects with TLS.");
-pub(super) const CONNECT_TIMEOUT: Setting =
-    millis("mongodb.connect.timeout.ms", "A connection may take so long to open.").or("10000");
-pub(super) const SELECTION_TIMEOUT: Setting =
-    millis("mongodb.server.selection.timeout.ms", "The task waits so long for a server.")
-        .or("30000");
 pub(super) const DATABASE_INCLUDE: Setting =
     Setting::list("database.include.list", "Regular expressions for the databases to capture.")
         .also(&["database.whitelist"]);
@@ -130,14 +105,6 @@ pub(super) const WAIT: Setting = millis(
 const FOR_TABLES: &str = "it is for tables; use collection.include.list or field.exclude.list";
 
 const OWN: &[Setting] = &[
-    CONNECTION,
-    HOSTS,
-    USER,
-    PASSWORD,
-    AUTH_SOURCE,
-    TLS,
-    CONNECT_TIMEOUT,
-    SELECTION_TIMEOUT,
     DATABASE_INCLUDE,
     DATABASE_EXCLUDE,
     COLLECTION_INCLUDE,
@@ -158,12 +125,6 @@ const OWN: &[Setting] = &[
     OVERSIZE,
     SKIP_BYTES,
     WAIT,
-    Setting::refused("mongodb.ssl.keystore", NO_STORES),
-    Setting::refused("mongodb.ssl.truststore", NO_STORES),
-    Setting::refused("mongodb.ssl.invalid.hostname.allowed", "the client always checks the name")
-        .or("false"),
-    Setting::refused("mongodb.authentication.class", "the worker runs no Java classes")
-        .or("io.debezium.connector.mongodb.connection.DefaultMongoDbAuthProvider"),
     Setting::refused("topic.naming.strategy", "use the transform RegexRouter to rename topics")
         .or("io.debezium.schema.DefaultTopicNamingStrategy"),
     Setting::refused("field.include.list", "use field.exclude.list"),
@@ -173,13 +134,6 @@ const OWN: &[Setting] = &[
         "snapshot.select.statement.overrides*",
         "use snapshot.collection.filter.overrides",
     ),
-    Setting::ignored("mongodb.ssl.*store.password"),
-    Setting::ignored("mongodb.ssl.*store.type"),
-    Setting::ignored("mongodb.poll.interval.ms"),
-    Setting::ignored("mongodb.socket.timeout.ms"),
-    Setting::ignored("mongodb.heartbeat.frequency.ms"),
-    Setting::ignored("mongodb.members.auto.discover"),
-    Setting::ignored("mongodb.connection.mode"),
     Setting::ignored("field.name.adjustment.mode"),
 ];
 
@@ -187,7 +141,8 @@ const OWN: &[Setting] = &[
 const SHARED: &str = "topic.prefix topic.delimiter snapshot.include.collection.list skipped.operations \
     tombstones.on.delete extended.headers.enabled schema.name.adjustment.mode heartbeat.interval.ms \
     topic.heartbeat.prefix provide.transaction.metadata topic.transaction converters post.processors \
-    transaction.metadata.factory notification.enabled.channels guardrail.collections.max";
+    transaction.metadata.factory notification.enabled.channels guardrail.collections.max \
+    snapshot.delay.ms streaming.delay.ms";
 
 pub(super) static TABLE: LazyLock<Vec<Setting>> = LazyLock::new(|| {
     let is_shared = |it: &&Setting| it.is_ignored || SHARED.split(' ').any(|name| name == it.name);
@@ -195,5 +150,5 @@ pub(super) static TABLE: LazyLock<Vec<Setting>> = LazyLock::new(|| {
         "topic.prefix" => setting.also(&["mongodb.name"]),
         _ => *setting,
     });
-    shared.chain(OWN.iter().chain(incremental::SETTINGS).copied()).collect()
+    shared.chain([LOGIN, OWN, incremental::SETTINGS].concat()).collect()
 });

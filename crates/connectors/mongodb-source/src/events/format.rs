@@ -3,19 +3,20 @@
 use super::avro::{DEFAULT_KEY, DEFAULT_VALUE};
 use super::output::Output;
 use super::settings::*;
-use super::topics::{Topics, regex};
+use super::topics::Topics;
 use crate::event::{Event, Start, each_field};
-use crate::parse;
+use crate::history::History;
 use crate::print::{Mode, Style};
 use crate::reader::{Format, Plan, Stored};
-use crate::server::{Fault, Name, Server};
 use crate::stream::Scope;
+use headwater_connector::pattern::Pattern;
 use headwater_connector::{Data, Error, Finding, Json, Record, Settings, async_trait, json};
 use headwater_debezium::{optional, required};
 use headwater_formats::{Type, Value};
+use headwater_mongodb::parse;
+use headwater_mongodb::server::{Fault, Name, Server};
 use mongodb::bson::raw::cstr;
 use mongodb::bson::{Document, RawDocument, RawDocumentBuf, doc};
-use regex::bytes::Regex;
 
 const TOKENS: Style = Style::spaced(Mode::Relaxed);
 
@@ -29,7 +30,7 @@ pub(super) struct Events {
     has_tombstones: bool,
     heartbeat_topic: String,
     scope: Scope,
-    copied: Regex,
+    copied: Pattern,
     /// The stages of a copy before and after the one that turns a document into an event.
     stages: [Vec<Document>; 2],
 }
@@ -38,7 +39,7 @@ impl Events {
     pub fn new(settings: &Settings, plan: &Plan) -> Result<Self, Finding> {
         let first = parse::pipeline(settings.text(COPY_PIPELINE));
         let first = first.map_err(|reason| Finding::new(COPY_PIPELINE.name, reason))?;
-        let copied = regex(settings.text(COPY_NAMES));
+        let copied = Pattern::anywhere(settings.text(COPY_NAMES));
         let value = match settings.flag(INFER) && settings.text(VALUE_FORMAT) == "schema" {
             true => Output::inferring(settings),
             false => Output::new(settings, VALUE_FORMAT, VALUE_SCHEMA, DEFAULT_VALUE)?,
@@ -101,6 +102,10 @@ impl Format for Events {
         &mut self.records
     }
 
+    fn captures(&self, name: &Name) -> bool {
+        self.scope.has(name)
+    }
+
     /// The original has a document's id in the offset of a copy. This one has the token from before the copy.
     fn offset(&self, token: &RawDocument, is_in_snapshot: bool) -> Result<Option<Json>, Error> {
         let token = TOKENS.document(token)?;
@@ -121,7 +126,7 @@ impl Format for Events {
             (name, [first, vec![event], last].concat())
         };
         let names = self.scope.collections(server, &|_| true).await?.into_iter();
-        Ok(names.filter(|it| self.copied.is_match(it.full().as_bytes())).map(query).collect())
+        Ok(names.filter(|it| self.copied.matches(&it.full())).map(query).collect())
     }
 
     fn copy(&mut self, _: &Name, event: &RawDocument) -> Result<(), Error> {
@@ -144,8 +149,11 @@ pub(super) fn parse_offset(offset: Option<&Json>) -> Result<Stored, Error> {
     let Some(offset) = offset.filter(|it| !it.is_null()) else { return Ok(Stored::default()) };
     let token = offset.get("_id").and_then(Json::as_str).and_then(|it| parse::document(it).ok());
     let token = token.filter(|it| it.contains_key("_data")).and_then(|it| it.try_into().ok());
-    let stored =
-        Stored { start: token.map(Start::After), is_in_snapshot: offset.get("copy").is_some() };
+    let stored = Stored {
+        start: token.map(Start::After),
+        is_in_snapshot: offset.get("copy").is_some(),
+        history: History::parse(offset)?,
+    };
     match stored.start.is_some() || stored.is_in_snapshot {
         true => Ok(stored),
         false => Err(Error::fatal(

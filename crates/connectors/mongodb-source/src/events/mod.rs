@@ -7,9 +7,9 @@ mod settings;
 mod shape;
 mod topics;
 
+use crate::permissions;
 use crate::reader::{self, check_partition};
-use crate::rights;
-use crate::server::Server;
+use crate::stream::connect;
 use format::{Events, parse_offset};
 use headwater_connector::{
     Connector, Error, Finding, Json, Setting, Settings, Source, SourceContext, async_trait,
@@ -34,7 +34,7 @@ impl Connector for MongodbEventSource {
         match settings::plan(settings).and_then(|plan| Events::new(settings, &plan).map(|_| plan)) {
             Ok(plan) => {
                 let copies = plan.snapshot != reader::Snapshot::Never;
-                rights::validate(&plan, settings::URI, &|_| copies).await
+                permissions::validate(&plan, settings::URI, &|_| copies).await
             }
             Err(finding) => vec![finding],
         }
@@ -47,7 +47,7 @@ impl Source for MongodbEventSource {
         let plan = settings::plan(settings).map_err(Error::fatal)?;
         let mut format = Events::new(settings, &plan).map_err(Error::fatal)?;
         let stored = parse_offset(context.offset(&plan.partition).await?.as_ref())?;
-        reader::run(&plan, &Server::connect(&plan.login).await?, context, &mut format, stored).await
+        reader::run(&plan, &connect(&plan.login).await?, context, &mut format, stored).await
     }
 
     /// It holds for the stream. A copy that is cut short starts again, as in the original.

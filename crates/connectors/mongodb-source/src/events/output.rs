@@ -3,11 +3,12 @@
 use super::avro;
 use super::settings::{CANONICAL_JSON, FORMATTER, SIMPLIFIED_JSON};
 use super::shape::{Shape, decimal};
-use crate::event::{each_field, malformed};
+use crate::event::each_field;
 use crate::print::{Mode, Style};
 use headwater_connector::{Data, Error, Finding, Setting, Settings};
 use headwater_debezium::required;
 use headwater_formats::{Logical, Schema, Type, Value};
+use headwater_mongodb::server::malformed;
 use mongodb::bson::{RawBsonRef, RawDocument};
 use std::collections::BTreeMap;
 

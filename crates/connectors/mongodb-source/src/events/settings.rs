@@ -1,11 +1,11 @@
 //! The settings of MongoDB's own connector, and the reader's plan for them.
 
-use crate::login::{self, NO_STORES};
-use crate::parse;
 use crate::reader::{Plan, Snapshot};
-use crate::server::Name;
 use crate::stream::{Scope, Split, Watch};
 use headwater_connector::{Finding, Kind, Setting, Settings, json};
+use headwater_mongodb::login::{Login, NO_STORES};
+use headwater_mongodb::parse;
+use headwater_mongodb::server::Name;
 use mongodb::bson::{Bson, DateTime, Document, Timestamp};
 use mongodb::options::{ConnectionString, HostInfo};
 use std::time::Duration;
@@ -179,14 +179,15 @@ pub(super) const TABLE: &[Setting] = &[
 ];
 
 pub(super) fn plan(settings: &Settings) -> Result<Plan, Finding> {
-    let login = login::parse(URI, settings.text(URI))?;
+    let login = Login::parse(URI, settings.text(URI))?;
     let mode = settings.get(STARTUP);
     let copies = mode.map_or(settings.flag(COPY), |mode| mode == "copy_existing");
     let first_time = settings.get(START_TIME).filter(|_| mode == Some("timestamp")).map(|text| {
         let rule = "give seconds since 1970, a time such as 2026-01-31T12:00:00Z, or a $timestamp";
         start_time(text).ok_or_else(|| Finding::new(START_TIME.name, rule))
     });
-    let name = settings.get(PARTITION).map_or_else(|| partition(settings, &login), str::to_owned);
+    let name =
+        settings.get(PARTITION).map_or_else(|| partition(settings, &login.parsed), str::to_owned);
     let heartbeat = Duration::from_millis(settings.number(HEARTBEAT).unsigned_abs());
     Ok(Plan {
         watch: watch(settings)?,
@@ -194,6 +195,8 @@ pub(super) fn plan(settings: &Settings) -> Result<Plan, Finding> {
         snapshot: if copies { Snapshot::Initial } else { Snapshot::Never },
         first_time: first_time.transpose()?,
         heartbeat: (!heartbeat.is_zero()).then_some(heartbeat),
+        snapshot_delay: Duration::ZERO,
+        streaming_delay: Duration::ZERO,
         login,
     })
 }
@@ -226,6 +229,7 @@ fn watch(settings: &Settings) -> Result<Watch, Finding> {
         scope,
         options,
         split: Watch::take_split(&mut pipeline).unwrap_or(Split::IfPossible),
+        has_user_stages: !pipeline.is_empty(),
         pipeline,
         collation: collation.map_err(|reason| Finding::new(COLLATION.name, reason))?,
         wait: Duration::from_millis(settings.number(WAIT).unsigned_abs()),

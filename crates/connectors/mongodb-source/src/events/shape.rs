@@ -1,9 +1,10 @@
 //! Infers the schema of a document by the rules of MongoDB's own connector.
 
-use crate::event::{each_field, malformed};
+use crate::event::each_field;
 use headwater_connector::Error;
 use headwater_formats::limits::SCHEMA_DEPTH_MAX;
 use headwater_formats::{Decimal, FormatError, Schema, SchemaBuilder, Type};
+use headwater_mongodb::server::malformed;
 use mongodb::bson::{Decimal128, RawBsonRef, RawDocument};
 use std::collections::BTreeMap;
 

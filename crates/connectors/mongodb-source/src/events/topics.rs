@@ -1,9 +1,9 @@
 //! The topic for a database and a collection.
 
 use super::settings::{PREFIX, SEPARATOR, SUFFIX, TOPIC_MAP};
-use crate::parse;
+use headwater_connector::pattern::Pattern;
 use headwater_connector::{ByteString, Finding, Settings};
-use regex::bytes::{Regex, RegexBuilder};
+use headwater_mongodb::parse;
 use std::collections::BTreeMap;
 
 /// The task forgets all topics when it has so many.
@@ -14,7 +14,7 @@ pub(super) struct Topics {
     ends: [Option<String>; 2],
     /// By `database`, `database.collection` or `*`.
     exact: BTreeMap<String, String>,
-    templates: Vec<(Regex, String)>,
+    templates: Vec<(Pattern, String)>,
     known: BTreeMap<String, ByteString>,
 }
 
@@ -41,7 +41,7 @@ impl Topics {
                     return Err(refuse(format!("{topic} has an unknown variable")));
                 }
                 Some(pattern) => {
-                    let whole = regex(pattern).and_then(|_| regex(&format!("^(?:{pattern})$")));
+                    let whole = Pattern::whole(pattern);
                     topics.templates.push((whole.map_err(refuse)?, topic.to_owned()));
                 }
             }
@@ -56,7 +56,7 @@ impl Topics {
             return topic.clone();
         }
         let under = |first: &str| join(&[first, collection], &self.separator);
-        let template = || self.templates.iter().find(|(regex, _)| regex.is_match(name.as_bytes()));
+        let template = || self.templates.iter().find(|(regex, _)| regex.matches(&name));
         let middle = (self.exact.get(&name).cloned())
             .or_else(|| self.exact.get(database).map(|it| under(it)))
             .or_else(|| template().map(|(_, it)| self.expand(it, database, collection)))
@@ -87,9 +87,4 @@ impl Topics {
 
 fn join(parts: &[&str], separator: &str) -> String {
     parts.iter().copied().filter(|it| !it.is_empty()).collect::<Vec<_>>().join(separator)
-}
-
-pub(super) fn regex(pattern: &str) -> Result<Regex, String> {
-    let built = RegexBuilder::new(pattern).unicode(false).build();
-    built.map_err(|_| format!("'{pattern}' is not a regular expression without look-around"))
 }

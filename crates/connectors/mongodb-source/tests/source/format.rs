@@ -5,9 +5,10 @@
 //! `replace.null.with.default=false`. A schema or a list of headers stands once in `shared`, and a number refers to it.
 //! A line of a script has a database and a command. Several commands are a transaction.
 
-use crate::harness::{Database, Task, json, parse};
+use crate::harness::{Database, Task, json};
 use futures_util::future::{join_all, select_all};
 use headwater_connector::{Json, Properties, Record, json};
+use headwater_mongodb::parse;
 use headwater_transforms::Chain;
 use regex::bytes::{Regex, RegexBuilder};
 use std::collections::BTreeMap;
@@ -73,7 +74,7 @@ async fn the_records_are_those_of_the_originals() {
         serde_json::from_str(include_str!("java/configs.json")).unwrap();
     let task = |(name, config): (&String, &Properties)| {
         let own = config.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-        database.task(&own.chain([("topic.prefix", name.as_str())]).collect::<Vec<_>>())
+        Task::new(&database.uri, &own.chain([("topic.prefix", name.as_str())]).collect::<Vec<_>>())
     };
     let tasks: Vec<Task> = configs.iter().map(task).collect();
     let catch_up = || join_all(tasks.iter().map(|task| task.catch_up(&database)));

@@ -1,92 +1,16 @@
 //! A server, and a task whose records and offsets stay in memory.
 
-#[path = "../../src/parse.rs"]
-pub mod parse;
-
-use headwater_connector::testing::{Recorder, Server};
+use headwater_connector::testing::Recorder;
 use headwater_connector::{Data, Error, Json, Properties, Settings, Source};
 use headwater_formats::json::{JsonCodec, JsonOptions};
+use headwater_mongodb::testing::PATIENCE;
+pub use headwater_mongodb::testing::{Database, until, uri};
 use headwater_mongodb_source::{MongodbEventSource, MongodbSource};
-use mongodb::Client;
-use mongodb::bson::{Document, doc};
-use std::time::Duration;
+use mongodb::bson::doc;
 
-const PATIENCE: Duration = Duration::from_secs(300);
-const POLL: Duration = Duration::from_millis(20);
 /// The setting that chooses MongoDB's own connector.
 pub const EVENTS: (&str, &str) =
     ("connector.class", "com.mongodb.kafka.connect.MongoSourceConnector");
-
-pub struct Database {
-    pub server: Server,
-    pub client: Client,
-    pub uri: String,
-}
-
-impl Database {
-    pub async fn start(arguments: &[&str]) -> Self {
-        let server = Server::start("mongodb", arguments);
-        let uri = uri(&server, "", "");
-        Self { client: Client::with_uri_str(&uri).await.unwrap(), server, uri }
-    }
-
-    pub async fn run(&self, database: &str, command: Document) -> Document {
-        let reply = self.client.database(database).run_command(command).await.unwrap();
-        assert!(!reply.contains_key("writeErrors"), "{reply}");
-        reply
-    }
-
-    pub async fn insert(
-        &self,
-        database: &str,
-        collection: &str,
-        ids: impl IntoIterator<Item = i32>,
-    ) {
-        let documents: Vec<_> = ids.into_iter().map(|id| doc! {"_id": id}).collect();
-        self.run(database, doc! {"insert": collection, "documents": documents}).await;
-    }
-
-    pub async fn transaction(&self, database: &str, commands: Vec<Document>) {
-        let mut session = self.client.start_session().await.unwrap();
-        let database = self.client.database(database);
-        // A busy server may not get a lock in time, and then asks for another try.
-        until("the transaction commits", async || {
-            session.start_transaction().await.unwrap();
-            for command in &commands {
-                if let Err(error) =
-                    database.run_command(command.clone()).session(&mut session).await
-                {
-                    assert!(error.contains_label("TransientTransactionError"), "{error}");
-                    session.abort_transaction().await.unwrap();
-                    return false;
-                }
-            }
-            session.commit_transaction().await.unwrap();
-            true
-        })
-        .await;
-    }
-
-    pub fn task(&self, more: &[(&str, &str)]) -> Task {
-        Task::new(&self.uri, more)
-    }
-}
-
-/// The timeouts outlast the stalls of a busy machine.
-pub fn uri(server: &Server, login: &str, options: &str) -> String {
-    let timeouts = "serverSelectionTimeoutMS=300000&connectTimeoutMS=300000";
-    format!("mongodb://{login}127.0.0.1:{}/?{timeouts}{options}", server.port())
-}
-
-pub async fn until(what: &str, mut is_true: impl AsyncFnMut() -> bool) {
-    let wait = async {
-        let mut pace = tokio::time::interval(POLL);
-        while !is_true().await {
-            pace.tick().await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, wait).await.unwrap_or_else(|_| panic!("never true: {what}"));
-}
 
 pub struct Task {
     pub source: Box<dyn Source>,

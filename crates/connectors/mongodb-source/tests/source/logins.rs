@@ -1,4 +1,4 @@
-//! Logins, rights, TLS, and configs that are refused.
+//! Logins, permissions, TLS, and configs that are refused.
 
 use crate::harness::{Database, EVENTS, Task, until, uri};
 use headwater_connector::{Connector, Settings};
@@ -6,7 +6,6 @@ use headwater_mongodb_source::MongodbSource;
 use headwater_security::issue::Authority;
 use mongodb::Client;
 use mongodb::bson::doc;
-use std::os::unix::fs::PermissionsExt;
 use std::time::SystemTime;
 
 #[tokio::test]
@@ -25,12 +24,7 @@ async fn validate_names_each_fault_and_never_the_password() {
         database.run("admin", doc! {"createUser": user, "pwd": "hunter/2", "roles": roles}).await;
     }
     let authority = Authority::new("tests", SystemTime::now()).unwrap();
-    let write = |name: &str, text: &str| {
-        let path = database.server.folder().join(name);
-        std::fs::write(&path, text).unwrap();
-        std::fs::set_permissions(&path, PermissionsExt::from_mode(0o600)).unwrap();
-        path.to_str().unwrap().to_owned()
-    };
+    let write = |name: &str, text: &str| database.write_secret(name, text);
     let own = write("own.pem", &authority.issue("db", &["127.0.0.1"]).unwrap().key_store());
     let (trusted, key) = (write("ca.pem", authority.certificate()), write("key", "0123456789"));
     database.server.stop();

@@ -2,10 +2,13 @@
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)]
 
+mod coverage;
 mod format;
 mod harness;
+mod histories;
 mod logins;
 mod restarts;
+mod shards;
 mod signals;
 
 use harness::Database;
@@ -25,5 +28,8 @@ async fn tasks_lose_and_repeat_nothing() {
     restarts::the_offsets_of_the_originals_are_taken_over(&database).await;
     signals::a_snapshot_runs_beside_changes_and_across_restarts(&database).await;
     signals::a_bad_signal_gives_a_warning(&database).await;
+    signals::a_signal_comes_from_a_topic_once(&database).await;
+    coverage::the_status_says_if_nothing_is_captured(&database).await;
+    coverage::a_scan_gives_the_records_of_a_snapshot(&database).await;
     restarts::a_killed_server_is_a_transient_error(&database).await;
 }

@@ -7,11 +7,11 @@ use headwater_connector::{Json, json};
 use mongodb::bson::{Document, doc, rawdoc};
 
 /// A task of each connector for one database, with the names that each has for a read, an insert and a delete.
-fn both(database: &Database, name: &str) -> [(Task, [&'static str; 3]); 2] {
+pub fn both(database: &Database, name: &str) -> [(Task, [&'static str; 3]); 2] {
     let events = [EVENTS, ("database", name), ("startup.mode", "copy_existing")];
     [
-        (database.task(&[("database.include.list", name)]), ["r", "c", "d"]),
-        (database.task(&events), ["insert", "insert", "delete"]),
+        (Task::new(&database.uri, &[("database.include.list", name)]), ["r", "c", "d"]),
+        (Task::new(&database.uri, &events), ["insert", "insert", "delete"]),
     ]
 }
 
@@ -25,8 +25,10 @@ fn delete(id: i32) -> Document {
 
 pub async fn a_task_that_is_cut_goes_on_after_its_offset(database: &Database) {
     database.run("cut", doc! {"create": "c"}).await;
-    let counting = database
-        .task(&[("database.include.list", "cut"), ("provide.transaction.metadata", "true")]);
+    let counting = Task::new(
+        &database.uri,
+        &[("database.include.list", "cut"), ("provide.transaction.metadata", "true")],
+    );
     let tasks = both(database, "cut");
     for task in [&tasks[0].0, &tasks[1].0, &counting] {
         task.drain(database).await;
@@ -69,8 +71,10 @@ pub async fn a_snapshot_that_is_cut_keeps_its_token(database: &Database) {
         assert_eq!(task.take_changes(), expected);
         assert!(task.recorder.status()["snapshot"].is_null());
     }
-    let once =
-        database.task(&[("database.include.list", "half0"), ("snapshot.mode", "initial_only")]);
+    let once = Task::new(
+        &database.uri,
+        &[("database.include.list", "half0"), ("snapshot.mode", "initial_only")],
+    );
     for count in [1100, 0] {
         once.run().await.unwrap();
         assert_eq!(once.take_changes().len(), count);
@@ -95,8 +99,8 @@ pub async fn no_record_comes_before_kafka_has_the_first_token(database: &Databas
 pub async fn a_stream_outlives_a_drop_and_a_rename(database: &Database) {
     let scope = [("capture.scope", "collection"), ("capture.target", "drops.c")];
     let tasks = [
-        database.task(&scope),
-        database.task(&[EVENTS, ("database", "drops"), ("collection", "c")]),
+        Task::new(&database.uri, &scope),
+        Task::new(&database.uri, &[EVENTS, ("database", "drops"), ("collection", "c")]),
     ];
     for task in &tasks {
         task.drain(database).await;
@@ -140,7 +144,7 @@ pub async fn a_task_starts_at_a_given_time_and_beats(database: &Database) {
         (&debezium[..], "c 2", "__debezium-heartbeat.p"),
         (&events, "insert 2", "__mongodb_heartbeats"),
     ] {
-        let task = database.task(&[config, &[("heartbeat.interval.ms", "1")]].concat());
+        let task = Task::new(&database.uri, &[config, &[("heartbeat.interval.ms", "1")]].concat());
         let has_beaten =
             async || task.recorder.state.lock().records.iter().any(|it| it.topic == topic);
         task.during(async {
@@ -165,7 +169,7 @@ pub async fn a_large_event_is_joined(database: &Database) {
         ("cursor.oversize.skip.threshold", "1000"),
     ];
     let [joins, skips, fails] = ["", "skip", "fail"].map(|mode| {
-        database.task(&[&base[..], &[("cursor.oversize.handling.mode", mode)]].concat())
+        Task::new(&database.uri, &[&base[..], &[("cursor.oversize.handling.mode", mode)]].concat())
     });
     for task in [&joins, &skips, &fails] {
         task.drain(database).await;
@@ -205,8 +209,10 @@ pub async fn a_lost_token_stops_the_task(database: &Database) {
         }
         assert!(task.recorder.take().is_empty());
     }
-    let task =
-        database.task(&[("database.include.list", "lost"), ("snapshot.mode", "when_needed")]);
+    let task = Task::new(
+        &database.uri,
+        &[("database.include.list", "lost"), ("snapshot.mode", "when_needed")],
+    );
     task.recorder.state.lock().offset = Some(offset);
     task.drain(database).await;
     assert_eq!(task.take_changes(), ["r 1", "r 3"]);

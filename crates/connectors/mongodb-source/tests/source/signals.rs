@@ -6,13 +6,16 @@ use mongodb::bson::{Bson, DateTime, Document, doc};
 use std::collections::BTreeMap;
 
 fn task(database: &Database, name: &str) -> Task {
-    database.task(&[
-        ("collection.include.list", &format!("{name}.c")),
-        ("snapshot.mode", "no_data"),
-        ("capture.mode", "change_streams"),
-        ("signal.data.collection", &format!("{name}.signals")),
-        ("incremental.snapshot.chunk.size", "7"),
-    ])
+    Task::new(
+        &database.uri,
+        &[
+            ("collection.include.list", &format!("{name}.c")),
+            ("snapshot.mode", "no_data"),
+            ("capture.mode", "change_streams"),
+            ("signal.data.collection", &format!("{name}.signals")),
+            ("incremental.snapshot.chunk.size", "7"),
+        ],
+    )
 }
 
 async fn signal(database: &Database, name: &str, data: Document) {
@@ -100,4 +103,28 @@ pub async fn a_bad_signal_gives_a_warning(database: &Database) {
         "{status}"
     );
     assert_eq!(task.take_changes(), ["c 2"]);
+}
+
+pub async fn a_signal_comes_from_a_topic_once(database: &Database) {
+    database.insert("topical", "c", [1, 2]).await;
+    let task = Task::new(
+        &database.uri,
+        &[
+            ("collection.include.list", "topical.c"),
+            ("snapshot.mode", "no_data"),
+            ("signal.enabled.channels", "kafka"),
+            ("signal.kafka.topic", "signals"),
+        ],
+    );
+    task.recorder.signal(
+        "p",
+        r#"{"type": "execute-snapshot", "data": {"data-collections": ["topical.c"]}}"#,
+    );
+    task.during(async {
+        until("the documents come", async || task.recorder.state.lock().records.len() == 2).await;
+        until_done(&task, database).await;
+    })
+    .await;
+    task.during(until_done(&task, database)).await;
+    assert_eq!(task.take_changes(), ["r 1", "r 2"]);
 }

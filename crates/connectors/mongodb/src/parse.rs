@@ -1,15 +1,15 @@
-//! Reads the JSON of pipelines and filters: Extended JSON, and the forms of MongoDB's shell. It keeps the order of
-//! fields, and refuses a form that it does not know.
+//! Reads the JSON of records, pipelines and filters: Extended JSON, and the forms of MongoDB's shell. It keeps the
+//! order of fields, and rejects a form that it does not know.
 
 use mongodb::bson::{Bson, Document, Regex, deserialize_from_bson, doc};
 
-/// The most levels of objects and arrays in a setting.
-const DEPTH_MAX: usize = 100;
+/// The most levels of objects and arrays. A server stores no more.
+pub const DEPTH_MAX: usize = 180;
 /// An object that starts with one of these fields is a single value.
 const WRAPPERS: &str = "$oid $date $numberInt $numberLong $numberDouble $numberDecimal $binary $uuid \
     $timestamp $regularExpression $symbol $code $dbPointer $minKey $maxKey $undefined";
 
-pub(crate) fn value(text: &str) -> Result<Bson, String> {
+pub fn value(text: &str) -> Result<Bson, String> {
     let mut reader = Reader(text);
     let read = reader.value(0).and_then(|value| match reader.0.trim_start() {
         "" => Ok(value),
@@ -20,7 +20,7 @@ pub(crate) fn value(text: &str) -> Result<Bson, String> {
     })
 }
 
-pub(crate) fn document(text: &str) -> Result<Document, String> {
+pub fn document(text: &str) -> Result<Document, String> {
     match value(text)? {
         Bson::Document(document) => Ok(document),
         _ => Err("it must be a JSON object".to_owned()),
@@ -28,7 +28,7 @@ pub(crate) fn document(text: &str) -> Result<Document, String> {
 }
 
 /// An empty text has no stages.
-pub(crate) fn pipeline(text: &str) -> Result<Vec<Document>, String> {
+pub fn pipeline(text: &str) -> Result<Vec<Document>, String> {
     let stages = value(if text.is_empty() { "[]" } else { text })?;
     let stages =
         stages.as_array().map(|it| it.iter().map(|it| it.as_document().cloned()).collect());
@@ -60,7 +60,15 @@ impl<'a> Reader<'a> {
             return call(word, &self.items(')', depth)?);
         }
         let number = word.parse().map(Bson::Int32).or_else(|_| word.parse().map(Bson::Int64));
+        let digits = word.strip_prefix('-').unwrap_or(word);
         match word {
+            // A double would lose digits.
+            _ if number.is_err()
+                && !digits.is_empty()
+                && digits.bytes().all(|it| it.is_ascii_digit()) =>
+            {
+                word.parse().map(Bson::Decimal128).map_err(|_| "at most 34 digits".into())
+            }
             "true" | "false" => Ok((word == "true").into()),
             "null" => Ok(Bson::Null),
             _ => number.or_else(|_| word.parse().map(Bson::Double)).map_err(|_| "a value".into()),
@@ -101,12 +109,17 @@ impl<'a> Reader<'a> {
         let Some(quote) = ['"', '\''].into_iter().find(|it| self.takes(*it)) else {
             return Ok(None);
         };
-        let (mut json, mut characters) = (String::from('"'), self.until(quote)?.chars());
+        let text = self.until(quote)?;
+        if !text.contains('\\') {
+            return Ok(Some(text.to_owned()));
+        }
+        let (mut json, mut characters) = (String::from('"'), text.chars());
         while let Some(character) = characters.next() {
             match (character, (character == '\\').then(|| characters.next()).flatten()) {
                 (_, Some('\'')) => json.push('\''),
                 (_, Some(escaped)) => json.extend(['\\', escaped]),
                 ('"', _) => json.push_str("\\\""),
+                ('\0'..' ', _) => json.push_str(&format!("\\u{:04x}", u32::from(character))),
                 _ => json.push(character),
             }
         }
@@ -149,8 +162,8 @@ fn call(function: &str, arguments: &[Bson]) -> Result<Bson, String> {
     unwrap(match (function, arguments) {
         ("ObjectId", [id]) => doc! {"$oid": id},
         ("UUID", [id]) => doc! {"$uuid": id},
-        ("ISODate" | "Date", [Bson::String(day)]) if day.len() == "2000-01-01".len() => {
-            doc! {"$date": format!("{day}T00:00:00Z")}
+        ("BinData", [Bson::Int32(kind), bytes]) => {
+            doc! {"$binary": bytes, "$type": format!("{kind:x}")}
         }
         ("ISODate" | "Date", [date]) => doc! {"$date": date},
         ("NumberInt", [number]) => doc! {"$numberInt": text(number)},
@@ -162,12 +175,36 @@ fn call(function: &str, arguments: &[Bson]) -> Result<Bson, String> {
 }
 
 fn unwrap(object: Document) -> Result<Bson, String> {
+    if !object.keys().next().is_some_and(|it| it.starts_with('$')) {
+        return Ok(object.into());
+    }
+    let object = canonical(&object).unwrap_or(object);
     let first = object.keys().next();
     let Some(name) = WRAPPERS.split(' ').find(|it| first.is_some_and(|first| first == it)) else {
         return Ok(object.into());
     };
-    let value = deserialize_from_bson(object.into()).ok();
+    // The library would drop a further field in silence.
+    let is_alone = object.len() == 1 || (name == "$code" && object.len() == 2);
+    let value = deserialize_from_bson(object.into()).ok().filter(|_| is_alone);
     value.filter(|it| !matches!(it, Bson::Document(_))).ok_or_else(|| format!("a valid {name}"))
+}
+
+/// Rewrites the forms of the first Extended JSON, which the sources print, and a date without a time.
+fn canonical(object: &Document) -> Option<Document> {
+    let text = |name| object.get_str(name).ok();
+    match (object.len(), text("$date"), text("$binary"), text("$regex")) {
+        (1, Some(day), ..) if day.len() == "2000-01-01".len() => {
+            Some(doc! {"$date": format!("{day}T00:00:00Z")})
+        }
+        (2, _, Some(bytes), _) => {
+            let kind = format!("{:0>2}", text("$type")?);
+            Some(doc! {"$binary": {"base64": bytes, "subType": kind}})
+        }
+        (2, _, _, Some(pattern)) => {
+            Some(doc! {"$regularExpression": {"pattern": pattern, "options": text("$options")?}})
+        }
+        _ => None,
+    }
 }
 
 #[cfg(test)]
@@ -187,6 +224,17 @@ mod tests {
         assert_eq!(read, document(extended).unwrap());
         assert_eq!(read.keys().collect::<Vec<_>>(), ["z", "a\"'", "d", "$n", "t"]);
         assert_eq!(read.get_i64("$n").unwrap(), 7);
+    }
+
+    #[test]
+    fn the_first_extended_json_keeps_its_types() {
+        let first = r#"[{"$binary": "AQI=", "$type": "80"}, BinData(0, 'AQI='), {"$date": -1},
+            {"$regex": "a", "$options": "i"}, 18446744073709551617, {"$type": "int"}]"#;
+        let canonical = r#"[{"$binary": {"base64": "AQI=", "subType": "80"}},
+            {"$binary": {"base64": "AQI=", "subType": "00"}}, {"$date": {"$numberLong": "-1"}}, /a/i,
+            {"$numberDecimal": "18446744073709551617"}, {"$type": "int"}]"#;
+        assert_eq!(value(first).unwrap(), value(canonical).unwrap());
+        assert!(value(r#"{"$numberLong": "1", "a": 2}"#).is_err());
     }
 
     #[test]

@@ -1,9 +1,9 @@
 //! Tries the commands that a task needs, for `validate`.
 
 use crate::reader::Plan;
-use crate::server::{Fault, Server};
-use crate::stream::Scope;
+use crate::stream::{Scope, connect};
 use headwater_connector::{Error, Finding, Setting};
+use headwater_mongodb::server::{Fault, Server};
 
 /// Each finding stands under `setting`. `allows` accepts the databases whose collections the task lists.
 pub(crate) async fn validate(
@@ -11,7 +11,7 @@ pub(crate) async fn validate(
     setting: Setting,
     allows: &(dyn Fn(&str) -> bool + Sync),
 ) -> Vec<Finding> {
-    let faults = match Server::connect(&plan.login).await {
+    let faults = match connect(&plan.login).await {
         Ok(server) => faults(plan, &server, allows).await,
         Err(fault) => vec![fault],
     };
@@ -21,7 +21,7 @@ pub(crate) async fn validate(
     findings
 }
 
-/// A stream needs the right to find each document in its scope, so a snapshot needs only the right to list.
+/// A stream needs the permission to find each document in its scope, so a snapshot needs only that to list.
 async fn faults(
     plan: &Plan,
     server: &Server,
@@ -32,7 +32,7 @@ async fn faults(
     if !matches!(scope, Scope::Collection(_)) {
         let databases = scope.databases(server).await.map_err(|fault| faults.push(fault));
         for database in databases.iter().flatten().filter(|it| allows(it)) {
-            faults.extend(server.collections(database).await.err());
+            faults.extend(server.list(database, None).await.err());
         }
     }
     faults

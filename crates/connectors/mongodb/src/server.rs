@@ -1,20 +1,21 @@
 //! Commands and cursors on raw bytes, and the class of each of the server's errors.
 
-use crate::event::malformed;
+use crate::login::Login;
 use futures_util::StreamExt;
 use headwater_connector::Error;
-use mongodb::bson::{Document, RawDocument, Timestamp, doc};
+use mongodb::bson::{Document, RawDocument, RawDocumentBuf, Timestamp, doc};
 use mongodb::error::ErrorKind;
-use mongodb::options::{ClientOptions, ConnectionString, ReadPreference, SelectionCriteria};
+use mongodb::options::{ClientOptions, ReadPreference, SelectionCriteria};
 use mongodb::raw_batch_cursor::{RawBatch, RawBatchCursor};
 use mongodb::{Client, bson::Bson};
+use std::fmt::Display;
 use std::time::Duration;
 
 /// A reply has at most so many documents, and at most 16 MB.
-pub(crate) const REPLY_DOCUMENTS_MAX: u32 = 2048;
+pub const REPLY_DOCUMENTS_MAX: u32 = 2048;
 /// The wire version of MongoDB 7.0, which can split a large event.
 const SPLITTING_WIRE_VERSION: i32 = 21;
-const UNAUTHORIZED: i32 = 13;
+pub const UNAUTHORIZED: i32 = 13;
 const TOO_LARGE: i32 = 10334;
 const SNAPSHOT_UNAVAILABLE: i32 = 246;
 const STREAM_FATAL: i32 = 280;
@@ -25,12 +26,20 @@ const TRANSIENT: &[i32] = &[
     249, 262, 462, 9001, 10107, 11600, 11601, 11602, 13388, 13435, 13436,
 ];
 
+const NO_TOKEN: &str = "MongoDB's oplog no longer has the stored resume token, so changes are lost. \
+    The oplog is too small, or the server is not the one that the offset is from: connect to a server \
+    that has the token";
+
+pub fn is_transient(code: i32) -> bool {
+    TRANSIENT.contains(&code)
+}
+
 /// An error with the facts on which a caller may act.
 #[derive(Debug)]
-pub(crate) enum Fault {
-    /// The server's log no longer has the place from which the stream must go on.
-    Lost,
-    /// The user lacks a right. The text names it.
+pub enum Fault {
+    /// The server's log does not have the position from which the stream must continue. The text is the reason.
+    Lost(&'static str),
+    /// The user lacks a permission. The text names it.
     Denied(String),
     Other(Error),
 }
@@ -44,10 +53,9 @@ impl From<Error> for Fault {
 impl From<Fault> for Error {
     fn from(fault: Fault) -> Self {
         match fault {
-            Fault::Lost => Self::fatal(
-                "MongoDB's oplog no longer has the stored resume token, so changes are lost: enlarge the oplog, \
-                 and reset the connector's offsets for a new snapshot",
-            ),
+            Fault::Lost(reason) => Self::fatal(format!(
+                "{reason}, or reset the connector's offsets for a new snapshot"
+            )),
             Fault::Denied(message) => Self::fatal(message),
             Fault::Other(error) => error,
         }
@@ -60,12 +68,14 @@ impl From<mongodb::error::Error> for Fault {
         let transient = || Error::transient(format!("MongoDB is not available: {}", error.kind));
         Self::Other(match &*error.kind {
             ErrorKind::Command(command) => match (command.code, &command.message) {
-                (HISTORY_LOST, _) => return Self::Lost,
-                (STREAM_FATAL, text) if text.contains("token was not found") => return Self::Lost,
+                (HISTORY_LOST, _) => return Self::Lost(NO_TOKEN),
+                (STREAM_FATAL, text) if text.contains("token was not found") => {
+                    return Self::Lost(NO_TOKEN);
+                }
                 (UNAUTHORIZED, text) if text.contains("requires authentication") => {
                     Error::fatal("MongoDB asks for a login: give a user and a password")
                 }
-                (UNAUTHORIZED, _) => return Self::Denied("the user lacks a right".to_owned()),
+                (UNAUTHORIZED, _) => return Self::Denied("the user lacks a permission".to_owned()),
                 (TOO_LARGE, _) => Error::fatal(
                     "an event is larger than 16 MB: use MongoDB 7.0 or later and let the connector split \
                      events, or remove fields with a pipeline",
@@ -73,7 +83,7 @@ impl From<mongodb::error::Error> for Fault {
                 (SNAPSHOT_UNAVAILABLE, text) if text.contains("capped") => {
                     Error::fatal("this server cannot read a capped collection at one time")
                 }
-                (code, _) if TRANSIENT.contains(&code) => transient(),
+                (code, _) if is_transient(code) => transient(),
                 _ if error.contains_label("ResumableChangeStreamError") => transient(),
                 (code, text) => Error::fatal(format!("MongoDB answers with error {code}: {text}")),
             },
@@ -98,7 +108,7 @@ fn is_shutdown(message: &str) -> bool {
 }
 
 impl Fault {
-    /// Names the right that a denied command needs, and the database of that command.
+    /// Names the permission that a denied command needs, and the database of that command.
     pub fn needing(self, actions: &str, database: &str) -> Self {
         let (place, role) = match database {
             "admin" => ("all databases".to_owned(), "readAnyDatabase"),
@@ -115,7 +125,7 @@ impl Fault {
 
 /// A collection.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Name {
+pub struct Name {
     pub collection: String,
     pub database: String,
 }
@@ -132,32 +142,29 @@ impl Name {
     }
 }
 
-pub(crate) struct Server {
+pub struct Server {
     client: Client,
     preference: SelectionCriteria,
     /// A sharded cluster has none.
     pub replica_set: Option<String>,
+    pub is_sharded: bool,
     pub can_split: bool,
 }
 
 impl Server {
-    /// Logs in, and checks that the server has change streams.
-    pub async fn connect(login: &ConnectionString) -> Result<Self, Fault> {
-        let mut options = ClientOptions::parse(login.clone()).await?;
+    /// Logs in.
+    pub async fn connect(login: &Login) -> Result<Self, Fault> {
+        let mut options = ClientOptions::parse(login.parsed.clone()).await?;
         options.app_name.get_or_insert_with(|| "headwater".to_owned());
         let preference = options.selection_criteria.clone();
         let preference = preference.unwrap_or(ReadPreference::Primary.into());
         let client = Client::with_options(options)?;
-        let mut server = Self { client, preference, replica_set: None, can_split: false };
+        let mut server =
+            Self { client, preference, replica_set: None, is_sharded: false, can_split: false };
         let hello = server.command("admin", doc! {"hello": 1}).await?;
         server.replica_set = hello.get_str("setName").ok().map(str::to_owned);
+        server.is_sharded = hello.get_str("msg").ok() == Some("isdbgrid");
         server.can_split = hello.get_i32("maxWireVersion").unwrap_or(0) >= SPLITTING_WIRE_VERSION;
-        if server.replica_set.is_none() && hello.get_str("msg").ok() != Some("isdbgrid") {
-            return Err(Fault::Other(Error::fatal(
-                "the server is not in a replica set, so it has no change streams: start it with --replSet \
-                 and run rs.initiate()",
-            )));
-        }
         Ok(server)
     }
 
@@ -166,9 +173,20 @@ impl Server {
         Ok(database.run_command(command).selection_criteria(preference).await?)
     }
 
+    /// Runs a command on the primary. The error is the driver's, because the caller needs its code.
+    pub async fn on_primary(
+        &self,
+        database: &str,
+        command: RawDocumentBuf,
+    ) -> Result<Document, mongodb::error::Error> {
+        let database = self.client.database(database);
+        database.run_raw_command(command).selection_criteria(ReadPreference::Primary.into()).await
+    }
+
     /// A list comes from the primary, because it takes no read concern, and a secondary may lack a new collection.
+    /// So does the time, because a secondary may lag.
     fn preference(&self, command: &Document) -> SelectionCriteria {
-        match command.keys().next().is_some_and(|it| it.starts_with("list")) {
+        match command.keys().next().is_some_and(|it| it.starts_with("list") || it == "ping") {
             true => ReadPreference::Primary.into(),
             false => self.preference.clone(),
         }
@@ -188,13 +206,31 @@ impl Server {
         Ok(Cursor(action.batch().await?))
     }
 
-    /// A cluster time that is not before any reply that this client has had.
+    /// All results of a query whose limit is small.
+    pub async fn find(
+        &self,
+        database: &str,
+        command: Document,
+    ) -> Result<Vec<RawDocumentBuf>, Fault> {
+        let (mut cursor, mut all) = (self.cursor(database, command, None).await?, Vec::new());
+        while let Some(reply) = cursor.next().await? {
+            all.extend(reply.documents()?.into_iter().map(ToOwned::to_owned));
+        }
+        Ok(all)
+    }
+
+    /// A cluster time that is not before any write that the primary has taken, or any reply that this client has had.
     pub async fn time(&self) -> Result<Timestamp, Fault> {
         let reply = self.command("admin", doc! {"ping": 1}).await?;
         let time =
             reply.get_document("$clusterTime").and_then(|it| it.get_timestamp("clusterTime"));
         // A new replica set has no keys to sign the time with for a moment.
         time.map_err(|_| Error::transient("MongoDB has no cluster time yet").into())
+    }
+
+    /// A read concern that shows all writes so far, also on a secondary or after an election.
+    pub async fn majority_after_now(&self) -> Result<Document, Fault> {
+        Ok(doc! {"level": "majority", "afterClusterTime": self.time().await?})
     }
 
     /// The databases that the user may see, without the server's own.
@@ -207,25 +243,46 @@ impl Server {
         Ok(names.filter(|it| !["admin", "config", "local"].contains(&it.as_str())).collect())
     }
 
-    /// Views, time series and the server's own collections are left out, because they have no change events.
-    pub async fn collections(&self, database: &str) -> Result<Vec<Name>, Fault> {
-        let list = doc! {"listCollections": 1, "nameOnly": true, "filter": {"type": "collection"}};
+    /// The collections, views and time series of a database, without the server's own.
+    pub async fn list(
+        &self,
+        database: &str,
+        only: Option<&str>,
+    ) -> Result<Vec<(Name, Listed)>, Fault> {
+        let mut list = doc! {"listCollections": 1, "nameOnly": true};
+        if let Some(name) = only {
+            // A permission for this collection is then enough.
+            list.extend(doc! {"authorizedCollections": true, "filter": {"name": name}});
+        }
         let cursor = self.cursor(database, list, None).await;
         let mut cursor = cursor.map_err(|it| it.needing("listCollections", database))?;
-        let mut names = Vec::new();
+        let mut all = Vec::new();
         while let Some(reply) = cursor.next().await? {
             for entry in reply.documents()? {
                 let collection = entry.get_str("name").map_err(malformed)?.to_owned();
+                let kind = match entry.get_str("type").unwrap_or_default() {
+                    "view" => Listed::View,
+                    "timeseries" => Listed::TimeSeries,
+                    _ => Listed::Collection,
+                };
                 if !collection.starts_with("system.") {
-                    names.push(Name { database: database.to_owned(), collection });
+                    all.push((Name { database: database.to_owned(), collection }, kind));
                 }
             }
         }
-        Ok(names)
+        Ok(all)
     }
 }
 
-pub(crate) struct Cursor(RawBatchCursor);
+/// The kind of an entry in a database. Only a collection has change events.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Listed {
+    Collection,
+    View,
+    TimeSeries,
+}
+
+pub struct Cursor(RawBatchCursor);
 
 impl Cursor {
     pub async fn next(&mut self) -> Result<Option<Reply>, Fault> {
@@ -233,7 +290,7 @@ impl Cursor {
     }
 }
 
-pub(crate) struct Reply(RawBatch);
+pub struct Reply(RawBatch);
 
 impl Reply {
     pub fn documents(&self) -> Result<Vec<&RawDocument>, Error> {
@@ -247,4 +304,10 @@ impl Reply {
         let cursor = self.0.as_raw_document().get_document("cursor").ok()?;
         cursor.get_document("postBatchResumeToken").ok()
     }
+}
+
+pub fn malformed(error: impl Display) -> Error {
+    Error::fatal(format!(
+        "MongoDB has sent a document that is not valid BSON ({error}): leave it out with a pipeline"
+    ))
 }
