@@ -30,7 +30,7 @@ const INTEGER_DIGITS_MAX: u32 = 18;
 
 pub(crate) struct Postgres<'a> {
     config: &'a Config<'a>,
-    target: &'a Target,
+    target: Target,
     client: Client,
     /// The first statements of each transaction.
     setup: String,
@@ -39,15 +39,26 @@ pub(crate) struct Postgres<'a> {
 }
 
 impl<'a> Postgres<'a> {
-    pub(crate) async fn open(config: &'a Config<'a>, target: &'a Target) -> Result<Self, Error> {
+    pub(crate) async fn open(config: &'a Config<'a>, target: &Target) -> Result<Self, Error> {
         // Without row security, a query fails where a policy would hide rows.
         let row_security = config.settings.text(ROW_SECURITY) == "filter";
-        let setup = format!(
+        let mut setup = format!(
             "SET TRANSACTION ISOLATION LEVEL READ COMMITTED, READ ONLY; SET LOCAL row_security = {row_security}; \
              SET LOCAL timezone = 'UTC'; SET LOCAL datestyle = 'ISO'; SET LOCAL bytea_output = 'hex'; \
              SET LOCAL extra_float_digits = 3; SET LOCAL application_name = '{APPLICATION}'"
         );
-        Ok(Self { config, target, client: target.connect().await?, setup, loses_statements: false })
+        let mut target = target.clone();
+        if let Some(schemas) = config.url.option("currentSchema").filter(|it| !it.is_empty()) {
+            // A pooler rejects this setting at the login.
+            target.options = config.url.option("options").map(str::to_owned);
+            let name = |name: &str| match name.trim() {
+                name if name.starts_with('"') => quote_text(name.trim_matches('"')),
+                name => quote_text(&name.to_ascii_lowercase()),
+            };
+            let path: Vec<_> = schemas.split(',').map(name).collect();
+            setup += &format!("; SET LOCAL search_path = {}", path.join(", "));
+        }
+        Ok(Self { config, client: target.connect().await?, target, setup, loses_statements: false })
     }
 
     fn explain(&self, error: &tokio_postgres::Error) -> Error {

@@ -205,7 +205,7 @@ impl<'a> Table<'a> {
             origin: Some(probe.origin.clone()),
             anchor: probe.anchor.clone(),
         });
-        let fix = format!("to read it again, reset the offset of the partition {partition}");
+        let fix = format!("to read it again, set the offset of the partition {partition} to {{}}");
         let warning = match (verdict, task.config.settings.text(MISMATCH)) {
             (Verdict::Fits, _) => None,
             (Verdict::Mismatch(reason), "fail") => {

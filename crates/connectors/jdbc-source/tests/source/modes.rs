@@ -195,4 +195,14 @@ async fn it_works_behind_pgbouncer_in_transaction_mode() {
         worker.gets("a1 a2 b1 b2").await;
     };
     worker.during(work).await;
+    let url = url("postgres", bouncer.port()) + "&currentSchema=Shop,public";
+    let query = db.worker(
+        "incrementing",
+        &[
+            ("connection.url", &url),
+            ("query", "select * from a"),
+            ("incrementing.column.name", "id"),
+        ],
+    );
+    query.during(query.gets("a1 a2")).await;
 }
