@@ -2,7 +2,7 @@
 //!
 //! A literal has the type of its column. Otherwise the server would compare keys as numbers, and `'1a'` would equal 1.
 
-use crate::column_type::{Class, Clock};
+use crate::column_type::{Class, Clock, argument};
 use crate::config::Config;
 use crate::form::Form;
 use crate::layout::Column;
@@ -24,6 +24,11 @@ pub(super) fn write(
         column.stored.check(&column.form, value, &[], config.allows_loss)?;
         out.extend(b"_binary");
         quote(bytes, out);
+        // The server pads the value of a `binary`, but not the literal that looks for it.
+        let length =
+            argument(&column.stored.declared, 0).filter(|_| column.stored.name == "binary");
+        let end = out.len() - 1;
+        out.splice(end..end, b"\\0".repeat(length.unwrap_or(0usize).saturating_sub(bytes.len())));
         return Ok(());
     }
     let mut text = Vec::new();
@@ -51,6 +56,8 @@ pub(super) fn write(
             );
         }
         _ if class.is_time() => quote(time(zone, column, value, text)?.as_bytes(), out),
+        // The server strips a `char`, so a padded key would find no row.
+        _ if column.stored.name == "char" => quote(text.trim_end_matches(' ').as_bytes(), out),
         _ => quote(text.as_bytes(), out),
     }
     Ok(())

@@ -191,6 +191,17 @@ async fn a_key_finds_only_its_own_row(db: &Mysql) {
         assert_eq!(rejection(&mut task, Record::new("t", key, one("v", text(version)))).await, "");
     }
     assert_eq!(db.ask("SELECT hex(a), b, v FROM w").await, ["FF|1970-01-01 00:00:00.001|new"]);
+
+    db.ask("CREATE TABLE p (a binary(3), b char(3), v text, PRIMARY KEY (a, b))").await;
+    let mut task = db.task(&format!("{UPSERT} table.name.format=p")).await;
+    let key = fields(vec![
+        ("a", optional(Type::Bytes), Value::Bytes(vec![1].into())),
+        ("b", optional(Type::String), "b  ".into()),
+    ]);
+    for (value, count) in [(one("v", text("padded")), "1"), (Data::NULL, "0")] {
+        assert_eq!(rejection(&mut task, Record::new("t", key.clone(), value)).await, "");
+        assert_eq!(db.ask("SELECT count(*) FROM p").await, [count]);
+    }
 }
 
 async fn ddl_and_truncation_commit_no_rows(db: &Mysql) {

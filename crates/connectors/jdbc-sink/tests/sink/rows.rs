@@ -146,7 +146,7 @@ pub async fn a_missing_column_rejects_only_its_records<S>(db: &Database<S>) {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn only_the_refused_records_are_rejected() {
+async fn only_the_bad_records_are_rejected() {
     let db = Database::start().await;
     db.ask(
         "CREATE DOMAIN short AS varchar(3);
