@@ -103,7 +103,7 @@ fn build(profile: &str) -> Result<PathBuf> {
     }))
 }
 
-/// The version number of the programs. They must be of one commit.
+/// The version number of the programs. They must be of this checkout's commit.
 fn version(programs: &Path) -> Result<String> {
     let mut versions = Vec::new();
     for program in PROGRAMS {
@@ -115,6 +115,14 @@ fn version(programs: &Path) -> Result<String> {
     println!("packing {version}");
     let own = env!("CARGO_PKG_VERSION");
     ensure!(version.split(' ').next() == Some(own), "this checkout has version {own}");
+    let given = std::env::var("SOURCE_COMMIT").ok().filter(|id| !id.is_empty());
+    let mut git = Command::new("git");
+    git.args(["rev-parse", "HEAD"]).current_dir(commands::root()?);
+    // Sources outside a repository have no commit to compare.
+    if let Some(commit) = given.or_else(|| output(&mut git).ok()) {
+        let commit = format!("commit {commit:.8}");
+        ensure!(version.contains(&commit), "this checkout is at {commit}: build the programs again");
+    }
     Ok(own.to_owned())
 }
 
