@@ -48,11 +48,13 @@ const CONNECTORS: [Input; 3] = [Built("connect"), Built("registry"), Files("crat
 
 /// The ignored tests that are too costly for each run: the step, its package, and files of other packages' tests that it
 /// includes. The step "other ignored tests" runs the rest.
-const IGNORED_TESTS: [(&str, &str, &[Input]); 14] = [
+const IGNORED_TESTS: [(&str, &str, &[Input]); 16] = [
     ("PostgreSQL source", "postgres-source", &[]),
+    ("JDBC source", "jdbc-source", &[]),
     ("JDBC sink", "jdbc-sink", &[]),
     ("MySQL source", "mysql-source", &[]),
     ("MongoDB source", "mongodb-source", &[]),
+    ("MongoDB sink", "mongodb-sink", &[]),
     ("S3 sink", "s3-sink", &[]),
     ("search sink", "search-sink", &[]),
     ("old connector data", "platform", &[]),

@@ -4,7 +4,7 @@ use headwater_connect::internal::advise_if_missing;
 use headwater_connect::{Worker, WorkerConfig};
 
 /// The classes of each feature. A build without the feature cannot ask the connector for them.
-const FEATURES: [(&str, &[&str]); 6] = [
+const FEATURES: [(&str, &[&str]); 8] = [
     ("postgres-source", &["io.debezium.connector.postgresql.PostgresConnector"]),
     (
         "mysql-source",
@@ -18,6 +18,20 @@ const FEATURES: [(&str, &[&str]); 6] = [
         &[
             "io.debezium.connector.mongodb.MongoDbConnector",
             "com.mongodb.kafka.connect.MongoSourceConnector",
+        ],
+    ),
+    (
+        "mongodb-sink",
+        &[
+            "com.mongodb.kafka.connect.MongoSinkConnector",
+            "io.debezium.connector.mongodb.MongoDbSinkConnector",
+        ],
+    ),
+    (
+        "jdbc-source",
+        &[
+            "io.confluent.connect.jdbc.JdbcSourceConnector",
+            "io.aiven.connect.jdbc.JdbcSourceConnector",
         ],
     ),
     (
@@ -55,6 +69,12 @@ pub(crate) fn worker(config: WorkerConfig) -> Worker {
     let worker = worker
         .with(headwater_mongodb_source::MongodbSource::default())
         .with(headwater_mongodb_source::MongodbEventSource::default());
+    #[cfg(feature = "mongodb-sink")]
+    let worker = worker
+        .with(headwater_mongodb_sink::MongodbSink::default())
+        .with(headwater_mongodb_sink::MongodbDebeziumSink::default());
+    #[cfg(feature = "jdbc-source")]
+    let worker = worker.with(headwater_jdbc_source::JdbcSource::default());
     #[cfg(feature = "jdbc-sink")]
     let worker = worker.with(headwater_jdbc_sink::JdbcSink::default());
     #[cfg(feature = "s3-sink")]

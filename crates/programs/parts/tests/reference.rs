@@ -4,12 +4,16 @@
     feature = "postgres-source",
     feature = "mongodb-source",
     feature = "mysql-source",
+    feature = "mongodb-sink",
+    feature = "jdbc-source",
     feature = "jdbc-sink",
     feature = "s3-sink",
     feature = "search-sink"
 ))]
 
 use headwater_jdbc_sink::JdbcSink;
+use headwater_jdbc_source::JdbcSource;
+use headwater_mongodb_sink::{MongodbDebeziumSink, MongodbSink};
 use headwater_mongodb_source::{MongodbEventSource, MongodbSource};
 use headwater_mysql_source::MysqlSource;
 use headwater_postgres_source::PostgresSource;
@@ -32,7 +36,10 @@ fn the_reference_page_is_fresh() {
         &MongodbSource::default(),
         &MongodbEventSource::default(),
         &MysqlSource::default(),
+        &JdbcSource::default(),
         &JdbcSink::default(),
+        &MongodbSink::default(),
+        &MongodbDebeziumSink::default(),
         &S3Sink::default(),
         &SearchSink::default(),
     ]);
