@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 struct Open {
     xid: u32,
     begin: u64,
+    commit: u64,
     last: Option<Step>,
 }
 
@@ -94,8 +95,8 @@ impl<'a> Changes<'a> {
     pub(crate) fn apply(&mut self, lsn: u64, message: Message) -> Result<(), Error> {
         let task = self.task;
         match message {
-            Message::Begin { xid, micros } => {
-                self.open = Some(Open { xid, begin: lsn, last: None });
+            Message::Begin { commit, xid, micros } => {
+                self.open = Some(Open { xid, begin: lsn, commit, last: None });
                 self.origin = Origin { micros, xid: Some(xid.into()), remote: None };
                 self.is_idle = false;
             }
@@ -171,6 +172,8 @@ impl<'a> Changes<'a> {
         let open = self.open.as_mut().ok_or_else(malformed)?;
         let count = open.last.filter(|last| last.lsn == lsn).map_or(1, |last| last.count + 1);
         let step = *open.last.insert(Step { xid: open.xid, lsn, count, kind });
+        // A standby may have the change and lack its commit.
+        self.task.depend_on(open.commit.saturating_add(1));
         add(self)?;
         let is_new = self.position.take(step);
         if !is_new {

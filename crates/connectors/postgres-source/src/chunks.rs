@@ -1,20 +1,20 @@
 //! Reads one chunk of the snapshot that a signal has asked for.
 
-use crate::catalog::{self, Known, Listed};
+use crate::catalog::{self, Listed};
 use crate::fields::{Cell, malformed};
 use crate::layout::Layout;
 use crate::position::Lsn;
-use crate::snapshot;
 use crate::task::Task;
 use crate::wire::{Answer, Wire};
+use crate::{rights, snapshot};
 use headwater_connector::{Error, Json, json};
 use headwater_debezium::incremental::{Chunk, Request};
 use headwater_postgres::{quote_name, quote_text};
 use std::collections::BTreeSet;
 
 /// The stream stands still during a chunk, so a chunk does not wait long for a lock.
-const BEGIN: &str = "begin read only isolation level read committed; \
-    set local lock_timeout = '100ms'; set local synchronous_commit = local";
+const BEGIN: &str =
+    "begin read only isolation level read committed; set local lock_timeout = '100ms'";
 
 /// The end of the log. The server sends only the part that it has flushed, and on a quiet server the next flush may
 /// be far away. A transaction that takes an id brings that flush about with its commit.
@@ -27,7 +27,6 @@ const WATERMARK: &str = "select lsn, case when pg_is_in_recovery() then null \
 pub(crate) struct Shape {
     pub layout: Layout,
     oid: u32,
-    known: Vec<Known>,
     /// The columns that order the rows, and that tell the row of a change.
     pub key: Vec<String>,
 }
@@ -47,25 +46,34 @@ pub(crate) async fn read(
     request: &Request,
     last: Option<Shape>,
 ) -> Result<Read, Error> {
+    rights::demand_rows(task, table)?;
     wire.query(BEGIN).await?;
-    let quoted = table.quoted();
     // The lock keeps DDL away until the watermark.
-    let lock =
-        if table.may_read { format!("select from {quoted} limit 0;") } else { String::new() };
-    let oid = wire.row(&format!("{lock} select {}::regclass::oid", quote_text(&quoted))).await?;
+    let sql = format!("{} select {}::regclass::oid", table.lock(), quote_text(&table.quoted()));
+    let oid = wire.row(&sql).await?;
     if oid.parse::<u32>(0)? != table.oid {
         return Err(Error::transient("another table has taken its name"));
     }
-    let (known, key) = (catalog::columns(wire, table.oid).await?, key(wire, table.oid).await?);
-    let layout = match last.filter(|last| last.oid == table.oid && last.known == known) {
+    let definition = catalog::definition(wire, task.config, table.oid).await?;
+    let layout = match last.filter(|it| it.oid == table.oid && it.layout.definition == definition) {
         Some(last) if last.layout.table.name == request.table => last.layout,
-        _ => snapshot::layout(task, wire, table, &known).await?,
+        _ => {
+            let oids = definition.columns.iter().map(|it| it.attribute.type_oid).collect();
+            let types = catalog::types(wire, oids).await?;
+            snapshot::layout(task, table, definition, &types)?
+        }
     };
-    let shape = Shape { layout, oid: table.oid, known, key };
+    let shape = Shape { layout, oid: table.oid, key: key(wire, table.oid).await? };
     let mut chunk = Chunk::new(request);
     let cursor = shape.fill(task, wire, table, request, &mut chunk).await?;
-    let watermark = wire.row(&format!("{WATERMARK}; commit")).await?.parse::<Lsn>(0)?.0;
+    let watermark = end_of_log(wire).await?;
     Ok(Read { shape, chunk, cursor, watermark })
+}
+
+/// Ends the transaction. Returns a position after each visible change, which the stream reaches soon.
+pub(crate) async fn end_of_log(wire: &mut Wire) -> Result<u64, Error> {
+    let sql = format!("set local synchronous_commit = local; {WATERMARK}; commit");
+    Ok(wire.row(&sql).await?.parse::<Lsn>(0)?.0)
 }
 
 /// The log has the replica identity of each changed row, so that index comes first.
@@ -121,8 +129,8 @@ impl Shape {
         let order = key.join(", ");
         let (columns, from) = self.origin(task, table);
         // A cursor says nothing about another table or another key, so the snapshot then starts again.
-        let types =
-            self.known.iter().map(|it| &it.attribute).filter(|it| self.key.contains(&it.name));
+        let attributes = self.layout.definition.columns.iter().map(|it| &it.attribute);
+        let types = attributes.filter(|it| self.key.contains(&it.name));
         let of = json!([self.oid, self.key, types.map(|it| it.type_oid).collect::<Vec<_>>()]);
         let cursor = request.cursor.as_ref().filter(|cursor| cursor.get("of") == Some(&of));
         let last = match cursor.and_then(|cursor| cursor.get("last")) {
@@ -171,9 +179,12 @@ impl Shape {
         }
         let names = self.layout.columns().chain(self.key.iter().map(String::as_str));
         let names: Vec<_> = names.collect::<BTreeSet<_>>().into_iter().map(quote_name).collect();
-        // The key does not hold for the tables that inherit from this one.
-        let only = if table.is_partitioned { "" } else { "only " };
-        (names.join(", "), format!("{only}{}", table.quoted()))
+        let (names, source, alias) = (names.join(", "), table.source(), quote_name(&table.name));
+        let from = match &self.layout.definition.filter {
+            Some(filter) => format!("(select {names} from {source} where {filter}) {alias}"),
+            None => source,
+        };
+        (names, from)
     }
 }
 

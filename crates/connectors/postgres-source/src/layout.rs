@@ -1,9 +1,10 @@
 //! A table at one time: turns the cells of its rows into keys and values.
 //!
 //! The log gives the columns and their types at the time of a change. The catalogue adds `NOT NULL` and defaults as
-//! they are now, but only to a column that still has its name and type.
+//! they are now, but only to a column that still has its type.
 
-use crate::catalog::Known;
+use crate::catalog::{Definition, Known, Streamed};
+use crate::columns;
 use crate::fields::{Cell, malformed};
 use crate::pgoutput::{Attribute, Old, Relation};
 use crate::task::Task;
@@ -14,6 +15,7 @@ use headwater_debezium::envelope::{Change, Image};
 use headwater_debezium::mask::Mask;
 use headwater_debezium::table::{Column, Table};
 use headwater_formats::Value;
+use headwater_postgres::quote_name;
 
 /// A column that the key or the value has.
 struct Used {
@@ -29,6 +31,7 @@ pub(crate) struct Layout {
     pub table: Table,
     /// The values of `source.schema` and `source.table`.
     pub names: [Value; 2],
+    pub definition: Definition,
     relation: Relation,
     used: Vec<Used>,
     /// Places in `used`.
@@ -39,13 +42,17 @@ impl Layout {
     pub(crate) fn new(
         task: &Task<'_>,
         relation: Relation,
-        known: &[Known],
+        definition: Definition,
         types: &Types,
     ) -> Result<Self, Error> {
         let (config, name) = (task.config, format!("{}.{}", relation.schema, relation.name));
-        let key = key(task, &name, &relation, known);
+        let known = &definition.columns;
+        let aligned = columns::align(&relation.columns, known);
+        let key = key(task, &name, &relation, known, &aligned);
+        task.hidden.lock().check(&config.common, &relation, &definition, &aligned)?;
+        warn_of_generated(task, &name, known);
         let mut used = Vec::new();
-        for (place, attribute) in relation.columns.iter().enumerate() {
+        for (place, (attribute, now)) in relation.columns.iter().zip(&aligned).enumerate() {
             let full_name = format!("{name}.{}", attribute.name);
             let kind = types.kind(config, attribute.type_oid, attribute.modifier);
             if !key.contains(&place) {
@@ -69,8 +76,10 @@ impl Layout {
 "the key has {full_name} without its mask, as Debezium's does: set message.key.columns to hide it"
 ));
             }
-            let now = known.iter().find(|now| {
-                now.attribute.name == attribute.name && now.attribute.type_oid == attribute.type_oid
+            // If another column has the name now, the catalogue is in doubt.
+            let namesake = known.iter().find(|it| it.attribute.name == attribute.name);
+            let now = now.filter(|now| {
+                now.attribute.type_oid == attribute.type_oid && namesake.is_none_or(|it| it == *now)
             });
             let is_indexed = attribute.is_identity && relation.identity != b'f';
             used.push(Used {
@@ -87,7 +96,13 @@ impl Layout {
         let key: Vec<_> =
             key.iter().filter_map(|place| used.iter().position(|it| it.place == *place)).collect();
         let names = [relation.schema.as_str().into(), relation.name.as_str().into()];
-        Ok(Self { table: table(task, &relation, &used, &key)?, names, relation, used, key })
+        let table = table(task, &relation, &used, &key)?;
+        Ok(Self { table, names, definition, relation, used, key })
+    }
+
+    /// The condition for the rows that a snapshot must read.
+    pub(crate) fn filter(&self) -> &str {
+        self.definition.filter.as_deref().unwrap_or("true")
     }
 
     /// The columns that a snapshot must read.
@@ -207,7 +222,13 @@ impl Layout {
 }
 
 /// The places of the key's columns among the cells.
-fn key(task: &Task<'_>, name: &str, relation: &Relation, known: &[Known]) -> Vec<usize> {
+fn key(
+    task: &Task<'_>,
+    name: &str,
+    relation: &Relation,
+    known: &[Known],
+    aligned: &[Option<&Known>],
+) -> Vec<usize> {
     let names: Vec<_> = relation.columns.iter().map(|column| column.name.as_str()).collect();
     let custom = task.config.common.custom_key(name, &names);
     if !custom.is_empty() {
@@ -215,7 +236,7 @@ fn key(task: &Task<'_>, name: &str, relation: &Relation, known: &[Known]) -> Vec
     }
     let mut indexed: Vec<_> = known.iter().filter(|it| it.key_place.is_some()).collect();
     indexed.sort_by_key(|it| it.key_place);
-    let place = |known: &&Known| names.iter().position(|name| *name == known.attribute.name);
+    let place = |known: &&Known| aligned.iter().position(|it| *it == Some(*known));
     let now: Vec<_> = indexed.iter().map(place).collect::<Option<_>>().unwrap_or_default();
     let flagged = relation.columns.iter().enumerate().filter(|(_, column)| column.is_identity);
     let then: Vec<_> = flagged.map(|(place, _)| place).collect();
@@ -224,7 +245,41 @@ fn key(task: &Task<'_>, name: &str, relation: &Relation, known: &[Known]) -> Vec
         // The log has the primary key of that time, but not the order of its columns.
         b'd' if !then.is_empty() && !is_same => then,
         b'i' if now.is_empty() => then,
+        b'f' if now.is_empty() && (known.is_empty() || !indexed.is_empty()) => {
+            task.warn(format!(
+                "some changes of {name} have no key, because the table or its key has changed since, and the log \
+                 names no key with REPLICA IDENTITY FULL: set message.key.columns"
+            ));
+            now
+        }
         _ => now,
+    }
+}
+
+fn warn_of_generated(task: &Task<'_>, name: &str, known: &[Known]) {
+    let config = task.config;
+    let names: Vec<_> = known.iter().map(|it| it.attribute.name.as_str()).collect();
+    let custom = config.common.custom_key(name, &names);
+    for (place, column) in
+        known.iter().enumerate().filter(|it| it.1.streamed == Streamed::Generated)
+    {
+        let own = &column.attribute.name;
+        let is_key = match custom.is_empty() {
+            true => column.key_place.is_some(),
+            false => custom.contains(&place),
+        };
+        let (effect, fix) = if is_key {
+            (", which their key needs", "choose other columns with message.key.columns")
+        } else if config.common.columns.allows(&format!("{name}.{own}")) {
+            ("", "exclude the column")
+        } else {
+            continue;
+        };
+        task.warn(format!(
+            "the changes lack the generated column {name}.{own}{effect}: {fix}, or for a stored column in \
+             PostgreSQL 18 run ALTER PUBLICATION {} SET (publish_generated_columns = stored)",
+            quote_name(&config.publication)
+        ));
     }
 }
 

@@ -24,16 +24,22 @@
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
+mod audit;
 mod catalog;
 mod changes;
 mod chunks;
+mod columns;
+mod coverage;
 mod fields;
+mod hidden;
+mod history;
 mod layout;
 mod partitions;
 mod pgoutput;
 mod position;
 mod publication;
 mod rights;
+mod scan;
 mod settings;
 mod slot;
 mod snapshot;
@@ -41,11 +47,13 @@ mod stream;
 mod task;
 mod text;
 mod types;
+mod watch;
 mod window;
 mod wire;
 
 use headwater_connector::{
-    Connector, Error, Finding, Json, Setting, Settings, Source, SourceContext, async_trait,
+    Connector, Error, Finding, Json, ScanContext, Setting, Settings, Source, SourceContext,
+    Watermark, async_trait,
 };
 use headwater_debezium::incremental::Incremental;
 use position::Stored;
@@ -81,8 +89,15 @@ impl Source for PostgresSource {
     async fn run(&self, settings: &Settings, context: &dyn SourceContext) -> Result<(), Error> {
         let config = Config::new(settings).map_err(Error::fatal)?;
         let offset = context.offset(&config.partition()).await?;
-        let stored = Stored::parse(offset.as_ref())?;
-        task::Task::new(&config, context, offset.as_ref())?.run(stored).await
+        task::Task::new(&config, context, offset.as_ref())?.run(offset.as_ref()).await
+    }
+
+    async fn scan(
+        &self,
+        settings: &Settings,
+        context: &dyn ScanContext,
+    ) -> Result<Watermark, Error> {
+        scan::run(&Config::new(settings).map_err(Error::fatal)?, context).await
     }
 
     /// It holds for the stream and for a signal's snapshot. An initial snapshot that is cut short starts again, as
@@ -103,6 +118,9 @@ impl Source for PostgresSource {
             return Err(Error::fatal(format!("the connector's only partition is {own}")));
         }
         Incremental::<()>::new(&config.signals, Some(offset))?;
+        hidden::Hidden::load(Some(offset))?;
+        history::Stamp::load(Some(offset))?;
+        coverage::Coverage::load(Some(offset))?;
         Stored::parse(Some(offset).filter(|offset| !offset.is_null())).map(drop)
     }
 }

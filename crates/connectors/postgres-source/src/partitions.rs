@@ -1,9 +1,10 @@
-//! Refuses lists with which the changes of a captured table would arrive under a name that is not captured.
+//! Chooses between a partitioned table and its partitions, and rejects lists that do not capture the chosen name.
 //!
 //! A publication sends the changes of a partition under its own name, or under the name of its root.
 
+use crate::catalog::{self, Listed};
 use crate::publication;
-use crate::settings::Config;
+use crate::settings::{Config, SnapshotMode};
 use crate::wire::Wire;
 use headwater_connector::Error;
 use std::collections::BTreeSet;
@@ -37,6 +38,42 @@ pub(crate) async fn find(wire: &mut Wire, table: Option<u32>) -> Result<Vec<Kin>
         Kin { partition: name(0), root: name(2), is_leaf: row.flag(4) }
     });
     Ok(kin.collect())
+}
+
+/// The captured tables that a snapshot reads.
+pub(crate) async fn streamed(wire: &mut Wire, config: &Config) -> Result<Vec<Listed>, Error> {
+    let mut tables = catalog::tables(wire, config).await?;
+    retain_streamed(wire, config, &mut tables).await?;
+    Ok(tables)
+}
+
+/// Removes the tables whose rows arrive under the name of a captured root or of captured partitions.
+pub(crate) async fn retain_streamed(
+    wire: &mut Wire,
+    config: &Config,
+    tables: &mut Vec<Listed>,
+) -> Result<(), Error> {
+    let kin = find(wire, None).await?;
+    if kin.is_empty() {
+        return Ok(());
+    }
+    let covered: BTreeSet<_> = if config.snapshot != SnapshotMode::InitialOnly {
+        let published = publication::names(wire, config).await?;
+        let pairs =
+            kin.iter().flat_map(|it| [(&it.root, &it.partition), (&it.partition, &it.root)]);
+        let is_covered = |(own, other): &(&Name, &Name)| {
+            !published.contains(own) && published.contains(other) && captures(config, other)
+        };
+        pairs.filter(is_covered).map(|(own, _)| own).collect()
+    } else if config.publishes_via_root {
+        kin.iter().filter(|it| captures(config, &it.root)).map(|it| &it.partition).collect()
+    } else {
+        let uncaptured = kin.iter().filter(|it| it.is_leaf && !captures(config, &it.partition));
+        let needed: BTreeSet<_> = uncaptured.map(|it| &it.root).collect();
+        kin.iter().map(|it| &it.root).filter(|root| !needed.contains(root)).collect()
+    };
+    tables.retain(|table| !covered.contains(&(table.schema.clone(), table.name.clone())));
+    Ok(())
 }
 
 /// Checks a table that has appeared in the stream, and that is not captured. It may be a new partition.

@@ -17,8 +17,9 @@ pub(crate) enum Frame {
 
 #[derive(Debug, PartialEq)]
 pub(crate) enum Message {
-    /// `micros` is the time of the commit, since 1970.
+    /// `micros` is the time of the commit, since 1970. `commit` is the start of the commit's record.
     Begin {
+        commit: u64,
         xid: u32,
         micros: i64,
     },
@@ -100,9 +101,9 @@ pub(crate) fn frame(mut fields: Fields) -> Result<Frame, Error> {
 fn message(fields: &mut Fields) -> Result<Message, Error> {
     Ok(match fields.u8()? {
         b'B' => {
-            fields.u64()?;
+            let commit = fields.u64()?;
             let micros = fields.u64()?.cast_signed().saturating_add(EPOCH_MICROS);
-            Message::Begin { micros, xid: fields.u32()? }
+            Message::Begin { commit, micros, xid: fields.u32()? }
         }
         b'C' => {
             fields.bytes(9)?;

@@ -1,16 +1,15 @@
-//! Names each right and each setting of the server that the connector lacks, with the cure.
+//! Names each permission and each setting of the server that the connector lacks, with the fix.
 
-use crate::catalog::{self, Listed};
+use crate::catalog::{self, Listed, named};
 use crate::settings::{Autocreate, Config, HOST, PUBLICATION, SLOT, SnapshotMode, USER};
-use crate::wire::Wire;
+use crate::task::Task;
+use crate::wire::{Wire, has_state};
 use crate::{partitions, publication, slot};
 use headwater_connector::{Error, Finding};
 use headwater_postgres::quote_name;
 
 /// The oldest server whose catalogue has all that the queries read.
 const VERSION_MIN: u32 = 120_000;
-/// One sentence names no more tables.
-const TABLES_NAMED_MAX: usize = 20;
 
 /// Logs in, and checks all that a first start needs. It changes nothing on the server.
 pub(crate) async fn validate(config: &Config) -> Result<Vec<Finding>, Error> {
@@ -18,7 +17,10 @@ pub(crate) async fn validate(config: &Config) -> Result<Vec<Finding>, Error> {
     if config.snapshot == SnapshotMode::InitialOnly {
         return to_read(&mut wire, config).await;
     }
-    let has_slot = slot::find(&mut wire, config).await?.is_some();
+    let has_slot = match slot::find(&mut wire, config).await {
+        Err(error) if !error.is_transient() => return Ok(vec![Finding::new(SLOT.name, error)]),
+        found => found?.is_some(),
+    };
     let mut findings = to_stream(&mut wire, config, has_slot).await?;
     findings
         .extend(misnamed(&mut wire, config).await?.map(|it| Finding::new(PUBLICATION.name, it)));
@@ -49,19 +51,47 @@ pub(crate) fn demand(findings: Vec<Finding>) -> Result<(), Error> {
 }
 
 pub(crate) async fn to_read(wire: &mut Wire, config: &Config) -> Result<Vec<Finding>, Error> {
-    let (common, tables) = (&config.common, catalog::tables(wire, config).await?);
-    let is_read = |name: &str| common.is_in_snapshot(name) && common.snapshot_query(name).is_none();
-    let closed: Vec<_> =
-        tables.iter().filter(|it| !it.may_read && is_read(&it.full_name())).collect();
-    if closed.is_empty() {
-        return Ok(Vec::new());
+    let tables = partitions::streamed(wire, config).await?;
+    let read: Vec<_> =
+        tables.iter().filter(|it| config.common.is_in_snapshot(&it.full_name())).collect();
+    Ok(unreadable(config, &read).into_iter().map(|it| Finding::new(USER.name, it)).collect())
+}
+
+/// The reasons why a snapshot would not get all rows of these tables.
+pub(crate) fn unreadable(config: &Config, tables: &[&Listed]) -> Vec<String> {
+    let user = quote_name(&config.target.user);
+    let those = |test: fn(&Listed) -> bool| {
+        let has_query = |it: &Listed| config.common.snapshot_query(&it.full_name()).is_some();
+        named(tables.iter().filter(|it| test(it) && !has_query(it)).map(|it| it.quoted()))
+    };
+    let closed = those(|it| !it.may_read).map(|names| {
+        format!(
+            "the snapshot may not read all tables: run GRANT SELECT ON {names} TO {user}, and grant USAGE on \
+             their schemas"
+        )
+    });
+    let secured = those(|it| it.hides_rows).map(|names| {
+        format!(
+            "row-level security may hide rows of {names} from the snapshot: run ALTER ROLE {user} BYPASSRLS, or \
+             accept the policies with a query in snapshot.select.statement.overrides"
+        )
+    });
+    closed.into_iter().chain(secured).collect()
+}
+
+/// Stops the snapshot of a table that hides rows, unless the config has a query for it.
+pub(crate) fn demand_rows(task: &Task<'_>, table: &Listed) -> Result<(), Error> {
+    if let Some(reason) = unreadable(task.config, &[table]).pop() {
+        return Err(Error::fatal(reason));
     }
-    let message = format!(
-        "the snapshot may not read all tables: run GRANT SELECT ON {} TO {}, and grant USAGE on their schemas",
-        named(&closed),
-        quote_name(&config.target.user)
-    );
-    Ok(vec![Finding::new(USER.name, message)])
+    if table.hides_rows {
+        task.warn(format!(
+            "row-level security applies to the snapshot of {}, but not to its changes: give the user BYPASSRLS \
+             if the policies hide rows",
+            table.full_name()
+        ));
+    }
+    Ok(())
 }
 
 pub(crate) async fn to_stream(
@@ -90,7 +120,7 @@ pub(crate) async fn to_stream(
     // Hosted servers give this right in their own ways, so only an attempt tells.
     match config.connect_to_replicate().await {
         Ok(_) => {}
-        Err(error) if error.to_string().contains("SQLSTATE 42501") => {
+        Err(error) if has_state(&error, "42501") => {
             lacks(
                 USER.name,
                 format!("the user may not replicate: run ALTER ROLE {user} REPLICATION"),
@@ -102,9 +132,7 @@ pub(crate) async fn to_stream(
     let found = publication::find(wire, config).await?;
     let by_hand = format!("let the tables' owner run CREATE PUBLICATION {name} FOR TABLE ...");
     if found.is_none() {
-        if has_slot {
-            lacks(PUBLICATION.name, publication::lost(config).to_string());
-        } else if config.autocreate == Autocreate::Disabled {
+        if config.autocreate == Autocreate::Disabled {
             lacks(PUBLICATION.name, format!("the publication does not exist: {by_hand}"));
         } else if config.autocreate == Autocreate::AllTables && !is_administrator(wire).await? {
             let cure = format!("{by_hand}, or set publication.autocreate.mode=filtered");
@@ -126,13 +154,10 @@ pub(crate) async fn to_stream(
             );
         }
         missing.retain(|table| !table.is_owned);
-        if !missing.is_empty() {
+        if let Some(names) = named(missing.iter().map(|table| table.quoted())) {
             let cure =
                 format!("grant the owner's role to {user}, or let the owner add them to {name}");
-            lacks(
-                PUBLICATION.name,
-                format!("only their owner may publish {}: {cure}", named(&missing)),
-            );
+            lacks(PUBLICATION.name, format!("only their owner may publish {names}: {cure}"));
         }
     }
     Ok(findings)
@@ -143,12 +168,4 @@ async fn is_administrator(wire: &mut Wire) -> Result<bool, Error> {
     let sql = "select current_setting('is_superuser') = 'on' or exists (select from pg_roles \
         where rolname ~ 'superuser$|^azure_pg_admin$|^supabase_' and pg_has_role(oid, 'member'))";
     Ok(wire.row(sql).await?.flag(0))
-}
-
-fn named(tables: &[&Listed]) -> String {
-    let names: Vec<_> = tables.iter().take(TABLES_NAMED_MAX).map(|table| table.quoted()).collect();
-    match tables.len() - names.len() {
-        0 => names.join(", "),
-        more => format!("{} (and {more} more)", names.join(", ")),
-    }
 }

@@ -9,7 +9,7 @@ use headwater_postgres::{SslMode, Target};
 use std::sync::LazyLock;
 
 /// The longest name of a slot or a publication.
-const NAME_BYTES_MAX: usize = 63;
+pub(crate) const NAME_BYTES_MAX: usize = 63;
 
 pub(crate) const HOST: Setting =
     Setting::text("database.hostname", "The server's name or address.").required();
@@ -53,7 +53,7 @@ pub(crate) const PUBLICATION: Setting =
     Setting::text("publication.name", "The publication.").or("dbz_publication");
 const AUTOCREATE: Setting = Setting::text(
     "publication.autocreate.mode",
-    "The tables of a new publication. `filtered` also keeps an existing one equal to the captured tables.",
+    "The tables of a new publication. `filtered` also adds the captured tables to an existing one, and removes the others unless the database has another slot.",
 )
 .one_of(&["all_tables", "filtered", "no_tables", "disabled"])
 .or("all_tables");

@@ -1,13 +1,13 @@
 //! Reads the slot, sends batches, and confirms what Kafka has stored.
 
 use crate::changes::Changes;
-use crate::fields::malformed;
+use crate::fields::{Fields, malformed};
 use crate::layout::Layout;
 use crate::pgoutput::{self, EPOCH_MICROS, Frame, Message, Relation};
 use crate::position::{Lsn, Position, Stored};
 use crate::task::{BATCH_BYTES_MAX, BATCH_RECORDS_MAX, Task};
-use crate::wire::{Answer, Reader, Wire, Writer};
-use crate::{catalog, partitions, slot};
+use crate::wire::{Answer, Reader, UNDEFINED_OBJECT, Wire, Writer, has_state};
+use crate::{audit, catalog, partitions, publication, slot};
 use headwater_connector::Error;
 use headwater_debezium::envelope::now_nanos;
 use headwater_postgres::quote_name;
@@ -21,19 +21,18 @@ const STATUS_INTERVAL: Duration = Duration::from_millis(500);
 const QUIET_INTERVAL: Duration = Duration::from_secs(1);
 /// Each report asks for an answer. A server that is silent for so long counts as lost.
 const SILENCE_MAX: Duration = Duration::from_secs(600);
+/// The least time between two audits of the publication.
+const AUDIT_INTERVAL: Duration = Duration::from_secs(10);
+/// With a large catalogue, the stream runs so many times longer than the audit before it.
+const AUDIT_RATIO: u32 = 20;
 /// The first server that sends the messages of `pg_logical_emit_message`.
 const NOTES_VERSION_MIN: u32 = 140_000;
 
-pub(crate) async fn run(
-    task: &Task<'_>,
-    mut wire: Wire,
-    position: Position,
-    version: u32,
-) -> Result<(), Error> {
+pub(crate) async fn run(task: &Task<'_>, mut wire: Wire, position: Position) -> Result<(), Error> {
     let config = task.config;
     let (slot, start) = (&config.slot, Lsn(position.resume()));
     let publication = quote_name(&config.publication).replace('\'', "''");
-    let notes = if version >= NOTES_VERSION_MIN { ", messages 'true'" } else { "" };
+    let notes = if wire.version >= NOTES_VERSION_MIN { ", messages 'true'" } else { "" };
     let options = format!("proto_version '1', publication_names '{publication}'{notes}");
     wire.start(&format!("START_REPLICATION SLOT \"{slot}\" LOGICAL {start} ({options})")).await?;
     let Answer::Replicating = wire.answer().await? else { return Err(malformed()) };
@@ -44,7 +43,7 @@ pub(crate) async fn run(
     let Some(confirmed) = confirmed.filter(|confirmed| *confirmed <= start.0) else {
         return Err(Error::transient(format!("another reader has moved the slot {slot}")));
     };
-    let Wire { reader, writer } = wire;
+    let Wire { reader, writer, .. } = wire;
     let changes = Changes::new(task, position)?;
     let stream = Stream {
         task,
@@ -53,6 +52,9 @@ pub(crate) async fn run(
         sent: None,
         batch_bytes: 0,
         next_heartbeat: Instant::now(),
+        heartbeat_error: None,
+        next_audit: Instant::now() + AUDIT_INTERVAL,
+        next_poll: Instant::now(),
         invisible_xid: None,
     };
     tokio::select! {
@@ -92,6 +94,10 @@ struct Stream<'a> {
     sent: Option<(Position, Instant)>,
     batch_bytes: usize,
     next_heartbeat: Instant,
+    heartbeat_error: Option<Error>,
+    next_audit: Instant,
+    /// The next look for signals from the topic.
+    next_poll: Instant,
     /// The transaction for which the task has waited in vain.
     invisible_xid: Option<u32>,
 }
@@ -100,7 +106,7 @@ impl Stream<'_> {
     async fn read(mut self) -> Result<Infallible, Error> {
         let mut silence = Duration::ZERO;
         loop {
-            while let Some((tag, fields)) = self.reader.buffered()? {
+            while let Some((tag, fields)) = self.next_message()? {
                 if tag != b'd' {
                     return Err(Error::transient("PostgreSQL ended the replication"));
                 }
@@ -120,6 +126,7 @@ impl Stream<'_> {
                 self.release().await?;
                 // The buffer of a busy stream seldom ends between two transactions.
                 if is_commit {
+                    self.poll_signals().await?;
                     self.next_chunk().await?;
                 }
                 let records = self.changes.emitter.records.len();
@@ -128,6 +135,8 @@ impl Stream<'_> {
                 }
             }
             self.heartbeat().await?;
+            self.audit().await?;
+            self.poll_signals().await?;
             self.flush().await?;
             let wait =
                 self.task.config.common.heartbeat.unwrap_or(QUIET_INTERVAL).min(QUIET_INTERVAL);
@@ -138,6 +147,43 @@ impl Stream<'_> {
                 Err(_) => return Err(Error::transient("PostgreSQL has stopped answering")),
             }
         }
+    }
+
+    fn next_message(&mut self) -> Result<Option<(u8, Fields)>, Error> {
+        self.reader.buffered().map_err(|error| match has_state(&error, UNDEFINED_OBJECT) {
+            true => publication::too_new(self.task.config, &error),
+            false => error,
+        })
+    }
+
+    /// The next offset stores the result. Until then a restart would come to the same result.
+    async fn audit(&mut self) -> Result<(), Error> {
+        let (task, start) = (self.task, Instant::now());
+        if start < self.next_audit {
+            return Ok(());
+        }
+        let outcome = async {
+            let mut wire = task.borrow().await?;
+            audit::run(task, &mut wire).await.map(|()| task.give_back(wire))
+        };
+        match outcome.await {
+            Err(error) if error == publication::lost(task.config) => return Err(error),
+            Err(error) => tracing::warn!("the publication could not be checked: {error}"),
+            Ok(()) => {}
+        }
+        self.next_audit = Instant::now() + AUDIT_INTERVAL.max(start.elapsed() * AUDIT_RATIO);
+        Ok(())
+    }
+
+    async fn poll_signals(&mut self) -> Result<(), Error> {
+        if self.changes.xid().is_some() || Instant::now() < self.next_poll {
+            return Ok(());
+        }
+        while self.changes.window.poll().await? {
+            self.sent = None;
+        }
+        self.next_poll = Instant::now() + slot::POLL_INTERVAL;
+        Ok(())
     }
 
     /// Reads a chunk of a signal's snapshot, if one is due. Returns the time until the next is due.
@@ -178,10 +224,25 @@ impl Stream<'_> {
         let is_captured = task.config.captures(&relation.schema, &relation.name);
         let is_read = is_captured || self.changes.channels.contains(&oid);
         let (mut wire, mut layout) = (self.borrow_after_ddl(is_read).await?, None);
+        let name = is_captured.then(|| format!("{}.{}", relation.schema, relation.name));
+        let is_known = task.coverage.lock().knows(oid, name.as_deref());
+        if !is_known {
+            audit::run(task, &mut wire).await?;
+        }
+        if task.coverage.lock().compare(oid, name.as_deref()) {
+            task.show_audit(None);
+        }
         if is_captured {
-            let known = catalog::columns(&mut wire, oid).await?;
-            let types = catalog::types(&mut wire, &relation.columns).await?;
-            layout = Some(Layout::new(task, relation, &known, &types)?);
+            let mut definition = catalog::definition(&mut wire, task.config, oid).await?;
+            // The catalogue has nothing about a dropped table.
+            if let Some(Some(last)) = self.changes.layouts.get(&oid)
+                && definition.columns.is_empty()
+            {
+                definition = last.definition.clone();
+            }
+            let oids = relation.columns.iter().map(|column| column.type_oid).collect();
+            let types = catalog::types(&mut wire, oids).await?;
+            layout = Some(Layout::new(task, relation, definition, &types)?);
         } else {
             partitions::check(&mut wire, task.config, oid).await?;
         }
@@ -228,9 +289,18 @@ impl Stream<'_> {
             return Ok(());
         };
         if let Some(query) = &common.heartbeat_query {
-            let mut wire = self.task.borrow().await?;
-            wire.query(query).await?;
-            self.task.give_back(wire);
+            let task = self.task;
+            let outcome = async {
+                let mut wire = task.borrow().await?;
+                wire.query(query).await.map(|_| task.give_back(wire))
+            };
+            let error = outcome.await.err();
+            let warning = error.as_ref().map(|it| format!("heartbeat.action.query fails: {it}"));
+            if let Some(warning) = warning.as_ref().filter(|_| error != self.heartbeat_error) {
+                tracing::warn!(connector = task.context.name(), "{warning}");
+            }
+            task.context.progress().set("heartbeat_warning", warning);
+            self.heartbeat_error = error;
         }
         self.next_heartbeat = Instant::now() + interval;
         Ok(self.changes.emitter.heartbeat()?)
@@ -245,7 +315,7 @@ impl Stream<'_> {
             self.sent.is_none_or(|(sent, at)| sent != position && at.elapsed() >= QUIET_INTERVAL);
         self.task.context.progress().set("lag_ms", self.changes.lag_millis());
         if is_due || !records.is_empty() {
-            self.task.send(records, position.offset(self.changes.micros())).await?;
+            self.task.send(records, position, position.offset(self.changes.micros())).await?;
             self.sent = Some((position, Instant::now()));
         }
         Ok(())

@@ -1,10 +1,15 @@
 //! One run of the connector: the start, the snapshot and the stream, and the things that they share.
 
+use crate::catalog::{self, named};
+use crate::coverage::{self, Coverage};
 use crate::fields::Cell;
+use crate::hidden::{self, Hidden};
+use crate::history::{self, History, Stamp, Stamper};
 use crate::position::{Position, Stored};
 use crate::settings::{Config, SnapshotMode};
+use crate::watch::{self, Phase};
 use crate::wire::Wire;
-use crate::{publication, rights, slot, snapshot, stream};
+use crate::{audit, publication, rights, slot, snapshot, stream};
 use headwater_connector::{Batch, Error, Json, Record, SourceContext};
 use headwater_debezium::envelope::{constant, now_nanos, source_schema};
 use headwater_debezium::incremental::{Incremental, MARK};
@@ -12,8 +17,8 @@ use headwater_debezium::{optional, required};
 use headwater_formats::{Schema, Type, Value};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::convert::Infallible;
-use std::time::Duration;
+use std::sync::atomic::{AtomicU64, Ordering};
+use tokio::time::sleep;
 
 /// The value of `source.connector`.
 pub(crate) const CONNECTOR: &str = "postgresql";
@@ -22,10 +27,6 @@ pub(crate) const BATCH_RECORDS_MAX: usize = 512;
 pub(crate) const BATCH_BYTES_MAX: usize = 512 << 10;
 /// The status shows no more warnings about tables and columns.
 const WARNINGS_MAX: usize = 20;
-/// The status warns when the slot holds so much of the log.
-const HELD_BYTES_WARNING: u64 = 1 << 30;
-/// The time between two looks at the slot.
-const WATCH_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(crate) struct Task<'a> {
     pub config: &'a Config,
@@ -33,10 +34,27 @@ pub(crate) struct Task<'a> {
     pub source_schema: Schema,
     /// The snapshots that signals have asked for. Each offset has them.
     pub incremental: Mutex<Incremental<Vec<Cell>>>,
+    /// The gaps in the topics. Each offset has them.
+    pub coverage: Mutex<Coverage>,
+    /// Each offset has them.
+    pub hidden: Mutex<Hidden>,
+    /// A task without a stream has none.
+    stamper: tokio::sync::Mutex<Option<Stamper>>,
+    /// The newest position in the log that the records so far depend on.
+    newest_lsn: AtomicU64,
     database: Value,
-    warnings: Mutex<BTreeSet<String>>,
+    warnings: Mutex<Warnings>,
     /// A connection for the catalogue, between its uses.
     spare: Mutex<Option<Wire>>,
+}
+
+#[derive(Default)]
+struct Warnings {
+    /// They stay until the task ends.
+    lasting: BTreeSet<String>,
+    /// The next audit replaces them.
+    of_audit: Vec<String>,
+    of_gaps: Option<String>,
 }
 
 /// The facts of a transaction or a snapshot that each of its records has.
@@ -63,42 +81,105 @@ impl<'a> Task<'a> {
             .field("origin", optional(Type::String)?)
             .field("origin_lsn", optional(Type::Int64)?)
             .build()?;
-        let database = config.target.database.as_str().into();
-        let (warnings, spare) = (Mutex::default(), Mutex::default());
-        let incremental = Mutex::new(Incremental::new(&config.signals, offset)?);
-        Ok(Self { config, context, source_schema, incremental, database, warnings, spare })
+        Ok(Self {
+            config,
+            context,
+            source_schema,
+            incremental: Mutex::new(Incremental::new(&config.signals, offset)?),
+            coverage: Mutex::new(Coverage::load(offset)?),
+            hidden: Mutex::new(Hidden::load(offset)?),
+            stamper: tokio::sync::Mutex::default(),
+            newest_lsn: AtomicU64::new(0),
+            database: config.target.database.as_str().into(),
+            warnings: Mutex::default(),
+            spare: Mutex::default(),
+        })
     }
 
-    pub(crate) async fn run(&self, stored: Stored) -> Result<(), Error> {
-        let config = self.config;
-        for fact in ["snapshot", "warning", "table_warnings"] {
+    pub(crate) async fn run(&self, offset: Option<&Json>) -> Result<(), Error> {
+        let (config, stored) = (self.config, Stored::parse(offset)?);
+        for fact in ["snapshot", "warning", "table_warnings", "heartbeat_warning"] {
             self.context.progress().set(fact, Json::Null);
         }
         if config.snapshot == SnapshotMode::InitialOnly {
             if matches!(stored, Stored::At(_)) {
                 return Ok(());
             }
+            sleep(config.common.snapshot_delay).await;
             let mut wire = config.connect().await?;
             rights::demand(rights::to_read(&mut wire, config).await?)?;
             wire.query(snapshot::BEGIN).await?;
             let now = slot::server(&mut wire).await?.lsn;
             return snapshot::run(self, &mut wire, Position::at(now)).await;
         }
+        let (mut wire, position, takes_snapshot) = self.start(stored, Stamp::load(offset)?).await?;
+        if takes_snapshot {
+            let work = async {
+                snapshot::run(self, &mut wire, position).await?;
+                sleep(config.common.streaming_delay).await;
+                Ok::<_, Error>(())
+            };
+            tokio::select! {
+                outcome = work => outcome?,
+                Err(error) = watch::server(self, Phase::Snapshot) => return Err(error),
+            }
+        }
+        tokio::select! {
+            outcome = stream::run(self, wire, position) => outcome,
+            Err(error) = watch::server(self, Phase::Stream) => Err(error),
+        }
+    }
+
+    /// Prepares the publication and the slot. Returns the replication connection, the start of the stream, and whether
+    /// the connection has an open transaction for a snapshot.
+    async fn start(
+        &self,
+        stored: Stored,
+        stamp: Option<Stamp>,
+    ) -> Result<(Wire, Position, bool), Error> {
+        let config = self.config;
         let mut admin = config.connect().await?;
         let found = slot::find_free(&mut admin, config, self.context.progress()).await?;
-        let server = slot::server(&mut admin).await?;
-        let plan = slot::plan(config, stored, found.as_ref(), server.lsn)?;
+        let has_publication = publication::find(&mut admin, config).await?.is_some();
         let mut findings = rights::to_stream(&mut admin, config, found.is_some()).await?;
-        if plan.takes_snapshot {
+        if !findings.is_empty()
+            && stored == Stored::Nothing
+            && config.snapshot != SnapshotMode::NoData
+        {
             findings.extend(rights::to_read(&mut admin, config).await?);
         }
         rights::demand(findings)?;
         let mut wire = config.connect_to_replicate().await?;
-        if let Some(warning) = &plan.warning {
-            self.warn(warning.clone());
+        let server = slot::server(&mut wire).await?;
+        let history = History::read(&mut wire).await?;
+        let divergence = slot::divergence(stored, stamp.as_ref(), &server, &history)?;
+        match (&divergence, stamp) {
+            (None, Some(stamp)) => self.depend_on(stamp.lsn),
+            (None, None) => {}
+            // The OIDs may mean other tables here.
+            (Some(_), _) => (*self.coverage.lock(), *self.hidden.lock()) = Default::default(),
         }
-        // The publication must be older than the slot, because the server reads it as it was at each change.
-        publication::prepare(self, &mut admin).await?;
+        let mut plan = slot::plan(config, stored, found.as_ref(), divergence)?;
+        if found.is_some() && !has_publication {
+            if stored != Stored::Nothing {
+                return Err(publication::lost(config));
+            }
+            // The server cannot decode the changes before the publication. The snapshot has their effect.
+            plan.position = plan.position.filter(|_| !plan.takes_snapshot);
+        }
+        if plan.takes_snapshot {
+            rights::demand(rights::to_read(&mut admin, config).await?)?;
+            sleep(config.common.snapshot_delay).await;
+        }
+        *self.stamper.lock().await = Some(Stamper::new(config, history, server.is_standby).await?);
+        if let Some(warning) = plan.warning {
+            self.warn(warning);
+        }
+        if catalog::may_be_standby(&mut admin).await? {
+            let warning = "synchronous_standby_names may choose the connector, and commits then wait for Kafka, \
+                also during a pause: list the standbys by name";
+            self.warn(warning.to_owned());
+        }
         if plan.takes_snapshot
             && config.snapshot == SnapshotMode::WhenNeeded
             && matches!(stored, Stored::At(_))
@@ -108,6 +189,14 @@ impl<'a> Task<'a> {
         if plan.position.is_none() && found.is_some() {
             slot::drop(&mut admin, config).await?;
         }
+        // An offset of Debezium does not name its tables, and `prepare` would hide that the publication lacks one.
+        let is_audited = self.coverage.lock().text().is_some();
+        if has_publication && stored != Stored::Nothing && !is_audited {
+            audit::run(self, &mut admin).await?;
+        }
+        // The publication must be older than the slot, because the server reads it as it was at each change.
+        publication::prepare(&mut admin, config).await?;
+        audit::run(self, &mut admin).await?;
         self.give_back(admin);
         if plan.takes_snapshot {
             wire.query(snapshot::BEGIN).await?;
@@ -117,67 +206,25 @@ impl<'a> Task<'a> {
             None => {
                 let waiting = "the new slot waits for open transactions to end";
                 self.context.progress().set("snapshot", waiting);
-                let lsn = slot::create(&mut wire, config, &server, plan.takes_snapshot).await?;
+                let lsn =
+                    slot::create(&mut wire, config, found.as_ref(), plan.takes_snapshot).await?;
                 self.context.progress().set("snapshot", Json::Null);
                 Position::at(lsn)
             }
         };
-        let work = async {
-            if plan.takes_snapshot {
-                snapshot::run(self, &mut wire, position).await?;
-            }
-            stream::run(self, wire, position, server.version).await
-        };
-        tokio::select! {
-            outcome = work => outcome,
-            Err(error) = self.watch() => Err(error),
-        }
+        Ok((wire, position, plan.takes_snapshot))
     }
 
     /// A new slot or a longer log may hide the gap from the next start, so Kafka must first store that a snapshot is due.
     async fn store_need_of_snapshot(&self, lsn: u64) -> Result<(), Error> {
         self.context.progress().set("snapshot", "it waits until Kafka has stored its first offset");
-        self.send(Vec::new(), Position::at(lsn).snapshot_offset(now_nanos() / 1000)).await?;
+        let position = Position::at(lsn);
+        self.send(Vec::new(), position, position.snapshot_offset(now_nanos() / 1000)).await?;
         let partition = self.config.partition();
         while Stored::parse(self.context.committed(&partition).as_ref())? != Stored::InSnapshot {
-            tokio::time::sleep(slot::POLL_INTERVAL).await;
+            sleep(slot::POLL_INTERVAL).await;
         }
         Ok(())
-    }
-
-    /// Shows the size of the slot. It ends only if the publication is gone, which a new server passes over in silence.
-    async fn watch(&self) -> Result<Infallible, Error> {
-        let (config, progress) = (self.config, self.context.progress());
-        loop {
-            let look = async {
-                let mut wire = self.borrow().await?;
-                let now = slot::server(&mut wire).await?.lsn;
-                let slot = slot::find(&mut wire, config).await?;
-                let has_publication = publication::find(&mut wire, config).await?.is_some();
-                self.give_back(wire);
-                Ok::<_, Error>((now, slot, has_publication))
-            };
-            match look.await {
-                Ok((_, _, false)) => return Err(publication::lost(config)),
-                Ok((now, Some(slot), _)) => {
-                    let held = now.saturating_sub(slot.restart);
-                    progress.set("slot_bytes", held);
-                    progress.set("lag_bytes", now.saturating_sub(slot.confirmed));
-                    let warning = (held >= HELD_BYTES_WARNING).then(|| {
-                        format!(
-                            "the slot {} holds {} MiB of the log on the server's disk: look for a long \
-                             transaction, a paused connector or a slow Kafka",
-                            config.slot,
-                            held >> 20
-                        )
-                    });
-                    progress.set("warning", warning);
-                }
-                Ok(_) => {}
-                Err(error) => tracing::debug!("the size of the slot is unknown: {error}"),
-            }
-            tokio::time::sleep(WATCH_INTERVAL).await;
-        }
     }
 
     /// A connection for short queries.
@@ -195,21 +242,75 @@ impl<'a> Task<'a> {
         *self.spare.lock() = Some(wire);
     }
 
-    pub(crate) async fn send(&self, records: Vec<Record>, mut offset: Json) -> Result<(), Error> {
+    /// The next records depend on the log up to `lsn`, even if their offset is before it.
+    pub(crate) fn depend_on(&self, lsn: u64) {
+        self.newest_lsn.fetch_max(lsn, Ordering::Relaxed);
+    }
+
+    /// `offset` is a form of `position`.
+    pub(crate) async fn send(
+        &self,
+        records: Vec<Record>,
+        position: Position,
+        mut offset: Json,
+    ) -> Result<(), Error> {
         self.incremental.lock().store(&mut offset);
+        if let (Some(stamper), Some(fields)) =
+            (&mut *self.stamper.lock().await, offset.as_object_mut())
+        {
+            let lsn = position.resume().max(self.newest_lsn.load(Ordering::Relaxed));
+            fields.insert(history::FIELD.to_owned(), stamper.stamp(lsn).await?.to_string().into());
+            if let Some(tables) = self.coverage.lock().text() {
+                fields.insert(coverage::FIELD.to_owned(), tables.into());
+            }
+            if let Some(columns) = self.hidden.lock().text() {
+                fields.insert(hidden::FIELD.to_owned(), columns.into());
+            }
+        }
         self.context.send(Batch::new(records).offset(self.config.partition(), offset)).await
     }
 
     /// Logs a warning once, and shows it in the status.
     pub(crate) fn warn(&self, warning: String) {
         let mut warnings = self.warnings.lock();
-        if warnings.len() < WARNINGS_MAX && !warnings.contains(&warning) {
+        if warnings.lasting.len() < WARNINGS_MAX && !warnings.lasting.contains(&warning) {
             tracing::warn!(connector = self.context.name(), "{warning}");
-            warnings.insert(warning);
-            self.context
-                .progress()
-                .set("table_warnings", Json::from_iter(warnings.iter().cloned()));
+            warnings.lasting.insert(warning);
+            self.show(&warnings);
         }
+    }
+
+    /// Shows the gaps, and the warnings of a new audit if there is one.
+    pub(crate) fn show_audit(&self, of_audit: Option<Vec<String>>) {
+        let of_gaps = named(self.coverage.lock().gaps()).map(|names| {
+            format!(
+                "the topic may differ from {names}, because the table was replaced, renamed, or not captured or \
+                 published for a while: send a signal for a snapshot, or reset the connector's offsets; neither \
+                 sends missed deletes"
+            )
+        });
+        let mut warnings = self.warnings.lock();
+        let of_audit = of_audit.unwrap_or_else(|| warnings.of_audit.clone());
+        for warning in of_audit.iter().chain(&of_gaps) {
+            if !warnings.of_audit.iter().chain(&warnings.of_gaps).any(|old| old == warning) {
+                tracing::warn!(connector = self.context.name(), "{warning}");
+            }
+        }
+        (warnings.of_audit, warnings.of_gaps) = (of_audit, of_gaps);
+        self.show(&warnings);
+    }
+
+    /// A snapshot has sent all rows of the table.
+    pub(crate) fn end_repair(&self, table: &str) {
+        let had_gap = self.coverage.lock().end_repair(table);
+        if had_gap {
+            self.show_audit(None);
+        }
+    }
+
+    fn show(&self, Warnings { lasting, of_audit, of_gaps }: &Warnings) {
+        let all: Vec<_> = of_gaps.iter().chain(of_audit).chain(lasting).cloned().collect();
+        self.context.progress().set("table_warnings", (!all.is_empty()).then_some(all));
     }
 
     /// A column has a value that its field cannot hold.

@@ -271,16 +271,36 @@ impl Kind {
             Self::Hstore { is_map } => {
                 hstore(vec![(text.to_string(), Some(text.to_string()))], *is_map)
             }
-            Self::Array(item) if matches!(**item, Self::Number(_)) => {
-                let numbers = text.bytes().map(|byte| item.value(byte.to_string().into()));
-                Value::Array(numbers.collect::<Option<_>>()?)
-            }
-            Self::Array(item) if **item == Self::Named("data.Uuid") => {
-                Value::Array(vec![uuid_of(text).into()])
-            }
-            Self::Array(item) => Value::Array(vec![item.placeholder(text)?]),
+            Self::Array(item) => Value::Array(item.placeholder_items(text)?),
             _ => return None,
         })
+    }
+
+    /// The same for an array of this kind. An array of numbers gets one for each byte of the text.
+    fn placeholder_items(&self, text: &ByteString) -> Option<Vec<Value>> {
+        let schema = self.schema().and_then(SchemaBuilder::build).ok()?;
+        let number = |byte: u8| match (self, schema.kind()) {
+            (Self::Decimal { precision: Some(all), scale: Some(scale), .. }, Type::Bytes)
+                if u32::from(byte).checked_ilog10().is_some_and(|it| it as i32 >= all - scale) =>
+            {
+                None
+            }
+            (Self::Number(_) | Self::Decimal { .. }, _) => self.value(byte.to_string().into()),
+            (Self::Money { mode, scale, .. }, _) => mode.value(&byte.to_string(), Some(*scale)),
+            // Connect's own dates and times have no placeholder in Debezium.
+            _ if schema.logical().is_some() => None,
+            (_, Type::Int32) => Some(Value::Int32(byte.into())),
+            (_, Type::Int64) => Some(Value::Int64(byte.into())),
+            _ => None,
+        };
+        match self {
+            Self::Named("data.Uuid") => Some(vec![uuid_of(text).into()]),
+            _ if schema.kind() == Type::String => Some(vec![text.clone().into()]),
+            _ => match self.placeholder(text) {
+                Some(item) => Some(vec![item]),
+                None => text.bytes().map(number).collect(),
+            },
+        }
     }
 
     /// The schema's default for a column's default. As in Debezium, the call of a function gives a zero.

@@ -4,16 +4,16 @@
 //! A chunk that is read in the gap has an old row whose change was sent already. So a chunk waits while a transaction
 //! that the stream may have passed still holds its lock on the table.
 
-use crate::catalog;
 use crate::chunks::{self, Shape, key_bytes, key_texts};
 use crate::fields::Cell;
 use crate::layout::Layout;
 use crate::pgoutput::Old;
 use crate::task::{Origin, Task};
-use crate::wire::Wire;
+use crate::wire::{Wire, has_state};
+use crate::{audit, catalog, partitions};
 use headwater_connector::{Error, Json};
 use headwater_debezium::envelope::{Change, Emitter, constant, now_nanos};
-use headwater_debezium::incremental::{MARK, Request, STATUS};
+use headwater_debezium::incremental::{MARK, Request, STATUS, Signal};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -36,6 +36,8 @@ pub(crate) struct Window<'a> {
     task: &'a Task<'a>,
     /// The shape of the last chunk.
     shape: Option<Shape>,
+    /// The last chunk ends a snapshot of all rows of its table.
+    ends_table: bool,
     passed: Option<Passed>,
     /// The reason for which the next chunk waits, and the time of the next attempt.
     delay: Option<(String, Instant)>,
@@ -43,7 +45,7 @@ pub(crate) struct Window<'a> {
 
 impl<'a> Window<'a> {
     pub(crate) fn new(task: &'a Task<'a>) -> Self {
-        let window = Self { task, shape: None, passed: None, delay: None };
+        let window = Self { task, shape: None, ends_table: false, passed: None, delay: None };
         window.show();
         window
     }
@@ -53,9 +55,23 @@ impl<'a> Window<'a> {
         let task = self.task;
         let text = |place| row.get(place).and_then(Cell::text).unwrap_or_default();
         let signal = task.incremental.lock().parse(text(0), text(1), text(2));
+        self.apply(signal).await
+    }
+
+    /// Obeys the next signal from the topic. Returns whether there was one.
+    pub(crate) async fn poll(&mut self) -> Result<bool, Error> {
+        let signal = self.task.incremental.lock().poll(self.task.context)?;
+        let has_signal = signal.is_some();
+        self.apply(signal).await.map(|()| has_signal)
+    }
+
+    async fn apply(&mut self, signal: Option<Signal>) -> Result<(), Error> {
+        let task = self.task;
         if let Some(signal) = signal {
             let mut wire = task.borrow().await?;
-            let captured = catalog::tables(&mut wire, task.config).await?;
+            // A snapshot closes only a gap that is known before it starts.
+            audit::run(task, &mut wire).await?;
+            let captured = partitions::streamed(&mut wire, task.config).await?;
             task.give_back(wire);
             let names: Vec<_> = captured.iter().map(catalog::Listed::full_name).collect();
             task.incremental.lock().apply(signal, &names);
@@ -110,9 +126,13 @@ impl<'a> Window<'a> {
         }
         let read = match chunks::read(task, wire, &table, request, self.shape.take()).await {
             // A condition that writes would fail each time.
-            Err(error) if error.to_string().contains("SQLSTATE 25006") => Err(Error::fatal(error)),
+            Err(error) if has_state(&error, "25006") => Err(Error::fatal(error)),
             outcome => outcome,
         }?;
+        if request.condition.is_none() && request.cursor.is_none() {
+            task.coverage.lock().start_repair(&request.table);
+        }
+        self.ends_table = request.condition.is_none() && read.cursor.is_none();
         task.incremental.lock().hold(read.chunk, read.cursor, read.watermark.into());
         self.shape = Some(read.shape);
         Ok(())
@@ -132,6 +152,9 @@ impl<'a> Window<'a> {
         for cells in rows {
             let change = Change::Read(layout.read(task, cells)?);
             emitter.change(&layout.table, change, source.clone(), None);
+        }
+        if self.ends_table {
+            task.end_repair(&layout.table.name);
         }
         self.show();
         Ok(true)

@@ -22,7 +22,16 @@ const READ_BYTES: usize = 128 << 10;
 const SESSION: &str = "set datestyle = 'ISO'; set timezone = 'UTC'; set intervalstyle = 'iso_8601'; \
     set bytea_output = 'hex'; set extra_float_digits = 3; set standard_conforming_strings = on; \
     set client_encoding = 'UTF8'; set statement_timeout = 0; set idle_in_transaction_session_timeout = 0; \
-    select set_config(name, '0', false) from pg_settings where name in ('transaction_timeout', 'idle_session_timeout')";
+    set client_min_messages = warning; select set_config(name, '0', false) from pg_settings \
+        where name in ('transaction_timeout', 'idle_session_timeout', 'jit'); \
+    select current_setting('server_version_num'), pg_backend_pid()";
+/// The SQLSTATE of an object that does not exist.
+pub(crate) const UNDEFINED_OBJECT: &str = "42704";
+
+/// Whether the server has reported an SQLSTATE that starts with `state`.
+pub(crate) fn has_state(error: &Error, state: &str) -> bool {
+    error.to_string().contains(&format!("(SQLSTATE {state}"))
+}
 
 fn broken(error: io::Error) -> Error {
     Error::transient(format!("the connection to PostgreSQL failed: {error}"))
@@ -86,7 +95,10 @@ impl Reader {
             }
             match tag {
                 b'E' => return Err(complaint(fields)?),
-                b'N' => tracing::debug!("{}", complaint(fields)?),
+                b'N' => match complaint(fields)? {
+                    notice if has_state(&notice, UNDEFINED_OBJECT) => return Err(notice),
+                    notice => tracing::debug!("{notice}"),
+                },
                 b'S' | b'A' => {}
                 _ => return Ok(Some((tag, fields))),
             }
@@ -122,6 +134,12 @@ fn complaint(mut fields: Fields) -> Result<Error, Error> {
             0 => return Ok(classify_state(&state, &message)),
             b'C' => state = fields.name()?,
             b'M' => message = fields.name()?,
+            // PostgreSQL 18 only warns of a missing publication, and skips the changes. Older servers fail.
+            b'R' => {
+                if fields.name()? == "LoadPublications" {
+                    state = UNDEFINED_OBJECT.to_owned();
+                }
+            }
             _ => drop(fields.name()?),
         }
     }
@@ -154,10 +172,14 @@ impl Writer {
     }
 }
 
-/// A connection. It is of no use after an error.
+/// A connection. It is of no use after an error, except one that [`Wire::try_query`] has caught.
 pub(crate) struct Wire {
     pub reader: Reader,
     pub writer: Writer,
+    /// `server_version_num`.
+    pub version: u32,
+    /// The server's process.
+    pub pid: u32,
 }
 
 impl Wire {
@@ -173,7 +195,7 @@ impl Wire {
                 Err(refusal)
                     if matches!(target.ssl_mode, SslMode::Allow | SslMode::Prefer)
                         && target.ssl_root_cert.is_none()
-                        && refusal.to_string().contains("SQLSTATE 28000") =>
+                        && has_state(&refusal, "28000") =>
                 {
                     let mut plain = target.clone();
                     plain.ssl_mode = SslMode::Disable;
@@ -188,7 +210,8 @@ impl Wire {
         for statement in statements {
             wire.query(statement).await?;
         }
-        wire.query(SESSION).await?;
+        let row = wire.row(SESSION).await?;
+        (wire.version, wire.pid) = (row.parse(0)?, row.parse(1)?);
         Ok(wire)
     }
 
@@ -217,7 +240,7 @@ impl Wire {
                 b'R' => {}
                 b'K' => continue,
                 // A server that starts SCRAM must prove that it knows the password.
-                b'Z' if scram.is_none() => return Ok(Self { reader, writer }),
+                b'Z' if scram.is_none() => return Ok(Self { reader, writer, version: 0, pid: 0 }),
                 _ => return Err(malformed()),
             }
             match (fields.u32()?, &mut scram) {
@@ -319,6 +342,18 @@ impl Wire {
                 Answer::End => return Ok(rows),
                 Answer::Replicating => return Err(malformed()),
             }
+        }
+    }
+
+    /// The same for a query that the server may reject. The connection is still usable after the inner error.
+    pub(crate) async fn try_query(&mut self, sql: &str) -> Result<Result<Vec<Row>, Error>, Error> {
+        match self.query(sql).await {
+            Err(error)
+                if has_state(&error, "") && matches!(self.answer().await, Ok(Answer::End)) =>
+            {
+                Ok(Err(error))
+            }
+            outcome => outcome.map(Ok),
         }
     }
 

@@ -3,7 +3,7 @@
 //! `debezium/records.json` holds the records of Debezium 3.7.1 for the scripts and configs beside it, without times and
 //! positions. A part that occurs twice stands once in `shared`, and `"@7"` refers to it.
 
-use crate::harness::{Database, during_all, encode, json};
+use crate::harness::{Database, assert_says, during_all, encode, json};
 use futures_util::future::join_all;
 use headwater_connector::{Json, Record, json};
 use std::collections::BTreeMap;
@@ -101,8 +101,11 @@ async fn the_records_are_those_of_debezium() {
         }
     }
     let recorded: Json = serde_json::from_str(include_str!("debezium/records.json")).unwrap();
+    let mut theirs = expand(&recorded["topics"], &recorded["shared"]);
+    // Debezium also sends a partition's rows under the name of its root, whose topic never gets a change.
+    theirs.as_object_mut().unwrap().retain(|topic, _| !topic.ends_with(".parted"));
     let mut found = Vec::new();
-    differences("", &json!(ours), &expand(&recorded["topics"], &recorded["shared"]), &mut found);
+    differences("", &json!(ours), &theirs, &mut found);
     assert!(found.is_empty(), "{}", found.join("\n"));
 }
 
@@ -126,6 +129,74 @@ async fn an_older_change_keeps_its_older_columns() {
     let rows: Json = worker.take_values().iter().map(|value| value["after"].clone()).collect();
     let last = json!({"id": 2, "a": "x", "b": "y", "c": 3});
     assert_eq!(rows, json!([{"id": 1, "a": 7, "b": null}, {"id": 9}, null, null, last]));
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn keys_defaults_and_masks_follow_a_column_that_was_renamed_since() {
+    let database = Database::start(&[]).await;
+    database
+        .run(
+            "create table t (a int, b int, n int default 7, primary key (b, a)); create table gone (id int primary key); \
+            alter table t replica identity full; alter table gone replica identity full; \
+            create table users (id int primary key, pw text)",
+        )
+        .await;
+    let hiding = |columns| database.worker(&[("column.exclude.list", columns)]);
+    let worker = hiding("public.users.password");
+    worker.drain().await;
+    for sql in [
+        "insert into t values (1, 2, 3); insert into gone values (1); drop table gone",
+        "alter table t rename a to x; alter table t rename n to m; alter table t add n int not null default 9",
+        "insert into users values (1, 'hunter2'); alter table users rename pw to password",
+    ] {
+        database.run(sql).await;
+    }
+    let start = worker.state.lock().offset.clone();
+    assert_says(&worker.failure().await, &["hides public.users.password", "as public.users.pw"]);
+    assert!(worker.take().iter().all(|record| record.topic != "shop.public.users"));
+    let worker = hiding("public.users.(pw|password)");
+    worker.state.lock().offset = start;
+    worker.drain().await;
+    let records = worker.take();
+    assert_eq!(encode(&records[0].key, false), br#"{"b":2,"a":1}"#);
+    let field = &json(&records[0].value, true)["schema"]["fields"][1]["fields"][2];
+    assert_eq!(*field, json!({"field": "n", "type": "int32", "optional": true}));
+    assert_eq!(json(&records[2].value, false)["after"], json!({"id": 1}));
+    assert_says(&worker.warnings(), &["some changes of public.gone have no key"]);
+
+    // The offset remembers the column, so neither a later rename nor a restart reveals it.
+    database.run("alter table users rename password to pin; update users set id = id").await;
+    for _ in 0..2 {
+        assert_says(&worker.failure().await, &["hides public.users.pw", "as public.users.pin"]);
+    }
+    assert!(worker.take().is_empty());
+    let showing = database.worker(&[]);
+    showing.state.lock().offset = worker.state.lock().offset.clone();
+    showing.drain().await;
+    assert_eq!(showing.take_values()[0]["after"]["pin"], "hunter2");
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn an_unchanged_large_array_has_a_placeholder() {
+    let database = Database::start(&[]).await;
+    database.run("create table t (id int primary key); insert into t values (1)").await;
+    let columns =
+        [("date", "2020-01-02"), ("timestamp", "2020-01-02"), ("timestamptz", "2020-01-02")];
+    for (kind, value) in columns {
+        let sql = format!(
+            "alter table t add a_{kind} {kind}[], alter a_{kind} set storage external; \
+            update t set a_{kind} = array_fill('{value}'::{kind}, '{{900}}')"
+        );
+        database.run(&sql).await;
+    }
+    let worker = database.worker(&[("unavailable.value.placeholder", "no")]);
+    worker.drain().await;
+    database.run("update t set id = 1").await;
+    worker.drain().await;
+    let row = json!({"id": 1, "a_date": b"no", "a_timestamp": b"no", "a_timestamptz": ["no"]});
+    assert_eq!((&worker.take_values()[1]["after"], worker.warnings()), (&row, String::new()));
 }
 
 #[tokio::test]

@@ -4,13 +4,14 @@
 //! a task ends only when the server has ended all sessions of that task.
 
 use futures_util::future::select_all;
-use headwater_connector::testing::Recorder;
+use headwater_connector::testing::{Recorder, Scanned};
 use headwater_connector::{Connector, Data, Error, Finding, Json, Properties, Settings};
 use headwater_formats::json::{JsonCodec, JsonOptions};
 use headwater_postgres::testing::Server;
 use headwater_postgres_source::PostgresSource;
 use std::cell::RefCell;
 use std::ops::Deref;
+use std::process::Command;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio_postgres::{Client, SimpleQueryMessage};
@@ -33,6 +34,45 @@ impl Database {
     pub async fn start_again(&self) {
         self.server.start_again(&[]);
         self.client.replace(self.server.client().await.into());
+    }
+
+    /// Crashes the server and copies its files, which then stand for a standby that has replayed the log up to here.
+    pub async fn make_standby(&self) {
+        self.server.kill();
+        let data = self.server.data_folder();
+        let copy =
+            Command::new("cp").arg("-a").arg(&data).arg(data.with_file_name("standby")).status();
+        assert!(copy.unwrap().success());
+        self.start_again().await;
+    }
+
+    /// Crashes the server, and starts its standby at the same address. Without an earlier
+    /// [`make_standby`](Self::make_standby), the standby has all of the log.
+    pub async fn start_standby(&self) {
+        self.server.kill();
+        let data = self.server.data_folder();
+        let standby = data.with_file_name("standby");
+        if standby.exists() {
+            std::fs::remove_dir_all(&data).unwrap();
+            std::fs::rename(standby, &data).unwrap();
+        }
+        std::fs::write(data.join("standby.signal"), "").unwrap();
+        self.start_again().await;
+    }
+
+    /// Returns the position at which the new timeline forks.
+    pub async fn promote(&self) -> u64 {
+        self.run("select pg_promote(true, 600)").await;
+        self.text("select pg_last_wal_replay_lsn() - '0/0'").await.parse().unwrap()
+    }
+
+    pub async fn fail_over(&self) -> u64 {
+        self.start_standby().await;
+        self.promote().await
+    }
+
+    pub async fn has_version(&self, major: u32) -> bool {
+        self.text("show server_version_num").await.parse::<u32>().unwrap() >= major * 10_000
     }
 
     pub fn client(&self) -> Rc<Client> {
@@ -89,6 +129,11 @@ pub fn settings(more: &[(&str, &str)]) -> Result<Settings, Vec<Finding>> {
     Settings::parse(PostgresSource::default().settings(), &pairs.collect::<Properties>())
 }
 
+#[track_caller]
+pub fn assert_says(text: &str, parts: &[&str]) {
+    assert!(parts.iter().all(|part| text.contains(part)), "{text}");
+}
+
 pub async fn until(what: &str, mut is_true: impl AsyncFnMut() -> bool) {
     let wait = async {
         let mut pace = tokio::time::interval(POLL);
@@ -130,7 +175,8 @@ pub async fn during_all(workers: &[&Worker<'_>], work: impl Future<Output = ()>)
 }
 
 impl Worker<'_> {
-    async fn task(&self) -> Result<(), Error> {
+    /// Runs a task without a time limit, and does not wait for its sessions.
+    pub async fn task(&self) -> Result<(), Error> {
         loop {
             match self.recorder.run(&PostgresSource::default(), &self.settings).await {
                 Err(error) if is_late_login(&error.to_string()) => {}
@@ -204,6 +250,29 @@ impl Worker<'_> {
         let mut state = self.state.lock();
         state.batches_left = None;
         state.is_waiting
+    }
+
+    pub async fn scan(&self) -> Scanned {
+        loop {
+            match self.recorder.scan(&PostgresSource::default(), &self.settings).await {
+                Err(error) if is_late_login(&error.to_string()) => {}
+                outcome => return outcome.unwrap(),
+            }
+        }
+    }
+
+    /// The warnings about tables, one a line.
+    pub fn warnings(&self) -> String {
+        let status = self.status();
+        let warnings = status["table_warnings"].as_array().into_iter().flatten();
+        warnings.map(|it| it.as_str().unwrap()).collect::<Vec<_>>().join("\n")
+    }
+
+    /// Takes the records so far, each as its operation and its new `id`.
+    pub fn take_operations(&self) -> Vec<String> {
+        let show =
+            |value: &Json| format!("{}{}", value["op"].as_str().unwrap(), value["after"]["id"]);
+        self.take_values().iter().map(show).collect()
     }
 
     /// Takes the values of the records so far, without their schemas.

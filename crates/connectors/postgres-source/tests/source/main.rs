@@ -1,10 +1,15 @@
 //! The connector against a real server, with a small stand-in for the worker.
 
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, clippy::print_stdout)]
 
+mod blocking;
+mod failover;
 mod format;
+mod gaps;
 mod harness;
 mod refusals;
 mod restarts;
+mod seeded;
 mod signals;
+mod takeover;
 mod visibility;

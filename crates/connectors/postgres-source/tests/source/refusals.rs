@@ -1,13 +1,8 @@
 //! The connector stops, with the cure, where it cannot do its work.
 
-use crate::harness::{Database, settings};
+use crate::harness::{Database, assert_says, settings};
 use headwater_connector::{Connector, json};
 use headwater_postgres_source::PostgresSource;
-
-#[track_caller]
-fn assert_says(text: &str, parts: &[&str]) {
-    assert!(parts.iter().all(|part| text.contains(part)), "{text}");
-}
 
 #[tokio::test]
 async fn a_setting_that_would_not_protect_is_refused() {
@@ -15,7 +10,7 @@ async fn a_setting_that_would_not_protect_is_refused() {
         &[("column.mask.with.x.chars", "a")],
         &[("column.mask.with.4.char", "a")],
         &[("column.mask.hash.SHA3-256.with.salt.s", "a")],
-        &[("column.blacklist", "(?!a).*")],
+        &[("column.blacklist", "(a")],
         &[("table.exclude.list", "a"), ("table.include.list", "b")],
         &[("snapshot.select.statement.overrides", "public.t")],
         &[("snapshot.select.statement.overrides.public.t", "select 1")],
@@ -24,8 +19,11 @@ async fn a_setting_that_would_not_protect_is_refused() {
         &[("signal.enabled.channels", "source,jmx")],
         &[("post.processors", "reselect")],
     ];
+    // A config that passes by mistake connects only to this port.
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port().to_string();
     for case in cases {
-        let findings = match settings(case) {
+        let findings = match settings(&[case, &[("database.port", &port)]].concat()) {
             Ok(settings) => PostgresSource::default().validate(&settings).await,
             Err(findings) => findings,
         };

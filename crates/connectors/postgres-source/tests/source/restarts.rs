@@ -1,6 +1,6 @@
 //! Tasks that stop and start again lose nothing, and the slot follows Kafka.
 
-use crate::harness::{Database, Worker, until};
+use crate::harness::{Database, Worker, json, until};
 use bytes::Bytes;
 use futures_util::SinkExt;
 use headwater_connector::{Json, json};
@@ -8,11 +8,6 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 
 const TABLE: &str = "create table t (id int primary key, n int)";
-
-fn operations(worker: &Worker<'_>) -> Vec<String> {
-    let show = |value: &Json| format!("{}{}", value["op"].as_str().unwrap(), value["after"]["id"]);
-    worker.take_values().iter().map(show).collect()
-}
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
@@ -140,7 +135,7 @@ async fn the_slot_follows_kafka_and_the_server_hears_from_a_task_that_waits() {
             until("the slot's size", async || worker.status()["slot_bytes"].is_u64()).await;
         })
         .await;
-    assert_eq!(operations(&worker), ["c1", "c2"]);
+    assert_eq!(worker.take_operations(), ["c1", "c2"]);
 }
 
 #[tokio::test]
@@ -160,7 +155,7 @@ async fn a_crash_of_the_server_repeats_nothing() {
     database.start_again().await;
     database.run("insert into t values (2)").await;
     worker.drain().await;
-    assert_eq!(operations(&worker), ["c1", "c2"]);
+    assert_eq!(worker.take_operations(), ["c1", "c2"]);
 }
 
 #[tokio::test]
@@ -205,7 +200,7 @@ async fn a_crash_does_not_hide_a_gap_that_needs_a_snapshot() {
         (state.offset, state.withholds_commits, state.records) = (stored, false, Vec::new());
     }
     worker.drain().await;
-    assert_eq!(operations(&worker), ["r1"]);
+    assert_eq!(worker.take_operations(), ["r1"]);
 }
 
 #[tokio::test]
@@ -216,7 +211,7 @@ async fn each_snapshot_mode_reads_at_its_own_starts() {
     let once = database.worker(&[("snapshot.mode", "initial_only")]);
     once.run().await.unwrap();
     once.run().await.unwrap();
-    assert_eq!(operations(&once), ["r1"]);
+    assert_eq!(once.take_operations(), ["r1"]);
     assert_eq!(database.text("select count(*) from pg_replication_slots").await, "0");
     let modes = ["initial", "no_data", "always"];
     let workers =
@@ -228,6 +223,22 @@ async fn each_snapshot_mode_reads_at_its_own_starts() {
     for worker in &workers {
         worker.drain().await;
     }
-    let seen = workers.each_ref().map(operations);
+    let seen = workers.each_ref().map(Worker::take_operations);
     assert_eq!(json!(seen), json!([["r1", "c2"], ["c2"], ["r1", "r1", "r2", "c2"]]));
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn many_small_tables_share_their_batches() {
+    let database = Database::start(&[]).await;
+    let table = |n| format!("create table t{n} (id int not null); insert into t{n} values ({n});");
+    database.run(&(0..1000).map(table).collect::<String>()).await;
+    let worker = database.worker(&[]);
+    assert!(!worker.cut_after(2).await);
+    let rows: BTreeMap<_, _> = worker
+        .take()
+        .into_iter()
+        .map(|it| (it.topic.to_string(), json(&it.value, false)["after"].clone()))
+        .collect();
+    assert!(rows == (0..1000).map(|n| (format!("shop.public.t{n}"), json!({"id": n}))).collect());
 }

@@ -43,6 +43,14 @@ async fn finish(worker: &Worker<'_>) {
     .await;
 }
 
+/// Sends a signal through the topic to a running task, and waits for the end of its first snapshot.
+pub async fn snapshot_by_topic(worker: &Worker<'_>, table: &str) {
+    worker
+        .signal("shop", json!({"type": "execute-snapshot", "data": {"data-collections": [table]}}));
+    until_status(worker, "tables_done", "1").await;
+    finish(worker).await;
+}
+
 async fn until_status(worker: &Worker<'_>, fact: &str, part: &str) {
     until(part, async || worker.status()["incremental_snapshot"][fact].to_string().contains(part))
         .await;
@@ -243,6 +251,18 @@ async fn signals_pause_resume_and_stop_a_snapshot() {
     worker.state.lock().offset = Some(offset);
     worker.during(finish(&worker)).await;
     assert_eq!(ids(&worker.take_values()), Json::from_iter(96..=100));
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_signal_from_the_topic_is_obeyed_once() {
+    let database = Database::start(&[]).await;
+    database.run(TABLE).await;
+    let worker = worker(&database, &[("signal.enabled.channels", "kafka")]).await;
+    worker.during(snapshot_by_topic(&worker, "public.t")).await;
+    database.run("insert into t values (101)").await;
+    worker.during(finish(&worker)).await;
+    assert_eq!(ids(&worker.take_values()), Json::from_iter(1..=101));
 }
 
 #[tokio::test]
