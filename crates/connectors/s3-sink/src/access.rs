@@ -1,8 +1,8 @@
 //! Chooses the server, the login and the encryption. It builds no client, so its tests ask no server.
 
 use crate::settings::{
-    BUCKET, ENCRYPTION, ENDPOINT, KEY_ID, KMS_KEY, OWN_KEY, PATH_STYLE, PROVIDER, REGION,
-    SECRET_KEY, TOKEN, class, is_aivens,
+    BUCKET, DIGEST, ENCRYPTION, ENDPOINT, KEY_ID, KMS_KEY, OWN_KEY, PATH_STYLE, PROVIDER, REGION,
+    ROLE, SECRET_KEY, STS_ENDPOINT, STS_REGION, TOKEN, class, is_aivens,
 };
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -43,6 +43,9 @@ pub(crate) fn options(settings: &Settings, around: &dyn Environment) -> Result<O
     }
     let rest = server(settings)?.into_iter().chain(encryption(settings)?);
     options.extend(rest.map(|(name, value)| (name.to_owned(), value)));
+    if settings.flag(DIGEST) {
+        options.insert("checksum_algorithm".to_owned(), "sha256".to_owned());
+    }
     if options.contains_key(KEYS[0]) && settings.text(ENDPOINT).starts_with("http://") {
         // No request uses TLS, so the system need not have authorities.
         options.insert("disable_system_certificates".to_owned(), true.to_string());
@@ -50,13 +53,49 @@ pub(crate) fn options(settings: &Settings, around: &dyn Environment) -> Result<O
     Ok(options)
 }
 
+/// A place where the worker may have a login.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Place {
+    Variables,
+    WebIdentity,
+    Profile,
+    Container,
+    Instance,
+}
+
+/// The places that a provider's class looks at, in Amazon's two libraries for Java.
+fn places(settings: &Settings) -> Result<&'static [Place], Finding> {
+    use Place::{Container, Instance, Profile, Variables, WebIdentity};
+    Ok(match class(settings, PROVIDER) {
+        "AwsAssumeRoleCredentialsProvider" if settings.get(ROLE).is_none() => {
+            return Err(Finding::new(ROLE.name, "this provider needs it"));
+        }
+        ""
+        | "DefaultAWSCredentialsProviderChain"
+        | "DefaultCredentialsProvider"
+        | "AwsAssumeRoleCredentialsProvider" => {
+            &[Variables, WebIdentity, Profile, Container, Instance]
+        }
+        "EnvironmentVariableCredentialsProvider" => &[Variables],
+        "WebIdentityTokenCredentialsProvider" | "WebIdentityTokenFileCredentialsProvider" => {
+            &[WebIdentity]
+        }
+        "ProfileCredentialsProvider" => &[Profile],
+        "ContainerCredentialsProvider" => &[Container],
+        "EC2ContainerCredentialsProviderWrapper" => &[Container, Instance],
+        "InstanceProfileCredentialsProvider" => &[Instance],
+        _ => {
+            let fix =
+                "the worker loads no Java class; remove this setting to use the default chain";
+            return Err(Finding::new(PROVIDER.name, fix));
+        }
+    })
+}
+
 /// The order is that of Amazon's library for Java. No options mean the role of the instance.
 fn login(settings: &Settings, around: &dyn Environment) -> Result<Options, Finding> {
     let refuse = |setting: Setting, reason: &str| Err(Finding::new(setting.name, reason));
-    let chains = ["", "DefaultAWSCredentialsProviderChain", "DefaultCredentialsProvider"];
-    if !chains.contains(&class(settings, PROVIDER)) {
-        return refuse(PROVIDER, "only the default chain is known; remove this setting");
-    }
+    let places = places(settings)?;
     let given = KEYS.iter().zip([KEY_ID, SECRET_KEY, TOKEN]);
     let given = given.filter_map(|(name, it)| Some(((*name).into(), settings.get(it)?.into())));
     let given: Options = given.collect();
@@ -72,25 +111,27 @@ fn login(settings: &Settings, around: &dyn Environment) -> Result<Options, Findi
         Some(needed.iter().chain(more).filter_map(value).collect()).filter(|it| has(it, needed))
     };
     let web = ["aws_web_identity_token_file", "aws_role_arn"];
-    let early = variables(&pair, &KEYS)
-        .or_else(|| variables(&web, &["aws_role_session_name", "aws_endpoint_url_sts"]))
-        .or_else(|| profile(around).filter(|it| has(it, &pair)));
-    if let Some(options) = early {
-        return Ok(options);
-    } else if around.variable("AWS_PROFILE").is_some() {
-        return refuse(KEY_ID, "the worker's AWS_PROFILE has no keys; give the keys here");
-    }
     let pod = ["aws_container_credentials_full_uri", "aws_container_authorization_token_file"];
-    let container = variables(&["aws_container_credentials_relative_uri"], &[])
-        .or_else(|| variables(&pod, &[]));
     let is_off = |it: String| it.eq_ignore_ascii_case("true");
-    match container {
-        Some(options) => Ok(options),
-        None if around.variable("AWS_EC2_METADATA_DISABLED").is_some_and(is_off) => {
-            refuse(KEY_ID, "the worker's environment has no login for AWS; give the keys here")
+    for place in places {
+        let found = match place {
+            Place::Variables => variables(&pair, &KEYS),
+            Place::WebIdentity => {
+                variables(&web, &["aws_role_session_name", "aws_endpoint_url_sts"])
+            }
+            Place::Profile => profile(around).filter(|it| has(it, &pair)),
+            Place::Container => variables(&["aws_container_credentials_relative_uri"], &[])
+                .or_else(|| variables(&pod, &[])),
+            Place::Instance => (!around.variable("AWS_EC2_METADATA_DISABLED").is_some_and(is_off))
+                .then(Options::new),
+        };
+        if let Some(options) = found {
+            return Ok(options);
+        } else if *place == Place::Profile && around.variable("AWS_PROFILE").is_some() {
+            return refuse(KEY_ID, "the worker's AWS_PROFILE has no keys; give the keys here");
         }
-        None => Ok(Options::new()),
     }
+    refuse(KEY_ID, "the worker's environment has no login for AWS; give the keys here")
 }
 
 /// The keys in the worker's file of credentials.
@@ -104,31 +145,72 @@ fn profile(around: &dyn Environment) -> Option<Options> {
     Some(pairs.filter(|(name, _)| KEYS.contains(&name.as_str())).collect())
 }
 
-fn server(settings: &Settings) -> Result<Vec<(&'static str, String)>, Finding> {
-    let usual = if is_aivens(settings) { "us-east-1" } else { "us-west-2" };
-    let (bucket, region) = (settings.text(BUCKET), settings.get(REGION).unwrap_or(usual));
-    for (setting, text) in [(BUCKET, bucket), (REGION, region)] {
-        let is_plain = text.bytes().all(|it| it.is_ascii_alphanumeric() || b"-._".contains(&it));
-        if !is_plain || text.starts_with('.') {
-            return Err(Finding::new(setting.name, "use only letters, digits, '-', '.' and '_'"));
-        }
+/// The URL of a service and the region that its signatures name.
+pub(crate) struct Address {
+    pub url: String,
+    pub region: String,
+}
+
+fn plain(setting: Setting, text: &str) -> Result<&str, Finding> {
+    let is_plain = text.bytes().all(|it| it.is_ascii_alphanumeric() || b"-._".contains(&it));
+    match is_plain && !text.starts_with('.') {
+        true => Ok(text),
+        false => Err(Finding::new(setting.name, "use only letters, digits, '-', '.' and '_'")),
     }
+}
+
+fn region(settings: &Settings) -> Result<&str, Finding> {
+    let usual = if is_aivens(settings) { "us-east-1" } else { "us-west-2" };
+    plain(REGION, settings.get(REGION).unwrap_or(usual))
+}
+
+/// The URL in `setting`, or else that of Amazon's service.
+fn url(
+    settings: &Settings,
+    setting: Setting,
+    (service, region): (&str, &str),
+) -> Result<Url, Finding> {
     let domain = if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" };
-    let text = match settings.get(ENDPOINT) {
+    let text = match settings.get(setting) {
         Some(url) if url.contains("://") => url.to_owned(),
         Some(host) => format!("https://{host}"),
-        None => format!("https://s3.{region}.{domain}"),
+        None => format!("https://{service}.{region}.{domain}"),
     };
-    let wrong = || Finding::new(ENDPOINT.name, "write it as https://HOST:PORT, without a login");
-    let mut url = Url::parse(&text).map_err(|_| wrong())?;
-    let host = url.host_str().ok_or_else(wrong)?;
-    let is_bare = !url.authority().contains('@') && url.query().or(url.fragment()).is_none();
-    if !is_bare || !["http", "https"].contains(&url.scheme()) {
-        return Err(wrong());
-    }
+    let is_bare = |url: &Url| {
+        ["http", "https"].contains(&url.scheme())
+            && !url.authority().contains('@')
+            && url.query().or(url.fragment()).is_none()
+    };
+    let url = Url::parse(&text).ok().filter(is_bare);
+    url.ok_or_else(|| Finding::new(setting.name, "write it as https://HOST:PORT, without a login"))
+}
+
+pub(crate) fn token_service(settings: &Settings) -> Result<Address, Finding> {
+    let region =
+        settings.get(STS_REGION).map_or_else(|| region(settings), |it| plain(STS_REGION, it))?;
+    let url = url(settings, STS_ENDPOINT, ("sts", region))?;
+    // The global service takes only signatures of this region.
+    let region = if url.domain() == Some("sts.amazonaws.com") { "us-east-1" } else { region };
+    Ok(Address { url: url.as_str().trim_end_matches('/').to_owned(), region: region.to_owned() })
+}
+
+/// The URL is that of the bucket's root.
+pub(crate) fn bucket(options: &Options) -> Address {
+    let get = |name| options.get(name).map_or("", String::as_str);
+    let url = match get("virtual_hosted_style_request") {
+        "true" => get("endpoint").to_owned(),
+        _ => format!("{}/{}", get("endpoint"), get("bucket")),
+    };
+    Address { url, region: get("region").to_owned() }
+}
+
+fn server(settings: &Settings) -> Result<Vec<(&'static str, String)>, Finding> {
+    let (bucket, region) = (plain(BUCKET, settings.text(BUCKET))?, region(settings)?);
+    let mut url = url(settings, ENDPOINT, ("s3", region))?;
     let is_in_host = !settings.flag(PATH_STYLE) && url.domain().is_some();
     if is_in_host {
-        url.set_host(Some(&format!("{bucket}.{host}"))).map_err(|_| wrong())?;
+        let host = format!("{bucket}.{}", url.domain().unwrap_or_default());
+        url.set_host(Some(&host)).map_err(|it| Finding::new(BUCKET.name, it))?;
     }
     Ok(vec![
         ("bucket", bucket.to_owned()),
@@ -192,6 +274,18 @@ mod tests {
             ("", "HOME=/h AWS_PROFILE=sso", Err("has no keys")),
             ("", "AWS_EC2_METADATA_DISABLED=TRUE", Err("has no login")),
             ("aws.access.key.id=a", "HOME=/h", Err("together")),
+            (
+                "aws.credentials.provider=ProfileCredentialsProvider",
+                "HOME=/h AWS_WEB_IDENTITY_TOKEN_FILE=t AWS_ROLE_ARN=r",
+                Ok("f g"),
+            ),
+            (
+                "aws.credentials.provider=WebIdentityTokenCredentialsProvider",
+                "HOME=/h",
+                Err("has no login"),
+            ),
+            ("aws.credentials.provider=InstanceProfileCredentialsProvider", "HOME=/h", Ok("")),
+            ("aws.credentials.provider=AwsAssumeRoleCredentialsProvider", "", Err("needs it")),
             ("aws.credentials.provider=my.Vault", "HOME=/h", Err("default chain")),
         ] {
             match (login(&example(pairs), &Given(variables)), expected) {
@@ -213,6 +307,10 @@ mod tests {
         assert_eq!(get(in_host, "endpoint").unwrap(), "http://lake.s3.test");
         let kms = "s3.ssea.name=aws:kms s3.sse.kms.key.id=k";
         assert_eq!(get(kms, "sse_kms_key_id").unwrap(), "k");
+        let sts = token_service(&example("s3.region=eu-north-1")).unwrap();
+        assert_eq!(sts.url, "https://sts.eu-north-1.amazonaws.com");
+        let sts = token_service(&example("aws.sts.config.endpoint=sts.amazonaws.com")).unwrap();
+        assert_eq!(sts.region, "us-east-1");
         for (pairs, name) in [
             ("store.url=ftp://a", ENDPOINT.name),
             ("store.url=http://me:secret@a", ENDPOINT.name),

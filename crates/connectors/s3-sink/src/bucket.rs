@@ -1,14 +1,20 @@
 //! The client of the bucket, and the meaning of its errors.
 
-use crate::access::{self, Environment};
-use crate::settings::{ACL, AUTHORITY, BUCKET, PART_BYTES, PAUSE, RETRIES};
+use crate::access::{self, Address, Environment};
+use crate::http::{Endpoint, Reconnecting, element};
+use crate::role::Role;
+use crate::settings::{ACL, AUTHORITY, BUCKET, PART_BYTES, PAUSE, RETRIES, ROLE, TAGGING};
+use crate::tags::Tagger;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use headwater_connector::{Error, Finding, Settings};
 use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::client::HttpConnector;
 use object_store::{
     BackoffConfig, Certificate, ClientOptions, HeaderMap, HeaderValue, RetryConfig,
 };
+use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// A request may take so many seconds, and as long as a part needs at the slowest rate.
 const REQUEST_SECONDS: u64 = 100;
@@ -17,10 +23,15 @@ const SLOWEST_BYTES_PER_SECOND: u64 = 256 << 10;
 /// So many partitions commit at a time, and each uploads so many files at a time.
 const AT_ONCE: usize = 8;
 
+/// The closing files of a task bring so many bytes into memory at a time. A larger file closes alone.
+const CLOSING_BYTES_MAX: u32 = 16 << 20;
+
 pub(crate) struct Bucket {
     pub client: AmazonS3,
     /// Starts the uploads. It sends the ACL, which does not belong in the other requests.
     pub creator: AmazonS3,
+    pub tagger: Option<Tagger>,
+    closing_bytes: Semaphore,
 }
 
 impl Bucket {
@@ -45,22 +56,60 @@ impl Bucket {
         };
         let wrong = |error: object_store::Error| Finding::new(BUCKET.name, cause(&error));
         let builder = |http| {
-            let builder = AmazonS3Builder::new().with_client_options(http);
+            let builder =
+                AmazonS3Builder::new().with_client_options(http).with_http_connector(Reconnecting);
             options
                 .iter()
                 .try_fold(builder.with_retry(retries.clone()), |builder, (name, value)| {
                     Ok(builder.with_config(name.parse()?, value))
                 })
         };
-        let client = builder(http.clone()).and_then(AmazonS3Builder::build).map_err(wrong)?;
-        let Some(acl) = settings.get(ACL).and_then(|it| HeaderValue::from_str(it).ok()) else {
-            return Ok(Self { creator: client.clone(), client });
+        let endpoint = |service, Address { url, region }, client: &AmazonS3| {
+            let options = match url.starts_with("http:") {
+                true => http.clone().with_allow_http(true).with_no_system_certificates(true),
+                false => http.clone(),
+            };
+            let http = Reconnecting.connect(&options).map_err(wrong)?;
+            let (credentials, retries) = (Arc::clone(client.credentials()), retries.clone());
+            Ok::<_, Finding>(Endpoint { url, service, region, http, credentials, retries })
         };
-        let mut headers = HeaderMap::new();
-        headers.insert("x-amz-acl", acl);
-        let creator = builder(http.with_default_headers(headers))
-            .and_then(|it| it.with_credentials(client.credentials().clone()).build());
-        Ok(Self { creator: creator.map_err(wrong)?, client })
+        let with_login = |http, login| builder(http)?.with_credentials(login).build();
+        let mut client = builder(http.clone()).and_then(AmazonS3Builder::build).map_err(wrong)?;
+        if let Some(arn) = settings.get(ROLE) {
+            let role = Role::new(
+                endpoint("sts", access::token_service(settings)?, &client)?,
+                arn,
+                settings,
+            );
+            client = with_login(http.clone(), Arc::new(role)).map_err(wrong)?;
+        }
+        let creator = match settings.get(ACL).and_then(|it| HeaderValue::from_str(it).ok()) {
+            Some(acl) => {
+                let mut headers = HeaderMap::new();
+                headers.insert("x-amz-acl", acl);
+                let http = http.clone().with_default_headers(headers);
+                with_login(http, Arc::clone(client.credentials())).map_err(wrong)?
+            }
+            None => client.clone(),
+        };
+        let tagger = match settings.flag(TAGGING) {
+            true => {
+                Some(Tagger::new(endpoint("s3", access::bucket(&options), &client)?, settings)?)
+            }
+            false => None,
+        };
+        Ok(Self {
+            client,
+            creator,
+            tagger,
+            closing_bytes: Semaphore::new(CLOSING_BYTES_MAX as usize),
+        })
+    }
+
+    /// Waits until a closing file may bring so many bytes into memory.
+    pub async fn reserve(&self, bytes: usize) -> Option<SemaphorePermit<'_>> {
+        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(CLOSING_BYTES_MAX);
+        self.closing_bytes.acquire_many(bytes).await.ok()
     }
 }
 
@@ -71,23 +120,24 @@ pub(crate) async fn all<T>(
     stream::iter(work).buffer_unordered(AT_ONCE).try_collect().await
 }
 
-/// Explains the failure of a request that needs the right `action` on `key`.
+/// Explains the failure of a request that needs the permission `action` on `key`.
 ///
 /// The text has only the code and the message of an answer, because the rest may repeat tokens and keys.
-pub(crate) fn explain(error: &object_store::Error, action: &str, key: &str) -> Error {
+pub(crate) fn explain(error: &(dyn std::error::Error + 'static), action: &str, key: &str) -> Error {
+    // A role that cannot be assumed has its explanation already.
+    if let Some(explained) = cause(error).downcast_ref::<Error>() {
+        return explained.clone();
+    }
     let text = error.to_string();
-    let element = |name: &str| {
-        let rest = text.split_once(&format!("<{name}>"))?.1;
-        Some(rest.split_once('<')?.0)
-    };
+    let element = |name| element(&text, name);
     let status = text.split_once("status code: ").and_then(|(_, rest)| rest.get(..3));
     let code = element("Code").unwrap_or_default();
     let reason = match status.or(element("Code").and(Some("200"))) {
         Some(status) => format!("{status} {code} {}", element("Message").unwrap_or_default()),
-        None => cause(error),
+        None => cause(error).to_string(),
     };
     let reason = reason.trim_end_matches([' ', '.']);
-    let cure = match (status.unwrap_or_default(), code) {
+    let fix = match (status.unwrap_or_default(), code) {
         (
             _,
             "RequestTimeout" | "ExpiredToken" | "RequestTimeTooSkewed" | "KMS.ThrottlingException",
@@ -98,6 +148,7 @@ pub(crate) fn explain(error: &object_store::Error, action: &str, key: &str) -> E
             Some("check aws.access.key.id and aws.secret.access.key".to_owned())
         }
         (_, "NoSuchBucket") => Some("create the bucket, or change s3.bucket.name".to_owned()),
+        ("400", _) if reason.contains("Content-MD5") => Some("set s3.send.digest=true".to_owned()),
         ("401" | "403", _) => Some(format!("allow {action} to the connector's login")),
         (status, _) if status.starts_with(['3', '4']) || status == "501" => {
             Some("check s3.region, store.url and the settings of encryption".to_owned())
@@ -106,16 +157,18 @@ pub(crate) fn explain(error: &object_store::Error, action: &str, key: &str) -> E
         _ if reason.contains("peer certificate") => Some(format!("check {}", AUTHORITY.name)),
         _ => None,
     };
-    match cure {
-        Some(cure) => Error::fatal(format!("{action} of {key} has failed ({reason}): {cure}")),
+    match fix {
+        Some(fix) => Error::fatal(format!("{action} of {key} has failed ({reason}): {fix}")),
         None => Error::transient(format!("{action} of {key} has failed: {reason}")),
     }
 }
 
 /// The innermost error.
-fn cause(mut error: &dyn std::error::Error) -> String {
+fn cause<'a>(
+    mut error: &'a (dyn std::error::Error + 'static),
+) -> &'a (dyn std::error::Error + 'static) {
     while let Some(source) = error.source() {
         error = source;
     }
-    error.to_string()
+    error
 }

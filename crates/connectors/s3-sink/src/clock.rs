@@ -3,8 +3,8 @@
 use crate::name::{Piece, field};
 use crate::settings::{LOCALE, PATH_FORMAT, TIME_FIELD, TIME_SOURCE, ZONE, class};
 use headwater_connector::{Finding, Record, Settings};
-use headwater_formats::Value;
-use jiff::civil::DateTime;
+use headwater_formats::{Logical, Value};
+use jiff::civil::{Date, DateTime};
 use jiff::fmt::temporal::DateTimeParser;
 use jiff::tz::{Offset, TimeZone};
 use jiff::{SignedDuration, Timestamp};
@@ -21,6 +21,8 @@ enum Source {
 pub(crate) struct Clock {
     source: Source,
     zone: TimeZone,
+    /// The zone of the worker's machine.
+    own_zone: TimeZone,
     /// The local time in a name is rounded down to a multiple of this. It is at least 1.
     pub step_ms: i64,
 }
@@ -45,7 +47,17 @@ impl Clock {
                 )
             })?,
         };
-        Ok(Self { source, zone, step_ms: 1 })
+        Ok(Self { source, zone, own_zone: own_zone().unwrap_or(TimeZone::UTC), step_ms: 1 })
+    }
+
+    pub fn is_wall_clock(&self) -> bool {
+        matches!(self.source, Source::Wall)
+    }
+
+    /// The date in UTC, or on the worker's machine.
+    pub fn date(&self, time_ms: i64, is_utc: bool) -> Option<Date> {
+        let zone = if is_utc { &TimeZone::UTC } else { &self.own_zone };
+        Some(zone.to_datetime(Timestamp::from_millisecond(time_ms).ok()?).date())
     }
 
     /// Milliseconds since 1970.
@@ -55,14 +67,26 @@ impl Clock {
             Source::Record => return record.timestamp.ok_or("the record has no timestamp".into()),
             Source::Field(name) => name,
         };
-        let time = match field(&record.value, name)? {
+        let (schema, value) = field(&record.value, name)?;
+        let per_ms = match schema.as_ref().and_then(|it| it.parameter(Logical::AVRO_TIME)) {
+            Some(unit) if unit.ends_with("micros") => 1000,
+            Some(unit) if unit.ends_with("nanos") => 1_000_000,
+            _ => 1,
+        };
+        let whole = |number: f64| number.is_finite().then_some(number as i64);
+        let time = match value {
             Value::Timestamp(time) => Some(*time),
             Value::Date(days) => Some(i64::from(*days) * DAY_MS),
             Value::String(text) => {
-                let local = || self.zone.to_timestamp(text.parse().ok()?).ok();
-                text.parse::<Timestamp>().ok().or_else(local).map(Timestamp::as_millisecond)
+                // As in Confluent's sink, `timezone` is for the folders alone.
+                let local = || self.own_zone.to_timestamp(text.parse().ok()?).ok();
+                let iso = || text.parse::<Timestamp>().ok().or_else(local);
+                text.parse().ok().or_else(|| iso().map(Timestamp::as_millisecond))
             }
-            other => other.as_i64(),
+            Value::Float32(number) => whole((*number).into()),
+            Value::Float64(number) => whole(*number),
+            Value::Decimal(number) => number.to_string().parse().ok().and_then(whole),
+            other => other.as_i64().map(|it| it.div_euclid(per_ms)),
         };
         time.ok_or_else(|| format!("the field {name} has no milliseconds and no time in ISO 8601"))
     }
@@ -86,6 +110,15 @@ impl Clock {
     fn offset_ms(&self, time_ms: i64) -> Option<i64> {
         let offset = self.zone.to_offset(Timestamp::from_millisecond(time_ms).ok()?);
         SignedDuration::from(offset).as_millis().try_into().ok()
+    }
+}
+
+fn own_zone() -> Option<TimeZone> {
+    match std::env::var("TZ") {
+        Ok(name) => {
+            TimeZone::get(name.trim_start_matches(':')).or_else(|_| TimeZone::posix(&name)).ok()
+        }
+        Err(_) => TimeZone::tzif("local", &std::fs::read("/etc/localtime").ok()?).ok(),
     }
 }
 
@@ -161,5 +194,33 @@ mod tests {
         let clock = Clock::new(&example("timezone=+02:00")).unwrap();
         let next = |hour: i64| clock.next_on_schedule(hour * HOUR_MS, 7 * HOUR_MS) / HOUR_MS;
         assert_eq!([0, 4, 5, 19, 22].map(next), [5, 5, 12, 22, 29]);
+    }
+
+    #[test]
+    fn a_field_gives_its_time_in_each_form() {
+        use headwater_connector::Data;
+        use headwater_formats::{SchemaBuilder, Type};
+        const TIME_MS: i64 = 1_709_209_801_000;
+        let settings = example("timestamp.extractor=RecordField timezone=+09:00");
+        let clock = Clock {
+            own_zone: TimeZone::fixed(Offset::constant(1)),
+            ..Clock::new(&settings).unwrap()
+        };
+        let time_of = |data| clock.time_of(&Record::new("t", Data::NULL, data), 0).ok();
+        let plain = |value| Data::schemaless(Value::Map(vec![("timestamp".into(), value)]));
+        for value in [
+            "1709209801000".into(),
+            Value::Float64(1.709_209_801e12),
+            "2024-02-29T12:30:01Z".into(),
+            "2024-02-29T13:30:01".into(),
+        ] {
+            assert_eq!(time_of(plain(value)), Some(TIME_MS));
+        }
+        assert_eq!(time_of(plain(Value::Float64(f64::NAN))), None);
+        let micros =
+            SchemaBuilder::new(Type::Int64).parameter(Logical::AVRO_TIME, "timestamp-micros");
+        let schema = SchemaBuilder::new(Type::Struct).field("timestamp", micros.build().unwrap());
+        let value = Value::Struct(vec![Value::Int64(TIME_MS * 1000 + 999)]);
+        assert_eq!(time_of(Data::new(schema.build().unwrap(), value)), Some(TIME_MS));
     }
 }

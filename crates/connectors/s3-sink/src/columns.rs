@@ -155,7 +155,7 @@ fn leaf(
             column(Physical::INT64, Some(LogicalType::timestamp(true, TimeUnit::MILLIS)))
         }
         (_, Type::Int8 | Type::Int16 | Type::Int32) => column(Physical::INT32, None),
-        (_, Type::Int64) => column(Physical::INT64, None),
+        (_, Type::Int64) => column(Physical::INT64, avro_time(schema)),
         (_, Type::Float32) => column(Physical::FLOAT, None),
         (_, Type::Float64) => column(Physical::DOUBLE, None),
         (_, Type::Boolean) => column(Physical::BOOLEAN, None),
@@ -163,6 +163,22 @@ fn leaf(
         _ => column(Physical::BYTE_ARRAY, None),
     };
     (Shape::Plain, column.build())
+}
+
+/// The type of one of Avro's times that Connect has no type for.
+fn avro_time(schema: &Schema) -> Option<LogicalType> {
+    let (kind, unit) = schema.parameter(Logical::AVRO_TIME)?.rsplit_once('-')?;
+    let unit = match unit {
+        "millis" => TimeUnit::MILLIS,
+        "micros" => TimeUnit::MICROS,
+        "nanos" => TimeUnit::NANOS,
+        _ => return None,
+    };
+    match kind {
+        "time" if unit != TimeUnit::MILLIS => Some(LogicalType::time(true, unit)),
+        "timestamp" | "local-timestamp" => Some(LogicalType::timestamp(kind == "timestamp", unit)),
+        _ => None,
+    }
 }
 
 impl Node {

@@ -7,6 +7,9 @@ use crate::settings::{self as s, class, is_aivens};
 use headwater_connector::{Finding, Setting, Settings};
 use headwater_formats::json::{DecimalFormat, JsonOptions};
 
+/// The open files of one partition. It bounds the size of a commit record.
+const FILES_MAX: usize = 1000;
+
 const CONFLUENT_AGE_MS: i64 = 600_000;
 
 /// Aiven's sink closes its files at each offset commit, which Java's worker makes once a minute.
@@ -72,9 +75,10 @@ impl Output {
         if is_tombstone { self.tombstone_name.as_ref() } else { Some(&self.name) }
     }
 
-    /// Whether a record with another schema starts a new file.
+    /// Whether a record with another schema needs another file.
     pub fn has_one_schema(&self) -> bool {
-        !self.is_aivens || matches!(self.format, Format::Avro(_) | Format::Parquet(_))
+        let is_typed = matches!(self.format, Format::Avro(_) | Format::Parquet(_));
+        (is_typed || !self.is_aivens) && !self.name.is_by_key()
     }
 }
 
@@ -82,6 +86,8 @@ impl Output {
 pub(crate) enum Nulls {
     Fail,
     Ignore,
+    /// As `Ignore`, but with a dead letter if errors are tolerated.
+    Report,
     Write,
 }
 
@@ -90,11 +96,17 @@ pub(crate) struct Config {
     pub nulls: Nulls,
     pub clock: Clock,
     pub records_max: Option<i64>,
+    pub files_max: usize,
     pub span_ms: Option<i64>,
     pub schedule_ms: Option<i64>,
     pub age_ms: Option<i64>,
     pub part_bytes: usize,
     pub memory_bytes: usize,
+    pub spill_bytes: u64,
+    /// Each key has one file, which its next record replaces.
+    pub is_by_key: bool,
+    /// Whether a file may replace one of another history.
+    pub overwrites: bool,
     pub commit_dir: String,
     pub is_conditional: bool,
 }
@@ -103,6 +115,7 @@ impl Config {
     pub fn new(settings: &Settings) -> Result<Self, Finding> {
         let (is_aivens, mut clock) = (is_aivens(settings), Clock::new(settings)?);
         let nulls = match settings.get(s::NULLS) {
+            Some("ignore") if settings.flag(s::REPORTS_NULLS) => Nulls::Report,
             Some("ignore") => Nulls::Ignore,
             Some("write") => Nulls::Write,
             None if is_aivens => Nulls::Write,
@@ -126,16 +139,22 @@ impl Config {
             None if span_ms.or(schedule_ms).is_some() => span_ms,
             None => Some(if is_aivens { AIVEN_AGE_MS } else { CONFLUENT_AGE_MS }),
         };
+        let is_by_key = outputs.iter().any(|it| it.name.is_by_key());
         Ok(Self {
             outputs,
             nulls,
             clock,
-            records_max: positive(s::RECORDS),
+            // Aiven's configs say 1 for files by key.
+            records_max: positive(s::RECORDS).filter(|_| !is_by_key),
+            files_max: positive(s::FILES).map_or(FILES_MAX, |_| size(s::FILES).min(FILES_MAX)),
             span_ms,
             schedule_ms,
             age_ms,
             part_bytes: size(s::PART_BYTES),
             memory_bytes: size(s::MEMORY),
+            spill_bytes: settings.number(s::SPILL).unsigned_abs(),
+            is_by_key,
+            overwrites: is_by_key || !settings.flag(s::KEEPS_FILES),
             commit_dir,
             is_conditional: settings.flag(s::CONDITIONAL),
         })
@@ -175,7 +194,13 @@ fn confluents(settings: &Settings, clock: &mut Clock) -> Result<Vec<Output>, Fin
         let name = Template([&start, folders, &file, &[Piece::Offset(width), text(end)]].concat());
         name.check().map(|()| name).map_err(|reason| Finding::new(s::PARTITIONER.name, reason))
     };
-    let folders = folders(settings, clock)?;
+    let (folders, schema) =
+        (folders(settings, clock)?, vec![text("schema_name="), Piece::SchemaName]);
+    let folders = match settings.text(s::AFFIX) {
+        "PREFIX" => [schema, folders].join(&text(slash)),
+        "SUFFIX" => [folders, schema].join(&text(slash)),
+        _ => folders,
+    };
     let wanted = [
         (Part::Value, s::FORMAT, "", true),
         (Part::Key, s::KEYS_FORMAT, ".keys", settings.flag(s::KEYS)),
@@ -194,7 +219,11 @@ fn confluents(settings: &Settings, clock: &mut Clock) -> Result<Vec<Output>, Fin
         let tombstone_name = name(&[text(settings.text(s::TOMBSTONES))], &end)?;
         Ok(Output {
             parts: vec![part],
-            has_envelope: false,
+            has_envelope: match part {
+                Part::Headers => !matches!(format, Format::Avro(_)),
+                Part::Key => matches!(format, Format::Parquet(_)),
+                _ => false,
+            },
             format,
             frame: Frame { after_each, ..Frame::default() },
             compression,
@@ -223,9 +252,9 @@ fn confluents_format(
             (Format::Parquet(inner), Compression::None, format!("{codec}.parquet"))
         }
         _ => {
-            let cure = "give io.confluent.connect.s3.format.json.JsonFormat, avro.AvroFormat, \
+            let fix = "give io.confluent.connect.s3.format.json.JsonFormat, avro.AvroFormat, \
                         parquet.ParquetFormat or bytearray.ByteArrayFormat";
-            return Err(Finding::new(setting.name, cure));
+            return Err(Finding::new(setting.name, fix));
         }
     })
 }
@@ -259,9 +288,9 @@ fn folders(settings: &Settings, clock: &mut Clock) -> Result<Vec<Piece>, Finding
             (format.trim_matches('/').to_owned(), settings.number(s::DURATION))
         }
         _ => {
-            let cure = "the worker loads no Java class; use DefaultPartitioner, FieldPartitioner, \
+            let fix = "the worker loads no Java class; use DefaultPartitioner, FieldPartitioner, \
                         TimeBasedPartitioner, DailyPartitioner or HourlyPartitioner";
-            return Err(Finding::new(s::PARTITIONER.name, cure));
+            return Err(Finding::new(s::PARTITIONER.name, fix));
         }
     };
     clock.step_ms = Some(step_ms).filter(|it| *it > 0).ok_or_else(|| needs(s::DURATION))?;
@@ -273,13 +302,13 @@ fn aivens(settings: &Settings) -> Result<Output, Finding> {
     for name in settings.list(s::OUTPUT_FIELDS) {
         let all = [Part::Key, Part::Value, Part::Offset, Part::Timestamp, Part::Headers];
         let part = all.into_iter().find(|it| it.name() == name && !parts.contains(it));
-        let cure = "name key, value, offset, timestamp or headers, and each only once";
-        parts.push(part.ok_or_else(|| Finding::new(s::OUTPUT_FIELDS.name, cure))?);
+        let fix = "name key, value, offset, timestamp or headers, and each only once";
+        parts.push(part.ok_or_else(|| Finding::new(s::OUTPUT_FIELDS.name, fix))?);
     }
     let has_envelope = settings.flag(s::ENVELOPE);
     if parts.is_empty() || (!has_envelope && parts.len() > 1) {
-        let cure = "name one field, or several with format.output.envelope=true";
-        return Err(Finding::new(s::OUTPUT_FIELDS.name, cure));
+        let fix = "name one field, or several with format.output.envelope=true";
+        return Err(Finding::new(s::OUTPUT_FIELDS.name, fix));
     }
     let compression = Compression::named(settings.get(s::COMPRESSION).unwrap_or("gzip"));
     let lines = Frame { between: "\n", ..Frame::default() };

@@ -8,6 +8,7 @@ use parquet::basic::Compression as Codec;
 use parquet::errors::ParquetError;
 use parquet::file::properties::WriterProperties;
 use parquet::file::writer::SerializedFileWriter;
+use parquet::schema::types::TypePtr;
 use std::io;
 use std::sync::Arc;
 
@@ -23,7 +24,32 @@ const CHUNK_METADATA_BYTES: usize = 1024;
 pub(crate) enum Container {
     Text(Frame),
     Avro { codec: Compression, marker: [u8; 16] },
-    Parquet(Box<SerializedFileWriter<Vec<u8>>>),
+    Parquet(Parquet),
+}
+
+type Writer = SerializedFileWriter<Vec<u8>>;
+
+pub(crate) struct Parquet {
+    layout: TypePtr,
+    codec: Compression,
+    /// It is large, so it starts with the first row group.
+    writer: Option<Box<Writer>>,
+}
+
+impl Parquet {
+    fn writer(&mut self) -> Result<&mut Writer, ParquetError> {
+        if let Some(writer) = self.writer.take() {
+            return Ok(self.writer.insert(writer));
+        }
+        let properties = WriterProperties::builder().set_compression(match self.codec {
+            Compression::None => Codec::UNCOMPRESSED,
+            Compression::Gzip => Codec::GZIP(Default::default()),
+            Compression::Snappy => Codec::SNAPPY,
+            Compression::Zstd => Codec::ZSTD(Default::default()),
+        });
+        let writer = Writer::new(Vec::new(), self.layout.clone(), Arc::new(properties.build()))?;
+        Ok(self.writer.insert(Box::new(writer)))
+    }
 }
 
 impl Container {
@@ -43,15 +69,8 @@ impl Container {
                 (Self::Avro { codec, marker }, start)
             }
             (Format::Parquet(codec), Kind::Parquet { columns, .. }) => {
-                let properties = WriterProperties::builder().set_compression(match codec {
-                    Compression::None => Codec::UNCOMPRESSED,
-                    Compression::Gzip => Codec::GZIP(Default::default()),
-                    Compression::Snappy => Codec::SNAPPY,
-                    Compression::Zstd => Codec::ZSTD(Default::default()),
-                });
-                let (layout, properties) = (columns.layout.clone(), Arc::new(properties.build()));
-                let writer = SerializedFileWriter::new(Vec::new(), layout, properties)?;
-                (Self::Parquet(Box::new(writer)), Vec::new())
+                let layout = columns.layout.clone();
+                (Self::Parquet(Parquet { layout, codec, writer: None }), Vec::new())
             }
             _ => (Self::Text(output.frame.clone()), output.frame.start.into()),
         })
@@ -64,15 +83,15 @@ impl Container {
 
     /// An estimate of the memory that it holds.
     pub fn bytes(&self) -> usize {
-        let Self::Parquet(writer) = self else { return 0 };
+        let Self::Parquet(Parquet { writer: Some(writer), .. }) = self else { return 0 };
         let columns = writer.schema_descr().num_columns();
         (writer.flushed_row_groups().len() + 1) * (columns + 8) * CHUNK_METADATA_BYTES
     }
 
-    /// The text before and after the file's row number `index`.
-    pub fn around(&self, index: usize) -> (&str, &str) {
+    /// The text before and after a row.
+    pub fn around(&self, is_first: bool) -> (&str, &str) {
         match self {
-            Self::Text(frame) => (if index == 0 { "" } else { frame.between }, &frame.after_each),
+            Self::Text(frame) => (if is_first { "" } else { frame.between }, &frame.after_each),
             _ => ("", ""),
         }
     }
@@ -88,7 +107,8 @@ impl Container {
                 put_count(data.len(), &mut head);
                 Ok([&head, &data, &marker[..]].concat())
             }
-            Self::Parquet(writer) => {
+            Self::Parquet(parquet) => {
+                let writer = parquet.writer()?;
                 row_group(writer, rows)?;
                 Ok(std::mem::take(writer.inner_mut()))
             }
@@ -100,7 +120,8 @@ impl Container {
         match self {
             Self::Text(frame) => Ok(frame.end.into()),
             Self::Avro { .. } => Ok(Vec::new()),
-            Self::Parquet(writer) => {
+            Self::Parquet(parquet) => {
+                let writer = parquet.writer()?;
                 writer.finish()?;
                 Ok(std::mem::take(writer.inner_mut()))
             }
@@ -108,7 +129,7 @@ impl Container {
     }
 }
 
-fn row_group(writer: &mut SerializedFileWriter<Vec<u8>>, rows: Rows) -> Result<(), ParquetError> {
+fn row_group(writer: &mut Writer, rows: Rows) -> Result<(), ParquetError> {
     let (mut group, mut rows) = (writer.next_row_group()?, rows.into_iter());
     while let Some(mut column) = group.next_column()? {
         columns::write(rows.next().unwrap_or_default().into(), column.untyped())?;

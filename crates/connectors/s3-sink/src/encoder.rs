@@ -1,5 +1,6 @@
 //! Turns a record into one row of a file. A record that cannot be written fails here, before any file has a part of it.
 
+use crate::clock::DAY_MS;
 use crate::columns::Columns;
 use crate::config::{Format, Output, Part};
 use base64::Engine;
@@ -9,12 +10,15 @@ use headwater_formats::json::JsonCodec;
 use headwater_formats::{Codec, FormatError, Schema, SchemaBuilder, Type, Value, schema_text};
 use headwater_schemas::{ParsedSchema, SchemaType};
 use std::borrow::Cow;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The bytes of a row or of many rows. Parquet has a run for each column, and the other formats have one.
 pub(crate) type Rows = Vec<Vec<u8>>;
 
 /// Writes the records of one output that have the same schemas.
 pub(crate) struct Encoder {
+    /// No other encoder has it.
+    pub id: u64,
     key: Option<Schema>,
     value: Option<Schema>,
     pub kind: Kind,
@@ -29,6 +33,7 @@ pub(crate) enum Kind {
 
 impl Encoder {
     pub fn new(output: &Output, record: &Record) -> Result<Self, FormatError> {
+        static COUNT: AtomicU64 = AtomicU64::new(0);
         let used = |part, data: &Data| data.schema.clone().filter(|_| output.parts.contains(&part));
         let (key, value) = (used(Part::Key, &record.key), used(Part::Value, &record.value));
         let kind = match output.format {
@@ -48,7 +53,7 @@ impl Encoder {
                 Kind::Parquet { columns: Columns::new(&schema)?, schema, is_wrapped }
             }
         };
-        Ok(Self { key, value, kind })
+        Ok(Self { id: COUNT.fetch_add(1, Ordering::Relaxed), key, value, kind })
     }
 
     /// Whether the record has the encoder's schemas. A null without a schema fits all.
@@ -131,7 +136,12 @@ fn json(
                     out.extend(if index == 0 { "{\"key\":" } else { ",{\"key\":" }.as_bytes());
                     serde_json::to_writer(&mut *out, &**name).map_err(FormatError::value)?;
                     out.extend(b",\"value\":");
-                    put(&json_codec(data.schema.as_ref(), output), &data.value, out)?;
+                    // Aiven's headers keep their types, where JSON has them.
+                    let is_logical = data.schema.as_ref().is_some_and(|it| it.logical().is_some());
+                    match output.is_aivens && !is_logical {
+                        true => put(&json_codec(data.schema.as_ref(), output), &data.value, out)?,
+                        false => put(&JsonCodec::schemaless(), &header_text(data, output)?, out)?,
+                    }
                     out.push(b'}');
                 }
                 out.push(b']');
@@ -219,6 +229,8 @@ fn row_schema(output: &Output, record: &Record) -> Result<(Schema, bool), Format
     let mut row = SchemaBuilder::new(Type::Struct);
     if output.is_aivens {
         row = row.name(format!("io.aiven.{format}.output.schema.connector_records"));
+    } else if output.has_envelope {
+        row = row.name(if output.parts == [Part::Key] { "RecordKey" } else { "RecordHeaders" });
     }
     for &part in &output.parts {
         let mut schema = of_part(part)?;
@@ -273,14 +285,35 @@ fn headers(output: &Output, record: &Record) -> Result<Value, FormatError> {
 
 /// All headers are text, because otherwise the file's schema would change with their types.
 fn header_text(data: &Data, output: &Output) -> Result<Value, FormatError> {
-    Ok(match &data.value {
-        Value::Null | Value::String(_) => data.value.clone(),
-        Value::Bytes(bytes) => BASE64_STANDARD.encode(bytes).into(),
-        Value::Decimal(number) => number.to_string().into(),
-        other => {
-            let mut text = Vec::new();
-            json_codec(data.schema.as_ref(), output).encode(other, &mut text)?;
-            String::from_utf8_lossy(&text).into_owned().into()
+    let (codec, value) = match &data.value {
+        Value::Bytes(bytes) => return Ok(BASE64_STANDARD.encode(bytes).into()),
+        Value::Decimal(number) => return Ok(number.to_string().into()),
+        value => match with_times_as_text(value) {
+            Some(text @ (Value::Null | Value::String(_))) => return Ok(text),
+            Some(plain) => (JsonCodec::schemaless(), Cow::Owned(plain)),
+            None => (json_codec(data.schema.as_ref(), output), Cow::Borrowed(value)),
+        },
+    };
+    let mut text = Vec::new();
+    codec.encode(&value, &mut text)?;
+    Ok(String::from_utf8_lossy(&text).into_owned().into())
+}
+
+/// Gives times the texts from which the header converter has read them. A struct needs its schema, so it gives none.
+fn with_times_as_text(value: &Value) -> Option<Value> {
+    let text = |time_ms, format| {
+        Some(jiff::Timestamp::from_millisecond(time_ms).ok()?.strftime(format).to_string().into())
+    };
+    let entry = |(key, value): &(_, _)| with_times_as_text(key).zip(with_times_as_text(value));
+    match value {
+        Value::Date(days) => text(i64::from(*days) * DAY_MS, "%Y-%m-%d"),
+        Value::Time(time_ms) => text((*time_ms).into(), "%H:%M:%S.%3fZ"),
+        Value::Timestamp(time_ms) => text(*time_ms, "%Y-%m-%dT%H:%M:%S.%3fZ"),
+        Value::Array(items) => {
+            items.iter().map(with_times_as_text).collect::<Option<_>>().map(Value::Array)
         }
-    })
+        Value::Map(entries) => entries.iter().map(entry).collect::<Option<_>>().map(Value::Map),
+        Value::Struct(_) => None,
+        other => Some(other.clone()),
+    }
 }

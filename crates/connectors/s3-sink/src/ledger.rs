@@ -8,13 +8,18 @@
 //!
 //! Step 2 decides. After a crash before it, nothing has happened. After a later crash, the next task repeats steps 3
 //! and 4. A task that has lost its partition either fails in step 2, or makes the new task fail there.
+//!
+//! The first reader (a cluster with a consumer group) owns `PARTITION.commit`. Each other reader of the same connector
+//! name has `PARTITION.READER.commit`, and a generation of its own.
 
 use crate::bucket::{Bucket, all, explain};
+use crate::clock::now_ms;
 use crate::config::Config;
+use crate::history::History;
 use crate::name::{escaped, path};
 use crate::settings::{COMMIT_DIR, CONDITIONAL};
 use futures_util::TryStreamExt;
-use headwater_connector::{Error, Finding, TopicPartition};
+use headwater_connector::{Error, Finding, SinkPosition, TopicPartition};
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
 use object_store::{
@@ -23,11 +28,15 @@ use object_store::{
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+/// Release 0.1.1 reads the same version. It ignores and drops the fields that may be missing.
 const VERSION: u32 = 1;
 const EXTENSION: &str = ".commit";
 
 /// The limits on the files and parts of one commit keep a record far below this.
 const RECORD_BYTES_MAX: u64 = 32 << 20;
+
+/// The first generation of a second reader is a random one of these.
+const OTHER_GENERATIONS: std::ops::Range<u32> = 100_000..1_000_000;
 
 /// The content of a commit record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +50,10 @@ pub(crate) struct Entry {
     /// Without it, the group's offset counts.
     pub next: Option<i64>,
     pub uploads: Vec<Upload>,
+    /// The worker's proof for `next`.
+    pub checkpoint: Option<String>,
+    reader: Option<String>,
+    history: Option<History>,
 }
 
 /// A multipart upload.
@@ -50,6 +63,15 @@ pub(crate) struct Upload {
     pub id: String,
     pub parts: Vec<String>,
     pub bytes: u64,
+    pub span: Option<Span>,
+}
+
+/// The offsets in a file.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Span {
+    pub first: i64,
+    pub last: i64,
+    pub records: i64,
 }
 
 /// One partition's record, as this task has last seen it.
@@ -57,26 +79,40 @@ pub(crate) struct Ledger {
     path: Path,
     pub entry: Entry,
     tag: Option<String>,
+    /// Another reader has written this partition first, and this one has no record yet.
+    pub is_new_reader: bool,
 }
 
 /// The records of one connector.
 pub(crate) struct Ledgers {
     pub bucket: Bucket,
     folder: Path,
+    /// It is empty if the caller does not tell readers apart.
+    reader: String,
     is_conditional: bool,
 }
 
 impl Ledgers {
-    pub fn new(bucket: Bucket, config: &Config, connector: &str) -> Result<Self, Finding> {
+    pub fn new(
+        bucket: Bucket,
+        config: &Config,
+        connector: &str,
+        reader: &str,
+    ) -> Result<Self, Finding> {
         let folder = path(&format!("{}/{}", config.commit_dir, escaped(connector)));
         let folder = folder.map_err(|reason| Finding::new(COMMIT_DIR.name, reason))?;
-        Ok(Self { bucket, folder, is_conditional: config.is_conditional })
+        Ok(Self {
+            bucket,
+            folder,
+            reader: reader.to_owned(),
+            is_conditional: config.is_conditional,
+        })
     }
 
-    /// Checks the rights on the records, and that the server refuses a write whose condition is false.
+    /// Checks the permissions on the records, and that the server rejects a write whose condition is false.
     pub async fn probe(&self) -> Result<(), Error> {
         let (client, path) = (&self.bucket.client, self.folder.clone().join("+probe"));
-        let failed = |action, error| explain(&error, action, path.as_ref());
+        let failed = |action, error: StoreError| explain(&error, action, path.as_ref());
         client.put(&path, "probe".into()).await.map_err(|it| failed("s3:PutObject", it))?;
         client.get(&path).await.map_err(|it| failed("s3:GetObject", it))?;
         let stale = UpdateVersion { e_tag: Some(format!("\"{:032}\"", 0)), version: None };
@@ -100,8 +136,9 @@ impl Ledgers {
 
     /// Reads a partition's record, and finishes a commit that a crash has cut short.
     pub async fn open(&self, partition: &TopicPartition) -> Result<Ledger, Error> {
-        let mut ledger = self.read(self.path(partition)?).await?;
+        let mut ledger = self.find(partition).await?;
         self.finish(&mut ledger).await?;
+        self.adopt(&mut ledger.entry);
         Ok(ledger)
     }
 
@@ -131,31 +168,62 @@ impl Ledgers {
         &self,
         offsets: Option<&BTreeMap<TopicPartition, Option<i64>>>,
     ) -> Result<(), Error> {
-        let mut changes = Vec::new();
-        for (partition, next) in offsets.into_iter().flatten() {
-            changes.push((self.path(partition)?, *next));
-        }
-        if offsets.is_none() {
-            let listed = self.bucket.client.list(Some(&self.folder)).try_collect::<Vec<_>>().await;
-            let listed =
-                listed.map_err(|it| explain(&it, "s3:ListBucket", self.folder.as_ref()))?;
-            let paths = listed.into_iter().map(|it| it.location);
-            changes
-                .extend(paths.filter(|it| it.as_ref().ends_with(EXTENSION)).map(|it| (it, None)));
-        }
-        let alter = async |(path, next)| {
-            let mut ledger = self.read(path).await?;
+        let alter = async |mut ledger: Ledger, next| {
             // A person who sets the offset has decided about the files that are gone.
             self.complete(&ledger.entry.uploads).await?;
-            ledger.entry = Entry { first: None, next, uploads: Vec::new(), ..ledger.entry };
+            self.adopt(&mut ledger.entry);
+            let uploads = Vec::new();
+            ledger.entry = Entry { first: None, next, checkpoint: None, uploads, ..ledger.entry };
             self.write(&mut ledger).await?.then_some(()).ok_or_else(|| taken(&ledger.path))
         };
-        all(changes.into_iter().map(alter).collect()).await.map(drop)
+        let alter = &alter;
+        if let Some(offsets) = offsets {
+            let set = |(partition, next): (TopicPartition, Option<i64>)| async move {
+                alter(self.find(&partition).await?, next).await
+            };
+            return all(offsets.clone().into_iter().map(set).collect()).await.map(drop);
+        }
+        let listed = self.bucket.client.list(Some(&self.folder)).try_collect::<Vec<_>>().await;
+        let listed = listed.map_err(|it| explain(&it, "s3:ListBucket", self.folder.as_ref()))?;
+        let paths = listed.into_iter().map(|it| it.location);
+        let reset = |path| async move {
+            let ledger = self.read(path).await?;
+            if self.owns(&ledger.entry) { alter(ledger, None).await } else { Ok(()) }
+        };
+        let resets: Vec<_> =
+            paths.filter(|it| it.as_ref().ends_with(EXTENSION)).map(reset).collect();
+        all(resets).await.map(drop)
     }
 
-    fn path(&self, (topic, index): &TopicPartition) -> Result<Path, Error> {
-        path(&format!("{}/{}/{index}{EXTENSION}", self.folder, escaped(topic)))
-            .map_err(Error::fatal)
+    fn owns(&self, entry: &Entry) -> bool {
+        self.reader.is_empty() || entry.reader.as_ref().is_none_or(|it| *it == self.reader)
+    }
+
+    /// Fills the fields that a new record, or one of release 0.1.1, lacks.
+    fn adopt(&self, entry: &mut Entry) {
+        entry.history();
+        if !self.reader.is_empty() {
+            entry.reader = Some(self.reader.clone());
+        }
+    }
+
+    /// Reads this reader's record of a partition.
+    async fn find(&self, (topic, index): &TopicPartition) -> Result<Ledger, Error> {
+        let named = |reader: &str| {
+            let name = format!("{}/{}/{index}{reader}{EXTENSION}", self.folder, escaped(topic));
+            path(&name).map_err(Error::fatal)
+        };
+        let first = self.read(named("")?).await?;
+        if self.owns(&first.entry) {
+            return Ok(first);
+        }
+        let mut own = self.read(named(&format!(".{}", escaped(&self.reader)))?).await?;
+        if own.entry.generation == 0 {
+            let std::ops::Range { start, end } = OTHER_GENERATIONS;
+            (own.entry.generation, own.is_new_reader) =
+                (start + random() as u32 % (end - start), true);
+        }
+        Ok(own)
     }
 
     async fn finish(&self, ledger: &mut Ledger) -> Result<(), Error> {
@@ -184,23 +252,27 @@ impl Ledgers {
     }
 
     async fn complete_one(&self, upload: &Upload) -> Result<Option<String>, Error> {
-        let (client, Upload { key, id, parts, bytes }) = (&self.bucket.client, upload);
+        let (client, Upload { key, id, parts, bytes, span }) = (&self.bucket.client, upload);
         let path = path(key).map_err(Error::fatal)?;
         let parts = parts.iter().map(|it| PartId { content_id: it.clone() }).collect();
         match client.complete_multipart(&path, id, parts).await {
-            Ok(_) => Ok(None),
+            Ok(_) => {}
             // Another task or an earlier try has completed it, or a rule of the bucket has ended it.
             Err(StoreError::NotFound { .. }) => match client.head(&path).await {
-                Ok(file) if file.size == *bytes => Ok(None),
-                Ok(_) | Err(StoreError::NotFound { .. }) => Ok(Some(key.clone())),
-                Err(error) => Err(explain(&error, "s3:GetObject", key)),
+                Ok(file) if file.size == *bytes => {}
+                Ok(_) | Err(StoreError::NotFound { .. }) => return Ok(Some(key.clone())),
+                Err(error) => return Err(explain(&error, "s3:GetObject", key)),
             },
-            Err(error) => Err(explain(&error, "s3:PutObject", key)),
+            Err(error) => return Err(explain(&error, "s3:PutObject", key)),
         }
+        if let Some((tagger, span)) = self.bucket.tagger.as_ref().zip(*span) {
+            tagger.tag(key, span).await?;
+        }
+        Ok(None)
     }
 
     async fn read(&self, path: Path) -> Result<Ledger, Error> {
-        let failed = |error| explain(&error, "s3:GetObject", path.as_ref());
+        let failed = |error: StoreError| explain(&error, "s3:GetObject", path.as_ref());
         let found = match self.bucket.client.get(&path).await {
             Ok(found) => found,
             Err(StoreError::NotFound { .. }) => return Ok(Ledger::empty(path)),
@@ -224,7 +296,7 @@ impl Ledgers {
             false => None,
         };
         match entry.filter(|it| it.version == VERSION) {
-            Some(entry) => Ok(Ledger { path, entry, tag }),
+            Some(entry) => Ok(Ledger { path, entry, tag, is_new_reader: false }),
             None => Err(Error::fatal(format!(
                 "{path} is no commit record of version {VERSION}: use the release that wrote it, or delete it to go on \
                  at the group's offset"
@@ -267,16 +339,36 @@ impl Ledgers {
 }
 
 impl Entry {
-    /// The offsets so far belong to other records than the coming ones.
-    pub fn start_again(&mut self, topic_id: Option<String>) {
-        (self.topic_id, self.first, self.next) = (topic_id, None, None);
-        self.generation = self.generation.saturating_add(1);
+    pub fn history(&mut self) -> &mut History {
+        self.history.get_or_insert_with(|| History::new(random(), self.next.unwrap_or(0)))
     }
+
+    pub fn position(&self) -> Option<SinkPosition> {
+        let mut position = SinkPosition::new(self.next?, self.checkpoint.clone());
+        position.topic_id.clone_from(&self.topic_id);
+        Some(position)
+    }
+
+    /// The offsets so far belong to other records than the coming ones.
+    pub fn start_again(&mut self) {
+        self.generation = self.generation.saturating_add((self.history().end > 0).into());
+        (self.first, self.next, self.checkpoint, self.history) = (None, None, None, None);
+        self.history();
+    }
+}
+
+fn random() -> u64 {
+    getrandom::u64().unwrap_or_else(|_| now_ms().unsigned_abs())
 }
 
 impl Ledger {
     fn empty(path: Path) -> Self {
-        Self { path, entry: Entry { version: VERSION, ..Entry::default() }, tag: None }
+        Self {
+            path,
+            entry: Entry { version: VERSION, ..Entry::default() },
+            tag: None,
+            is_new_reader: false,
+        }
     }
 }
 

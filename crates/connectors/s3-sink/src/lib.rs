@@ -20,6 +20,7 @@
 
 mod access;
 mod bucket;
+mod claim;
 mod clock;
 mod columns;
 mod compress;
@@ -27,11 +28,16 @@ mod config;
 mod container;
 mod encoder;
 mod file;
+mod history;
+mod http;
 mod ledger;
 mod memory;
 mod name;
 mod partition;
+mod role;
 mod settings;
+mod spill;
+mod tags;
 mod task;
 
 use bucket::Bucket;
@@ -44,7 +50,7 @@ use ledger::Ledgers;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The sink. A worker takes it with `Worker::with`. All its tasks share one memory limit.
+/// The sink. A worker takes it with `Worker::with`. All its tasks share one limit on memory and one on disk space.
 #[derive(Clone, Debug, Default)]
 pub struct S3Sink {
     memory: Arc<memory::Pool>,
@@ -65,7 +71,7 @@ impl Connector for S3Sink {
 
     async fn validate(&self, settings: &Settings) -> Vec<Finding> {
         let name = settings.given().get("name").map_or("", String::as_str);
-        match prepare(settings, name) {
+        match prepare(settings, name, "") {
             Ok((_, ledgers)) => match ledgers.probe().await {
                 Ok(()) => Vec::new(),
                 Err(error) => vec![Finding::new(settings::BUCKET.name, error)],
@@ -82,7 +88,8 @@ impl Sink for S3Sink {
         settings: &Settings,
         context: SinkContext,
     ) -> Result<Box<dyn SinkTask>, Error> {
-        let (config, ledgers) = prepare(settings, &context.name).map_err(Error::fatal)?;
+        let (config, ledgers) =
+            prepare(settings, &context.name, &context.reader).map_err(Error::fatal)?;
         ledgers.probe().await?;
         let share = self.memory.join(config.memory_bytes);
         Ok(Box::new(task::Task::new(config, ledgers, share, context)))
@@ -94,14 +101,24 @@ impl Sink for S3Sink {
         name: &str,
         offsets: Option<&BTreeMap<TopicPartition, Option<i64>>>,
     ) -> Result<(), Error> {
-        prepare(settings, name).map_err(Error::fatal)?.1.alter(offsets).await
+        self.alter_positions(settings, name, "", offsets).await
+    }
+
+    async fn alter_positions(
+        &self,
+        settings: &Settings,
+        name: &str,
+        reader: &str,
+        offsets: Option<&BTreeMap<TopicPartition, Option<i64>>>,
+    ) -> Result<(), Error> {
+        prepare(settings, name, reader).map_err(Error::fatal)?.1.alter(offsets).await
     }
 }
 
 /// Checks the settings of the connector `name`, without the network.
-fn prepare(settings: &Settings, name: &str) -> Result<(Config, Ledgers), Finding> {
+fn prepare(settings: &Settings, name: &str, reader: &str) -> Result<(Config, Ledgers), Finding> {
     let config = Config::new(settings)?;
     let bucket = Bucket::new(settings, &access::Process)?;
-    let ledgers = Ledgers::new(bucket, &config, name)?;
+    let ledgers = Ledgers::new(bucket, &config, name, reader)?;
     Ok((config, ledgers))
 }

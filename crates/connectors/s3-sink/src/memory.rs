@@ -1,5 +1,6 @@
 //! The memory that the open files of all tasks share.
 
+use crate::spill::Disk;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
@@ -7,6 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 pub(crate) struct Pool {
     bytes: AtomicUsize,
     tasks: AtomicUsize,
+    disk: Arc<Disk>,
 }
 
 /// One task's part of the pool. A drop gives it back.
@@ -28,6 +30,10 @@ impl Share {
         self.bytes
     }
 
+    pub fn disk(&self) -> &Arc<Disk> {
+        &self.pool.disk
+    }
+
     pub fn set(&mut self, bytes: usize) {
         // The sum wraps, so this subtracts too.
         self.pool.bytes.fetch_add(bytes.wrapping_sub(self.bytes), Relaxed);
@@ -39,8 +45,20 @@ impl Share {
     /// A task within its equal part never must. Otherwise a task that waits for a dead server would make all others
     /// write tiny files. So the sum stays below twice the limit, and returns to the limit at the others' next tick.
     pub fn is_over(&self) -> bool {
-        self.pool.bytes.load(Relaxed) > self.limit
-            && self.bytes > self.limit / self.pool.tasks.load(Relaxed).max(1)
+        self.exceeds(0)
+    }
+
+    /// Whether this task would soon have to free memory again.
+    pub fn is_nearly_over(&self) -> bool {
+        self.exceeds(self.equal_part() / 4)
+    }
+
+    fn exceeds(&self, more: usize) -> bool {
+        self.pool.bytes.load(Relaxed) + more > self.limit && self.bytes + more > self.equal_part()
+    }
+
+    fn equal_part(&self) -> usize {
+        self.limit / self.pool.tasks.load(Relaxed).max(1)
     }
 }
 

@@ -1,7 +1,8 @@
 //! The names of files. A value from a record never adds or leaves a folder.
 
+use crate::clock::Clock;
 use headwater_connector::{Data, Origin, Record};
-use headwater_formats::Value;
+use headwater_formats::{Schema, Value};
 use jiff::civil::DateTime;
 use object_store::path::Path;
 use std::borrow::Cow;
@@ -16,6 +17,9 @@ const SEGMENT_BYTES_MAX: usize = 255;
 /// Stands for the first offset in the name of a file that has not been started. No valid name has it.
 const OFFSET_MARK: char = '\0';
 
+/// Stands for the generation in a [`Name`].
+const GENERATION_MARK: char = '\u{1}';
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Piece {
     Text(String),
@@ -29,6 +33,12 @@ pub(crate) enum Piece {
     Field(String),
     /// With the spelling for `strftime`.
     Time(&'static str),
+    /// The date by the wall clock.
+    Today {
+        is_utc: bool,
+    },
+    /// The name of the value's schema.
+    SchemaName,
 }
 
 /// All that a name is made of.
@@ -37,6 +47,26 @@ pub(crate) struct Facts<'a> {
     pub origin: &'a Origin,
     pub time: DateTime,
     pub generation: u32,
+    pub clock: &'a Clock,
+    pub now_ms: i64,
+}
+
+/// The name of a file. Its generation keeps it apart from files with other records at the same offsets.
+pub(crate) struct Name {
+    text: String,
+    generation: u32,
+}
+
+impl Name {
+    /// The name in the generation that is `skipped` after its own.
+    pub fn path(&self, skipped: u32) -> Result<Path, String> {
+        let suffix = match self.generation.saturating_add(skipped) {
+            0 => String::new(),
+            generation => format!("~{generation}"),
+        };
+        let path = path(&self.text.replace(GENERATION_MARK, &suffix))?;
+        if path.as_ref().is_empty() { Err("the file's name is empty".into()) } else { Ok(path) }
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -55,6 +85,8 @@ impl Template {
                 "start_offset" => Piece::Offset(0),
                 "start_offset:padding=true" => Piece::Offset(20),
                 "key" => Piece::Key,
+                "utc_date" => Piece::Today { is_utc: true },
+                "local_date" => Piece::Today { is_utc: false },
                 "timestamp:unit=yyyy" | "timestamp:unit=YYYY" => Piece::Time("%Y"),
                 "timestamp:unit=MM" => Piece::Time("%m"),
                 "timestamp:unit=dd" => Piece::Time("%d"),
@@ -68,20 +100,31 @@ impl Template {
         Ok(Self(pieces))
     }
 
-    /// Checks that the names are valid, and that no two files get the same.
+    /// Checks that the names are valid, and that only the files of one key get the same.
     pub fn check(&self) -> Result<(), String> {
         let has = |wanted: fn(&Piece) -> bool| self.0.iter().any(wanted);
-        if !(has(|it| *it == Piece::Topic)
+        let is_unique = has(|it| *it == Piece::Topic)
             && has(|it| matches!(it, Piece::Partition(_)))
-            && has(|it| matches!(it, Piece::Offset(_))))
-        {
+            && has(|it| matches!(it, Piece::Offset(_)));
+        if !is_unique && !self.is_by_key() {
             return Err(
-                "files would replace each other; use {{topic}}, {{partition}} and {{start_offset}}"
+                "files would replace each other; use {{topic}}, {{partition}} and {{start_offset}}, or {{key}}"
                     .into(),
             );
         }
         let sample = self.0.iter().map(|it| if let Piece::Text(text) = it { text } else { "x" });
         path(&sample.collect::<String>()).map(drop)
+    }
+
+    /// Whether each key has one file with its last record, as in Aiven's sink.
+    pub fn is_by_key(&self) -> bool {
+        self.0.contains(&Piece::Key) && !self.0.iter().any(|it| matches!(it, Piece::Offset(_)))
+    }
+
+    /// Whether a record gets another name when it comes again later.
+    pub fn has_wall_time(&self, clock: &Clock) -> bool {
+        (self.has_time() && clock.is_wall_clock())
+            || self.0.iter().any(|it| matches!(it, Piece::Today { .. }))
     }
 
     pub fn has_time(&self) -> bool {
@@ -100,10 +143,10 @@ impl Template {
     }
 
     /// The name of the file that begins with this record.
-    pub fn path(&self, facts: &Facts<'_>) -> Result<Path, String> {
-        let mut name = String::new();
-        self.render(facts, Some(facts.origin.offset), &mut name)?;
-        path(&name)
+    pub fn name(&self, facts: &Facts<'_>) -> Result<Name, String> {
+        let mut name = Name { text: String::new(), generation: facts.generation };
+        self.render(facts, Some(facts.origin.offset), &mut name.text)?;
+        name.path(0).map(|_| name)
     }
 
     fn render(
@@ -112,7 +155,7 @@ impl Template {
         offset: Option<i64>,
         out: &mut String,
     ) -> Result<(), String> {
-        let Facts { record, origin, time, generation } = facts;
+        let Facts { record, origin, time, clock, now_ms, .. } = facts;
         out.clear();
         for piece in &self.0 {
             let written = match (piece, offset) {
@@ -121,20 +164,21 @@ impl Template {
                 (Piece::Partition(width), _) => write!(out, "{:0width$}", origin.partition),
                 (Piece::Offset(_), None) => out.write_char(OFFSET_MARK),
                 (Piece::Offset(width), Some(offset)) => {
-                    // Offsets alone do not tell apart merged topics, or a topic and its successor.
-                    let era = (*generation > 0).then(|| format!("~{generation}"));
+                    // Offsets alone do not tell apart merged topics.
                     let source =
                         (record.topic != origin.topic).then(|| format!("-{}", origin.topic));
-                    write!(
-                        out,
-                        "{offset:0width$}{}{}",
-                        era.unwrap_or_default(),
-                        source.unwrap_or_default()
-                    )
+                    write!(out, "{offset:0width$}{GENERATION_MARK}{}", source.unwrap_or_default())
+                }
+                (Piece::Today { is_utc }, _) => {
+                    write!(out, "{}", clock.date(*now_ms, *is_utc).unwrap_or_default())
+                }
+                (Piece::SchemaName, _) => {
+                    let name = record.value.schema.as_ref().and_then(Schema::name);
+                    out.write_str(&escaped(name.unwrap_or("null")))
                 }
                 (Piece::Key, _) => out.write_str(&escaped(&text_of(&record.key.value, "key")?)),
                 (Piece::Field(name), _) => {
-                    out.write_str(&escaped(&text_of(field(&record.value, name)?, name)?))
+                    out.write_str(&escaped(&text_of(field(&record.value, name)?.1, name)?))
                 }
                 (Piece::Time(format), _) => write!(out, "{}", time.strftime(format)),
             };
@@ -180,8 +224,8 @@ fn text_of<'a>(value: &'a Value, name: &str) -> Result<Cow<'a, str>, String> {
     })
 }
 
-/// The field `name` of a struct or a map. Dots lead into nested ones.
-pub(crate) fn field<'a>(data: &'a Data, name: &str) -> Result<&'a Value, String> {
+/// The field `name` of a struct or a map, with its schema. Dots lead into nested ones.
+pub(crate) fn field<'a>(data: &'a Data, name: &str) -> Result<(Option<Schema>, &'a Value), String> {
     let (mut schema, mut value, mut rest) = (data.schema.clone(), &data.value, name);
     loop {
         let member = |name: &str| match value {
@@ -196,8 +240,8 @@ pub(crate) fn field<'a>(data: &'a Data, name: &str) -> Result<&'a Value, String>
             Value::Null => Some((None, value)),
             _ => None,
         };
-        if let Some((_, value)) = member(rest) {
-            return Ok(value);
+        if let Some(found) = member(rest) {
+            return Ok(found);
         }
         let inner = rest.split_once('.').and_then(|(first, rest)| Some((member(first)?, rest)));
         ((schema, value), rest) = inner.ok_or_else(|| format!("the value has no field {name}"))?;

@@ -18,7 +18,6 @@ const fn refused_secret(name: &'static str, reason: &'static str) -> Setting {
 
 /// Ten years keep all sums of times far from an overflow.
 const DURATION_MS_MAX: i64 = 3650 * 86_400_000;
-const NO_ROLE: &str = "the connector assumes no role; give the role to the worker";
 const NO_PROXY: &str = "set HTTPS_PROXY in the worker's environment";
 
 pub(crate) const BUCKET: Setting = Setting::text("s3.bucket.name", "The bucket.")
@@ -47,9 +46,46 @@ pub(crate) const KEY_ID: Setting =
 pub(crate) const SECRET_KEY: Setting =
     secret("aws.secret.access.key", "Its secret.").also(&["aws_secret_access_key"]);
 pub(crate) const TOKEN: Setting = secret("aws.session.token", "The token of a temporary key.");
-pub(crate) const PROVIDER: Setting =
-    Setting::text("s3.credentials.provider.class", "Only the class of the default chain.")
-        .also(&["aws.credentials.provider"]);
+pub(crate) const PROVIDER: Setting = Setting::text(
+    "s3.credentials.provider.class",
+    "The only place to look for a login, by the name of Amazon's or Confluent's class.",
+)
+.also(&["aws.credentials.provider"]);
+pub(crate) const ROLE: Setting =
+    Setting::text("s3.credentials.provider.sts.role.arn", "A role to assume with that login.")
+        .also(&["aws.sts.role.arn"]);
+pub(crate) const ROLE_SESSION: Setting =
+    Setting::text("s3.credentials.provider.sts.role.session.name", "The name of its session.")
+        .or("headwater")
+        .also(&["aws.sts.role.session.name"]);
+pub(crate) const ROLE_EXTERNAL_ID: Setting = secret(
+    "s3.credentials.provider.sts.role.external.id",
+    "The external id that the role demands.",
+)
+.also(&["aws.sts.role.external.id"]);
+pub(crate) const ROLE_SECONDS: Setting =
+    number("aws.sts.role.session.duration", 900, 43_200, "The seconds that a session lasts.")
+        .or("3600");
+pub(crate) const STS_REGION: Setting = Setting::text(
+    "s3.credentials.provider.sts.region",
+    "The region of the token service. The default is the bucket's.",
+);
+pub(crate) const STS_ENDPOINT: Setting =
+    Setting::text("aws.sts.config.endpoint", "The token service, if it is not that of the region.");
+pub(crate) const DIGEST: Setting =
+    Setting::flag("s3.send.digest", "Each upload has a SHA-256 checksum. Object Lock needs it.");
+pub(crate) const TAGGING: Setting = Setting::flag(
+    "s3.object.tagging",
+    "Each file gets the tags `startOffset`, `endOffset` and `recordCount`.",
+);
+pub(crate) const EXTRA_TAGS: Setting =
+    Setting::list("s3.object.tagging.key.value.pairs", "Further tags, as `key:value`.");
+pub(crate) const TAGGING_ERRORS: Setting = Setting::text(
+    "s3.object.behavior.on.tagging.error",
+    "With `ignore`, a file whose tags the server rejects stays without them.",
+)
+.or("ignore")
+.one_of(&["ignore", "fail"]);
 pub(crate) const ENCRYPTION: Setting = Setting::text("s3.ssea.name", "Server-side encryption.")
     .one_of(&["AES256", "aws:kms", "aws:kms:dsse"])
     .also(&["aws.s3.sse.algorithm"]);
@@ -81,9 +117,21 @@ pub(crate) const MEMORY: Setting = number(
     "s3.memory.bytes",
     1 << 16,
     1 << 40,
-    "Files close early when the open files of all S3 tasks of the worker hold more than this.",
+    "The open files of all S3 tasks of the worker move to a temporary file when they hold more memory than this.",
 )
-.or("50331648");
+.or("33554432");
+pub(crate) const SPILL: Setting = number(
+    "s3.spill.bytes",
+    0,
+    1 << 40,
+    "The size of that temporary file. Files close early when it is full.",
+)
+.or("4294967296");
+pub(crate) const KEEPS_FILES: Setting = Setting::flag(
+    "enable.conditional.writes",
+    "A file replaces only one that this connector has written from the same records. Turn it off to replace any.",
+)
+.or("true");
 pub(crate) const COMMIT_DIR: Setting = Setting::text(
     "s3.commit.dir",
     "The folder of the commit records. The default is `_headwater` in the folder of all files.",
@@ -102,6 +150,12 @@ pub(crate) const RECORDS: Setting = number(
 )
 .or("0")
 .also(&["file.max.records"]);
+pub(crate) const FILES: Setting = number(
+    "partitioner.max.open.files",
+    -1,
+    i32::MAX as i64,
+    "They close when a partition has so many, and always at 1,000.",
+);
 pub(crate) const SPAN: Setting = number(
     "rotate.interval.ms",
     -1,
@@ -125,6 +179,10 @@ pub(crate) const NULLS: Setting = Setting::text(
     "The fate of a tombstone. The default is `fail` for Confluent's class and `write` for Aiven's.",
 )
 .one_of(&["fail", "ignore", "write"]);
+pub(crate) const REPORTS_NULLS: Setting = Setting::flag(
+    "report.null.values.to.dlq",
+    "If errors are tolerated, an ignored tombstone becomes a dead letter.",
+);
 pub(crate) const ZONE: Setting =
     Setting::text("timezone", "The zone of the times in names, as `Europe/Oslo` or `+02:00`.")
         .or("UTC")
@@ -190,6 +248,17 @@ pub(crate) const PARTITIONER: Setting = Setting::text(
     "Confluent: the class `DefaultPartitioner`, `FieldPartitioner`, `TimeBasedPartitioner`, `DailyPartitioner` or `HourlyPartitioner`.",
 )
 .or("DefaultPartitioner");
+pub(crate) const AFFIX: Setting = Setting::text(
+    "s3.schema.partition.affix.type",
+    "Confluent: the folder `schema_name=NAME` stands before or after the partitioner's.",
+)
+.or("NONE")
+.one_of(&["NONE", "PREFIX", "SUFFIX"]);
+const COMPATIBILITY: Setting = Setting::text(
+    "schema.compatibility",
+    "Confluent: with any value, each schema has its own open file, and no record is projected.",
+)
+.one_of(&["NONE", "BACKWARD", "FORWARD", "FULL"]);
 pub(crate) const FIELDS: Setting =
     Setting::list("partition.field.name", "Confluent: the fields that name the folders.");
 pub(crate) const DURATION: Setting = number(
@@ -223,7 +292,7 @@ pub(crate) const ENCODING: Setting =
         .one_of(&["base64", "none"]);
 pub(crate) const TEMPLATE: Setting = Setting::text(
     "file.name.template",
-    "Aiven: a file's name, with `{{topic}}`, `{{partition}}` and `{{start_offset}}`.",
+    "Aiven: a file's name, with `{{topic}}`, `{{partition}}` and `{{start_offset}}`. With `{{key}}` and no offset, a file has the last record of its key.",
 );
 pub(crate) const PREFIX: Setting =
     Setting::text("aws.s3.prefix", "Aiven: the older start of a name. It wins over the template.")
@@ -239,6 +308,16 @@ pub(crate) const SETTINGS: &[Setting] = &[
     SECRET_KEY,
     TOKEN,
     PROVIDER,
+    ROLE,
+    ROLE_SESSION,
+    ROLE_EXTERNAL_ID,
+    ROLE_SECONDS,
+    STS_REGION,
+    STS_ENDPOINT,
+    DIGEST,
+    TAGGING,
+    EXTRA_TAGS,
+    TAGGING_ERRORS,
     ENCRYPTION,
     KMS_KEY,
     OWN_KEY,
@@ -247,13 +326,17 @@ pub(crate) const SETTINGS: &[Setting] = &[
     PAUSE,
     PART_BYTES,
     MEMORY,
+    SPILL,
+    KEEPS_FILES,
     COMMIT_DIR,
     CONDITIONAL,
     RECORDS,
+    FILES,
     SPAN,
     SCHEDULE,
     AGE,
     NULLS,
+    REPORTS_NULLS,
     ZONE,
     TIME_SOURCE,
     TIME_FIELD,
@@ -274,6 +357,8 @@ pub(crate) const SETTINGS: &[Setting] = &[
     FILE_DELIMITER,
     OFFSET_WIDTH,
     PARTITIONER,
+    AFFIX,
+    COMPATIBILITY,
     FIELDS,
     DURATION,
     PATH_FORMAT,
@@ -284,25 +369,26 @@ pub(crate) const SETTINGS: &[Setting] = &[
     ENCODING,
     TEMPLATE,
     PREFIX,
-    refused_secret("aws.sts.role.arn", NO_ROLE),
-    refused_secret("s3.credentials.provider.sts.*", NO_ROLE),
     refused_secret("s3.proxy.url", NO_PROXY),
     refused_secret("s3.proxy.password", NO_PROXY),
-    Setting::refused("s3.object.tagging", "the connector sets no tags").or("false"),
     Setting::refused("connect.parquet.encryption.*", "use s3.ssea.name"),
+    Setting::ignored("allow.optional.map.keys"),
     Setting::ignored("aws.s3.backoff.max.delay.ms"),
-    Setting::ignored("aws.sts.*"),
     Setting::ignored("connect.meta.data"),
     Setting::ignored("enhanced.avro.schema.support"),
+    Setting::ignored("kafka.retry.backoff.ms"),
+    Setting::ignored("max.files.scan.limit"),
+    Setting::ignored("max.write.duration.ms"),
     Setting::ignored("retry.backoff.ms"),
+    Setting::ignored("rotate.file.on.partition.change"),
     Setting::ignored("s3.compression.level"),
     Setting::ignored("s3.elastic.buffer.*"),
     Setting::ignored("s3.http.send.expect.continue"),
     Setting::ignored("s3.proxy.user"),
     Setting::ignored("s3.wan.mode"),
-    Setting::ignored("schema.compatibility"),
     Setting::ignored("schema.generator.class"),
     Setting::ignored("schemas.cache.config"),
+    Setting::ignored("shutdown.timeout.ms"),
     Setting::ignored("storage.class"),
 ];
 

@@ -6,13 +6,15 @@ use crate::config::{Config, Nulls};
 use crate::encoder::Encoder;
 use crate::ledger::Ledgers;
 use crate::memory::Share;
-use crate::name::Facts;
+use crate::name::{Facts, Name};
 use crate::partition::{Partition, Row};
+use crate::settings::{MEMORY, SPILL};
 use headwater_connector::{
-    ByteString, Error, Origin, Record, SinkContext, SinkTask, TopicPartition, Written, async_trait,
+    ByteString, Error, Origin, Record, SinkContext, SinkPosition, SinkStart, SinkTask,
+    TopicPartition, Written, async_trait,
 };
-use object_store::path::Path;
 use std::collections::{BTreeMap, VecDeque};
+use std::fmt::Write;
 use std::sync::Arc;
 
 /// Each output keeps so many encoders for the partitions to share.
@@ -28,6 +30,8 @@ pub(crate) struct Task {
     rows: Vec<Row>,
     /// For each output, the newest encoders with their topics. A tombstone must not get another topic's schema.
     encoders: Vec<VecDeque<(ByteString, Arc<Encoder>)>>,
+    early_commits: u64,
+    ignored_tombstones: u64,
 }
 
 /// A record whose rows are ready.
@@ -35,20 +39,54 @@ struct Prepared {
     time_ms: i64,
     closes_files: bool,
     /// For each output, the name of the file that the row starts.
-    paths: [Option<Path>; 3],
+    names: [Option<Name>; 3],
 }
 
 impl Task {
     pub fn new(config: Config, ledgers: Ledgers, share: Share, context: SinkContext) -> Self {
         let (rows, encoders) =
             config.outputs.iter().map(|_| <(Row, VecDeque<_>)>::default()).unzip();
-        Self { config, ledgers, share, context, partitions: BTreeMap::new(), rows, encoders }
+        Self {
+            config,
+            ledgers,
+            share,
+            context,
+            partitions: BTreeMap::new(),
+            rows,
+            encoders,
+            early_commits: 0,
+            ignored_tombstones: 0,
+        }
     }
 
-    async fn topic_id(context: &SinkContext, topic: &str) -> Result<Option<String>, Error> {
-        match &context.topics {
-            Some(topics) => topics.id(topic).await,
-            None => Ok(None),
+    /// Starts a new history for each partition whose topic has another id than its commit record.
+    ///
+    /// The worker cannot tell that after a person has set or reset the offset.
+    async fn follow_topics(&mut self, partitions: &[TopicPartition]) -> Result<(), Error> {
+        let Some(topics) = &self.context.topics else { return Ok(()) };
+        for of_topic in partitions.chunk_by(|left, right| left.0 == right.0) {
+            let Some((topic, _)) = of_topic.first() else { continue };
+            let Some(id) = topics.id(topic).await? else { continue };
+            for key in of_topic {
+                let entry = &mut find(&mut self.partitions, key)?.ledger.entry;
+                if entry.topic_id.replace(id.clone()).is_some_and(|old| old != id) {
+                    entry.start_again();
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn warn(context: &SinkContext, warning: String) {
+        tracing::warn!(connector = %context.name, warning, "the files need attention");
+        context.progress.set("warning", warning);
+    }
+
+    fn show_warnings(&mut self) {
+        for ((topic, index), partition) in &mut self.partitions {
+            if let Some(warning) = partition.warning.take() {
+                Self::warn(&self.context, format!("{topic}-{index}: {warning}"));
+            }
         }
     }
 
@@ -61,6 +99,7 @@ impl Task {
         let chosen = self.partitions.iter_mut().filter(|(key, it)| is_chosen(key, it, config));
         let commits: Vec<_> = chosen.map(|(_, it)| it.commit(config, ledgers)).collect();
         all(commits).await?;
+        self.show_warnings();
         self.count_memory();
         Ok(())
     }
@@ -79,16 +118,33 @@ impl Task {
         self.share.set(self.partitions.values().map(|it| it.bytes).sum());
     }
 
-    /// Frees the memory of the largest partitions while the task holds too much.
+    /// Moves the open files to the disk. If that is not enough, it closes those of the largest partitions.
     async fn shed(&mut self, written: &mut Written) -> Result<(), Error> {
-        while self.share.is_over() {
+        if !self.share.is_over() {
+            return Ok(());
+        }
+        let spilled = self.partitions.values_mut().try_for_each(|it| it.spill(&self.config));
+        self.count_memory();
+        while self.share.is_nearly_over() {
             let largest = self.partitions.iter_mut().max_by_key(|(_, it)| it.bytes);
             let Some((key, partition)) = largest else { break };
-            if partition.pack(&self.config, &self.ledgers).await? {
+            if spilled.is_err() && partition.pack(&self.config, &self.ledgers).await? {
                 self.count_memory();
-            } else {
-                let key = key.clone();
-                self.commit_one(&key, written).await?;
+                continue;
+            }
+            let key = key.clone();
+            self.commit_one(&key, written).await?;
+            self.early_commits += 1;
+            self.context.progress.set("early_commits", self.early_commits);
+            if self.early_commits.is_power_of_two() {
+                let cause = match &spilled {
+                    Ok(()) => format!("there are too many for the memory; raise {}", MEMORY.name),
+                    Err(error) => format!(
+                        "the temporary file takes no more ({error}); raise {}, or check the worker's TMPDIR",
+                        SPILL.name
+                    ),
+                };
+                Self::warn(&self.context, format!("files close early, because {cause}"));
             }
         }
         Ok(())
@@ -104,13 +160,12 @@ impl Task {
         let origin =
             record.origin.as_ref().ok_or_else(|| Error::fatal("a record has no origin"))?;
         let key = (origin.topic.clone(), origin.partition);
-        if find(&mut self.partitions, &key)?.next.is_some_and(|next| origin.offset < next) {
-            // The topic was made anew or has lost its end, so these are other records with old offsets.
+        if find(&mut self.partitions, &key)?.next().is_some_and(|next| origin.offset < next) {
+            // The worker never does this. For another caller these may be other records with old offsets.
             self.commit_one(&key, written).await?;
-            let id = Self::topic_id(&self.context, &origin.topic).await?;
             let partition = find(&mut self.partitions, &key)?;
-            partition.ledger.entry.start_again(id);
-            partition.next = None;
+            partition.ledger.entry.start_again();
+            partition.last = None;
             tracing::warn!(topic = &*key.0, partition = key.1, "the offsets have gone back");
         }
         let prepared = match self.prepare(&key, record, origin, now_ms) {
@@ -123,11 +178,12 @@ impl Task {
         }
         let partition = find(&mut self.partitions, &key)?;
         let others = self.share.bytes() - partition.bytes;
-        partition.admit(&self.config, origin.offset, prepared.time_ms, now_ms);
-        for (index, (row, path)) in self.rows.iter().zip(prepared.paths).enumerate() {
-            partition.append((&self.config, &self.ledgers), index, row, path).await?;
+        partition.admit(&self.config, origin, prepared.time_ms, now_ms);
+        for (index, (row, name)) in self.rows.iter().zip(prepared.names).enumerate() {
+            let claim =
+                name.map(|it| partition.claim(&self.config, it, origin.offset, record.timestamp));
+            partition.append((&self.config, &self.ledgers), index, row, claim).await?;
         }
-        partition.next = Some(origin.offset + 1);
         self.share.set(others + partition.bytes);
         if partition.is_due(&self.config, now_ms) {
             self.commit_one(&key, written).await?;
@@ -148,7 +204,17 @@ impl Task {
     ) -> Result<Option<Prepared>, String> {
         let (config, is_tombstone) = (&self.config, record.value.value.is_null());
         match config.nulls {
-            Nulls::Ignore if is_tombstone => return Ok(None),
+            Nulls::Report if is_tombstone && self.context.tolerates_errors => {
+                return Err("the record is a tombstone".into());
+            }
+            Nulls::Ignore | Nulls::Report if is_tombstone => {
+                self.ignored_tombstones += 1;
+                self.context.progress.set("ignored_tombstones", self.ignored_tombstones);
+                if self.ignored_tombstones == 1 {
+                    tracing::info!(connector = %self.context.name, "the sink ignores tombstones");
+                }
+                return Ok(None);
+            }
             Nulls::Fail if is_tombstone => {
                 return Err(
                     "the record is a tombstone; set behavior.on.null.values to ignore or write"
@@ -165,13 +231,14 @@ impl Task {
             time => time.unwrap_or(now_ms),
         };
         let time = if has_time { config.clock.local(time_ms)? } else { Default::default() };
-        let facts = Facts { record, origin, time, generation: partition.ledger.entry.generation };
+        let generation = partition.ledger.entry.generation;
+        let facts = Facts { record, origin, time, generation, clock: &config.clock, now_ms };
         let states = self.rows.iter_mut().zip(&mut self.encoders).zip(&partition.encoders);
-        for (output, ((row, shared), last)) in config.outputs.iter().zip(states) {
+        for (output, ((row, shared), own)) in config.outputs.iter().zip(states) {
             row.encoder = None;
             let Some(name) = output.name_for(is_tombstone) else { continue };
             let siblings = shared.iter().filter(|it| it.0 == origin.topic).map(|it| &it.1);
-            let known = last.iter().chain(siblings).find(|it| it.fits(output, record));
+            let known = own.iter().chain(siblings).find(|it| it.fits(output, record));
             let encoder = match known {
                 Some(known) => Arc::clone(known),
                 None => {
@@ -187,13 +254,25 @@ impl Task {
             name.group(&facts, &mut row.group)?;
             row.encoder = Some(encoder);
         }
-        let closes_files = partition.ends_before(config, &self.rows, time_ms);
-        let mut paths = [None, None, None];
-        for (index, ((name, row), path)) in names().zip(&self.rows).zip(&mut paths).enumerate() {
-            let name = name.filter(|_| closes_files || !partition.has_file(index, &row.group));
-            *path = name.map(|it| it.path(&facts)).transpose()?;
+        // The files of keys and headers must have the same records as that of the values.
+        let ids = self.rows.iter().zip(&config.outputs).filter(|(_, it)| it.has_one_schema());
+        let mut schemas = [None; 3];
+        schemas
+            .iter_mut()
+            .zip(ids)
+            .for_each(|(id, (row, _))| *id = row.encoder.as_ref().map(|it| it.id));
+        for row in self.rows.iter_mut().filter(|it| it.encoder.is_some()) {
+            let mut ids = schemas.iter().flatten();
+            ids.try_for_each(|id| write!(row.group, "\0{id}")).map_err(|it| it.to_string())?;
         }
-        Ok(Some(Prepared { time_ms, closes_files, paths }))
+        let closes_files = partition.ends_before(config, origin.offset, time_ms);
+        let starts_file = closes_files || config.is_by_key;
+        let mut started = [None, None, None];
+        for (index, ((name, row), new)) in names().zip(&self.rows).zip(&mut started).enumerate() {
+            let name = name.filter(|_| starts_file || !partition.has_file(index, &row.group));
+            *new = name.map(|it| it.name(&facts)).transpose()?;
+        }
+        Ok(Some(Prepared { time_ms, closes_files, names: started }))
     }
 }
 
@@ -210,30 +289,61 @@ impl SinkTask for Task {
         &mut self,
         partitions: &[TopicPartition],
     ) -> Result<BTreeMap<TopicPartition, i64>, Error> {
-        let mut ids = BTreeMap::new();
-        for (topic, _) in partitions {
-            if !ids.contains_key(topic) {
-                ids.insert(topic, Self::topic_id(&self.context, topic).await?);
-            }
-        }
+        self.positions(partitions).await?;
+        self.follow_topics(partitions).await?;
+        let next = |key: &TopicPartition| Some((key.clone(), self.partitions.get(key)?.next()?));
+        Ok(partitions.iter().filter_map(next).collect())
+    }
+
+    async fn positions(
+        &mut self,
+        partitions: &[TopicPartition],
+    ) -> Result<BTreeMap<TopicPartition, SinkPosition>, Error> {
         let ledgers = &self.ledgers;
         let open = |key: &TopicPartition| {
             let key = key.clone();
             async move { ledgers.open(&key).await.map(|ledger| (key, ledger)) }
         };
         let opening: Vec<_> = partitions.iter().map(open).collect();
-        let mut offsets = BTreeMap::new();
-        for (key, mut ledger) in all(opening).await? {
-            match (&ledger.entry.topic_id, ids.get(&key.0).cloned().flatten()) {
-                (Some(old), Some(id)) if *old != id => ledger.entry.start_again(Some(id)),
-                (None, id) => ledger.entry.topic_id = id,
-                _ => {}
-            }
-            offsets.extend(ledger.entry.next.map(|next| (key.clone(), next)));
-            self.partitions.insert(key, Partition::new(ledger, &self.config));
+        let mut positions = BTreeMap::new();
+        for (key, ledger) in all(opening).await? {
+            positions.extend(ledger.entry.position().map(|it| (key.clone(), it)));
+            self.partitions.insert(key, Partition::new(ledger, &self.config, self.share.disk()));
         }
         self.count_memory();
-        Ok(offsets)
+        Ok(positions)
+    }
+
+    async fn resume(&mut self, starts: &BTreeMap<TopicPartition, SinkStart>) -> Result<(), Error> {
+        let (keys, mut replayed) = (Vec::from_iter(starts.keys().cloned()), Vec::new());
+        let mut stored = BTreeMap::new();
+        for (key, start) in starts {
+            let entry = &mut find(&mut self.partitions, key)?.ledger.entry;
+            stored.insert(key, entry.position());
+            if start.reason.reuses_offsets() {
+                entry.start_again();
+            }
+            replayed.extend((start.position.next < entry.history().end).then(|| key.clone()));
+        }
+        self.follow_topics(&keys).await?;
+        let ends = match &self.context.topics {
+            Some(topics) if !replayed.is_empty() => topics.ends(&replayed).await?,
+            _ => BTreeMap::new(),
+        };
+        let (ledgers, mut commits) = (&self.ledgers, Vec::new());
+        for (key, Partition { ledger, .. }) in &mut self.partitions {
+            let Some(SinkStart { position, reason, .. }) = starts.get(key) else { continue };
+            let entry = &mut ledger.entry;
+            // The log has lost its end, and a person has set the offset.
+            if ends.get(key).is_some_and(|end| *end < entry.history().end) {
+                entry.start_again();
+            }
+            (entry.next, entry.checkpoint) = (Some(position.next), position.checkpoint.clone());
+            if reason.reuses_offsets() || stored.get(key) != Some(&entry.position()) {
+                commits.push(ledgers.commit(ledger));
+            }
+        }
+        all(commits).await.map(drop)
     }
 
     async fn put(&mut self, records: &[Record]) -> Result<Written, Error> {
@@ -248,6 +358,7 @@ impl SinkTask for Task {
                 }
             }
         }
+        self.show_warnings();
         Ok(written)
     }
 
@@ -267,6 +378,8 @@ impl SinkTask for Task {
         let files: usize = self.partitions.values().map(Partition::files_count).sum();
         self.context.progress.set("open_files", files);
         self.context.progress.set("buffered_bytes", self.share.bytes());
+        let spilled: usize = self.partitions.values().map(Partition::disk_bytes).sum();
+        self.context.progress.set("spilled_bytes", spilled);
         Ok(())
     }
 

@@ -1,29 +1,36 @@
 //! Each record is in the bucket once, whatever happens during a commit.
 
 use crate::proxy::{Fate, Proxy};
-use crate::{
-    SERVER, client, context, files, from_json, names, open, open_with, partition, settings,
-};
-use headwater_connector::{
-    Error, Json, Origin, Record, Rejected, Reporter, Sink, SinkTask, Topics, async_trait,
-};
+use crate::{client, context, files, from_json, open, open_with, partition, port, settings};
+use headwater_connector::{Error, Json, Record, Rejected, Reporter, Sink, SinkTask, async_trait};
 use headwater_s3_sink::S3Sink;
 use object_store::ObjectStoreExt;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-const BY_FIELD: &str = "partitioner.class=FieldPartitioner partition.field.name=side";
+on_both_servers!(
+    a_crash_at_each_request_neither_repeats_nor_loses_a_record,
+    a_request_that_acts_twice_does_no_harm,
+    only_one_of_two_tasks_with_the_same_partition_commits,
+    a_commit_in_doubt_keeps_its_uploads,
+    an_upload_that_is_gone_stops_the_task_until_a_person_decides,
+    files_stay_open_across_offset_commits_and_close_by_the_clock,
+    no_commit_passes_a_rejected_record_without_its_dead_letter,
+    tasks_share_the_memory_limit,
+);
+
+pub const BY_FIELD: &str = "partitioner.class=FieldPartitioner partition.field.name=side";
 
 /// Each record has its offset as `n`.
-fn numbers(offsets: Range<i64>) -> Vec<Record> {
+pub fn numbers(offsets: Range<i64>) -> Vec<Record> {
     let texts: Vec<_> =
         (0..offsets.end).map(|n| format!(r#"{{"n":{n},"side":{}}}"#, n % 2)).collect();
     let mut records = from_json(&texts.iter().map(String::as_str).collect::<Vec<_>>());
     records.split_off(offsets.start as usize)
 }
 
-async fn stored(folder: &str) -> Vec<i64> {
+pub async fn stored(folder: &str) -> Vec<i64> {
     let text = files(folder).await.into_values().collect::<Vec<_>>().concat();
     let number = |line| serde_json::from_str::<Json>(line).unwrap()["n"].as_i64().unwrap();
     let mut numbers: Vec<_> = str::from_utf8(&text).unwrap().lines().map(number).collect();
@@ -31,16 +38,14 @@ async fn stored(folder: &str) -> Vec<i64> {
     numbers
 }
 
-async fn put_and_flush(task: &mut dyn SinkTask, offsets: Range<i64>) -> Result<(), Error> {
+pub async fn put_and_flush(task: &mut dyn SinkTask, offsets: Range<i64>) -> Result<(), Error> {
     task.put(&numbers(offsets)).await?;
     task.flush().await
 }
 
-#[tokio::test]
-#[ignore = "needs S3"]
 async fn a_crash_at_each_request_neither_repeats_nor_loses_a_record() {
-    // The probe and `open` take 5 requests. Two commits of two files take 8 each.
-    for (last, acts) in (5..21).flat_map(|last| [(last, false), (last, true)]) {
+    // The probe and `open` take 6 requests. Two commits of two files take 10 each.
+    for (last, acts) in (6..26).flat_map(|last| [(last, false), (last, true)]) {
         let proxy = Proxy::start(move |number, _| match number {
             _ if number < last => Fate::Pass,
             _ if number == last && acts => Fate::DropAnswer,
@@ -65,11 +70,9 @@ async fn a_crash_at_each_request_neither_repeats_nor_loses_a_record() {
     }
 }
 
-#[tokio::test]
-#[ignore = "needs S3"]
 async fn a_request_that_acts_twice_does_no_harm() {
     // The retry follows at once, because a commit of one file sends one request at a time.
-    let is_spoiled = |number: usize| [5, 7, 9, 12, 15].contains(&number);
+    let is_spoiled = |number: usize| [7, 9, 11, 14, 17].contains(&number);
     let fate =
         move |number, _: &str| if is_spoiled(number) { Fate::SpoilAnswer } else { Fate::Pass };
     let proxy = Proxy::start(fate).await;
@@ -79,11 +82,8 @@ async fn a_request_that_acts_twice_does_no_harm() {
     assert_eq!(stored("twice").await, Vec::from_iter(0..5));
 }
 
-#[tokio::test]
-#[ignore = "needs S3"]
 async fn only_one_of_two_tasks_with_the_same_partition_commits() {
     let pairs = format!("topics.dir=zombie {BY_FIELD}");
-    // The first round creates the record, and the second replaces it.
     for start in [0, 2] {
         let ((mut old, _), (mut new, _)) = (open(&pairs).await, open(&pairs).await);
         old.put(&numbers(start..start + 4)).await.unwrap();
@@ -94,21 +94,18 @@ async fn only_one_of_two_tasks_with_the_same_partition_commits() {
     }
 }
 
-#[tokio::test]
-#[ignore = "needs S3"]
 async fn a_commit_in_doubt_keeps_its_uploads() {
     let fate = |_, head: &str| match head.starts_with("PUT") && head.contains(".commit") {
         true => Fate::Answer(409, "ConditionalRequestConflict"),
         false => Fate::Pass,
     };
     let proxy = Proxy::start(fate).await;
+    open("topics.dir=doubt").await;
     let (mut task, _) = open_with(proxy.port, "topics.dir=doubt", context()).await;
     assert!(put_and_flush(&mut *task, 0..1).await.unwrap_err().is_transient());
     assert!(!proxy.heads.lock().await.iter().any(|it| it.starts_with("DELETE")));
 }
 
-#[tokio::test]
-#[ignore = "needs S3"]
 async fn an_upload_that_is_gone_stops_the_task_until_a_person_decides() {
     let is_completion = |head: &str| head.starts_with("POST") && head.contains("uploadId");
     let fate = move |_, head: &str| match is_completion(head) {
@@ -135,38 +132,6 @@ async fn an_upload_that_is_gone_stops_the_task_until_a_person_decides() {
     assert_eq!(open("topics.dir=gone").await.1, None);
 }
 
-#[derive(Debug)]
-struct Id(&'static str);
-
-#[async_trait]
-impl Topics for Id {
-    async fn id(&self, _: &str) -> Result<Option<String>, Error> {
-        Ok(Some(self.0.to_owned()))
-    }
-}
-
-#[tokio::test]
-#[ignore = "needs S3"]
-async fn equal_offsets_of_other_records_replace_no_file() {
-    for (id, expected, offsets) in [("a", None, 0..2), ("b", None, 0..2), ("b", Some(2), 0..1)] {
-        let mut context = context();
-        context.topics = Some(Arc::new(Id(id)));
-        let (mut task, next) = open_with(SERVER.port(), "topics.dir=anew", context).await;
-        assert_eq!(next, expected);
-        put_and_flush(&mut *task, offsets).await.unwrap();
-    }
-    let (mut task, _) = open("topics.dir=anew").await;
-    task.open(&[("u".into(), 0)]).await.unwrap();
-    let mut routed = numbers(0..1);
-    routed[0].origin = Some(Origin::new("u", 0, 0));
-    task.put(&routed).await.unwrap();
-    task.flush().await.unwrap();
-    let ends = ["-u", "", "~1", "~2"].map(|it| format!("t/partition=0/t+0+0000000000{it}.json"));
-    assert_eq!(names("anew").await, ends);
-}
-
-#[tokio::test]
-#[ignore = "needs S3"]
 async fn files_stay_open_across_offset_commits_and_close_by_the_clock() {
     let (mut task, _) = open("topics.dir=open flush.size=3").await;
     task.put(&numbers(0..5)).await.unwrap();
@@ -195,23 +160,19 @@ impl Reporter for NoKafka {
     }
 }
 
-#[tokio::test]
-#[ignore = "needs S3"]
 async fn no_commit_passes_a_rejected_record_without_its_dead_letter() {
     let records = from_json(&[r#"{"n":0}"#, "null", r#"{"n":2}"#]);
     let mut tolerant = context();
     tolerant.reporter = Some(Arc::new(NoKafka));
-    let (mut task, _) = open_with(SERVER.port(), "topics.dir=dead flush.size=2", tolerant).await;
+    let (mut task, _) = open_with(port(), "topics.dir=dead flush.size=2", tolerant).await;
     task.put(&records).await.unwrap_err();
     let mut strict = context();
     strict.tolerates_errors = false;
-    let (mut task, next) = open_with(SERVER.port(), "topics.dir=dead flush.size=2", strict).await;
-    assert_eq!((next, task.put(&records).await.unwrap().rejected[0].index), (None, 1));
+    let (mut task, next) = open_with(port(), "topics.dir=dead flush.size=2", strict).await;
+    assert_eq!((next, task.put(&records).await.unwrap().rejected[0].index), (Some(0), 1));
     assert_eq!((open("topics.dir=dead").await.1, stored("dead").await), (Some(1), vec![0]));
 }
 
-#[tokio::test]
-#[ignore = "needs S3"]
 async fn tasks_share_the_memory_limit() {
     const LIMIT: u64 = 100_000;
     let (sink, mut tasks) = (S3Sink::default(), Vec::new());
@@ -221,7 +182,7 @@ async fn tasks_share_the_memory_limit() {
         let (context, pairs) =
             (context(), format!("topics.dir=memory-{index} s3.memory.bytes={LIMIT}"));
         let progress = context.progress.clone();
-        let mut task = sink.start(&settings(SERVER.port(), &pairs), context).await.unwrap();
+        let mut task = sink.start(&settings(port(), &pairs), context).await.unwrap();
         task.open(&[partition()]).await.unwrap();
         task.put(&records).await.unwrap();
         tasks.push((task, progress));

@@ -4,15 +4,30 @@ use crate::{AIVEN, files, from_json, names, record, write};
 use bytes::Bytes;
 use headwater_connector::{Data, Header, Record};
 use headwater_formats::json::{JsonCodec, JsonOptions};
-use headwater_formats::{Schema, SchemaBuilder, Type, Value};
+use headwater_formats::{Logical, Schema, SchemaBuilder, Type, Value};
 use parquet::file::reader::{FileReader, SerializedFileReader};
 use std::io::Read;
 
-fn of(kind: Type) -> SchemaBuilder {
+on_both_servers!(
+    parquet_keeps_nested_and_logical_values,
+    without_a_disk_a_parquet_file_frees_memory_with_row_groups_and_stays_open,
+    a_schema_that_parquet_cannot_hold_is_rejected,
+    avro_has_values_keys_and_headers_in_files_of_their_own,
+    aivens_formats_have_its_names_and_fields,
+    a_large_file_has_several_blocks_and_parts,
+    a_field_names_one_folder_whatever_it_holds,
+    a_time_names_its_folder_in_the_zone,
+    confluents_headers_are_text_and_its_keys_have_a_field,
+    each_schema_keeps_its_file_open_with_the_same_keys_beside_it,
+    avros_microseconds_stay_a_time,
+    aivens_file_by_key_has_the_last_record,
+);
+
+pub fn of(kind: Type) -> SchemaBuilder {
     SchemaBuilder::new(kind)
 }
 
-fn must(builder: SchemaBuilder) -> Schema {
+pub fn must(builder: SchemaBuilder) -> Schema {
     builder.build().unwrap()
 }
 
@@ -44,7 +59,7 @@ fn nested() -> Vec<Record> {
     typed(&must(schema), &[&full, "{}", r#"{"lines":[],"sizes":[]}"#])
 }
 
-fn parquet_rows(file: &Bytes) -> Vec<String> {
+pub fn parquet_rows(file: &Bytes) -> Vec<String> {
     let reader = SerializedFileReader::new(file.clone()).unwrap();
     reader.get_row_iter(None).unwrap().map(|it| it.unwrap().to_string()).collect()
 }
@@ -54,8 +69,6 @@ fn avro_rows(file: &Bytes) -> Vec<String> {
     rows.map(|it| serde_json::Value::try_from(it.unwrap()).unwrap().to_string()).collect()
 }
 
-#[tokio::test]
-#[ignore = "needs S3"]
 async fn parquet_keeps_nested_and_logical_values() {
     let mut records = nested();
     let too_long = typed(records[0].value.schema.as_ref().unwrap(), &[r#"{"price":1000.0}"#]);
@@ -75,14 +88,16 @@ async fn parquet_keeps_nested_and_logical_values() {
     assert_eq!(parquet_rows(&files["t+0+0000000006.snappy.parquet"]), ["{value: true}"]);
 }
 
-#[tokio::test]
-#[ignore = "needs S3"]
-async fn a_parquet_file_frees_memory_with_row_groups_and_stays_open() {
+async fn without_a_disk_a_parquet_file_frees_memory_with_row_groups_and_stays_open() {
     let schema = must(of(Type::String));
     let text = |offset: i64| offset.to_string().repeat(300_000);
     let records: Vec<_> =
         (0..10).map(|it| record(it, Data::new(schema.clone(), text(it)))).collect();
-    write("topics.dir=groups format.class=ParquetFormat s3.memory.bytes=1700000", &records).await;
+    write(
+        "topics.dir=groups format.class=ParquetFormat s3.memory.bytes=1700000 s3.spill.bytes=0",
+        &records,
+    )
+    .await;
     let file = &files("groups").await["t/partition=0/t+0+0000000000.snappy.parquet"];
     assert!(SerializedFileReader::new(file.clone()).unwrap().num_row_groups() > 1);
     assert!(
@@ -91,8 +106,6 @@ async fn a_parquet_file_frees_memory_with_row_groups_and_stays_open() {
     );
 }
 
-#[tokio::test]
-#[ignore = "needs S3"]
 async fn a_schema_that_parquet_cannot_hold_is_rejected() {
     let node = must(of(Type::Struct).name("Node").field("next", may(SchemaBuilder::reference(0))));
     let endless = node.clone().with_definitions(vec![node]).unwrap();
@@ -103,8 +116,6 @@ async fn a_schema_that_parquet_cannot_hold_is_rejected() {
     assert_eq!(write("topics.dir=endless format.class=ParquetFormat", &records).await, [0, 1]);
 }
 
-#[tokio::test]
-#[ignore = "needs S3"]
 async fn avro_has_values_keys_and_headers_in_files_of_their_own() {
     let mut records = nested();
     records[2].value = Data::NULL;
@@ -125,8 +136,6 @@ async fn avro_has_values_keys_and_headers_in_files_of_their_own() {
     assert_eq!(headers, [r#"[{"key":"h","value":"7"}]"#]);
 }
 
-#[tokio::test]
-#[ignore = "needs S3"]
 async fn aivens_formats_have_its_names_and_fields() {
     let text = |it: &str| Data::new(may(of(Type::String)), it);
     let mut records = [record(7, text("v")), record(8, Data::NULL)];
@@ -166,8 +175,6 @@ async fn aivens_formats_have_its_names_and_fields() {
     assert_eq!(names("aiven").await, ["19/t-0000000000-7", "19/t-0000000000-8"]);
 }
 
-#[tokio::test]
-#[ignore = "needs S3"]
 async fn a_large_file_has_several_blocks_and_parts() {
     let value = |offset: i64| Data::schemaless(Bytes::from(vec![b'a' + offset as u8; 300_000]));
     let records: Vec<_> = (0..20).map(|offset| record(offset, value(offset))).collect();
@@ -192,8 +199,6 @@ async fn a_large_file_has_several_blocks_and_parts() {
     assert!(zstd::decode_all(&files["t+0+0000000000.bin.zst"][..]).unwrap() == expected(2));
 }
 
-#[tokio::test]
-#[ignore = "needs S3"]
 async fn a_field_names_one_folder_whatever_it_holds() {
     let long = format!(r#"{{"a":{{"b":"{}"}}}}"#, "x".repeat(300));
     let values =
@@ -207,8 +212,6 @@ async fn a_field_names_one_folder_whatever_it_holds() {
     assert_eq!(names("field").await, expected);
 }
 
-#[tokio::test]
-#[ignore = "needs S3"]
 async fn a_time_names_its_folder_in_the_zone() {
     let times = [
         r#""2024-02-29T23:40:00Z""#,
@@ -232,4 +235,103 @@ async fn a_time_names_its_folder_in_the_zone() {
     let expected =
         ["t/at=24-Feb-29/2330/t+0+0000000000.json", "t/at=24-Mar-1/0000/t+0+0000000002.json"];
     assert_eq!(names("timed").await, expected);
+}
+
+async fn confluents_headers_are_text_and_its_keys_have_a_field() {
+    let mut records = nested();
+    records.truncate(1);
+    records[0].key = Data::new(
+        must(of(Type::Struct).field("id", must(of(Type::Int32)))),
+        Value::Struct(vec![5.into()]),
+    );
+    let day = must(SchemaBuilder::date());
+    let id: headwater_formats::Decimal = "12345678901234567890123".parse().unwrap();
+    records[0].headers = vec![
+        Header::new("day", Data::new(day.clone(), Value::Date(19782))),
+        Header::new("id", Data::new(must(SchemaBuilder::decimal(0)), id)),
+        Header::new(
+            "days",
+            Data::new(must(SchemaBuilder::array(day)), Value::Array(vec![Value::Date(0)])),
+        ),
+        Header::new("n", Data::schemaless(7)),
+    ];
+    let pairs = "topics.dir=views store.kafka.keys=true keys.format.class=ParquetFormat
+                 store.kafka.headers=true headers.format.class=JsonFormat s3.schema.partition.affix.type=prefix";
+    assert_eq!(write(pairs, &records).await, [0; 0]);
+    let files = files("views/t/schema_name=Order/partition=0").await;
+    assert_eq!(parquet_rows(&files["t+0+0000000000.keys.snappy.parquet"]), ["{key: {id: 5}}"]);
+    let texts = [
+        ("day", "2024-02-29"),
+        ("id", "12345678901234567890123"),
+        ("days", r#"["1970-01-01"]"#),
+        ("n", "7"),
+    ];
+    let headers = texts.map(|(key, value)| serde_json::json!({"key": key, "value": value}));
+    let line: serde_json::Value =
+        serde_json::from_slice(&files["t+0+0000000000.headers.json"]).unwrap();
+    assert_eq!(line, serde_json::json!({"headers": headers}));
+    write("topics.dir=suffix s3.schema.partition.affix.type=SUFFIX", &from_json(&["1"])).await;
+    assert_eq!(names("suffix").await, ["t/partition=0/schema_name=null/t+0+0000000000.json"]);
+}
+
+async fn each_schema_keeps_its_file_open_with_the_same_keys_beside_it() {
+    let old = || of(Type::Struct).name("Row").field("n", must(of(Type::Int64)));
+    let versions =
+        [must(old().version(1)), must(old().version(2).field("m", may(of(Type::Int64))))];
+    let row = |offset: i64| {
+        let mut values = vec![offset.into()];
+        values.extend((offset % 2 == 1).then_some(Value::Null));
+        let mut record =
+            record(offset, Data::new(versions[offset as usize % 2].clone(), Value::Struct(values)));
+        record.key = Data::new(must(of(Type::Int64)), offset);
+        record
+    };
+    let pairs = "topics.dir=versions format.class=ParquetFormat schema.compatibility=BACKWARD store.kafka.keys=true";
+    write(pairs, &Vec::from_iter((0..5).map(row))).await;
+    let files = files("versions/t/partition=0").await;
+    assert_eq!(files.len(), 4);
+    assert_eq!(
+        parquet_rows(&files["t+0+0000000000.snappy.parquet"]),
+        ["{n: 0}", "{n: 2}", "{n: 4}"]
+    );
+    assert_eq!(
+        parquet_rows(&files["t+0+0000000001.snappy.parquet"]),
+        ["{n: 1, m: null}", "{n: 3, m: null}"]
+    );
+    assert_eq!(avro_rows(&files["t+0+0000000001.keys.avro"]), ["1", "3"]);
+}
+
+async fn avros_microseconds_stay_a_time() {
+    let micros = of(Type::Int64).parameter(Logical::AVRO_TIME, "timestamp-micros");
+    let records = typed(
+        &must(of(Type::Struct).name("Row").field("at", must(micros))),
+        &[r#"{"at":1000001}"#],
+    );
+    for format in ["Parquet", "Avro"] {
+        write(&format!("topics.dir=micros format.class={format}Format"), &records).await;
+    }
+    let files = files("micros/t/partition=0").await;
+    let rows = parquet_rows(&files["t+0+0000000000.snappy.parquet"]);
+    assert_eq!(rows, ["{at: 1970-01-01 00:00:01.000001 +00:00}"]);
+    let row = apache_avro::Reader::new(&files["t+0+0000000000.avro"][..]).unwrap().next().unwrap();
+    let at = apache_avro::types::Value::TimestampMicros(1_000_001);
+    assert_eq!(row.unwrap(), apache_avro::types::Value::Record(vec![("at".to_owned(), at)]));
+}
+
+async fn aivens_file_by_key_has_the_last_record() {
+    let mut records = from_json(&["1", "2", "3", "4"]);
+    for (record, key) in records.iter_mut().zip(["a", "b", "a", "b"]) {
+        record.key = Data::schemaless(key);
+    }
+    let plain = "format.output.type=jsonl format.output.envelope=false file.compression.type=none";
+    let pairs = format!("{AIVEN} {plain} file.name.template=keyed/{{{{key}}}} file.max.records=1");
+    write(&pairs, &records[..3]).await;
+    write(&pairs, &records[3..]).await;
+    assert_eq!(files("keyed").await, [("a".into(), "3".into()), ("b".into(), "4".into())].into());
+
+    let today = || format!("{}/t-0-{:020}", jiff::Timestamp::now().strftime("%F"), 0);
+    let before = today();
+    write(&format!("{AIVEN} {plain} aws.s3.prefix=dated/{{{{utc_date}}}}/"), &records[..1]).await;
+    let names = names("dated").await;
+    assert!(names == [before] || names == [today()], "{names:?}");
 }

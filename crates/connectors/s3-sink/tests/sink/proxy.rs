@@ -2,7 +2,7 @@
 //!
 //! Tests count requests and turn retries off, so a client meets only the faults that its test has chosen.
 
-use crate::SERVER;
+use crate::port;
 use std::sync::Arc;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
@@ -15,6 +15,8 @@ pub enum Fate {
     Pass,
     /// The server never sees the request.
     Drop,
+    /// As `Drop`, but the connection is reset.
+    Reset,
     /// The server acts, and the client gets no answer.
     DropAnswer,
     /// The server acts, and the client gets the status 500.
@@ -68,6 +70,7 @@ async fn serve(
     let answer = match fate {
         Fate::Pass => answer,
         Fate::Drop | Fate::DropAnswer => return None,
+        Fate::Reset => return client.get_ref().set_zero_linger().ok(),
         Fate::SpoilAnswer => error(500, "InternalError"),
         Fate::Answer(status, code) => error(status, code),
     };
@@ -76,7 +79,7 @@ async fn serve(
 
 /// SeaweedFS sometimes leaves the connection open in spite of the header, so only the answer itself tells its end.
 async fn ask_server(head: &str, body: &[u8]) -> Option<Vec<u8>> {
-    let mut server = BufReader::new(TcpStream::connect(("127.0.0.1", SERVER.port())).await.ok()?);
+    let mut server = BufReader::new(TcpStream::connect(("127.0.0.1", port())).await.ok()?);
     let closing = format!("{}\r\nconnection: close\r\n\r\n", head.trim_end());
     server.write_all(&[closing.as_bytes(), body].concat()).await.ok()?;
     let mut answer = read_through(&mut server, "\r\n\r\n").await?.into_bytes();
