@@ -12,8 +12,14 @@ async fn an_update_of_the_shard_key_has_its_document() {
         .run("shop", doc! {"insert": "c", "documents": [{"_id": 1, "k": 1}, {"_id": 2, "k": 1}]})
         .await;
     let task = Task::new(&database.uri, &[("database.include.list", "shop")]);
-    let events = Task::new(&database.uri, &[EVENTS, ("publish.full.document.only", "true")]);
-    let hiding = Task::new(&database.uri, &[("cursor.pipeline", "[{$unset: 'fullDocument.k'}]")]);
+    let events = Task::new(
+        &database.uri,
+        &[EVENTS, ("database", "shop"), ("publish.full.document.only", "true")],
+    );
+    let hiding = Task::new(
+        &database.uri,
+        &[("database.include.list", "shop"), ("cursor.pipeline", "[{$unset: 'fullDocument.k'}]")],
+    );
     for task in [&task, &events, &hiding] {
         task.drain(&database).await;
         task.recorder.take();
