@@ -19,21 +19,12 @@ pub(crate) struct Task {
     writer: Writer,
     /// By the topic before the transforms.
     topic_digests: BTreeMap<ByteString, [u8; 16]>,
-    counts: Counts,
-}
-
-/// The records that the worker does not count, because it does not learn of them.
-#[derive(Default)]
-struct Counts {
-    skipped: u64,
-    ignored: u64,
 }
 
 /// The rejected records of one `put`.
 pub(crate) struct Rejections<'a> {
     context: &'a SinkContext,
     records: &'a [Record],
-    counts: &'a mut Counts,
     written: Written,
 }
 
@@ -53,8 +44,7 @@ impl Task {
         config.login.parsed.read_preference = Some(ReadPreference::Primary);
         let writer =
             Writer::new(Server::connect(&config.login).await?, config.write_concern.clone());
-        let (topic_digests, counts) = Default::default();
-        Ok(Box::new(Self { config, context, writer, topic_digests, counts }))
+        Ok(Box::new(Self { config, context, writer, topic_digests: BTreeMap::new() }))
     }
 
     async fn learn_topics(&mut self, records: &[Record]) -> Result<(), Error> {
@@ -87,8 +77,8 @@ impl SinkTask for Task {
 
     async fn put(&mut self, records: &[Record]) -> Result<Written, Error> {
         self.learn_topics(records).await?;
-        let (context, counts) = (&self.context, &mut self.counts);
-        let mut rejections = Rejections { context, records, counts, written: Written::default() };
+        let context = &self.context;
+        let mut rejections = Rejections { context, records, written: Written::default() };
         let (mut writes, now) = (BTreeMap::<Name, Vec<Write<'_>>>::new(), DateTime::now());
         // The records before a record that stops the task are still written.
         let mut last = None;
@@ -102,7 +92,10 @@ impl SinkTask for Task {
                         all.into_iter().map(|statement| Write { index, record, rules, statement });
                     writes.entry(name).or_default().extend(all);
                 }
-                Ok(Outcome::Ignore(kind)) => rejections.ignore(record, &kind),
+                Ok(Outcome::Ignore(kind)) => {
+                    let reason = format!("an event of the kind {kind:.40} is ignored");
+                    context.progress.count_dropped(1, reason);
+                }
                 Err(reason) if rejections.tolerates(rules) => {
                     _ = rejections.reject(index, rules, &reason)?
                 }
@@ -151,19 +144,8 @@ impl Rejections<'_> {
                 "the record of {place} is rejected: {reason}; mongo.errors.tolerance=all skips such records"
             )));
         }
-        self.counts.skipped += 1;
-        self.context.progress.set("skipped_records", self.counts.skipped);
+        self.context.progress.count_dropped(1, "mongo.errors.tolerance skips a rejected record");
         tracing::warn!(record = place, reason, "skipped a rejected record");
         Ok(ControlFlow::Continue(()))
-    }
-
-    fn ignore(&mut self, record: &Record, kind: &str) {
-        self.counts.ignored += 1;
-        self.context.progress.set("ignored_events", self.counts.ignored);
-        tracing::warn!(
-            topic = &*record.topic,
-            kind = format!("{kind:.40}"),
-            "ignored an event that changes no single document"
-        );
     }
 }

@@ -48,7 +48,7 @@ pub async fn a_change_stream_gives_an_equal_collection(database: &Database) {
             assert_eq!(task.put(part).await.unwrap(), [0; 0]);
         }
         assert_eq!(read(database, "copy", mode).await, read(database, "origin", "c").await);
-        assert_eq!(task.context.progress.all()["ignored_events"], 1);
+        assert_eq!(task.context.progress.all()["dropped"], 1);
     }
 }
 

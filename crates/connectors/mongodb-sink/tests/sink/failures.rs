@@ -63,7 +63,7 @@ pub async fn the_connector_has_its_own_tolerance(database: &Database) {
 
         let mut task = Task::start(&database.uri, "database=own mongo.errors.tolerance=data").await;
         assert_eq!(task.put(&all).await.unwrap(), [0; 0]);
-        assert_eq!(task.context.progress.all()["skipped_records"], 1);
+        assert_eq!(task.context.progress.all()["dropped"], 1);
         assert_documents(read(database, "own", "t").await, "[{_id: 1, n: 2}]");
     }
 }
