@@ -234,3 +234,35 @@ impl Group {
         self.membership.leave().await;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use headwater_broker::testing::TestBroker;
+    use headwater_state_topic::Connect;
+
+    struct Idle;
+
+    impl Assignor for Idle {
+        fn protocols(&mut self) -> Vec<(String, Bytes)> {
+            vec![(PROTOCOL.to_owned(), Bytes::new())]
+        }
+
+        fn assign(&mut self, _: &str, _: &str, _: &[Candidate]) -> Vec<(String, Bytes)> {
+            Vec::new()
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_seat_is_held_only_by_a_present_member() {
+        let broker = TestBroker::start();
+        let client = Connect::new(broker.bootstrap()).unwrap().client();
+        let options =
+            GroupOptions::new("g", PROTOCOL_TYPE).session_timeout(Duration::from_secs(180));
+        let mut membership = Membership::join(client.clone(), options, Idle);
+        let Ok(Event::Assigned { member_id, .. }) = membership.next().await else { panic!() };
+        let seat = Seat { admin: AdminClient::on(client), group: "g".into(), member_id };
+        let removed = Seat { member_id: "earlier".into(), ..seat.clone() };
+        assert_eq!((seat.is_held().await, removed.is_held().await), (Ok(true), Ok(false)));
+    }
+}
