@@ -23,6 +23,7 @@ mod config;
 mod document;
 mod index;
 mod outcome;
+mod position;
 mod replay;
 mod servers;
 mod task;

@@ -15,6 +15,7 @@ pub(crate) struct Outcomes {
     dropped: u64,
     conflicts: u64,
     replays: u64,
+    extended_ids: u64,
 }
 
 impl Outcomes {
@@ -29,6 +30,7 @@ impl Outcomes {
             dropped: 0,
             conflicts: 0,
             replays: 0,
+            extended_ids: 0,
         }
     }
 
@@ -69,6 +71,16 @@ impl Outcomes {
         self.context.progress.set("replayed_records", self.replays);
     }
 
+    /// Another document has the id of the record's position, so the record gets a longer one.
+    pub fn extend_id(&mut self, index: &str) {
+        self.extended_ids += 1;
+        self.context.progress.set("extended_ids", self.extended_ids);
+        if self.extended_ids == 1 {
+            let connector = &self.context.name;
+            tracing::warn!(%connector, %index, "another document has the id of a record's offset, so the id gets the timestamp too");
+        }
+    }
+
     /// Turns a replay into a conflict. A record of an earlier call has no place, so it cannot become a dead letter.
     pub fn revoke_replay(&mut self, place: Option<usize>, reason: String) -> Result<(), Error> {
         self.replays = self.replays.saturating_sub(1);
@@ -90,7 +102,8 @@ impl Outcomes {
     /// The version in the record's header is not the highest. The user has asked for this order, so it is no error.
     pub fn outdated(&mut self, index: &str) {
         self.count_conflict();
-        if self.on_conflict == Conflicts::Warn || self.conflicts == 1 {
+        self.context.progress.count_dropped(1, "the server has the same version or a higher one");
+        if self.on_conflict == Conflicts::Warn {
             let connector = &self.context.name;
             tracing::warn!(%connector, %index, "the server keeps its version of a document");
         }
@@ -105,11 +118,13 @@ impl Outcomes {
         self.context.progress.set("warning", format!("a record was dropped: {reason}"));
     }
 
-    /// The first drop is always logged.
+    /// The worker exports the count and logs it from time to time.
     fn drop_record(&mut self, reason: &str, logs: bool) {
         self.dropped += 1;
         self.context.progress.set("dropped_records", self.dropped);
-        if logs || self.dropped == 1 {
+        // The server's reason may quote the record.
+        self.context.progress.count_dropped(1, "a document is invalid or has a version conflict");
+        if logs {
             tracing::warn!(connector = %self.context.name, ?reason, "the sink drops a record");
         }
     }

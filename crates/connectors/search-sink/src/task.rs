@@ -1,13 +1,13 @@
 //! One task: it sends one request at a time, and returns when the server has judged each document.
 
-use crate::action::{Action, Refusal, Verb};
+use crate::action::{Action, ByPosition, Refusal, Verb};
 use crate::answer::{Answer, Verdict};
 use crate::config::{Config, RESOURCES};
 use crate::outcome::Outcomes;
 use crate::replay::{Replays, partition};
 use crate::servers::Servers;
 use crate::time::Mapped;
-use crate::{document, index};
+use crate::{document, index, position};
 use headwater_connector::{
     Error, Json, Origin, Record, SinkContext, SinkTask, TopicPartition, Written, async_trait, json,
 };
@@ -160,7 +160,8 @@ impl Task {
             conflicts.partition(|(action, _)| action.verb == Verb::Create);
         let stored = self.already_stored(&created).await?;
         if self.config.version_header.is_none() {
-            let beyond = versioned.iter().filter_map(|(action, item)| {
+            let by_key = versioned.iter().filter(|(action, _)| action.by_position.is_none());
+            let beyond = by_key.filter_map(|(action, item)| {
                 let partition = partition(origin(action)?);
                 (item.stored_version() >= self.ends.get(&partition).copied()).then_some(partition)
             });
@@ -191,7 +192,21 @@ impl Task {
                     again.push(action);
                 }
                 Verdict::Conflict if stored.contains(&action.place) => self.outcomes.replay(),
-                Verdict::Conflict => self.judge(&action, &item, origin),
+                Verdict::Conflict => match (action.by_position, item.stored_version()) {
+                    (None, _) => self.judge(&action, &item, origin),
+                    (Some(ByPosition::Extended), _) => self.outcomes.replay(),
+                    (Some(ByPosition::Plain { timestamp }), Some(stored))
+                        if action.verb == Verb::Index
+                            && position::is_version_of(stored, timestamp) =>
+                    {
+                        self.outcomes.replay();
+                    }
+                    (Some(ByPosition::Plain { timestamp }), _) => {
+                        self.outcomes.extend_id(&action.index);
+                        let broken = || Error::fatal("a document's id cannot be extended");
+                        again.push(action.extended(timestamp).ok_or_else(broken)?);
+                    }
+                },
                 Verdict::Written => {}
             }
         }
@@ -228,7 +243,7 @@ impl Task {
         let reason = if action.verb == Verb::Create {
             format!(
                 "the data stream {index} has another document with this id, or the user may not read it; \
-                 set key.ignore=true, or use a new data stream for a recreated topic"
+                 set key.ignore=true"
             )
         } else if self.config.version_header.is_some() {
             return self.outcomes.outdated(index);
@@ -303,7 +318,7 @@ impl SinkTask for Task {
                     bytes += action.lines.len();
                     queue.push_back(action);
                 }
-                Ok(None) => {}
+                Ok(None) => self.context.progress.count_dropped(1, "a tombstone is ignored"),
                 Err(refusal) => self.outcomes.refuse(place, refusal),
             }
         }

@@ -19,6 +19,8 @@ async fn documents_reach_a_real_opensearch() {
     check_indices(url).await;
     the_schema_gives_the_mapping_of_a_data_stream(url).await;
     a_data_stream_tells_a_replay_from_another_event(url).await;
+    let stream = format!("{AIVEN} data.stream.enabled=true");
+    a_recreated_topic_keeps_the_documents_of_its_offsets(url, "kept-events", &stream).await;
     an_ingest_pipeline_rejects_one_document(url).await;
 }
 
@@ -36,6 +38,7 @@ async fn documents_reach_a_real_elasticsearch() {
 async fn check_indices(url: &str) {
     inserts_and_upserts_keep_the_last_value(url).await;
     a_replay_is_no_conflict_but_a_recreated_topic_is(url).await;
+    a_recreated_topic_keeps_the_documents_of_its_offsets(url, "kept", "").await;
     routing_finds_the_stored_document(url).await;
     dates_keep_their_day(url).await;
     a_topic_goes_to_its_existing_alias(url).await;
@@ -186,8 +189,29 @@ async fn a_replay_is_no_conflict_but_a_recreated_topic_is(url: &str) {
     let (mut task, context) = start_before(4, url, LOGIN).await;
     assert!(rejected(task.put(&second).await).is_empty());
     let facts = context.progress.all();
-    assert_eq!([&facts["version_conflicts"], &facts["dropped_records"]], [2, 2]);
+    assert_eq!([&facts["version_conflicts"], &facts["dropped"]], [2, 2]);
     assert!(facts["warning"].as_str().unwrap().contains("use a new index"));
+}
+
+async fn a_recreated_topic_keeps_the_documents_of_its_offsets(url: &str, topic: &str, pairs: &str) {
+    let old = records(topic, &[("", r#"{"n":1}"#)]);
+    let mut new = records(topic, &[("", r#"{"n":2}"#), ("", r#"{"n":3}"#)]);
+    new.iter_mut().for_each(|it| it.timestamp = Some(1_700_000_000_001));
+    let pairs = format!("key.ignore=true {pairs}");
+    for all in [&old, &old, &new, &new] {
+        assert!(rejected(start(url, &pairs).await.put(all).await).is_empty());
+    }
+    let found = documents(url, topic).await;
+    let found =
+        found.as_object().unwrap().iter().map(|(id, it)| (&id[topic.len()..], it["n"].clone()));
+    assert_eq!(Json::from_iter(found), json!({"+0+0": 1, "+0+0+1700000000001": 2, "+0+1": 3}));
+    if !pairs.contains("stream") {
+        // An edit raises the version, and a replay still knows its document.
+        let edit = json!({"doc": {"n": 4}}).to_string();
+        call("POST", url, &format!("{topic}/_update/{topic}%2B0%2B0"), &edit).await;
+        assert!(rejected(start(url, &pairs).await.put(&old).await).is_empty());
+        assert_eq!(documents(url, topic).await.as_object().unwrap().len(), 3);
+    }
 }
 
 async fn routing_finds_the_stored_document(url: &str) {
