@@ -86,6 +86,15 @@ pub trait Topics: Debug + Send + Sync {
     ) -> Result<BTreeMap<TopicPartition, i64>, Error> {
         Ok(BTreeMap::new())
     }
+
+    /// Whether the checkpoint of an older position proves that the partition has other records now.
+    async fn has_diverged(
+        &self,
+        _partition: &TopicPartition,
+        _position: &SinkPosition,
+    ) -> Result<bool, Error> {
+        Ok(false)
+    }
 }
 
 /// Takes rejected records while a [`put`](SinkTask::put) is under way. The worker implements it.

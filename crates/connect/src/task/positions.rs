@@ -84,6 +84,14 @@ impl Topics for ClusterTopics {
         let ends = list(&self.0, &partitions, OffsetSpec::Latest, Isolation::ReadUncommitted);
         Ok(ends.await?.iter().map(|(partition, end)| (named(partition), *end)).collect())
     }
+
+    async fn has_diverged(&self, at: &Named, position: &SinkPosition) -> Result<bool, Error> {
+        let mark = position.checkpoint.as_ref().and_then(|it| Mark::decode(it, position.next));
+        let Some(record) = mark.and_then(|it| it.record) else { return Ok(false) };
+        let verdict =
+            record.verify(self.0.client(), &unnamed(at), Isolation::ReadUncommitted).await;
+        Ok(!matches!(verdict.map_err(|it| consumer_error(&it))?, Verdict::Valid | Verdict::Unknown))
+    }
 }
 
 /// The facts about a partition's past that only the running task has. They outlive a restart of the sink.

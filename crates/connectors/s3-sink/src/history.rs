@@ -3,6 +3,7 @@
 //! A file's name has its first offset. If a replay starts a file at each offset where an earlier commit began, each old
 //! file is replaced by one of the same name, and no record is in the bucket twice.
 
+use headwater_connector::SinkPosition;
 use serde::{Deserialize, Serialize};
 
 /// It bounds the size of a commit record. Commits of equal length share a run.
@@ -14,6 +15,8 @@ pub(crate) struct History {
     pub id: String,
     /// The offset after the last record that was ever written.
     pub end: i64,
+    /// The worker's proof for `end`. It outlives a reset of the offsets.
+    checkpoint: Option<String>,
     /// The offset after the last commit. It lies before `end` during a replay.
     reached: i64,
     /// Release 0.1.1 has written the files before this offset, so they lack the id.
@@ -43,7 +46,13 @@ impl Run {
 impl History {
     pub fn new(id: u64, unmarked_end: i64) -> Self {
         let (id, end) = (format!("{id:016x}"), unmarked_end);
-        Self { id, end, reached: end, unmarked_end, known_from: end, runs: Vec::new() }
+        let (checkpoint, runs) = (None, Vec::new());
+        Self { id, end, checkpoint, reached: end, unmarked_end, known_from: end, runs }
+    }
+
+    /// The position after the last record that was ever written.
+    pub fn position(&self) -> SinkPosition {
+        SinkPosition::new(self.end, self.checkpoint.clone())
     }
 
     /// The first offset of the next known commit after `offset`.
@@ -71,8 +80,11 @@ impl History {
         }
     }
 
-    pub fn add_commit(&mut self, first: i64, next: i64) {
-        (self.end, self.reached) = (self.end.max(next), next);
+    pub fn add_commit(&mut self, first: i64, position: &SinkPosition) {
+        self.reached = position.next;
+        if position.next >= self.end {
+            (self.end, self.checkpoint) = (position.next, position.checkpoint.clone());
+        }
         if self.has_boundary(first) {
             return;
         }
@@ -100,7 +112,7 @@ mod tests {
     fn it_knows_each_boundary_until_it_forgets_the_oldest() {
         let mut history = History::new(0, 0);
         for first in [0, 100, 200, 300, 350, 450, 120, 100] {
-            history.add_commit(first, first + 1);
+            history.add_commit(first, &SinkPosition::new(first + 1, None));
         }
         let all = std::iter::successors(Some(0), |it| history.boundary_after(*it));
         assert_eq!(Vec::from_iter(all), [0, 100, 120, 200, 300, 350, 450]);
@@ -108,7 +120,9 @@ mod tests {
         let is_safe = |history: &History, offset| history.risk(offset, true).is_none();
         assert_eq!([0, 50, 101, 451].map(|it| is_safe(&history, it)), [true, false, true, false]);
         assert!(history.risk(0, false).is_some());
-        (100..1000).for_each(|it| history.add_commit(it * it, it * it + 1));
+        for it in 100..1000 {
+            history.add_commit(it * it, &SinkPosition::new(it * it + 1, None));
+        }
         assert_eq!(history.runs.len(), RUNS_MAX);
         assert_eq!([0, 990 * 990].map(|it| is_safe(&history, it)), [false, true]);
     }

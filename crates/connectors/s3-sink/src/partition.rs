@@ -222,7 +222,7 @@ impl Partition {
             ));
         }
         let entry = &mut self.ledger.entry;
-        entry.history().add_commit(batch.first, position.next);
+        entry.history().add_commit(batch.first, &position);
         (entry.first, entry.next) = (Some(batch.first), Some(position.next));
         entry.checkpoint = position.checkpoint;
         entry.uploads = closed.into_iter().map(|it| it.upload).collect();

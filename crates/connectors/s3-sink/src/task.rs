@@ -31,7 +31,6 @@ pub(crate) struct Task {
     /// For each output, the newest encoders with their topics. A tombstone must not get another topic's schema.
     encoders: Vec<VecDeque<(ByteString, Arc<Encoder>)>>,
     early_commits: u64,
-    ignored_tombstones: u64,
 }
 
 /// A record whose rows are ready.
@@ -55,7 +54,6 @@ impl Task {
             rows,
             encoders,
             early_commits: 0,
-            ignored_tombstones: 0,
         }
     }
 
@@ -75,6 +73,28 @@ impl Task {
             }
         }
         Ok(())
+    }
+
+    /// Starts a new history for each partition that no longer has the last record that was ever written.
+    ///
+    /// Otherwise a replay after a restore would replace the file in which the two logs part.
+    async fn follow_logs(&mut self, partitions: &[TopicPartition]) -> Result<(), Error> {
+        let Some(topics) = self.context.topics.as_ref().filter(|_| !partitions.is_empty()) else {
+            return Ok(());
+        };
+        let (ends, mut checks) = (&topics.ends(partitions).await?, Vec::new());
+        for (key, it) in self.partitions.iter_mut().filter(|it| partitions.contains(it.0)) {
+            let entry = &mut it.ledger.entry;
+            checks.push(async move {
+                let last = entry.history().position();
+                let is_shorter = ends.get(key).is_some_and(|end| *end < last.next);
+                if is_shorter || topics.has_diverged(key, &last).await? {
+                    entry.start_again();
+                }
+                Ok::<_, Error>(())
+            });
+        }
+        all(checks).await.map(drop)
     }
 
     fn warn(context: &SinkContext, warning: String) {
@@ -208,11 +228,7 @@ impl Task {
                 return Err("the record is a tombstone".into());
             }
             Nulls::Ignore | Nulls::Report if is_tombstone => {
-                self.ignored_tombstones += 1;
-                self.context.progress.set("ignored_tombstones", self.ignored_tombstones);
-                if self.ignored_tombstones == 1 {
-                    tracing::info!(connector = %self.context.name, "the sink ignores tombstones");
-                }
+                self.context.progress.count_dropped(1, "a tombstone is ignored");
                 return Ok(None);
             }
             Nulls::Fail if is_tombstone => {
@@ -315,7 +331,7 @@ impl SinkTask for Task {
     }
 
     async fn resume(&mut self, starts: &BTreeMap<TopicPartition, SinkStart>) -> Result<(), Error> {
-        let (keys, mut replayed) = (Vec::from_iter(starts.keys().cloned()), Vec::new());
+        let (keys, mut unproven) = (Vec::from_iter(starts.keys().cloned()), Vec::new());
         let mut stored = BTreeMap::new();
         for (key, start) in starts {
             let entry = &mut find(&mut self.partitions, key)?.ledger.entry;
@@ -323,21 +339,17 @@ impl SinkTask for Task {
             if start.reason.reuses_offsets() {
                 entry.start_again();
             }
-            replayed.extend((start.position.next < entry.history().end).then(|| key.clone()));
+            // The worker has checked the log only up to the stored position, and not at all if a person has set that.
+            let (end, proven) = (entry.history().end, entry.checkpoint.as_ref().and(entry.next));
+            unproven
+                .extend((start.position.next.min(proven.unwrap_or(0)) < end).then(|| key.clone()));
         }
         self.follow_topics(&keys).await?;
-        let ends = match &self.context.topics {
-            Some(topics) if !replayed.is_empty() => topics.ends(&replayed).await?,
-            _ => BTreeMap::new(),
-        };
+        self.follow_logs(&unproven).await?;
         let (ledgers, mut commits) = (&self.ledgers, Vec::new());
         for (key, Partition { ledger, .. }) in &mut self.partitions {
             let Some(SinkStart { position, reason, .. }) = starts.get(key) else { continue };
             let entry = &mut ledger.entry;
-            // The log has lost its end, and a person has set the offset.
-            if ends.get(key).is_some_and(|end| *end < entry.history().end) {
-                entry.start_again();
-            }
             (entry.next, entry.checkpoint) = (Some(position.next), position.checkpoint.clone());
             if reason.reuses_offsets() || stored.get(key) != Some(&entry.position()) {
                 commits.push(ledgers.commit(ledger));

@@ -4,7 +4,7 @@ use crate::commits::{BY_FIELD, numbers, put_and_flush, stored};
 use crate::{client, context, names, open, open_for, open_with, partition, port, settings};
 use headwater_connector::testing::{origin, position};
 use headwater_connector::{
-    Error, Sink, SinkContext, StartReason, TopicPartition, Topics, async_trait,
+    Error, Sink, SinkContext, SinkPosition, StartReason, TopicPartition, Topics, async_trait,
 };
 use headwater_s3_sink::S3Sink;
 use object_store::ObjectStoreExt;
@@ -15,6 +15,7 @@ use std::sync::Arc;
 on_both_servers!(
     a_replay_replaces_its_files_wherever_the_task_has_stopped,
     equal_offsets_of_other_records_replace_no_file,
+    a_replay_of_a_restored_log_keeps_the_lost_records,
     a_new_connector_keeps_the_files_that_it_finds,
     two_clusters_share_neither_a_position_nor_a_name,
     a_record_of_the_last_release_continues,
@@ -35,7 +36,22 @@ impl Topics for Log {
     }
 }
 
-fn reading(log: Log) -> SinkContext {
+/// A log that has other records from this offset on.
+#[derive(Debug)]
+struct Refilled(i64);
+
+#[async_trait]
+impl Topics for Refilled {
+    async fn id(&self, _: &str) -> Result<Option<String>, Error> {
+        Ok(None)
+    }
+
+    async fn has_diverged(&self, _: &TopicPartition, at: &SinkPosition) -> Result<bool, Error> {
+        Ok(*at == position(at.next) && at.next > self.0)
+    }
+}
+
+fn reading(log: impl Topics + 'static) -> SinkContext {
     let mut context = context();
     context.topics = Some(Arc::new(log));
     context
@@ -95,6 +111,17 @@ async fn equal_offsets_of_other_records_replace_no_file() {
         names("recreated").await,
         ends.map(|it| format!("t/partition=0/t+0+0000000000{it}.json"))
     );
+}
+
+async fn a_replay_of_a_restored_log_keeps_the_lost_records() {
+    let pairs = "topics.dir=restored flush.size=2";
+    run(pairs, context(), StartReason::Continued, 0..4).await;
+    // A replay that stops early leaves the proof for the end in place.
+    run(pairs, reading(Refilled(4)), StartReason::Reset, 0..2).await;
+    assert_eq!(stored("restored").await, [0, 1, 2, 3]);
+    reset(pairs, "first").await;
+    run(pairs, reading(Refilled(3)), StartReason::Continued, 2..4).await;
+    assert_eq!(stored("restored").await, [0, 1, 2, 2, 3, 3]);
 }
 
 async fn a_new_connector_keeps_the_files_that_it_finds() {
