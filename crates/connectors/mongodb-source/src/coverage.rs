@@ -1,6 +1,7 @@
 //! Warns if the config captures nothing, or captures something that has no change events.
 
 use crate::event::Event;
+use crate::history::if_allowed;
 use crate::reader::Format;
 use crate::stream::Scope;
 use headwater_connector::{Json, Progress};
@@ -27,27 +28,20 @@ impl<'a> Coverage<'a> {
         progress: &'a Progress,
     ) -> Result<Self, Fault> {
         let mut coverage = Self { progress, warnings: Vec::new(), is_empty: false };
-        match captured(scope, server, format).await {
-            Ok(all) => {
-                coverage.is_empty = all.iter().all(|it| it.1 != Listed::Collection);
-                let warning = |(name, kind): &(Name, Listed)| {
-                    let kind = match kind {
-                        Listed::TimeSeries => "a time series",
-                        // The documents of a view are usually captured with its collection.
-                        Listed::View if coverage.is_empty => "a view",
-                        _ => return None,
-                    };
-                    Some(format!(
-                        "{} is left out, because {kind} has no change events",
-                        name.full()
-                    ))
+        // A stream without a snapshot needs no permission to list.
+        if let Some(all) = if_allowed(captured(scope, server, format).await)? {
+            coverage.is_empty = all.iter().all(|it| it.1 != Listed::Collection);
+            let warning = |(name, kind): &(Name, Listed)| {
+                let kind = match kind {
+                    Listed::TimeSeries => "a time series",
+                    // The documents of a view are usually captured with its collection.
+                    Listed::View if coverage.is_empty => "a view",
+                    _ => return None,
                 };
-                coverage.warnings = all.iter().filter_map(warning).take(NAMES_MAX).collect();
-                coverage.warnings.extend(coverage.is_empty.then(|| NOTHING.to_owned()));
-            }
-            // A stream without a snapshot needs no permission to list.
-            Err(Fault::Denied(_)) => {}
-            Err(fault) => return Err(fault),
+                Some(format!("{} is left out, because {kind} has no change events", name.full()))
+            };
+            coverage.warnings = all.iter().filter_map(warning).take(NAMES_MAX).collect();
+            coverage.warnings.extend(coverage.is_empty.then(|| NOTHING.to_owned()));
         }
         coverage.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         coverage.show();

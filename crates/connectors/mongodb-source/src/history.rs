@@ -16,17 +16,20 @@ const FIELD: &str = "history";
 const VERSION: &str = "1";
 /// After an election, the time of a first token may be ahead of the new primary's clock.
 const CLOCK_SKEW_MAX_S: u32 = 10;
-/// A server signs the cluster time with a key that it has made either with its history, or 90 days before its use.
+/// By default a server creates a signing key either with its history, or at least 70 days before it uses the key.
 const KEY_PROOF_MAX_S: u32 = 60 * 86_400;
+/// The message in the first oplog entry of a replica set.
+const FIRST_MESSAGE: &str = "initiating set";
 
 const OTHER_SET: &str = "the stored offset is from another replica set, or from before a restore: connect \
     to the replica set that it is from";
 const FUTURE: &str = "the stored offset is ahead of the server's cluster time, so it is from another \
     server or from before a restore: connect to the server that it is from";
 const TOO_OLD: &str = "the server's oplog starts after the stored resume token, so changes are lost. The \
-    oplog is too small, or the server is new or restored: connect to a server that has the token";
+    server is new or restored: connect to a server that has the token";
 const NO_CHANGE: &str = "the server's oplog lacks the last change that the connector has read, so the \
-    server is another one or was restored: connect to the server that the offset is from";
+    server is another one or was restored. If you have only removed a shard, remove the field history \
+    from the offset. Otherwise connect to the server that the offset is from";
 
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct History {
@@ -95,6 +98,7 @@ impl History {
         if self.set.as_ref().zip(set.as_ref()).is_some_and(|(stored, own)| stored != own) {
             return Err(Fault::Lost(OTHER_SET));
         }
+        let is_same_set = set.is_some() && set == self.set;
         self.set = set.or(self.set.take());
         let time = match start {
             Some(Start::After(token)) => token_time(token),
@@ -102,14 +106,22 @@ impl History {
             None => None,
         };
         // The config may name any time for the first start.
-        if let Some(time) = time.filter(|time| plan.first_time.is_none_or(|it| *time > it)) {
-            check_time(&plan.watch, server, time).await?;
-        }
+        let time = time.filter(|time| plan.first_time.is_none_or(|it| *time > it));
         self.last.take_if(|last| last.scope != plan.watch.scope.name());
-        match &self.last {
-            Some(last) => check_change(&plan.watch, server, last).await,
-            None => Ok(()),
+        if let Some(time) = time {
+            let age_s = age_s(&plan.watch, server, time).await?;
+            // The set's id and the last change are better evidence.
+            let is_unknown = !is_same_set && self.last.is_none();
+            if is_unknown && starts_after(&plan.watch, server, time, age_s).await? {
+                return Err(Fault::Lost(TOO_OLD));
+            }
         }
+        if let Some(Change { time, wall_ms, .. }) = self.last
+            && has_change(&plan.watch, server, time, wall_ms).await? == Some(false)
+        {
+            return Err(Fault::Lost(NO_CHANGE));
+        }
+        Ok(())
     }
 }
 
@@ -122,8 +134,8 @@ async fn set_id(server: &Server) -> Result<Option<String>, Fault> {
     Ok(reply.and_then(id))
 }
 
-/// The time must lie between the start of the server's history and now.
-async fn check_time(watch: &Watch, server: &Server, time: Timestamp) -> Result<(), Fault> {
+/// Fails if the time lies in the server's future.
+async fn age_s(watch: &Watch, server: &Server, time: Timestamp) -> Result<u32, Fault> {
     if server.is_sharded {
         // A router learns the time of the shards when it talks to them.
         watch.token(server, None).await?;
@@ -132,24 +144,45 @@ async fn check_time(watch: &Watch, server: &Server, time: Timestamp) -> Result<(
     if time.time > now.time.saturating_add(CLOCK_SKEW_MAX_S) {
         return Err(Fault::Lost(FUTURE));
     }
-    // A key's id is the time at which it was made. It is 0 on a server without logins.
+    Ok(now.time.saturating_sub(time.time))
+}
+
+/// Whether the server's history starts after `time`, and the server would not say so.
+///
+/// It accepts any older token while its oplog still has the first entry of the replica set. Later it rejects them.
+async fn starts_after(
+    watch: &Watch,
+    server: &Server,
+    time: Timestamp,
+    age_s: u32,
+) -> Result<bool, Fault> {
+    let first = doc! {"find": "oplog.rs", "limit": 1, "projection": {"ts": 1, "o.msg": 1}};
+    if let Some(first) = if_allowed(server.find("local", first).await)?.and_then(|mut it| it.pop())
+    {
+        // Any other entry proves nothing. A hosted service may hide entries, and a new member has a short oplog.
+        let message = first.get_document("o").and_then(|it| it.get_str("msg"));
+        return Ok(message.is_ok_and(|it| it == FIRST_MESSAGE)
+            && first.get_timestamp("ts").is_ok_and(|it| it > time));
+    }
+    // A key's id is the time of its creation. It is 0 on a server without logins.
     let reply = server.command("admin", doc! {"ping": 1}).await?;
     let signature = reply.get_document("$clusterTime").and_then(|it| it.get_document("signature"));
     let key = signature.and_then(|it| it.get_i64("keyId")).unwrap_or(0);
-    let is_before_key = timestamp(key.cast_unsigned()).time > time.time
-        && now.time.saturating_sub(time.time) < KEY_PROOF_MAX_S;
-    // The server lets any older token pass while its oplog still has the first entry of the replica set.
-    let first = doc! {"find": "oplog.rs", "limit": 1, "projection": {"ts": 1}};
-    let first = if_allowed(server.find("local", first).await)?.and_then(|mut it| it.pop());
-    let first = first.and_then(|it| it.get_timestamp("ts").ok());
-    match is_before_key || first.is_some_and(|first| first > time) {
-        true => Err(Fault::Lost(TOO_OLD)),
-        false => Ok(()),
+    if timestamp(key.cast_unsigned()).time <= time.time || age_s >= KEY_PROOF_MAX_S {
+        return Ok(false);
     }
+    // An old server may have a new key too, but its oplog has lost its start.
+    let earliest = Timestamp { time: 1, increment: 1 };
+    Ok(has_change(watch, server, earliest, None).await?.is_some())
 }
 
-/// The oplog must have the change, unless it does not reach back so far.
-async fn check_change(watch: &Watch, server: &Server, last: &Change) -> Result<(), Fault> {
+/// Whether the oplog has a change with these times. It is `None` if the oplog does not reach back so far.
+async fn has_change(
+    watch: &Watch,
+    server: &Server,
+    time: Timestamp,
+    wall_ms: Option<i64>,
+) -> Result<Option<bool>, Fault> {
     let times = Watch {
         scope: watch.scope.clone(),
         options: Document::new(),
@@ -160,30 +193,29 @@ async fn check_change(watch: &Watch, server: &Server, last: &Change) -> Result<(
         wait: watch.wait,
     };
     let search = async {
-        let mut cursor = times.open(server, Some(&Start::At(last.time)), 1, times.wait).await?;
+        let mut cursor = times.open(server, Some(&Start::At(time)), 1, times.wait).await?;
         while let Some(reply) = cursor.next().await? {
             for document in reply.documents()? {
                 let event = Event::parse(document)?;
-                let is_same = event.wall_ms.zip(last.wall_ms).is_none_or(|(own, it)| own == it);
-                if is_same && event.token.and_then(token_time) == Some(last.time) {
+                let is_same = event.wall_ms.zip(wall_ms).is_none_or(|(own, it)| own == it);
+                if is_same && event.token.and_then(token_time) == Some(time) {
                     return Ok(true);
                 }
             }
-            if reply.token().and_then(token_time).is_some_and(|time| time > last.time) {
+            if reply.token().and_then(token_time).is_some_and(|it| it > time) {
                 break;
             }
         }
         Ok::<_, Fault>(false)
     };
     match search.await {
-        Ok(true) | Err(Fault::Lost(_)) => Ok(()),
-        Ok(false) => Err(Fault::Lost(NO_CHANGE)),
-        Err(fault) => Err(fault),
+        Err(Fault::Lost(_)) => Ok(None),
+        outcome => outcome.map(Some),
     }
 }
 
 /// The user may lack the permission for a check, and a router or a hosted service may lack the command.
-fn if_allowed<T>(outcome: Result<T, Fault>) -> Result<Option<T>, Fault> {
+pub(crate) fn if_allowed<T>(outcome: Result<T, Fault>) -> Result<Option<T>, Fault> {
     match outcome {
         Err(Fault::Other(error)) if error.is_transient() => Err(error.into()),
         outcome => Ok(outcome.ok()),

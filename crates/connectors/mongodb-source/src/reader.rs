@@ -172,7 +172,7 @@ impl Reader<'_> {
         let streams = plan.snapshot != Snapshot::InitialOnly;
         self.history = stored.history;
         if streams || takes_snapshot {
-            self.history.check(plan, server, stored.start.as_ref()).await?;
+            self.history.check(plan, server, stored.start.as_ref().filter(|_| streams)).await?;
         }
         if takes_snapshot {
             tokio::time::sleep(plan.snapshot_delay).await;

@@ -2,7 +2,7 @@
 
 use crate::harness::{Database, Task, uri};
 use crate::restarts::both;
-use headwater_connector::Json;
+use headwater_connector::{Json, json};
 use mongodb::Client;
 use mongodb::bson::doc;
 use std::process::Command;
@@ -83,6 +83,15 @@ async fn an_offset_from_another_history_stops_the_task() {
         stops(task, offset.clone(), "from another replica set").await;
         stops(task, without_history(offset.clone()), "oplog starts after").await;
     }
+    // A task that does not stream needs no oplog, so it finishes its snapshot.
+    let copy = Task::new(
+        &second.uri,
+        &[("database.include.list", "shop"), ("snapshot.mode", "initial_only")],
+    );
+    copy.recorder.state.lock().offset = Some(json!({"sec": 1, "ord": 1, "initsync": true}));
+    copy.run().await.unwrap();
+    assert_eq!(copy.take_changes(), ["r 4"]);
+
     let [(own, _), (task, _)] = both(&second, "shop");
     own.drain(&second).await;
     task.drain(&second).await;
@@ -105,4 +114,12 @@ async fn an_offset_from_another_history_stops_the_task() {
     reader.recorder.state.lock().offset = Some(own.offset());
     reader.drain(&second).await;
     assert_eq!(reader.take_changes(), ["c 5"]);
+
+    // A key that is newer than the offset does not count if the server has the last change.
+    let (sec, history) = (reader.offset()["sec"].as_u64().unwrap(), &reader.offset()["history"]);
+    let before_key = json!({"sec": sec - 3600, "ord": 1, "history": history});
+    stops(&reader, without_history(before_key.clone()), "oplog starts after").await;
+    reader.recorder.state.lock().offset = Some(before_key);
+    reader.drain(&second).await;
+    assert_eq!(reader.take_changes(), ["c 4", "c 5"]);
 }
