@@ -1,12 +1,22 @@
 //! The handlers that apply change events.
 
-use crate::documents::{ID, Parts};
+use crate::documents::{ID, Parts, retain};
 use crate::ids::Position;
 use crate::settings::HANDLER;
 use crate::statement::{Missing, Statement};
 use headwater_connector::Settings;
 use headwater_mongodb::parse;
 use mongodb::bson::{Bson, Document, doc};
+
+/// Debezium sends it for a large value that an update has not changed.
+const UNAVAILABLE: &str = "__debezium_unavailable_value";
+/// Its forms as text: itself, its bytes in JSON without a schema, in an array of UUIDs, and in an `hstore`.
+const UNAVAILABLE_TEXTS: &[&str] = &[
+    UNAVAILABLE,
+    "X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ==",
+    "b68a35a7-17ad-35b3-af2a-ae46edb4545a",
+    r#"{"__debezium_unavailable_value":"__debezium_unavailable_value"}"#,
+];
 
 /// The statements for an event, or the kind of an event for which there are none.
 type Handled = Result<Vec<Statement>, String>;
@@ -29,7 +39,12 @@ impl Handler {
         })
     }
 
-    pub fn apply(&self, mut parts: Parts<'_>, position: &Position<'_>) -> Result<Handled, String> {
+    pub fn apply(
+        &self,
+        mut parts: Parts<'_>,
+        position: &Position<'_>,
+        removes_nulls: bool,
+    ) -> Result<Handled, String> {
         let mut event = parts.value.take().unwrap_or_default();
         if matches!(self, Self::ChangeStream) {
             return change_stream(event);
@@ -49,7 +64,7 @@ impl Handler {
         };
         let key = if parts.has_key() { std::mem::take(parts.key()?) } else { Document::new() };
         match self {
-            Self::Rows => Ok(Ok(vec![row(&operation, key, event, position)?])),
+            Self::Rows => Ok(Ok(vec![row(&operation, key, event, position, removes_nulls)?])),
             _ => Ok(Ok(document(&operation, &key, event)?)),
         }
     }
@@ -152,6 +167,7 @@ fn row(
     key: Document,
     mut event: Document,
     position: &Position<'_>,
+    removes_nulls: bool,
 ) -> Result<Statement, String> {
     let filter = match operation {
         _ if !key.is_empty() => doc! {ID: &key},
@@ -163,7 +179,37 @@ fn row(
     }
     let after =
         required(&mut event, "after")?.into_iter().filter(|(name, _)| !key.contains_key(name));
-    Ok(Statement::Replace(filter, after.collect(), Missing::Insert))
+    let mut after: Document = after.collect();
+    if operation != "u" || !after.values().any(is_unavailable) {
+        return Ok(Statement::Replace(filter, after, Missing::Insert));
+    }
+    retain(&mut after, |_, value| !is_unavailable(value));
+    if after.keys().any(|name| name.contains('.')) {
+        return Err("the update lacks a large value, and a column has a dot in its name: set REPLICA IDENTITY FULL".to_owned());
+    }
+    let (unset, set): (Document, Document) =
+        after.into_iter().partition(|it| removes_nulls && it.1 == Bson::Null);
+    Ok(Statement::Update(filter, doc! {"$set": set, "$unset": unset}, Missing::Insert))
+}
+
+fn is_unavailable(value: &Bson) -> bool {
+    // An array of numbers has one number for each byte of the text.
+    let number = |it: &Bson| match it {
+        Bson::Int32(_) | Bson::Int64(_) | Bson::Double(_) | Bson::Decimal128(_) => {
+            it.to_string().parse::<f64>().ok()
+        }
+        _ => None,
+    };
+    match value {
+        Bson::String(text) => UNAVAILABLE_TEXTS.contains(&text.as_str()),
+        Bson::Binary(it) => it.bytes == UNAVAILABLE.as_bytes(),
+        Bson::Document(fields) => fields.contains_key(UNAVAILABLE),
+        Bson::Array(items) => match items.as_slice() {
+            [only] => is_unavailable(only),
+            all => all.iter().map(number).eq(UNAVAILABLE.bytes().map(|it| Some(f64::from(it)))),
+        },
+        _ => false,
+    }
 }
 
 /// Takes a document out of an event. A source with a schema sends it as JSON text.

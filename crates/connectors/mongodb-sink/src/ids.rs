@@ -6,7 +6,7 @@
 use crate::documents::{ID, Parts};
 use crate::projection::Projection;
 use crate::settings::*;
-use headwater_connector::{Finding, Record, Setting, Settings};
+use headwater_connector::{Finding, Record, Setting, Settings, SinkContext};
 use md5::{Digest, Md5};
 use mongodb::bson::oid::ObjectId;
 use mongodb::bson::spec::BinarySubtype;
@@ -19,9 +19,10 @@ pub(crate) struct Position<'a> {
 }
 
 impl Position<'_> {
-    /// The topic's id tells it from an earlier topic of the same name.
-    pub fn digest_topic(connector: &str, topic: &str, topic_id: Option<&str>) -> [u8; 16] {
-        Md5::digest([connector, topic, topic_id.unwrap_or_default()].join("\0")).into()
+    /// The topic's id tells it from an earlier topic of the same name. Two clusters may have connectors of one name.
+    pub fn digest_topic(context: &SinkContext, topic: &str, topic_id: Option<&str>) -> [u8; 16] {
+        let parts = [&*context.reader, &*context.name, topic, topic_id.unwrap_or_default()];
+        Md5::digest(parts.join("\0")).into()
     }
 
     pub fn partition_and_offset(&self) -> (i32, i64) {

@@ -124,13 +124,15 @@ impl Rules {
         }
         let name = self.namespace.of(&position.record.topic, &mut parts)?;
         let statements = match &self.mode {
-            Mode::Events { handler, removes_nulls } => match handler.apply(parts, position)? {
-                Ok(all) if *removes_nulls => {
-                    all.into_iter().filter_map(Statement::without_nulls).collect()
+            Mode::Events { handler, removes_nulls } => {
+                match handler.apply(parts, position, *removes_nulls)? {
+                    Ok(all) if *removes_nulls => {
+                        all.into_iter().filter_map(Statement::without_nulls).collect()
+                    }
+                    Ok(all) => all,
+                    Err(kind) => return Ok(Outcome::Ignore(kind)),
                 }
-                Ok(all) => all,
-                Err(kind) => return Ok(Outcome::Ignore(kind)),
-            },
+            }
             Mode::Documents { ids, chain, write, delete } => {
                 let is_derived = chain.apply(&mut parts, ids, position)?;
                 if let (Some(series), Some(value)) = (&self.time_series, &mut parts.value) {

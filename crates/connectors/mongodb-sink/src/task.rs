@@ -54,7 +54,7 @@ impl Task {
                     Some(topics) => topics.id(topic).await?,
                     None => None,
                 };
-                let digest = Position::digest_topic(&self.context.name, topic, id.as_deref());
+                let digest = Position::digest_topic(&self.context, topic, id.as_deref());
                 self.topic_digests.insert(topic.clone(), digest);
             }
         }

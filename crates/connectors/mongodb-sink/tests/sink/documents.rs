@@ -1,10 +1,11 @@
 //! The documents for records that are not change events.
 
 use crate::harness::{TOLERANT, Task, assert_documents, lines, read, records, write};
-use headwater_connector::Data;
 use headwater_connector::formats::{Decimal, SchemaBuilder, Type, Value};
+use headwater_connector::{Data, Error, SinkContext, Topics, async_trait};
 use headwater_mongodb::testing::Database;
 use mongodb::bson::doc;
+use std::sync::Arc;
 
 pub async fn values_keep_their_types(database: &Database) {
     let plain = |kind| SchemaBuilder::new(kind);
@@ -253,4 +254,31 @@ pub async fn a_replay_doubles_nothing(database: &Database) {
     let mut task =
         Task::start(&database.uri, "database=replay collection=uuid timeseries.timefield=t").await;
     assert!(task.put(&all).await.unwrap_err().to_string().contains("not a time series"));
+}
+
+#[derive(Debug)]
+struct TopicId(&'static str);
+
+#[async_trait]
+impl Topics for TopicId {
+    async fn id(&self, _: &str) -> Result<Option<String>, Error> {
+        Ok(Some(self.0.to_owned()))
+    }
+}
+
+pub async fn the_same_offset_of_another_log_overwrites_nothing(database: &Database) {
+    let logs = [["a", "a", "a"], ["b", "a", "a"], ["a", "b", "a"], ["a", "a", "b"]];
+    for strategy in ["BsonOidStrategy", "UuidStrategy"] {
+        let config = format!(
+            "database=logs collection={strategy} document.id.strategy=~processor.id.strategy.{strategy}"
+        );
+        for [reader, name, topic_id] in logs.repeat(2) {
+            let mut context = SinkContext::default();
+            (context.reader, context.name) = (reader.to_owned(), name.to_owned());
+            context.topics = Some(Arc::new(TopicId(topic_id)));
+            let mut task = Task::start_in(context, &database.uri, &config).await;
+            assert_eq!(task.put(&lines(&["{n: 1}"])).await.unwrap(), [0; 0]);
+        }
+        assert_eq!(read(database, "logs", strategy).await.len(), logs.len(), "{strategy}");
+    }
 }

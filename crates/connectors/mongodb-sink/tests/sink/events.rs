@@ -92,4 +92,18 @@ pub async fn the_events_of_debezium_are_applied(database: &Database) {
         assert_eq!(task.put(&rows).await.unwrap(), [7, 8]);
         assert_documents(read(database, "dbz", collection).await, "[{_id: {id: 1}, a: null}]");
     }
+
+    // A large value that an update lacks stays.
+    let rows = lines(&[
+        "{id: 1} => {op: 'c', after: {id: 1, a: 1, b: 1, text: 'long', list: [1]}}",
+        "{id: 1} => {op: 'u', after: {id: 1, a: 2, b: null, text: '__debezium_unavailable_value',
+            list: ['__debezium_unavailable_value']}}",
+    ]);
+    let config = format!("database=large {HANDLER}debezium.rdbms.RdbmsHandler");
+    for (removes_nulls, b) in [(false, "b: null,"), (true, "")] {
+        let nulls = format!("change.data.capture.handler.remove.null.values={removes_nulls}");
+        write(database, &format!("{config} {nulls}"), &rows).await;
+        let expected = format!("[{{_id: {{id: 1}}, a: 2, {b} text: 'long', list: [1]}}]");
+        assert_documents(read(database, "large", "t").await, &expected);
+    }
 }

@@ -38,8 +38,11 @@ pub struct Task {
 
 impl Task {
     pub async fn start(uri: &str, config: &str) -> Self {
+        Self::start_in(SinkContext::default(), uri, config).await
+    }
+
+    pub async fn start_in(mut context: SinkContext, uri: &str, config: &str) -> Self {
         let (sink, settings) = configure(uri, config).unwrap();
-        let mut context = SinkContext::default();
         context.tolerates_errors = config.split_whitespace().any(|it| it == TOLERANT);
         Self { task: sink.start(&settings, context.clone()).await.unwrap(), context }
     }

@@ -19,6 +19,7 @@ async fn collections_equal_their_records() {
     documents::each_strategy_writes_the_documents_of_the_original(&database).await;
     documents::fields_and_overrides_choose_the_collection(&database).await;
     documents::a_replay_doubles_nothing(&database).await;
+    documents::the_same_offset_of_another_log_overwrites_nothing(&database).await;
     events::a_change_stream_gives_an_equal_collection(&database).await;
     events::the_events_of_debezium_are_applied(&database).await;
     failures::a_rejected_record_takes_no_other_along(&database).await;
