@@ -143,7 +143,7 @@ const EDGES: [(&str, &[&str]); 61] = [
     ("headwater-jdbc-source", &["connector", "formats", "jdbc", "mysql", "postgres"]),
     ("headwater-jdbc-sink", &["connector", "formats", "jdbc", "mysql", "postgres"]),
     ("headwater-s3-sink", &["connector", "formats", "schemas"]),
-    ("headwater-postgres-sink", &["jdbc-sink"]),
+    ("headwater-postgres-sink", &["connector", "jdbc-sink"]),
     ("headwater-search-sink", &["client", "connector", "formats"]),
     ("headwater-sql-syntax", &[]),
     ("headwater-sql-expr", &["formats", "sql-syntax"]),
