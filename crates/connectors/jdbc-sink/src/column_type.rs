@@ -1,4 +1,4 @@
-//! The type of an existing column, and the check that it stores a value unchanged.
+//! The type of an existing column, and the check that a value fits it.
 //!
 //! Servers round and reinterpret values without an error, even in MySQL's strict mode. This check finds those cases.
 //! The server rejects the rest, such as a number out of range.
@@ -26,7 +26,8 @@ pub(crate) struct ColumnType {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) enum Class {
     Boolean,
-    /// Integers and decimals, with the digits after the point if they are limited.
+    Integer,
+    /// Decimals, with the digits after the point if they are limited.
     Exact(Option<i32>),
     Float32,
     Float64,
@@ -60,7 +61,7 @@ pub(crate) struct Resolution {
 
 impl Class {
     pub fn is_number(&self) -> bool {
-        matches!(self, Self::Exact(_) | Self::Float32 | Self::Float64 | Self::Year)
+        matches!(self, Self::Integer | Self::Exact(_) | Self::Float32 | Self::Float64 | Self::Year)
     }
 
     pub fn is_time(&self) -> bool {
@@ -78,7 +79,9 @@ pub(crate) fn argument<T: FromStr>(declared: &str, place: usize) -> Option<T> {
 enum Misfit {
     /// The column would give another meaning to this kind of value.
     Kind(&'static str),
-    /// The column would drop this part.
+    /// The column would cut this part off. No setting allows that.
+    Cut(&'static str),
+    /// The column's precision would drop this part.
     Loss(&'static str),
 }
 
@@ -100,6 +103,9 @@ impl ColumnType {
         outcome.map_err(|misfit| match misfit {
             Misfit::Kind(kind) => {
                 format!("the type {declared} does not take {kind}: change the column, or convert the field with a transform")
+            }
+            Misfit::Cut(part) => {
+                format!("the type {declared} would cut off {part}: change the column, or convert the field with a transform")
             }
             Misfit::Loss(part) => {
                 format!("the type {declared} would lose {part}: change the column, or set allow.precision.loss=true")
@@ -123,14 +129,40 @@ impl ColumnType {
         match (&self.class, form, value) {
             // The most common cases need no look at the text.
             (Class::Text(None), ..)
-            | (Class::Exact(None | Some(0..)), Form::Plain, Value::Int32(_) | Value::Int64(_))
+            | (
+                Class::Integer | Class::Exact(None | Some(0..)),
+                Form::Plain,
+                Value::Int32(_) | Value::Int64(_),
+            )
             | (Class::Float64, Form::Plain, Value::Float32(_) | Value::Float64(_)) => return Ok(()),
             _ => {}
         }
         let text = str::from_utf8(text).unwrap_or_default();
-        self.check_kind(form, value, text)?;
-        match self.loss(form, value, text) {
-            Some(part) if !allows_loss => Err(Misfit::Loss(part)),
+        match self.class {
+            // These columns take the value's text.
+            Class::Bytes | Class::Other if allows_loss => {}
+            _ => self.check_kind(form, value, text)?,
+        }
+        self.check_cut(text)?;
+        let loss = if allows_loss { None } else { self.loss(form, value, text) };
+        loss.map_or(Ok(()), |part| Err(Misfit::Loss(part)))
+    }
+
+    fn check_cut(&self, text: &str) -> Result<(), Misfit> {
+        match self.class {
+            Class::Text(Some(length)) if text.chars().count() > length => {
+                Err(Misfit::Cut("the end of the text"))
+            }
+            Class::Integer | Class::Bit => match text.trim().parse::<Decimal>() {
+                Ok(number) if number.rescale(0).is_err() => Err(Misfit::Cut("the fraction")),
+                Ok(_) => Ok(()),
+                // PostgreSQL reads further numbers. It would round these, or fail with an error that names no row.
+                Err(_) => {
+                    let text = text.to_ascii_lowercase();
+                    let is_other = [".", "e-", "nan", "inf"].iter().any(|it| text.contains(it));
+                    if is_other { Err(Misfit::Kind("this value")) } else { Ok(()) }
+                }
+            },
             _ => Ok(()),
         }
     }
@@ -152,7 +184,9 @@ impl ColumnType {
             (Form::Bits(_), _) => ("bits", matches!(class, Bit | Other)),
             (Form::Point(..) | Form::Hstore, _) => ("nested data", *class == Other),
             (Form::Json(_) | Form::Array(_), _) => ("nested data", matches!(class, Json { .. })),
-            (_, Value::Boolean(_)) => ("a boolean", matches!(class, Boolean | Exact(_) | Bit)),
+            (_, Value::Boolean(_)) => {
+                ("a boolean", matches!(class, Boolean | Integer | Exact(_) | Bit))
+            }
             (_, Value::Bytes(_)) => ("bytes", matches!(class, Bytes | Bit | Other)),
             (_, Value::String(_)) => ("this text", self.keeps_meaning(text)),
             _ if matches!(class, Enum | Year) => ("this number", self.keeps_meaning(text)),
@@ -176,14 +210,13 @@ impl ColumnType {
         }
     }
 
-    /// The part of the value that the column would drop.
+    /// The part of the value that the column's precision would drop.
     fn loss(&self, form: &Form, value: &Value, text: &str) -> Option<&'static str> {
         const DIGITS: &str = "digits";
-        let exceeds =
-            |scale| text.trim().parse().is_ok_and(|it: Decimal| it.rescale(scale).is_err());
         match (&self.class, value) {
-            (Class::Exact(Some(scale)), _) => exceeds(*scale).then_some(DIGITS),
-            (Class::Bit, _) => exceeds(0).then_some(DIGITS),
+            (Class::Exact(Some(scale)), _) => {
+                text.trim().parse::<Decimal>().ok()?.rescale(*scale).is_err().then_some(DIGITS)
+            }
             (Class::Float32, Value::Float64(wide)) if f64::from(*wide as f32) == *wide => None,
             (Class::Float32, _) => is_rounded::<f32>(text.trim()).then_some(DIGITS),
             (Class::Float64, _) => is_rounded::<f64>(text.trim()).then_some(DIGITS),
@@ -192,9 +225,6 @@ impl ColumnType {
                 .filter(|it| it.parse::<i64>().is_err() && it.parse::<u64>().is_err())
                 .any(is_rounded::<f64>)
                 .then_some("digits of a number"),
-            (Class::Text(Some(length)), Value::String(_)) => {
-                (text.chars().count() > *length).then_some("the end of the text")
-            }
             (Class::Date, _) => Clock::find(text)
                 .is_some_and(|it| has_nonzero(it.time) || has_nonzero(it.fraction))
                 .then_some("the time of day"),
@@ -273,7 +303,7 @@ mod tests {
         let text = text::of(&form, &value).unwrap();
         match column.check_item(&form, &value, text.as_bytes(), false) {
             Ok(()) => "",
-            Err(Misfit::Kind(reason) | Misfit::Loss(reason)) => reason,
+            Err(Misfit::Kind(reason) | Misfit::Cut(reason) | Misfit::Loss(reason)) => reason,
         }
     }
 
@@ -284,7 +314,8 @@ mod tests {
         let millis = Resolution { digits: 3, drops_offset: true };
         let doubles = || Json { has_doubles: true };
         for (class, value, expected) in [
-            (Exact(Some(0)), decimal("10.00"), ""),
+            (Integer, decimal("10.00"), ""),
+            (Integer, decimal("10.01"), "the fraction"),
             (Exact(Some(0)), decimal("10.01"), "digits"),
             (Exact(Some(0)), " 1.5".into(), "digits"),
             (Exact(Some(-2)), 150.into(), "digits"),

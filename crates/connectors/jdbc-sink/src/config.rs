@@ -40,8 +40,9 @@ const VALUE_COLUMN: Setting = Setting::text(
 .or("record_value");
 const ALLOWS_LOSS: Setting = Setting::flag(
     "allow.precision.loss",
-    "The database may round a value to fit its column, or drop a part of a time. By default such a record is rejected.",
-);
+    "The database rounds a value to its column's precision, and drops the parts of a time that the column lacks. With `false` such a record is rejected.",
+)
+.or("true");
 const TABLE: Setting = Setting::text(
     "collection.name.format",
     "The table, as `table` or `schema.table`, with `${topic}` and Debezium's `${source.table}` and the like.",

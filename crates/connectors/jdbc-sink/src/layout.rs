@@ -59,7 +59,7 @@ impl Column {
         !self.schema.is_optional() && (config.is_debezium || self.schema.default_value().is_none())
     }
 
-    /// Appends the text of a value that is not null, if the column would keep that value.
+    /// Appends the text of a value that is not null, if that value fits the column.
     pub fn write(&self, config: &Config, value: &Value, out: &mut Vec<u8>) -> Result<(), String> {
         let start = out.len();
         text::write(&self.form, value, out)?;
@@ -71,7 +71,15 @@ impl Column {
             return Err(format!("a date would lose the time of day: {fix}"));
         }
         let text = out.get(start..).unwrap_or_default();
-        self.stored.check(&self.form, value, text, config.allows_loss)
+        self.stored.check(&self.form, value, text, config.allows_loss)?;
+        // Release 0.1.1 has cut nanoseconds off. The server would round them, and so miss the rows of such keys.
+        if let (Form::Time(1) | Form::Timestamp(1), Some(nanos)) = (&self.form, value.as_i64())
+            && self.stored.class.is_time()
+        {
+            out.truncate(start);
+            text::write(&self.form, &nanos.saturating_sub(nanos.rem_euclid(1000)).into(), out)?;
+        }
+        Ok(())
     }
 }
 

@@ -14,7 +14,7 @@
 //! # Internals
 //!
 //! Start reading at `task.rs`. `database.rs` has the trait behind which the dialects differ, and `column_type.rs`
-//! checks that a column keeps a value unchanged. Names and values in statements are always quoted.
+//! checks that a value fits its column. Names and values in statements are always quoted.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

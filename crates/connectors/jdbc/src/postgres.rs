@@ -9,7 +9,6 @@ pub(crate) fn target(address: Address<'_>, given: &Options) -> Result<Target, St
     let mut target =
         Target::new(address.host, address.port.unwrap_or(5432), database, address.user);
     let has_mode = given.contains_key("sslmode");
-    let mut options = Vec::new();
     for (name, value) in given.clone() {
         match (name.as_str(), value.as_str()) {
             ("password", _) => target.password = Some(value),
@@ -24,11 +23,7 @@ pub(crate) fn target(address: Address<'_>, given: &Options) -> Result<Target, St
             ("sslkey", _) => target.ssl_key = Some(value),
             ("sslpassword", _) => target.ssl_password = Some(value),
             ("ApplicationName", _) => target.application_name = value,
-            ("options", _) => options.push(value),
-            ("currentSchema", _) => {
-                let path = value.replace('\\', "\\\\").replace(' ', "\\ ");
-                options.push(format!("-c search_path={path}"));
-            }
+            ("options", _) => target.options = Some(value),
             ("connectTimeout" | "loginTimeout", _) => match value.parse::<u16>() {
                 Ok(0) => {}
                 Ok(seconds) => target.connect_timeout = Duration::from_secs(seconds.into()),
@@ -47,10 +42,10 @@ pub(crate) fn target(address: Address<'_>, given: &Options) -> Result<Target, St
                 | "requireAuth",
                 _,
             ) => return Err(format!("{name} cannot be honoured: use sslmode and its files")),
-            // The others tune the Java driver.
+            // A connector sets `currentSchema` for each transaction, because poolers reject it at the login. The
+            // others tune the Java driver.
             _ => {}
         }
     }
-    target.options = (!options.is_empty()).then(|| options.join(" "));
     Ok(target)
 }

@@ -64,10 +64,13 @@ impl Url {
         Ok(url)
     }
 
-    /// An option of the driver, such as `tinyInt1isBit`.
+    /// An option of the driver, such as `tinyInt1isBit`. For PostgreSQL the name's case counts.
     pub fn option(&self, name: &str) -> Option<&str> {
-        let found = self.options.iter().find(|(own, _)| own.eq_ignore_ascii_case(name));
-        found.map(|(_, value)| value.as_str())
+        let found = match self.target {
+            Target::Postgres(_) => self.options.get(name),
+            Target::Mysql(_) => self.options.get(&name.to_ascii_lowercase()),
+        };
+        found.map(String::as_str)
     }
 }
 

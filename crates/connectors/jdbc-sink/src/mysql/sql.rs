@@ -1,5 +1,6 @@
 //! The statements for a run of rows. Each cell is a literal already.
 
+use crate::column_type::Class;
 use crate::config::Mode;
 use crate::layout::Column;
 use crate::plan::Action;
@@ -74,7 +75,9 @@ fn on_duplicate(columns: &[Column]) -> String {
 
 /// A row with only its key changes nothing.
 fn update(table: &str, row: &[Cell<'_>], same_key: &[u8]) -> Option<Vec<u8>> {
-    let sets = equations(row.iter().filter(|(column, _)| !column.is_key), ", ");
+    let others = row.iter().filter(|(column, _)| !column.is_key);
+    let sets: Vec<_> = others.map(|(column, literal)| equation(column, literal)).collect();
+    let sets = sets.join(b", ".as_slice());
     let update = format!("UPDATE {table} SET ");
     (!sets.is_empty()).then(|| [update.as_bytes(), &sets, b" WHERE ", same_key].concat())
 }
@@ -86,13 +89,21 @@ fn insert_if_absent(table: &str, row: &[Cell<'_>], same_key: &[u8]) -> Vec<u8> {
 }
 
 fn same_key(row: &[Cell<'_>]) -> Vec<u8> {
-    equations(row.iter().filter(|(column, _)| column.is_key), " AND ")
+    let keys = row.iter().filter(|(column, _)| column.is_key).map(|(column, literal)| {
+        // The table has the rounded key.
+        let (before, after) = match column.stored.class {
+            Class::Exact(Some(scale)) => ("ROUND(", format!(", {scale})")),
+            Class::Time(it) => ("CAST(", format!(" AS TIME({}))", it.digits)),
+            Class::Timestamp(it) => ("CAST(", format!(" AS DATETIME({}))", it.digits)),
+            _ => return equation(column, literal),
+        };
+        equation(column, &[before.as_bytes(), literal, after.as_bytes()].concat())
+    });
+    keys.collect::<Vec<_>>().join(b" AND ".as_slice())
 }
 
-fn equations<'a>(cells: impl Iterator<Item = &'a Cell<'a>>, between: &str) -> Vec<u8> {
-    let equations = cells
-        .map(|(column, literal)| [quote_name(&column.name).as_bytes(), b" = ", literal].concat());
-    equations.collect::<Vec<_>>().join(between.as_bytes())
+fn equation(column: &Column, expression: &[u8]) -> Vec<u8> {
+    [quote_name(&column.name).as_bytes(), b" = ", expression].concat()
 }
 
 fn names<'a>(columns: impl IntoIterator<Item = &'a Column>) -> String {

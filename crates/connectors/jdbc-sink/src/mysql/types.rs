@@ -39,7 +39,7 @@ pub(super) fn parse(declared: String) -> ColumnType {
     let name = declared.split(['(', ' ']).next().unwrap_or_default().to_owned();
     let digits = argument(&declared, 0).unwrap_or(0);
     let class = match (name.as_str(), argument(&declared, 1)) {
-        ("tinyint" | "smallint" | "mediumint" | "int" | "bigint", _) => Class::Exact(Some(0)),
+        ("tinyint" | "smallint" | "mediumint" | "int" | "bigint", _) => Class::Integer,
         ("decimal" | "float" | "double", Some(scale)) => Class::Exact(Some(scale)),
         ("float", _) => Class::Float32,
         ("double", _) => Class::Float64,

@@ -36,6 +36,8 @@ pub(crate) struct Postgres {
     config: Arc<Config>,
     /// The quoted name of the role.
     user: String,
+    /// The statement that sets `currentSchema` for one transaction, if the URL has that option.
+    search_path: String,
 }
 
 impl Postgres {
@@ -46,8 +48,12 @@ impl Postgres {
                 "the time zone is an offset: give a name such as Europe/Paris",
             ));
         }
-        let mut this =
-            Self { client: target.connect().await?, config, user: quote_name(&target.user) };
+        let schemas = config.url.option("currentSchema").filter(|it| !it.is_empty());
+        // Unlike `SET`, this takes the whole list as one text. It returns no row.
+        let set = |it| format!("SELECT WHERE set_config('search_path', {it}, true) IS NULL;");
+        let search_path = schemas.map(quote_text).map(set).unwrap_or_default();
+        let (client, user) = (target.connect().await?, quote_name(&target.user));
+        let mut this = Self { client, config, user, search_path };
         // This checks the time zone.
         this.begin(Constraints::AsDeclared).await?;
         this.end("ROLLBACK").await?;
@@ -75,10 +81,15 @@ impl Postgres {
         }
     }
 
+    /// Runs statements as one transaction of their own.
+    async fn query_alone(&mut self, sql: &str) -> Result<Vec<Vec<String>>, Failure> {
+        self.query(&format!("{}{sql}", self.search_path)).await
+    }
+
     /// Runs DDL while no other task does, because `IF NOT EXISTS` fails in a race.
     async fn define(&mut self, ddl: &str) -> Result<(), Failure> {
         let lock = "SELECT pg_advisory_xact_lock(hashtext('headwater'))";
-        self.query(&format!("{lock}; SET LOCAL client_min_messages = warning; {ddl}"))
+        self.query_alone(&format!("{lock}; SET LOCAL client_min_messages = warning; {ddl}"))
             .await
             .map(drop)
     }
@@ -97,10 +108,10 @@ impl Database for Postgres {
     }
 
     async fn begin(&mut self, constraints: Constraints) -> Result<(), Failure> {
-        let zone = quote_text(&self.config.zone);
+        let (zone, search_path) = (quote_text(&self.config.zone), &self.search_path);
         let mut sql = format!(
             "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL timezone = {zone}; SET LOCAL client_min_messages = warning; \
-             SET LOCAL idle_in_transaction_session_timeout = '{IDLE_SECONDS_MAX}s'"
+             {search_path} SET LOCAL idle_in_transaction_session_timeout = '{IDLE_SECONDS_MAX}s'"
         );
         if constraints == Constraints::Immediate {
             sql += "; SET CONSTRAINTS ALL IMMEDIATE";
@@ -142,7 +153,7 @@ impl Database for Postgres {
 
     async fn columns(&mut self, table: &TableName) -> Result<Option<ColumnTypes>, Failure> {
         let table = format!("to_regclass({})", quote_text(&table.to_string()));
-        if self.query(&format!("SELECT WHERE {table} IS NOT NULL")).await?.is_empty() {
+        if self.query_alone(&format!("SELECT WHERE {table} IS NOT NULL")).await?.is_empty() {
             return Ok(None);
         }
         // The recursion goes through domains and arrays to the type of a single value.
@@ -159,7 +170,7 @@ impl Database for Postgres {
             FROM c JOIN pg_type t ON t.oid = type AND NOT {is_wrapper}"
         );
         let mut types = ColumnTypes::new();
-        for row in self.query(&query).await? {
+        for row in self.query_alone(&query).await? {
             let [column, array, item, declared, category] = fields(row)?;
             let (class, is_array) = (types::class(&item, &declared, &category), !array.is_empty());
             let (name, declared) =
@@ -204,7 +215,7 @@ impl Database for Postgres {
             "SELECT p FROM unnest('{{{list}}}'::text[]) p WHERE NOT CASE WHEN p IN ('DELETE', 'TRUNCATE')
              THEN has_table_privilege({name}, p) ELSE has_any_column_privilege({name}, p) END"
         );
-        let missing = self.query(&query).await?.into_iter().flatten();
+        let missing = self.query_alone(&query).await?.into_iter().flatten();
         Ok(missing.map(|it| format!("GRANT {it} ON {table} TO {}", self.user)).collect())
     }
 
@@ -214,7 +225,7 @@ impl Database for Postgres {
             "SELECT s, (SELECT has_schema_privilege(oid, 'CREATE') FROM pg_namespace WHERE nspname = s)
              FROM coalesce({named}, current_schema()::text, 'public') s"
         );
-        let [schema, is_allowed] = fields(self.query(&query).await?.concat())?;
+        let [schema, is_allowed] = fields(self.query_alone(&query).await?.concat())?;
         let schema = quote_name(&schema);
         Ok(match is_allowed.as_str() {
             "t" => None,

@@ -1,6 +1,8 @@
 //! The statements. Each takes one array of texts for each column, so one statement writes many rows.
 
+use crate::column_type::Class;
 use crate::config::Mode;
+use crate::form::Form;
 use crate::layout::Column;
 use crate::plan::Action;
 use crate::rows::Run;
@@ -63,7 +65,7 @@ fn cast(place: usize, column: &Column) -> String {
     let through = match name {
         // The text 10.00 is no integer.
         "smallint" | "integer" | "bigint" if !is_integer => "::numeric",
-        "smallint[]" | "integer[]" | "bigint[]" => "::numeric[]",
+        "smallint[]" | "integer[]" | "bigint[]" if column.form != Form::Plain => "::numeric[]",
         _ if column.is_instant && column.stored.class.is_time() && !column.stored.is_array => {
             "::timestamptz"
         }
@@ -80,12 +82,17 @@ fn rows(columns: &[Column]) -> String {
 }
 
 fn same_key(columns: &[Column]) -> String {
-    join(
-        columns,
-        |column| column.is_key,
-        " AND ",
-        |place, column| format!("t.{} = {}", quote_name(&column.name), cast(place, column)),
-    )
+    let equation = |place, column: &Column| {
+        let equation = format!("t.{} = {}", quote_name(&column.name), cast(place, column));
+        match column.stored.class {
+            // The table has the rounded key.
+            Class::Exact(_) | Class::Time(_) | Class::Timestamp(_) | Class::Interval(_) => {
+                format!("{equation}::{}", column.stored.declared)
+            }
+            _ => equation,
+        }
+    };
+    join(columns, |column| column.is_key, " AND ", equation)
 }
 
 fn join(
@@ -102,7 +109,6 @@ fn join(
 mod tests {
     use super::*;
     use crate::column_type::ColumnType;
-    use crate::form::Form;
     use crate::layout::Place;
     use headwater_formats::SchemaBuilder;
 

@@ -107,7 +107,7 @@ pub(super) fn class(name: &str, declared: &str, category: &str) -> Class {
     let resolution = Resolution { digits, drops_offset: name.ends_with("without time zone") };
     match name {
         "boolean" => Class::Boolean,
-        "smallint" | "integer" | "bigint" | "oid" => Class::Exact(Some(0)),
+        "smallint" | "integer" | "bigint" | "oid" => Class::Integer,
         "numeric" => Class::Exact(argument(declared, 1)),
         "money" => Class::Exact(Some(2)),
         "real" => Class::Float32,

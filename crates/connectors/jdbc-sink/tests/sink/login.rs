@@ -129,4 +129,11 @@ async fn pgbouncer_may_give_each_transaction_another_session() {
     let time = keyed(1, fields(vec![("at", SchemaBuilder::timestamp(), Value::Timestamp(0))]));
     assert!(put(&mut task, 0, vec![time]).await.is_empty());
     assert_eq!(db.ask("TABLE t").await, ["1970-01-01 09:00:00"]);
+
+    db.ask(r#"CREATE SCHEMA "It's""#).await;
+    let more = format!(r#"{UPSERT} topics=t connection.url={url}&currentSchema="It's",other"#);
+    assert_eq!(db.findings(&more).await, "");
+    assert!(put(&mut db.task(&more).await, 0, vec![row(1, "a")]).await.is_empty());
+    let query = r#"SELECT v, next_offset FROM "It's".t, "It's".headwater_sink_offsets"#;
+    assert_eq!(db.ask(query).await, ["a|1"]);
 }

@@ -1,7 +1,7 @@
 //! MySQL and MariaDB. All checks share one server of each kind, because a start is slow.
 
 use crate::debezium::{CLASS, event, of};
-use crate::values::{decimal, double, long, nested, text, timestamp};
+use crate::values::{STRICT, decimal, double, long, nested, text, timestamp};
 use crate::*;
 
 type Mysql = Database<headwater_mysql::testing::Server>;
@@ -82,8 +82,9 @@ async fn values_keep_their_type(db: &Mysql, kind: &str) {
         cases.push(("json", nested(), Ok(compact)));
     }
     // The sink's own mode replaces a lax one.
-    values::check(db, "connection.sessionVariables=sql_mode=''", cases).await;
-    values::check(db, "allow.precision.loss=true", values::lossy()).await;
+    values::check(db, &format!("{STRICT} connection.sessionVariables=sql_mode=''"), cases).await;
+    values::check(db, "", values::lossy()).await;
+    values::a_rounded_key_finds_its_row(db, "datetime").await;
     values::avros_times_get_columns(db, "time(6), datetime(6), datetime(6), bigint").await;
 
     let cases = vec![
@@ -93,7 +94,7 @@ async fn values_keep_their_type(db: &Mysql, kind: &str) {
         ("date", timestamp(0), Err("the time of day")),
     ];
     let more = "db.timezone=Asia/Tokyo connection.sessionVariables=time_zone='-05:00'";
-    values::check(db, more, cases).await;
+    values::check(db, &format!("{STRICT} {more}"), cases).await;
 }
 
 async fn connects_types_get_confluents_columns(db: &Mysql) {

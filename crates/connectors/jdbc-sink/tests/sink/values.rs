@@ -1,4 +1,4 @@
-//! A column stores a value unchanged, or the record is rejected.
+//! The values that a column takes, rounds or rejects.
 
 use crate::debezium::of;
 use crate::*;
@@ -66,15 +66,15 @@ pub async fn check<S>(db: &Database<S>, more: &str, cases: Vec<Case>) {
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
-/// The cases for all servers. `local` is the type for milliseconds without a zone.
+pub const STRICT: &str = "allow.precision.loss=false";
+
+/// The cases for all servers, with [`STRICT`]. `local` is the type for milliseconds without a zone.
 pub fn common(local: &'static str) -> Vec<Case> {
     let lose = Err("allow.precision.loss");
     let day = (SchemaBuilder::date(), Value::Date(19_782));
     vec![
         ("integer", decimal("10.00"), Ok("10")),
-        ("integer", decimal("10.50"), lose),
         ("integer", double(3.0), Ok("3")),
-        ("integer", text("1.5"), lose),
         ("integer", long(1 << 40), Err("the database rejects")),
         ("integer", day.clone(), Err("does not take a date")),
         ("bigint", avro("timestamp-micros", 7), Ok("7")),
@@ -83,7 +83,6 @@ pub fn common(local: &'static str) -> Vec<Case> {
         ("float(24)", double(0.1), Ok("0.1")),
         ("float(24)", double(0.123_456_789_012), lose),
         ("double precision", long(i64::MAX - 1), lose),
-        ("varchar(3)", text("abc "), lose),
         ("varchar(9)", long(7), Ok("7")),
         ("date", day, Ok("2024-02-29")),
         ("date", long(20_240_229), Err("does not take a number")),
@@ -100,10 +99,19 @@ pub fn common(local: &'static str) -> Vec<Case> {
     ]
 }
 
-/// The cases for `allow.precision.loss=true`.
+/// The cases for the default settings.
 pub fn lossy() -> Vec<Case> {
     vec![
-        ("integer", decimal("10.60"), Ok("11")),
+        ("integer", decimal("10.00"), Ok("10")),
+        ("integer", decimal("10.60"), Err("cut off the fraction")),
+        ("integer", text("1.5"), Err("cut off the fraction")),
+        ("integer", double(f64::NAN), Err("does not take this value")),
+        ("varchar(3)", text("abc "), Err("cut off the end")),
+        ("decimal(5,2)", double(1000.0), Err("the database rejects")),
+        ("decimal(5,0)", decimal("10.60"), Ok("11")),
+        ("float(24)", double(0.500_000_000_001), Ok("0.5")),
+        ("time(0)", text("10:11:12.4"), Ok("10:11:12")),
+        ("time(6)", (of(Type::Int64, "time.NanoTime"), 1999i64.into()), Ok("00:00:00.000001")),
         ("decimal(5,2)", double(1.236), Ok("1.24")),
         ("date", timestamp(1), Ok("1970-01-01")),
         ("date", long(20_240_229), Err("does not take a number")),
@@ -131,13 +139,35 @@ async fn values_keep_their_type() {
         ("bytea", long(1), Err("does not take a number")),
         ("interval", long(1), Err("does not take a number")),
     ]);
+    check(&db, STRICT, cases).await;
+    let mut cases = lossy();
+    cases.extend([
+        ("timestamp(0)", timestamp(1600), Ok("1970-01-01 00:00:02")),
+        ("bit(1)", long(1), Ok("1")),
+        ("integer[]", text("{1.5}"), Err("the database rejects")),
+    ]);
     check(&db, "", cases).await;
-    check(&db, "allow.precision.loss=true", lossy()).await;
+    a_rounded_key_finds_its_row(&db, "timestamp(0)").await;
     avros_times_get_columns(
         &db,
         "time without time zone, timestamp without time zone, timestamp without time zone, bigint",
     )
     .await;
+}
+
+pub async fn a_rounded_key_finds_its_row<S>(db: &Database<S>, local: &str) {
+    db.clear().await;
+    db.ask(&format!(
+        "CREATE TABLE t (a decimal(5,2), b {local}, c time(0), v text, PRIMARY KEY (a, b, c))"
+    ))
+    .await;
+    let mut task = db.task(UPSERT).await;
+    let key = [("a", decimal("1.235")), ("b", timestamp(1600)), ("c", text("10:11:12.6"))];
+    let key = fields(key.map(|(name, (schema, value))| (name, schema, value)).into());
+    for (value, count) in [(row(0, "a").value, "1"), (row(0, "b").value, "1"), (Data::NULL, "0")] {
+        assert_eq!(rejection(&mut task, Record::new("t", key.clone(), value)).await, "");
+        assert_eq!(db.ask("SELECT count(*) FROM t").await, [count]);
+    }
 }
 
 pub async fn avros_times_get_columns<S>(db: &Database<S>, types: &str) {
