@@ -4,6 +4,7 @@
 
 use crate::config::Config;
 use crate::layout::{Column, Kind};
+use crate::position::FILTERED;
 use crate::session::{Activity, Identities, Session, Stage, mask};
 use crate::settings::{CATALOG, SCHEMA};
 use crate::spool::{Row, Spool};
@@ -281,15 +282,16 @@ impl Session for Mysql<'_> {
             };
         let ids: BTreeMap<_, _> = ids.iter().map(|row| (row.text(0), row.text(1))).collect();
         let sql = format!(
-            "SELECT table_schema, table_name, unix_timestamp(create_time) FROM information_schema.tables \
-             WHERE table_name IN ({places})"
+            "SELECT table_schema, table_name, unix_timestamp(create_time), table_type \
+             FROM information_schema.tables WHERE table_name IN ({places})"
         );
         let rows = self
             .select(&sql, &tables.iter().map(|it| it.name.as_str()).collect::<Vec<_>>())
             .await?;
         let identity = |row: &headwater_mysql::Row| {
             let id = ids.get(format!("{}/{}", row.text(0), row.text(1)).as_str());
-            (table(row), format!("{}/{}", row.text(2), id.unwrap_or(&"")))
+            let mark = if row.text(3) == "VIEW" { FILTERED } else { "" };
+            (table(row), format!("{mark}{}/{}", row.text(2), id.unwrap_or(&"")))
         };
         Ok(Identities { server, tables: rows.iter().map(identity).collect() })
     }

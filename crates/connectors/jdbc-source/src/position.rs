@@ -9,6 +9,8 @@ use jiff::SignedDuration;
 use jiff::civil::DateTime;
 
 const VERSION: i64 = 1;
+/// It begins the identity of a view, and of a table whose policies hide rows.
+pub(crate) const FILTERED: &str = "filtered/";
 /// A row's fingerprint covers so many columns.
 const FINGERPRINT_COLUMNS_MAX: usize = 32;
 
@@ -146,8 +148,9 @@ impl Position {
             }
             _ => {
                 let reason = "lies beyond rows that were added later";
-                // An application may write an old timestamp, and a query's filter may let an old row in.
-                let may_be_ordinary = !is_replaced && (has_time || origin.table.is_empty());
+                // An application may write an old timestamp, and a filter may let an old row in.
+                let is_filtered = origin.table.is_empty() || origin.table.starts_with(FILTERED);
+                let may_be_ordinary = !is_replaced && (has_time || is_filtered);
                 if may_be_ordinary { Verdict::Doubtful(reason) } else { Verdict::Mismatch(reason) }
             }
         }

@@ -4,6 +4,7 @@
 
 use crate::config::Config;
 use crate::layout::{Column, Kind};
+use crate::position::FILTERED;
 use crate::session::{Activity, Identities, Session, Stage, mask, reword};
 use crate::settings::{
     CATALOG, NUMERIC, NUMERIC_BY_PRECISION, NUMERIC_UNCONSTRAINED, ROW_SECURITY, SCHEMA,
@@ -182,9 +183,12 @@ impl Session for Postgres<'_> {
             server => server?,
         };
         let names: Vec<_> = tables.iter().map(|it| quote_text(&it.name)).collect();
+        // Each refresh gives a materialized view a new file.
         let sql = format!(
-            "SELECT n.nspname, c.relname, c.oid || '/' || c.relfilenode FROM {RELATIONS} \
-             WHERE c.relname = ANY (ARRAY[{}]::name[])",
+            "SELECT n.nspname, c.relname, \
+               CASE WHEN c.relkind IN ('v', 'm') OR row_security_active(c.oid) THEN '{FILTERED}' ELSE '' END \
+                 || c.oid || '/' || CASE c.relkind WHEN 'm' THEN 0::oid ELSE c.relfilenode END \
+             FROM {RELATIONS} WHERE c.relname = ANY (ARRAY[{}]::name[])",
             names.join(", ")
         );
         Ok(Identities {

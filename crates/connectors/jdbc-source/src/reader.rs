@@ -9,6 +9,7 @@ use crate::settings::{BATCH_ROWS, QUALIFY, TOPIC_PREFIX};
 use crate::spool::Spool;
 use crate::tables::TableId;
 use headwater_connector::{Batch, ByteString, Data, Error, Json, Record, SourceContext, json};
+use headwater_jdbc::Target;
 use std::mem::take;
 
 /// A batch ends at this size.
@@ -56,7 +57,14 @@ impl<'a> Reader<'a> {
     /// The stored offset under the newest protocol that has one.
     pub(crate) async fn stored(&self, context: &dyn SourceContext) -> Result<Option<Json>, Error> {
         let old = self.table.as_ref().map(|table| json!({"table": table.name}));
-        for partition in [self.partition()].into_iter().chain(old) {
+        // With PostgreSQL's driver 42.7.5 and later, some versions of the original also name the database.
+        let with_database = match (&self.table, &self.config.url.target) {
+            (Some(table), Target::Postgres(target)) => {
+                Some(json!({"protocol": "1", "table": format!("{}.{table}", target.database)}))
+            }
+            _ => None,
+        };
+        for partition in [self.partition()].into_iter().chain(with_database).chain(old) {
             if let Some(offset) = context.offset(&partition).await?.filter(|it| !it.is_null()) {
                 return Ok(Some(offset));
             }

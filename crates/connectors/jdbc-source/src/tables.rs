@@ -18,10 +18,13 @@ pub(crate) struct TableId {
 }
 
 impl TableId {
+    /// PostgreSQL's database may stand before the schema.
     fn is_named(&self, entry: &str) -> bool {
         let Self { schema, name } = self;
+        let before = |q: &&str| entry.strip_suffix(&format!("{q}{schema}{q}.{q}{name}{q}"));
+        let quotes = ["", "\"", "`"];
         entry == name
-            || ["", "\"", "`"].iter().any(|q| entry == format!("{q}{schema}{q}.{q}{name}{q}"))
+            || quotes.iter().filter_map(before).any(|it| it.is_empty() || it.ends_with('.'))
     }
 }
 
@@ -162,6 +165,7 @@ mod tests {
             (&[("table.blacklist", "x"), ("table.types", "table,view")], "a.v a.y"),
             (&[("table.include.list", r"a\..*"), ("table.exclude.list", ".*y")], "a.x"),
             (&[("table.whitelist", "x"), ("table.blacklist", "`a`.`x`")], "b.x"),
+            (&[("table.blacklist", "shop.a.x, data.y")], "b.x a.y"),
             (&[("table.include.list", r"(?!a\.).*")], "b.x"),
         ] {
             assert_eq!(select(more).unwrap(), expected, "{more:?}");

@@ -157,7 +157,8 @@ impl<'a> Table<'a> {
                 .map_err(|it| reader.explain(&it))
         };
         let stored = reader.stored(task.context).await?.unwrap_or_default();
-        if parse(&stored)?.is_some() {
+        // An empty offset asks for all rows, whatever the initial position is.
+        if stored == json!({}) || parse(&stored)?.is_some() {
             offset = stored;
         } else if starts_now {
             // A restart before the first row must not move the start.

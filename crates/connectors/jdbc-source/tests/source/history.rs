@@ -1,6 +1,6 @@
 //! Tables that were recreated, truncated, restored or failed over.
 
-use crate::harness::{ALL, Database};
+use crate::harness::{ALL, Database, until};
 use headwater_connector::json;
 use std::process::Command;
 
@@ -48,6 +48,46 @@ async fn a_migration_or_a_deletion_is_no_mismatch() {
         db.insert("t", "d").await;
         worker.during(worker.gets("a b c d")).await;
         assert_eq!(worker.warning(), "");
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs real servers"]
+async fn an_old_row_that_enters_a_view_only_gives_a_warning() {
+    for kind in ALL {
+        let db = Database::take(kind).await;
+        db.create("t").await;
+        db.insert("t", "hidden a").await;
+        db.run("create view v as select * from t where name <> 'hidden'").await;
+        let more = [("table.types", "VIEW"), ("incrementing.column.name", "id")];
+        let worker = db.worker("incrementing", &more);
+        worker.during(worker.gets("a")).await;
+        db.run("update t set name = 'hidden'").await;
+        db.run("update t set name = 'old' where id = 1").await;
+        let has_anchor =
+            |id: i64| worker.state.lock().offsets.values().any(|it| it["anchor_id"] == id);
+        worker.during(until("the older anchor", || has_anchor(1))).await;
+        db.run("update t set name = 'a' where id = 2").await;
+        db.insert("t", "b").await;
+        worker.during(worker.gets("a b")).await;
+        assert!(worker.warning().contains("may lack rows"));
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs real servers"]
+async fn an_offset_with_the_database_and_an_empty_one_override_the_initial_position() {
+    let db = Database::take("postgres").await;
+    db.create("t").await;
+    db.insert("t", "a b c").await;
+    let with_database = PARTITION.replace("shop.t", "postgres.shop.t");
+    for (partition, offset, names) in [
+        (with_database, json!({"incrementing": 1}), "b c"),
+        (PARTITION.to_owned(), json!({}), "a b c"),
+    ] {
+        let worker = db.worker("incrementing", &[("incrementing.initial", "2")]);
+        worker.state.lock().offsets.insert(partition, offset);
+        worker.during(worker.gets(names)).await;
     }
 }
 
