@@ -75,16 +75,22 @@ impl Api {
         self.id_in(&answer, if self.is_v2 { "" } else { "/version" }, artifact)
     }
 
-    /// Finds the version with this schema.
+    /// Finds the version with this schema. With v3 it is the newest one that is not disabled.
     pub async fn look_up(&self, artifact: &Artifact, schema: &str) -> Result<i64, ConvertError> {
-        let (path, place) = if self.is_v2 {
-            (format!("{}/meta?canonical=true", artifact.path()), "")
-        } else {
-            let (group, id) = (escaped(&artifact.group), escaped(&artifact.id));
-            let query = format!("canonical=true&artifactType=AVRO&groupId={group}&artifactId={id}");
-            (format!("/search/versions?{query}"), "/versions/0")
-        };
-        self.id_in(&self.call(&path, Some(schema), Vec::new()).await?, place, artifact)
+        if self.is_v2 {
+            let path = format!("{}/meta?canonical=true", artifact.path());
+            return self.id_in(&self.call(&path, Some(schema), Vec::new()).await?, "", artifact);
+        }
+        let (group, id) = (escaped(&artifact.group), escaped(&artifact.id));
+        let path = format!(
+            "/search/versions?canonical=true&artifactType=AVRO&order=desc&groupId={group}&artifactId={id}"
+        );
+        let answer = self.call(&path, Some(schema), Vec::new()).await?;
+        let found = self.json(&answer)?;
+        let versions = found.get("versions").and_then(Json::as_array).into_iter().flatten();
+        let is_disabled = |it: &&Json| it.get("state").is_some_and(|it| it == "DISABLED");
+        let index = versions.take_while(is_disabled).count();
+        self.id_in(&answer, &format!("/versions/{index}"), artifact)
     }
 
     /// The id of this version, or of the latest one.

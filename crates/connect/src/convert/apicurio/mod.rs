@@ -93,6 +93,8 @@ const OWN: &[Setting] = &[
     Setting::refused("apicurio.registry.tls.client-certificate", NO_CERTIFICATE),
     Setting::refused("apicurio.registry.tls.certificates", "use a truststore of the type PEM"),
     Setting::refused("apicurio.registry.headers.*.name", "the headers have their default names"),
+    Setting::refused("apicurio.registry.request.headers.*", NO_OAUTH),
+    Setting::refused("apicurio.registry.proxy.host", "the converter connects directly"),
     Setting::ignored("apicurio.registry.auto-register.if-exists"),
     Setting::ignored("apicurio.registry.check-period-ms"),
     Setting::ignored("apicurio.registry.retry-*"),
@@ -144,7 +146,8 @@ impl ApicurioConverter {
             _ => return Err(unknown(STRATEGY)),
         };
         let id_bytes = match class(ID_HANDLER) {
-            "" if api.is_v2 && !settings.flag(AS_CONFLUENT) => 8,
+            _ if api.is_v2 && settings.flag(AS_CONFLUENT) => 4,
+            "" if api.is_v2 => 8,
             "DefaultIdHandler" | "Legacy8ByteIdHandler" => 8,
             "" | "Default4ByteIdHandler" | "Legacy4ByteIdHandler" => 4,
             _ => return Err(unknown(ID_HANDLER)),
@@ -215,7 +218,9 @@ impl ApicurioConverter {
             let id = self.api.version(&artifact, version).await?;
             (id, self.api.schema(self.api.ids, id).await?, Spare::Refused)
         } else {
-            (self.api.look_up(&artifact, &text).await?, own, Spare::Renamed)
+            // Older registries also find a version whose fields are in another order.
+            let id = self.api.look_up(&artifact, &text).await?;
+            (id, self.api.schema(self.api.ids, id).await?, Spare::Renamed)
         };
         let prefix = match (self.uses_headers, self.id_bytes, i32::try_from(id)) {
             (true, ..) => Vec::new(),

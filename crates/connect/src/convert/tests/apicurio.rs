@@ -8,6 +8,7 @@ const CLASS: &str = "io.apicurio.registry.utils.converter.AvroConverter";
 const IDS: &str = r#"{"globalId":7,"contentId":3}"#;
 const ORDER: &str = r#"{"type":"record","name":"Order","fields":[{"name":"item","type":"Item"}]}"#;
 const ITEM: &str = r#"{"type":"record","name":"Item","fields":[{"name":"id","type":"int"}]}"#;
+const PAIR: &str = r#"{"type":"record","name":"Pair","fields":[{"name":"a","type":"int"},{"name":"b","type":"int"}]}"#;
 const REFERENCES: &str = r#"[{"groupId":null,"artifactId":"Item","version":"1","name":"Item"}]"#;
 
 fn answer(request: &str) -> (u16, String) {
@@ -18,6 +19,12 @@ fn answer(request: &str) -> (u16, String) {
         "POST /v3/groups/default/artifacts?ifExists=FIND_OR_CREATE_VERSION" => {
             &format!(r#"{{"version":{IDS}}}"#)
         }
+        path if path.starts_with("POST /v3/search/versions?") && path.contains("order=desc") => {
+            &format!(r#"{{"versions":[{{"contentId":4,"state":"DISABLED"}},{IDS}]}}"#)
+        }
+        "POST /v2/groups/default/artifacts/pair/meta?canonical=true" => r#"{"globalId":8}"#,
+        "GET /v2/ids/globalIds/8" => PAIR,
+        "GET /v2/ids/globalIds/8/references" => "[]",
         "GET /v2/ids/globalIds/7" | "GET /v2/ids/contentIds/3" | "GET /v3/ids/contentIds/3" => {
             ORDER
         }
@@ -58,11 +65,17 @@ async fn each_way_to_name_a_schema_has_apicurios_bytes_and_comes_back() {
     let item = record("Item", [("id", of(Type::Int32))]);
     // Its only byte is the magic byte.
     let order = data(record("Order", [("item", item)]), vec![Value::Struct(vec![0.into()])]);
-    let cases: [(_, _, &[u8], _); 6] = [
+    let cases: [(_, _, &[u8], _); 7] = [
         ("v2", "auto-register=true find-latest=true", &[0], Some(("globalId", 7))),
         ("v2", "use-id=contentId", &[0], Some(("contentId", 3))),
         ("v2", "headers.enabled=false", &[0, 0, 0, 0, 0, 0, 0, 0, 7, 0], None),
-        ("v2", "headers.enabled=false as-confluent=true", &[0, 0, 0, 0, 7, 0], None),
+        (
+            "v2",
+            "headers.enabled=false as-confluent=true id-handler=DefaultIdHandler",
+            &[0, 0, 0, 0, 7, 0],
+            None,
+        ),
+        ("v3", "auto-register=false", &[0, 0, 0, 0, 3, 0], None),
         ("v3", "auto-register=true", &[0, 0, 0, 0, 3, 0], None),
         ("v3", "find-latest=true", &[0, 0, 0, 0, 3, 0], None),
     ];
@@ -92,6 +105,17 @@ async fn each_way_to_name_a_schema_has_apicurios_bytes_and_comes_back() {
 }
 
 #[tokio::test]
+async fn a_version_that_is_looked_up_decides_the_order_of_the_fields() {
+    let url = start_registry();
+    let settings =
+        format!("apicurio.registry.url={url}/v2 apicurio.registry.artifact.artifact-id=pair");
+    let pair = record("Pair", [("b", of(Type::Int32)), ("a", of(Type::Int32))]);
+    let pair = data(pair, vec![2.into(), 1.into()]);
+    let written = encode(&mut converter(CLASS, &settings), &pair).await.unwrap();
+    assert_eq!(written.as_deref(), Some(&[2, 4][..]));
+}
+
+#[tokio::test]
 async fn only_the_registrys_own_answer_blames_a_record() {
     let url = start_registry();
     for (path, is_transient) in [("v3", false), ("wrong/v3", true)] {
@@ -103,9 +127,13 @@ async fn only_the_registrys_own_answer_blames_a_record() {
 
 #[test]
 fn a_security_setting_is_honoured_or_refused() {
-    for name in
-        ["auth.client.secret", "registry.tls.keystore.location", "registry.tls.truststore.location"]
-    {
+    for name in [
+        "auth.client.secret",
+        "registry.tls.keystore.location",
+        "registry.tls.truststore.location",
+        "registry.request.headers.Authorization",
+        "registry.proxy.host",
+    ] {
         let settings = format!("apicurio.registry.url=http://127.0.0.1/v3 apicurio.{name}=x");
         assert!(refusal(CLASS, &settings).contains(name), "{name}");
     }
