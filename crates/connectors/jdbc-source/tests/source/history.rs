@@ -59,7 +59,11 @@ async fn an_old_row_that_enters_a_view_only_gives_a_warning() {
         db.create("t").await;
         db.insert("t", "hidden a").await;
         db.run("create view v as select * from t where name <> 'hidden'").await;
-        let more = [("table.types", "VIEW"), ("incrementing.column.name", "id")];
+        let more = [
+            ("table.types", "VIEW"),
+            ("incrementing.column.name", "id"),
+            ("validate.non.null", "false"),
+        ];
         let worker = db.worker("incrementing", &more);
         worker.during(worker.gets("a")).await;
         db.run("update t set name = 'hidden'").await;
