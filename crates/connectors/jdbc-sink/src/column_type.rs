@@ -143,13 +143,15 @@ impl ColumnType {
             Class::Bytes | Class::Other if allows_loss => {}
             _ => self.check_kind(form, value, text)?,
         }
-        self.check_cut(text)?;
+        self.check_cut(value, text)?;
         let loss = if allows_loss { None } else { self.loss(form, value, text) };
         loss.map_or(Ok(()), |part| Err(Misfit::Loss(part)))
     }
 
-    fn check_cut(&self, text: &str) -> Result<(), Misfit> {
+    fn check_cut(&self, value: &Value, text: &str) -> Result<(), Misfit> {
         match self.class {
+            // Its first character says all, and MySQL gets a digit.
+            _ if matches!(value, Value::Boolean(_)) => Ok(()),
             Class::Text(Some(length)) if text.chars().count() > length => {
                 Err(Misfit::Cut("the end of the text"))
             }

@@ -55,7 +55,7 @@ async fn values_keep_their_type(db: &Mysql, kind: &str) {
         ("int unsigned", long(-1), Err("error 1264")),
         ("bigint unsigned", decimal("18446744073709551615"), Ok("18446744073709551615")),
         ("tinyint", truth(), Ok("1")),
-        ("char(1)", truth(), Ok("1")),
+        ("varchar(1)", truth(), Ok("1")),
         ("char(1)", text("ab"), Err("error 1406")),
         ("double", double(1e300), Ok("1e300")),
         ("double", double(f64::NAN), Err("not a finite number")),
