@@ -64,7 +64,9 @@ impl Postgres {
         let Some(of_server) = error.as_db_error() else { return classify(error).into() };
         let state = of_server.code().code();
         // Two rows of one key, bad values, constraints, a view's check, a limit, and a trigger's RAISE.
-        let is_of_row = matches!(state.get(..2), Some("21" | "22" | "23" | "44" | "54"))
+        let is_of_row = matches!(state.get(..2), Some("21" | "22" | "23" | "44"))
+            // A server that has run out of transaction ids names a limit too.
+            || (state.starts_with("54") && !of_server.routine().is_some_and(|it| it.starts_with("GetNew")))
             || state == "P0001"
             // Without a position in the statement, this is the syntax of a value, such as an hstore.
             || (state == "42601" && of_server.position().is_none());
