@@ -66,6 +66,8 @@ const PARTS: &[(&str, &str)] = &[
     ("simulate-builds", "cargo xtask simulate --seeds 200 --twice --builds"),
     ("simulate-copier", "COPIER_SEEDS=0..200 cargo test --workspace --test copier"),
     ("simulate-sql", "REPLAY_SEEDS=0..200 cargo test --workspace --test server replay::"),
+    ("cdc-postgres", "POSTGRES_SEEDS=0..200 cargo xtask ignored-tests postgres-source"),
+    ("cdc-mysql", "CDC_SEEDS=0..100 cargo xtask ignored-tests mysql-source"),
     ("simulate-mutants", "cargo xtask simulate --mutants"),
     ("fuzz", "cargo xtask fuzz --seconds 600"),
     ("bench", "cargo xtask bench"),
