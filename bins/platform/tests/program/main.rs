@@ -13,3 +13,4 @@ mod running;
 mod settings;
 mod sql;
 mod support;
+mod verify;

@@ -10,6 +10,7 @@ mod infer;
 mod json;
 mod mapping;
 mod plain;
+mod preview;
 mod registry;
 #[cfg(test)]
 mod tests;

@@ -141,7 +141,7 @@ pub(super) struct RegistryConverter {
     strategy: String,
     fills_optional: bool,
     nulls: ProtobufNulls,
-    writers: Writers,
+    pub(super) writers: Writers,
     readers: BTreeMap<(SchemaId, Vec<u32>), Body>,
     /// The format of each schema in `readers`.
     formats: BTreeMap<SchemaId, SchemaType>,
@@ -240,6 +240,7 @@ impl RegistryConverter {
                 let subject = self.subject(topic, parsed.name().as_deref().or(schema.name()))?;
                 let definition = Definition::new(self.format, text);
                 let id = match self.choice {
+                    _ if self.writers.is_preview => Ok(0),
                     Choice::Register => self.client.register(&subject, &definition).await,
                     _ => self.client.lookup(&subject, &definition).await.map(|found| found.id),
                 };

@@ -38,6 +38,8 @@ impl Writer {
 pub(super) struct Writers {
     known: BySchema<BTreeMap<String, Writer>>,
     count: usize,
+    /// The bytes go to no topic, so the converter neither registers a schema nor looks for its id.
+    pub is_preview: bool,
 }
 
 impl Writers {
@@ -52,7 +54,7 @@ impl Writers {
 
     pub fn insert(&mut self, schema: &Schema, topic: &str, writer: Writer) {
         if self.count >= WRITERS_MAX {
-            *self = Self::default();
+            (self.known, self.count) = Default::default();
         }
         self.count += 1;
         match self.known.get(schema) {

@@ -134,6 +134,7 @@ impl Api {
             Action::Stop => {
                 self.set_state(name, TargetState::Stopped, StatusCode::NO_CONTENT).await
             }
+            Action::Verify => self.verify(name, self.stored(name).await?.config, body),
             Action::Topics => ok(&json!({name: {"topics": herder.topics(name)}})),
             Action::ResetTopics => {
                 empty(herder.reset_topics(name).await.map(|()| StatusCode::ACCEPTED)?)

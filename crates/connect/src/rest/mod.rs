@@ -7,6 +7,7 @@ mod connectors;
 mod loggers;
 mod plugins;
 mod route;
+mod verify;
 
 pub(crate) use loggers::Loggers;
 
@@ -49,6 +50,7 @@ struct Api {
     loggers: Option<Loggers>,
     /// A patch reads a config and then writes it, so two at once would lose one.
     patches: tokio::sync::Mutex<()>,
+    verifications: Arc<tokio::sync::Semaphore>,
 }
 
 pub(crate) fn service(
@@ -65,6 +67,7 @@ pub(crate) fn service(
         cluster_id,
         loggers,
         patches: Default::default(),
+        verifications: Arc::new(tokio::sync::Semaphore::new(verify::VERIFICATIONS_MAX)),
     });
     let (for_ready, for_metrics) = (api.clone(), api.clone());
     let handle = move |request: Request| {

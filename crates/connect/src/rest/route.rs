@@ -39,6 +39,7 @@ pub(super) enum Action {
     Offsets,
     AlterOffsets,
     ResetOffsets,
+    Verify,
 }
 
 const METHODS: [&str; 5] = ["GET", "POST", "PUT", "PATCH", "DELETE"];
@@ -125,6 +126,7 @@ impl Action {
             ("GET", ["offsets"]) => Self::Offsets,
             ("PATCH", ["offsets"]) => Self::AlterOffsets,
             ("DELETE", ["offsets"]) => Self::ResetOffsets,
+            ("POST", ["verify"]) => Self::Verify,
             _ => return None,
         })
     }

@@ -2,6 +2,10 @@
 //!
 //! Later layers win: our defaults, the worker's address and security, `producer.*`, and `producer.override.*`.
 
+mod reader;
+
+pub(super) use reader::Reader;
+
 use super::environment::{Environment, below};
 use crate::connector_config::Checked;
 use headwater_client::{AdminClient, AdminError, ClientConfig, ConfigError, Disposition, Security};

@@ -12,6 +12,7 @@ mod outlet;
 mod pipeline;
 mod positions;
 mod secrets;
+mod signals;
 mod sink;
 mod source;
 mod start;
@@ -21,6 +22,7 @@ mod supervisor;
 mod tests;
 mod tolerance;
 mod transactions;
+mod verify;
 mod writer;
 
 pub(crate) use clients::{Clients, OwnProducer, admin_error, produce_error};
@@ -28,6 +30,7 @@ pub(crate) use creation::Creation;
 pub(crate) use environment::{Environment, STOP_TIMEOUT, WORKER_SETTINGS};
 pub(crate) use pipeline::Pipeline;
 pub(crate) use secrets::Secrets;
+pub(crate) use verify::VerifyOptions;
 
 use crate::config::{Mode, WorkerConfig, joined};
 use crate::connector_config::{self, Checked, ConnectorConfig, NAME, TASKS_MAX};

@@ -148,6 +148,11 @@ impl Pipeline {
         Some(Self { key: key?, value: value?, header: header?, chain: chain? })
     }
 
+    /// The converters of keys and of values.
+    pub(super) fn converters(&mut self) -> [&mut Converter; 2] {
+        [&mut self.key.converter, &mut self.value.converter]
+    }
+
     pub(super) fn transform(&mut self, record: Record) -> Result<Option<Record>, Fault> {
         if self.chain.is_empty() {
             return Ok(Some(record));

@@ -3,12 +3,14 @@
 use super::ledger::Ledger;
 use super::outlet::{Outlet, Oversized, Way, acknowledge};
 use super::pipeline::Pipeline;
+use super::signals::Signals;
 use super::supervisor::{End, Target, Task};
 use super::tolerance::Tolerance;
 use super::transactions::{self, Transactional};
 use crate::connector_config::ConnectorConfig;
 use crate::offsets::{Offsets, Partition, check_flat};
 use headwater_connector::{Batch, Error, Json, Progress, Source, SourceContext, async_trait};
+use headwater_connector::{SignalRecord, SignalTopic};
 use parking_lot::Mutex;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,6 +35,7 @@ struct Context<'a> {
     run: &'a Run<'a>,
     first: Offsets,
     batches: mpsc::Sender<Batch>,
+    signals: Signals,
 }
 
 #[async_trait]
@@ -64,6 +67,14 @@ impl SourceContext for Context<'_> {
     fn committed(&self, partition: &Json) -> Option<Json> {
         let committed = self.run.committed.lock();
         committed.get(&Partition::new(partition)).filter(|it| !it.is_null()).cloned()
+    }
+
+    fn poll_signal(
+        &self,
+        topic: &SignalTopic,
+        position: Option<&str>,
+    ) -> Result<Option<SignalRecord>, Error> {
+        self.signals.poll((&self.run.task.shared.worker, &self.run.config.secrets), topic, position)
     }
 }
 
@@ -115,7 +126,7 @@ async fn run_once(
     let share = task.shared.budget.share();
     let ((sender, mut batches), (flights, landings)) =
         (mpsc::channel(1), mpsc::unbounded_channel());
-    let context = Context { run: &run, first, batches: sender };
+    let context = Context { run: &run, first, batches: sender, signals: Signals::default() };
     let (tolerance, books) = (Tolerance { task, config }, (&run.ledger, run.oversized));
     let outlet = Outlet::new(tolerance, pipeline, books, &share, flights);
     // After an error of the outlet, the records before it are still acknowledged.

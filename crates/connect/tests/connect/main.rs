@@ -3,5 +3,7 @@
 mod cluster;
 mod rest;
 mod secured;
+mod signals;
 mod support;
 mod takeover;
+mod verify;

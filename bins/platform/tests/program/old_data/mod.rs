@@ -7,7 +7,7 @@
 #![cfg(all(feature = "postgres-source", feature = "jdbc-sink", feature = "s3-sink"))]
 
 mod files;
-mod postgres;
+pub mod postgres;
 mod registry;
 mod s3;
 mod security;

@@ -7,7 +7,7 @@ use serde_json::json;
 use std::path::PathBuf;
 use std::process::Command;
 
-const PASSWORD: &str = "headwater-test";
+pub const PASSWORD: &str = "headwater-test";
 const WAL_SEGMENT_BYTES: i64 = 16 << 20;
 
 pub async fn write(platform: &Platform) {
@@ -92,7 +92,7 @@ async fn await_copy(mut running: Running, server: &Server, round: i64) {
     stop(running);
 }
 
-fn psql(server: &Server, sql: &str) -> String {
+pub fn psql(server: &Server, sql: &str) -> String {
     output(client("psql", server).args(["--no-psqlrc", "--no-align", "--tuples-only", "-c", sql]))
 }
 

@@ -124,7 +124,7 @@ pub(super) struct ApicurioConverter {
     id_bytes: usize,
     /// The names of the headers with a global id, a content id and the encoding.
     header_names: [ByteString; 3],
-    writers: Writers,
+    pub(super) writers: Writers,
     readers: BTreeMap<(IdKind, i64), Body>,
     /// The schema's id for the record that was just written, or for the one that is read next.
     header_id: Option<(IdKind, i64)>,
@@ -212,9 +212,13 @@ impl ApicurioConverter {
             ParsedSchema::parse(SchemaType::Avro, &text, &[]).map_err(ConvertError::record)?;
         let artifact = self.artifact(topic, own.name().as_deref())?;
         let version = self.settings.get(VERSION);
-        let (id, parsed, spare) = if self.settings.flag(REGISTERS) {
+        let is_chosen = self.settings.flag(LATEST) || version.is_some();
+        let registers = self.settings.flag(REGISTERS);
+        let (id, parsed, spare) = if self.writers.is_preview && (registers || !is_chosen) {
+            (0, own, Spare::Renamed)
+        } else if registers {
             (self.api.register(&artifact, &text).await?, own, Spare::Renamed)
-        } else if self.settings.flag(LATEST) || version.is_some() {
+        } else if is_chosen {
             let id = self.api.version(&artifact, version).await?;
             (id, self.api.schema(self.api.ids, id).await?, Spare::Refused)
         } else {
