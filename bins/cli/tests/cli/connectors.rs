@@ -58,6 +58,8 @@ async fn a_connector_lives_from_its_file_to_its_deletion() {
         ("apply f", 0, "a/ö replaced"),
         ("~list", 0, "a/ö source RUNNING 1 1 0 FileStreamSource"),
         ("describe a/ö", 0, "my.password [hidden]"),
+        ("verify a/ö", 1, "does not support verification"),
+        ("verify none", 1, "Java's workers cannot verify"),
         ("restart a/ö --failed", 0, "restarting"),
         ("~offsets a/ö", 0, r#"{"position":2}"#),
         ("pause a/ö none", 1, "a/ö pausing none failed"),

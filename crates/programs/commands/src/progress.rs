@@ -8,6 +8,7 @@ use std::time::Duration;
 const QUIET: Duration = Duration::from_millis(500);
 
 const TEMPLATE: &str = "{prefix} [{bar:30}] {percent:>3}%  {amounts}";
+const TIMED: &str = "{prefix}  {elapsed}";
 
 /// How far something is. The bar is drawn only if standard error is a terminal.
 #[derive(Debug)]
@@ -25,6 +26,18 @@ impl Progress {
     /// Work on so many records begins.
     pub fn records(what: &'static str, total: u64) -> Self {
         Self::counted(what, total, |count| crate::output::counted(count, "record"))
+    }
+
+    /// Work on about so many rows begins.
+    pub(crate) fn rows(what: &'static str, total: u64) -> Self {
+        Self::counted(what, total, |count| crate::output::counted(count, "row"))
+    }
+
+    /// Work of an unknown size begins. It shows the time so far.
+    pub(crate) fn timed(what: &'static str) -> Self {
+        let (mut progress, style) = (Self::new(what, 0), ProgressStyle::with_template(TIMED).ok());
+        progress.bar = progress.bar.zip(style).map(|(bar, style)| bar.with_style(style));
+        progress
     }
 
     fn counted(what: &'static str, total: u64, shown: fn(u64) -> String) -> Self {
@@ -70,7 +83,7 @@ mod tests {
 
     #[test]
     fn a_bar_has_a_template_and_sizes_for_people() {
-        assert!(ProgressStyle::with_template(TEMPLATE).is_ok());
+        assert!([TEMPLATE, TIMED].iter().all(|it| ProgressStyle::with_template(it).is_ok()));
         assert_eq!([0, 512, 2048].map(shown_bytes), ["0 bytes", "512 bytes", "2.0 KiB"]);
     }
 }

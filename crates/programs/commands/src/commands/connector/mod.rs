@@ -2,6 +2,7 @@
 
 mod change;
 mod show;
+mod verify;
 mod worker;
 
 use crate::connect::block_on;
@@ -44,6 +45,8 @@ enum Command {
     Restart(change::Restart),
     /// Show a connector's offsets, or change those of a stopped one
     Offsets(change::Offsets),
+    /// Compare a CDC source's tables with their topics; the exit code is 4 if they differ, and 5 if not all was judged
+    Verify(verify::Verify),
     /// List the worker's plugins, or the settings of one
     Plugins(show::Plugins),
 }
@@ -72,6 +75,7 @@ impl Connector {
                 Command::Stop(names) => names.run(worker, format, "PUT", "/stop", "stopping").await,
                 Command::Restart(command) => command.run(worker, format).await,
                 Command::Offsets(command) => command.run(worker, format).await,
+                Command::Verify(command) => command.run(worker, format).await,
                 Command::Plugins(command) => command.run(worker, format).await,
             }
         })

@@ -4,9 +4,10 @@ use crate::exit::Failure;
 use crate::http::Login;
 use crate::options::Global;
 use clap::Args;
-use headwater_client::http::Call;
+use headwater_client::http::{Call, Streamed};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
+use std::io;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -68,12 +69,59 @@ impl<'a> Worker<'a> {
                 tokio::time::sleep(RETRY_PAUSE).await;
                 continue;
             }
-            let failure = match message.as_str() {
-                "" => Failure::failed(format!("{} answers {status}", self.url)),
-                message => Failure::failed(message),
-            };
-            return Err(failure.with_better_remedy(remedy(status, path).map(str::to_owned)));
+            return Err(self.refusal(status, &answer, path));
         }
+    }
+
+    /// Sends a request whose answer is a stream of JSON lines.
+    pub async fn post_for_lines(&self, path: &str, body: &Value) -> Result<Lines<'_>, Failure> {
+        let url = format!("{}{path}", self.url);
+        let opened = self.call("POST", &url, Some(body)).open().await;
+        let answer = opened.map_err(|error| self.unreachable(&error))?;
+        let (status, mut lines) =
+            (answer.status, Lines { worker: self, answer, buffer: Vec::new() });
+        match status {
+            200 => Ok(lines),
+            _ => Err(self.refusal(status, &lines.next().await.unwrap_or_default(), path)),
+        }
+    }
+
+    fn refusal(&self, status: u16, answer: &Value, path: &str) -> Failure {
+        let failure = match text(answer, "/message").as_str() {
+            "" => Failure::failed(format!("{} answers {status}", self.url)),
+            message => Failure::failed(message),
+        };
+        failure.with_better_remedy(remedy(status, path).map(str::to_owned))
+    }
+
+    fn call<'b>(&'b self, method: &'b str, url: &'b str, body: Option<&Value>) -> Call<'b> {
+        let json = || "application/json".to_owned();
+        let mut headers = vec![("accept", json()), ("content-type", json())];
+        headers.extend(self.authorization.clone().map(|value| ("authorization", value)));
+        Call {
+            method,
+            url,
+            headers,
+            body: body.map(|body| body.to_string().into_bytes()).unwrap_or_default(),
+            tls: Some(&self.global.client.security),
+            timeout: self.global.timeout,
+            bytes_max: ANSWER_BYTES_MAX,
+        }
+    }
+
+    fn unreachable(&self, error: &io::Error) -> Failure {
+        let remedy = match error.kind() {
+            io::ErrorKind::InvalidData => {
+                "use a name that the worker's certificate has, and give its authority: -X security.protocol=SSL -X ssl.ca.location=FILE"
+            }
+            _ => "start the worker, or name it with --connect",
+        };
+        Failure::unreachable(format!("no answer from {}: {error}", self.url)).with_remedy(remedy)
+    }
+
+    fn not_json(&self) -> Failure {
+        Failure::failed(format!("{} does not answer in JSON", self.url))
+            .with_remedy("name a Connect worker with --connect")
     }
 
     async fn send(
@@ -82,40 +130,57 @@ impl<'a> Worker<'a> {
         path: &str,
         body: Option<&Value>,
     ) -> Result<(u16, Value), Failure> {
-        let json = || "application/json".to_owned();
-        let mut headers = vec![("accept", json()), ("content-type", json())];
-        headers.extend(self.authorization.clone().map(|value| ("authorization", value)));
         let url = format!("{}{path}", self.url);
-        let call = Call {
-            method,
-            url: &url,
-            headers,
-            body: body.map(|body| body.to_string().into_bytes()).unwrap_or_default(),
-            tls: Some(&self.global.client.security),
-            timeout: self.global.timeout,
-            bytes_max: ANSWER_BYTES_MAX,
-        };
-        let answer = call.send().await.map_err(|error| {
-            let remedy = match error.kind() {
-                std::io::ErrorKind::InvalidData => "use a name that the worker's certificate has, and give its authority: -X security.protocol=SSL -X ssl.ca.location=FILE",
-                _ => "start the worker, or name it with --connect",
-            };
-            Failure::unreachable(format!("no answer from {}: {error}", self.url)).with_remedy(remedy)
-        })?;
+        let answer = self.call(method, &url, body).send().await;
+        let answer = answer.map_err(|error| self.unreachable(&error))?;
         match serde_json::from_slice(&answer.body) {
             Ok(json) => Ok((answer.status, json)),
             Err(_) if answer.body.is_empty() || answer.status >= 300 => {
                 Ok((answer.status, Value::Null))
             }
-            Err(_) => Err(Failure::failed(format!("{} does not answer in JSON", self.url))
-                .with_remedy("name a Connect worker with --connect")),
+            Err(_) => Err(self.not_json()),
         }
+    }
+}
+
+/// An answer that arrives line by line. Dropping it ends the worker's work.
+pub struct Lines<'a> {
+    worker: &'a Worker<'a>,
+    answer: Streamed,
+    buffer: Vec<u8>,
+}
+
+impl Lines<'_> {
+    /// The next line. `--timeout` limits the worker's silence, and the end of the answer is an error.
+    pub async fn next(&mut self) -> Result<Value, Failure> {
+        let mut searched = 0;
+        let length = loop {
+            if let Some(at) = self.buffer.iter().skip(searched).position(|it| *it == b'\n') {
+                break searched + at + 1;
+            }
+            searched = self.buffer.len();
+            let more = tokio::time::timeout(self.worker.global.timeout, self.answer.next()).await;
+            match more.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
+                Ok(Some(_)) if searched > ANSWER_BYTES_MAX => return Err(self.worker.not_json()),
+                Ok(Some(bytes)) => self.buffer.extend_from_slice(&bytes),
+                Ok(None) if searched > 0 => break searched,
+                Ok(None) => {
+                    return Err(self.worker.unreachable(&io::ErrorKind::UnexpectedEof.into()));
+                }
+                Err(error) => return Err(self.worker.unreachable(&error)),
+            }
+        };
+        let line = self.buffer.drain(..length);
+        serde_json::from_slice(line.as_slice()).map_err(|_| self.worker.not_json())
     }
 }
 
 fn remedy(status: u16, path: &str) -> Option<&'static str> {
     match status {
         401 | 403 => Some("give a login: HEADWATER_CONNECT=https://USER:PASSWORD@HOST:PORT"),
+        404 if path.ends_with("/verify") => {
+            Some("`headwater connector list` shows the connectors; Java's workers cannot verify")
+        }
         404 if path.starts_with("/connectors/") => {
             Some("`headwater connector list` shows the connectors")
         }
