@@ -6,6 +6,9 @@
 use crate::offsets::Offsets;
 use std::collections::VecDeque;
 
+/// Offsets may be large, and the memory budget counts only records. So the last of so many marks takes all later offsets.
+const MARKS_MAX: usize = 128;
+
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     /// The count of sent records, which is also the number of the next one.
@@ -26,9 +29,13 @@ impl Ledger {
 
     /// Notes offsets that follow all sent records. Offsets at one place merge, so a quiet source needs no more memory.
     pub fn mark(&mut self, offsets: Offsets) {
+        let is_full = self.marks.len() >= MARKS_MAX;
         match self.marks.back_mut() {
             _ if offsets.is_empty() => {}
-            Some((place, earlier)) if *place == self.sent => earlier.extend(offsets),
+            Some((place, earlier)) if *place == self.sent || is_full => {
+                *place = self.sent;
+                earlier.extend(offsets);
+            }
             _ => self.marks.push_back((self.sent, offsets)),
         }
         self.release();
@@ -97,6 +104,20 @@ mod tests {
         assert_eq!((ledger.marks.len(), ledger.ready().len()), (1, 0));
         ledger.acknowledge(0, 1);
         assert_eq!(ledger.ready(), &at(999));
+    }
+
+    #[test]
+    fn few_offsets_wait_while_kafka_is_down() {
+        let mut ledger = Ledger::default();
+        for number in 1..=1000 {
+            ledger.send(1);
+            ledger.mark(at(number));
+        }
+        assert_eq!(ledger.marks.len(), MARKS_MAX);
+        ledger.acknowledge(0, 999);
+        assert_eq!(ledger.ready(), &at(MARKS_MAX as u64 - 1));
+        ledger.acknowledge(999, 1);
+        assert_eq!(ledger.ready(), &at(1000));
     }
 
     #[test]
