@@ -4,6 +4,7 @@ use crate::fields::{Cell, malformed};
 use crate::layout::Layout;
 use crate::pgoutput::Message;
 use crate::position::{Position, Step};
+use crate::restore::LastCommit;
 use crate::task::{CONNECTOR, Origin, Task};
 use crate::window::Window;
 use bytes::Bytes;
@@ -111,6 +112,8 @@ impl<'a> Changes<'a> {
                 }
                 self.open.take().ok_or_else(malformed)?;
                 self.position = Position::at(end.max(self.position.commit));
+                *task.last_commit.lock() =
+                    Some(LastCommit { end, micros: Some(self.origin.micros) });
             }
             Message::Change { table, is_insert, old, mut new } => {
                 let kind = match (is_insert, &new) {

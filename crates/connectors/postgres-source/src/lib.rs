@@ -38,6 +38,7 @@ mod partitions;
 mod pgoutput;
 mod position;
 mod publication;
+mod restore;
 mod rights;
 mod scan;
 mod settings;
@@ -121,6 +122,7 @@ impl Source for PostgresSource {
         hidden::Hidden::load(Some(offset))?;
         history::Stamp::load(Some(offset))?;
         coverage::Coverage::load(Some(offset))?;
+        restore::LastCommit::load(Some(offset), &config, 0)?;
         Stored::parse(Some(offset).filter(|offset| !offset.is_null())).map(drop)
     }
 }

@@ -110,6 +110,11 @@ impl Position {
 }
 
 impl Stored {
+    /// The position from which the server must send, or 0 if any will do.
+    pub(crate) fn resume(&self) -> u64 {
+        if let Self::At(position) = self { position.resume() } else { 0 }
+    }
+
     pub(crate) fn parse(offset: Option<&Json>) -> Result<Self, Error> {
         let Some(offset) = offset else { return Ok(Self::Nothing) };
         let number = |name: &str| match offset.get(name) {

@@ -161,8 +161,7 @@ pub(crate) fn divergence(
     server: &Server,
     history: &History,
 ) -> Result<Option<String>, Error> {
-    let resume = if let Stored::At(own) = stored { own.resume() } else { 0 };
-    let needed = resume.max(stamp.map_or(0, |stamp| stamp.lsn));
+    let needed = stored.resume().max(stamp.map_or(0, |stamp| stamp.lsn));
     let behind = (needed > server.lsn).then(|| {
         format!(
             "the stored offset {} is past the end of the log at {}",

@@ -5,6 +5,7 @@ use crate::fields::{Fields, malformed};
 use crate::layout::Layout;
 use crate::pgoutput::{self, EPOCH_MICROS, Frame, Message, Relation};
 use crate::position::{Lsn, Position, Stored};
+use crate::settings::Config;
 use crate::task::{BATCH_BYTES_MAX, BATCH_RECORDS_MAX, Task};
 use crate::wire::{Answer, Reader, UNDEFINED_OBJECT, Wire, Writer, has_state};
 use crate::{audit, catalog, partitions, publication, slot};
@@ -28,12 +29,22 @@ const AUDIT_RATIO: u32 = 20;
 /// The first server that sends the messages of `pg_logical_emit_message`.
 const NOTES_VERSION_MIN: u32 = 140_000;
 
+/// The options of `pgoutput` for a server with this version.
+pub(crate) fn plugin_options(config: &Config, version: u32) -> Vec<(&'static str, String)> {
+    let mut options = vec![
+        ("proto_version", "1".to_owned()),
+        ("publication_names", quote_name(&config.publication)),
+    ];
+    options.extend((version >= NOTES_VERSION_MIN).then(|| ("messages", "true".to_owned())));
+    options
+}
+
 pub(crate) async fn run(task: &Task<'_>, mut wire: Wire, position: Position) -> Result<(), Error> {
     let config = task.config;
     let (slot, start) = (&config.slot, Lsn(position.resume()));
-    let publication = quote_name(&config.publication).replace('\'', "''");
-    let notes = if wire.version >= NOTES_VERSION_MIN { ", messages 'true'" } else { "" };
-    let options = format!("proto_version '1', publication_names '{publication}'{notes}");
+    let option = |(name, value): &(_, String)| format!("{name} '{}'", value.replace('\'', "''"));
+    let options =
+        Vec::from_iter(plugin_options(config, wire.version).iter().map(option)).join(", ");
     wire.start(&format!("START_REPLICATION SLOT \"{slot}\" LOGICAL {start} ({options})")).await?;
     let Answer::Replicating = wire.answer().await? else { return Err(malformed()) };
     // Another reader may have moved the slot until this one held it, and the server would skip in silence.

@@ -6,9 +6,10 @@ use crate::fields::Cell;
 use crate::hidden::{self, Hidden};
 use crate::history::{self, History, Stamp, Stamper};
 use crate::position::{Position, Stored};
+use crate::restore::{self, LastCommit};
 use crate::settings::{Config, SnapshotMode};
 use crate::watch::{self, Phase};
-use crate::wire::Wire;
+use crate::wire::{Wire, has_state};
 use crate::{audit, publication, rights, slot, snapshot, stream};
 use headwater_connector::{Batch, Error, Json, Record, SourceContext};
 use headwater_debezium::envelope::{constant, now_nanos, source_schema};
@@ -38,6 +39,8 @@ pub(crate) struct Task<'a> {
     pub coverage: Mutex<Coverage>,
     /// Each offset has them.
     pub hidden: Mutex<Hidden>,
+    /// Each offset has it, once the start of the stream is known.
+    pub last_commit: Mutex<Option<LastCommit>>,
     /// A task without a stream has none.
     stamper: tokio::sync::Mutex<Option<Stamper>>,
     /// The newest position in the log that the records so far depend on.
@@ -88,6 +91,7 @@ impl<'a> Task<'a> {
             incremental: Mutex::new(Incremental::new(&config.signals, offset)?),
             coverage: Mutex::new(Coverage::load(offset)?),
             hidden: Mutex::new(Hidden::load(offset)?),
+            last_commit: Mutex::default(),
             stamper: tokio::sync::Mutex::default(),
             newest_lsn: AtomicU64::new(0),
             database: config.target.database.as_str().into(),
@@ -112,7 +116,7 @@ impl<'a> Task<'a> {
             let now = slot::server(&mut wire).await?.lsn;
             return snapshot::run(self, &mut wire, Position::at(now)).await;
         }
-        let (mut wire, position, takes_snapshot) = self.start(stored, Stamp::load(offset)?).await?;
+        let (mut wire, position, takes_snapshot) = self.start(stored, offset).await?;
         if takes_snapshot {
             let work = async {
                 snapshot::run(self, &mut wire, position).await?;
@@ -135,9 +139,11 @@ impl<'a> Task<'a> {
     async fn start(
         &self,
         stored: Stored,
-        stamp: Option<Stamp>,
+        offset: Option<&Json>,
     ) -> Result<(Wire, Position, bool), Error> {
-        let config = self.config;
+        let (config, stamp) = (self.config, Stamp::load(offset)?);
+        let resume = stored.resume();
+        let last_commit = LastCommit::load(offset, config, resume)?;
         let mut admin = config.connect().await?;
         let found = slot::find_free(&mut admin, config, self.context.progress()).await?;
         let has_publication = publication::find(&mut admin, config).await?.is_some();
@@ -152,7 +158,21 @@ impl<'a> Task<'a> {
         let mut wire = config.connect_to_replicate().await?;
         let server = slot::server(&mut wire).await?;
         let history = History::read(&mut wire).await?;
-        let divergence = slot::divergence(stored, stamp.as_ref(), &server, &history)?;
+        let mut divergence = slot::divergence(stored, stamp.as_ref(), &server, &history)?;
+        if let (None, true, Some(last), Some(slot)) =
+            (&divergence, has_publication, last_commit, &found)
+        {
+            match last.conflict(config, slot, resume).await {
+                // A retry would exceed a limit such as `temp_file_limit` again.
+                Err(error) if !error.is_transient() || has_state(&error, "53400") => {
+                    self.warn(format!(
+                        "the task could not check whether the server was restored: {error}"
+                    ));
+                    slot::find_free(&mut admin, config, self.context.progress()).await?;
+                }
+                outcome => divergence = outcome?,
+            }
+        }
         match (&divergence, stamp) {
             (None, Some(stamp)) => self.depend_on(stamp.lsn),
             (None, None) => {}
@@ -212,6 +232,9 @@ impl<'a> Task<'a> {
                 Position::at(lsn)
             }
         };
+        let first = LastCommit { end: position.resume(), micros: None };
+        *self.last_commit.lock() =
+            last_commit.filter(|_| stored == Stored::At(position)).or(Some(first));
         Ok((wire, position, plan.takes_snapshot))
     }
 
@@ -260,6 +283,12 @@ impl<'a> Task<'a> {
         {
             let lsn = position.resume().max(self.newest_lsn.load(Ordering::Relaxed));
             fields.insert(history::FIELD.to_owned(), stamper.stamp(lsn).await?.to_string().into());
+            if let Some(last) = *self.last_commit.lock() {
+                fields.insert(
+                    restore::FIELD.to_owned(),
+                    last.text(self.config, position.resume()).into(),
+                );
+            }
             if let Some(tables) = self.coverage.lock().text() {
                 fields.insert(coverage::FIELD.to_owned(), tables.into());
             }

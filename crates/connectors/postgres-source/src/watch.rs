@@ -99,7 +99,8 @@ pub(crate) async fn unless_blocking<T>(
     tokio::select! {
         outcome = work => outcome,
         table = blocks => Err(Error::transient(format!(
-            "the snapshot has stopped reading {table}, because another session waits to lock that table"
+            "the snapshot has stopped reading {table}, because another session waits to lock that table: if this \
+             repeats, postpone the DDL, or use snapshot.mode=no_data and send a signal for a snapshot"
         ))),
     }
 }
@@ -107,7 +108,9 @@ pub(crate) async fn unless_blocking<T>(
 async fn blocked_table(task: &Task<'_>, pid: u32) -> Result<Option<String>, Error> {
     let sql = format!(
         "select relation::regclass from pg_locks where case when locktype = 'relation' and not granted \
-            then {pid} = any (pg_blocking_pids(pid)) end order by relation limit 1"
+            then {pid} = any (pg_blocking_pids(pid)) end \
+            and relation in (select relation from pg_locks where pid = {pid} and granted) \
+        order by relation limit 1"
     );
     let mut wire = task.borrow().await?;
     let row = wire.query(&sql).await?.pop();

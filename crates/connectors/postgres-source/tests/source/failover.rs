@@ -47,6 +47,47 @@ async fn an_offset_beyond_the_fork_stops_the_task() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
+async fn a_restore_on_the_same_timeline_stops_the_task_if_the_commits_differ() {
+    let database = Database::start(&[]).await;
+    database.run(&format!("{TABLES}; create publication dbz_publication for table t")).await;
+    let worker = database.worker(&[ONLY_T]);
+    let fill = "insert into other select generate_series(1, 3000)";
+    let grow = "insert into other select generate_series(3001, 9000)";
+    // The slot stays behind the offset, so each start compares the commits.
+    worker.state.lock().withholds_commits = true;
+    worker.drain().await;
+    database.run("insert into t values (1)").await;
+    worker.drain().await;
+    database.make_standby().await;
+    database.run(fill).await;
+    worker.drain().await;
+    let quiet = worker.state.lock().offset.clone();
+    database.run("insert into t values (2)").await;
+    worker.drain().await;
+    assert_eq!(worker.take_operations(), ["c1", "c2"]);
+    assert!(!worker.warnings().contains("restored"), "{}", worker.warnings());
+
+    // The log lacks a commit that the task has sent.
+    database.restore().await;
+    database.make_standby().await;
+    database.run(&format!("{fill}; {grow}")).await;
+    assert_says(&worker.failure().await, &["other transactions", "reset"]);
+
+    // The log has a commit where the task has seen none.
+    database.restore().await;
+    database.run("insert into t values (3)").await;
+    database.run(&format!("{fill}; {grow}")).await;
+    worker.state.lock().offset.clone_from(&quiet);
+    assert_says(&worker.failure().await, &["other transactions"]);
+    let lenient = database.worker(&[ONLY_T, ("snapshot.mode", "when_needed")]);
+    lenient.state.lock().offset = quiet;
+    lenient.drain().await;
+    assert_eq!(lenient.take_operations(), ["r1", "r3", "c1", "c3"]);
+    assert!(worker.take().is_empty());
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_lost_commit_of_changes_before_the_fork_stops_the_task() {
     let database = Database::start(&[]).await;
     database.run(TABLES).await;

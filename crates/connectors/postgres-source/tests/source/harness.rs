@@ -49,6 +49,18 @@ impl Database {
     /// Crashes the server, and starts its standby at the same address. Without an earlier
     /// [`make_standby`](Self::make_standby), the standby has all of the log.
     pub async fn start_standby(&self) {
+        self.replace_files();
+        std::fs::write(self.server.data_folder().join("standby.signal"), "").unwrap();
+        self.start_again().await;
+    }
+
+    /// Crashes the server, and starts the copy of [`make_standby`](Self::make_standby) on the same timeline.
+    pub async fn restore(&self) {
+        self.replace_files();
+        self.start_again().await;
+    }
+
+    fn replace_files(&self) {
         self.server.kill();
         let data = self.server.data_folder();
         let standby = data.with_file_name("standby");
@@ -56,8 +68,6 @@ impl Database {
             std::fs::remove_dir_all(&data).unwrap();
             std::fs::rename(standby, &data).unwrap();
         }
-        std::fs::write(data.join("standby.signal"), "").unwrap();
-        self.start_again().await;
     }
 
     /// Returns the position at which the new timeline forks.
