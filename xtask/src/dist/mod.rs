@@ -117,7 +117,7 @@ fn version(programs: &Path) -> Result<String> {
     ensure!(version.split(' ').next() == Some(own), "this checkout has version {own}");
     let given = std::env::var("SOURCE_COMMIT").ok().filter(|id| !id.is_empty());
     let mut git = Command::new("git");
-    git.args(["rev-parse", "HEAD"]).current_dir(commands::root()?);
+    git.args(["--git-dir", ".git", "rev-parse", "HEAD"]).current_dir(commands::root()?);
     // Sources outside a repository have no commit to compare.
     if let Some(commit) = given.or_else(|| output(&mut git).ok()) {
         let commit = format!("commit {commit:.8}");
