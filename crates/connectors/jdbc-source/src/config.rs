@@ -29,11 +29,16 @@ impl<'a> Config<'a> {
             suffix if mode == "bulk" => (suffix, None),
             suffix => split_limit(suffix)?,
         };
+        let url = Url::new(settings)?;
+        let database = match &url.target {
+            headwater_jdbc::Target::Postgres(target) => Some(target.database.clone()),
+            _ => None,
+        };
         let config = Self {
             settings,
-            url: Url::new(settings)?,
+            url,
             query: query(settings),
-            selection: Selection::new(settings)?,
+            selection: Selection::new(settings, database.as_deref())?,
             times: Times::new(settings)?,
             uses_time: mode.starts_with("timestamp"),
             uses_id: mode.ends_with("incrementing"),

@@ -44,7 +44,8 @@ pub(crate) struct Selection<'a> {
 }
 
 impl<'a> Selection<'a> {
-    pub(crate) fn new(settings: &'a Settings) -> Result<Self, Finding> {
+    /// An expression may begin with `database`, as the names of PostgreSQL's newer Java drivers do.
+    pub(crate) fn new(settings: &'a Settings, database: Option<&str>) -> Result<Self, Finding> {
         let types: Vec<_> = settings.list(TABLE_TYPES).iter().map(|it| it.to_uppercase()).collect();
         if let Some(other) = types.iter().find(|it| !TYPES.contains(&it.as_str())) {
             let rule = format!("'{other}' is not one of {}", TYPES.join(", "));
@@ -53,7 +54,11 @@ impl<'a> Selection<'a> {
         let pattern =
             |of: Setting, text| Pattern::whole(text).map_err(|it| Finding::new(of.name, it));
         let patterns = |of| -> Result<Vec<_>, _> {
-            settings.list(of).into_iter().map(|it| pattern(of, it)).collect()
+            let forms = |text: &'a str| {
+                let short = database.and_then(|it| text.strip_prefix(it)?.strip_prefix(r"\."));
+                short.filter(|it| it.contains(r"\.")).into_iter().chain([text])
+            };
+            settings.list(of).into_iter().flat_map(forms).map(|it| pattern(of, it)).collect()
         };
         let mapping = |of: Setting| -> Result<Vec<_>, Finding> {
             let entry = |entry: &'a str| match entry.rsplit_once(':') {
@@ -153,7 +158,8 @@ mod tests {
                 .map(|(schema, name, kind)| {
                     (TableId { schema: schema.into(), name: name.into() }, kind.into())
                 });
-        let tables = Selection::new(&settings(more)).unwrap().select(listed.into())?;
+        let tables =
+            Selection::new(&settings(more), Some("shop")).unwrap().select(listed.into())?;
         Ok(tables.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "))
     }
 
@@ -166,6 +172,7 @@ mod tests {
             (&[("table.include.list", r"a\..*"), ("table.exclude.list", ".*y")], "a.x"),
             (&[("table.whitelist", "x"), ("table.blacklist", "`a`.`x`")], "b.x"),
             (&[("table.blacklist", "shop.a.x, data.y")], "b.x a.y"),
+            (&[("table.exclude.list", r"shop\.a\..*")], "b.x"),
             (&[("table.include.list", r"(?!a\.).*")], "b.x"),
         ] {
             assert_eq!(select(more).unwrap(), expected, "{more:?}");
@@ -175,7 +182,7 @@ mod tests {
     #[test]
     fn a_table_matches_exactly_one_mapping() {
         let settings = settings(&[("timestamp.columns.mapping", "a.*:[up|made], .*y:[at]")]);
-        let selection = Selection::new(&settings).unwrap();
+        let selection = Selection::new(&settings, None).unwrap();
         let of = |schema: &str, name: &str| {
             selection.time_columns(Some(&TableId { schema: schema.into(), name: name.into() }))
         };
