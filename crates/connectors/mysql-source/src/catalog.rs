@@ -1,199 +1,184 @@
 //! Reads tables and their columns from `information_schema`, as they are now.
 
-use crate::cell::Cell;
-use crate::charset::{Charset, Charsets};
-use crate::column::{Column, Definition, Kind};
-use crate::input::from_hex;
-use crate::server::Server;
-use crate::settings::Config;
-use crate::statement::{Token, Tokens};
-use headwater_mysql::{Fault, Row, Session, quote_name};
-use std::fmt::{self, Display};
+use crate::name::Name;
+use crate::schema::{Schema, Table};
+use crate::settings::{Config, is_system};
+use crate::sql::{Declared, Dialect, Index, Literal, Parser, Part, Type};
+use crate::task::Task;
+use headwater_mysql::{Fault, Row, Session};
+use std::collections::{BTreeMap, BTreeSet};
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Name {
-    pub database: String,
-    pub table: String,
-}
-
-impl Name {
-    pub(crate) fn new(database: &str, table: &str) -> Self {
-        Self { database: database.to_owned(), table: table.to_owned() }
-    }
-
-    pub(crate) fn quoted(&self) -> String {
-        format!("{}.{}", quote_name(&self.database), quote_name(&self.table))
-    }
-
-    pub(crate) fn lowercase(&self) -> Self {
-        Self { database: self.database.to_lowercase(), table: self.table.to_lowercase() }
-    }
-}
-
-impl Display for Name {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}", self.database, self.table)
-    }
-}
+/// One query asks about no more tables.
+const NAMES_MAX: usize = 250;
+/// A start reads no more definitions of uncaptured tables. A migration may rename such a table to a captured name.
+const UNCAPTURED_MAX: usize = 2000;
 
 pub(crate) struct Listed {
     pub name: Name,
-    /// An estimate.
-    pub rows: u64,
     pub has_transactions: bool,
 }
 
-/// The captured tables that the user can see, by name.
-pub(crate) async fn tables(session: &mut Session, config: &Config) -> Result<Vec<Listed>, Fault> {
-    let sql = "select table_schema, table_name, table_rows, engine in (select engine from \
-        information_schema.engines where transactions = 'YES') from information_schema.tables \
-        where table_type in ('BASE TABLE', 'SYSTEM VERSIONED') and table_schema <> 'performance_schema'";
-    let listed = |row: &Row| Listed {
-        name: Name::new(row.text(0), row.text(1)),
-        rows: row.number(2),
-        has_transactions: row.number(3) == 1,
-    };
-    let mut tables: Vec<_> = session.query(sql).await?.iter().map(listed).collect();
-    tables.retain(|it| config.captures(&it.name));
+const BASE_TABLES: &str = "information_schema.tables where table_type in ('BASE TABLE', 'SYSTEM VERSIONED') \
+    and table_schema <> 'performance_schema'";
+
+async fn visible(session: &mut Session) -> Result<Vec<Listed>, Fault> {
+    let sql = format!(
+        "select table_schema, table_name, engine in (select engine from information_schema.engines \
+         where transactions = 'YES') from {BASE_TABLES}"
+    );
+    let listed = |row: &Row| Listed { name: name(row), has_transactions: row.number(2) == 1 };
+    let mut tables: Vec<_> = session.query(&sql).await?.iter().map(listed).collect();
     tables.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(tables)
 }
 
-/// A table that is gone, or that the user cannot see, has no columns.
+fn name(row: &Row) -> Name {
+    Name::new(row.text(0), row.text(1))
+}
+
+/// The captured tables that the user can see, by name.
+pub(crate) async fn tables(session: &mut Session, config: &Config) -> Result<Vec<Listed>, Fault> {
+    let mut tables = visible(session).await?;
+    tables.retain(|it| config.captures(&it.name));
+    Ok(tables)
+}
+
+/// The estimated rows of each table. The server may have to open each table for it.
+pub(crate) async fn estimates(session: &mut Session) -> Result<BTreeMap<Name, u64>, Fault> {
+    let sql = format!("select table_schema, table_name, table_rows from {BASE_TABLES}");
+    Ok(session.query(&sql).await?.iter().map(|row| (name(row), row.number(2))).collect())
+}
+
+/// All databases, and the tables of those in which the connector reads one.
+pub(crate) async fn schema(task: &Task<'_>, session: &mut Session) -> Result<Schema, Fault> {
+    let names: Vec<_> = visible(session).await?.into_iter().map(|it| it.name).collect();
+    let (mut wanted, others): (Vec<_>, Vec<_>) = names.iter().partition(|it| task.config.reads(it));
+    let read: BTreeSet<_> = wanted.iter().map(|it| it.database.as_str()).collect();
+    let filled: BTreeSet<_> = names.iter().map(|it| it.database.as_str()).collect();
+    let others: Vec<_> = others.into_iter().filter(|it| read.contains(&*it.database)).collect();
+    wanted.extend(others.iter().take(UNCAPTURED_MAX));
+    wanted.sort();
+    let mut schema = define(task, session, &wanted).await?;
+    others.iter().skip(UNCAPTURED_MAX).for_each(|it| schema.forget(it));
+    let sql = "select schema_name, default_character_set_name from information_schema.schemata";
+    for row in session.query(sql).await? {
+        let database = row.text(0);
+        if read.contains(database) || !is_system(database) {
+            let is_listed = read.contains(database) || !filled.contains(database);
+            schema.set_database(database, row.get(1), is_listed);
+        }
+    }
+    Ok(schema)
+}
+
+/// The definitions of tables, whose names are sorted. A table that is gone or hidden from the user is unknown.
 pub(crate) async fn define(
+    task: &Task<'_>,
     session: &mut Session,
-    server: &Server,
-    charsets: &Charsets,
-    name: &Name,
-) -> Result<Definition, Fault> {
-    let sql = "select column_name, data_type, column_type, is_nullable, column_default, extra, \
-        character_set_name, character_maximum_length, numeric_precision, numeric_scale, datetime_precision, \
-        table_schema, table_name from information_schema.columns where table_schema = ? and table_name = ? \
-        order by ordinal_position";
-    let (mut rows, mut columns) =
-        (session.select(sql, &[&name.database, &name.table]).await?, Vec::new());
+    names: &[&Name],
+) -> Result<Schema, Fault> {
+    let mut schema = task.server.empty_schema();
+    let dialect = Dialect { is_mariadb: task.server.is_mariadb, sql_mode: 0 };
+    names.iter().for_each(|it| schema.forget(it));
+    for names in names.chunk_by(|a, b| a.database == b.database).flat_map(|it| it.chunks(NAMES_MAX))
+    {
+        let columns = "column_name, column_type, is_nullable, column_default, extra, character_set_name, \
+            column_comment, column_key, generation_expression, ordinal_position from information_schema.columns";
+        let indexes = "index_name, non_unique, column_name, sub_part, index_type, seq_in_index \
+            from information_schema.statistics";
+        let options = "table_collation, table_type from information_schema.tables";
+        let mut columns = by_table(session, columns, names).await?;
+        let mut indexes = by_table(session, indexes, names).await?;
+        for (name, options) in by_table(session, options, names).await? {
+            let (Some(options), Some(columns)) = (options.first(), columns.remove(&name)) else {
+                continue;
+            };
+            let indexes = indexes.remove(&name).unwrap_or_default();
+            schema.set_table(&name, Some(&table(options, columns, &indexes, dialect)));
+        }
+    }
+    Ok(schema)
+}
+
+/// The rows of a view for tables of one database. The first two columns are the table's name.
+async fn by_table(
+    session: &mut Session,
+    view: &str,
+    names: &[&Name],
+) -> Result<BTreeMap<Name, Vec<Row>>, Fault> {
+    let marks = vec!["?"; names.len()].join(", ");
+    let sql = format!(
+        "select table_schema, table_name, {view} where table_schema = ? and table_name in ({marks})"
+    );
+    let database = names.first().map(|it| it.database.as_str());
+    let texts: Vec<_> = database.into_iter().chain(names.iter().map(|it| &*it.table)).collect();
+    let (mut rows, mut tables) = (session.select(&sql, &texts).await?, BTreeMap::new());
     while let Some(row) = rows.next().await?.map(Row::new) {
-        let found = Name::new(row.text(11), row.text(12));
-        // The comparison above may ignore the case, and two tables may differ only in that.
-        if found == *name || server.variable("lower_case_table_names") != "0" {
-            let kind = kind(&row, charsets);
-            let default = default(&row, &kind, server).unwrap_or_default();
-            let is_optional = row.text(3) == "YES";
-            columns.push(Column { name: row.text(0).to_owned(), kind, is_optional, default });
-        }
+        tables.entry(name(&row)).or_insert_with(Vec::new).push(row);
     }
-    let indexes = match session.query(&format!("show index from {}", name.quoted())).await {
-        Err(fault) if fault.is_missing_table() || (fault.is_denied() && columns.is_empty()) => {
-            return Ok(Definition::default());
-        }
-        outcome => outcome?,
-    };
-    // The server lists first the index that it takes as the primary key, if there is one.
-    let first = indexes.first().map(|row| row.text(2));
-    let place = |row: &Row| {
-        let is_whole = row.text(2) == "PRIMARY" || (row.get(7).is_none() && row.text(10) != "HASH");
-        let place = columns.iter().position(|it| it.name == row.text(4) && !it.is_optional);
-        place.filter(|_| row.number(1) == 0 && is_whole)
-    };
-    let key = indexes.iter().filter(|row| Some(row.text(2)) == first).map(place);
-    Ok(Definition { key: key.collect::<Option<_>>().unwrap_or_default(), columns })
+    Ok(tables)
 }
 
-fn kind(row: &Row, charsets: &Charsets) -> Kind {
-    let int = |bytes| Kind::Int { bytes, is_unsigned: row.text(2).contains("unsigned") };
-    let (length, digits) = (row.number(7) as usize, row.number(10) as usize);
-    let text = |length| match charsets.named(row.text(6)) {
-        Charset::Unknown => Kind::Unknown,
-        charset => Kind::Text { charset, length },
-    };
-    let labels = || Tokens::new(row.text(2)).filter_map(Token::into_text).collect();
-    match row.text(1) {
-        "tinyint" => int(1),
-        "smallint" => int(2),
-        "mediumint" => int(3),
-        "int" => int(4),
-        "bigint" => int(8),
-        "float" => Kind::Float { has_scale: row.get(9).is_some() },
-        "double" => Kind::Double,
-        "decimal" => Kind::Decimal { precision: row.number(8) as u8, scale: row.number(9) as u8 },
-        "bit" => Kind::Bit(row.number(8) as usize),
-        "year" => Kind::Year,
-        "date" => Kind::Date,
-        "time" => Kind::Time(digits),
-        "datetime" => Kind::DateTime(digits),
-        "timestamp" => Kind::Timestamp(digits),
-        "char" | "varchar" => text(Some(length)),
-        "tinytext" | "text" | "mediumtext" | "longtext" => text(None),
-        "binary" => Kind::Binary { filled: length },
-        "varbinary" | "tinyblob" | "blob" | "mediumblob" | "longblob" => Kind::Binary { filled: 0 },
-        "enum" => Kind::Enum(labels()),
-        "set" => Kind::Set(labels()),
-        "json" => Kind::Json,
-        "point" => Kind::Point,
-        "geometry" | "linestring" | "polygon" | "multipoint" | "multilinestring"
-        | "multipolygon" | "geomcollection" | "geometrycollection" => Kind::Geometry,
-        "vector" => Kind::Vector,
-        "uuid" => Kind::Uuid,
-        "inet4" => Kind::Inet(4),
-        "inet6" => Kind::Inet(16),
-        _ => Kind::Unknown,
+fn table(options: &Row, mut columns: Vec<Row>, parts: &[Row], dialect: Dialect) -> Table {
+    columns.sort_by_key(|row| row.number(11));
+    let mut indexes = Vec::<Index>::new();
+    for first in parts.iter().filter(|row| row.number(7) == 1) {
+        let mut rows: Vec<_> = parts.iter().filter(|row| row.text(2) == first.text(2)).collect();
+        rows.sort_by_key(|row| row.number(7));
+        // A column that is hidden from the user counts as an expression.
+        let part = |row: &&Row| Part {
+            column: match columns.iter().any(|it| it.text(2) == row.text(4)) {
+                true => row.text(4).to_owned(),
+                false => String::new(),
+            },
+            prefix: row.text(5).parse().ok(),
+        };
+        indexes.push(Index {
+            name: first.text(2).to_owned(),
+            parts: rows.iter().map(part).collect(),
+            is_unique: first.number(3) == 0,
+            is_hashed: dialect.is_mariadb && first.text(6) == "HASH",
+        });
+    }
+    // The view has no order, but the server marks the columns of the index that it takes as the key.
+    let key: Vec<_> =
+        columns.iter().filter(|it| it.text(9) == "PRI").map(|it| it.text(2)).collect();
+    indexes.sort_by_key(|it| {
+        it.parts.len() != key.len() || it.parts.iter().any(|it| !key.contains(&&*it.column))
+    });
+    Table {
+        columns: columns.iter().map(|it| column(it, dialect)).collect(),
+        indexes,
+        charset: options.get(2).and_then(|it| it.split('_').next()).map(str::to_owned),
+        is_versioned: options.text(3) == "SYSTEM VERSIONED",
     }
 }
 
-fn default(row: &Row, kind: &Kind, server: &Server) -> Option<Cell> {
-    let given = row.get(4)?;
-    if given.to_ascii_lowercase().starts_with("current_timestamp") {
-        // Debezium gives the start of 1970 for the current time.
-        match kind {
-            Kind::DateTime(_) => return Some(Cell::Moment([1970, 1, 1], 0)),
-            Kind::Timestamp(_) => return Some(Cell::Micros(0)),
-            _ => {}
-        }
+fn column(row: &Row, dialect: Dialect) -> Declared {
+    let mut kind = Parser::new(row.text(3), dialect).kind().unwrap_or(Type::UNKNOWN);
+    kind.charset = kind.is_text().then(|| row.get(7).unwrap_or("binary").to_owned());
+    Declared {
+        name: row.text(2).to_owned(),
+        is_optional: row.text(4) == "YES",
+        default: row.get(5).and_then(|given| default(given, row.text(6), &kind, dialect)),
+        comment: row.get(8).filter(|it| !it.is_empty()).map(str::to_owned),
+        is_row_end: row.text(10) == "ROW END",
+        kind,
     }
-    // MariaDB puts a constant text in quotes. MySQL marks an expression.
-    let quoted = Tokens::new(given).next().and_then(Token::into_text).filter(|_| server.is_mariadb);
-    let is_constant = if server.is_mariadb {
-        quoted.is_some()
-    } else {
-        !row.text(5).contains("DEFAULT_GENERATED")
-    };
-    let text = quoted.as_deref().unwrap_or(given);
-    let bytes = |text: &str| Cell::Bytes(text.as_bytes().to_vec().into());
-    Some(match kind {
-        _ if !is_constant && !server.is_mariadb => return None,
-        Kind::Int { .. } | Kind::Year => Cell::Int(text.parse::<i128>().ok()? as i64),
-        Kind::Float { .. } => Cell::Float(text.parse().ok()?),
-        Kind::Double => Cell::Double(text.parse().ok()?),
-        Kind::Decimal { .. } => bytes(text),
-        Kind::Bit(_) => {
-            let bits = u64::from_str_radix(text.strip_prefix("b'")?.strip_suffix('\'')?, 2).ok()?;
-            Cell::Bytes(bits.to_be_bytes().to_vec().into())
-        }
-        _ if !is_constant => return None,
-        Kind::Date | Kind::DateTime(_) | Kind::Timestamp(_) => {
-            let (date, time) = text.split_once(' ').unwrap_or((text, "0:0:0"));
-            let date: Vec<_> = date.split('-').map(|it| it.parse().ok()).collect::<Option<_>>()?;
-            Cell::moment(kind, date.try_into().ok()?, micros(time)?)
-        }
-        Kind::Time(_) => Cell::Micros(micros(text)?),
-        Kind::Binary { .. } => match text.strip_prefix("0x").filter(|_| !server.is_mariadb) {
-            Some(digits) => Cell::Bytes(from_hex(digits)?.into()),
-            None => bytes(text),
-        },
-        Kind::Text { .. } | Kind::Enum(_) | Kind::Set(_) | Kind::Uuid | Kind::Inet(_) => {
-            bytes(text)
-        }
-        _ => return None,
-    })
 }
 
-/// Reads `-838:59:59.5`.
-fn micros(time: &str) -> Option<i64> {
-    let (whole, fraction) = time.split_once('.').unwrap_or((time, ""));
-    let mut seconds = 0;
-    for part in whole.trim_start_matches('-').splitn(3, ':') {
-        seconds = seconds * 60 + i64::from(part.parse::<u16>().ok()?);
+/// MariaDB shows a default as SQL. MySQL shows most constants as plain text, and marks an expression.
+fn default(given: &str, extra: &str, kind: &Type, dialect: Dialect) -> Option<Literal> {
+    let is_sql = match kind.name {
+        _ if dialect.is_mariadb => true,
+        "datetime" | "timestamp" if given.starts_with("CURRENT_TIMESTAMP") => true,
+        _ if extra.contains("DEFAULT_GENERATED") => return None,
+        "binary" | "varbinary" => given.starts_with("0x"),
+        name => name == "bit",
+    };
+    if !is_sql {
+        return Some(Literal::Text(given.to_owned()));
     }
-    let micros = seconds * 1_000_000 + format!("{fraction:0<6.6}").parse::<i64>().ok()?;
-    Some(if time.starts_with('-') { -micros } else { micros })
+    let mut parser = Parser::new(given, dialect);
+    parser.default()?.filter(|_| parser.is_at_end())
 }

@@ -1,7 +1,7 @@
 //! Collects the records of the stream, and keeps the position after them. It does no I/O.
 
 use crate::gtid::Gtid;
-use crate::log::Log;
+use crate::log::Entry;
 use crate::position::{Place, Position, Step};
 use crate::task::{Provenance, Task};
 use headwater_connector::Error;
@@ -31,13 +31,17 @@ pub(crate) struct Changes<'a> {
     pub position: Position,
     pub provenance: Provenance,
     pub group: Option<Group>,
+    /// The end of the current event, and the second in which the server created its file.
+    pub event_end: Place,
+    file_created: Option<u64>,
 }
 
 impl<'a> Changes<'a> {
     pub(crate) fn new(task: &'a Task<'a>, position: Position) -> Result<Self, Error> {
         let emitter = Emitter::new(&task.config.common, task.config.connector)?;
         let provenance = Provenance::of_snapshot(&position.place);
-        Ok(Self { task, emitter, position, provenance, group: None })
+        let (group, event_end, file_created) = Default::default();
+        Ok(Self { task, emitter, position, provenance, group, event_end, file_created })
     }
 
     pub(crate) fn is_between_transactions(&self) -> bool {
@@ -49,25 +53,28 @@ impl<'a> Changes<'a> {
     }
 
     /// Notes the header of the next event.
-    pub(crate) fn enter(&mut self, log: &Log, server: u32, seconds: u32) {
-        if seconds > 0 && self.group.as_ref().is_none_or(|it| !it.has_exact_time) {
-            self.provenance.micros = i64::from(seconds) * 1_000_000;
+    pub(crate) fn enter(&mut self, entry: &Entry) {
+        if entry.seconds > 0 && self.group.as_ref().is_none_or(|it| !it.has_exact_time) {
+            self.provenance.micros = i64::from(entry.seconds) * 1_000_000;
         }
-        self.provenance.server = server;
-        self.provenance.place = Place { file: log.place.file.clone(), pos: log.start };
+        (self.provenance.server, self.provenance.place) = (entry.server, entry.start());
+        (self.event_end, self.file_created) = (entry.end.clone(), entry.file_created);
     }
 
     /// Counts the event, or moves the position past one that belongs to no transaction.
-    pub(crate) fn leave(&mut self, log: &Log) {
+    pub(crate) fn leave(&mut self) {
         match &mut self.group {
             Some(group) => group.events += 1,
-            None if self.position.step.is_none() => self.move_to(log.place.clone(), log),
+            // Only the next event tells when a new file was created.
+            None if self.position.step.is_none() && self.file_created.is_some() => {
+                self.move_to(self.event_end.clone());
+            }
             None => {}
         }
     }
 
-    fn move_to(&mut self, place: Place, log: &Log) {
-        (self.position.place, self.position.file_created) = (place, log.file_created);
+    fn move_to(&mut self, place: Place) {
+        (self.position.place, self.position.file_created) = (place, self.file_created);
         self.position.server = Some(self.task.server.identity.clone());
     }
 
@@ -79,7 +86,9 @@ impl<'a> Changes<'a> {
 
     pub(crate) fn begin(&mut self, is_xa: bool) {
         let place = self.provenance.place.clone();
-        if self.position.place != place {
+        let server = self.position.server.as_ref();
+        if self.position.place != place || server.is_some_and(|it| *it != self.task.server.identity)
+        {
             self.restart_transaction();
         }
         let group = self.group.get_or_insert_default();
@@ -92,6 +101,7 @@ impl<'a> Changes<'a> {
 
     /// Another server may have cut the unfinished transaction into other events, so its count of them is of no use.
     fn restart_transaction(&mut self) {
+        self.position.unfinished = None;
         if self.position.step.take().is_some() {
             self.task.warn(
                 "the unfinished transaction has another place in this log, so its first changes come twice".to_owned(),
@@ -104,7 +114,6 @@ impl<'a> Changes<'a> {
     /// Such records are made again and dropped, so that the counts of the transaction stay right.
     pub(crate) fn step(
         &mut self,
-        log: &Log,
         row: u64,
         add: impl FnOnce(&mut Emitter<'a>, &Provenance, Option<&str>) -> Result<(), Error>,
     ) -> Result<bool, Error> {
@@ -120,7 +129,8 @@ impl<'a> Changes<'a> {
         }
         if self.position.step.replace(step).is_none() {
             let begin = begin.clone();
-            self.move_to(begin, log);
+            self.position.unfinished = group.gtid.map(Into::into);
+            self.move_to(begin);
         }
         Ok(true)
     }
@@ -148,7 +158,7 @@ impl<'a> Changes<'a> {
         if group.begin.is_none() {
             self.restart_transaction();
         }
-        self.position.step = None;
+        (self.position.step, self.position.unfinished) = (None, None);
         match (&mut self.position.gtids, group.gtid) {
             (Some(gtids), Some(gtid)) => gtids.add(gtid),
             (gtids, _) => *gtids = None,

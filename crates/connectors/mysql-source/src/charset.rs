@@ -115,7 +115,8 @@ async fn read_exceptions(
 /// The server's character sets.
 #[derive(Default)]
 pub(crate) struct Charsets {
-    by_name: BTreeMap<String, Charset>,
+    /// Each has the most bytes of one character.
+    by_name: BTreeMap<String, (Charset, usize)>,
     collations: BTreeMap<usize, String>,
 }
 
@@ -150,7 +151,7 @@ impl Charsets {
                 }
                 _ => Charset::Unknown,
             };
-            all.by_name.insert(name.to_owned(), charset);
+            all.by_name.insert(name.to_owned(), (charset, row.number(1) as usize));
         }
         // Since MariaDB 10.10, only the first table has all ids. Other servers have no ids in it.
         let sql = "select id, character_set_name from information_schema";
@@ -166,11 +167,29 @@ impl Charsets {
         Ok(all)
     }
 
+    fn find(&self, name: &str) -> Option<&(Charset, usize)> {
+        let alias = match name {
+            "utf8" => "utf8mb3",
+            "utf8mb3" => "utf8",
+            other => other,
+        };
+        self.by_name.get(name).or_else(|| self.by_name.get(alias))
+    }
+
     pub(crate) fn named(&self, name: &str) -> Charset {
-        self.by_name.get(name).cloned().unwrap_or(Charset::Unknown)
+        self.find(name).map_or(Charset::Unknown, |it| it.0.clone())
+    }
+
+    /// The most bytes of one character.
+    pub(crate) fn width(&self, name: &str) -> usize {
+        self.find(name).map_or(1, |it| it.1)
+    }
+
+    pub(crate) fn name_of_collation(&self, id: usize) -> Option<&str> {
+        self.collations.get(&id).map(String::as_str)
     }
 
     pub(crate) fn of_collation(&self, id: usize) -> Charset {
-        self.collations.get(&id).map_or(Charset::Unknown, |name| self.named(name))
+        self.name_of_collation(id).map_or(Charset::Unknown, |name| self.named(name))
     }
 }

@@ -1,20 +1,21 @@
 //! The snapshots that signals ask for: the queries behind `headwater_debezium::incremental`.
 
-use crate::catalog::{self, Name};
+use crate::catalog;
 use crate::cell::Cell;
 use crate::changes::Changes;
 use crate::column::{Column, Definition, Kind};
 use crate::layout::Layout;
+use crate::mapped::Mapped;
+use crate::name::Name;
 use crate::position::Position;
 use crate::server;
 use crate::session::Spare;
 use crate::snapshot::{cells, places, select_list};
-use crate::tables::{Mapped, covers};
 use crate::task::{Provenance, Task};
 use crate::values::Origin;
 use headwater_connector::{Error, Json, json};
 use headwater_debezium::envelope::{Change, constant};
-use headwater_debezium::incremental::{Chunk, Incremental, MARK, Request};
+use headwater_debezium::incremental::{Chunk, Incremental, MARK, Request, Signal};
 use headwater_mysql::{Fault, Row, Session, quote_name};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -49,17 +50,22 @@ impl Chunks {
             Some(Cell::Bytes(bytes)) => String::from_utf8_lossy(bytes),
             _ => "".into(),
         };
-        if let Some(signal) = self.incremental.parse(&text(0), &text(1), &text(2)) {
-            let tables = catalog::tables(self.spare.get(task.config).await?, task.config).await?;
-            self.incremental
-                .apply(signal, &Vec::from_iter(tables.iter().map(|it| it.name.to_string())));
+        match self.incremental.parse(&text(0), &text(1), &text(2)) {
+            Some(signal) => self.obey(task, signal).await,
+            None => Ok(()),
         }
+    }
+
+    async fn obey(&mut self, task: &Task<'_>, signal: Signal) -> Result<(), Error> {
+        let tables = catalog::tables(self.spare.get(task).await?, task.config).await?;
+        self.incremental
+            .apply(signal, &Vec::from_iter(tables.iter().map(|it| it.name.to_string())));
         Ok(())
     }
 
     /// DDL has changed a table or a database.
     pub(crate) fn forget(&mut self, name: &Name) {
-        if let Some(current) = self.current.take_if(|it| covers(&name.lowercase(), &it.name)) {
+        if let Some(current) = self.current.take_if(|it| name.covers(&it.name)) {
             self.incremental.discard(&current.name.to_string());
         }
     }
@@ -108,6 +114,9 @@ impl Chunks {
         task: &Task<'_>,
         changes: &mut Changes<'_>,
     ) -> Result<bool, Error> {
+        while let Some(signal) = self.incremental.poll(task.context)? {
+            self.obey(task, signal).await?;
+        }
         if self.incremental.table().is_none() {
             self.current = None;
             return Ok(false);
@@ -116,7 +125,7 @@ impl Chunks {
             && self.not_before.is_none_or(|it| it <= Instant::now())
         {
             // A failed login must not give a table up.
-            self.spare.get(task.config).await?;
+            self.spare.get(task).await?;
             match self.read(task, &request, &changes.position).await {
                 Ok(true) => {}
                 Err(fault) if !fault.error.is_transient() || fault.is_missing_table() => {
@@ -146,7 +155,7 @@ impl Chunks {
         request: &Request,
         position: &Position,
     ) -> Result<bool, Fault> {
-        let session = self.spare.get(task.config).await?;
+        let session = self.spare.get(task).await?;
         let current = match self.current.take() {
             Some(current)
                 if request.cursor.is_some() && current.name.to_string() == request.table =>
@@ -184,9 +193,20 @@ impl Chunks {
         let from =
             after.as_ref().map_or(Ok("true".to_owned()), |it| key.greater(it, &mut texts))?;
         let past = last.as_ref().map_or(Ok("true".to_owned()), |it| key.greater(it, &mut texts))?;
+        // The user's own query may leave columns out, and a lock covers only the tables of its own query.
+        let (columns, table) = match task.config.common.snapshot_query(&request.table) {
+            Some(query) => {
+                let (query, alias) =
+                    (query.trim_end().trim_end_matches(';'), quote_name(&name.table));
+                (format!("{alias}.*"), format!("({query}\n{lock}) {alias}"))
+            }
+            None => {
+                let places = layout.places().chain(definition.key.iter().copied());
+                (select_list(definition, places), table)
+            }
+        };
         let sql = format!(
-            "select {}, {marks} from {table} where ({from}) and not ({past}) and ({condition}\n) order by {} limit {} {lock}",
-            select_list(definition, layout.places().chain(definition.key.iter().copied())),
+            "select {columns}, {marks} from {table} where ({from}) and not ({past}) and ({condition}\n) order by {} limit {} {lock}",
             key.list(|it| quote_name(&it.name)),
             request.rows_max,
         );
@@ -212,7 +232,7 @@ async fn describe(task: &Task<'_>, session: &mut Session, table: &str) -> Result
     let name = names
         .find(|it| it.to_string() == table)
         .ok_or_else(|| Error::fatal("it is gone or not captured"))?;
-    let definition = catalog::define(session, &task.server, &task.charsets, &name).await?;
+    let definition = task.describe(session, &name).await?;
     let is_inexact = |place: &usize| {
         definition
             .columns

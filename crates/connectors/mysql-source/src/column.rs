@@ -53,6 +53,11 @@ pub(crate) struct Column {
     pub is_optional: bool,
     /// `Null` also stands for an expression.
     pub default: Cell,
+    /// The most bytes of `CHAR`, `VARCHAR`, `BINARY` and `VARBINARY`.
+    pub bytes_max: Option<usize>,
+    /// `TINYINT(1)`, for which `BOOLEAN` stands.
+    pub is_boolean: bool,
+    pub comment: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -60,6 +65,10 @@ pub(crate) struct Definition {
     pub columns: Vec<Column>,
     /// The places of the primary key's columns, or else those of a unique key without nulls.
     pub key: Vec<usize>,
+    /// In a system-versioned table, the place of the column that ends a row's life. It may be a hidden one.
+    pub row_end: Option<usize>,
+    /// The log has up to so many hidden columns at the end, for MariaDB's long unique keys.
+    pub hashes_max: usize,
 }
 
 impl Definition {

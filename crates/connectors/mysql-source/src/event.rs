@@ -4,7 +4,7 @@ use crate::charset::Charsets;
 use crate::gtid::Gtid;
 use crate::input::{Input, malformed};
 use crate::position::Place;
-use crate::statement::Statement;
+use crate::sql::{Ddl, Dialect, Environment, Statement};
 use bytes::Bytes;
 use headwater_connector::Error;
 use std::io::Read;
@@ -13,6 +13,21 @@ use std::io::Read;
 const INFLATED_BYTES_MAX: u64 = 1 << 30;
 /// The flag of an event that a replica may pass over.
 const IGNORABLE: u16 = 0x80;
+/// The flag of a statement that may use a temporary table.
+const THREAD_SPECIFIC: u16 = 4;
+/// MariaDB's `binlog_alter_two_phase` logs an `ALTER` when it starts, and again when it commits or rolls back.
+const ALTER_START_OR_ROLLBACK: u8 = 2 | 8;
+
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Header {
+    pub code: u8,
+    pub flags: u16,
+    pub server: u32,
+    pub seconds: u32,
+    pub size: u32,
+    /// The low 32 bits of the place of the next event.
+    pub end: u32,
+}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Operation {
@@ -68,13 +83,12 @@ pub(crate) struct Rows {
 impl Event {
     /// `data` has neither header nor checksum.
     pub(crate) fn parse(
-        code: u8,
-        flags: u16,
-        server: u32,
+        header: Header,
         data: &[u8],
         charsets: &Charsets,
+        is_mariadb: bool,
     ) -> Result<Self, Error> {
-        let mut input = Input(data);
+        let (Header { code, flags, server, .. }, mut input) = (header, Input(data));
         let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
         Ok(match code {
             4 => Self::Rotate(Place { pos: input.little(8)?, file: text(input.0).into() }),
@@ -90,7 +104,7 @@ impl Event {
                 Self::Group { gtid, micros: None, begins: flags & 1 == 0, is_xa: flags & 64 != 0 }
             }
             40 => Self::Payload,
-            2 | 18 | 165 => Self::Query(query(code, input, charsets)?),
+            2 | 18 | 165 => Self::Query(query(header, input, charsets, is_mariadb)?),
             29 => Self::RowsQuery(text(data.get(1..).unwrap_or_default())),
             19 => Self::TableMap(table(&mut input)?, Bytes::copy_from_slice(input.0)),
             23..=25 | 30..=32 | 39 | 166..=171 => Self::Rows(rows(code, input)?),
@@ -100,6 +114,15 @@ impl Event {
             _ if flags & IGNORABLE != 0 => Self::Other,
             _ => Self::Unreadable(code),
         })
+    }
+
+    /// A compressed event takes more memory than its header says.
+    pub(crate) fn inflated_bytes(&self) -> usize {
+        match self {
+            Self::Rows(rows) => rows.images.len(),
+            Self::Query(query) => query.sql.len(),
+            _ => 0,
+        }
     }
 }
 
@@ -116,28 +139,74 @@ fn mysql_group(has_id: bool, mut input: Input<'_>) -> Result<Event, Error> {
     Ok(Event::Group { gtid, micros, begins: false, is_xa: false })
 }
 
-fn query(code: u8, mut input: Input<'_>, charsets: &Charsets) -> Result<Query, Error> {
+fn query(
+    header: Header,
+    mut input: Input<'_>,
+    charsets: &Charsets,
+    is_mariadb: bool,
+) -> Result<Query, Error> {
     let (thread, _seconds) = (input.little(4)?.cast_signed(), input.take(4)?);
-    let (name_bytes, _error, variable_bytes) = (input.byte()?, input.take(2)?, input.little(2)?);
-    input.take(if code == 18 { 13 } else { 0 })?;
-    let collation = client_collation(Input(input.take(variable_bytes as usize)?));
+    let (name_bytes, error, variable_bytes) = (input.byte()?, input.little(2)?, input.little(2)?);
+    input.take(if header.code == 18 { 13 } else { 0 })?;
+    let variables = Variables::read(Input(input.take(variable_bytes as usize)?))?;
     let database = String::from_utf8_lossy(input.take(name_bytes.into())?);
     input.byte()?;
-    let charset = charsets.of_collation(collation.unwrap_or_default());
-    let sql = if code == 165 { charset.text(&inflate(input)?) } else { charset.text(input.0) };
-    Ok(Query { thread, statement: Statement::parse(&sql, &database), sql })
+    let charset = charsets.of_collation(variables.client_collation);
+    let sql = match header.code {
+        165 => charset.text(&inflate(input)?),
+        _ => charset.text(input.0),
+    };
+    let environment = Environment {
+        dialect: Dialect { is_mariadb, sql_mode: variables.sql_mode },
+        database: &database,
+        server_charset: charsets.name_of_collation(variables.server_collation),
+    };
+    let statement = match Statement::parse(&sql, environment) {
+        _ if variables.alter_phase & ALTER_START_OR_ROLLBACK != 0 => Statement::Other,
+        // The statement has failed halfway, or may have changed a temporary table of the same name.
+        Statement::Ddl(ddl)
+            if error != 0
+                || (header.flags & THREAD_SPECIFIC != 0
+                    && matches!(ddl, Ddl::Alter(..) | Ddl::Rename(_))) =>
+        {
+            Statement::Ddl(Ddl::Unknown(ddl.names()))
+        }
+        statement => statement,
+    };
+    Ok(Query { thread, statement, sql })
 }
 
-/// The variables have no common length, but only these four come before the character sets.
-fn client_collation(mut variables: Input<'_>) -> Result<usize, Error> {
-    loop {
-        match variables.byte()? {
-            0 | 3 => variables.take(4)?,
-            1 => variables.take(8)?,
-            6 => variables.sized(1)?,
-            4 => return Ok(variables.little(2)? as usize),
-            _ => return Ok(0),
-        };
+/// The session's variables that change the meaning of a statement.
+#[derive(Default)]
+struct Variables {
+    sql_mode: u64,
+    client_collation: usize,
+    server_collation: usize,
+    alter_phase: u8,
+}
+
+impl Variables {
+    /// The variables have no common length, so reading ends at the first unknown one.
+    fn read(mut input: Input<'_>) -> Result<Self, Error> {
+        let mut all = Self::default();
+        while let Ok(code) = input.byte() {
+            match code {
+                1 => all.sql_mode = input.little(8)?,
+                4 => {
+                    all.client_collation = input.little(2)? as usize;
+                    all.server_collation = (input.little(4)? >> 16) as usize;
+                }
+                130 => return input.byte().map(|alter_phase| Self { alter_phase, ..all }),
+                5 | 6 => _ = input.sized(1)?,
+                11 => _ = (input.sized(1)?, input.sized(1)?),
+                7 | 8 => _ = input.take(2)?,
+                128 => _ = input.take(3)?,
+                0 | 3 | 10 => _ = input.take(4)?,
+                9 | 129 => _ = input.take(8)?,
+                _ => break,
+            }
+        }
+        Ok(all)
     }
 }
 

@@ -1,6 +1,5 @@
 //! The ids of transactions, and sets of them, in the forms of MySQL and of MariaDB.
 
-use mysql_async::{GnoInterval, Sid};
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 
@@ -79,11 +78,24 @@ impl GtidSet {
     }
 
     /// MySQL's part, for the request of the log.
-    pub(crate) fn sids(&self) -> impl Iterator<Item = Sid<'static>> {
-        self.sources.iter().map(|(source, ranges)| {
-            let ranges = ranges.iter().map(|it| GnoInterval::new(it.0, it.1.saturating_add(1)));
-            Sid::new(source.to_be_bytes()).with_intervals(ranges.collect())
-        })
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut bytes = (self.sources.len() as u64).to_le_bytes().to_vec();
+        for (source, ranges) in &self.sources {
+            bytes.extend(source.to_be_bytes());
+            let ends = ranges.iter().flat_map(|it| [it.0, it.1.saturating_add(1)]);
+            bytes.extend(
+                std::iter::once(ranges.len() as u64).chain(ends).flat_map(u64::to_le_bytes),
+            );
+        }
+        bytes
+    }
+}
+
+impl From<Gtid> for GtidSet {
+    fn from(gtid: Gtid) -> Self {
+        let mut set = Self::default();
+        set.add(gtid);
+        set
     }
 }
 

@@ -1,22 +1,35 @@
 //! A captured table at one time: turns the cells of its rows into keys and values.
 
-use crate::catalog::Name;
 use crate::cell::Cell;
 use crate::column::{Column, Definition, Kind};
+use crate::converters::Conversion;
+use crate::name::Name;
+use crate::settings::Config;
 use crate::task::Task;
 use crate::values::Origin;
 use headwater_connector::Error;
 use headwater_debezium::envelope::Image;
 use headwater_debezium::mask::Mask;
 use headwater_debezium::table::{self, Table};
-use headwater_formats::Value;
+use headwater_formats::{SchemaBuilder, Value};
 
 /// A column that the key or the value has.
 struct Used {
     /// Its place among the cells.
     place: usize,
     column: Column,
+    conversion: Option<Conversion>,
     default: Option<Value>,
+}
+
+impl Used {
+    fn value(&self, config: &Config, cell: Cell, origin: Origin) -> Option<Value> {
+        let value = self.column.kind.value(config, cell, origin)?;
+        Some(match self.conversion {
+            Some(conversion) => conversion.apply(value),
+            None => value,
+        })
+    }
 }
 
 pub(crate) struct Layout {
@@ -42,10 +55,7 @@ impl Layout {
         let mut used = Vec::new();
         for (place, column) in definition.columns.iter().enumerate() {
             let full_name = format!("{name}.{}", column.name);
-            // MariaDB logs the hidden column behind a long unique key.
-            let is_shown =
-                common.columns.allows(&full_name) && !column.name.starts_with("DB_ROW_HASH_");
-            if !key.contains(&place) && !is_shown {
+            if !key.contains(&place) && !common.columns.allows(&full_name) {
                 continue;
             }
             if column.kind == Kind::Unknown {
@@ -59,15 +69,13 @@ impl Layout {
                     "the key has {full_name} without its mask, as Debezium's does: set message.key.columns to hide it"
                 ));
             }
+            let conversion = config.converters.find(&full_name, column);
+            let own = Used { place, column: column.clone(), conversion, default: None };
             let default = match &column.default {
                 Cell::ZeroDate if !column.is_optional => column.kind.epoch(config),
-                cell => column.kind.value(config, cell.clone(), Origin::Query),
+                cell => own.value(config, cell.clone(), Origin::Query),
             };
-            used.push(Used {
-                place,
-                column: column.clone(),
-                default: default.filter(|it| !it.is_null()),
-            });
+            used.push(Used { default: default.filter(|it| !it.is_null()), ..own });
         }
         let key: Vec<_> =
             key.iter().filter_map(|place| used.iter().position(|it| it.place == *place)).collect();
@@ -88,12 +96,15 @@ impl Layout {
         origin: Origin,
     ) -> Result<Vec<Value>, Error> {
         let (mut row, mut is_changed) = (Vec::with_capacity(self.used.len()), false);
-        for Used { place, column, default } in &mut self.used {
-            let value = match cells.get_mut(*place).map(std::mem::take).unwrap_or_default() {
-                Cell::ZeroDate if column.is_optional => Some(Value::Null),
-                Cell::ZeroDate => default.clone().or_else(|| column.kind.epoch(task.config)),
-                cell => column.kind.value(task.config, cell, origin),
+        for used in &mut self.used {
+            let value = match cells.get_mut(used.place).map(std::mem::take).unwrap_or_default() {
+                Cell::ZeroDate if used.column.is_optional => Some(Value::Null),
+                Cell::ZeroDate => {
+                    used.default.clone().or_else(|| used.column.kind.epoch(task.config))
+                }
+                cell => used.value(task.config, cell, origin),
             };
+            let column = &mut used.column;
             if value.is_none() {
                 task.bad_value(&self.name, &column.name)?;
             }
@@ -116,8 +127,15 @@ impl Layout {
 
 fn describe(task: &Task<'_>, name: &Name, used: &[Used], key: &[usize]) -> Result<Table, Error> {
     let mut columns = Vec::new();
-    for Used { column, default, .. } in used {
-        let schema = column.kind.schema(task.config)?.set_optional(column.is_optional);
+    for Used { column, conversion, default, .. } in used {
+        let mut schema = match conversion {
+            Some(conversion) => SchemaBuilder::new(conversion.kind()),
+            None => column.kind.schema(task.config)?,
+        };
+        if let Some(comment) = column.comment.as_ref().filter(|_| task.config.includes_comments) {
+            schema = schema.doc(comment);
+        }
+        let schema = schema.set_optional(column.is_optional);
         columns.push(table::Column {
             name: &column.name,
             schema: schema.default_value(default.clone()).build()?,

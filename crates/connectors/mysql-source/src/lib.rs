@@ -1,6 +1,6 @@
 //! A connector that reads the changes of MySQL and MariaDB in Debezium's format.
 //!
-//! It answers to Debezium's classes, takes their settings and goes on at their offsets. Start reading at `task`.
+//! It answers to Debezium's classes, takes their settings and goes on at their offsets. Start reading at `start`.
 //!
 //! ```
 //! use headwater_connector::{Connector, Properties, Settings};
@@ -23,26 +23,37 @@
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
+mod buffer;
 mod catalog;
 mod cell;
 mod changes;
 mod charset;
 mod chunks;
 mod column;
+mod converters;
 mod ddl;
 mod event;
+mod frames;
 mod gtid;
 mod input;
 mod jsonb;
 mod layout;
 mod log;
+mod lookahead;
+mod mapped;
+mod name;
+mod permissions;
 mod position;
-mod rights;
+mod resume;
+mod scan;
+mod schema;
 mod server;
 mod session;
 mod settings;
 mod snapshot;
-mod statement;
+mod sql;
+mod start;
+mod store;
 mod stream;
 mod table_map;
 mod tables;
@@ -50,7 +61,8 @@ mod task;
 mod values;
 
 use headwater_connector::{
-    Connector, Error, Finding, Json, Setting, Settings, Source, SourceContext, async_trait,
+    Connector, Error, Finding, Json, ScanContext, Setting, Settings, Source, SourceContext,
+    Watermark, async_trait,
 };
 use position::Position;
 use settings::Config;
@@ -75,7 +87,7 @@ impl Connector for MysqlSource {
 
     async fn validate(&self, settings: &Settings) -> Vec<Finding> {
         match Config::new(settings) {
-            Ok(config) => rights::validate(&config)
+            Ok(config) => permissions::validate(&config)
                 .await
                 .unwrap_or_else(|error| vec![Finding::new(settings::HOST.name, error)]),
             Err(finding) => vec![finding],
@@ -86,7 +98,15 @@ impl Connector for MysqlSource {
 #[async_trait]
 impl Source for MysqlSource {
     async fn run(&self, settings: &Settings, context: &dyn SourceContext) -> Result<(), Error> {
-        task::run(&Config::new(settings).map_err(Error::fatal)?, context).await
+        start::run(&Config::new(settings).map_err(Error::fatal)?, context).await
+    }
+
+    async fn scan(
+        &self,
+        settings: &Settings,
+        context: &dyn ScanContext,
+    ) -> Result<Watermark, Error> {
+        scan::run(&Config::new(settings).map_err(Error::fatal)?, context).await
     }
 
     /// It holds for the stream. A snapshot that is cut short starts again, as Debezium's does.
@@ -100,9 +120,15 @@ impl Source for MysqlSource {
         partition: &Json,
         offset: &Json,
     ) -> Result<(), Error> {
-        let own = Config::new(settings).map_err(Error::fatal)?.partition();
+        let config = Config::new(settings).map_err(Error::fatal)?;
+        if store::is_page(&config, partition) {
+            return Ok(());
+        }
+        let own = config.partition();
         if *partition != own {
-            return Err(Error::fatal(format!("the connector's only partition is {own}")));
+            return Err(Error::fatal(format!(
+                "the partition of the connector's position is {own}"
+            )));
         }
         if offset.is_null() { Ok(()) } else { Position::parse(offset).map(drop) }
     }

@@ -1,30 +1,37 @@
 //! A connection that brings the events of the binary log, each with its place.
 
 use crate::charset::Charsets;
-use crate::event::Event;
+use crate::event::{Event, Header};
+use crate::frames::{Frame, Frames};
 use crate::gtid::GtidSet;
 use crate::input::malformed;
 use crate::position::{FILE_START, Place};
 use crate::server::Server;
 use crate::settings::Config;
-use crate::statement::Statement;
-use futures_util::StreamExt;
+use bytes::Bytes;
 use headwater_connector::Error;
-use headwater_mysql::{Fault, within};
-use mysql_async::{BinlogStream, BinlogStreamRequest};
+use headwater_mysql::{Fault, Wire, within};
 
 /// The time between two heartbeats of an idle server.
 const HEARTBEAT_NANOS: u64 = 1_000_000_000;
+const COM_BINLOG_DUMP: u8 = 0x12;
+const COM_REGISTER_REPLICA: u8 = 0x15;
+const COM_BINLOG_DUMP_GTID: u8 = 0x1e;
+/// The flags of a request for the log: end at the end of the log, and start after a set of GTIDs.
+const NON_BLOCKING: u16 = 1;
+const THROUGH_GTID: u16 = 4;
 
 pub(crate) struct Log {
-    stream: BinlogStream,
+    wire: Wire,
+    frames: Frames,
     /// The end of the last event. All events of a compressed transaction have its start and its end.
     pub place: Place,
     /// The start of the last event, in the same file.
-    pub start: u64,
+    start: u64,
     /// The second in which the server created the file.
     pub file_created: Option<u64>,
     is_in_payload: bool,
+    is_mariadb: bool,
 }
 
 /// An event with the facts of its header.
@@ -33,6 +40,16 @@ pub(crate) struct Entry {
     pub seconds: u32,
     pub server: u32,
     pub bytes: usize,
+    /// The state of the [`Log`] after the event.
+    pub end: Place,
+    start: u64,
+    pub file_created: Option<u64>,
+}
+
+impl Entry {
+    pub(crate) fn start(&self) -> Place {
+        Place { file: self.end.file.clone(), pos: self.start }
+    }
 }
 
 impl Log {
@@ -43,83 +60,95 @@ impl Log {
         place: &Place,
         gtids: Option<&GtidSet>,
     ) -> Result<Self, Fault> {
-        let request = BinlogStreamRequest::new(config.server_id).with_pos(FILE_START);
-        let (request, state) = match gtids {
-            Some(gtids) if server.is_mariadb => {
-                (request, format!(", @slave_connect_state = '{gtids}'"))
-            }
-            Some(gtids) => (request.with_gtid().with_gtid_set(gtids.sids()), String::new()),
-            None => (at(request, place)?, String::new()),
-        };
-        Self::open(config, server, request, &state).await
+        Self::open(config, server, config.server_id, place, gtids).await
     }
 
-    /// Reads from `place` to the end of the log. The id 0 ends the connection of no other replica.
+    /// The same, but only to the end of the log. The id 0 ends the connection of no other replica.
     pub(crate) async fn peek(
         config: &Config,
         server: &Server,
         place: &Place,
+        gtids: Option<&GtidSet>,
     ) -> Result<Self, Fault> {
-        Self::open(config, server, at(BinlogStreamRequest::new(0).with_non_blocking(), place)?, "")
-            .await
+        Self::open(config, server, 0, place, gtids).await
     }
 
     async fn open(
         config: &Config,
         server: &Server,
-        request: BinlogStreamRequest<'_>,
-        more_variables: &str,
+        id: u32,
+        place: &Place,
+        gtids: Option<&GtidSet>,
     ) -> Result<Self, Fault> {
-        let mut session = config.connect().await?;
-        if Server::read(&mut session).await?.identity != server.identity {
-            return Err(Error::transient("another server has answered at the same address").into());
-        }
-        let variables = format!(
+        let login = async { Ok(Wire::open(&config.target).await) };
+        let mut wire = within(config.target.connect_timeout, login).await??;
+        // `NONE` leaves the checksum out of the first event, which comes before the file's format is known.
+        let mut variables = format!(
             "set @master_heartbeat_period = {HEARTBEAT_NANOS}, @source_heartbeat_period = {HEARTBEAT_NANOS}, \
-             @mariadb_slave_capability = 4{more_variables}"
+             @master_binlog_checksum = 'NONE', @source_binlog_checksum = 'NONE', @mariadb_slave_capability = 4"
         );
-        session.query(&variables).await?;
-        let stream =
-            within(config.query_timeout, session.into_connection()?.get_binlog_stream(request))
-                .await?;
+        let request = match gtids {
+            Some(gtids) if server.is_mariadb => {
+                variables += &format!(", @slave_connect_state = '{gtids}'");
+                request_at(id, &Place { pos: FILE_START, ..Place::default() })?
+            }
+            Some(gtids) => request_after(id, gtids),
+            None => request_at(id, place)?,
+        };
+        let start = async {
+            for statement in config.setup().iter().chain([&variables]) {
+                wire.query(statement).await?;
+            }
+            server.check_identity(wire.query(server.identity_query()).await?.as_deref())?;
+            if id != 0 {
+                // The replica tells no host, user, password, port, rank or source.
+                wire.command(&[&[COM_REGISTER_REPLICA][..], &id.to_le_bytes(), &[0; 13]].concat())
+                    .await?;
+                wire.answer().await?;
+            }
+            wire.command(&request).await
+        };
+        within(config.query_timeout, async { Ok(start.await) }).await??;
         let mut log = Self {
-            stream,
+            wire,
+            frames: Frames::default(),
             place: Place::default(),
             start: 0,
             file_created: None,
             is_in_payload: false,
+            is_mariadb: server.is_mariadb,
         };
         // The server names the file and describes it, or else it refuses the position.
         let charsets = Charsets::default();
         while log.file_created.is_none() {
-            let next = within(config.query_timeout, async { Ok(log.next(&charsets).await) });
-            next.await??.ok_or_else(ended)?;
+            log.next_in_time(config, &charsets).await?.ok_or_else(ended)?;
         }
         Ok(log)
     }
 
+    pub(crate) async fn next_in_time(
+        &mut self,
+        config: &Config,
+        charsets: &Charsets,
+    ) -> Result<Option<Entry>, Fault> {
+        within(config.query_timeout, async { Ok(self.next(charsets).await) }).await?
+    }
+
     /// The caller may drop the future without losing an event.
     pub(crate) async fn next(&mut self, charsets: &Charsets) -> Result<Option<Entry>, Fault> {
-        let Some(raw) = self.stream.next().await.transpose()? else { return Ok(None) };
-        let header = raw.header();
-        let (code, server, size) =
-            (header.event_type_raw(), header.server_id(), header.event_size());
-        let mut data = raw.data();
-        // The first event comes before the client knows whether events have checksums.
-        if self.place.file.is_empty() {
-            data = without_checksum(&raw).unwrap_or(data);
-        }
-        let event = Event::parse(code, header.flags_raw(), server, data, charsets)?;
+        let Some((header, data)) = self.next_frame().await? else { return Ok(None) };
+        let Header { seconds, server, size, .. } = header;
+        let event = Event::parse(header, &data, charsets, self.is_mariadb)?;
         match &event {
-            // The client gives no events for a transaction that it cannot decompress.
+            // A compressed transaction lacks its end.
             Event::Rotate(_) | Event::Heartbeat | Event::Group { .. } if self.is_in_payload => {
                 return Err(malformed().into());
             }
             Event::Rotate(place) => (self.place, self.file_created) = (place.clone(), None),
-            _ if self.is_in_payload || header.log_pos() == 0 => {}
+            _ if self.is_in_payload || header.end == 0 => {}
             _ => {
                 // A header has only the low 32 bits of its end, and a large transaction outgrows them.
-                let ahead = header.log_pos().wrapping_sub(self.place.pos as u32);
+                let ahead = header.end.wrapping_sub(self.place.pos as u32);
                 if ahead < 3 << 30 {
                     self.place.pos += u64::from(ahead);
                     self.start = self.place.pos.saturating_sub(size.into());
@@ -127,47 +156,51 @@ impl Log {
             }
         }
         match &event {
-            Event::Format => self.file_created = Some(header.timestamp().into()),
+            Event::Format => self.file_created = Some(seconds.into()),
             Event::Payload => self.is_in_payload = true,
             Event::End => self.is_in_payload = false,
-            Event::Query(it)
-                if matches!(
-                    it.statement,
-                    Statement::Commit | Statement::Rollback { is_whole: true }
-                ) =>
-            {
-                self.is_in_payload = false;
-            }
+            Event::Query(it) if it.statement.ends_transaction() => self.is_in_payload = false,
             _ => {}
         }
-        Ok(Some(Entry { event, seconds: header.timestamp(), server, bytes: size as usize }))
+        let (end, start, file_created) = (self.place.clone(), self.start, self.file_created);
+        let bytes = event.inflated_bytes().max(data.len());
+        Ok(Some(Entry { event, seconds, server, bytes, end, start, file_created }))
+    }
+
+    async fn next_frame(&mut self) -> Result<Option<(Header, Bytes)>, Fault> {
+        loop {
+            match self.frames.next()? {
+                Some(Frame::Event(header, data)) => return Ok(Some((header, data))),
+                Some(Frame::Other(message)) => return Wire::check(&message).map(|()| None),
+                None => {
+                    let (piece, is_last) = self.wire.piece().await?;
+                    self.frames.push(&piece, is_last)?;
+                }
+            }
+        }
     }
 }
 
-/// The data of an event that ends with its own CRC-32.
-fn without_checksum(event: &mysql_async::binlog::events::Event) -> Option<&[u8]> {
-    let (header, (data, checksum)) = (event.header(), event.data().split_last_chunk()?);
-    let mut crc = flate2::Crc::new();
-    crc.update(&header.timestamp().to_le_bytes());
-    crc.update(&[header.event_type_raw()]);
-    for number in [header.server_id(), header.event_size(), header.log_pos()] {
-        crc.update(&number.to_le_bytes());
-    }
-    crc.update(&header.flags_raw().to_le_bytes());
-    crc.update(data);
-    (crc.sum() == u32::from_le_bytes(*checksum)).then_some(data)
+fn flags(id: u32) -> u16 {
+    if id == 0 { NON_BLOCKING } else { 0 }
 }
 
-fn at<'a>(
-    request: BinlogStreamRequest<'a>,
-    place: &'a Place,
-) -> Result<BinlogStreamRequest<'a>, Error> {
+fn request_after(id: u32, gtids: &GtidSet) -> Vec<u8> {
+    let (flags, set) = ((flags(id) | THROUGH_GTID).to_le_bytes(), gtids.encode());
+    // The name of the file is empty.
+    let (pos, size) = (FILE_START.to_le_bytes(), (set.len() as u32).to_le_bytes());
+    [&[COM_BINLOG_DUMP_GTID][..], &flags, &id.to_le_bytes(), &[0; 4], &pos, &size, &set].concat()
+}
+
+fn request_at(id: u32, place: &Place) -> Result<Vec<u8>, Error> {
     if place.pos > u32::MAX.into() {
         return Err(Error::fatal(format!(
             "no replica can ask for {place}, which is past 4 GiB: if the file ends there, move the offset to the next"
         )));
     }
-    Ok(request.with_filename(place.file.as_bytes()).with_pos(place.pos))
+    let (pos, flags) = ((place.pos as u32).to_le_bytes(), flags(id).to_le_bytes());
+    Ok([&[COM_BINLOG_DUMP][..], &pos, &flags, &id.to_le_bytes(), str::as_bytes(&place.file)]
+        .concat())
 }
 
 pub(crate) fn ended() -> Error {

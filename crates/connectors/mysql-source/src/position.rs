@@ -47,6 +47,8 @@ pub(crate) struct Position {
     /// All finished transactions. A log whose transactions lack ids has none.
     pub gtids: Option<GtidSet>,
     pub step: Option<Step>,
+    /// The id of the transaction of `step`. After a failover, the new server must have it too.
+    pub unfinished: Option<GtidSet>,
     /// The server to which `place` belongs, and the second in which it created the file. Debezium stores neither.
     pub server: Option<ByteString>,
     pub file_created: Option<u64>,
@@ -57,7 +59,7 @@ impl Position {
     pub(crate) fn parse(offset: &Json) -> Result<Self, Error> {
         let bad = |name: &str| {
             Error::fatal(format!(
-                "the offset {offset} has no valid {name}: mend it, or reset it for a new snapshot"
+                "the offset {offset} has no valid {name}: fix it, or reset it for a new snapshot"
             ))
         };
         let get = |name: &str| offset.get(name).filter(|it| !it.is_null());
@@ -73,16 +75,27 @@ impl Position {
         let pos = number("pos")?.ok_or_else(|| bad("pos"))?.max(FILE_START);
         let step = Step { event: number("event")?.unwrap_or(0), row: number("row")?.unwrap_or(0) };
         let is_set = |name| get(name).is_some_and(|it| *it != false && *it != "false");
-        let gtids = text("gtids")?.map(|it| GtidSet::parse(it).ok_or_else(|| bad("gtids")));
+        let gtids =
+            |name| text(name)?.map(|it| GtidSet::parse(it).ok_or_else(|| bad(name))).transpose();
         Ok(Self {
             place: Place { file, pos },
-            gtids: gtids.transpose()?,
+            gtids: gtids("gtids")?,
+            unfinished: gtids("headwater_unfinished")?,
             // Debezium counts one event between two transactions too.
             step: (step.event > 1 || step.row > 0).then_some(step),
             server: text("headwater_server")?.map(Into::into),
             file_created: number("headwater_file_created")?,
             is_in_snapshot: is_set("snapshot") && !is_set("snapshot_completed"),
         })
+    }
+
+    /// Whether all transactions before `end` are finished.
+    pub(crate) fn has_reached(&self, end: &Self) -> bool {
+        match (&self.gtids, &end.gtids) {
+            _ if self.server == end.server => self.place.rank() >= end.place.rank(),
+            (Some(own), Some(all)) => own.contains(all),
+            _ => false,
+        }
     }
 
     pub(crate) fn offset(&self, micros: i64) -> Json {
@@ -96,6 +109,7 @@ impl Position {
             ("snapshot", json!(self.is_in_snapshot.then_some("INITIAL"))),
             ("snapshot_completed", json!(self.is_in_snapshot.then_some(false))),
             ("headwater_version", json!(VERSION)),
+            ("headwater_unfinished", json!(self.unfinished.as_ref().map(ToString::to_string))),
             ("headwater_server", json!(self.server.as_deref())),
             ("headwater_file_created", json!(self.file_created)),
         ];
@@ -114,7 +128,7 @@ mod tests {
         position.gtids = GtidSet::parse("");
         position.step = Some(Step { event: 2, row: 3 });
         (position.server, position.file_created) = (Some("1".into()), Some(5));
-        position.is_in_snapshot = true;
+        (position.is_in_snapshot, position.unfinished) = (true, GtidSet::parse("0-1-2"));
         assert_eq!(Position::parse(&position.offset(0)).unwrap(), position);
     }
 

@@ -2,12 +2,18 @@
 
 use crate::gtid::GtidSet;
 use crate::position::{Place, Position};
+use crate::schema::Schema;
+use crate::settings::Config;
 use bytestring::ByteString;
 use headwater_connector::Error;
 use headwater_mysql::{Fault, Row, Session};
 use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
 
 const SYNTAX_ERROR: u16 = 1064;
+/// The time between two looks at the commits in progress.
+const COMMITS_POLL: Duration = Duration::from_millis(2);
 
 pub(crate) struct Server {
     variables: BTreeMap<String, String>,
@@ -29,6 +35,88 @@ impl Server {
             identity: identity.cloned().unwrap_or_default().into(),
             variables,
         })
+    }
+
+    /// Opens another session with this server. A failover may have moved its address to another one.
+    pub(crate) async fn connect(&self, config: &Config) -> Result<Session, Fault> {
+        let mut session = config.connect().await?;
+        self.check_identity(session.row(self.identity_query()).await?.get(0))?;
+        Ok(session)
+    }
+
+    pub(crate) fn identity_query(&self) -> &'static str {
+        if self.is_mariadb { "select @@global.server_id" } else { "select @@global.server_uuid" }
+    }
+
+    pub(crate) fn check_identity(&self, answer: Option<&str>) -> Result<(), Error> {
+        match answer == Some(&*self.identity) {
+            true => Ok(()),
+            false => Err(Error::transient("another server has answered at the same address")),
+        }
+    }
+
+    pub(crate) fn empty_schema(&self) -> Schema {
+        Schema::new(self.is_mariadb, self.variable("lower_case_table_names") != "0")
+    }
+
+    /// A snapshot's query may take any time.
+    pub(crate) async fn lift_time_limit(&self, session: &mut Session) -> Result<(), Fault> {
+        let limit = if self.is_mariadb { "max_statement_time" } else { "max_execution_time" };
+        session.query(&format!("set {limit} = 0")).await.map(drop)
+    }
+
+    /// Whether the server may still apply transactions of another one.
+    pub(crate) async fn is_replicating(&self, session: &mut Session) -> Result<bool, Fault> {
+        // The status of a replica needs a permission that MariaDB grants separately.
+        let runs = |row: &Row| row.text(10) == "Yes" || row.text(11) == "Yes";
+        if session.query("show replica status").await.is_ok_and(|rows| rows.iter().any(runs)) {
+            return Ok(true);
+        }
+        let appliers = session.row("show global status like 'Slaves_running'").await?.number(1);
+        Ok(appliers > 0 || !matches!(session.row("select @@read_only").await?.text(0), "0" | "OFF"))
+    }
+
+    /// Waits until a new query sees each transaction that is in the log now. MySQL logs a commit before it shows it.
+    pub(crate) async fn await_commits(
+        &self,
+        config: &Config,
+        session: &mut Session,
+    ) -> Result<(), Error> {
+        if self.is_mariadb {
+            return Ok(());
+        }
+        let deadline = Instant::now() + Duration::from_secs(config.lock_seconds.unsigned_abs());
+        let mut awaited = None::<Vec<String>>;
+        loop {
+            // A transaction owns its id, or counts as anonymous, from its entry in the log until its commit.
+            let owned = session.row("select @@global.gtid_owned").await?;
+            let owned = || owned.text(0).split([':', ',']).filter(|it| it.contains('#'));
+            let awaited = awaited.get_or_insert_with(|| owned().map(str::to_owned).collect());
+            awaited.retain(|it| owned().any(|own| own == it));
+            let sql = "show global status like 'Ongoing_anonymous_transaction_count'";
+            if awaited.is_empty() && session.row(sql).await?.number(1) == 0 {
+                return Ok(());
+            }
+            if Instant::now() > deadline {
+                return Err(Error::transient(
+                    "the task waits for the commits that are in progress: raise snapshot.lock.timeout.ms, or set gtid_mode=ON",
+                ));
+            }
+            sleep(COMMITS_POLL).await;
+        }
+    }
+
+    /// A position before which a new query sees each transaction.
+    pub(crate) async fn committed_end(
+        &self,
+        config: &Config,
+        session: &mut Session,
+    ) -> Result<Position, Error> {
+        let end = self.end(session).await?;
+        if end.gtids.is_none() {
+            self.await_commits(config, session).await?;
+        }
+        Ok(end)
     }
 
     pub(crate) fn variable(&self, name: &str) -> &str {

@@ -1,6 +1,7 @@
 //! The connector's table of settings, and their checked values.
 
-use crate::catalog::Name;
+use crate::converters::{CONVERTERS, Converters};
+use crate::name::Name;
 use headwater_connector::{Finding, Json, Kind, Setting, Settings, json};
 use headwater_debezium::filter::Filter;
 use headwater_debezium::incremental::{self, Signals};
@@ -46,6 +47,13 @@ const KEYSTORE: Setting = Setting::text(
 );
 const KEYSTORE_PASSWORD: Setting =
     Setting::new("database.ssl.keystore.password", Kind::Password, "Its password.");
+const USE_SSL: Setting = Setting::flag(
+    "database.useSSL",
+    "The JDBC driver's old name for `database.ssl.mode=preferred`, or a stronger mode.",
+);
+const REQUIRE_SSL: Setting = Setting::flag("database.requireSSL", "The same for `required`.");
+const VERIFY_SERVER: Setting =
+    Setting::flag("database.verifyServerCertificate", "The same for `verify_ca`.");
 const STATEMENTS: Setting = Setting::text(
     "database.initial.statements",
     "Statements between semicolons that each new connection runs. `;;` is a semicolon within one.",
@@ -106,6 +114,8 @@ const SCHEMA_CHANGES: Setting = Setting::flag(
     "Sends the DDL statements of captured tables to the topic that `topic.prefix` names.",
 )
 .or("true");
+const COMMENTS: Setting =
+    Setting::flag("include.schema.comments", "A column's comment becomes the `doc` of its field.");
 pub(crate) const QUERY: Setting = Setting::flag(
     "include.query",
     "`source.query` has the statement of a change, without any mask. It needs MySQL with `binlog_rows_query_log_events=ON`.",
@@ -137,6 +147,9 @@ const OWN: &[Setting] = &[
     TRUSTSTORE_PASSWORD,
     KEYSTORE,
     KEYSTORE_PASSWORD,
+    USE_SSL,
+    REQUIRE_SSL,
+    VERIFY_SERVER,
     STATEMENTS,
     CONNECT_TIMEOUT,
     QUERY_TIMEOUT,
@@ -150,6 +163,15 @@ const OWN: &[Setting] = &[
     BIGINT,
     ADJUSTER,
     SCHEMA_CHANGES,
+    COMMENTS,
+    CONVERTERS,
+    Setting::ignored("*.type").also(&[
+        "*.selector",
+        "*.selector.boolean",
+        "*.selector.real",
+        "*.length.checker",
+        "*.treat.real.as.double",
+    ]),
     QUERY,
     UNREADABLE,
     XA,
@@ -159,9 +181,6 @@ const OWN: &[Setting] = &[
         .also(&["gtid.source.excludes"]),
     Setting::refused("gtid.ignore.on.recovery", "remove gtids from the offset").or("false"),
     Setting::refused("schema.include.list", NO_SCHEMAS).also(&["schema.exclude.list"]),
-    Setting::refused("database.useSSL", USE_TLS)
-        .also(&["database.requireSSL", "database.verifyServerCertificate"])
-        .or("false"),
     Setting::refused("database.sslMode", USE_TLS).also(&[
         "database.sslmode",
         "database.trustCertificateKeyStore*",
@@ -185,6 +204,7 @@ const OWN: &[Setting] = &[
     Setting::ignored("database.jdbc.driver"),
     Setting::ignored("database.protocol"),
     Setting::ignored("connect.keep.alive"),
+    // The connector always removes the changes that a transaction rolls back.
     Setting::ignored("binlog.buffer.size"),
     Setting::ignored("binlog.net.*"),
     Setting::ignored("ddl.parser.type"),
@@ -239,6 +259,8 @@ pub(crate) struct Config {
     pub locking: Locking,
     pub is_bigint_precise: bool,
     pub adjusts_years: bool,
+    pub converters: Converters,
+    pub includes_comments: bool,
     pub sends_ddl: bool,
     pub includes_query: bool,
     pub fails_on_unreadable: bool,
@@ -291,6 +313,8 @@ impl Config {
             },
             is_bigint_precise: settings.text(BIGINT) == "precise",
             adjusts_years: settings.flag(ADJUSTER),
+            converters: Converters::new(settings)?,
+            includes_comments: settings.flag(COMMENTS),
             sends_ddl: settings.flag(SCHEMA_CHANGES),
             includes_query: settings.flag(QUERY),
             fails_on_unreadable: settings.text(UNREADABLE) == "fail",
@@ -325,6 +349,17 @@ fn target(settings: &Settings) -> Result<Target, Finding> {
     target.password = text(PASSWORD);
     target.ssl_mode =
         settings.text(SSL_MODE).parse().map_err(|error| Finding::new(SSL_MODE.name, error))?;
+    let old_names = [
+        (USE_SSL, SslMode::Preferred),
+        (REQUIRE_SSL, SslMode::Required),
+        (VERIFY_SERVER, SslMode::VerifyCa),
+    ];
+    for (setting, mode) in old_names.into_iter().filter(|it| settings.flag(it.0)) {
+        if target.ssl_mode == SslMode::Disabled {
+            return Err(Finding::new(setting.name, "it needs another database.ssl.mode"));
+        }
+        target.ssl_mode = target.ssl_mode.max(mode);
+    }
     target.truststore = store(TRUSTSTORE, TRUSTSTORE_PASSWORD);
     target.keystore = store(KEYSTORE, KEYSTORE_PASSWORD);
     target.names = SettingNames {

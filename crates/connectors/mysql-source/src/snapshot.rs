@@ -4,24 +4,36 @@ use crate::catalog::{self, Listed};
 use crate::cell::Cell;
 use crate::column::Definition;
 use crate::layout::Layout;
+use crate::name::Name;
+use crate::permissions;
 use crate::position::{Place, Position};
-use crate::rights::NEEDS_GTIDS;
+use crate::schema::Schema;
 use crate::settings::Locking;
-use crate::tables::Tables;
 use crate::task::{BATCH_BYTES_MAX, BATCH_RECORDS_MAX, Provenance, Task};
 use crate::values::Origin;
-use headwater_connector::{Error, json};
+use headwater_connector::{Error, Json, Record, json};
 use headwater_debezium::envelope::{Change, Emitter, snapshot_mark};
-use headwater_debezium::incremental::Incremental;
-use headwater_mysql::{Session, quote_name};
+use headwater_mysql::{Fault, Session, quote_name};
+use std::collections::BTreeMap;
+
+const LOCK_WAIT_TIMEOUT: u16 = 1205;
 
 /// An open transaction, and the position of the log that it sees.
 pub(crate) struct View {
     session: Session,
     /// The connection that holds writers back.
     lock: Option<Session>,
-    tables: Vec<Listed>,
+    names: Vec<Name>,
+    schema: Schema,
+    estimates: BTreeMap<Name, u64>,
     pub position: Position,
+}
+
+/// The tables that a snapshot or a scan reads.
+pub(crate) struct Contents<'a> {
+    pub names: &'a [&'a Name],
+    pub schema: &'a Schema,
+    pub estimates: &'a BTreeMap<Name, u64>,
 }
 
 /// A row that waits, because its record must say whether it is the last.
@@ -38,15 +50,19 @@ struct Output<'a> {
 }
 
 impl View {
-    pub(crate) async fn open(task: &Task<'_>, known: &mut Tables) -> Result<Self, Error> {
+    /// `other` reads the catalogue, because within a transaction MariaDB omits a table that DDL is waiting for.
+    pub(crate) async fn open(task: &Task<'_>, other: &mut Session) -> Result<Self, Error> {
         let (config, server) = (task.config, &task.server);
-        let mut session = config.connect().await?;
+        let mut session = task.connect().await?;
         session.query("set session transaction isolation level repeatable read").await?;
-        let limit = if server.is_mariadb { "max_statement_time" } else { "max_execution_time" };
-        session.query(&format!("set {limit} = 0")).await?;
-        let mut lock = if config.needs_lock(server) { Some(lock(task).await?) } else { None };
+        server.lift_time_limit(&mut session).await?;
+        let estimates = catalog::estimates(other).await?;
+        let mut lock = if config.needs_lock(server) { lock(task).await? } else { None };
         // Without a lock, the view may see a few more transactions, whose changes then come twice.
-        let mut position = server.end(&mut session).await?;
+        let mut position = match lock {
+            Some(_) => server.end(&mut session).await?,
+            None => server.committed_end(config, &mut session).await?,
+        };
         session.query("start transaction with consistent snapshot, read only").await?;
         if server.is_mariadb {
             let rows = session.query("show status like 'binlog_snapshot_%'").await?;
@@ -55,8 +71,6 @@ impl View {
             };
             let place = Place { file: file.text(1).into(), pos: pos.number(1) };
             position = server.at(&mut session, place).await?;
-        } else if lock.is_none() && position.gtids.is_none() {
-            return Err(Error::fatal(NEEDS_GTIDS));
         }
         // The log has the rows of a prepared transaction before this position, and the view lacks them.
         if session.query("xa recover").await.is_ok_and(|rows| !rows.is_empty()) {
@@ -64,11 +78,11 @@ impl View {
                 "the snapshot waits for the prepared XA transactions that XA RECOVER shows",
             ));
         }
-        let mut tables = catalog::tables(&mut session, config).await?;
+        let mut tables = catalog::tables(other, config).await?;
         tables.retain(|it| config.common.is_in_snapshot(&it.name.to_string()));
-        for Listed { name, has_transactions, .. } in &tables {
-            // From the first query on, the transaction keeps DDL away from a table.
-            session.query(&format!("select 1 from {} limit 0", name.quoted())).await?;
+        let names: Vec<_> = tables.iter().map(|it| &it.name).collect();
+        permissions::open(&mut session, &names).await?;
+        for Listed { name, has_transactions } in &tables {
             if !has_transactions && config.locking != Locking::Extended {
                 task.warn(format!(
                     "{name} has no transactions, so its snapshot may have changes that the stream repeats: set snapshot.locking.mode=extended"
@@ -78,43 +92,55 @@ impl View {
         if let Some(mut lock) = lock.take_if(|_| config.locking != Locking::Extended) {
             lock.query("unlock tables").await?;
         }
-        for table in &tables {
-            known.learn(task, &mut session, &table.name).await?;
-        }
-        Ok(Self { session, lock, tables, position })
+        let schema = catalog::define(task, other, &names).await?;
+        let names = tables.into_iter().map(|it| it.name).collect();
+        Ok(Self { session, lock, names, schema, estimates, position })
     }
 
-    /// The stream will start at `position`.
+    /// Sends the rows with `offset`, but returns the last ones.
     pub(crate) async fn send(
         mut self,
         task: &Task<'_>,
-        known: &mut Tables,
-        position: &Position,
-        incremental: &Incremental<Vec<Cell>>,
-    ) -> Result<(), Error> {
-        let (config, tables) = (task.config, &self.tables);
-        let provenance = Provenance::of_snapshot(&self.position.place);
-        let micros = provenance.micros;
-        let offset = |is_in_snapshot| {
-            let mut offset = Position { is_in_snapshot, ..position.clone() }.offset(micros);
-            incremental.store(&mut offset);
-            offset
-        };
-        task.store_start(offset(true)).await?;
+        offset: &Json,
+    ) -> Result<Vec<Record>, Error> {
+        let names: Vec<_> = self.names.iter().collect();
+        let contents = Contents { names: &names, schema: &self.schema, estimates: &self.estimates };
+        let records = contents.send(task, &mut self.session, &self.position.place, offset).await?;
+        self.session.query("commit").await?;
+        if let Some(lock) = &mut self.lock {
+            lock.query("unlock tables").await?;
+        }
+        Ok(records)
+    }
+}
+
+impl Contents<'_> {
+    /// Sends the rows with `offset`, but returns the last ones. A batch may hold the rows of many tables.
+    pub(crate) async fn send(
+        &self,
+        task: &Task<'_>,
+        session: &mut Session,
+        place: &Place,
+        offset: &Json,
+    ) -> Result<Vec<Record>, Error> {
+        let (config, tables, provenance) =
+            (task.config, self.names, Provenance::of_snapshot(place));
         let emitter = Emitter::new(&config.common, config.connector)?;
         let mut output = Output { task, emitter, provenance, rows: 0 };
-        let estimate: u64 = tables.iter().map(|it| it.rows).sum();
+        let estimate: u64 = tables.iter().filter_map(|it| self.estimates.get(it)).sum();
         let show = |done: usize, rows: u64| {
-            let table = tables.get(done).map(|it| it.name.to_string());
+            let table = tables.get(done).map(ToString::to_string);
             let progress = json!({
                 "table": table, "tables_done": done, "tables": tables.len(), "rows": rows, "rows_estimate": estimate,
             });
             task.context.progress().set("snapshot", progress);
         };
         let (mut last_of_table, mut batch_bytes) = (None::<(Layout, Held)>, 0);
-        for (done, Listed { name, .. }) in tables.iter().enumerate() {
+        for (done, name) in tables.iter().enumerate() {
             show(done, output.rows);
-            let definition = known.learn(task, &mut self.session, name).await?;
+            let gone =
+                || Error::transient(format!("{name} is gone, or its columns cannot be read"));
+            let definition = &self.schema.table(name).ok_or_else(gone)?.resolve(&task.charsets);
             let mut layout = Layout::new(task, name, definition)?;
             let own = format!(
                 "select {} from {}",
@@ -122,7 +148,7 @@ impl View {
                 name.quoted()
             );
             let sql = config.common.snapshot_query(&name.to_string()).unwrap_or(&own);
-            let mut rows = self.session.select(sql, &[]).await?;
+            let mut rows = session.select(sql, &[]).await?;
             let (places, mut held) = (places(definition, &rows.names()), None);
             while let Some(row) = rows.next().await? {
                 let cells = cells(definition, &places, row);
@@ -138,7 +164,7 @@ impl View {
                     || batch_bytes >= BATCH_BYTES_MAX
                 {
                     batch_bytes = 0;
-                    task.send(std::mem::take(&mut output.emitter.records), offset(true)).await?;
+                    task.send(std::mem::take(&mut output.emitter.records), offset.clone()).await?;
                     show(done, output.rows);
                 }
             }
@@ -147,12 +173,8 @@ impl View {
         if let Some((mut layout, row)) = last_of_table {
             output.add(&mut layout, row, true, true)?;
         }
-        self.session.query("commit").await?;
-        if let Some(lock) = &mut self.lock {
-            lock.query("unlock tables").await?;
-        }
         show(tables.len(), output.rows);
-        task.send(output.emitter.records, offset(false)).await
+        Ok(output.emitter.records)
     }
 }
 
@@ -173,21 +195,35 @@ impl Output<'_> {
     }
 }
 
-/// Holds back all commits. Hosted servers may refuse that, and the lock then covers the captured tables.
-async fn lock(task: &Task<'_>) -> Result<Session, Error> {
-    let mut session = task.config.connect().await?;
-    match session.query("flush tables with read lock").await {
-        Err(fault) if fault.is_denied() => {
-            let tables = catalog::tables(&mut session, task.config).await?;
-            let list: Vec<_> =
-                tables.iter().map(|it| format!("{} read", it.name.quoted())).collect();
-            if !list.is_empty() {
-                session.query(&format!("lock tables {}", list.join(", "))).await?;
-            }
-        }
-        outcome => drop(outcome?),
+/// Holds back all commits, or else those of the captured tables.
+///
+/// Hosted servers refuse the global lock. It also waits for each running query, and all writers wait behind it. So after
+/// one timeout the snapshot does not ask for it again.
+async fn lock(task: &Task<'_>) -> Result<Option<Session>, Error> {
+    let mut session = task.connect().await?;
+    let is_busy = |fault: &Fault| fault.code == LOCK_WAIT_TIMEOUT;
+    let was_busy = match session.query("flush tables with read lock").await {
+        Err(fault) if fault.is_denied() || is_busy(&fault) => is_busy(&fault),
+        outcome => return Ok(outcome.map(|_| Some(session))?),
+    };
+    let tables = catalog::tables(&mut session, task.config).await?;
+    let list: Vec<_> = tables.iter().map(|it| format!("{} read", it.name.quoted())).collect();
+    if list.is_empty() {
+        return Ok(None);
     }
-    Ok(session)
+    match session.query(&format!("lock tables {}", list.join(", "))).await {
+        Err(fault)
+            if task.config.locking == Locking::Minimal
+                && (is_busy(&fault) || (was_busy && fault.is_denied())) =>
+        {
+            task.warn(format!(
+                "the snapshot has started without a lock, so a few changes may come twice: {}",
+                fault.error
+            ));
+            Ok(None)
+        }
+        outcome => Ok(outcome.map(|_| Some(session))?),
+    }
 }
 
 pub(crate) fn select_list(definition: &Definition, places: impl Iterator<Item = usize>) -> String {

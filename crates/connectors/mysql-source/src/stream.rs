@@ -1,17 +1,19 @@
 //! Reads the log, and sends its changes in batches.
 
-use crate::catalog::Name;
+use crate::buffer::Buffer;
 use crate::changes::Changes;
 use crate::chunks::Chunks;
 use crate::ddl;
 use crate::event::{Event, Operation, Query, Rows};
 use crate::input::{Input, malformed};
 use crate::layout::Layout;
-use crate::log::{Entry, Log, ended};
+use crate::log::{Entry, Log};
+use crate::name::Name;
 use crate::position::Position;
 use crate::session::Spare;
 use crate::settings::is_system;
-use crate::statement::Statement;
+use crate::sql::{Ddl, Statement};
+use crate::store::Carry;
 use crate::tables::Tables;
 use crate::task::{BATCH_BYTES_MAX, BATCH_RECORDS_MAX, Task};
 use crate::values::Origin;
@@ -28,7 +30,7 @@ const QUIET_INTERVAL: Duration = Duration::from_secs(1);
 
 struct Stream<'a> {
     task: &'a Task<'a>,
-    log: Log,
+    log: Buffer,
     changes: Changes<'a>,
     tables: Tables,
     chunks: Chunks,
@@ -50,7 +52,7 @@ pub(crate) async fn run(
 ) -> Result<(), Error> {
     let mut stream = Stream {
         task,
-        log,
+        log: Buffer::new(log),
         changes: Changes::new(task, position)?,
         tables,
         chunks,
@@ -79,15 +81,20 @@ impl Stream<'_> {
         let wait = config.common.heartbeat.map_or(QUIET_INTERVAL, |it| it.min(QUIET_INTERVAL));
         let mut silence = Duration::ZERO;
         loop {
-            if let Some(outcome) = self.log.next(charsets).now_or_never() {
-                return outcome?.ok_or_else(ended);
-            }
-            self.flush().await?;
-            if self.snapshot_chunk().await? {
-                continue;
-            }
-            match timeout(wait, self.log.next(charsets)).await {
-                Ok(outcome) => return outcome?.ok_or_else(ended),
+            let outcome = match self.log.next(charsets).now_or_never() {
+                Some(outcome) => Ok(outcome),
+                None => {
+                    self.flush().await?;
+                    if self.snapshot_chunk().await? {
+                        continue;
+                    }
+                    timeout(wait, self.log.next(charsets)).await
+                }
+            };
+            match outcome {
+                Ok(Ok(None)) => self.log.scan(self.task).await?,
+                Ok(Ok(Some(entry))) => return Ok(entry),
+                Ok(Err(error)) => return Err(error),
                 Err(_) if silence < config.silence_max => silence += wait,
                 Err(_) => {
                     return Err(Error::transient("the server has stopped sending heartbeats"));
@@ -99,7 +106,7 @@ impl Stream<'_> {
     async fn apply(&mut self, entry: Entry) -> Result<(), Error> {
         let task = self.task;
         self.batch_bytes += entry.bytes;
-        self.changes.enter(&self.log, entry.server, entry.seconds);
+        self.changes.enter(&entry);
         match entry.event {
             Event::Heartbeat => {
                 self.is_idle = true;
@@ -123,7 +130,8 @@ impl Stream<'_> {
                 self.changes.provenance.query = sql.into()
             }
             Event::TableMap(number, event) => {
-                self.tables.map(task, &mut self.spare, (number, event), &self.log.place).await?;
+                let at = (&self.changes.event_end, self.changes.position.gtids.as_ref());
+                self.tables.map(task, &mut self.spare, (number, event), at).await?;
             }
             Event::Rows(rows) => self.rows(&rows).await?,
             Event::End => self.end(),
@@ -137,7 +145,7 @@ impl Stream<'_> {
             }
             Event::Rotate(_) | Event::Format | Event::RowsQuery(_) | Event::Other => {}
         }
-        self.changes.leave(&self.log);
+        self.changes.leave();
         Ok(())
     }
 
@@ -150,10 +158,9 @@ impl Stream<'_> {
         if self.changes.group.as_ref().is_none_or(|it| !it.has_captured_rows) {
             return Ok(());
         }
-        let fact =
-            "a transaction rolls back after the log has brought its changes of a captured table";
-        let cure = "keep tables without transactions out of such transactions";
-        self.task.unreadable(&self.changes.provenance.place, fact, cure)
+        let fact = "a transaction with changes of a captured table has no end, or rolls back to an unknown savepoint";
+        let fix = "look into the server's error log";
+        self.task.unreadable(&self.changes.provenance.place, fact, fix)
     }
 
     async fn query(&mut self, query: &Query) -> Result<(), Error> {
@@ -180,12 +187,10 @@ impl Stream<'_> {
                 ),
             },
             Statement::Truncate(name) if config.captures(name) => self.truncate(&fold(name)).await?,
-            Statement::Ddl { names, .. } => self.ddl(query, &Vec::from_iter(names.iter().map(fold))).await?,
-            Statement::Commit | Statement::Truncate(_) | Statement::Other => {}
+            Statement::Ddl(ddl) => self.ddl(query, ddl, &Vec::from_iter(ddl.names().iter().map(fold)))?,
+            Statement::Commit | Statement::Savepoint(_) | Statement::Truncate(_) | Statement::Other => {}
         }
-        let ends =
-            matches!(query.statement, Statement::Commit | Statement::Rollback { is_whole: true });
-        if ends || !self.changes.is_in_transaction() {
+        if query.statement.ends_transaction() || !self.changes.is_in_transaction() {
             self.end();
         }
         Ok(())
@@ -197,9 +202,12 @@ impl Stream<'_> {
         if task.config.common.skips("t") {
             return Ok(());
         }
-        let definition = self.tables.learn(task, self.spare.get(task.config).await?, name).await?;
-        let layout = Layout::new(task, name, definition)?;
-        self.changes.step(&self.log, 0, |emitter, from, id| {
+        let definition = match self.tables.definition(task, name) {
+            Some(definition) => definition,
+            None => task.describe(self.spare.get(task).await?, name).await?,
+        };
+        let layout = Layout::new(task, name, &definition)?;
+        self.changes.step(0, |emitter, from, id| {
             emitter.change(
                 &layout.table,
                 Change::Truncate,
@@ -211,14 +219,12 @@ impl Stream<'_> {
         Ok(())
     }
 
-    async fn ddl(&mut self, query: &Query, names: &[Name]) -> Result<(), Error> {
+    fn ddl(&mut self, query: &Query, ddl: &Ddl, names: &[Name]) -> Result<(), Error> {
         let (task, config) = (self.task, self.task.config);
-        for name in names {
-            self.tables.forget(name, &self.log.place);
-            self.chunks.forget(name);
-            if task.needs_catalog() && !name.table.is_empty() && config.reads(name) {
-                self.tables.learn(task, self.spare.get(config).await?, name).await?;
-            }
+        self.tables.apply(task, ddl, &self.changes.event_end);
+        names.iter().for_each(|it| self.chunks.forget(it));
+        if names.iter().any(|it| !it.table.is_empty() && config.captures(it)) {
+            task.note_table();
         }
         let is_captured = |it: &&Name| {
             if it.table.is_empty() {
@@ -232,7 +238,7 @@ impl Stream<'_> {
         {
             let names =
                 [database.as_str().into(), Some(table.as_str()).filter(|it| !it.is_empty()).into()];
-            self.changes.step(&self.log, 0, |emitter, from, _| {
+            self.changes.step(0, |emitter, from, _| {
                 let source = task.source(from, &names, Value::Null, 0);
                 emitter.records.push(ddl::record(task, query, database, source)?);
                 Ok(())
@@ -260,17 +266,17 @@ impl Stream<'_> {
                  xa.handling.mode=prepare to send such changes in any case, as Debezium does"
             )));
         }
-        let (fact, cure) = if rows.operation == Operation::PartialUpdate {
+        let (fact, fix) = if rows.operation == Operation::PartialUpdate {
             ("only the changed parts of JSON", "set binlog_row_value_options='' in all sessions")
         } else if !rows.is_whole {
             ("only some columns", "set binlog_row_image=FULL in all sessions")
-        } else if rows.column_count == 0 || rows.column_count != table.definition.columns.len() {
+        } else if rows.column_count == 0 || rows.column_count != table.storages.len() {
             return Err(malformed());
         } else {
             group.has_captured_rows = true;
             return Ok(true);
         };
-        task.unreadable(place, &format!("the log has {fact} for a change of {name}"), cure)
+        task.unreadable(place, &format!("the log has {fact} for a change of {name}"), fix)
             .map(|()| false)
     }
 
@@ -279,15 +285,16 @@ impl Stream<'_> {
             return Ok(());
         }
         let (task, mut input, mut index) = (self.task, Input(&rows.images), 0);
+        self.tables.check_labels(task, &mut self.spare, (rows.table, &rows.images)).await?;
         while !input.is_empty() {
             let table = self.tables.get(rows.table).flatten().ok_or_else(malformed)?;
             let mut image =
                 |has: bool| has.then(|| table.cells(&mut input, &rows.images)).transpose();
-            let old = image(rows.operation != Operation::Insert)?;
-            let new = image(rows.operation != Operation::Delete)?;
+            let old = image(rows.operation != Operation::Insert)?.flatten();
+            let new = image(rows.operation != Operation::Delete)?.flatten();
             let signal = new.as_ref().filter(|_| table.is_channel && old.is_none()).cloned();
             self.chunks.change(task, table, old.as_deref(), new.as_deref());
-            let is_new = self.changes.step(&self.log, index, |emitter, from, id| {
+            let is_new = self.changes.step(index, |emitter, from, id| {
                 let Some(layout) = &mut table.layout else { return Ok(()) };
                 // Both rows are read before a key is taken, because either may change the schemas.
                 let old = old.map(|it| layout.values(task, it, Origin::Log)).transpose()?;
@@ -296,7 +303,9 @@ impl Stream<'_> {
                 {
                     (None, Some(new)) => Change::Create(new),
                     (old, Some(new)) => Change::Update(old, new),
-                    (old, None) => Change::Delete(old.ok_or_else(malformed)?),
+                    (Some(old), None) => Change::Delete(old),
+                    // The row belongs to the history of a system-versioned table.
+                    (None, None) => return Ok(()),
                 };
                 emitter.change(
                     &layout.table,
@@ -334,7 +343,7 @@ impl Stream<'_> {
             config.common.heartbeat.filter(|_| self.next_heartbeat <= Instant::now())
         {
             if let Some(query) = &config.common.heartbeat_query {
-                self.spare.get(config).await?.query(query).await?;
+                self.spare.get(self.task).await?.query(query).await?;
             }
             self.next_heartbeat = Instant::now() + interval;
             self.changes.emitter.heartbeat()?;
@@ -354,6 +363,7 @@ impl Stream<'_> {
         }
         let mut offset = self.changes.position.offset(micros);
         self.chunks.incremental.store(&mut offset);
+        self.tables.attach(self.task, &mut offset, Carry::Much).await?;
         if !records.is_empty() || self.sent.as_ref().is_none_or(|(sent, _)| *sent != offset) {
             self.task.send(records, offset.clone()).await?;
             self.sent = Some((offset, Instant::now()));

@@ -2,12 +2,15 @@
 //!
 //! It always has the form in which each column is stored. Only `binlog_row_metadata=FULL` adds all else but defaults.
 
-use crate::catalog::Name;
 use crate::cell::Cell;
 use crate::charset::{Charset, Charsets};
 use crate::column::{Column, Definition, Kind};
 use crate::input::{Input, bit, malformed};
+use crate::name::{Name, is_same};
 use headwater_connector::Error;
+
+/// The start of the name of MariaDB's hidden column behind a long unique key.
+const HASH_PREFIX: &str = "DB_ROW_HASH_";
 
 /// The form of a column's values in an event of rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,7 +92,7 @@ impl Storage {
             | (Self::Year, Kind::Year)
             | (Self::Date, Kind::Date)
             | (Self::Fixed(16), Kind::Uuid)
-            | (Self::Fixed(_) | Self::Varying(_), Kind::Text { .. })
+            | (Self::Fixed(_) | Self::Varying(_), Kind::Text { .. } | Kind::Unknown)
             | (Self::Varying(_), Kind::Binary { filled: 0 } | Kind::Vector)
             | (Self::Enum(_), Kind::Enum(_))
             | (Self::Set(_), Kind::Set(_))
@@ -106,8 +109,10 @@ impl Storage {
 pub(crate) struct Logged<'a> {
     pub storage: Storage,
     is_optional: bool,
+    bytes_max: Option<usize>,
     name: Option<&'a [u8]>,
-    is_unsigned: bool,
+    is_unsigned: Option<bool>,
+    /// 0 if the log does not tell.
     collation: usize,
     /// The count of an `ENUM`'s or a `SET`'s labels, and the bytes at which they start.
     labels: (usize, &'a [u8]),
@@ -135,12 +140,19 @@ impl<'a> TableMap<'a> {
         let nulls = input.take(codes.len().div_ceil(8))?;
         let mut map = Self { columns: Vec::new(), key: Vec::new() };
         for (index, code) in codes.iter().enumerate() {
+            let mut own = meta;
             let Some(storage) = Storage::read(*code, &mut meta)? else { return Ok(None) };
+            let bytes_max = match storage {
+                Storage::Fixed(bytes) => Some(bytes),
+                _ if *code == 15 => Some(own.little(2)? as usize),
+                _ => None,
+            };
             map.columns.push(Logged {
                 storage,
                 is_optional: bit(nulls, index),
+                bytes_max,
                 name: None,
-                is_unsigned: false,
+                is_unsigned: None,
                 collation: 0,
                 labels: (0, &[]),
                 is_point: false,
@@ -172,7 +184,7 @@ impl<'a> TableMap<'a> {
         for (index, column) in columns.iter_mut().enumerate() {
             match tag {
                 // In this map the highest bit of a byte comes first.
-                1 => column.is_unsigned = bit(field.0, index ^ 7),
+                1 => column.is_unsigned = Some(bit(field.0, index ^ 7)),
                 2 | 10 => column.collation = usual,
                 3 | 11 => column.collation = field.packed()?,
                 4 => column.name = Some(field.counted()?),
@@ -198,51 +210,93 @@ impl<'a> TableMap<'a> {
         self.columns.iter().all(|it| it.name.is_some())
     }
 
-    /// The table as the log has it. A column that `now` has with the same name and type gets its default from there.
-    pub(crate) fn define(&self, now: &Definition, charsets: &Charsets) -> Definition {
-        let column = |logged: &Logged<'_>| {
-            let name = String::from_utf8_lossy(logged.name.unwrap_or_default()).into_owned();
-            let kind = logged.kind(charsets);
-            let known =
-                now.columns.iter().find(|it| it.name == name && logged.storage.fits(&it.kind));
-            let known = known.and_then(|known| {
-                let kind = match (&kind, &known.kind) {
-                    (Kind::Text { charset, .. }, Kind::Text { length, .. }) => {
-                        Kind::Text { charset: charset.clone(), length: *length }
-                    }
-                    (Kind::Enum(_), Kind::Enum(_)) | (Kind::Set(_), Kind::Set(_)) => kind.clone(),
-                    // The log cannot tell these apart.
-                    (Kind::Float { .. }, _)
-                    | (Kind::Binary { .. }, Kind::Uuid | Kind::Inet(_) | Kind::Vector) => {
-                        known.kind.clone()
-                    }
-                    (own, other) => Some(own).filter(|own| *own == other)?.clone(),
-                };
-                Some((kind, known.default.clone()))
-            });
-            let (kind, default) = known.unwrap_or((kind, Cell::Null));
-            Column { name, kind, is_optional: logged.is_optional, default }
-        };
-        Definition { columns: self.columns.iter().map(column).collect(), key: self.key.clone() }
+    /// The table as a log with full metadata has it. A column of `known` with the same name and type adds the rest.
+    pub(crate) fn define(&self, known: &Definition, charsets: &Charsets) -> Definition {
+        let mut columns: Vec<_> =
+            self.columns.iter().map(|it| it.define(known, charsets)).collect();
+        while columns.pop_if(|it| it.name.starts_with(HASH_PREFIX)).is_some() {}
+        let own_end = known.row_end.map(|it| known.columns.get(it));
+        let row_end = own_end.and_then(|own| {
+            columns.iter().position(|it| it.name == own.map_or("row_end", |it| &it.name))
+        });
+        if let (Some(None), Some(place)) = (own_end, row_end) {
+            columns.truncate(place.saturating_sub(1));
+        }
+        let key = self.key.iter().copied().filter(|it| *it < columns.len() && Some(*it) != row_end);
+        Definition { key: key.collect(), columns, row_end, hashes_max: known.hashes_max }
     }
 
-    /// The first columns of `now`, if they are stored as the log says.
-    pub(crate) fn borrow(&self, now: &Definition) -> Option<Definition> {
-        let columns = now.columns.get(..self.columns.len())?;
-        let fits = |(logged, it): (&Logged<'_>, &Column)| {
-            logged.storage.fits(&it.kind) && logged.is_optional == it.is_optional
-        };
-        let key =
-            if now.key.iter().all(|it| *it < columns.len()) { now.key.clone() } else { Vec::new() };
-        self.columns
-            .iter()
-            .zip(columns)
-            .all(fits)
-            .then(|| Definition { columns: columns.to_vec(), key })
+    /// Returns the definition if it fits each fact that the log has about the columns.
+    pub(crate) fn check(&self, mut known: Definition, charsets: &Charsets) -> Option<Definition> {
+        let (shown, hidden) = self.columns.split_at_checked(known.columns.len())?;
+        let has_period = known.row_end.is_some_and(|it| it >= shown.len());
+        let (period, hashes) = hidden.split_at_checked(if has_period { 2 } else { 0 })?;
+        let mut fits = period.iter().all(|it| it.storage == Storage::Timestamp(6))
+            && hashes.iter().all(|it| it.storage == Storage::Int(8))
+            && hashes.len() <= known.hashes_max;
+        for (logged, column) in shown.iter().zip(&mut known.columns) {
+            // A variable of the session decides whether a timestamp may be null.
+            if matches!(column.kind, Kind::Timestamp(_)) {
+                column.is_optional = logged.is_optional;
+            }
+            fits &= logged.fits(column, charsets);
+        }
+        fits.then_some(known)
     }
 }
 
 impl Logged<'_> {
+    fn fits(&self, column: &Column, charsets: &Charsets) -> bool {
+        let logged = || charsets.of_collation(self.collation);
+        let fits_kind = match &column.kind {
+            Kind::Int { is_unsigned, .. } => self.is_unsigned.is_none_or(|it| it == *is_unsigned),
+            Kind::Text { charset, .. } => {
+                self.bytes_max == column.bytes_max && (self.collation == 0 || logged() == *charset)
+            }
+            Kind::Binary { .. } => {
+                self.bytes_max == column.bytes_max
+                    && (self.collation == 0 || logged() == Charset::Binary)
+            }
+            _ => true,
+        };
+        fits_kind
+            && self.storage.fits(&column.kind)
+            && self.is_optional == column.is_optional
+            && self.name.is_none_or(|it| is_same(&String::from_utf8_lossy(it), &column.name))
+    }
+
+    fn define(&self, known: &Definition, charsets: &Charsets) -> Column {
+        let name = String::from_utf8_lossy(self.name.unwrap_or_default()).into_owned();
+        let (kind, is_optional, bytes_max) =
+            (self.kind(charsets), self.is_optional, self.bytes_max);
+        let known = known.columns.iter().find(|it| it.name == name && self.storage.fits(&it.kind));
+        let joined = known.and_then(|known| {
+            let kind = match (&kind, &known.kind) {
+                (Kind::Text { charset, .. }, Kind::Text { length, .. }) => {
+                    Kind::Text { charset: charset.clone(), length: *length }
+                }
+                (Kind::Enum(_), Kind::Enum(_)) | (Kind::Set(_), Kind::Set(_)) => kind.clone(),
+                // The log cannot tell these apart.
+                (Kind::Float { .. }, _)
+                | (Kind::Binary { .. }, Kind::Uuid | Kind::Inet(_) | Kind::Vector) => {
+                    known.kind.clone()
+                }
+                (own, other) => Some(own).filter(|own| *own == other)?.clone(),
+            };
+            Some(Column { kind, is_optional, bytes_max, ..known.clone() })
+        });
+        let (default, is_boolean, comment) = (Cell::Null, false, None);
+        joined.unwrap_or(Column {
+            name,
+            kind,
+            is_optional,
+            default,
+            bytes_max,
+            is_boolean,
+            comment,
+        })
+    }
+
     fn kind(&self, charsets: &Charsets) -> Kind {
         let charset = charsets.of_collation(self.collation);
         let labels = || {
@@ -253,7 +307,7 @@ impl Logged<'_> {
                 .collect()
         };
         match self.storage {
-            Storage::Int(bytes) => Kind::Int { bytes, is_unsigned: self.is_unsigned },
+            Storage::Int(bytes) => Kind::Int { bytes, is_unsigned: self.is_unsigned == Some(true) },
             Storage::Float => Kind::Float { has_scale: false },
             Storage::Double => Kind::Double,
             Storage::Decimal { precision, scale } => Kind::Decimal { precision, scale },

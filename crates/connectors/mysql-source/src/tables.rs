@@ -1,94 +1,117 @@
-//! Finds the columns of the tables in the log.
+//! Keeps the definitions of tables at the stream's position, and matches them with the tables in the log.
 //!
-//! With `binlog_row_metadata=FULL` the log has them. Otherwise they come from the catalogue, which may be newer than a
-//! change. The connector then reads ahead in the log for DDL between the two, because a renamed or moved column would
-//! give wrong records, or escape its mask.
+//! Only `binlog_row_metadata=FULL` names the columns in the log. Otherwise a wrong definition would put a value into
+//! another field, or past its mask. So each definition must fit the forms that the log gives for its columns.
 
-use crate::catalog::{self, Name};
-use crate::cell::Cell;
-use crate::column::Definition;
-use crate::event::Event;
-use crate::input::{Input, bit};
+use crate::catalog;
+use crate::column::{Definition, Kind};
+use crate::gtid::GtidSet;
+use crate::input::Input;
 use crate::layout::Layout;
-use crate::log::{Log, ended};
-use crate::position::Place;
-use crate::server;
+use crate::lookahead::{Lookahead, Wanted};
+use crate::mapped::{Label, Mapped};
+use crate::name::Name;
+use crate::position::{Place, Position};
+use crate::schema::Schema;
 use crate::session::Spare;
-use crate::statement::Statement;
-use crate::table_map::{self, Storage, TableMap};
+use crate::sql::Ddl;
+use crate::store::{Carry, Store};
+use crate::table_map::{self, TableMap};
 use crate::task::Task;
 use bytes::Bytes;
-use headwater_connector::Error;
-use headwater_mysql::{Session, within};
+use headwater_connector::{Error, Json};
+use headwater_mysql::{Session, quote_name};
 use std::collections::BTreeMap;
 
 /// The connector keeps no more descriptions of tables between two transactions.
 const MAPPED_MAX: usize = 10_000;
+/// A schema with more entries keeps no further definitions of uncaptured tables.
+const ENTRIES_MAX: usize = 10_000;
+/// The longest search for a row that has a label.
+const LABEL_SEARCH_MILLIS: u32 = 10_000;
 
-/// A table whose rows the connector reads.
-pub(crate) struct Mapped {
-    pub name: Name,
-    pub definition: Definition,
-    storages: Vec<Storage>,
-    /// A table that only brings signals has none.
-    pub layout: Option<Layout>,
-    pub is_channel: bool,
-}
-
-impl Mapped {
-    /// Reads one image of a row.
-    pub(crate) fn cells(&self, input: &mut Input<'_>, event: &Bytes) -> Result<Vec<Cell>, Error> {
-        let nulls = input.take(self.storages.len().div_ceil(8))?;
-        let mut cells = Vec::with_capacity(self.storages.len());
-        for (storage, column) in self.storages.iter().zip(&self.definition.columns) {
-            cells.push(match bit(nulls, cells.len()) {
-                true => Cell::Null,
-                false => Cell::of_log(*storage, &column.kind, input, event)?,
-            });
-        }
-        Ok(cells)
-    }
-}
-
-#[derive(Default)]
 pub(crate) struct Tables {
-    /// The catalogue's answers, each with the rank of the log's end after it.
-    known: BTreeMap<Name, (Definition, u128)>,
+    schema: Schema,
+    store: Store,
+    lookahead: Lookahead,
     /// By the bytes of the event. A table that the connector does not read has none.
     mapped: BTreeMap<Bytes, Option<Box<Mapped>>>,
     /// The events of the current transaction, by the number of their table.
     numbers: BTreeMap<u64, Bytes>,
-    /// The DDL up to `scanned` that may have changed columns, with its rank and its table in small letters.
-    later_ddl: Vec<(u128, Name)>,
-    scanned: Place,
 }
 
 impl Tables {
-    /// Asks the catalogue, unless it has been asked since the table's last DDL.
-    pub(crate) async fn learn(
+    pub(crate) async fn load(task: &Task<'_>, offset: Option<&Json>) -> Result<Self, Error> {
+        let (store, entries) = Store::load(task, offset.unwrap_or(&Json::Null)).await?;
+        let mut schema = task.server.empty_schema();
+        schema.entries = entries;
+        let (lookahead, mapped, numbers) = Default::default();
+        Ok(Self { schema, store, lookahead, mapped, numbers })
+    }
+
+    /// Takes all definitions from the catalogue, for a new position. Returns false if DDL has changed a table meanwhile.
+    pub(crate) async fn start(
         &mut self,
         task: &Task<'_>,
         session: &mut Session,
-        name: &Name,
-    ) -> Result<&Definition, Error> {
-        let known = match self.known.remove(name) {
-            Some(known) => known,
-            None => {
-                let definition =
-                    catalog::define(session, &task.server, &task.charsets, name).await?;
-                (definition, server::log_end(session).await?.rank())
-            }
-        };
-        Ok(&self.known.entry(name.clone()).or_insert(known).0)
+        position: &Position,
+    ) -> Result<bool, Error> {
+        self.lookahead = Lookahead::default();
+        self.schema = self.lookahead.read(task, session, Wanted::All(position)).await?;
+        self.store.note_change();
+        Ok(!self.lookahead.has_changes(task))
     }
 
-    /// Drops all that DDL on `name`, which ends at `place`, makes stale.
-    pub(crate) fn forget(&mut self, name: &Name, place: &Place) {
-        let (name, rank) = (name.lowercase(), place.rank());
-        self.known.retain(|own, (_, read_at)| *read_at >= rank || !covers(&name, own));
-        // A table that was in doubt has no description, and the DDL may end that doubt.
-        self.mapped.retain(|_, it| it.as_ref().is_some_and(|it| !covers(&name, &it.name)));
-        self.later_ddl.retain(|(at, _)| *at > rank);
+    /// Adds the definitions that a stored position lacks: all after a takeover, or those of a newly captured database.
+    pub(crate) async fn complete(
+        &mut self,
+        task: &Task<'_>,
+        session: &mut Session,
+        position: &Position,
+        captured: &[catalog::Listed],
+    ) -> Result<(), Error> {
+        if self.schema.entries.is_empty()
+            || captured.iter().any(|it| !self.schema.is_listed(&it.name.database))
+        {
+            self.schema.complete(self.lookahead.read(task, session, Wanted::All(position)).await?);
+            self.store.note_change();
+        }
+        Ok(())
+    }
+
+    /// Adds the definitions to an offset of the stream's position. The caller sends that offset next.
+    pub(crate) async fn attach(
+        &mut self,
+        task: &Task<'_>,
+        offset: &mut Json,
+        carry: Carry,
+    ) -> Result<(), Error> {
+        self.store.attach(task, &self.schema.entries, offset, carry).await
+    }
+
+    pub(crate) fn definition(&self, task: &Task<'_>, name: &Name) -> Option<Definition> {
+        self.schema.table(name).map(|it| it.resolve(&task.charsets))
+    }
+
+    /// Applies DDL that ends at `place`.
+    pub(crate) fn apply(&mut self, task: &Task<'_>, ddl: &Ddl, place: &Place) {
+        self.schema.apply(ddl);
+        self.store.note_change();
+        self.lookahead.pass(place);
+        for name in ddl.names() {
+            // A table that was unknown has no description, and the DDL may define it.
+            self.mapped.retain(|_, it| it.as_ref().is_some_and(|it| !name.covers(&it.name)));
+            let is_read = task.config.reads(&name);
+            if matches!(ddl, Ddl::Unknown(_)) && is_read {
+                tracing::warn!(connector = task.context.name(), %name, %place, "DDL cannot be parsed");
+            }
+            if !is_read
+                && self.schema.entries.len() > ENTRIES_MAX
+                && self.schema.table(&name).is_some()
+            {
+                self.schema.forget(&name);
+            }
+        }
     }
 
     pub(crate) fn end_transaction(&mut self) {
@@ -103,13 +126,13 @@ impl Tables {
         self.mapped.get_mut(self.numbers.get(&number)?).map(Option::as_deref_mut)
     }
 
-    /// Takes the description of a table, which ends at `place`.
+    /// Takes the description of a table, which ends at `place` and follows the transactions `gtids`.
     pub(crate) async fn map(
         &mut self,
         task: &Task<'_>,
         spare: &mut Spare,
         (number, event): (u64, Bytes),
-        place: &Place,
+        (place, gtids): (&Place, Option<&GtidSet>),
     ) -> Result<(), Error> {
         self.numbers.insert(number, event.clone());
         if self.mapped.contains_key(&event) {
@@ -117,76 +140,136 @@ impl Tables {
         }
         let mut input = Input(&event);
         let name = table_map::name(&mut input)?;
-        if !task.config.reads(&name) {
-            self.mapped.insert(event, None);
-            return Ok(());
-        }
-        let Some(map) = TableMap::read(input, task.server.is_mariadb)? else {
-            let fact = format!(
-                "{name} has a compressed column, a time in the format before MySQL 5.6, or an unknown type"
-            );
-            task.unreadable(place, &fact, "change that column, or exclude the table")?;
-            self.mapped.insert(event, None);
-            return Ok(());
-        };
-        let now = self.learn(task, spare.get(task.config).await?, &name).await?;
-        let definition =
-            if map.is_full() { Some(map.define(now, &task.charsets)) } else { map.borrow(now) };
-        let is_sure =
-            map.is_full() || (definition.is_some() && self.is_sure(task, &name, place).await?);
-        let mapped = match definition.filter(|_| is_sure) {
-            Some(definition) => Some(Box::new(Mapped {
-                layout: task
-                    .config
-                    .captures(&name)
-                    .then(|| Layout::new(task, &name, &definition))
-                    .transpose()?,
-                is_channel: task.config.signals.is_channel(&name.to_string()),
-                storages: map.columns.iter().map(|it| it.storage).collect(),
-                name,
-                definition,
-            })),
-            None => {
+        let mut mapped = None;
+        if task.config.reads(&name) {
+            task.note_table();
+            if let Some(map) = TableMap::read(input, task.server.is_mariadb)? {
+                let definition = self.define(task, spare, &map, &name, (place, gtids)).await?;
+                mapped = definition.map(|it| Mapped::new(task, name, it, &map)).transpose()?;
+            } else {
                 let fact = format!(
-                    "the log does not name the columns of {name}, and the catalogue has changed since or hides them from the user"
+                    "{name} has a compressed column, a time in the format before MySQL 5.6, or an unknown type"
                 );
-                task.unreadable(place, &fact, "set binlog_row_metadata=FULL").map(|()| None)?
+                task.unreadable(place, &fact, "change that column, or exclude the table")?;
             }
-        };
-        self.mapped.insert(event, mapped);
+        }
+        self.mapped.insert(event, mapped.map(Box::new));
         Ok(())
     }
 
-    /// Whether no DDL has changed the table's columns between `place` and the catalogue's answer.
-    async fn is_sure(
+    async fn define(
         &mut self,
         task: &Task<'_>,
+        spare: &mut Spare,
+        map: &TableMap<'_>,
         name: &Name,
-        place: &Place,
-    ) -> Result<bool, Error> {
-        let (config, read_at) = (task.config, self.known.get(name).map_or(0, |it| it.1));
-        let start = if self.scanned.rank() > place.rank() { &self.scanned } else { place };
-        if start.rank() < read_at {
-            let mut log = Log::peek(config, &task.server, start).await?;
-            while log.place.rank() < read_at {
-                let next =
-                    within(config.query_timeout, async { Ok(log.next(&task.charsets).await) });
-                if let Event::Query(query) = next.await??.ok_or_else(ended)?.event
-                    && let Statement::Ddl { names, keeps_columns: false } = query.statement
-                {
-                    self.later_ddl
-                        .extend(names.iter().map(|it| (log.place.rank(), it.lowercase())));
-                }
+        (place, gtids): (&Place, Option<&GtidSet>),
+    ) -> Result<Option<Definition>, Error> {
+        let stored = self.definition(task, name);
+        let was_known = stored.is_some();
+        let mut known = stored.and_then(|it| map.check(it, &task.charsets));
+        if known.is_none() {
+            if was_known {
+                tracing::warn!(connector = task.context.name(), %name, %place, "a stored definition does not fit the log");
             }
-            self.scanned = log.place;
+            let wanted = Wanted::Table(name, place, gtids);
+            let table =
+                self.lookahead.read(task, spare.get(task).await?, wanted).await?.table(name);
+            known =
+                table.as_ref().and_then(|it| map.check(it.resolve(&task.charsets), &task.charsets));
+            self.schema.set_table(name, table.as_ref().filter(|_| known.is_some()));
+            self.store.note_change();
         }
-        let between = place.rank() + 1..=read_at;
-        Ok(!self.later_ddl.iter().any(|(at, ddl)| between.contains(at) && covers(ddl, name)))
+        if map.is_full() {
+            let known = match known {
+                Some(known) => known,
+                None => task.describe(spare.get(task).await?, name).await?,
+            };
+            return Ok(Some(map.define(&known, &task.charsets)));
+        }
+        if known.is_none() {
+            let cause = match was_known {
+                true => "its stored definition does not fit, as after DDL that the log lacks",
+                false => "it is older than the stored definitions, or its DDL could not be parsed",
+            };
+            let fact = format!(
+                "the columns of {name} are unknown: {cause}, and the catalogue has changed since or hides them from the user"
+            );
+            task.unreadable(place, &fact, "set binlog_row_metadata=FULL")?;
+        }
+        Ok(known)
+    }
+
+    /// Asks the server for the true text of each doubtful label in these images.
+    pub(crate) async fn check_labels(
+        &mut self,
+        task: &Task<'_>,
+        spare: &mut Spare,
+        (number, images): (u64, &Bytes),
+    ) -> Result<(), Error> {
+        let event = self.numbers.get(&number);
+        let Some(Some(mapped)) = event.and_then(|it| self.mapped.get_mut(it)) else {
+            return Ok(());
+        };
+        for Label { column: place, index } in mapped.take_doubts(images)? {
+            let name = &mapped.name;
+            let Some(column) = mapped.definition.columns.get_mut(place) else { continue };
+            let is_set = matches!(column.kind, Kind::Set(_));
+            let (Kind::Enum(labels) | Kind::Set(labels)) = &mut column.kind else { continue };
+            let Some(label) = labels.get_mut(index) else { continue };
+            let found =
+                find_label(task, spare.get(task).await?, name, &column.name, (index, is_set));
+            let shown = |it: &String| it.replace(|it: char| it.len_utf8() == 4, "?");
+            let Some(found) = found.await?.filter(|it| shown(it) == shown(label)) else {
+                task.warn(format!(
+                    "a label of {name}.{} may have '?' in place of an emoji: set binlog_row_metadata=FULL",
+                    column.name
+                ));
+                continue;
+            };
+            if let Some(mut table) = self.schema.table(name)
+                && let Some(own) =
+                    table.columns.get_mut(place).and_then(|it| it.kind.labels.get_mut(index))
+            {
+                own.clone_from(&found);
+                self.schema.set_table(name, Some(&table));
+                self.store.note_change();
+            }
+            *label = found;
+            mapped.layout = Some(Layout::new(task, name, &mapped.definition)?);
+        }
+        Ok(())
     }
 }
 
-/// Whether DDL on a table or a database, in small letters, may concern `name`.
-pub(crate) fn covers(ddl: &Name, name: &Name) -> bool {
-    let name = name.lowercase();
-    ddl.database == name.database && (ddl.table.is_empty() || ddl.table == name.table)
+/// MariaDB converts a number to a column's type in a recursive query. MySQL needs a row that has the label.
+async fn find_label(
+    task: &Task<'_>,
+    session: &mut Session,
+    name: &Name,
+    column: &str,
+    (index, is_set): (usize, bool),
+) -> Result<Option<String>, Error> {
+    let (table, column) = (name.quoted(), quote_name(column));
+    let (number, sign) = if is_set { (1 << (index % 64), '&') } else { (index as u64 + 1, '=') };
+    let sql = match task.server.is_mariadb {
+        true => format!(
+            "with recursive c as (select t.{column} v, 0 n from (select 1) d left join {table} t on false \
+             union all select {number}, 1 from c where n = 0) select v, 0 from c where n = 1"
+        ),
+        false => format!(
+            "select /*+ max_execution_time({LABEL_SEARCH_MILLIS}) */ {column}, bit_count({column} & {}) \
+             from {table} where {column} {sign} {number} limit 1",
+            number - 1
+        ),
+    };
+    match session.row(&sql).await {
+        Err(fault) if fault.code == 0 => Err(fault.error),
+        Err(_) => Ok(None),
+        Ok(row) if is_set => Ok(row
+            .get(0)
+            .and_then(|it| it.split(',').nth(row.number(1) as usize))
+            .map(str::to_owned)),
+        Ok(row) => Ok(row.get(0).map(str::to_owned)),
+    }
 }

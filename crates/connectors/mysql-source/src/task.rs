@@ -1,20 +1,17 @@
-//! One run of the connector: the start, the snapshot and the stream, and the things that they share.
+//! The things that the parts of a run share.
 
-use crate::catalog::{self, Name};
+use crate::catalog;
 use crate::charset::Charsets;
-use crate::log::Log;
-use crate::position::{FILE_START, Place, Position};
-use crate::server::{self, Server};
-use crate::settings::{Config, SnapshotMode};
-use crate::snapshot::View;
-use crate::tables::Tables;
-use crate::{chunks, rights, stream};
+use crate::column::Definition;
+use crate::name::Name;
+use crate::position::Place;
+use crate::server::Server;
+use crate::settings::Config;
 use headwater_connector::{Batch, Error, Json, Record, SourceContext};
 use headwater_debezium::envelope::{constant, now_nanos, source_schema};
-use headwater_debezium::incremental::Incremental;
 use headwater_debezium::{optional, required};
 use headwater_formats::{Schema, Type, Value};
-use headwater_mysql::{LOG_UNREADABLE, Session};
+use headwater_mysql::{Fault, Session};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -25,7 +22,8 @@ pub(crate) const BATCH_BYTES_MAX: usize = 512 << 10;
 /// The status shows no more warnings about tables and columns.
 const WARNINGS_MAX: usize = 20;
 /// The time between two looks at the offset that Kafka has stored.
-const STORED_POLL: Duration = Duration::from_millis(20);
+pub(crate) const STORED_POLL: Duration = Duration::from_millis(20);
+const NO_TABLE: &str = "the user sees no captured table: check the lists and the permission SELECT";
 
 pub(crate) struct Task<'a> {
     pub config: &'a Config,
@@ -53,96 +51,8 @@ impl Provenance {
     }
 }
 
-pub(crate) async fn run(config: &Config, context: &dyn SourceContext) -> Result<(), Error> {
-    use SnapshotMode::{Always, Initial, InitialOnly, Never, Recovery, WhenNeeded};
-    let (mode, offset) = (config.snapshot, context.offset(&config.partition()).await?);
-    let mut stored = offset.as_ref().map(Position::parse).transpose()?;
-    let incremental = Incremental::new(&config.signals, offset.as_ref())?;
-    for fact in ["snapshot", "table_warnings", "lag_ms"] {
-        context.progress().set(fact, Json::Null);
-    }
-    if mode == InitialOnly && stored.take().is_some_and(|it| !it.is_in_snapshot) {
-        return Ok(());
-    }
-    let mut session = config.connect().await?;
-    let task = Task::new(config, context, &mut session).await?;
-    let listed = catalog::tables(&mut session, config).await?;
-    rights::demand(&rights::to_stream(&mut session, config, &task.server, &listed).await?)?;
-    if listed.is_empty() {
-        task.warn(
-            "the user sees no captured table: check the lists and the right SELECT".to_owned(),
-        );
-    }
-    let mut log = None;
-    if let Some(position) = &mut stored {
-        match task.resume(&mut session, position).await? {
-            Ok(resumed) => log = Some(resumed),
-            Err(gap) if matches!(mode, WhenNeeded | Always) => {
-                task.warn(format!("{gap}: a new snapshot follows, without the deletes since then"));
-                stored = None;
-            }
-            Err(gap) => return Err(lost(&gap)),
-        }
-    }
-    let is_unfinished = stored.as_ref().is_none_or(|it| it.is_in_snapshot);
-    let mut tables = Tables::default();
-    let mut position = if mode == Always
-        || (is_unfinished && matches!(mode, Initial | InitialOnly | WhenNeeded))
-    {
-        log = None;
-        rights::demand(&rights::to_read(&mut session, config, &task.server, &listed).await?)?;
-        let view = View::open(&task, &mut tables).await?;
-        // After an earlier snapshot or stream, the log must bring the deletes since then.
-        let position = match stored {
-            Some(position) => position,
-            None => task.stamp(view.position.clone()).await?,
-        };
-        view.send(&task, &mut tables, &position, &incremental).await?;
-        position
-    } else if let Some(position) = stored {
-        position
-    } else if mode == Recovery {
-        return Err(Error::fatal(
-            "snapshot.mode=recovery needs a stored offset: choose another mode",
-        ));
-    } else if mode == Never {
-        let file = server::files(&mut session).await?.into_iter().next().unwrap_or_default().file;
-        task.server.at(&mut session, Place { file, pos: FILE_START }).await?
-    } else {
-        let position = task.stamp(task.server.end(&mut session).await?).await?;
-        task.store_start(position.offset(now_nanos() / 1000)).await?;
-        position
-    };
-    if mode == InitialOnly {
-        return Ok(());
-    }
-    position.is_in_snapshot = false;
-    // The earlier the catalogue answers, the less DDL can put its answer in doubt.
-    for table in listed.iter().filter(|_| task.needs_catalog()) {
-        tables.learn(&task, &mut session, &table.name).await?;
-    }
-    let log = match log {
-        Some(log) => log,
-        None => {
-            session = config.connect().await?;
-            let is_again_possible = matches!(mode, WhenNeeded | Always);
-            let fail =
-                |gap: String| if is_again_possible { Error::transient(gap) } else { lost(&gap) };
-            task.resume(&mut session, &mut position).await?.map_err(fail)?
-        }
-    };
-    drop(session);
-    stream::run(&task, log, position, tables, chunks::Chunks::new(incremental)).await
-}
-
-fn lost(gap: &str) -> Error {
-    Error::fatal(format!(
-        "{gap}: reset the offsets for a new snapshot, or set snapshot.mode=when_needed"
-    ))
-}
-
 impl<'a> Task<'a> {
-    async fn new(
+    pub(crate) async fn new(
         config: &'a Config,
         context: &'a dyn SourceContext,
         session: &mut Session,
@@ -161,66 +71,18 @@ impl<'a> Task<'a> {
         Ok(Self { config, context, server, charsets, source_schema, warnings: Mutex::default() })
     }
 
-    pub(crate) fn needs_catalog(&self) -> bool {
-        self.server.variable("binlog_row_metadata") != "FULL"
+    pub(crate) async fn connect(&self) -> Result<Session, Fault> {
+        self.server.connect(self.config).await
     }
 
-    async fn file_created(&self, place: &Place) -> Result<Option<u64>, Error> {
-        let start = Place { file: place.file.clone(), pos: FILE_START };
-        Ok(Log::peek(self.config, &self.server, &start).await?.file_created)
-    }
-
-    /// Adds the fact by which a later task can tell that the log was reset.
-    async fn stamp(&self, position: Position) -> Result<Position, Error> {
-        Ok(Position { file_created: self.file_created(&position.place).await?, ..position })
-    }
-
-    /// Opens the log at `position`. The inner error tells why this server cannot send all that follows it.
-    async fn resume(
+    /// The table as it is now. It has no columns if it is gone, or hidden from the user.
+    pub(crate) async fn describe(
         &self,
         session: &mut Session,
-        position: &mut Position,
-    ) -> Result<Result<Log, String>, Error> {
-        let is_same = position.server.as_ref().map(|it| *it == self.server.identity);
-        position
-            .gtids
-            .take_if(|it| !self.server.has_gtids() && (is_same == Some(true) || it.is_empty()));
-        let Position { place, gtids, file_created, .. } = &*position;
-        match gtids.as_ref().filter(|it| is_same != Some(true) && !it.is_empty()) {
-            Some(gtids) => {
-                let all = self.server.end(session).await?.gtids;
-                if !all.is_some_and(|all| all.contains(gtids)) {
-                    return Ok(Err(format!(
-                        "the server lacks some of the transactions {gtids}, so it is another server, a replica that lags, or its log was reset"
-                    )));
-                }
-            }
-            None if is_same == Some(false) => {
-                return Ok(Err(format!("the offset {place} belongs to another server")));
-            }
-            None => {
-                let files = server::files(session).await?;
-                let is_reset = match files.iter().find(|it| it.file == place.file) {
-                    Some(end) if end.pos < place.pos => true,
-                    Some(_) => {
-                        file_created.is_some() && *file_created != self.file_created(place).await?
-                    }
-                    None => files.last().is_none_or(|end| end.rank() < place.rank()),
-                };
-                if is_reset {
-                    return Ok(Err(format!(
-                        "the binary log was reset or cut since the offset {place}"
-                    )));
-                }
-            }
-        }
-        match Log::follow(self.config, &self.server, place, gtids.as_ref()).await {
-            Err(fault) if fault.code == LOG_UNREADABLE => Ok(Err(format!(
-                "the binary log no longer has all that follows {place}, and {}",
-                fault.error
-            ))),
-            outcome => Ok(Ok(outcome?)),
-        }
+        name: &Name,
+    ) -> Result<Definition, Fault> {
+        let table = catalog::define(self, session, &[name]).await?.table(name);
+        Ok(table.map(|it| it.resolve(&self.charsets)).unwrap_or_default())
     }
 
     pub(crate) async fn send(&self, records: Vec<Record>, offset: Json) -> Result<(), Error> {
@@ -243,21 +105,36 @@ impl<'a> Task<'a> {
         if warnings.len() < WARNINGS_MAX && !warnings.contains(&warning) {
             tracing::warn!(connector = self.context.name(), "{warning}");
             warnings.insert(warning);
-            self.context
-                .progress()
-                .set("table_warnings", Json::from_iter(warnings.iter().cloned()));
+            self.show(&warnings);
+        }
+    }
+
+    fn show(&self, warnings: &BTreeSet<String>) {
+        let all = (!warnings.is_empty()).then(|| Json::from_iter(warnings.iter().cloned()));
+        self.context.progress().set("table_warnings", all);
+    }
+
+    pub(crate) fn note_no_table(&self) {
+        self.warn(NO_TABLE.to_owned());
+    }
+
+    /// A captured table has appeared in the log.
+    pub(crate) fn note_table(&self) {
+        let mut warnings = self.warnings.lock();
+        if warnings.remove(NO_TABLE) {
+            self.show(&warnings);
         }
     }
 
     /// The log has a change that no record can show.
-    pub(crate) fn unreadable(&self, place: &Place, fact: &str, cure: &str) -> Result<(), Error> {
+    pub(crate) fn unreadable(&self, place: &Place, fact: &str, fix: &str) -> Result<(), Error> {
         if self.config.fails_on_unreadable {
             return Err(Error::fatal(format!(
-                "at {place} {fact}: {cure}, and then reset the offsets for a new snapshot, or accept the loss \
+                "at {place} {fact}: {fix}, and then reset the offsets for a new snapshot, or accept the loss \
                  with event.processing.failure.handling.mode=warn"
             )));
         }
-        self.warn(format!("changes are lost or wrong, because {fact}: {cure}"));
+        self.warn(format!("changes are lost or wrong, because {fact}: {fix}"));
         Ok(())
     }
 

@@ -45,6 +45,12 @@ impl From<mysql_async::Error> for Fault {
     }
 }
 
+impl From<std::io::Error> for Fault {
+    fn from(error: std::io::Error) -> Self {
+        mysql_async::Error::from(error).into()
+    }
+}
+
 /// The error of a connector for an error of the driver.
 pub fn classify(error: &mysql_async::Error) -> Error {
     use mysql_async::Error::{Driver, Io, Server};

@@ -23,6 +23,7 @@ mod target;
 #[doc(hidden)]
 pub mod testing;
 mod tls;
+mod wire;
 
 #[doc(hidden)]
 pub use {
@@ -30,4 +31,5 @@ pub use {
     session::{Row, Rows, Session, quote_name},
     target::{SettingNames, Target},
     tls::{SslMode, Store},
+    wire::Wire,
 };

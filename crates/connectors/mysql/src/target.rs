@@ -8,7 +8,7 @@ use std::fmt;
 use std::time::Duration;
 
 /// The greatest row or event that a server sends.
-const PACKET_BYTES_MAX: usize = 1 << 30;
+pub(crate) const PACKET_BYTES_MAX: usize = 1 << 30;
 
 /// The connector's own names for the parts of a target. Errors use them.
 #[derive(Clone, Copy, Debug)]
@@ -83,7 +83,7 @@ impl Target {
             .tcp_keepalive(Some(self.keepalive))
             .max_allowed_packet(Some(PACKET_BYTES_MAX));
         let login = async {
-            Ok(match Conn::new(plain.clone().ssl_opts(tls.options)).await {
+            Ok(match Conn::new(plain.clone().ssl_opts(tls.options())).await {
                 Err(mysql_async::Error::Driver(DriverError::NoClientSslFlagFromServer))
                     if tls.is_optional =>
                 {

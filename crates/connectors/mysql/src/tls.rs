@@ -1,4 +1,4 @@
-//! Turns a target's TLS mode and stores into the options of the driver.
+//! Turns a target's TLS mode and stores into the options of the driver, and into the same checks for a `Wire`.
 
 use crate::Target;
 use base64::Engine;
@@ -6,9 +6,17 @@ use base64::prelude::BASE64_STANDARD;
 use headwater_connector::{Error, Finding};
 use headwater_security::tls::{Material, Sources, material};
 use mysql_async::{ClientIdentity, SslOpts};
+use rustls::client::WebPkiServerVerifier;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::{
+    CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
+};
 use std::fs;
 use std::io;
 use std::str::FromStr;
+use std::sync::Arc;
+use tokio_rustls::TlsConnector;
 
 /// The greatest size of a store.
 const FILE_BYTES_MAX: u64 = 4 << 20;
@@ -71,7 +79,9 @@ pub struct Store {
 }
 
 pub(crate) struct Tls {
-    pub options: Option<SslOpts>,
+    /// There is none if TLS is disabled.
+    material: Option<Material>,
+    checks_host: bool,
     /// A server without TLS is accepted.
     pub is_optional: bool,
 }
@@ -86,18 +96,25 @@ impl Tls {
                 Some(name) => {
                     Err(Finding::new(name, format!("it needs another {}", names.ssl_mode)))
                 }
-                None => Ok(Self { options: None, is_optional: true }),
+                None => Ok(Self { material: None, checks_host: false, is_optional: true }),
             };
         }
-        let Material { trusted, identity, .. } = stores(target)?;
+        let material = stores(target)?;
         let checks_host = mode == SslMode::VerifyIdentity;
-        if mode == SslMode::VerifyCa && trusted.is_none() {
+        if mode == SslMode::VerifyCa && material.trusted.is_none() {
             let fix = format!("it needs the authority's certificate: set {}", names.truststore);
             return Err(Finding::new(names.ssl_mode, fix));
         }
-        let identity = identity.map(|(chain, key)| {
+        let is_optional = mode == SslMode::Preferred && store.is_none();
+        Ok(Self { material: Some(material), checks_host, is_optional })
+    }
+
+    pub(crate) fn options(&self) -> Option<SslOpts> {
+        let (Material { trusted, identity, .. }, checks_host) =
+            (self.material.as_ref()?, self.checks_host);
+        let identity = identity.as_ref().map(|(chain, key)| {
             let chain: String = chain.iter().map(|it| pem("CERTIFICATE", it)).collect();
-            ClientIdentity::new(chain.into_bytes().into(), key_in_pem(&key).into_bytes().into())
+            ClientIdentity::new(chain.into_bytes().into(), key_in_pem(key).into_bytes().into())
         });
         let mut options = SslOpts::default().with_client_identity(identity);
         if let Some(trusted) = trusted {
@@ -110,10 +127,91 @@ impl Tls {
         } else {
             options = options.with_danger_accept_invalid_certs(!checks_host);
         }
-        Ok(Self {
-            options: Some(options),
-            is_optional: mode == SslMode::Preferred && store.is_none(),
-        })
+        Some(options)
+    }
+
+    pub(crate) fn connector(&self) -> Result<Option<TlsConnector>, Error> {
+        let Some(Material { trusted, identity, .. }) = &self.material else { return Ok(None) };
+        let mut roots = RootCertStore::empty();
+        match trusted {
+            Some(all) => {
+                all.iter().try_for_each(|it| roots.add(it.clone())).map_err(Error::fatal)?
+            }
+            None => roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned()),
+        }
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let full = WebPkiServerVerifier::builder_with_provider(roots.into(), provider.clone());
+        let verifier = Verifier {
+            full: full.build().map_err(Error::fatal)?,
+            checks_chain: trusted.is_some() || self.checks_host,
+            checks_host: self.checks_host,
+        };
+        let builder =
+            ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+        let builder = builder
+            .map_err(Error::fatal)?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(verifier));
+        let config = match identity {
+            Some((chain, key)) => {
+                let key = PrivateKeyDer::try_from(key.to_vec()).map_err(Error::fatal)?;
+                builder.with_client_auth_cert(chain.clone(), key).map_err(Error::fatal)?
+            }
+            None => builder.with_no_client_auth(),
+        };
+        Ok(Some(Arc::new(config).into()))
+    }
+}
+
+/// Leaves out the checks that the mode does not ask for.
+#[derive(Debug)]
+struct Verifier {
+    full: Arc<WebPkiServerVerifier>,
+    checks_chain: bool,
+    checks_host: bool,
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        host: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        use CertificateError::{NotValidForName, NotValidForNameContext};
+        // rustls checks the name only after the chain has passed.
+        match self.full.verify_server_cert(own, chain, host, ocsp, now) {
+            Err(rustls::Error::InvalidCertificate(
+                NotValidForName | NotValidForNameContext { .. },
+            )) if !self.checks_host => {}
+            Err(error) if self.checks_chain => return Err(error),
+            _ => {}
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        signed: &[u8],
+        own: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.full.verify_tls12_signature(signed, own, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        signed: &[u8],
+        own: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.full.verify_tls13_signature(signed, own, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.full.supported_verify_schemes()
     }
 }
 

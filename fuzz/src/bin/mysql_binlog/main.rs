@@ -1,7 +1,8 @@
-//! MySQL's binary log. The first byte chooses among an event, a table with its rows, binary JSON and a set of GTIDs.
+//! MySQL's binary log. The first byte chooses among an event, a table with its rows, binary JSON, a set of GTIDs and
+//! a script of DDL.
 
 #![no_main]
-#![allow(dead_code, reason = "the connector uses the rest")]
+#![allow(dead_code, unused_imports, reason = "the connector uses the rest")]
 #![allow(clippy::expect_used, reason = "a panic reports a finding")]
 
 extern crate self as headwater_mysql;
@@ -16,8 +17,10 @@ mod source {
     pub mod gtid;
     pub mod input;
     pub mod jsonb;
+    pub mod name;
     pub mod position;
-    pub mod statement;
+    pub mod schema;
+    pub mod sql;
     pub mod table_map;
 }
 mod stubs;
@@ -25,8 +28,10 @@ mod stubs;
 use bytes::Bytes;
 use headwater_connector::Error;
 use input::Input;
-use source::{cell, charset, column, event, gtid, input, jsonb, position, statement, table_map};
-use stubs::{self as catalog, CHARSETS, GnoInterval, Session, Sid, Value};
+use source::{
+    cell, charset, column, event, gtid, input, jsonb, name, position, schema, sql, table_map,
+};
+use stubs::{CHARSETS, Session, Value, quote_name};
 
 libfuzzer_sys::fuzz_target!(init: std::sync::LazyLock::force(&CHARSETS), |data: &[u8]| {
     // A compressed event may be a thousand times as long as its bytes.
@@ -35,7 +40,17 @@ libfuzzer_sys::fuzz_target!(init: std::sync::LazyLock::force(&CHARSETS), |data: 
 
 fn read(data: &[u8]) {
     match data {
-        [b'E', code, rest @ ..] => drop(event::Event::parse(*code, 0, 1, rest, &CHARSETS)),
+        [b'E', code, rest @ ..] => {
+            let header = event::Header { code: *code, server: 1, ..Default::default() };
+            drop(event::Event::parse(header, rest, &CHARSETS, *code > 127));
+        }
+        [b'D', mode, rest @ ..] => {
+            let sql_mode = u64::from(mode & 5) | u64::from(mode & 8) << 17;
+            migrate(
+                &String::from_utf8_lossy(rest),
+                sql::Dialect { is_mariadb: mode & 2 != 0, sql_mode },
+            );
+        }
         [flavor @ (b'R' | b'M'), rest @ ..] => {
             drop(rows(&Bytes::copy_from_slice(rest), *flavor == b'M'))
         }
@@ -53,6 +68,26 @@ fn read(data: &[u8]) {
     }
 }
 
+/// Applies each line, and then undoes all. Each stored definition must give the same text again.
+fn migrate(script: &str, dialect: sql::Dialect) {
+    let environment = sql::Environment { dialect, database: "d", server_charset: Some("latin1") };
+    let (mut all, mut applied) = (schema::Schema::new(dialect.is_mariadb, false), Vec::new());
+    all.set_database("d", Some("utf8mb4"), true);
+    for line in script.lines() {
+        let sql::Statement::Ddl(ddl) = sql::Statement::parse(line, environment) else { continue };
+        all.apply(&ddl);
+        for table in ddl.names().iter().filter_map(|it| all.table(it)) {
+            let again =
+                schema::Table::parse(&table.to_string(), sql::Dialect { sql_mode: 0, ..dialect });
+            assert_eq!(again.expect("the stored form").columns, table.columns);
+            let definition = table.resolve(&CHARSETS);
+            assert!(definition.key.iter().all(|it| *it < definition.columns.len()));
+        }
+        applied.push(ddl);
+    }
+    applied.iter().rev().for_each(|it| all.undo(it));
+}
+
 /// Reads a table map after its length, and then values of its columns to the end.
 fn rows(bytes: &Bytes, is_mariadb: bool) -> Result<(), Error> {
     let mut input = Input(bytes);
@@ -61,8 +96,7 @@ fn rows(bytes: &Bytes, is_mariadb: bool) -> Result<(), Error> {
     let Some(map) = table_map::TableMap::read(head, is_mariadb)? else { return Ok(()) };
     let table = map.define(&column::Definition::default(), &CHARSETS);
     assert_eq!(map.define(&table, &CHARSETS), table);
-    let is_known = table.columns.iter().all(|it| it.kind != column::Kind::Unknown);
-    assert_eq!(map.borrow(&table).is_some(), is_known);
+    assert!(map.check(table.clone(), &CHARSETS).is_none_or(|it| it == table));
     for (logged, column) in map.columns.iter().zip(&table.columns).cycle().take(bytes.len()) {
         cell::Cell::of_log(logged.storage, &column.kind, &mut input, bytes)?;
     }

@@ -52,16 +52,8 @@ impl From<Fault> for Error {
     }
 }
 
-#[derive(Debug, PartialEq)]
-pub struct Name {
-    pub database: String,
-    pub table: String,
-}
-
-impl Name {
-    pub fn new(database: &str, table: &str) -> Self {
-        Self { database: database.to_owned(), table: table.to_owned() }
-    }
+pub fn quote_name(name: &str) -> String {
+    format!("`{}`", name.replace('`', "``"))
 }
 
 #[allow(clippy::upper_case_acronyms, reason = "the driver's spelling")]
@@ -74,24 +66,4 @@ pub enum Value {
     Bytes(Vec<u8>),
     Date(u16, u8, u8, u8, u8, u8, u32),
     Time(bool, u32, u8, u8, u8, u32),
-}
-
-pub struct GnoInterval;
-
-impl GnoInterval {
-    pub fn new(_: u64, _: u64) -> Self {
-        Self
-    }
-}
-
-pub struct Sid<'a>(&'a ());
-
-impl Sid<'_> {
-    pub fn new(_: [u8; 16]) -> Self {
-        Self(&())
-    }
-
-    pub fn with_intervals(self, _: Vec<GnoInterval>) -> Self {
-        self
-    }
 }

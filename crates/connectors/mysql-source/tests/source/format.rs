@@ -12,6 +12,14 @@ use std::collections::BTreeMap;
 /// Debezium's mistakes in the recording, each with the right text.
 const CORRECTIONS: [(&str, &str); 2] = [("\"it''s\"", "\"it's\""), ("04:0-5:0-5", "-03:04:05")];
 
+const EACH_METADATA: [(&str, &str); 5] = [
+    ("mysql", "MINIMAL"),
+    ("mysql", "FULL"),
+    ("mariadb", "NO_LOG"),
+    ("mariadb", "MINIMAL"),
+    ("mariadb", "FULL"),
+];
+
 fn expand(value: &Json, shared: &Json) -> Json {
     match value {
         Json::String(text) if text.starts_with('@') => {
@@ -51,7 +59,7 @@ fn without_times(record: &Record) -> Json {
     json!({"key": key, "value": value, "headers": headers.collect::<Json>()})
 }
 
-fn differences(path: &str, ours: &Json, theirs: &Json, out: &mut Vec<String>) {
+pub fn differences(path: &str, ours: &Json, theirs: &Json, out: &mut Vec<String>) {
     match (ours, theirs) {
         (Json::Array(ours), Json::Array(theirs)) if ours.len() == theirs.len() => {
             for (index, (ours, theirs)) in ours.iter().zip(theirs).enumerate() {
@@ -117,10 +125,6 @@ async fn compare_with_debezium(kind: &'static str, metadata: &str, names: &[&str
     let script = async {
         catch_up().await;
         for line in include_str!("debezium/changes.sql").lines() {
-            // The catalogue has a table's defaults only until the table is renamed.
-            if line.starts_with("rename") {
-                catch_up().await;
-            }
             database.run(line).await;
         }
         catch_up().await;
@@ -162,8 +166,9 @@ async fn the_records_of_mariadb_are_those_of_debezium() {
 #[tokio::test]
 #[ignore = "needs MySQL and MariaDB"]
 async fn an_older_change_keeps_its_older_columns() {
-    for kind in BOTH {
+    for (kind, metadata) in EACH_METADATA {
         let database = Database::take(kind).await;
+        database.run(&format!("set global binlog_row_metadata = {metadata}")).await;
         database.run("create table t (id int primary key, a int unsigned, e enum('x', 'y'))").await;
         let worker = database.worker(&[]);
         worker.drain(&database).await;
@@ -186,8 +191,9 @@ async fn an_older_change_keeps_its_older_columns() {
 #[tokio::test]
 #[ignore = "needs MySQL and MariaDB"]
 async fn the_log_and_the_snapshot_agree_on_rare_values() {
-    for kind in BOTH {
+    for (kind, metadata) in EACH_METADATA {
         let database = Database::take(kind).await;
+        database.run(&format!("set global binlog_row_metadata = {metadata}")).await;
         let sets =
             database.rows("select character_set_name from information_schema.character_sets").await;
         let texts =

@@ -1,11 +1,13 @@
 //! One server of each kind, which the tests use in turn, and a task beside it.
 
-use headwater_connector::testing::{Recorder, Server};
-use headwater_connector::{Connector, Data, Error, Json, Properties, Settings, json};
+use crate::context::{Context, Pages};
+use headwater_connector::testing::Recorder;
+use headwater_connector::{Connector, Data, Error, Json, Properties, Settings, Source, json};
 use headwater_formats::json::{JsonCodec, JsonOptions};
+use headwater_mysql::testing::Server;
 use headwater_mysql_source::MysqlSource;
 use mysql_async::prelude::Queryable;
-use mysql_async::{Conn, OptsBuilder, Row};
+use mysql_async::{Conn, Row};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 use tokio::sync::{Mutex, MutexGuard};
@@ -14,24 +16,40 @@ pub const BOTH: [&str; 2] = ["mysql", "mariadb"];
 const PATIENCE: Duration = Duration::from_secs(300);
 const POLL: Duration = Duration::from_millis(20);
 
-static SERVERS: [Mutex<Option<Server>>; 2] = [const { Mutex::const_new(None) }; 2];
+/// Each kind has a server for all tests, and a pair for replication.
+static SERVERS: [Mutex<Option<Server>>; 6] = [const { Mutex::const_new(None) }; 6];
 static NEXT_ID: AtomicU32 = AtomicU32::new(100);
 
 /// A server with an empty database `shop`.
 pub struct Database {
     pub kind: &'static str,
+    number: usize,
     server: MutexGuard<'static, Option<Server>>,
     client: Mutex<Conn>,
 }
 
 impl Database {
+    /// The server has its default metadata, so its log names no columns.
     pub async fn take(kind: &'static str) -> Self {
-        let mut server = SERVERS[usize::from(kind == "mariadb")].lock().await;
-        let port = server.get_or_insert_with(|| Server::start(kind, &[])).port();
-        let database = Self { kind, server, client: Mutex::new(connect(port).await) };
-        database.run("set global binlog_row_metadata = FULL, global binlog_format = ROW").await;
+        let database = Self::numbered(kind, 0).await;
+        database.run("set global binlog_row_metadata = default, global binlog_format = ROW").await;
         database.run("drop database shop; create database shop; use shop").await;
         database
+    }
+
+    pub async fn numbered(kind: &'static str, number: usize) -> Self {
+        let mut server = SERVERS[2 * number + usize::from(kind == "mariadb")].lock().await;
+        let start = || Server::start(kind, &arguments(kind, number).each_ref().map(String::as_str));
+        let client = Mutex::new(server.get_or_insert_with(start).client().await);
+        Self { kind, number, server, client }
+    }
+
+    /// Kills the server, and starts it with further arguments.
+    pub async fn restart(&self, more: &[&str]) {
+        let own = arguments(self.kind, self.number);
+        self.server().kill();
+        self.server().start_again(&[&own.each_ref().map(String::as_str)[..], more].concat());
+        *self.client.lock().await = self.server().client().await;
     }
 
     pub fn server(&self) -> &Server {
@@ -39,11 +57,16 @@ impl Database {
     }
 
     pub async fn run(&self, sql: &str) {
+        self.try_run(sql).await.unwrap_or_else(|error| panic!("{sql}: {error}"));
+    }
+
+    pub async fn try_run(&self, sql: &str) -> mysql_async::Result<()> {
         let mut client = self.client.lock().await;
-        let mut result = client.query_iter(sql).await.unwrap();
+        let mut result = client.query_iter(sql).await?;
         while !result.is_empty() {
-            result.collect::<Row>().await.unwrap_or_else(|error| panic!("{sql}: {error}"));
+            result.collect::<Row>().await?;
         }
+        Ok(())
     }
 
     pub async fn rows(&self, sql: &str) -> Vec<Vec<String>> {
@@ -87,10 +110,13 @@ impl Database {
     }
 }
 
-pub async fn connect(port: u16) -> Conn {
-    let login = OptsBuilder::default().user(Some("connect")).pass(Some("connect"));
-    let login = login.ip_or_hostname("127.0.0.1").tcp_port(port).prefer_socket(false);
-    Conn::new(login.db_name(Some("shop"))).await.unwrap()
+fn arguments(kind: &str, number: usize) -> [String; 4] {
+    [
+        format!("--server-id={}", number + 1),
+        format!("--binlog-row-metadata={}", if kind == "mysql" { "MINIMAL" } else { "NO_LOG" }),
+        "--log-slave-updates".to_owned(),
+        "--performance-schema=OFF".to_owned(),
+    ]
 }
 
 /// A query for the numbers `n` from 1 to `count`, which is at most 10,000.
@@ -117,6 +143,7 @@ pub async fn until(what: &str, mut is_true: impl AsyncFnMut() -> bool) {
 pub struct Worker {
     config: Properties,
     pub recorder: Recorder,
+    pub pages: parking_lot::Mutex<Pages>,
 }
 
 impl Worker {
@@ -125,14 +152,16 @@ impl Worker {
     }
 
     /// Each task has its own id, because a late request of the task before would end its connection.
-    fn settings(&self) -> Settings {
+    pub fn settings(&self) -> Settings {
         let (mut config, id) = (self.config.clone(), NEXT_ID.fetch_add(1, Ordering::Relaxed));
         config.insert("database.server.id".to_owned(), id.to_string());
         Settings::parse(MysqlSource::default().settings(), &config).unwrap()
     }
 
     pub async fn run(&self) -> Result<(), Error> {
-        self.recorder.run(&MysqlSource::default(), &self.settings()).await
+        MysqlSource::default()
+            .run(&self.settings(), &Context::new(&self.recorder, &self.pages))
+            .await
     }
 
     /// Runs a task until `work` is done.

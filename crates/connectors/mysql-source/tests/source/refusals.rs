@@ -1,13 +1,14 @@
-//! The things that stop a task, each with its cure.
+//! The things that stop a task, each with its fix.
 
 use crate::harness::{BOTH, Database};
 use headwater_connector::json;
+use headwater_mysql::{SslMode, Store, Wire};
 use headwater_security::issue::Authority;
 use std::time::SystemTime;
 
 #[tokio::test]
 #[ignore = "needs MySQL and MariaDB"]
-async fn validate_names_each_missing_right_and_wrong_setting() {
+async fn validate_names_each_missing_permission_and_wrong_setting() {
     for kind in BOTH {
         let database = Database::take(kind).await;
         database.run("create table t (id int primary key); insert into t values (1)").await;
@@ -29,7 +30,8 @@ async fn validate_names_each_missing_right_and_wrong_setting() {
         assert!(findings.contains("set binlog_format='ROW'"), "{findings}");
         worker.fails_with("binlog_format").await;
         database.run("set global binlog_format = ROW").await;
-        let grants: Vec<_> = findings.lines().filter_map(|it| it.split_once("right: ")).collect();
+        let grants: Vec<_> =
+            findings.lines().filter_map(|it| it.split_once("permission: ")).collect();
         assert_eq!(grants.len(), if kind == "mysql" { 4 } else { 3 }, "{findings}");
         for (_, grant) in grants {
             // Hosted servers give no RELOAD.
@@ -66,18 +68,15 @@ async fn a_change_that_no_record_can_show_stops_the_task() {
                 update,
                 "binlog_row_value_options=''",
             ));
-        } else {
-            let undo = "begin; savepoint s; insert into t values (3, null); insert into other values (1); rollback to s; commit";
-            cases.push(("autocommit = 1", undo, "rolls back"));
         }
-        for (setting, sql, cure) in cases {
+        for (setting, sql, fix) in cases {
             let name = setting.split(' ').next().unwrap();
             database.run(&format!("set {setting}; {sql}; set {name} = default")).await;
             worker.set(&[("event.processing.failure.handling.mode", "fail")]);
-            worker.fails_with(cure).await;
+            worker.fails_with(fix).await;
             worker.set(&[("event.processing.failure.handling.mode", "warn")]);
             worker.drain(&database).await;
-            assert!(worker.recorder.status()["table_warnings"].to_string().contains(cure));
+            assert!(worker.recorder.status()["table_warnings"].to_string().contains(fix));
         }
 
         worker.recorder.take();
@@ -94,32 +93,6 @@ async fn a_change_that_no_record_can_show_stops_the_task() {
             worker.take_changes(),
             json!([["c", {"id": 9, "j": null}], ["c", {"id": 10, "j": null}]])
         );
-    }
-}
-
-#[tokio::test]
-#[ignore = "needs MySQL and MariaDB"]
-async fn columns_in_doubt_stop_the_task() {
-    for kind in BOTH {
-        let database = Database::take(kind).await;
-        database.run("set global binlog_row_metadata = MINIMAL").await;
-        database.run("create table t (id int primary key, shown int, secret int)").await;
-        let mut worker = database.worker(&[("column.exclude.list", ".*secret")]);
-        worker.drain(&database).await;
-        database
-            .run("insert into t values (1, 2, 3); alter table t add more int, add index (shown)")
-            .await;
-        worker.drain(&database).await;
-        assert_eq!(worker.take_changes(), json!([["c", {"id": 1, "shown": 2}]]));
-        // The types stay the same, so only the statement tells that the columns have moved.
-        database
-            .run("insert into t values (2, 2, 3, 4); alter table t modify secret int after id")
-            .await;
-        worker.fails_with("binlog_row_metadata=FULL").await;
-        database.run("insert into t values (3, 3, 2, 4)").await;
-        worker.set(&[("event.processing.failure.handling.mode", "warn")]);
-        worker.drain(&database).await;
-        assert_eq!(worker.take_changes(), json!([["c", {"id": 3, "shown": 2, "more": 4}]]));
     }
 }
 
@@ -175,9 +148,26 @@ async fn each_mode_of_tls_checks_what_it_promises() {
                 found.contains(expected) && found.is_empty() == expected.is_empty(),
                 "{mode} {store}: {found}"
             );
+            // The connection for the log has its own login. With an empty cache, the server asks for the password.
+            database.run("flush privileges").await;
+            let file = |path: &str| {
+                (!path.is_empty()).then(|| Store { path: path.to_owned(), password: None })
+            };
+            let mut target = database.server().target();
+            (target.user, target.ssl_mode) = ("strict".to_owned(), mode.parse().unwrap());
+            (target.truststore, target.keystore) = (file(store), file(key_store));
+            assert_eq!(Wire::open(&target).await.is_ok(), expected.is_empty(), "{mode} {store}");
         }
     }
+    database.run("flush privileges").await;
+    let mut wire = Wire::open(&database.server().target()).await.unwrap();
+    assert_eq!(wire.query("select current_user()").await.unwrap().unwrap(), "connect@%");
     drop(database);
     let plain = Database::take("mariadb").await;
     plain.worker(&[("database.ssl.mode", "trust")]).fails_with("offers none").await;
+    let mut target = plain.server().target();
+    target.ssl_mode = SslMode::Required;
+    assert!(Wire::open(&target).await.is_err());
+    plain.worker(&[("database.requireSSL", "true")]).fails_with("offers none").await;
+    assert_eq!(plain.worker(&[("database.useSSL", "true")]).validate().await, "");
 }

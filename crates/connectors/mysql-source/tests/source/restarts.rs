@@ -1,6 +1,6 @@
 //! A task that stops at any point goes on without a gap and without a repeat.
 
-use crate::harness::{BOTH, Database, connect, numbers, until};
+use crate::harness::{BOTH, Database, numbers, until};
 use headwater_connector::{Json, json};
 use mysql_async::prelude::Queryable;
 use std::collections::BTreeSet;
@@ -100,7 +100,7 @@ async fn each_row_is_either_in_the_snapshot_or_in_the_stream() {
     for kind in BOTH {
         let database = Database::take(kind).await;
         database.run("create table t (id int auto_increment primary key)").await;
-        let mut writer = connect(database.server().port()).await;
+        let mut writer = database.server().client().await;
         let worker = database.worker(&[]);
         worker
             .during(async {
@@ -179,6 +179,7 @@ async fn a_gap_in_the_log_stops_the_task() {
         for (members, part) in [
             (json!({"headwater_server": "other", "gtids": foreign}), "another server"),
             (json!({"headwater_server": "other", "gtids": null}), "another server"),
+            (json!({"headwater_server": "other", "headwater_unfinished": foreign}), "failover"),
             (json!({"headwater_file_created": 1}), "was reset"),
             (json!({"pos": 1_000_000_000}), "was reset"),
         ] {
@@ -235,6 +236,46 @@ async fn the_modes_without_a_snapshot_start_at_either_end_of_the_log() {
 
 #[tokio::test]
 #[ignore = "needs MariaDB"]
+async fn changes_that_a_transaction_rolls_back_are_not_sent() {
+    let database = Database::take("mariadb").await;
+    database.run("create table t (id int primary key, pad longtext)").await;
+    let worker = database.worker(&[("column.exclude.list", ".*pad")]);
+    worker.drain(&database).await;
+    // With the second size, a transaction exceeds the connector's buffer.
+    for (base, bytes) in [(0, 1), (10, 9_000_000)] {
+        let insert = |id: u64| format!("insert into t values ({}, '')", base + id);
+        let large = |id: u64| format!("insert into t values ({}, repeat('x', {bytes}))", base + id);
+        let temporary = "create or replace temporary table scratch (a int)";
+        let script = [
+            "begin",
+            &insert(1),
+            "savepoint a",
+            &large(2),
+            "savepoint b",
+            temporary,
+            &insert(3),
+            "rollback to b",
+            &insert(4),
+            "rollback to A",
+            &insert(5),
+            "savepoint a",
+            &insert(6),
+            "commit",
+            "begin",
+            &insert(7),
+            &large(8),
+            temporary,
+            "rollback",
+            &insert(9),
+        ];
+        database.run(&script.join("; ")).await;
+        while worker.cut(&database).await {}
+        assert_eq!(ids(&worker.take_values()), [1, 5, 6, 9].map(|it| base + it));
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn a_silent_connection_is_noticed() {
     let database = Database::take("mariadb").await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -266,4 +307,25 @@ async fn a_silent_connection_is_noticed() {
         _ = futures_util::future::join(relay, script) => unreachable!(),
     };
     assert!(error.is_transient() && error.to_string().contains("heartbeats"), "{error}");
+}
+
+#[tokio::test]
+#[ignore = "needs MySQL"]
+async fn a_row_may_span_packets_with_or_without_compression_and_checksums() {
+    let database = Database::take("mysql").await;
+    database.run("create table t (id int primary key, pad longblob)").await;
+    let worker = database.worker(&[("column.exclude.list", ".*pad")]);
+    worker.drain(&database).await;
+    for (id, compression, checksum) in [(1, "on", "NONE"), (3, "off", "NONE"), (5, "on", "CRC32")] {
+        let set = format!(
+            "set global binlog_checksum = {checksum}, session binlog_transaction_compression = {compression}"
+        );
+        database
+            .run(&format!(
+                "{set}; insert into t values ({id}, repeat('x', 17000000)), ({id} + 1, '')"
+            ))
+            .await;
+    }
+    worker.drain(&database).await;
+    assert_eq!(ids(&worker.take_values()), [1, 2, 3, 4, 5, 6]);
 }

@@ -77,3 +77,29 @@ async fn a_snapshot_in_chunks_survives_changes_and_restarts() {
         assert!(reads.windows(2).all(|it| it[0] != it[1]), "a row was read twice");
     }
 }
+
+#[tokio::test]
+#[ignore = "needs MySQL and MariaDB"]
+async fn a_signal_from_the_topic_uses_the_overriding_query() {
+    for kind in BOTH {
+        let database = Database::take(kind).await;
+        let fill = format!("insert into t select n, 'secret', 'hidden' from {}", numbers(9));
+        database.run(&format!("create table t (id int primary key, a text, b text); {fill}")).await;
+        let worker = database.worker(&[
+            ("snapshot.mode", "no_data"),
+            ("signal.enabled.channels", "kafka"),
+            ("incremental.snapshot.chunk.size", "2"),
+            ("snapshot.select.statement.overrides", "shop.t"),
+            (
+                "snapshot.select.statement.overrides.shop.t",
+                "select id, 'x' a from shop.t where id % 3 = 1 order by id desc;",
+            ),
+        ]);
+        let signal = json!({"type": "execute-snapshot", "data": {"data-collections": ["shop.t"]}});
+        worker.recorder.signal("shop", signal);
+        let is_done = async || worker.recorder.status()["incremental_snapshot"]["tables_done"] == 1;
+        worker.during(until("the snapshot ends", is_done)).await;
+        let expected = [1, 4, 7].map(|id| json!(["r", {"id": id, "a": "x", "b": null}]));
+        assert_eq!(worker.take_changes(), json!(expected));
+    }
+}

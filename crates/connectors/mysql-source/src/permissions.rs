@@ -1,15 +1,18 @@
-//! Names each right that the user lacks, and each setting of the server that does not fit.
+//! Names each permission that the user lacks, and each setting of the server that does not fit.
 
 use crate::catalog::{self, Listed};
 use crate::log::Log;
+use crate::name::Name;
 use crate::position::{FILE_START, Place};
 use crate::server::{self, Server};
 use crate::settings::{Config, HOST, Locking, QUERY, SnapshotMode, USER};
 use headwater_connector::{Error, Finding};
-use headwater_mysql::{Session, quote_name};
+use headwater_mysql::{Fault, Session, quote_name};
 
 /// No more tables are named as unreadable.
 const NAMED_TABLES_MAX: usize = 20;
+/// One query opens no more tables.
+const OPENED_TABLES_MAX: usize = 100;
 
 pub(crate) async fn validate(config: &Config) -> Result<Vec<Finding>, Error> {
     let mut session = config.connect().await?;
@@ -71,11 +74,11 @@ pub(crate) async fn to_stream(
         Err(fault) if fault.is_denied() => missing.push("REPLICATION CLIENT"),
         Err(fault) => return Err(fault.into()),
     }
-    match Log::peek(config, server, &Place { file: file.into(), pos: FILE_START }).await {
+    match Log::peek(config, server, &Place { file: file.into(), pos: FILE_START }, None).await {
         Err(fault) if fault.is_denied() => missing.push("REPLICATION SLAVE"),
         outcome => drop(outcome?),
     }
-    findings.extend(missing.iter().map(|right| lacks(&user, right, "*.*")));
+    findings.extend(missing.iter().map(|permission| lacks(&user, permission, "*.*")));
     if config.includes_query && server.is_mariadb {
         findings.push(Finding::new(
             QUERY.name,
@@ -91,36 +94,56 @@ pub(crate) async fn to_read(
     server: &Server,
     tables: &[Listed],
 ) -> Result<Vec<Finding>, Error> {
-    let (user, mut findings) = (user(session).await?, Vec::new());
-    for Listed { name, .. } in tables {
-        if findings.len() < NAMED_TABLES_MAX && config.common.is_in_snapshot(&name.to_string()) {
-            match session.query(&format!("select 1 from {} limit 0", name.quoted())).await {
-                Err(fault) if fault.is_denied() => {
-                    findings.push(lacks(&user, "SELECT", &name.quoted()));
-                }
-                Err(fault) if fault.is_missing_table() => {}
-                outcome => drop(outcome?),
-            }
-        }
-    }
+    let names = tables.iter().map(|it| &it.name);
+    let names: Vec<_> = names.filter(|it| config.common.is_in_snapshot(&it.to_string())).collect();
+    let (user, denied) = (user(session).await?, unreadable(session, &names).await?);
+    let named = denied.iter().take(NAMED_TABLES_MAX);
+    let mut findings: Vec<_> = named.map(|it| lacks(&user, "SELECT", &it.quoted())).collect();
     if config.sends_prepared && session.query("xa recover").await.is_err() {
         findings.push(lacks(&user, "XA_RECOVER_ADMIN", "*.*"));
     }
     if config.needs_lock(server) {
         let grants = session.query("show grants").await?;
-        let rights = ["ALL PRIVILEGES", "RELOAD", "FLUSH_TABLES", "LOCK TABLES"];
-        if !grants.iter().any(|row| rights.iter().any(|right| row.text(0).contains(right))) {
+        let permissions = ["ALL PRIVILEGES", "RELOAD", "FLUSH_TABLES", "LOCK TABLES"];
+        if !grants
+            .iter()
+            .any(|row| permissions.iter().any(|permission| row.text(0).contains(permission)))
+        {
             findings.push(lacks(&user, "RELOAD", "*.*"));
         }
-    } else if !server.has_gtids() {
-        findings.push(Finding::new(HOST.name, NEEDS_GTIDS));
     }
     Ok(findings)
 }
 
-/// Without a lock, only the ids tell which of the logged transactions a snapshot sees.
-pub(crate) const NEEDS_GTIDS: &str = "a snapshot without locks needs GTIDs without tags: set \
-    gtid_mode=ON, or snapshot.locking.mode=minimal";
+/// The tables that the user may not read.
+pub(crate) async fn unreadable<'a>(
+    session: &mut Session,
+    names: &[&'a Name],
+) -> Result<Vec<&'a Name>, Fault> {
+    let mut denied = Vec::new();
+    for names in names.chunks(OPENED_TABLES_MAX) {
+        if open(session, names).await.is_ok() {
+            continue;
+        }
+        for name in names {
+            match open(session, &[name]).await {
+                Err(fault) if fault.is_denied() => denied.push(*name),
+                Err(fault) if fault.is_missing_table() => {}
+                outcome => outcome?,
+            }
+        }
+    }
+    Ok(denied)
+}
+
+/// Opens tables without reading a row. A transaction keeps DDL away from them from then on.
+pub(crate) async fn open(session: &mut Session, names: &[&Name]) -> Result<(), Fault> {
+    for names in names.chunks(OPENED_TABLES_MAX) {
+        let selects = names.iter().map(|it| format!("select 1 from {} where false", it.quoted()));
+        session.query(&selects.collect::<Vec<_>>().join(" union all ")).await?;
+    }
+    Ok(())
+}
 
 impl Config {
     /// MariaDB tells the position of a transaction's view without a lock, but not the XA transactions of that moment.
@@ -136,6 +159,9 @@ async fn user(session: &mut Session) -> Result<String, Error> {
     Ok(format!("{}@{}", quote_name(name), quote_name(host)))
 }
 
-fn lacks(user: &str, right: &str, object: &str) -> Finding {
-    Finding::new(USER.name, format!("the user lacks a right: GRANT {right} ON {object} TO {user}"))
+fn lacks(user: &str, permission: &str, object: &str) -> Finding {
+    Finding::new(
+        USER.name,
+        format!("the user lacks a permission: GRANT {permission} ON {object} TO {user}"),
+    )
 }
