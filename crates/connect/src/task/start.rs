@@ -65,7 +65,8 @@ impl Choice {
 impl Facts {
     /// Gives `None` if no stored offset is usable, and `auto.offset.reset=none` forbids another.
     pub fn decide(&self) -> Option<Start> {
-        let Choice { next, taken, reason, proof, overrides_group } = self.choose()?;
+        let Choice { next, taken, reason, proof, overrides_group } =
+            self.with_current_memory().choose()?;
         let expired = next.min(self.log.start)..self.log.start;
         if !expired.is_empty() {
             self.default?;
@@ -77,17 +78,38 @@ impl Facts {
             Some(mark) => (self.now_ms.max(mark.generation.saturating_add(1)), reason),
             None => (self.now_ms, reason),
         };
-        let (scope, time_ms, record) = (self.scope, self.now_ms, proof.and_then(|it| it.record));
+        // Each commit is later than the one before it, even if the workers' clocks differ.
+        let after_ms = self.group.and_then(|it| it.mark).map(|it| it.time_ms.saturating_add(1));
+        let time_ms = self.now_ms.max(after_ms.unwrap_or(0));
+        let (scope, record) = (self.scope, proof.and_then(|it| it.record));
         let next = next.max(self.log.start);
         let mark = Mark { scope, generation, cause, time_ms, next, taken, record };
         Some(Start { mark, reason, expired, overrides_group })
     }
 
+    /// Compares the task's last commit with the group's offset.
+    fn with_current_memory(&self) -> Self {
+        let mut facts = self.clone();
+        let Some(earlier) = self.earlier else { return facts };
+        let Some(group) = self.group else {
+            // Nobody can delete the offset of a group that reads its topic. Brokers before Kafka 2.1 let it expire.
+            let has_proof = earlier.mark.is_some_and(|it| it.record.is_some());
+            facts.group = self.earlier.filter(|it| has_proof && self.change(it).is_none());
+            return facts;
+        };
+        let order = |stored: Stored| stored.mark.map(|it| (it.generation, it.time_ms));
+        // Another task may have dealt with a change since this one's last commit.
+        if order(group) >= order(earlier) {
+            facts.earlier = None;
+        }
+        if order(group) > order(earlier) && self.change(&group).is_none() {
+            facts.truncated = None;
+        }
+        facts
+    }
+
     fn choose(&self) -> Option<Choice> {
-        let group_time_ms = self.group.and_then(|it| it.mark).map(|it| it.time_ms);
-        // Another task may have dealt with the change since this one's last commit.
-        let earlier = self.earlier.filter(|it| it.mark.map(|it| it.time_ms) > group_time_ms);
-        let lost = earlier.and_then(|it| self.change(&it));
+        let lost = self.earlier.and_then(|it| self.change(&it));
         let seen = lost.or(self.truncated.map(|_| Restored));
         let seen = seen.or_else(|| self.group.and_then(|it| self.change(&it)));
         let Some(own) = self.own else { return self.follow_group(seen.unwrap_or(Continued)) };
@@ -170,6 +192,7 @@ mod tests {
     use super::*;
     use headwater_client::Uuid;
     use headwater_connector::StartReason::OtherCluster;
+    use headwater_consumer::{Checkpoint, Fingerprint, TopicIdentity};
 
     const SCOPE: Scope = Scope { cluster: 1, group: 1, topic: Uuid([1; 16]) };
 
@@ -245,6 +268,30 @@ mod tests {
         let truncated = Some(45);
         assert_eq!(outcome(Facts { truncated, ..facts(None, diverged(at(50))) }), (45, Restored));
         assert_eq!(outcome(Facts { truncated, ..facts(None, at(40)) }), (40, Restored));
+    }
+
+    #[test]
+    fn a_change_that_another_task_has_handled_does_not_count_again() {
+        let (earlier, truncated) = (diverged(at(50)), Some(45));
+        let slow_clock = |it: &mut Mark| (it.generation, it.time_ms) = (6, 800);
+        let (own, group) = (marked(70, slow_clock), marked(60, slow_clock));
+        assert_eq!(outcome(Facts { earlier, ..facts(own, group) }), (70, Continued));
+        assert_eq!(outcome(Facts { earlier, truncated, ..facts(None, group) }), (60, Continued));
+        assert_eq!(outcome(Facts { earlier, truncated, ..facts(None, earlier) }), (45, Restored));
+        let fast_clock = marked(50, |it| it.time_ms = 2000);
+        assert_eq!(facts(None, fast_clock).decide().unwrap().mark.time_ms, 2001);
+    }
+
+    #[test]
+    fn an_offset_that_expires_under_a_running_task_is_no_reset() {
+        let identity = TopicIdentity::new("cluster", SCOPE.topic);
+        let record = Checkpoint::after_write(identity, 39, Fingerprint::of(None, None), 0);
+        let (earlier, retention_ms) = (marked(40, |it| it.record = Some(record)), Some(500));
+        for (own, next) in [(at(50), 50), (None, 40)] {
+            let facts = Facts { earlier, retention_ms, ..facts(own, None) };
+            assert_eq!(outcome(facts.clone()), (next, Continued));
+            assert_eq!(outcome(Facts { earlier: diverged(earlier), ..facts }), (10, Restored));
+        }
     }
 
     #[test]
