@@ -37,14 +37,24 @@ pub(super) struct Flight<'a> {
 }
 
 /// The records that a broker has rejected in a transaction, by topic and size. Such a record aborts its transaction,
-/// so the next run skips it. A key has `true` once the open transaction has skipped its record.
+/// so the next run skips it.
 #[derive(Default)]
-pub(super) struct Oversized(Mutex<BTreeMap<(ByteString, usize), (bool, ProduceError)>>);
+pub(super) struct Oversized(Mutex<BTreeMap<(ByteString, usize), (Skip, ProduceError)>>);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Skip {
+    Due,
+    /// The open transaction has skipped the record.
+    Done,
+    /// Another record of this size is sent, because the topic's limit may have been raised.
+    Committed,
+}
 
 impl Oversized {
-    /// The skipped records will not come again, and the topic's limit may be raised.
     pub fn committed(&self) {
-        self.0.lock().retain(|_, (is_skipped, _)| !*is_skipped);
+        for (skip, _) in self.0.lock().values_mut().filter(|it| it.0 == Skip::Done) {
+            *skip = Skip::Committed;
+        }
     }
 
     fn skip(&self, topic: &ByteString, bytes: usize) -> Option<ProduceError> {
@@ -52,8 +62,9 @@ impl Oversized {
         if known.is_empty() {
             return None;
         }
-        let (is_skipped, error) = known.get_mut(&(topic.clone(), bytes))?;
-        *is_skipped = true;
+        let found = known.get_mut(&(topic.clone(), bytes));
+        let (skip, error) = found.filter(|it| it.0 != Skip::Committed)?;
+        *skip = Skip::Done;
         Some(error.clone())
     }
 
@@ -61,12 +72,22 @@ impl Oversized {
     fn learn(&self, flight: &Flight<'_>) -> bool {
         let rejected = flight.deliveries.iter().filter_map(|(delivery, bytes)| {
             let error = delivery.try_place()?.err()?;
-            Some(((oversized_topic(&error)?.into(), *bytes), (false, error)))
+            Some((oversized_topic(&error)?.into(), *bytes, error))
         });
-        let rejected: Vec<_> = rejected.collect();
-        let has_any = !rejected.is_empty();
-        self.0.lock().extend(rejected);
+        let mut has_any = false;
+        for (topic, bytes, error) in rejected {
+            self.note(topic, bytes, error);
+            has_any = true;
+        }
         has_any
+    }
+
+    /// The restart may repeat a snapshot, so all earlier records are due again. Otherwise each such record would double
+    /// the number of restarts.
+    fn note(&self, topic: ByteString, bytes: usize, error: ProduceError) {
+        let mut known = self.0.lock();
+        known.values_mut().for_each(|(skip, _)| *skip = Skip::Due);
+        known.insert((topic, bytes), (Skip::Due, error));
     }
 }
 
@@ -311,4 +332,26 @@ pub(super) async fn acknowledge(
         return if error == ProduceError::Aborted { Ok(()) } else { Err(produce_error(&error)) };
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_oversized_row_of_a_snapshot_costs_one_restart() {
+        let (oversized, topic) = (Oversized::default(), ByteString::from("t"));
+        // Each row has a transaction of its own, and a restart begins with the first row.
+        let is_rejected = |bytes: &usize| {
+            let is_skipped = oversized.skip(&topic, *bytes).is_some();
+            oversized.committed();
+            !is_skipped
+        };
+        let mut restarts = 0;
+        while let Some(bytes) = (1..=5).find(is_rejected) {
+            oversized.note(topic.clone(), bytes, ProduceError::Aborted);
+            restarts += 1;
+        }
+        assert_eq!((restarts, oversized.skip(&topic, 1)), (5, None));
+    }
 }
