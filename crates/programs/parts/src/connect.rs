@@ -54,30 +54,47 @@ const OF_DEBEZIUM: [(&str, &str, Option<&str>); 14] = [
 
 type Variables = BTreeMap<OsString, OsString>;
 
-/// Adds the `CONNECT_*` variables that Debezium's image derives from its own.
+/// The settings that the variables of Debezium's image stand for. Each other source wins over them, so the file of a
+/// worker that has ignored them keeps its meaning.
 ///
 /// Names such as `GROUP_ID` have other uses too. So they count only beside one of the two that the image requires.
-fn with_debeziums(mut variables: Variables) -> Result<Variables, String> {
-    let get = |variables: &Variables, name: &str| {
-        variables.get(OsStr::new(name)).filter(|it| !it.is_empty()).cloned()
-    };
-    if ["CONFIG_STORAGE_TOPIC", "OFFSET_STORAGE_TOPIC"]
-        .iter()
-        .all(|it| get(&variables, it).is_none())
-    {
-        return Ok(variables);
+fn of_debezium(variables: &Variables) -> Result<BTreeMap<String, String>, String> {
+    let get = |name: &str| variables.get(OsStr::new(name)).filter(|it| !it.is_empty()).cloned();
+    if get("CONFIG_STORAGE_TOPIC").or(get("OFFSET_STORAGE_TOPIC")).is_none() {
+        return Ok(BTreeMap::new());
     }
+    let mut derived = Variables::new();
     for (name, rest, default) in OF_DEBEZIUM {
         let ours = format!("{}{rest}", NAMES.variables);
-        let value = match (get(&variables, name), get(&variables, &ours)) {
+        match (get(name), get(&ours)) {
             (Some(value), Some(other)) if value != other => {
                 return Err(format!("the variables {name} and {ours} differ: remove one of them"));
             }
-            (value, other) => value.or(other).or(default.map(OsString::from)),
-        };
-        variables.extend(value.map(|value| (ours.into(), value)));
+            (_, Some(_)) => {}
+            (value, None) => {
+                derived.extend(value.or(default.map(Into::into)).map(|it| (ours.into(), it)));
+            }
+        }
     }
-    Ok(variables)
+    crate::variables::settings(NAMES.variables, derived.into_iter())
+}
+
+/// Warns if Debezium's variables have chosen the worker's group or topics, because that may be news to its owner.
+fn choice_warning(
+    debeziums: &BTreeMap<String, String>,
+    all: &BTreeMap<String, String>,
+) -> Option<String> {
+    let chosen = ["group.id", "config.storage.topic", "offset.storage.topic"].map(|name| {
+        let value = debeziums.get(name).filter(|it| all.get(name) == Some(it))?;
+        Some(format!("{name}={value}"))
+    });
+    let chosen = chosen.into_iter().flatten().collect::<Vec<_>>().join(", ");
+    (!chosen.is_empty()).then(|| {
+        format!(
+            "the variables of Debezium's image set {chosen}. Release 0.1.1 ignored them: to keep the connectors and \
+             offsets of such a worker, remove CONFIG_STORAGE_TOPIC and OFFSET_STORAGE_TOPIC"
+        )
+    })
 }
 
 struct ConnectPart {
@@ -103,14 +120,15 @@ fn options(command: Command, mode: Mode) -> Command {
 }
 
 fn prepare(matches: &ArgMatches, context: &mut Context) -> Result<Arc<dyn Part>, String> {
-    let properties =
-        NAMES.gather_from(matches, context, with_debeziums(std::env::vars_os().collect())?)?;
+    let debeziums = of_debezium(&std::env::vars_os().collect())?;
+    let properties = NAMES.gather_over(matches, context, debeziums.clone())?;
+    let warning = choice_warning(&debeziums, &properties.current());
     let registry = context.registry.clone();
     let log_level = (context.mode == Mode::Alone).then(|| Arc::clone(&context.log_level));
     let mut part = ConnectPart {
         properties,
         connectors: Vec::new(),
-        warnings: Vec::new(),
+        warnings: warning.into_iter().map(|it| ("warning", it)).collect(),
         client_warnings: Vec::new(),
         registry,
         url: Arc::clone(context.connect.insert(Arc::default())),
@@ -212,9 +230,8 @@ mod tests {
 
     fn settings(lines: &str) -> Result<String, String> {
         let pairs = lines.split_whitespace().filter_map(|it| it.split_once('='));
-        let variables =
-            with_debeziums(pairs.map(|(name, value)| (name.into(), value.into())).collect())?;
-        let settings = crate::variables::settings(NAMES.variables, variables.into_iter())?;
+        let settings =
+            of_debezium(&pairs.map(|(name, value)| (name.into(), value.into())).collect())?;
         Ok(settings.iter().map(|(name, value)| format!("{name}={value} ")).collect())
     }
 
@@ -223,11 +240,18 @@ mod tests {
         assert_eq!(settings("GROUP_ID=1000 BOOTSTRAP_SERVERS=a:1").unwrap(), "");
         assert_eq!(
             settings("OFFSET_STORAGE_TOPIC=o ADVERTISED_HOST_NAME=h CONNECT_REST_PORT=1").unwrap(),
-            "group.id=1 offset.storage.topic=o rest.advertised.host.name=h rest.port=1 \
+            "group.id=1 offset.storage.topic=o rest.advertised.host.name=h \
              status.storage.topic=connect-status "
         );
         let conflict =
             settings("CONFIG_STORAGE_TOPIC=c GROUP_ID=a CONNECT_GROUP_ID=b").unwrap_err();
         assert!(conflict.contains("GROUP_ID and CONNECT_GROUP_ID"), "{conflict}");
+    }
+
+    #[test]
+    fn only_a_choice_that_takes_effect_gives_a_warning() {
+        let group = |id: &str| BTreeMap::from([("group.id".to_owned(), id.to_owned())]);
+        assert!(choice_warning(&group("1"), &group("1")).unwrap().contains("group.id=1"));
+        assert_eq!(choice_warning(&group("1"), &group("of-the-file")), None);
     }
 }

@@ -6,7 +6,6 @@ use crate::part::{Context, Embedded, Facts, Fault, Mode};
 use crate::variables;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
@@ -76,24 +75,23 @@ impl Names {
 
     /// Reads the file, the environment and the options.
     pub fn gather(&self, matches: &ArgMatches, context: &Context) -> Result<Properties, String> {
-        self.gather_from(matches, context, std::env::vars_os().collect())
+        self.gather_over(matches, context, BTreeMap::new())
     }
 
-    /// The same with these environment variables.
-    pub fn gather_from(
+    /// The same, and all three win over the settings that are `given` here.
+    pub fn gather_over(
         &self,
         matches: &ArgMatches,
         context: &Context,
-        environment: BTreeMap<OsString, OsString>,
+        mut given: BTreeMap<String, String>,
     ) -> Result<Properties, String> {
         let id = |option| self.id(context.mode, option);
         let all = |option| matches.get_many::<String>(&id(option)).unwrap_or_default();
-        let mut given = BTreeMap::new();
         if let Some(path) = matches.get_one::<PathBuf>(&id("config")) {
             let entries = headwater_client::read_properties(path);
             given.extend(entries.map_err(|error| format!("the file is unusable: {error}"))?);
         }
-        given.extend(variables::settings(self.variables, environment.into_iter())?);
+        given.extend(variables::settings(self.variables, std::env::vars_os())?);
         for assignment in all("set") {
             let pair = assignment.split_once('=').filter(|(name, _)| !name.trim().is_empty());
             let (name, value) = pair.ok_or_else(|| format!("--{} takes KEY=VALUE", id("set")))?;
