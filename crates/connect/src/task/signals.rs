@@ -22,12 +22,22 @@ const VERSION: u32 = 1;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// The reader looks for new partitions so often.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
+/// An error counts as over after so long. A missing permission shows only at the first fetch.
+const RECOVERY_TIME: Duration = Duration::from_secs(5);
+/// So many records wait for the task, which may poll only once a second.
+const RECORDS_AHEAD: usize = 16;
 
 type Outcome = Result<SignalRecord, Error>;
 
 /// The reader of one run of a task. It starts with the first poll, and stops when it is dropped.
 #[derive(Default)]
-pub(super) struct Signals(Mutex<Option<mpsc::Receiver<Outcome>>>);
+pub(super) struct Signals(Mutex<Option<Queue>>);
+
+struct Queue {
+    receiver: mpsc::Receiver<Outcome>,
+    /// The position before the receiver's next record.
+    position: Option<String>,
+}
 
 impl Signals {
     pub fn poll(
@@ -36,12 +46,19 @@ impl Signals {
         topic: &SignalTopic,
         position: Option<&str>,
     ) -> Result<Option<SignalRecord>, Error> {
-        let mut receiver = self.0.lock();
-        let receiver = match &mut *receiver {
-            Some(receiver) => receiver,
-            None => receiver.insert(start(worker, topic, position)?),
+        let mut queue = self.0.lock();
+        let queue = match &mut *queue {
+            Some(queue) if queue.position.as_deref() == position => queue,
+            // A source that could not apply a signal asks for it again.
+            other => {
+                let receiver = start(worker, topic, position)?;
+                other.insert(Queue { receiver, position: position.map(str::to_owned) })
+            }
         };
-        receiver.try_recv().ok().transpose().map_err(|error| secrets.hide_error(&error))
+        let Ok(outcome) = queue.receiver.try_recv() else { return Ok(None) };
+        let record = outcome.map_err(|error| secrets.hide_error(&error))?;
+        queue.position = Some(record.position.clone());
+        Ok(Some(record))
     }
 }
 
@@ -89,7 +106,7 @@ fn start(
         let error = error.to_string().replace("consumer.override.", "signal.consumer.");
         Error::fatal(format_args!("the consumer for signals cannot start: {error}"))
     })?;
-    let (sender, receiver) = mpsc::channel(1);
+    let (sender, receiver) = mpsc::channel(RECORDS_AHEAD);
     let (topic, ended) = (topic.name.clone(), sender.clone());
     let follower = Follower { reader, topic, group, position, sender, error: None };
     let work = async move {
@@ -120,15 +137,19 @@ impl Follower {
 
     async fn follow(&mut self) -> Result<(), Error> {
         self.assign().await?;
-        // The task stores the start at once, because other members of the group may move its offsets.
-        self.send(&[], &[]).await?;
-        self.error = None;
-        let deadline = Instant::now() + REFRESH_INTERVAL;
+        let mut deadline = Instant::now() + RECOVERY_TIME;
+        if self.error.is_none() {
+            // The task stores the start at once, because other members of the group may move its offsets.
+            self.send(&[], &[]).await?;
+            deadline = Instant::now() + REFRESH_INTERVAL;
+        }
         while let Ok(record) = timeout_at(deadline, self.reader.consumer.poll_one()).await {
             let record = record.map_err(|error| consumer_error(&error))?;
+            self.error = None;
             self.position.next.insert(record.partition(), record.offset() + 1);
             self.send(record.key().unwrap_or_default(), record.value().unwrap_or_default()).await?;
         }
+        self.error = None;
         Ok(())
     }
 
@@ -139,6 +160,12 @@ impl Follower {
             topics.first().ok_or_else(|| Error::transient("it does not exist"))?.id.to_string();
         if (&self.position.topic, &self.position.id) != (&self.topic, &id) {
             let (topic, next) = (self.topic.clone(), self.committed().await?);
+            if !self.position.id.is_empty() {
+                tracing::warn!(
+                    topic,
+                    "the stored position is from another topic for signals, so this one counts as new"
+                );
+            }
             self.position = Position { version: VERSION, topic, id, next };
         }
         let ends = self.reader.offsets(&topics, OffsetSpec::Latest).await?;

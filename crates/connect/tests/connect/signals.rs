@@ -13,7 +13,7 @@ use headwater_connect::{
 use headwater_producer::{Producer, ProducerConfig, Record};
 use std::time::Duration;
 
-/// Appends each signal's value to its offset's field `seen`.
+/// Appends each signal's value to its offset's field `seen`. Its first attempt at `c` fails.
 struct Listener;
 
 impl Connector for Listener {
@@ -35,8 +35,10 @@ impl Source for Listener {
         let (topic, partition) = (SignalTopic::new("signals", consumer), json!({"p": 0}));
         let mut offset = context.offset(&partition).await?.unwrap_or(json!({"seen": ""}));
         let mut pace = tokio::time::interval(Duration::from_millis(10));
+        let mut has_failed = false;
         loop {
             match context.poll_signal(&topic, offset["position"].as_str()) {
+                Ok(Some(signal)) if signal.value == b"c" && !has_failed => has_failed = true,
                 Ok(Some(signal)) => {
                     let seen = offset["seen"].as_str().unwrap().to_owned();
                     let seen = seen + str::from_utf8(&signal.value).unwrap();
