@@ -33,6 +33,8 @@ pub(super) struct Comparison {
     origins: BTreeSet<ByteString>,
     sorter: Sorter,
     truncations: Truncations,
+    /// The records have no envelopes, so only their timestamps order them across partitions.
+    is_unwrapped: bool,
     /// The time of the last record of each partition.
     times: BTreeMap<TopicPartition, u64>,
     /// The sorter's thread stops when this is dropped.
@@ -71,6 +73,7 @@ impl Comparison {
             origins.insert(table.topic.clone());
             topic.tables.push(table);
         }
+        let is_unwrapped = transforms.as_ref().is_ok_and(|it| it.unwraps);
         digester.ignored = transforms.map(|it| it.added).unwrap_or_default();
         let is_chosen = |table: &ScanTable| chosen.is_empty() || chosen.contains(&table.name);
         topics.retain(|_, topic| topic.tables.iter().any(is_chosen));
@@ -85,6 +88,7 @@ impl Comparison {
             origins,
             sorter: Sorter::new(MEMORY_BYTES, Arc::downgrade(&alive)),
             truncations: Truncations::default(),
+            is_unwrapped,
             times: BTreeMap::new(),
             _alive: alive,
         })
@@ -156,7 +160,8 @@ impl Comparison {
         let value = readable(values.decode_exactly(raw.topic(), value.as_ref()).await)?;
         let Event { state, is_truncation, table, time } = self.event(value.as_ref());
         // The producer stamps a tombstone later than the connector stamps the envelopes that follow it.
-        let stamp = u64::try_from(raw.timestamp()).ok().filter(|_| state != State::Absent);
+        let has_stamp = self.is_unwrapped || state != State::Absent;
+        let stamp = u64::try_from(raw.timestamp()).ok().filter(|_| has_stamp);
         let time = time.or(stamp.map(|it| it.saturating_mul(1_000_000))).unwrap_or(0);
         let last = self.times.entry(raw.source().clone()).or_default();
         *last = time.max(*last);

@@ -51,9 +51,18 @@ impl Digester {
         let mut uuid = format!("{:032x}", u128::from_be_bytes(hash));
         [20, 16, 12, 8].into_iter().for_each(|at| uuid.insert(at, '-'));
         let (bytes, map) = (BASE64_STANDARD.encode(text), json!({text: text}));
-        let forms =
-            json!([text, [text], bytes, [bytes], text.as_bytes(), [uuid], map, map.to_string()]);
-        self.placeholders.extend(forms.as_array().into_iter().flatten().map(Json::to_string));
+        for item in [json!(text), json!(bytes), json!(map.to_string()), map] {
+            self.placeholders.extend([item.to_string(), json!([item]).to_string()]);
+        }
+        // An array of numbers has one for each byte: as a number, a text, or a decimal with its own scale.
+        let numbers = |form: fn(u8) -> Json| Json::from_iter(text.bytes().map(form));
+        let arrays = [
+            json!([uuid]),
+            numbers(Json::from),
+            numbers(|it| it.to_string().into()),
+            numbers(|it| json!({"scale": 0, "value": BASE64_STANDARD.encode([it])})),
+        ];
+        self.placeholders.extend(arrays.iter().map(Json::to_string));
     }
 
     pub fn name(&self, digest: u64) -> &str {
@@ -286,9 +295,10 @@ mod tests {
         let uuid = "187ef443-6122-31cc-af40-dc2b92f0eba0";
         let after = json!({
             "a": "ab", "b": "YWI=", "c": [97, 98], "d": [uuid], "e": {"ab": "ab"}, "f": "{\"ab\":\"ab\"}",
+            "g": [{"ab": "ab"}], "h": ["97", "98"], "i": [{"value": "YQ==", "scale": 0}, {"value": "Yg==", "scale": 0}],
         });
         let State::Present { fields, .. } = state(&mut digester, after) else { panic!() };
-        assert_eq!(Vec::from_iter(fields.iter().map(|it| it.1)), [UNAVAILABLE; 6]);
+        assert_eq!(Vec::from_iter(fields.iter().map(|it| it.1)), [UNAVAILABLE; 9]);
     }
 
     #[test]

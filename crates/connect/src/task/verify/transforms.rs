@@ -15,6 +15,8 @@ pub(super) struct Transforms {
     /// The fields that are copied from the envelope into the row.
     pub added: BTreeSet<String>,
     pub drops_deletes: bool,
+    /// A transform replaces envelopes by their rows.
+    pub unwraps: bool,
 }
 
 /// The records to which a transform applies.
@@ -101,7 +103,8 @@ impl Transforms {
         let mut config = config.clone();
         config.insert("transforms".to_owned(), routers.join(","));
         let routers = Chain::new(&config).map_err(|it| crate::config::joined(&it))?;
-        Ok(Self { routers, added, drops_deletes: !has_deletes && !has_tombstones })
+        let drops_deletes = !has_deletes && !has_tombstones;
+        Ok(Self { routers, added, drops_deletes, unwraps: unwrapped.is_some() })
     }
 
     /// The topic after the transforms. It is `None` if they drop its records.

@@ -9,7 +9,7 @@ use headwater_client::AdminClient;
 use headwater_client::admin::{DeleteRecords, PartitionKey};
 use headwater_client::http::Call;
 use headwater_connect::{Json, RunningWorker, json};
-use headwater_producer::{ProducerConfig, Record, TransactionalProducer};
+use headwater_producer::{Producer, ProducerConfig, Record, TransactionalProducer};
 
 const SOURCE: &str = "connector.class=Database topic.creation.default.partitions=3
     topic.creation.default.replication.factor=1";
@@ -131,6 +131,19 @@ async fn transforms_are_applied_or_named() {
     let chain = r"transforms=m transforms.m.type=RegexRouter transforms.m.regex=d\.[ab] transforms.m.replacement=d";
     put(&worker, "d", &format!("{SOURCE} {chain}")).await;
     assert_eq!(summary(&worker, "d").await, "different 1; {id:2} different price");
+
+    // After a topic has gained partitions, a tombstone may go to another one than its row.
+    let chain = "transforms=u transforms.u.type=ExtractNewRecordState key.converter=Json
+        key.converter.schemas.enable=false value.converter=Json value.converter.schemas.enable=false";
+    put(&worker, "u", &format!("{SOURCE} {chain}")).await;
+    assert_eq!(summary(&worker, "u").await, "different 1; {id:2} different price");
+    let producer = Producer::new(ProducerConfig::new(broker.bootstrap())).unwrap();
+    let key = r#"{"id":9}"#;
+    for (partition, value) in [(0, Some(key.as_bytes())), (1, None)] {
+        let record = Record { partition: Some(partition), value, ..Record::to("u.a").key(key) };
+        producer.send(record).await.unwrap().await.unwrap();
+    }
+    assert_eq!(summary(&worker, "u").await, "different 1; {id:2} different price");
 
     put(&worker, "e", &format!("{SOURCE} transforms=f transforms.f.type=Flatten$Value")).await;
     let report = verify(&worker, "e", Json::Null).await["report"].take();
