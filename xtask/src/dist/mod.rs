@@ -121,7 +121,10 @@ fn version(programs: &Path) -> Result<String> {
     // Sources outside a repository have no commit to compare.
     if let Some(commit) = given.or_else(|| output(&mut git).ok()) {
         let commit = format!("commit {commit:.8}");
-        ensure!(version.contains(&commit), "this checkout is at {commit}: build the programs again");
+        ensure!(
+            version.contains(&commit),
+            "this checkout is at {commit}: build the programs again"
+        );
     }
     Ok(own.to_owned())
 }
