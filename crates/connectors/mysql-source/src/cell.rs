@@ -52,6 +52,12 @@ impl Cell {
             Value::Float(number) => Self::Float(number),
             Value::Double(number) => Self::Double(number),
             Value::Bytes(mut bytes) => {
+                // The server shortens some addresses in another way than `of_log`.
+                if *kind == Kind::Inet(16)
+                    && let Ok(address) = String::from_utf8_lossy(&bytes).parse::<Ipv6Addr>()
+                {
+                    bytes = address.to_string().into();
+                }
                 // `ZEROFILL` adds zeros that the log lacks.
                 if matches!(kind, Kind::Decimal { .. }) {
                     bytes.drain(

@@ -203,6 +203,11 @@ impl Variables {
                 128 => _ = input.take(3)?,
                 0 | 3 | 10 => _ = input.take(4)?,
                 9 | 129 => _ = input.take(8)?,
+                // MariaDB's `character_set_collations` may come before the client's character set.
+                131 => {
+                    let pairs = usize::from(input.byte()?);
+                    input.take(4 * pairs)?;
+                }
                 _ => break,
             }
         }
@@ -244,5 +249,17 @@ fn inflate(mut input: Input<'_>) -> Result<Vec<u8>, Error> {
     match stream.read_to_end(&mut bytes) {
         Ok(count) if count as u64 == size => Ok(bytes),
         _ => Err(malformed()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn variables_after_the_collations_of_mariadb_are_read() {
+        let bytes = [131, 1, 45, 0, 0, 9, 4, 8, 0, 8, 0, 45, 0, 130, 2];
+        let all = Variables::read(Input(&bytes)).unwrap();
+        assert_eq!((all.client_collation, all.server_collation, all.alter_phase), (8, 45, 2));
     }
 }

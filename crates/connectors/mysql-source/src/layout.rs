@@ -69,7 +69,9 @@ impl Layout {
                     "the key has {full_name} without its mask, as Debezium's does: set message.key.columns to hide it"
                 ));
             }
-            let conversion = config.converters.find(&full_name, column);
+            let is_boolean = column.is_boolean && task.server.shows_width(&column.kind);
+            let conversion =
+                config.converters.find(&full_name, &Column { is_boolean, ..column.clone() });
             let own = Used { place, column: column.clone(), conversion, default: None };
             let default = match &column.default {
                 Cell::ZeroDate if !column.is_optional => column.kind.epoch(config),
@@ -86,6 +88,13 @@ impl Layout {
     /// The places of the columns that a snapshot must read.
     pub(crate) fn places(&self) -> impl Iterator<Item = usize> {
         self.used.iter().map(|it| it.place)
+    }
+
+    /// The columns whose values a query and the log print in different ways, each with whether the key has it.
+    pub(crate) fn columns_with_two_forms(&self) -> impl Iterator<Item = (&str, bool)> {
+        let all = self.used.iter().enumerate();
+        all.filter(|(_, it)| matches!(it.column.kind, Kind::Json | Kind::Timestamp(1..)))
+            .map(|(place, it)| (it.column.name.as_str(), self.key.contains(&place)))
     }
 
     /// A required column becomes optional at its first null, so that no made-up value stands for it.

@@ -15,7 +15,7 @@ use crate::sql::{Creation, Ddl, Statement};
 use crate::task::Task;
 use headwater_connector::{Error, Json};
 use headwater_mysql::Session;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 /// The server ends a read at the events that it has synced, which may be a moment behind the end of its log.
 const READS_MAX: usize = 5;
@@ -54,7 +54,9 @@ impl Lookahead {
         }
         let mut schema = match wanted {
             Wanted::All(_) => catalog::schema(task, session).await?,
-            Wanted::Table(name, ..) => catalog::define(task, session, &[name]).await?,
+            Wanted::Table(name, ..) => {
+                catalog::define(task, session, &Vec::from_iter(&self.later_names(name))).await?
+            }
         };
         self.scan(task, wanted, &server::log_end(session).await?).await?;
         for (rank, ddl) in self.ddl.iter().rev() {
@@ -62,6 +64,19 @@ impl Lookahead {
             if *rank > before.rank() { schema.distrust(ddl) } else { schema.undo(ddl) }
         }
         Ok(schema)
+    }
+
+    /// The names that a table may have in the catalogue, after the DDL ahead.
+    fn later_names(&self, name: &Name) -> BTreeSet<Name> {
+        let mut all = BTreeSet::from([name.clone()]);
+        for (_, ddl) in self.ddl.iter().filter(|it| matches!(it.1, Ddl::Alter(..) | Ddl::Rename(_)))
+        {
+            let names = ddl.names();
+            if names.iter().any(|it| all.contains(it)) {
+                all.extend(names);
+            }
+        }
+        all
     }
 
     /// The stream has reached `place`.

@@ -1,11 +1,13 @@
 //! Reads the captured tables, so that the worker can compare them with their topics.
 
 use crate::catalog::{self, Listed};
+use crate::layout::Layout;
 use crate::position::{Place, Position};
 use crate::settings::{Config, SnapshotMode};
 use crate::task::Task;
 use crate::{permissions, snapshot};
-use headwater_connector::{Error, Json, ScanContext, Watermark};
+use headwater_connector::Difference::{Different, Extra, Missing};
+use headwater_connector::{Error, Json, ScanContext, ScanTable, Watermark};
 use headwater_debezium::scan::{self, Initial};
 
 pub(crate) async fn run(config: &Config, context: &dyn ScanContext) -> Result<Watermark, Error> {
@@ -24,6 +26,7 @@ pub(crate) async fn run(config: &Config, context: &dyn ScanContext) -> Result<Wa
     let estimates = catalog::estimates(&mut session).await?;
     let all: Vec<_> = listed.iter().map(|it| &it.name).collect();
     let denied = permissions::unreadable(&mut session, &all).await?;
+    let schema = catalog::define(&task, &mut session, &all).await?;
     let mut names = Vec::new();
     for Listed { name, has_transactions } in &listed {
         let rows = estimates.get(name).copied().unwrap_or_default();
@@ -32,12 +35,15 @@ pub(crate) async fn run(config: &Config, context: &dyn ScanContext) -> Result<Wa
             table = table.unreadable("the user lacks the permission SELECT");
         } else if !has_transactions {
             table = table.unreadable("it has no transactions, so a scan would block its writers");
+        } else if let Some(definition) = schema.table(name).map(|it| it.resolve(&task.charsets))
+            && let Ok(layout) = Layout::new(&task, name, &definition)
+        {
+            table = expect_two_forms(table, &layout);
         }
         names.extend(context.wants(table).then_some(name));
     }
     task.server.lift_time_limit(&mut session).await?;
     session.query("set session transaction isolation level read committed, read only").await?;
-    let schema = catalog::define(&task, &mut session, &names).await?;
     let tables = snapshot::Contents { names: &names, schema: &schema, estimates: &estimates };
     let no_offset = Json::Null;
     let records = tables.send(&task, &mut session, &Place::default(), &no_offset).await?;
@@ -46,4 +52,15 @@ pub(crate) async fn run(config: &Config, context: &dyn ScanContext) -> Result<Wa
     Ok(Watermark::new(config.partition(), move |offset| {
         Position::parse(offset).is_ok_and(|it| !it.is_in_snapshot && it.has_reached(&end))
     }))
+}
+
+/// A topic has such a value in the form of a snapshot or of the log, so no single form of the scan fits all keys.
+fn expect_two_forms(table: ScanTable, layout: &Layout) -> ScanTable {
+    let Some((column, is_key)) = layout.columns_with_two_forms().max_by_key(|it| it.1) else {
+        return table;
+    };
+    table.expecting(
+        if is_key { &[Missing, Extra, Different] } else { &[Different] },
+        format_args!("snapshots and changes print the column {column} in different ways"),
+    )
 }

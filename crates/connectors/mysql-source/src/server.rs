@@ -1,5 +1,6 @@
 //! The server's settings, and the state of its log.
 
+use crate::column::Kind;
 use crate::gtid::GtidSet;
 use crate::position::{Place, Position};
 use crate::schema::Schema;
@@ -121,6 +122,13 @@ impl Server {
 
     pub(crate) fn variable(&self, name: &str) -> &str {
         self.variables.get(name).map_or("", String::as_str)
+    }
+
+    /// Since MySQL 8, the catalogue omits the `(1)` of an unsigned `TINYINT`. A type from DDL must not differ by it.
+    pub(crate) fn shows_width(&self, kind: &Kind) -> bool {
+        self.is_mariadb
+            || self.variable("version").starts_with("5.")
+            || !matches!(kind, Kind::Int { is_unsigned: true, .. })
     }
 
     pub(crate) fn has_gtids(&self) -> bool {

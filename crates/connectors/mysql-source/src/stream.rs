@@ -187,7 +187,7 @@ impl Stream<'_> {
                 ),
             },
             Statement::Truncate(name) if config.captures(name) => self.truncate(&fold(name)).await?,
-            Statement::Ddl(ddl) => self.ddl(query, ddl, &Vec::from_iter(ddl.names().iter().map(fold)))?,
+            Statement::Ddl(ddl) => self.ddl(query, ddl, &Vec::from_iter(ddl.names().iter().map(fold))).await?,
             Statement::Commit | Statement::Savepoint(_) | Statement::Truncate(_) | Statement::Other => {}
         }
         if query.statement.ends_transaction() || !self.changes.is_in_transaction() {
@@ -219,9 +219,9 @@ impl Stream<'_> {
         Ok(())
     }
 
-    fn ddl(&mut self, query: &Query, ddl: &Ddl, names: &[Name]) -> Result<(), Error> {
+    async fn ddl(&mut self, query: &Query, ddl: &Ddl, names: &[Name]) -> Result<(), Error> {
         let (task, config) = (self.task, self.task.config);
-        self.tables.apply(task, ddl, &self.changes.event_end);
+        self.tables.apply(task, &mut self.spare, ddl, &self.changes.event_end).await?;
         names.iter().for_each(|it| self.chunks.forget(it));
         if names.iter().any(|it| !it.table.is_empty() && config.captures(it)) {
             task.note_table();

@@ -11,6 +11,7 @@ use crate::layout::Layout;
 use crate::lookahead::{Lookahead, Wanted};
 use crate::mapped::{Label, Mapped};
 use crate::name::Name;
+use crate::permissions;
 use crate::position::{Place, Position};
 use crate::schema::Schema;
 use crate::session::Spare;
@@ -94,7 +95,20 @@ impl Tables {
     }
 
     /// Applies DDL that ends at `place`.
-    pub(crate) fn apply(&mut self, task: &Task<'_>, ddl: &Ddl, place: &Place) {
+    pub(crate) async fn apply(
+        &mut self,
+        task: &Task<'_>,
+        spare: &mut Spare,
+        ddl: &Ddl,
+        place: &Place,
+    ) -> Result<(), Error> {
+        // The catalogue hides a table that the user may not read, so it may exist although the schema lacks it.
+        if let Ddl::Create { name, is_conditional: true, .. } = ddl
+            && self.schema.is_absent(name)
+            && !permissions::unreadable(spare.get(task).await?, &[name]).await?.is_empty()
+        {
+            self.schema.forget(name);
+        }
         self.schema.apply(ddl);
         self.store.note_change();
         self.lookahead.pass(place);
@@ -112,6 +126,7 @@ impl Tables {
                 self.schema.forget(&name);
             }
         }
+        Ok(())
     }
 
     pub(crate) fn end_transaction(&mut self) {

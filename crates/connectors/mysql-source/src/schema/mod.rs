@@ -63,6 +63,11 @@ impl Schema {
         self.database(database).is_some_and(|it| it.ends_with(LISTED))
     }
 
+    /// Whether the table does not exist, as far as the user can see.
+    pub(crate) fn is_absent(&self, name: &Name) -> bool {
+        self.is_listed(&name.database) && !self.entries.contains_key(&self.key(name))
+    }
+
     pub(crate) fn set_database(&mut self, database: &str, charset: Option<&str>, is_listed: bool) {
         let text = format!("{}{}", charset.unwrap_or(UNKNOWN), if is_listed { LISTED } else { "" });
         self.entries.insert(self.key(&Name::new(database, "")), text.into());

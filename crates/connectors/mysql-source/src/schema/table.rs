@@ -212,6 +212,12 @@ impl Table {
                     let (old, new) = (new.clone(), old.clone());
                     inverse.push(Clause::RenameColumn { old, new, is_conditional: false });
                 }
+                // The index may be older than the clause, and may have been the key.
+                Clause::AddIndex { index, is_conditional: true }
+                    if index.is_unique && !has_primary =>
+                {
+                    return None;
+                }
                 Clause::AddIndex { index, .. } if index.name != PRIMARY => {
                     let added = self.indexes.iter().rfind(|it| {
                         let is_alike =

@@ -78,6 +78,14 @@ fn undo_gives_the_earlier_table_or_none() {
     }
 }
 
+#[test]
+fn undo_never_removes_a_key_that_may_be_older() {
+    let sql = "alter table t add unique if not exists u (a)";
+    let mut schema = after(&format!("create table t (a int not null, unique u (a)); {sql}"));
+    schema.undo(&ddl(sql, 0));
+    assert_eq!(columns(&schema, "t"), UNKNOWN);
+}
+
 /// Offsets hold this text, so a change of it needs a new version.
 #[test]
 fn the_stored_form_is_stable() {

@@ -95,22 +95,21 @@ impl Parser<'_> {
     }
 
     /// Reads the part of `ALTER TABLE` after the name.
-    pub(super) fn alterations(&mut self) -> Option<Vec<Clause>> {
-        let mut clauses = Vec::new();
+    pub(super) fn alterations(&mut self, clauses: &mut Vec<Clause>) -> Option<()> {
         loop {
             // The clauses for partitions and `ORDER BY` come last, and have lists without parentheses.
             let is_about_partitions = self.rest.iter().take(2).any(|it| it.is("partition"));
             if self.eat_phrase("convert partition") || self.is_at_phrase("convert", "table") {
                 self.skip_past("table");
                 clauses.push(Clause::OtherTable(self.name()?));
-                return Some(clauses);
+                return Some(());
             }
             if is_about_partitions || self.is_at_item_end() || self.is_at("order") {
-                return Some(clauses);
+                return Some(());
             }
-            self.alteration(&mut clauses)?;
+            self.alteration(clauses)?;
             if !self.eat_sign(',') {
-                return self.is_at_item_end().then_some(clauses);
+                return self.is_at_item_end().then_some(());
             }
         }
     }
@@ -185,7 +184,7 @@ impl Parser<'_> {
     }
 
     /// Reads the part after `RENAME`.
-    fn renaming(&mut self) -> Option<Clause> {
+    pub(super) fn renaming(&mut self) -> Option<Clause> {
         let is_column = self.eat("column");
         if !is_column && !self.eat("index key") {
             let _ = self.eat("to as") || self.eat_sign('=');

@@ -275,3 +275,45 @@ async fn a_takeover_warns_of_booleans_without_a_converter() {
     worker.set(&[("flags.type", "com.example.Converter")]);
     assert!(worker.validate().await.contains("flags.type"));
 }
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
+async fn an_unknown_table_is_found_under_its_later_name() {
+    let database = Database::take("mariadb").await;
+    let worker = database.worker(&[("table.include.list", "shop.t")]);
+    worker.drain(&database).await;
+    database
+        .run(
+            "set sql_log_bin = 0; create table t (a int, b int); set sql_log_bin = 1; insert into t values (1, 2); \
+            create table u (b int, a int); rename table t to old, u to t; insert into t values (4, 3)",
+        )
+        .await;
+    worker.drain(&database).await;
+    assert_eq!(worker.take_changes(), json!([["c", {"a": 1, "b": 2}], ["c", {"a": 3, "b": 4}]]));
+}
+
+/// MySQL logs the statement even if the table exists.
+#[tokio::test]
+#[ignore = "needs MySQL"]
+async fn a_conditional_create_never_defines_a_hidden_table() {
+    let database = Database::take("mysql").await;
+    database
+        .run(
+            "create table t (id int); create table hidden (secret int, shown int); \
+            create user narrow identified by 'connect'; grant select on shop.t to narrow; \
+            grant reload, replication slave, replication client on *.* to narrow",
+        )
+        .await;
+    let mut worker = database.worker(&[
+        ("database.user", "narrow"),
+        ("table.include.list", "shop.t"),
+        ("column.exclude.list", ".*secret"),
+    ]);
+    worker.drain(&database).await;
+    database.run("create table if not exists hidden (shown int, secret int)").await;
+    worker.drain(&database).await;
+    database.run("grant select on shop.hidden to narrow; insert into hidden values (1, 2)").await;
+    worker.set(&[("table.include.list", "shop.t,shop.hidden")]);
+    worker.drain(&database).await;
+    assert_eq!(worker.take_changes(), json!([["c", {"shown": 2}]]));
+}

@@ -1,6 +1,7 @@
 //! A snapshot spares the server's other users, and a scan gives the rows of a snapshot.
 
 use crate::harness::{BOTH, Database, json, until};
+use headwater_connector::Difference::{Different, Extra, Missing};
 use headwater_connector::{Json, Record, json};
 use headwater_mysql_source::MysqlSource;
 use mysql_async::prelude::Queryable;
@@ -119,5 +120,45 @@ async fn a_scan_gives_the_rows_and_a_watermark_that_the_task_reaches() {
             }))
             .await;
         assert_eq!(rows(&scanned.records), rows(&worker.recorder.take()));
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs MySQL and MariaDB"]
+async fn a_scan_expects_the_differences_between_a_query_and_the_log() {
+    for kind in BOTH {
+        let database = Database::take(kind).await;
+        let worker = database.worker(&[
+            ("column.exclude.list", ".*hidden"),
+            ("converters", "flags"),
+            ("flags.type", "io.debezium.connector.binlog.converters.TinyIntOneToBooleanConverter"),
+        ]);
+        worker.drain(&database).await;
+        let address = if kind == "mysql" { "text" } else { "inet6" };
+        database
+            .run(&format!(
+                "create table a (id int primary key, v timestamp(3)); insert into a values (1, '2001-02-03 04:05:06.12'); \
+                create table b (id timestamp(3) primary key); insert into b select v from a; \
+                create table c (id int primary key, v json); insert into c values (1, '[1, 2]'); \
+                create table d (id int primary key, v timestamp, hidden timestamp(3), f float, x {address}, y {address}, \
+                u tinyint(1) unsigned); insert into d select 1, v, v, 0.1, '::1.2.3.4', '1:0:3:4:5:6:7:8', 1 from a"
+            ))
+            .await;
+        worker.drain(&database).await;
+        let scanned =
+            worker.recorder.scan(&MysqlSource::default(), &worker.settings()).await.unwrap();
+        let changes = worker.recorder.take();
+        assert_eq!((scanned.tables.len(), scanned.records.len(), changes.len()), (4, 4, 4));
+        for ((table, row), change) in scanned.tables.iter().zip(&scanned.records).zip(&changes) {
+            let [row, change] = [row, change]
+                .map(|it| (json(&it.key, false), json(&it.value, false)["after"].take()));
+            let found = match (row.0 == change.0, row.1 == change.1) {
+                (false, _) => &[Missing, Extra, Different][..],
+                (true, false) => &[Different],
+                (true, true) => &[],
+            };
+            let expected = Vec::from_iter(table.expected.iter().map(|it| it.0));
+            assert_eq!(expected, found, "{kind}: {row:?} and {change:?}");
+        }
     }
 }
