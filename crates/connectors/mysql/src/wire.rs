@@ -110,7 +110,10 @@ impl Wire {
             self.send(&[2]).await?;
             let key = self.answer().await?;
             password.iter_mut().zip(nonce.iter().cycle()).for_each(|(byte, mask)| *byte ^= mask);
-            password = mysql_common::crypto::encrypt(&password, key.get(1..).unwrap_or_default());
+            // The library panics on a malformed key.
+            let encrypt =
+                || mysql_common::crypto::encrypt(&password, key.get(1..).unwrap_or_default());
+            password = std::panic::catch_unwind(encrypt).map_err(|_| unexpected())?;
         }
         self.send(&password).await
     }
