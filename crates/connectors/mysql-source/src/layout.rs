@@ -90,11 +90,11 @@ impl Layout {
         self.used.iter().map(|it| it.place)
     }
 
-    /// The columns whose values a query and the log print in different ways, each with whether the key has it.
-    pub(crate) fn columns_with_two_forms(&self) -> impl Iterator<Item = (&str, bool)> {
-        let all = self.used.iter().enumerate();
-        all.filter(|(_, it)| matches!(it.column.kind, Kind::Json | Kind::Timestamp(1..)))
-            .map(|(place, it)| (it.column.name.as_str(), self.key.contains(&place)))
+    /// A column of the key whose values a query and the log print in different ways.
+    pub(crate) fn key_column_with_two_forms(&self) -> Option<&str> {
+        let mut key = self.key.iter().filter_map(|place| self.used.get(*place));
+        let used = key.find(|it| matches!(it.column.kind, Kind::Json | Kind::Timestamp(1..)))?;
+        Some(&used.column.name)
     }
 
     /// A required column becomes optional at its first null, so that no made-up value stands for it.

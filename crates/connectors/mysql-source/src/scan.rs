@@ -54,13 +54,11 @@ pub(crate) async fn run(config: &Config, context: &dyn ScanContext) -> Result<Wa
     }))
 }
 
-/// A topic has such a value in the form of a snapshot or of the log, so no single form of the scan fits all keys.
+/// A topic has such a key in the form of a snapshot or of the log, so no single form of the scan fits all keys.
 fn expect_two_forms(table: ScanTable, layout: &Layout) -> ScanTable {
-    let Some((column, is_key)) = layout.columns_with_two_forms().max_by_key(|it| it.1) else {
-        return table;
-    };
+    let Some(column) = layout.key_column_with_two_forms() else { return table };
     table.expecting(
-        if is_key { &[Missing, Extra, Different] } else { &[Different] },
+        &[Missing, Extra, Different],
         format_args!("snapshots and changes print the column {column} in different ways"),
     )
 }

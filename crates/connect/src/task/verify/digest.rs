@@ -3,6 +3,7 @@
 //! The canonical form does not depend on the order of fields, the width of numbers or the scale of decimals.
 
 use super::entry::{NULL, State, UNAVAILABLE};
+use super::spelling::canonical;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use headwater_connector::{Data, Json, json};
 use headwater_formats::{Schema, Value};
@@ -106,7 +107,10 @@ impl Digester {
                 continue;
             }
             self.buffer.clear();
-            node.write(&mut self.buffer);
+            match node.value {
+                Value::String(text) => quote(&canonical(text), &mut self.buffer),
+                _ => node.write(&mut self.buffer),
+            }
             let digest = match self.buffer.as_str() {
                 "null" => NULL,
                 text if self.placeholders.contains(text) => UNAVAILABLE,

@@ -11,6 +11,7 @@ mod entry;
 mod report;
 mod scan;
 mod sorter;
+mod spelling;
 mod topics;
 mod transforms;
 

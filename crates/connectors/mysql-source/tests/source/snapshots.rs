@@ -152,11 +152,11 @@ async fn a_scan_expects_the_differences_between_a_query_and_the_log() {
         for ((table, row), change) in scanned.tables.iter().zip(&scanned.records).zip(&changes) {
             let [row, change] = [row, change]
                 .map(|it| (json(&it.key, false), json(&it.value, false)["after"].take()));
-            let found = match (row.0 == change.0, row.1 == change.1) {
-                (false, _) => &[Missing, Extra, Different][..],
-                (true, false) => &[Different],
-                (true, true) => &[],
-            };
+            // The worker drops the spaces of JSON and the zeros of a fraction.
+            let plain =
+                |it: &dyn ToString| it.to_string().replace(' ', "").replace(".120Z", ".12Z");
+            assert_eq!(plain(&row.1), plain(&change.1), "{kind}");
+            let found = if row.0 == change.0 { &[][..] } else { &[Missing, Extra, Different] };
             let expected = Vec::from_iter(table.expected.iter().map(|it| it.0));
             assert_eq!(expected, found, "{kind}: {row:?} and {change:?}");
         }
