@@ -26,6 +26,12 @@ const WITH_ID: Setting = Setting::new(
     "Whether a rewritten delete has the field _id.",
 )
 .or("false");
+const REMOVED_AS_NULL: Setting = Setting::new(
+    "removed.fields.as.null",
+    Kind::Boolean,
+    "Whether a top-level field that an update removes becomes null, so that a sink clears its column.",
+)
+.or("false");
 pub(crate) const SETTINGS: &[Setting] = &[
     change::MODE,
     change::OLD_MODE,
@@ -38,6 +44,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     FLATTEN,
     DELIMITER,
     WITH_ID,
+    REMOVED_AS_NULL,
     NAME_ADJUSTMENT,
     Setting::ignored("replace.null.with.default"),
 ];
@@ -51,6 +58,7 @@ struct ExtractNewDocumentState {
     reader: Reader,
     flatten: Option<(Flatten, String)>,
     with_id: bool,
+    removed_as_null: bool,
     keys: Plans<(Row, usize)>,
     plans: Plans<Plan>,
     plans_made: u64,
@@ -78,6 +86,7 @@ pub(crate) fn build(settings: &Settings) -> Built {
         reader: reader.map_err(|it| Finding::new(ARRAYS.name, it))?,
         flatten: settings.flag(FLATTEN).then(flatten),
         with_id: settings.flag(WITH_ID),
+        removed_as_null: settings.flag(REMOVED_AS_NULL),
         keys: Plans::default(),
         plans: Plans::default(),
         plans_made: 0,
@@ -160,6 +169,17 @@ impl ExtractNewDocumentState {
             },
             (after, _) => (read(after)?, false),
         };
+        if self.removed_as_null
+            && let Value::Struct(update) = at(event, update)
+            && let Value::Array(removed) = at(update, removed)
+        {
+            for name in removed.iter().filter_map(Value::as_str).filter(|it| !it.contains('.')) {
+                // The document may be newer than the update, and have the field again.
+                if entry(&document, name).is_null() {
+                    put(&mut document, &name.into(), Value::Null);
+                }
+            }
+        }
         if self.rules.on_delete == OnDelete::Rewrite {
             put(&mut document, &ByteString::from_static(DELETED), is_delete.into());
             if self.with_id {

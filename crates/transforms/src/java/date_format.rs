@@ -165,6 +165,11 @@ impl DateFormat {
                         'h' => hour = if number == 12 { 0 } else { number },
                         'm' => minute = number,
                         's' => second = number,
+                        // Java would count microseconds as milliseconds, and move the time by minutes.
+                        'S' if count > 3 && before - reader.0.len() > 3 => {
+                            let finer = u32::try_from(before - reader.0.len() - 3).ok()?;
+                            milli = number / 10_i64.checked_pow(finer)?;
+                        }
                         'S' => milli = number,
                         _ => {}
                     }
