@@ -125,7 +125,9 @@ impl Digester {
     /// MongoDB's documents are JSON in a text.
     fn document(&mut self, text: &str) -> State {
         let Ok(members) = serde_json::from_str::<BTreeMap<String, &RawValue>>(text) else {
-            return State::Unreadable;
+            // Debezium prints NaN and the infinities as bare words, which JSON does not allow.
+            let whole = (self.remember("(document)"), self.hasher.hash_one(text).max(NULL + 1));
+            return State::Present { fields: vec![whole], is_document: true };
         };
         let mut fields = Vec::with_capacity(members.len());
         for (name, value) in members {
@@ -311,6 +313,7 @@ mod tests {
         let mut of = |text: &str| state(&mut digester, text.into());
         assert_eq!(of(r#"{"a": {"x": 1}, "b": 2}"#), of(r#"{"b":2,"a":{"x":1}}"#));
         assert_ne!(of(r#"{"a": 1}"#), of(r#"{"a": 1.0}"#));
+        assert_ne!(of(r#"{"a": NaN, "b": 1}"#), of(r#"{"a": NaN, "b": 2}"#));
         assert_eq!(state(&mut digester, Json::Null), State::Unreadable);
     }
 }

@@ -2,6 +2,9 @@
 
 use std::borrow::Cow;
 
+/// No double has so many digits after its point.
+const DOUBLE_DIGITS_MAX: usize = 1_100;
+
 /// Drops the zeros at the end of a timestamp's fraction. In JSON it drops the spaces between tokens, and prints each
 /// double in one way.
 pub(super) fn canonical(text: &str) -> Cow<'_, str> {
@@ -24,11 +27,10 @@ fn compact(json: &str) -> String {
             word.push(next);
             continue;
         }
-        // Other numbers may have more digits than a double.
-        let is_double = word.contains(['e', 'E']) || word.ends_with(".0");
-        match word.parse::<f64>() {
-            Ok(number) if is_double && number.is_finite() => out += &format!("{number:e}"),
-            _ => out += &word,
+        match double(&word) {
+            Some(number) if number.fract() == 0.0 => out += &format!("{number:.0}"),
+            Some(number) => out += &number.to_string(),
+            None => out += &word,
         }
         word.clear();
         if is_quoted || !next.is_ascii_whitespace() {
@@ -38,6 +40,14 @@ fn compact(json: &str) -> String {
         is_escaped = next == '\\' && !is_escaped;
     }
     out
+}
+
+/// The double that a word stands for: with an exponent, or with all its digits as Debezium prints it.
+fn double(word: &str) -> Option<f64> {
+    let number = word.parse::<f64>().ok().filter(|it| it.is_finite())?;
+    let digits = word.split_once('.').map_or(0, |(_, fraction)| fraction.len());
+    let is_exact = || digits < DOUBLE_DIGITS_MAX && format!("{number:.digits$}") == word;
+    (word.contains(['e', 'E']) || is_exact()).then_some(number)
 }
 
 #[cfg(test)]
@@ -54,6 +64,8 @@ mod tests {
             (r#"{"a": [1, 10000000000.0, true]}"#, r#"{"a":[1,1.0E10,true]}"#, true),
             (r#"["\" a"]"#, r#"["\"a"]"#, false),
             ("[0.12345678901234567891]", "[0.12345678901234567892]", false),
+            ("[1e20, 15000000000.0]", "[100000000000000000000,15000000000]", true),
+            ("[12345678.9]", "[12345678.90000000037252902984619140625]", true),
             ("[a b]", "[ab]", false),
         ] {
             assert_eq!(canonical(one) == canonical(other), is_equal, "{one} {other}");
