@@ -39,6 +39,8 @@ const OPTIONAL: &[(&str, &str)] = &[
     // The crates that look up time zones ask for it.
     ("jiff", "tzdb-zoneinfo"),
     ("md-5", "alloc oid"),
+    ("mysql_async", "binlog"),
+    ("mysql_common", "binlog bitvec"),
     ("prost-reflect", "serde"),
     ("regex", "perf perf-backtrack perf-cache perf-inline perf-literal perf-onepass"),
     ("rustix", "event param stdio system termios time"),
