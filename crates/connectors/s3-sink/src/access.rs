@@ -1,8 +1,8 @@
 //! Chooses the server, the login and the encryption. It builds no client, so its tests ask no server.
 
 use crate::settings::{
-    BUCKET, DIGEST, ENCRYPTION, ENDPOINT, KEY_ID, KMS_KEY, OWN_KEY, PATH_STYLE, PROVIDER, REGION,
-    ROLE, SECRET_KEY, STS_ENDPOINT, STS_REGION, TOKEN, class, is_aivens,
+    BUCKET, DIGEST, ENCRYPTION, ENDPOINT, KEY_ID, KMS_KEY, OTHER_STS, OWN_KEY, PATH_STYLE,
+    PROVIDER, REGION, ROLE, SECRET_KEY, STS, STS_ENDPOINT, STS_REGION, TOKEN, class, is_aivens,
 };
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -95,6 +95,11 @@ fn places(settings: &Settings) -> Result<&'static [Place], Finding> {
 /// The order is that of Amazon's library for Java. No options mean the role of the instance.
 fn login(settings: &Settings, around: &dyn Environment) -> Result<Options, Finding> {
     let refuse = |setting: Setting, reason: &str| Err(Finding::new(setting.name, reason));
+    for (name, _) in settings.given().iter().filter(|it| !it.1.trim().is_empty()) {
+        if OTHER_STS.has_name(name) && !STS.iter().any(|it| it.has_name(name)) {
+            return Err(Finding::new(name, "the connector has no such setting for a role"));
+        }
+    }
     let places = places(settings)?;
     let given = KEYS.iter().zip([KEY_ID, SECRET_KEY, TOKEN]);
     let given = given.filter_map(|(name, it)| Some(((*name).into(), settings.get(it)?.into())));
@@ -286,6 +291,7 @@ mod tests {
             ),
             ("aws.credentials.provider=InstanceProfileCredentialsProvider", "HOME=/h", Ok("")),
             ("aws.credentials.provider=AwsAssumeRoleCredentialsProvider", "", Err("needs it")),
+            ("aws.sts.rolearn=r", "HOME=/h", Err("no such setting")),
             ("aws.credentials.provider=my.Vault", "HOME=/h", Err("default chain")),
         ] {
             match (login(&example(pairs), &Given(variables)), expected) {

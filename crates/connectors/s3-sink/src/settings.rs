@@ -72,6 +72,11 @@ pub(crate) const STS_REGION: Setting = Setting::text(
 );
 pub(crate) const STS_ENDPOINT: Setting =
     Setting::text("aws.sts.config.endpoint", "The token service, if it is not that of the region.");
+pub(crate) const OTHER_STS: Setting =
+    secret("s3.credentials.provider.sts.*", "Any other setting of the token service is refused.")
+        .also(&["aws.sts.*"]);
+pub(crate) const STS: [Setting; 6] =
+    [ROLE, ROLE_SESSION, ROLE_EXTERNAL_ID, ROLE_SECONDS, STS_REGION, STS_ENDPOINT];
 pub(crate) const DIGEST: Setting =
     Setting::flag("s3.send.digest", "Each upload has a SHA-256 checksum. Object Lock needs it.");
 pub(crate) const TAGGING: Setting = Setting::flag(
@@ -314,6 +319,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     ROLE_SECONDS,
     STS_REGION,
     STS_ENDPOINT,
+    OTHER_STS,
     DIGEST,
     TAGGING,
     EXTRA_TAGS,
