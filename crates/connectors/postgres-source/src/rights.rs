@@ -110,12 +110,12 @@ pub(crate) async fn to_stream(
         lacks(HOST.name, "the server is older than PostgreSQL 12: upgrade it".to_owned());
     }
     if row.text(1) != "logical" {
-        let cure = "run ALTER SYSTEM SET wal_level = logical, and restart the server";
-        lacks(HOST.name, format!("the server has wal_level={}: {cure}", row.text(1)));
+        let fix = "run ALTER SYSTEM SET wal_level = logical, and restart the server";
+        lacks(HOST.name, format!("the server has wal_level={}: {fix}", row.text(1)));
     }
     if !has_slot && !row.flag(2) {
-        let cure = "drop one that is not used, or raise max_replication_slots";
-        lacks(SLOT.name, format!("the server has no free replication slot: {cure}"));
+        let fix = "drop one that is not used, or raise max_replication_slots";
+        lacks(SLOT.name, format!("the server has no free replication slot: {fix}"));
     }
     // Hosted servers give this right in their own ways, so only an attempt tells.
     match config.connect_to_replicate().await {
@@ -135,29 +135,29 @@ pub(crate) async fn to_stream(
         if config.autocreate == Autocreate::Disabled {
             lacks(PUBLICATION.name, format!("the publication does not exist: {by_hand}"));
         } else if config.autocreate == Autocreate::AllTables && !is_administrator(wire).await? {
-            let cure = format!("{by_hand}, or set publication.autocreate.mode=filtered");
-            lacks(PUBLICATION.name, format!("only a superuser may publish all tables: {cure}"));
+            let fix = format!("{by_hand}, or set publication.autocreate.mode=filtered");
+            lacks(PUBLICATION.name, format!("only a superuser may publish all tables: {fix}"));
         } else if !row.flag(3) {
             let database = quote_name(&config.target.database);
-            let cure = format!("run GRANT CREATE ON DATABASE {database} TO {user}, or {by_hand}");
-            lacks(PUBLICATION.name, format!("the user may not create the publication: {cure}"));
+            let fix = format!("run GRANT CREATE ON DATABASE {database} TO {user}, or {by_hand}");
+            lacks(PUBLICATION.name, format!("the user may not create the publication: {fix}"));
         }
     }
     if config.autocreate == Autocreate::Filtered {
         let captured = catalog::needed(wire, config).await?;
         let (mut missing, surplus) = publication::difference(found.as_ref(), &captured);
         if found.as_ref().is_some_and(|it| !it.is_owned) && missing.len() + surplus.len() > 0 {
-            let cure = format!("run ALTER PUBLICATION {name} OWNER TO {user}");
+            let fix = format!("run ALTER PUBLICATION {name} OWNER TO {user}");
             lacks(
                 PUBLICATION.name,
-                format!("the user may not change the publication's tables: {cure}"),
+                format!("the user may not change the publication's tables: {fix}"),
             );
         }
         missing.retain(|table| !table.is_owned);
         if let Some(names) = named(missing.iter().map(|table| table.quoted())) {
-            let cure =
+            let fix =
                 format!("grant the owner's role to {user}, or let the owner add them to {name}");
-            lacks(PUBLICATION.name, format!("only their owner may publish {names}: {cure}"));
+            lacks(PUBLICATION.name, format!("only their owner may publish {names}: {fix}"));
         }
     }
     Ok(findings)

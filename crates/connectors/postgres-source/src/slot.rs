@@ -190,7 +190,7 @@ pub(crate) fn plan(
     let (name, mode) = (&config.slot, config.snapshot);
     let start = |position, takes_snapshot| Ok(Plan { position, takes_snapshot, warning: None });
     let at_slot = slot.filter(|slot| !slot.is_invalid).map(|slot| Position::at(slot.confirmed));
-    let (gap, cure) = match (stored, at_slot) {
+    let (gap, fix) = match (stored, at_slot) {
         (_, None) if slot.is_some() => (
             format!("the server has invalidated the slot {name}"),
             format!("drop the slot, and {AFRESH}"),
@@ -224,7 +224,7 @@ pub(crate) fn plan(
         (Stored::At(own), Some(_)) => return start(Some(own), mode == SnapshotMode::Always),
     };
     if !matches!(mode, SnapshotMode::WhenNeeded | SnapshotMode::Always) {
-        return Err(Error::fatal(format!("{gap}, so changes may be lost: {cure}")));
+        return Err(Error::fatal(format!("{gap}, so changes may be lost: {fix}")));
     }
     let warning =
         Some(format!("{gap}; a new snapshot sends all rows, but not the deletes that were missed"));
