@@ -11,6 +11,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use std::convert::Infallible;
 use std::io;
+use std::net::IpAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -28,6 +29,7 @@ pub(crate) struct Caller {
     pub stopping: Stopping,
     /// The owner of the client's certificate, or the anonymous user.
     pub principal: Principal,
+    pub address: IpAddr,
     /// The server has not read all of the last request.
     pub has_unread: AtomicBool,
     pub place: Arc<OwnedSemaphorePermit>,

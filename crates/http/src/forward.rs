@@ -3,6 +3,7 @@
 //! Each request has a connection of its own. A kept connection could be stale, and the caller could then not learn
 //! that its request never left.
 
+use crate::access::{ON_BEHALF_OF, on_behalf_of};
 use crate::endpoint::Endpoint;
 use crate::limits::FORWARDED_ANSWER_BYTES_MAX;
 use axum::body::Body;
@@ -10,6 +11,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Request, header};
 use axum::response::Response;
 use bytes::Bytes;
+use headwater_security::Principal;
 use headwater_security::tls::CurrentTls;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_util::rt::TokioIo;
@@ -120,6 +122,10 @@ impl Forwarder {
         headers.remove(header::CONTENT_LENGTH);
         headers.insert(header::HOST, peer.authority().try_into()?);
         headers.insert(MARK, HeaderValue::from_static("true"));
+        // A caller without a password must not get the permissions of this server's certificate.
+        if let Some(caller) = parts.extensions.get::<Principal>() {
+            headers.insert(ON_BEHALF_OF, on_behalf_of(caller).try_into()?);
+        }
 
         let stream = TcpStream::connect((peer.host.as_str(), peer.port)).await?;
         stream.set_nodelay(true)?;

@@ -49,7 +49,7 @@ pub(crate) async fn talk(stream: impl AsyncRead + AsyncWrite + Unpin, caller: Ca
 }
 
 async fn answer(connection: Arc<Caller>, mut request: Request<Incoming>) -> Response {
-    let Caller { shared, listener, stopping, principal, .. } = &*connection;
+    let Caller { shared, listener, stopping, principal, address, .. } = &*connection;
     let Ok(place) = Arc::clone(&shared.places).try_acquire_owned() else {
         let message = "The server has too many requests (server.connection.limit). Try again";
         return (shared.service.errors)(StatusCode::SERVICE_UNAVAILABLE, message);
@@ -58,6 +58,7 @@ async fn answer(connection: Arc<Caller>, mut request: Request<Incoming>) -> Resp
     let host = request.uri().authority().and_then(|it| HeaderValue::from_str(it.as_str()).ok());
     request.headers_mut().extend(host.map(|host| (header::HOST, host)));
     let caller = Caller {
+        address: *address,
         shared: Arc::clone(shared),
         listener: Arc::clone(listener),
         stopping: stopping.clone(),

@@ -23,10 +23,12 @@
 //!
 //! The crate knows no service's routes. No request reaches a handler before the checks of Host, Origin,
 //! authentication and size. A listener that other machines can reach starts only with authentication, or if it is
-//! declared open.
+//! declared open. A service that gives the server a table of its routes has them checked against the cluster's ACLs:
+//! see the module `access`.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
+mod access;
 mod body;
 mod browsers;
 mod connection;
@@ -35,6 +37,7 @@ mod files;
 mod forward;
 mod http2;
 mod inflow;
+mod kafka_login;
 mod limits;
 mod login;
 mod metrics;
@@ -58,3 +61,13 @@ pub use pieces::Pieces;
 pub use server::{BindError, Server};
 pub use service::Service;
 pub use settings::{HttpSettings, SettingsError};
+
+/// For the services of Headwater. Any release may change it.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::access::{
+        Authorizer, Denial, ENABLED as AUTHORIZATION_ENABLED, Need, ON_BEHALF_OF, Permissions,
+        Resource, Route, on_behalf_of, routes_in_markdown, topic_of_subject,
+    };
+    pub use headwater_security::acl::Operation;
+}

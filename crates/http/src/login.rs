@@ -1,6 +1,7 @@
-//! The login by HTTP Basic: its settings, and the check of a request.
+//! The login: its settings, and the check of a request against a users file or at a broker.
 
 use crate::files::{self, Watched};
+use crate::kafka_login::{self, Credentials, Failure, KafkaLogin};
 use crate::settings::{Given, SettingsError};
 use crate::users::{User, Users};
 use axum::http::{HeaderMap, HeaderValue, header};
@@ -27,42 +28,65 @@ pub(crate) fn is_open(given: Given<'_>) -> bool {
 pub(crate) struct Login {
     /// The value of `WWW-Authenticate`.
     pub challenge: HeaderValue,
+    skip_paths: Vec<String>,
+    /// At least one of these two is present.
+    file: Option<UsersFile>,
+    kafka: Option<KafkaLogin>,
+}
+
+#[derive(Debug)]
+struct UsersFile {
     /// `*` stands for any role, and `**` for any user.
     roles: Vec<String>,
-    skip_paths: Vec<String>,
     users: RwLock<Users>,
     path: String,
-    file: Watched,
+    watched: Watched,
 }
 
 #[derive(Debug, PartialEq)]
 pub(crate) enum Denied {
-    /// The name or the password is missing or wrong.
-    Unknown,
+    /// The request has no usable credentials.
+    Missing,
+    /// They are wrong. The reason is only for the log.
+    Rejected(String),
     LacksRole,
+    /// No broker could check them.
+    Unchecked(String),
 }
 
 impl Login {
     /// Gives `None` if the settings ask for no login.
     pub fn parse(given: Given<'_>) -> Result<Option<Login>, SettingsError> {
         let method = given.get(METHOD).map(str::to_ascii_uppercase);
-        let login = match (method.as_deref(), given.get(USERS_FILE)) {
-            (None | Some("NONE" | "OPEN"), None) => Ok(None),
-            (None | Some("BASIC"), Some(path)) => Login::new(given, path.to_owned()).map(Some),
-            (Some("BASIC"), None) => {
-                users_file_of_jaas(given).and_then(|path| Login::new(given, path)).map(Some)
+        let is_kafka = method.as_deref() == Some("KAFKA");
+        let of_kafka = given.0.keys().find(|name| name.starts_with(kafka_login::PREFIX));
+        if let Some(name) = of_kafka.filter(|_| !is_kafka) {
+            return Err(SettingsError(format!("{name} has no effect without {METHOD}=KAFKA")));
+        }
+        let path = match (method.as_deref(), given.get(USERS_FILE)) {
+            (None | Some("NONE" | "OPEN"), None) => return Ok(None),
+            (Some("KAFKA"), _) if given.0.get(ROLES).is_some_and(|it| it.trim() != "**") => {
+                Err(format!("Kafka's users have no roles: remove {ROLES}, and use ACLs"))
             }
+            (Some("KAFKA"), None) => Ok(None),
+            (None | Some("BASIC" | "KAFKA"), Some(path)) => Ok(Some(path.to_owned())),
+            (Some("BASIC"), None) => users_file_of_jaas(given).map(Some),
             (Some(method @ ("NONE" | "OPEN")), Some(_)) => Err(format!(
                 "{USERS_FILE} has no effect with {METHOD}={method}: remove one of them"
             )),
             (Some(method), _) => {
-                Err(format!("{METHOD}={method}: Headwater offers only BASIC, NONE and OPEN"))
+                Err(format!("{METHOD}={method}: Headwater offers only KAFKA, BASIC, NONE and OPEN"))
             }
         };
-        login.map_err(SettingsError)
+        let kafka = is_kafka.then(|| KafkaLogin::parse(given)).transpose()?;
+        path.and_then(|path| Login::new(given, path, kafka)).map(Some).map_err(SettingsError)
     }
 
-    fn new(given: Given<'_>, path: String) -> Result<Login, String> {
+    fn new(
+        given: Given<'_>,
+        path: Option<String>,
+        kafka: Option<KafkaLogin>,
+    ) -> Result<Login, String> {
         let realm = given.get(REALM).unwrap_or("Headwater");
         let challenge = HeaderValue::try_from(format!("Basic realm={realm:?}"))
             .map_err(|_| format!("{REALM} does not fit into a header"))?;
@@ -72,16 +96,8 @@ impl Login {
         if let Some(path) = skip_paths.iter().find(|path| !is_pattern(path)) {
             return Err(format!("{SKIP_PATHS}: write {path} as /PATH or /PATH/*"));
         }
-        let file = Watched::new(vec![path.clone()]);
-        let users =
-            Users::read(&path).map_err(|why| format!("the users file is unusable: {why}"))?;
-        let roles = if given.0.contains_key(ROLES) { given.list(ROLES) } else { vec!["**".into()] };
-        if !users.all().any(|user| admits(&roles, user)) {
-            return Err(format!(
-                "nobody could log in: {path} has no user, or none with a role of {ROLES}"
-            ));
-        }
-        Ok(Login { challenge, roles, skip_paths, users: RwLock::new(users), path, file })
+        let file = path.map(|path| UsersFile::read(given, path)).transpose()?;
+        Ok(Login { challenge, skip_paths, file, kafka })
     }
 
     /// Whether a path needs no login.
@@ -97,17 +113,60 @@ impl Login {
             && !path.to_ascii_lowercase().replace("%2e", ".").contains("..")
     }
 
-    pub fn check(&self, headers: &HeaderMap) -> Result<Principal, Denied> {
-        let credentials = credentials(headers).ok_or(Denied::Unknown)?;
-        let (name, password) = credentials.split_once(':').ok_or(Denied::Unknown)?;
-        let users = self.users.read();
-        let user = users.check(name, password).ok_or(Denied::Unknown)?;
-        if admits(&self.roles, user) { Ok(user.principal.clone()) } else { Err(Denied::LacksRole) }
+    /// `certified` is the owner of the client's certificate, or the anonymous user.
+    pub async fn check(
+        &self,
+        headers: &HeaderMap,
+        certified: &Principal,
+    ) -> Result<Principal, Denied> {
+        let Some(header) = headers.get(header::AUTHORIZATION) else {
+            let counts = self.kafka.is_some() && *certified != Principal::anonymous();
+            return counts.then(|| certified.clone()).ok_or(Denied::Missing);
+        };
+        let credentials = credentials(header).ok_or(Denied::Missing)?;
+        if let (Some(file), Credentials::Password { user, password }) = (&self.file, &credentials)
+            && let Some(outcome) = file.check(user, password)
+        {
+            return outcome;
+        }
+        let Some(kafka) = &self.kafka else {
+            return Err(Denied::Rejected("the users file has no such credentials".to_owned()));
+        };
+        kafka.check(&credentials).await.map_err(|failure| match failure {
+            Failure::Rejected(reason) => Denied::Rejected(reason),
+            Failure::Unavailable(reason) => Denied::Unchecked(reason),
+        })
     }
 
     /// Reads the users again if their file has changed. It blocks.
     pub fn reload(&self) {
-        if !self.file.has_changed() {
+        self.file.iter().for_each(UsersFile::reload);
+    }
+}
+
+impl UsersFile {
+    fn read(given: Given<'_>, path: String) -> Result<UsersFile, String> {
+        let watched = Watched::new(vec![path.clone()]);
+        let users =
+            Users::read(&path).map_err(|why| format!("the users file is unusable: {why}"))?;
+        let roles = if given.0.contains_key(ROLES) { given.list(ROLES) } else { vec!["**".into()] };
+        if !users.all().any(|user| admits(&roles, user)) {
+            return Err(format!(
+                "nobody could log in: {path} has no user, or none with a role of {ROLES}"
+            ));
+        }
+        Ok(UsersFile { roles, users: RwLock::new(users), path, watched })
+    }
+
+    /// Gives `None` if the name or the password is wrong.
+    fn check(&self, name: &str, password: &str) -> Option<Result<Principal, Denied>> {
+        let users = self.users.read();
+        let user = users.check(name, password)?;
+        Some(admits(&self.roles, user).then(|| user.principal.clone()).ok_or(Denied::LacksRole))
+    }
+
+    fn reload(&self) {
+        if !self.watched.has_changed() {
             return;
         }
         match Users::read(&self.path) {
@@ -128,14 +187,17 @@ fn admits(roles: &[String], user: &User) -> bool {
     })
 }
 
-/// `NAME:PASSWORD`. Clients send it in UTF-8 or in Latin-1.
-fn credentials(headers: &HeaderMap) -> Option<String> {
-    let (scheme, encoded) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+/// Clients send `NAME:PASSWORD` in UTF-8 or in Latin-1.
+fn credentials(header: &HeaderValue) -> Option<Credentials> {
+    let (scheme, encoded) = header.to_str().ok()?.split_once(' ')?;
+    if scheme.eq_ignore_ascii_case("Bearer") {
+        return Some(Credentials::Token(encoded.trim().to_owned()));
+    }
     let bytes = STANDARD_NO_PAD.decode(encoded.trim().trim_end_matches('=')).ok()?;
-    scheme.eq_ignore_ascii_case("Basic").then(|| {
-        String::from_utf8(bytes)
-            .unwrap_or_else(|error| error.as_bytes().iter().copied().map(char::from).collect())
-    })
+    let text = String::from_utf8(bytes)
+        .unwrap_or_else(|error| error.as_bytes().iter().copied().map(char::from).collect());
+    let (user, password) = text.split_once(':').filter(|_| scheme.eq_ignore_ascii_case("Basic"))?;
+    Some(Credentials::Password { user: user.to_owned(), password: password.to_owned() })
 }
 
 /// The section that the realm names has one module, and its option `file` names the users.

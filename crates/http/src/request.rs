@@ -1,5 +1,6 @@
-//! The way of one request: browser checks, probes, login, body, handler. Start at [`answer`].
+//! The way of one request: browser checks, probes, login, permission, body, handler. Start at [`answer`].
 
+use crate::access::{self, Entry};
 use crate::connection::Caller;
 use crate::limits;
 use crate::login::Denied;
@@ -101,9 +102,16 @@ async fn decide(
         "/readyz" if reads => return Ok(readiness(shared)),
         _ => {}
     }
-    let principal = log_in(caller, &parts)?;
+    let mut principal = log_in(caller, &parts).await?;
     if reads && parts.uri.path() == "/metrics" {
         return Ok(all_metrics(shared));
+    }
+    let mut entry = None;
+    if let Some(guard) = &shared.service.guard {
+        let permissions;
+        (permissions, entry) = guard.admit(principal, caller.address, &parts).await?;
+        principal = permissions.principal().clone();
+        parts.extensions.insert(permissions);
     }
     let (body, rest) = match unread.take() {
         Some(body) if is_in_pieces => Pieces::begin(caller, body).await?,
@@ -117,33 +125,55 @@ async fn decide(
     parts.extensions.insert(principal);
     let request = Request::from_parts(parts, Body::from(body));
     if request.method().is_safe() {
-        return handle(shared, request).await;
+        return handle(shared, request, entry).await;
     }
     // hyper drops this future when the client leaves. A task of its own keeps a change from ending halfway. It
     // holds the connection's place, so the limit on connections bounds these tasks too.
     let caller = Arc::clone(caller);
     let change = tokio::spawn(async move {
         tokio::select! {
-            outcome = handle(&caller.shared, request) => outcome,
+            outcome = handle(&caller.shared, request, entry) => outcome,
             () = cut_off(caller.stopping.clone()) => Err(Refusal::failed()),
         }
     });
     change.await.unwrap_or_else(|_| Err(Refusal::failed()))
 }
 
-fn log_in(caller: &Caller, parts: &Parts) -> Result<Principal, Refusal> {
+async fn log_in(caller: &Caller, parts: &Parts) -> Result<Principal, Refusal> {
     let Some(login) = &caller.shared.settings.login else { return Ok(caller.principal.clone()) };
-    match login.check(&parts.headers) {
+    let outcome = login.check(&parts.headers, &caller.principal).await;
+    if let Err(Denied::Rejected(reason)) = &outcome {
+        access::failed_login(caller.shared.service.name, caller.address, reason);
+    }
+    match outcome {
         Ok(principal) => Ok(principal),
         Err(_) if login.skips(parts.uri.path()) => Ok(caller.principal.clone()),
-        Err(Denied::Unknown) => Err(Refusal::new(StatusCode::UNAUTHORIZED, "Unauthorized")),
+        Err(Denied::Missing | Denied::Rejected(_)) => {
+            Err(Refusal::new(StatusCode::UNAUTHORIZED, "Unauthorized"))
+        }
+        Err(Denied::Unchecked(reason)) => {
+            let text = format!("The service cannot check credentials: {reason}");
+            Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, text))
+        }
         Err(Denied::LacksRole) => {
             Err(Refusal::new(StatusCode::FORBIDDEN, "The user has no role of authentication.roles"))
         }
     }
 }
 
-async fn handle(shared: &Shared, mut request: Request) -> Result<Response, Refusal> {
+async fn handle(
+    shared: &Shared,
+    request: Request,
+    entry: Option<Entry>,
+) -> Result<Response, Refusal> {
+    let outcome = call_handler(shared, request).await;
+    if let Some(entry) = entry {
+        entry.write(outcome.as_ref().map_or_else(|refusal| refusal.status, Response::status));
+    }
+    outcome
+}
+
+async fn call_handler(shared: &Shared, mut request: Request) -> Result<Response, Refusal> {
     // The server has applied its own limit.
     DefaultBodyLimit::disable().apply(&mut request);
     let time = shared.settings.limits.handler_time;

@@ -125,6 +125,9 @@ impl Server {
         if shared.settings.tls.is_some() || shared.settings.login.is_some() {
             tasks.spawn(reload(Arc::clone(&shared)));
         }
+        if let Some(guard) = &shared.service.guard {
+            tasks.spawn(guard.authorizer.clone().prepare());
+        }
         stop.await;
         tasks.shutdown().await;
         stopping.send_replace(true);
@@ -144,8 +147,8 @@ async fn accept(
     let anonymous = Principal::anonymous();
     let mut is_failing = false;
     loop {
-        let stream = match socket.accept().await {
-            Ok((stream, _)) => stream,
+        let (stream, peer) = match socket.accept().await {
+            Ok(accepted) => accepted,
             Err(error) => {
                 if !std::mem::replace(&mut is_failing, true) {
                     tracing::warn!(%listener, %error, "the HTTP server cannot accept connections");
@@ -162,6 +165,7 @@ async fn accept(
             listener: Arc::clone(&listener),
             stopping: stopping.clone(),
             principal: anonymous.clone(),
+            address: peer.ip().to_canonical(),
             has_unread: false.into(),
             place: Arc::new(place),
         };

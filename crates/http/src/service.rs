@@ -1,8 +1,10 @@
 //! The parts that a service gives to the server.
 
+use crate::access::{Authorizer, Guard, Route};
 use axum::Router;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use std::borrow::Cow;
 use std::fmt;
 
 type Ready = Box<dyn Fn() -> Result<(), String> + Send + Sync>;
@@ -22,6 +24,7 @@ pub struct Service {
     pub(crate) errors: Errors,
     pub(crate) speaks_http2: bool,
     pub(crate) takes_pieces: fn(&str) -> bool,
+    pub(crate) guard: Option<Guard>,
 }
 
 impl Service {
@@ -37,7 +40,28 @@ impl Service {
             errors: Box::new(|status, message| (status, format!("{message}\n")).into_response()),
             speaks_http2: false,
             takes_pieces: |_| false,
+            guard: None,
         }
+    }
+
+    /// Lets the cluster's ACLs decide on each request, and writes the audit log. On a cluster with ACLs, only requests
+    /// for these routes reach a handler. Each handler gets the extension `Permissions`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn guarded(self, authorizer: Authorizer, routes: &'static [Route]) -> Service {
+        self.guarded_by_path(authorizer, routes, |path| path.into())
+    }
+
+    /// The same, for a service that rewrites a path before it routes. Both paths are percent-encoded.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn guarded_by_path(
+        self,
+        authorizer: Authorizer,
+        routes: &'static [Route],
+        canonical_path: fn(&str) -> Cow<'_, str>,
+    ) -> Service {
+        Service { guard: Some(Guard { authorizer, routes, canonical_path }), ..self }
     }
 
     /// Also serves HTTP/2: with TLS by ALPN, and without TLS to clients that begin with it.

@@ -3,8 +3,10 @@
 //! A protecting setting that the server cannot honour is an error, and so is an unprotected listener that other
 //! machines can reach.
 
+use crate::access::{self, AuthorizationSettings};
 use crate::browsers::{self, Browsers};
 use crate::endpoint::Endpoint;
+use crate::kafka_login;
 use crate::limits::{self, Limits};
 use crate::login::{self, Login};
 use crate::tls::{self, Tls};
@@ -71,7 +73,7 @@ const OWN: [&str; 9] = [
     limits::STOP_TIME,
 ];
 
-/// A server cannot start with these settings. The text names the setting and the cure, and holds no secret.
+/// A server cannot start with these settings. The text names the setting and the fix, and holds no secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct SettingsError(pub(crate) String);
@@ -84,6 +86,7 @@ pub struct HttpSettings {
     pub(crate) limits: Limits,
     pub(crate) browsers: Browsers,
     pub(crate) login: Option<Arc<Login>>,
+    pub(crate) authorization: AuthorizationSettings,
     /// Present if a listener uses TLS.
     pub(crate) tls: Option<Arc<Tls>>,
 }
@@ -113,18 +116,20 @@ impl HttpSettings {
         {
             return Err(SettingsError(format!(
                 "other machines can reach the listener {exposed}, and it asks for no login: set \
-                 authentication.method=BASIC and authentication.users.file, or use https with \
+                 authentication.method=KAFKA, or set authentication.method=BASIC and authentication.users.file, or use https with \
                  ssl.client.authentication=REQUIRED, or let everybody in with authentication.method=OPEN"
             )));
         }
         let (limits, browsers) = (Limits::parse(given)?, Browsers::parse(given, &listeners)?);
-        Ok(HttpSettings { listeners, limits, browsers, login, tls })
+        let authorization = AuthorizationSettings::parse(given)?;
+        Ok(HttpSettings { listeners, limits, browsers, login, authorization, tls })
     }
 
     /// Whether a setting belongs to the HTTP server.
     pub fn knows(name: &str) -> bool {
-        let lists: [&[&str]; 7] = [
+        let lists: [&[&str]; 8] = [
             &OWN,
+            &access::SETTINGS,
             &limits::CONNECTIONS,
             &browsers::SETTINGS,
             &login::SETTINGS,
@@ -132,7 +137,8 @@ impl HttpSettings {
             &REFUSED,
             &WITHOUT_EFFECT,
         ];
-        lists.iter().any(|list| list.contains(&name)) || name.starts_with(OF_ONE_LISTENER)
+        lists.iter().any(|list| list.contains(&name))
+            || [OF_ONE_LISTENER, kafka_login::PREFIX].iter().any(|it| name.starts_with(it))
     }
 
     /// The defaults, with a free port on 127.0.0.1.
@@ -142,6 +148,7 @@ impl HttpSettings {
             limits: Limits::DEFAULT,
             browsers: Browsers::default(),
             login: None,
+            authorization: AuthorizationSettings::default(),
             tls: None,
         }
     }

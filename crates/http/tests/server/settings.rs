@@ -36,7 +36,7 @@ fn a_refusal_names_its_setting() {
         ("idle.timeout.ms=0", "idle.timeout.ms=0"),
         ("max.request.header.size=8191", "from 8192"),
         ("max.buffered.body.size=1000", "max.buffered.body.size"),
-        ("authentication.method=BEARER", "only BASIC"),
+        ("authentication.method=BEARER", "only KAFKA, BASIC"),
         ("authentication.method=BASIC", "authentication.users.file"),
         ("authentication.users.file=/no/such/file", "/no/such/file"),
         (&format!("{users}\nauthentication.method=NONE"), "remove one"),

@@ -1,15 +1,10 @@
-//! For tests: a `POST` whose body stays open.
+//! A `POST` whose body stays open.
 
-#![expect(clippy::expect_used, reason = "only tests use it")]
-
+use super::PATIENCE;
 use std::io;
-use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-
-/// Only a failing test waits for this long.
-const PATIENCE: Duration = Duration::from_secs(180);
 
 /// The chunk that ends a body.
 pub const END: &str = "0\r\n\r\n";

@@ -1,0 +1,279 @@
+//! Reads the cluster's ACLs, and keeps them for a moment.
+//!
+//! One read runs at a time, and only while somebody asks. If the ACLs cannot be read, callers are denied.
+
+use super::{Denial, Permissions};
+use crate::settings::{Given, HttpSettings, SettingsError};
+use headwater_client::admin::{ConfigResource, DescribeCluster, DescribeConfigs};
+use headwater_client::{AdminClient, AdminError, CallError, ErrorCode, SendError};
+use headwater_security::Principal;
+use headwater_security::acl::{Acl, AclFilter, Acls, Fields, Permission, Policy, WILDCARD};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout, timeout_at};
+
+/// The setting that turns the checks off.
+pub const ENABLED: &str = "authorization.enabled";
+const PREFIX: &str = "authorization.";
+/// The broker's settings that grant permissions without an ACL.
+const POLICY: [&str; 2] = ["super.users", "allow.everyone.if.no.acl.found"];
+pub(crate) const SETTINGS: [&str; 3] =
+    [ENABLED, "authorization.super.users", "authorization.allow.everyone.if.no.acl.found"];
+
+/// From this age on, a request starts a read.
+const REFRESH_AGE: Duration = Duration::from_secs(1);
+/// From this age on, a request waits for that read.
+const FRESH_AGE_MAX: Duration = Duration::from_secs(3);
+/// While reads fail or take longer than `WAIT_MAX`, the last ACLs count up to this age.
+const STALE_AGE_MAX: Duration = Duration::from_secs(60);
+const WAIT_MAX: Duration = Duration::from_secs(2);
+const READ_TIME_MAX: Duration = Duration::from_secs(10);
+/// The policy changes only when brokers restart.
+const POLICY_AGE_MAX: Duration = Duration::from_secs(30);
+/// This many brokers are asked for the policy at once, because some may be down.
+const BROKERS_ASKED_MAX: usize = 3;
+
+type Settings = BTreeMap<String, String>;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct AuthorizationSettings {
+    is_disabled: bool,
+    /// Under the broker's names, for a cluster that does not tell them.
+    policy: Settings,
+}
+
+impl AuthorizationSettings {
+    pub fn parse(given: Given<'_>) -> Result<AuthorizationSettings, SettingsError> {
+        let is_disabled = match given.get(ENABLED).map(str::to_ascii_lowercase).as_deref() {
+            None | Some("true") => false,
+            Some("false") => true,
+            Some(_) => return Err(SettingsError(format!("{ENABLED} must be true or false"))),
+        };
+        let set = |name: &str| Some((name.into(), given.get(&[PREFIX, name].concat())?.into()));
+        let own: Settings = POLICY.into_iter().filter_map(set).collect();
+        policy(&Settings::new(), &own).map_err(|text| SettingsError([PREFIX, &text].concat()))?;
+        Ok(AuthorizationSettings { is_disabled, policy: own })
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Rules {
+    pub policy: Policy,
+    pub acls: Acls,
+}
+
+/// Gives the permissions of a service's callers. Clones share what they have read.
+#[derive(Clone)]
+pub struct Authorizer(Arc<Inner>);
+
+struct Inner {
+    service: &'static str,
+    admin: AdminClient,
+    settings: AuthorizationSettings,
+    state: watch::Sender<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// The start of the last successful read, and its result. That is `None` if the cluster has no authorizer.
+    known: Option<(Instant, Option<Arc<Rules>>)>,
+    of_brokers: Option<(Instant, Settings)>,
+    /// The start of the last read.
+    began: Option<Instant>,
+    is_reading: bool,
+    failure: Option<String>,
+}
+
+impl State {
+    fn rules_within(&self, age: Duration) -> Option<Option<Arc<Rules>>> {
+        self.known.as_ref().filter(|(at, _)| at.elapsed() < age).map(|(_, rules)| rules.clone())
+    }
+
+    /// A cluster without an authorizer stays open while it is down.
+    fn stale_rules(&self) -> Option<Option<Arc<Rules>>> {
+        let is_open = matches!(self.known, Some((_, None)));
+        self.rules_within(if is_open { Duration::MAX } else { STALE_AGE_MAX })
+    }
+}
+
+impl Authorizer {
+    /// `admin` is the service's own client. It needs `DESCRIBE` and `DESCRIBE_CONFIGS` on the cluster.
+    pub fn new(service: &'static str, admin: AdminClient, settings: &HttpSettings) -> Authorizer {
+        let (settings, state) = (settings.authorization.clone(), watch::Sender::default());
+        Authorizer(Arc::new(Inner { service, admin, settings, state }))
+    }
+
+    /// The permissions of `principal`, by ACLs that are at most a few seconds old.
+    ///
+    /// # Errors
+    /// The ACLs cannot be read. A later call may succeed.
+    pub async fn permissions(&self, principal: &Principal) -> Result<Permissions, Denial> {
+        Ok(Permissions::new(self.0.service, principal.clone(), self.rules().await?))
+    }
+
+    pub(super) fn no_permissions(&self, principal: &Principal) -> Permissions {
+        Permissions::new(self.0.service, principal.clone(), Some(Arc::default()))
+    }
+
+    /// Reads until a read succeeds, so that the service knows its cluster before an outage.
+    pub(crate) async fn prepare(self) {
+        while self.rules().await.is_err() {
+            tokio::time::sleep(FRESH_AGE_MAX).await;
+        }
+    }
+
+    async fn rules(&self) -> Result<Option<Arc<Rules>>, Denial> {
+        if self.0.settings.is_disabled {
+            return Ok(None);
+        }
+        let began = self.begin_read_if_due();
+        let mut states = self.0.state.subscribe();
+        let wait = {
+            let state = states.borrow();
+            match (state.rules_within(FRESH_AGE_MAX), state.stale_rules()) {
+                (Some(fresh), _) => return Ok(fresh),
+                (_, Some(stale)) if state.failure.is_some() => return Ok(stale),
+                (_, Some(_)) => WAIT_MAX,
+                (_, None) => READ_TIME_MAX,
+            }
+        };
+        let ended = states.wait_for(|state| !state.is_reading || state.began != Some(began));
+        drop(timeout_at(began + wait, ended).await);
+        let state = states.borrow();
+        let failure = || state.failure.as_deref().unwrap_or("no broker answers");
+        state.stale_rules().ok_or_else(|| Denial::unchecked(failure()))
+    }
+
+    /// Gives the start of the last read.
+    fn begin_read_if_due(&self) -> Instant {
+        let mut began = Instant::now();
+        let is_due = self.0.state.send_if_modified(|state| match state.began {
+            Some(last) if state.is_reading || last.elapsed() < REFRESH_AGE => {
+                began = last;
+                false
+            }
+            _ => {
+                (state.began, state.is_reading) = (Some(began), true);
+                true
+            }
+        });
+        if is_due {
+            tokio::spawn(Arc::clone(&self.0).refresh(began));
+        }
+        began
+    }
+}
+
+impl Inner {
+    async fn refresh(self: Arc<Self>, began: Instant) {
+        let read = timeout(READ_TIME_MAX, self.read()).await;
+        let read = read.unwrap_or_else(|_| Err("no broker answers".to_owned()));
+        self.state.send_modify(|state| {
+            state.is_reading = false;
+            match read {
+                Ok(rules) => (state.known, state.failure) = (Some((began, rules)), None),
+                Err(error) => {
+                    if state.failure.is_none() {
+                        tracing::warn!(service = self.service, error, "cannot read the ACLs");
+                    }
+                    state.failure = Some(error);
+                }
+            }
+        });
+    }
+
+    async fn read(&self) -> Result<Option<Arc<Rules>>, String> {
+        let listed = match self.admin.describe_acls(AclFilter::default()).await {
+            Ok(listed) => listed,
+            Err(AdminError::Call(CallError::Send { cause: SendError::Unsupported(_), .. })) => {
+                return Ok(None);
+            }
+            Err(error) if error.error_code() == Some(ErrorCode::SecurityDisabled) => {
+                return Ok(None);
+            }
+            Err(error) if is_denied(&error) => {
+                return Err(format!(
+                    "its own user needs DESCRIBE on the cluster to read the ACLs. Add that ACL, or set \
+                     {ENABLED}=false to let every caller use this service's own permissions"
+                ));
+            }
+            Err(error) => return Err(error.to_string()),
+        };
+        let mut acls = Acls::default();
+        for acl in listed {
+            // A proxy or another server may stand in front of the caller. So a denial counts for every host, and a
+            // permission only if it names no host.
+            let everywhere = Acl::from_fields(Fields { host: WILDCARD, ..acl.fields() });
+            let is_denial = acl.permission() == Permission::Deny;
+            acls.insert(if is_denial { everywhere.map_err(|it| it.to_string())? } else { acl });
+        }
+        let policy = policy(&self.of_brokers().await?, &self.settings.policy)?;
+        Ok(Some(Arc::new(Rules { policy, acls })))
+    }
+
+    /// The brokers' policy. If they do not answer in time, the last one stays.
+    async fn of_brokers(&self) -> Result<Settings, String> {
+        let last = self.state.borrow().of_brokers.clone();
+        let settings = match last {
+            Some((at, last)) if at.elapsed() < POLICY_AGE_MAX => return Ok(last),
+            Some((_, last)) => {
+                let read = timeout(WAIT_MAX / 2, self.ask_brokers()).await;
+                read.ok().and_then(Result::ok).unwrap_or(last)
+            }
+            None => self.ask_brokers().await?,
+        };
+        self.state.send_modify(|state| state.of_brokers = Some((Instant::now(), settings.clone())));
+        Ok(settings)
+    }
+
+    /// A broker may hide these settings, which grants fewer permissions.
+    async fn ask_brokers(&self) -> Result<Settings, String> {
+        let cluster = self.admin.describe_cluster(DescribeCluster::default()).await;
+        let brokers = cluster.map_err(|error| error.to_string())?.brokers;
+        let mut answers = JoinSet::new();
+        for broker in brokers.iter().take(BROKERS_ASKED_MAX) {
+            let names = POLICY.map(str::to_owned);
+            let resources = [(ConfigResource::broker(broker.id), Some(names.into()))];
+            let call = DescribeConfigs { resources: resources.into(), ..Default::default() };
+            let admin = self.admin.clone();
+            answers.spawn(async move { admin.describe_configs(call).await.into_values().next() });
+        }
+        let mut failure = "no broker is registered".to_owned();
+        while let Some(answer) = answers.join_next().await {
+            match answer.ok().flatten() {
+                Some(Ok(entries)) => {
+                    let pairs = entries.into_iter().filter_map(|it| Some((it.name, it.value?)));
+                    return Ok(pairs.collect());
+                }
+                Some(Err(error)) if is_denied(&error) => return Ok(Settings::new()),
+                Some(Err(error)) => failure = error.to_string(),
+                None => {}
+            }
+        }
+        Err(failure)
+    }
+}
+
+fn is_denied(error: &AdminError) -> bool {
+    error.error_code() == Some(ErrorCode::ClusterAuthorizationFailed)
+}
+
+fn policy(of_brokers: &Settings, own: &Settings) -> Result<Policy, String> {
+    let setting = |name: &str| match name {
+        "authorizer.class.name" => {
+            Some("org.apache.kafka.metadata.authorizer.StandardAuthorizer".to_owned())
+        }
+        _ => own.get(name).or_else(|| of_brokers.get(name)).cloned(),
+    };
+    Ok(Policy::from_settings(&setting)?.unwrap_or_default())
+}
+
+impl fmt::Debug for Authorizer {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Authorizer").field("of", &self.0.service).finish_non_exhaustive()
+    }
+}
