@@ -75,7 +75,7 @@ const EDGES: [(&str, &[&str]); 67] = [
     ("headwater-launch", &["broker", "metadata"]),
     ("headwater-server", &["broker", "launch", "service"]),
     ("headwater-service", &[]),
-    ("headwater-operations", &["client", "metadata", "protocol", "security", "types"]),
+    ("headwater-operations", &["client", "consumer", "metadata", "protocol", "security", "types"]),
     (
         "headwater-offline",
         &["client", "controller", "log", "metadata", "protocol", "security", "types"],
