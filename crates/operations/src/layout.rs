@@ -57,13 +57,7 @@ impl Layout {
         let Self { brokers, .. } = Self::read_brokers(admin).await?;
         let names: Vec<_> =
             admin.list_topics().await?.into_iter().map(|topic| topic.name).collect();
-        let mut partitions = BTreeMap::new();
-        for (name, outcome) in admin.describe_topics(names).await {
-            let Some(topic) = unless_deleted(outcome)? else { continue };
-            let keyed = |one: PartitionDescription| (PartitionKey::new(&name, one.index), one);
-            partitions.extend(topic.partitions.into_iter().map(keyed));
-        }
-        Ok(Self { brokers, partitions, moving: Moving::new() })
+        Ok(Self { brokers, partitions: partitions(admin, names).await?, moving: Moving::new() })
     }
 
     /// The brokers that are not fenced.
@@ -163,6 +157,20 @@ impl Layout {
         }
         asked.join_all().await.into_iter().flatten().flatten().collect()
     }
+}
+
+/// Asks for the partitions of some topics.
+pub async fn partitions(
+    admin: &AdminClient,
+    topics: Vec<String>,
+) -> Result<BTreeMap<PartitionKey, PartitionDescription>, AdminError> {
+    let mut partitions = BTreeMap::new();
+    for (name, outcome) in admin.describe_topics(topics).await {
+        let Some(topic) = unless_deleted(outcome)? else { continue };
+        let keyed = |one: PartitionDescription| (PartitionKey::new(&name, one.index), one);
+        partitions.extend(topic.partitions.into_iter().map(keyed));
+    }
+    Ok(partitions)
 }
 
 /// Asks for the running reassignments.

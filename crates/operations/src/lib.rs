@@ -30,6 +30,8 @@ pub mod cluster;
 pub mod elect;
 mod error;
 pub mod groups;
+#[doc(hidden)]
+pub mod internal;
 mod layout;
 pub mod reassign;
 mod remedies;

@@ -1,5 +1,6 @@
 //! Says whether a cluster is healthy, or whether it can go on without a node.
 
+use super::services::{Services, not_ready};
 use super::survey::{Survey, survey};
 use crate::Error;
 use crate::layout::LOOK_EVERY;
@@ -18,6 +19,10 @@ pub struct Options {
     pub before_stop: Option<BrokerId>,
     /// Look again for so long, until the answer is good.
     pub wait: Duration,
+    /// Leave out the registry, Connect and SQL.
+    pub brokers_only: bool,
+    /// Also ask `/readyz` at these addresses, such as `https://HOST:8081`.
+    pub service_urls: Vec<String>,
 }
 
 /// The verdict.
@@ -40,7 +45,7 @@ pub async fn check(admin: &AdminClient, options: &Options) -> Result<Report, Err
     let (began, mut admin) = (Instant::now(), admin.clone());
     loop {
         let report = match survey(&mut admin).await {
-            Ok(survey) => Ok(judge(options, &survey)?),
+            Ok(survey) => Ok(judge(&admin, options, survey).await?),
             Err(error) => Err(error),
         };
         let is_good = report.as_ref().is_ok_and(|report| report.ok);
@@ -51,11 +56,23 @@ pub async fn check(admin: &AdminClient, options: &Options) -> Result<Report, Err
     }
 }
 
-fn judge(options: &Options, survey: &Survey) -> Result<Report, Error> {
+async fn judge(
+    admin: &AdminClient,
+    options: &Options,
+    mut survey: Survey,
+) -> Result<Report, Error> {
     let findings = match options.before_stop {
         Some(node) if !survey.may_have(node) => return Err(Error::NoSuchNode(node)),
         Some(node) => survey.before_stop(node),
-        None => survey.findings(),
+        None if options.brokers_only => survey.findings(),
+        None => {
+            let (services, not_ready) = tokio::join!(
+                Services::read(admin, &survey.layout),
+                not_ready(admin, &options.service_urls)
+            );
+            survey.services = services;
+            survey.findings_with([not_ready])
+        }
     };
     let ok = findings.iter().all(|finding| finding.severity == Severity::Advice);
     Ok(Report { ok, before_stop: options.before_stop.map(|id| id.0), findings })

@@ -9,5 +9,6 @@ pub mod members;
 mod quorum;
 pub mod remove;
 mod rules;
+mod services;
 mod sites;
 mod survey;

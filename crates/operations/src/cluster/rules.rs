@@ -5,6 +5,7 @@ use super::quorum::{LAG_MAX_MS, now_ms};
 use super::sites;
 use super::survey::Survey;
 use crate::elect::unclean_commands;
+use crate::internal::TopicKind;
 use crate::reassign::planner::CORDONED;
 use crate::report::commands;
 use headwater_client::core::admin::{PartitionKey, QuorumDescription, QuorumReplica};
@@ -41,9 +42,17 @@ impl Partition {
 impl Survey {
     /// All that is wrong, the worst first.
     pub fn findings(&self) -> Vec<Finding> {
+        self.findings_with([])
+    }
+
+    /// The same with further findings.
+    pub fn findings_with(&self, more: impl IntoIterator<Item = Finding>) -> Vec<Finding> {
         let all = self.of_whole_cluster().into_iter().chain(self.outages()).chain(self.warnings());
         let all = all.chain(sites::findings(self)).chain(self.advice());
-        all.filter(|finding| !finding.subjects.is_empty()).collect()
+        let all = all.chain(self.services.findings()).chain(more);
+        let mut all: Vec<_> = all.filter(|finding| !finding.subjects.is_empty()).collect();
+        all.sort_by_key(|finding| finding.severity as u8);
+        all
     }
 
     /// All that would be wrong without a node.
@@ -195,10 +204,11 @@ impl Survey {
         ]
     }
 
-    fn warnings(&self) -> [Finding; 5] {
+    fn warnings(&self) -> [Finding; 6] {
         let (layout, voters) = (&self.layout, self.voters());
         let down: Vec<_> =
             layout.brokers.keys().copied().filter(|&id| !layout.is_active(id)).collect();
+        let weak = self.weak_service_topics();
         [
             Finding {
                 severity: Severity::Warning,
@@ -229,7 +239,42 @@ impl Survey {
                 subjects: self.partitions(|one| !one.is_complete()),
                 remedy: "a replica catches up by itself while its broker runs".into(),
             },
+            Finding {
+                severity: Severity::Warning,
+                kind: "service_few_replicas",
+                message: "topics of the services that cannot do without one broker",
+                remedy: format!(
+                    "the platform adds replicas when a broker joins, unless the service's settings name a lower \
+                    factor. {}",
+                    self.replicas_remedy(&weak)
+                ),
+                subjects: weak,
+            },
         ]
+    }
+
+    /// The replicas that the cluster can give each partition.
+    fn replicas_wanted(&self) -> usize {
+        self.open_brokers().len().min(DEFAULT_REPLICATION_FACTOR_MAX)
+    }
+
+    fn replicas_remedy(&self, topics: &[String]) -> String {
+        let (topics, wanted) = (topics.join(" "), self.replicas_wanted());
+        format!(
+            "`headwater partition reassign {topics} --replication-factor {wanted}` shows a plan"
+        )
+    }
+
+    /// The topics with a service's state that have no spare replica, although the cluster has brokers for more.
+    fn weak_service_topics(&self) -> Vec<String> {
+        let wanted = self.replicas_wanted();
+        let mut keys = self.keys(|one| one.replicas.len() < wanted.min(one.minimum + 1));
+        // The log holds no state, and ksqlDB has one replica by default.
+        keys.retain(|key| {
+            let kind = self.services.topics.get(&key.topic);
+            !matches!(kind, None | Some(TopicKind::SqlLog | TopicKind::Ksqldb))
+        });
+        texts(keys.iter().map(|key| &key.topic).collect::<BTreeSet<_>>())
     }
 
     /// A broker that hangs beside its running controller looks like one whose node has dropped the role.
@@ -253,9 +298,10 @@ impl Survey {
     fn advice(&self) -> [Finding; 7] {
         let layout = &self.layout;
         let active = self.open_brokers();
-        let wanted = active.len().min(DEFAULT_REPLICATION_FACTOR_MAX);
+        let (wanted, weak) = (self.replicas_wanted(), self.weak_service_topics());
         let short = layout.partitions.keys().filter(|key| layout.target(key).len() < wanted);
-        let short = texts(short.map(|key| &key.topic).collect::<BTreeSet<_>>());
+        let short = short.map(|key| &key.topic).filter(|topic| !weak.contains(topic));
+        let short = texts(short.collect::<BTreeSet<_>>());
         let racks =
             |ids: &[BrokerId]| ids.iter().map(|&id| layout.rack(id)).collect::<BTreeSet<_>>().len();
         let has_racks = racks(&active) > 1;
@@ -274,10 +320,7 @@ impl Survey {
                 severity: Severity::Advice,
                 kind: "few_replicas",
                 message: "topics with fewer replicas than the cluster can hold",
-                remedy: format!(
-                    "`headwater partition reassign {} --replication-factor {wanted}` shows a plan",
-                    short.join(" ")
-                ),
+                remedy: self.replicas_remedy(&short),
                 subjects: short,
             },
             Finding {
@@ -492,6 +535,24 @@ mod tests {
         let survey = survey("aab", &[&[1], &[1, 2]]);
         assert_eq!(told(survey.findings()), ["Advice few_replicas t", "Advice one_rack t-1"]);
         assert_eq!(told(survey.before_stop(BrokerId(1))), ["Advice no_spare_replica t-0,t-1"]);
+    }
+
+    #[test]
+    fn a_service_topic_without_a_spare_replica_is_a_warning() {
+        let (warning, advice) = (["Warning service_few_replicas t"], ["Advice few_replicas t"]);
+        let judge = |racks, replicas: &[i32], minimum, kind| {
+            let mut survey = survey(racks, &[replicas]);
+            survey.minimums.insert("t".into(), minimum);
+            survey.services.topics.insert("t".into(), kind);
+            let mut findings = survey.findings();
+            findings.retain(|one| one.kind.ends_with("few_replicas"));
+            told(findings)
+        };
+        assert_eq!(judge("aaa", &[1], 1, TopicKind::Schemas), warning);
+        assert_eq!(judge("aaa", &[1, 2], 2, TopicKind::SqlQuery), warning);
+        assert_eq!(judge("aaa", &[1, 2], 1, TopicKind::Schemas), advice);
+        assert_eq!(judge("aaa", &[1], 1, TopicKind::Ksqldb), advice);
+        assert!(judge("a", &[1], 1, TopicKind::Schemas).is_empty());
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Gathers all that the rules of health judge. A node that is down or hangs must not end the survey.
 
+use super::services::Services;
 use super::{drain, identity, quorum};
 use crate::Error;
 use crate::layout::{Layout, PROBE_TIMEOUT, config_values};
@@ -47,6 +48,8 @@ pub struct Survey {
     pub cordoned: BTreeSet<BrokerId>,
     /// A broker's values of [`SETTINGS`].
     pub settings: BTreeMap<String, usize>,
+    /// Empty unless the caller has filled it.
+    pub services: Services,
 }
 
 /// The broker settings that decide the replicas of later topics.
@@ -114,6 +117,7 @@ pub async fn survey(admin: &mut AdminClient) -> Result<Survey, Error> {
         shared_addresses,
         controllers,
         silent_voters,
+        services: Services::default(),
     })
 }
 

@@ -32,7 +32,29 @@ impl<'a> Planner<'a> {
         let is_open = |id: &BrokerId| {
             cordoned.get(&ConfigResource::broker(*id)).is_none_or(|folders| folders != ALL_FOLDERS)
         };
-        Ok(Self { layout, open: layout.active().filter(is_open).collect() })
+        Ok(Self::among(layout, layout.active().filter(is_open).collect()))
+    }
+
+    /// Plans with these brokers.
+    pub fn among(layout: &'a Layout, open: Vec<BrokerId>) -> Self {
+        Self { layout, open }
+    }
+
+    /// Adds replicas up to each topic's factor, as far as there are brokers. It removes none, and it leaves out the
+    /// partitions that have no leader to copy from.
+    pub fn grow(&self, factors: &BTreeMap<String, usize>) -> Targets {
+        let mut placer = self.placer();
+        let grown = self.layout.partitions.iter().filter_map(|(key, partition)| {
+            partition.leader.filter(|&id| self.layout.is_active(id))?;
+            let mut replicas = self.layout.target(key);
+            let before = replicas.len();
+            placer.extend(&mut replicas, *factors.get(&key.topic)?, &[]);
+            (replicas.len() > before).then(|| {
+                placer.choose_leader(&mut replicas);
+                (key.clone(), replicas)
+            })
+        });
+        grown.collect()
     }
 
     /// Gives partitions so many replicas.
@@ -221,7 +243,7 @@ mod tests {
 
     fn planner(layout: &Layout) -> (Planner<'_>, Vec<PartitionKey>) {
         (
-            Planner { layout, open: layout.active().collect() },
+            Planner::among(layout, layout.active().collect()),
             layout.partitions.keys().cloned().collect(),
         )
     }
@@ -237,6 +259,18 @@ mod tests {
         assert_eq!(numbers(planner.resize(&keys, 3).unwrap()), [[1, 2, 3], [2, 3, 1], [3, 1, 2]]);
         let failure = planner.resize(&keys, 4).unwrap_err();
         assert_eq!(failure.to_string(), "t-0 needs 4 replicas, but only 3 brokers can hold one");
+    }
+
+    #[test]
+    fn growth_prefers_other_racks_and_avoids_fenced_and_cordoned_brokers() {
+        let mut layout = Layout::example("aabc", &[&[1], &[4], &[1, 2, 3]]);
+        layout.brokers.get_mut(&BrokerId(4)).unwrap().fenced = true;
+        let grow =
+            |planner: Planner<'_>, factor| numbers(planner.grow(&[("t".into(), factor)].into()));
+        assert_eq!(grow(planner(&layout).0, 2), [[1, 3]]);
+        assert_eq!(grow(planner(&layout).0, 4), [[1, 3, 2]]);
+        assert!(grow(planner(&layout).0, 1).is_empty());
+        assert_eq!(grow(Planner::among(&layout, vec![BrokerId(1), BrokerId(2)]), 3), [[1, 2]]);
     }
 
     #[test]
