@@ -66,8 +66,9 @@ pub use settings::{HttpSettings, SettingsError};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::access::{
-        Authorizer, Denial, ENABLED as AUTHORIZATION_ENABLED, Need, ON_BEHALF_OF, Permissions,
-        Resource, Route, on_behalf_of, routes_in_markdown, topic_of_subject,
+        Authorizer, Denial, ENABLED as AUTHORIZATION_ENABLED, Need, ON_BEHALF_OF, PeerAddress,
+        Permissions, Resource, Route, WHOAMI, failed_login, on_behalf_of, routes_in_markdown,
+        topic_of_subject,
     };
     pub use headwater_security::acl::Operation;
 }

@@ -1,6 +1,6 @@
 //! The way of one request: browser checks, probes, login, permission, body, handler. Start at [`answer`].
 
-use crate::access::{self, Entry};
+use crate::access::{self, Entry, PeerAddress, WHOAMI};
 use crate::connection::Caller;
 use crate::limits;
 use crate::login::Denied;
@@ -111,6 +111,12 @@ async fn decide(
         let permissions;
         (permissions, entry) = guard.admit(principal, caller.address, &parts).await?;
         principal = permissions.principal().clone();
+        if reads && parts.uri.path() == WHOAMI.path {
+            let (principal, enforced) = (principal.as_str(), permissions.is_enforced());
+            let body = serde_json::json!({"principal": principal, "enforced": enforced});
+            let headers = [(header::CONTENT_TYPE, "application/json")];
+            return Ok((headers, body.to_string()).into_response());
+        }
         parts.extensions.insert(permissions);
     }
     let (body, rest) = match unread.take() {
@@ -123,6 +129,7 @@ async fn decide(
         parts.extensions.insert(rest);
     }
     parts.extensions.insert(principal);
+    parts.extensions.insert(PeerAddress(caller.address));
     let request = Request::from_parts(parts, Body::from(body));
     if request.method().is_safe() {
         return handle(shared, request, entry).await;

@@ -158,6 +158,14 @@ impl HttpSettings {
         self.login.is_some() || self.tls.as_ref().is_some_and(|tls| tls.asks_for_certificate)
     }
 
+    /// Whether the password or token of an admitted request is still valid. A stream asks every few seconds.
+    #[doc(hidden)]
+    pub async fn still_admits(&self, headers: &axum::http::HeaderMap) -> bool {
+        let has_credentials = headers.contains_key(axum::http::header::AUTHORIZATION);
+        let Some(login) = self.login.as_ref().filter(|_| has_credentials) else { return true };
+        login.check(headers, &crate::Principal::anonymous()).await.is_ok()
+    }
+
     /// Whether a request comes from no page, from a page of this server, or from an allowed one. The server checks this
     /// for each change. A handler needs it only for a `GET` that changes something.
     pub fn allows_sender(&self, headers: &axum::http::HeaderMap) -> bool {

@@ -29,7 +29,7 @@ pub(super) fn has_room_for_denial() -> bool {
 }
 
 /// The line leaves out the user's name, because that may be a password in the wrong field.
-pub(crate) fn failed_login(service: &str, address: IpAddr, reason: &str) {
+pub fn failed_login(service: &str, address: IpAddr, reason: &str) {
     if has_room_for_denial() {
         tracing::info!(target: TARGET, service, %address, action = "log in", outcome = "denied", reason, "request");
     }

@@ -120,7 +120,7 @@ impl Authorizer {
     }
 
     /// Reads until a read succeeds, so that the service knows its cluster before an outage.
-    pub(crate) async fn prepare(self) {
+    pub async fn prepare(self) {
         while self.rules().await.is_err() {
             tokio::time::sleep(FRESH_AGE_MAX).await;
         }

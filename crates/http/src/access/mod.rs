@@ -8,7 +8,8 @@ mod authorizer;
 mod permissions;
 mod routes;
 
-pub(crate) use audit::{Entry, failed_login};
+pub(crate) use audit::Entry;
+pub use audit::failed_login;
 pub(crate) use authorizer::{AuthorizationSettings, SETTINGS};
 pub use authorizer::{Authorizer, ENABLED};
 pub use permissions::{Denial, Permissions, Resource, topic_of_subject};
@@ -33,6 +34,15 @@ pub fn on_behalf_of(principal: &Principal) -> String {
     STANDARD.encode(principal.as_str())
 }
 
+/// Each guarded service answers this with the caller's `principal`, and with `enforced` if the ACLs decide for it.
+pub const WHOAMI: Route =
+    Route::new("GET", "/whoami", "identify the caller", Need::Handler("none"));
+
+/// The address of a request's sender. Each handler gets it as an extension.
+#[derive(Clone, Copy, Debug)]
+#[expect(clippy::exhaustive_structs, reason = "only our own crates use it")]
+pub struct PeerAddress(pub IpAddr);
+
 /// The authorizer of a service, with its routes.
 pub(crate) struct Guard {
     pub authorizer: Authorizer,
@@ -49,7 +59,9 @@ impl Guard {
         parts: &Parts,
     ) -> Result<(Permissions, Option<Entry>), Refusal> {
         let path = (self.canonical_path)(parts.uri.path());
-        let found = routes::find(self.routes, &parts.method, &path);
+        let routes: &[Route] =
+            if parts.uri.path() == WHOAMI.path { &[WHOAMI] } else { self.routes };
+        let found = routes::find(routes, &parts.method, &path);
         let named = parts.headers.get(ON_BEHALF_OF).map(named_principal).transpose()?;
         let named = named.filter(|named| *named != sender);
         let permissions = match self.authorizer.permissions(&sender).await {

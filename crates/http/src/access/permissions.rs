@@ -164,12 +164,19 @@ impl Permissions {
     /// The caller lacks the permission.
     pub fn need(&self, operation: Operation, resource: Resource<'_>) -> Result<(), Denial> {
         self.seen.first.get_or_init(|| object(resource));
+        self.check(operation, resource).inspect_err(|_| {
+            self.seen.was_denied.store(true, Relaxed);
+            self.audit_denial(self.action, &object(resource), &format!("lacks {operation}"));
+        })
+    }
+
+    /// The same, for a caller that logs the denial itself.
+    ///
+    /// # Errors
+    /// The caller lacks the permission.
+    pub fn check(&self, operation: Operation, resource: Resource<'_>) -> Result<(), Denial> {
         if self.allows(operation, resource) {
             return Ok(());
-        }
-        self.seen.was_denied.store(true, Relaxed);
-        if audit::has_room_for_denial() {
-            self.log(true, self.action, &object(resource), &format!("denied: lacks {operation}"));
         }
         let name = resource.in_acls().1;
         let place = match resource {
@@ -190,6 +197,13 @@ impl Permissions {
     /// Logs a change that its route cannot name, such as one statement of several. Pass no secret.
     pub fn audit(&self, action: &str, object: &str, outcome: &str) {
         self.log(true, action, object, outcome);
+    }
+
+    /// Logs a denial, unless this minute has had too many.
+    pub fn audit_denial(&self, action: &str, object: &str, reason: &str) {
+        if audit::has_room_for_denial() {
+            self.log(true, action, object, &format!("denied: {reason}"));
+        }
     }
 
     pub(super) fn first_needed(&self) -> Option<&str> {

@@ -29,7 +29,7 @@ pub enum Need {
 
 impl Need {
     /// The operation and the resource, unless the server has nothing to check.
-    pub(crate) fn on(self, name: &str) -> Option<(Operation, Resource<'_>)> {
+    pub fn on(self, name: &str) -> Option<(Operation, Resource<'_>)> {
         match self {
             Need::Login | Need::Handler(_) => None,
             Need::Cluster(operation) => Some((operation, Resource::Cluster)),
