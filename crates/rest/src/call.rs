@@ -1,5 +1,6 @@
 //! One request as the handlers see it, and their answers in JSON.
 
+use crate::caller::Caller;
 use crate::limits::PLAIN_BODY_BYTES_MAX;
 use crate::refusal::{Outcome, Refusal};
 use crate::server::Shared;
@@ -8,6 +9,7 @@ use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use headwater_http::internal::Permissions;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -20,6 +22,7 @@ const BOM: &[u8] = "\u{feff}".as_bytes();
 
 pub(crate) struct Call {
     pub shared: Arc<Shared>,
+    pub caller: Caller,
     pub head: Parts,
     pub body: Bytes,
     params: RawPathParams,
@@ -37,7 +40,11 @@ impl FromRequest<Arc<Shared>> for Call {
         let body = axum::body::to_bytes(body, usize::MAX).await;
         let body = body.map_err(|error| Refusal::new(400, error))?;
         let body = if body.starts_with(BOM) { body.slice(BOM.len()..) } else { body };
-        let call = Self { shared: Arc::clone(shared), head, body, params };
+        let permissions = head.extensions.remove::<Permissions>();
+        let permissions =
+            permissions.ok_or_else(|| Refusal::new(500, "The request has no caller"))?;
+        let caller = Caller::new(shared, permissions);
+        let call = Self { shared: Arc::clone(shared), caller, head, body, params };
         match call.param("cluster") {
             Some(id) if id != shared.cluster_id => {
                 Err(Refusal::new(404, format_args!("The cluster {id} does not exist")))
@@ -64,7 +71,7 @@ impl Call {
     }
 
     pub fn is_v3(&self) -> bool {
-        self.head.uri.path().starts_with("/v3/")
+        crate::v3::has(self.head.uri.path())
     }
 
     pub fn header(&self, name: &str) -> Option<&str> {

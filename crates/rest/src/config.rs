@@ -20,12 +20,15 @@ const REGISTRY: &str = "schema.registry.";
 /// Protecting settings that the proxy cannot honour, each with the reason. They may be empty, `false` or 0.
 const REFUSED: [(&str, &str); 7] = [
     ("kafka.rest.resource.extension.class", "the proxy runs no Java plug-ins"),
-    ("confluent.rest.auth.propagate.method", "the proxy has one login for all callers"),
+    (
+        "confluent.rest.auth.propagate.method",
+        "set authentication.method=KAFKA, and the callers' ACLs apply",
+    ),
     ("rate.limit.enable", "give the proxy's Kafka user a quota"),
     ("api.v3.produce.rate.limit.enabled", "give the proxy's Kafka user a quota"),
     ("api.v3.produce.request.size.limit.max.bytes", "set max.request.body.size"),
-    ("api.endpoints.allowlist", "limit the proxy's Kafka user with ACLs"),
-    ("api.endpoints.blocklist", "limit the proxy's Kafka user with ACLs"),
+    ("api.endpoints.allowlist", "limit the callers with ACLs"),
+    ("api.endpoints.blocklist", "limit the callers with ACLs"),
 ];
 
 /// These settings tune the Java proxy.
@@ -66,6 +69,8 @@ pub struct RestConfig {
     pub(crate) lingers: bool,
     pub(crate) consumer: (Security, ConsumerConfig),
     pub(crate) registry: Option<RegistryClient>,
+    /// The settings of `registry`, without their prefix.
+    registry_settings: Properties,
     pub(crate) registers_schemas: bool,
     pub(crate) key_strategy: Strategy,
     pub(crate) value_strategy: Strategy,
@@ -134,6 +139,7 @@ impl RestConfig {
             key_strategy: registry.strategy("key.subject.name.strategy")?,
             value_strategy: registry.strategy("value.subject.name.strategy")?,
             registry: None,
+            registry_settings: Properties::new(),
             instance_timeout: Duration::from_millis(instance_timeout),
             instances_max,
             readers_max: given.parsed("stream.readers.max", READERS_MAX)?.into(),
@@ -143,9 +149,8 @@ impl RestConfig {
         };
         if let Some(url) = registry.text("url") {
             registry.0.insert("url".to_owned(), url);
-            let named = registry.0.iter().map(|(name, value)| (format!("{REGISTRY}{name}"), value));
-            let client = RegistryClient::from_properties(named);
-            config.registry = Some(client.map_err(about("schema.registry.*"))?);
+            config.registry_settings = registry.0;
+            config.registry = Some(config.registry_below("")?);
         }
         let settings = &mut config.consumer.1.settings;
         settings.prefetch_bytes = usize::try_from(settings.fetch_max_bytes).unwrap_or_default();
@@ -153,6 +158,18 @@ impl RestConfig {
             tracing::warn!(name, "the REST proxy does not know this setting");
         }
         Ok(config)
+    }
+
+    /// A client of the registry whose calls all begin with `path`.
+    pub(crate) fn registry_below(&self, path: &str) -> Result<RegistryClient, ConfigError> {
+        let below = |urls: &str| {
+            let urls = urls.split(',').map(str::trim).filter(|url| !url.is_empty());
+            urls.map(|url| [url.trim_end_matches('/'), path].concat()).collect::<Vec<_>>().join(",")
+        };
+        let named = self.registry_settings.iter().map(|(name, value)| {
+            (format!("{REGISTRY}{name}"), if name == "url" { below(value) } else { value.clone() })
+        });
+        RegistryClient::from_properties(named).map_err(about("schema.registry.*"))
     }
 }
 

@@ -1,7 +1,9 @@
 //! Writes the key or the value of a record as JSON.
 
 use crate::call::write;
+use crate::caller::Caller;
 use crate::format::{BASE64, Format, compact};
+use crate::refusal::code;
 use base64::Engine;
 use bytes::Bytes;
 use headwater_consumer::Record;
@@ -12,6 +14,8 @@ use serde_json::value::RawValue;
 pub(crate) enum Undecoded {
     /// The bytes are not in the format.
     Record(String),
+    /// The caller may not use the schema.
+    Denied(String),
     /// The registry has failed, so a later attempt may succeed.
     Registry(String),
 }
@@ -32,6 +36,7 @@ impl Decoders {
     /// object, array or string, text, or base64.
     pub async fn append(
         &self,
+        caller: &Caller,
         record: &Record,
         part: Part,
         format: Option<Format>,
@@ -43,7 +48,7 @@ impl Decoders {
         };
         let format = match format {
             Some(format) if format.schema_type().is_none() => format,
-            _ => match self.append_framed(record, part, format, out).await {
+            _ => match self.append_framed(caller, record, part, format, out).await {
                 Err(Undecoded::Record(_)) if format.is_none() => guess(bytes),
                 outcome => return outcome,
             },
@@ -64,6 +69,7 @@ impl Decoders {
 
     async fn append_framed(
         &self,
+        caller: &Caller,
         record: &Record,
         part: Part,
         wanted: Option<Format>,
@@ -85,6 +91,13 @@ impl Decoders {
         let reader = if wanted.is_none() { keys } else { reader };
         let framed = reader.open(payload.unwrap_or_default(), header).await;
         let framed = framed.map_err(failed)?.ok_or_else(unframed)?;
+        caller.need_schema(framed.id(), record.topic()).await.map_err(|it| {
+            match it.error_code {
+                code::UNAUTHORIZED => Undecoded::Denied(it.message),
+                code::INVALID_SCHEMA => Undecoded::Record(it.message),
+                _ => Undecoded::Registry(it.message),
+            }
+        })?;
         let schema = registry.schema(framed.id()).await.map_err(failed)?;
         let format = Format::of_schema(schema.schema_type());
         if let Some(wanted) = wanted.filter(|wanted| *wanted != format) {

@@ -1,10 +1,14 @@
 //! Turns the JSON of a key or a value into the bytes of a record, with the help of the registry.
 
+use crate::caller::Caller;
 use crate::format::{BASE64, Format, compact};
 use crate::limits::{ENCODER_AGE_MAX, ENCODER_BYTES_MAX, ENCODERS_MAX, SCHEMA_DATA_BYTES_MAX};
 use crate::refusal::{Outcome, Refusal, code};
 use crate::server::Shared;
 use base64::Engine;
+use headwater_http::Principal;
+use headwater_http::internal::{Operation, Resource};
+use headwater_registry_client::formats::framing::SchemaId;
 use headwater_registry_client::{
     Definition, Deleted, Part, RecordWriter, RegistryClient, RegistryError, Version,
 };
@@ -87,8 +91,8 @@ fn string(json: &str) -> Outcome<Cow<'_, str>> {
     }
 }
 
-/// The topic, whether the encoder is for keys, and the choice.
-type Key = (String, bool, Choice);
+/// The caller, the topic, whether the encoder is for keys, and the choice.
+type Key = (Principal, String, bool, Choice);
 
 /// The encoders of recent requests, and the sum of the texts behind them.
 #[derive(Default)]
@@ -97,6 +101,13 @@ pub(crate) struct Encoders(Mutex<(BTreeMap<Key, Kept>, usize)>);
 type Kept = (Instant, Arc<Encoder>);
 
 impl Shared {
+    pub fn registry(&self) -> Outcome<&RegistryClient> {
+        let message = "this format needs a schema registry: set schema.registry.url on the proxy";
+        self.config.registry.as_ref().ok_or_else(|| Refusal::new(422, message))
+    }
+}
+
+impl Caller {
     pub async fn encoder(&self, topic: &str, part: Part, choice: &Choice) -> Outcome<Arc<Encoder>> {
         if let Some(format) = choice.format.filter(|format| format.schema_type().is_none()) {
             if *choice != (Choice { format: Some(format), ..Choice::default() }) {
@@ -106,9 +117,27 @@ impl Shared {
             let (subject, schema_id, schema_version, writer) = (None, None, None, None);
             return Ok(Arc::new(Encoder { format, subject, schema_id, schema_version, writer }));
         }
-        let key = (topic.to_owned(), part == Part::Key, choice.clone());
-        let kept = self.encoders.0.lock().0.get(&key).cloned();
-        if let Some((_, encoder)) = kept.filter(|(since, _)| since.elapsed() < ENCODER_AGE_MAX) {
+        let encoder = self.cached_or_resolved(topic, part, choice).await?;
+        if let Some(id) = encoder.schema_id {
+            self.need_schema(SchemaId::Id(id), topic).await?;
+        }
+        Ok(encoder)
+    }
+
+    async fn cached_or_resolved(
+        &self,
+        topic: &str,
+        part: Part,
+        choice: &Choice,
+    ) -> Outcome<Arc<Encoder>> {
+        let key = (self.principal().clone(), topic.to_owned(), part == Part::Key, choice.clone());
+        let kept = self.shared.encoders.0.lock().0.get(&key).cloned();
+        let registers = choice.text.is_some() && self.shared.config.registers_schemas;
+        let operation = if registers { Operation::Write } else { Operation::Describe };
+        if let Some((since, encoder)) = kept
+            && since.elapsed() < ENCODER_AGE_MAX
+            && encoder.subject.iter().all(|it| self.allows(operation, Resource::Subject(it)))
+        {
             return Ok(encoder);
         }
         let (encoder, schema_bytes) = self.resolve(topic, part, choice).await?;
@@ -116,7 +145,7 @@ impl Shared {
         // The latest schema may change at any time.
         if choice.id.or(choice.version).is_some() || choice.text.is_some() {
             let bytes = schema_bytes + choice.subject.as_ref().map_or(0, String::len);
-            let (kept, kept_bytes) = &mut *self.encoders.0.lock();
+            let (kept, kept_bytes) = &mut *self.shared.encoders.0.lock();
             if kept.len() >= ENCODERS_MAX || *kept_bytes + bytes > ENCODER_BYTES_MAX {
                 (*kept, *kept_bytes) = (BTreeMap::new(), 0);
             }
@@ -126,14 +155,9 @@ impl Shared {
         Ok(encoder)
     }
 
-    pub fn registry(&self) -> Outcome<&RegistryClient> {
-        let message = "this format needs a schema registry: set schema.registry.url on the proxy";
-        self.config.registry.as_ref().ok_or_else(|| Refusal::new(422, message))
-    }
-
     /// Gives the encoder, and the length of its schema.
     async fn resolve(&self, topic: &str, part: Part, choice: &Choice) -> Outcome<(Encoder, usize)> {
-        let (registry, config) = (self.registry()?, &self.config);
+        let (registry, config) = (self.shared.registry()?, &self.shared.config);
         let usual = if part == Part::Key { config.key_strategy } else { config.value_strategy };
         let subject_for = |name: Option<String>| match (choice.strategy.unwrap_or(usual), name) {
             _ if choice.subject.is_some() => choice.subject.clone(),
@@ -144,6 +168,7 @@ impl Shared {
         let nameless = || Refusal::new(422, "this strategy needs a schema with a name");
         let (id, definition, subject) = match (choice.id, choice.version, &choice.text) {
             (Some(id), None, None) => {
+                self.need_schema(SchemaId::Id(id), topic).await?;
                 let definition = registry.by_id(id).await?;
                 let subject = subject_for(registry.parse("", &definition).await?.name());
                 (id, definition, subject)
@@ -155,14 +180,20 @@ impl Shared {
                 let definition = Definition::new(schema_type, text);
                 let name = registry.parse("", &definition).await?.name();
                 let subject = subject_for(name).ok_or_else(nameless)?;
-                let id = match config.registers_schemas {
-                    true => registry.register(&subject, &definition).await?,
-                    false => registry.lookup(&subject, &definition).await?.id,
+                let id = if config.registers_schemas {
+                    self.need_to_register(&subject).await?;
+                    let id = registry.register(&subject, &definition).await?;
+                    self.audit("register a schema", &format!("subject {subject}"), "succeeded");
+                    id
+                } else {
+                    self.need(Operation::Describe, Resource::Subject(&subject))?;
+                    registry.lookup(&subject, &definition).await?.id
                 };
                 (id, definition, Some(subject))
             }
             (None, version, None) => {
                 let subject = subject_for(None).ok_or_else(nameless)?;
+                self.need(Operation::Describe, Resource::Subject(&subject))?;
                 let version = version.map_or(Version::Latest, Version::Number);
                 let found = registry.version(&subject, version, Deleted::Hidden).await?;
                 let (id, version) = (found.id, Some(found.version));
@@ -175,7 +206,7 @@ impl Shared {
         };
         // The version only informs the caller. A schema with an id may belong to another subject.
         let mut version = None;
-        if let Some(subject) = &subject {
+        if let Some(subject) = subject.as_deref().filter(|it| self.may_describe_subject(it)) {
             version = registry.lookup(subject, &definition).await.ok().map(|found| found.version);
         }
         finish(registry, choice, id, &definition, version.and(subject), version).await

@@ -1,7 +1,7 @@
 //! A REST proxy for Kafka that speaks versions 2 and 3 of Confluent's API.
 //!
-//! The proxy is an ordinary client of the cluster, and it stores nothing. `v2` and `v3` list the routes. Each handler
-//! takes a `Call` and gives an answer or a `Refusal`.
+//! The proxy is an ordinary client of the cluster, and it stores nothing. `routes` lists the routes with their
+//! permissions. Each handler takes a `Call` and gives an answer or a `Refusal`.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -17,15 +17,18 @@
 //!
 //! # Internals
 //!
-//! Start reading at `v2/mod.rs` and `v3/mod.rs`, then `v2/fetch.rs`.
+//! Start reading at `routes.rs`, then `v2/fetch.rs`.
 //!
 //! - All requests share one producer. Each consumer instance and each stream has its own consumer.
 //! - A consumer never commits by itself. It seeks back to every record that an answer does not carry, before the
 //!   next request can commit.
+//! - The proxy has one login for all callers. So it checks the caller's ACLs for each topic, group and schema that a
+//!   request touches, also on a cache hit. A long request checks again each second.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
 mod call;
+mod caller;
 mod config;
 mod decode;
 mod encode;
@@ -34,10 +37,18 @@ mod lenient;
 mod limits;
 mod lookup;
 mod refusal;
+mod routes;
 mod send;
 mod server;
+mod subjects;
 mod v2;
 mod v3;
 
 pub use config::{ConfigError, RestConfig};
 pub use server::{RestProxy, StartError};
+
+/// For the tools of Headwater. Any release may change it.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::routes::ROUTES;
+}

@@ -26,6 +26,12 @@ pub(crate) const ENCODER_BYTES_MAX: usize = 4 << 20;
 /// After this time the proxy asks the registry again, because a subject may have been deleted.
 pub(crate) const ENCODER_AGE_MAX: Duration = Duration::from_secs(60);
 
+/// The cache of the schemas' subjects is emptied beyond this count.
+pub(crate) const SCHEMAS_MAX: usize = 10_000;
+
+/// A long request reads its caller's permissions again after this time.
+pub(crate) const PERMISSIONS_AGE_MAX: Duration = Duration::from_secs(1);
+
 /// The time for a broker to create a topic on its first use, or to tell a quiet stream about its topic.
 pub(crate) const TOPIC_WAIT: Duration = Duration::from_secs(3);
 

@@ -6,7 +6,7 @@ use crate::refusal::{Outcome, Refusal, code};
 use headwater_client::Outcomes;
 use headwater_client::admin::{
     ClusterDescription, ConfigEntry, ConfigResource, DescribeCluster, DescribeConfigs, ListOffsets,
-    OffsetSpec, PartitionDescription, PartitionKey, TopicDescription,
+    OffsetSpec, PartitionDescription, PartitionKey, TopicDescription, TopicListing,
 };
 use std::collections::BTreeMap;
 
@@ -25,6 +25,13 @@ pub(crate) fn is_topic_name(name: &str) -> bool {
 impl Call {
     pub async fn cluster(&self) -> Outcome<ClusterDescription> {
         Ok(self.shared.admin.describe_cluster(DescribeCluster::default()).await?)
+    }
+
+    /// The topics that the caller may describe.
+    pub async fn topics(&self) -> Outcome<Vec<TopicListing>> {
+        let mut topics = self.shared.admin.list_topics().await?;
+        topics.retain(|topic| self.caller.may_describe(&topic.name));
+        Ok(topics)
     }
 
     pub fn no_topic(&self) -> Refusal {

@@ -6,6 +6,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use headwater_client::{AdminError, CallError, Disposition, ErrorCode, Unroutable};
 use headwater_consumer::ConsumerError;
+use headwater_http::internal::{AUTHORIZATION_ENABLED, Denial};
 use headwater_producer::ProduceError;
 use serde::Serialize;
 use std::fmt::Display;
@@ -53,6 +54,14 @@ impl Refusal {
         Self { error_code, message }
     }
 
+    /// An error of the HTTP server. Only a denial by the ACLs names the setting that turns them off.
+    pub fn of_server(status: StatusCode, text: &str) -> Self {
+        match status == StatusCode::FORBIDDEN && text.contains(AUTHORIZATION_ENABLED) {
+            true => Self::new(code::UNAUTHORIZED, text),
+            false => Self::new(status.as_u16().into(), text),
+        }
+    }
+
     /// Puts the place of the fault in front of the message.
     pub fn at(self, place: impl Display) -> Self {
         Self::new(self.error_code, format_args!("{place}: {}", self.message))
@@ -93,6 +102,12 @@ impl From<serde_json::Error> for Refusal {
             true => Self::new(422, error),
             false => Self::new(400, format_args!("The body is not whole JSON: {error}")),
         }
+    }
+}
+
+impl From<Denial> for Refusal {
+    fn from(denial: Denial) -> Self {
+        Self::of_server(denial.status(), &denial.to_string())
     }
 }
 

@@ -3,8 +3,12 @@
 use crate::call::Call;
 use crate::limits::TOPIC_WAIT;
 use crate::refusal::{Outcome, Refusal, code};
+use axum::http::StatusCode;
 use futures_util::FutureExt;
+use headwater_client::MetadataRequestFor;
+use headwater_http::internal::{Operation, Resource};
 use headwater_producer::{Delivery, Disposition, ProduceError, Record, RecordPlace};
+use std::pin::pin;
 use tokio::time::timeout;
 
 /// A record on its way, or the reason why the producer has not taken it.
@@ -25,10 +29,24 @@ impl<'a> Sender<'a> {
     /// A sender to the path's topic. For a topic that the producer knows, it asks no broker.
     pub async fn new(call: &'a Call) -> Outcome<Self> {
         let (topic, producer) = (call.topic_name()?, &call.shared.producer);
+        if call.caller.is_enforced() {
+            producer.disable_topic_creation();
+            if producer.partitions(topic).now_or_never().is_none() {
+                create_topic(call).await;
+            }
+        }
         let partitions = match timeout(TOPIC_WAIT, producer.partitions(topic)).await {
             Ok(count) => count?,
             // The producer would wait for `max.block.ms`, in the hope that somebody creates the topic.
-            Err(_) => call.topic().await?.partitions.len(),
+            Err(_) => match call.topic().await {
+                Err(missing) if missing.status() == StatusCode::NOT_FOUND => {
+                    let creation = call.caller.need_topic(Operation::Create, topic);
+                    return Err(creation
+                        .err()
+                        .map_or(missing.clone(), |it| it.at(missing.message)));
+                }
+                found => found?.partitions.len(),
+            },
         };
         Ok(Self { call, topic, partitions, has_asked: false, stuck: None })
     }
@@ -69,6 +87,25 @@ impl<'a> Sender<'a> {
     }
 }
 
-pub(crate) async fn delivered(sent: Sent) -> Outcome<RecordPlace> {
-    Ok(sent?.await?)
+pub(crate) async fn delivered(call: &Call, sent: Sent) -> Outcome<RecordPlace> {
+    let mut delivery = pin!(sent?);
+    loop {
+        match timeout(TOPIC_WAIT, &mut delivery).await {
+            Ok(place) => return Ok(place?),
+            // The topic may have been deleted since the producer has looked it up.
+            Err(_) => create_topic(call).await,
+        }
+    }
+}
+
+/// Lets the brokers create the path's topic, if it is missing and `auto.create.topics.enable` is on.
+///
+/// Under ACLs the producer must not do that by itself, because it cannot tell its callers apart.
+async fn create_topic(call: &Call) {
+    let topic = call.name("topic");
+    if call.caller.is_enforced() && call.caller.allows(Operation::Create, Resource::Topic(topic)) {
+        let wanted = MetadataRequestFor::TopicsToWrite(vec![topic.to_owned()]);
+        // The producer reports a topic that stays missing.
+        let _ = timeout(TOPIC_WAIT, call.shared.producer.client().refresh(&wanted)).await;
+    }
 }

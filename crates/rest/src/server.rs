@@ -5,14 +5,14 @@ use crate::decode::Decoders;
 use crate::encode::Encoders;
 use crate::limits::STOP_TIME_MAX;
 use crate::refusal::Refusal;
+use crate::routes::{ROUTES, router};
+use crate::subjects::SubjectCache;
 use crate::v2::{self, Instances};
 use crate::v3;
-use axum::Router;
-use axum::http::StatusCode;
 use axum::response::IntoResponse;
-use axum::routing::MethodRouter;
 use headwater_client::AdminClient;
 use headwater_client::admin::DescribeCluster;
+use headwater_http::internal::Authorizer;
 use headwater_http::{Endpoint, Server, Service};
 use headwater_producer::Producer;
 use std::fmt::{self, Display, Write};
@@ -21,8 +21,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// The paths of one version, each with its handlers.
-pub(crate) type Routes = Vec<(&'static str, MethodRouter<Arc<Shared>>)>;
+const SERVICE: &str = "rest";
 
 pub(crate) struct Shared {
     pub config: RestConfig,
@@ -32,9 +31,11 @@ pub(crate) struct Shared {
     /// The beginning of links, for a request that names no host.
     pub own_url: String,
     pub admin: AdminClient,
+    pub authorizer: Authorizer,
     pub producer: Producer,
     pub encoders: Encoders,
     pub decoders: Decoders,
+    pub subjects: SubjectCache,
     pub instances: Instances,
     /// One permit for each stream of records.
     pub readers: Arc<Semaphore>,
@@ -96,10 +97,12 @@ impl RestProxy {
             cluster_id: cluster.cluster_id.unwrap_or_default(),
             listeners: server.urls().to_vec(),
             own_url: config.advertised.clone().unwrap_or_else(|| own.to_string()),
+            authorizer: Authorizer::new(SERVICE, admin.clone(), &config.http),
             admin,
             producer: producer.map_err(StartError::permanent)?,
             encoders: Encoders::default(),
             decoders: Decoders::new(config.registry.as_ref()),
+            subjects: SubjectCache::default(),
             instances: Instances::default(),
             readers: Arc::new(Semaphore::new(config.readers_max)),
             stopping,
@@ -132,36 +135,15 @@ impl RestProxy {
 }
 
 fn service(shared: &Arc<Shared>) -> Service {
-    let mut router = Router::new();
-    if shared.config.serves_v2 {
-        router = router.merge(routed("", v2::routes()).layer(axum::middleware::from_fn(v2::label)));
-    }
-    if shared.config.serves_v3 {
-        router = router.merge(routed("/v3/clusters", v3::routes()));
-    }
-    let router = router
+    let router = router(&shared.config)
         .fallback(async || Refusal::new(404, "HTTP 404 Not Found"))
         .method_not_allowed_fallback(async || Refusal::new(405, "HTTP 405 Method Not Allowed"));
     let counted = Arc::clone(shared);
-    Service::new("rest", router.with_state(Arc::clone(shared)))
-        .in_pieces(|path| {
-            path.starts_with("/v3/") && path.trim_end_matches('/').ends_with("/records")
-        })
-        .errors(|status: StatusCode, text| {
-            Refusal::new(status.as_u16().into(), text).into_response()
-        })
+    Service::new(SERVICE, router.with_state(Arc::clone(shared)))
+        .guarded(shared.authorizer.clone(), ROUTES)
+        .in_pieces(|path| v3::has(path) && path.trim_end_matches('/').ends_with("/records"))
+        .errors(|status, text| Refusal::of_server(status, text).into_response())
         .metrics(move |page| metrics(&counted, page))
-}
-
-/// Clients rely on Java's tolerance of a slash at the end.
-fn routed(prefix: &str, routes: Routes) -> Router<Arc<Shared>> {
-    routes.into_iter().fold(Router::new(), |router, (path, handlers)| {
-        let router = router.route(&format!("{prefix}{path}/"), handlers.clone());
-        match format!("{prefix}{path}") {
-            root if root.is_empty() => router,
-            path => router.route(&path, handlers),
-        }
-    })
 }
 
 fn metrics(shared: &Shared, page: &mut String) {

@@ -1,6 +1,7 @@
 //! The requests that create, steer and delete a consumer instance. `fetch` reads its records.
 
-use super::instances::{Instance, Source};
+use super::instances::Instance;
+use super::source::{Pattern, Source};
 use crate::call::{Call, answer, escaped, no_content};
 use crate::format::Format;
 use crate::lenient;
@@ -8,6 +9,7 @@ use crate::limits::{NAME_BYTES_MAX, SOURCES_MAX};
 use crate::lookup::is_topic_name;
 use crate::refusal::{Outcome, Refusal, code};
 use headwater_consumer::{CommittedOffset, Consumer, OffsetReset, StartAt, TopicPartition};
+use headwater_http::internal::{Operation, Resource};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
@@ -52,7 +54,9 @@ struct Place {
 }
 
 impl Place {
-    fn partition(&self) -> Outcome<TopicPartition> {
+    /// Denies a topic that the caller may not read.
+    fn partition(&self, call: &Call) -> Outcome<TopicPartition> {
+        call.caller.need_topic(Operation::Read, &self.topic)?;
         match is_topic_name(&self.topic) && self.partition >= 0 {
             true => Ok(TopicPartition::new(self.topic.as_str(), self.partition)),
             false => Err(Refusal::new(422, "A topic's name or a partition's number is invalid")),
@@ -64,7 +68,7 @@ impl Place {
     }
 }
 
-pub(super) async fn create(call: Call) -> Outcome {
+pub(crate) async fn create(call: Call) -> Outcome {
     let (settings, config) = (Settings(call.json()?), &call.shared.config);
     let name = match settings.text("id").or_else(|| settings.text("name")) {
         Some(name) => name,
@@ -105,6 +109,7 @@ pub(super) async fn create(call: Call) -> Outcome {
             fetch_bytes_min: usize::try_from(bytes_min).unwrap_or_default(),
             unreported: None,
             stopped: Default::default(),
+            paused: Default::default(),
             used: Instant::now(),
             listed,
         })
@@ -137,19 +142,20 @@ impl Settings {
     }
 }
 
-pub(super) async fn delete(call: Call) -> Outcome {
+pub(crate) async fn delete(call: Call) -> Outcome {
     let mut instance = call.shared.instances.remove(&call).await?;
-    instance.commit_before_leaving().await;
+    instance.commit_before_leaving(&call).await;
     instance.consumer.close().await?;
     Ok(no_content())
 }
 
 impl Instance {
     /// After a failed commit the group reads some records again, as with Java's automatic commits.
-    async fn commit_before_leaving(&mut self) {
+    async fn commit_before_leaving(&mut self, call: &Call) {
         self.unreported = None;
         if self.commits
-            && let Err(error) = self.consumer.commit().await
+            && call.caller.allows(Operation::Read, Resource::Group(call.name("group")))
+            && let Err(error) = self.commit(&call.caller).await
         {
             tracing::warn!(%error, "a consumer instance could not commit its offsets");
         }
@@ -166,7 +172,7 @@ fn check_count(count: usize) -> Outcome<()> {
     (count <= SOURCES_MAX).then_some(()).ok_or_else(refusal)
 }
 
-pub(super) async fn subscribe(call: Call) -> Outcome {
+pub(crate) async fn subscribe(call: Call) -> Outcome {
     let (wanted, mut instance) = (call.json::<Subscription>()?, call.instance().await?);
     match (wanted.topics, wanted.topic_pattern, &instance.source) {
         (None, None, _) => return Err(Refusal::new(422, "Give topics or a topic_pattern")),
@@ -175,34 +181,36 @@ pub(super) async fn subscribe(call: Call) -> Outcome {
             if let Some(wrong) = topics.iter().find(|name| !is_topic_name(name)) {
                 return Err(Refusal::new(422, format_args!("No topic can have the name {wrong}")));
             }
+            call.caller.need_to_read(&topics)?;
             instance.consumer.subscribe(topics.iter().map(String::as_str))?;
             instance.source = Source::Topics(topics);
         }
-        (None, Some(pattern), Source::Nothing | Source::Pattern) => {
-            instance.consumer.subscribe_pattern(&pattern)?;
-            instance.source = Source::Pattern;
+        (None, Some(text), Source::Nothing | Source::Pattern(_)) => {
+            let pattern = Pattern::subscribe(&call, &mut instance.consumer, &text).await?;
+            instance.source = Source::Pattern(pattern);
         }
         _ => return Err(exclusive()),
     }
     Ok(no_content())
 }
 
-pub(super) async fn subscription(call: Call) -> Outcome {
+pub(crate) async fn subscription(call: Call) -> Outcome {
     let instance = call.instance().await?;
     let mut topics = match &instance.source {
         Source::Topics(topics) => topics.clone(),
-        Source::Pattern => {
+        Source::Pattern(_) => {
             instance.consumer.assignment().into_keys().map(|it| it.topic.to_string()).collect()
         }
         Source::Nothing | Source::Partitions => Vec::new(),
     };
     topics.dedup();
+    topics.retain(|topic| call.caller.may_read(topic));
     Ok(answer(&json!({ "topics": topics })))
 }
 
-pub(super) async fn unsubscribe(call: Call) -> Outcome {
+pub(crate) async fn unsubscribe(call: Call) -> Outcome {
     let mut instance = call.instance().await?;
-    instance.commit_before_leaving().await;
+    instance.commit_before_leaving(&call).await;
     instance.consumer.unsubscribe();
     instance.source = Source::Nothing;
     Ok(no_content())
@@ -211,15 +219,15 @@ pub(super) async fn unsubscribe(call: Call) -> Outcome {
 fn partitions(call: &Call) -> Outcome<Vec<TopicPartition>> {
     let Partitions { partitions } = call.json()?;
     check_count(partitions.len())?;
-    partitions.iter().map(Place::partition).collect()
+    partitions.iter().map(|place| place.partition(call)).collect()
 }
 
-pub(super) async fn assign(call: Call) -> Outcome {
+pub(crate) async fn assign(call: Call) -> Outcome {
     let (wanted, mut instance) = (BTreeSet::from_iter(partitions(&call)?), call.instance().await?);
-    if matches!(instance.source, Source::Topics(_) | Source::Pattern) {
+    if matches!(instance.source, Source::Topics(_) | Source::Pattern(_)) {
         return Err(exclusive());
     }
-    instance.commit_before_leaving().await;
+    instance.commit_before_leaving(&call).await;
     // As in Java, a partition that stays keeps its position.
     let before = instance.consumer.assignment();
     for gone in before.keys().filter(|partition| !wanted.contains(partition)) {
@@ -231,31 +239,31 @@ pub(super) async fn assign(call: Call) -> Outcome {
     Ok(no_content())
 }
 
-pub(super) async fn assignment(call: Call) -> Outcome {
-    let assigned = call.instance().await?.consumer.assignment().into_keys();
+pub(crate) async fn assignment(call: Call) -> Outcome {
+    let assigned = call.instance().await?.readable_partitions(&call.caller).into_iter();
     let assigned = assigned.map(|it| json!({ "topic": &*it.topic, "partition": it.partition }));
     Ok(answer(&json!({ "partitions": assigned.collect::<Value>() })))
 }
 
-pub(super) async fn seek(call: Call) -> Outcome {
+pub(crate) async fn seek(call: Call) -> Outcome {
     let Positions { offsets, timestamps } = call.json()?;
     let mut places = Vec::new();
     for place in offsets.unwrap_or_default() {
-        places.push((place.partition()?, StartAt::Offset(place.offset()?)));
+        places.push((place.partition(&call)?, StartAt::Offset(place.offset()?)));
     }
     for place in timestamps.unwrap_or_default() {
         let time = place.timestamp.as_deref().unwrap_or_default().parse::<jiff::Timestamp>();
         let time = time.map_err(|error| Refusal::new(422, format_args!("timestamp: {error}")))?;
-        places.push((place.partition()?, StartAt::Timestamp(time.as_millisecond().max(0))));
+        places.push((place.partition(&call)?, StartAt::Timestamp(time.as_millisecond().max(0))));
     }
     go_to(&call, places).await
 }
 
-pub(super) async fn seek_to_beginning(call: Call) -> Outcome {
+pub(crate) async fn seek_to_beginning(call: Call) -> Outcome {
     go_to(&call, partitions(&call)?.into_iter().map(|it| (it, StartAt::Earliest)).collect()).await
 }
 
-pub(super) async fn seek_to_end(call: Call) -> Outcome {
+pub(crate) async fn seek_to_end(call: Call) -> Outcome {
     go_to(&call, partitions(&call)?.into_iter().map(|it| (it, StartAt::Latest)).collect()).await
 }
 
@@ -269,24 +277,27 @@ async fn go_to(call: &Call, places: Vec<(TopicPartition, StartAt)>) -> Outcome {
 }
 
 /// A client names the last record that it has read. Kafka stores the offset behind it. An empty list commits nothing.
-pub(super) async fn commit(call: Call) -> Outcome {
+pub(crate) async fn commit(call: Call) -> Outcome {
     let Offsets { offsets } = call.json()?;
     let (wants_all, mut next) = (offsets.is_none(), Vec::new());
     for place in offsets.unwrap_or_default() {
-        let (partition, offset) = (place.partition()?, place.offset()?.saturating_add(1));
+        let (partition, offset) = (place.partition(&call)?, place.offset()?.saturating_add(1));
         let metadata = place.metadata.unwrap_or_default();
         next.push((partition, CommittedOffset { offset, leader_epoch: -1, metadata }));
     }
     let mut instance = call.instance().await?;
     match wants_all {
-        true => instance.consumer.commit(),
+        true => {
+            instance.authorize(&call)?;
+            instance.commit(&call.caller)
+        }
         false => instance.consumer.commit_offsets(next),
     }
     .await?;
     Ok(answer(&json!([])))
 }
 
-pub(super) async fn committed(call: Call) -> Outcome {
+pub(crate) async fn committed(call: Call) -> Outcome {
     let (wanted, instance) = (partitions(&call)?, call.instance().await?);
     let found = instance.consumer.handle().committed(wanted).await?;
     let offsets = found.into_iter().filter_map(|(at, committed)| {

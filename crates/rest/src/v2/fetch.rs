@@ -1,11 +1,12 @@
 //! Reads the records of a consumer instance.
 //!
 //! The consumer goes back to each record that the answer does not carry, so no commit can cover that record. This
-//! holds for a full answer, for a record that cannot be decoded, and for a client that leaves early.
+//! holds for a full answer, for a record that cannot be decoded, for a removed ACL, and for a client that leaves early.
 
 use super::instances::{Instance, missing};
 use crate::call::{Call, typed, write};
-use crate::decode::{Decoders, Undecoded};
+use crate::caller::Caller;
+use crate::decode::Undecoded;
 use crate::format::Format;
 use crate::limits::{FETCH_WAIT_MAX, GATHER_WAIT};
 use crate::refusal::{Outcome, Refusal, code};
@@ -14,8 +15,11 @@ use headwater_consumer::{Batch, ConsumerHandle, Part, Record, StartAt, TopicPart
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::io::Write;
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+const ACTION: &str = "consume";
 
 /// Zero or a negative number means the default.
 #[derive(Deserialize)]
@@ -37,8 +41,7 @@ impl Drop for Rewind {
 }
 
 /// An answer that grows.
-struct Page<'a> {
-    decoders: &'a Decoders,
+struct Page {
     format: Format,
     /// The records so far, each with a comma behind it, behind a bracket.
     text: Vec<u8>,
@@ -49,22 +52,24 @@ struct Page<'a> {
     bytes_max: usize,
 }
 
-pub(super) async fn records(call: Call) -> Outcome {
+pub(crate) async fn records(mut call: Call) -> Outcome {
     check_sender(&call)?;
     let (wishes, mut turn) = (call.query::<Wishes>()?, call.instance().await?);
-    let (instance, shared): (&mut Instance, _) = (&mut turn, &call.shared);
+    let (instance, shared): (&mut Instance, _) = (&mut turn, Arc::clone(&call.shared));
     check_accept(&call, instance.format)?;
+    call.caller.renew(ACTION).await?;
+    instance.authorize(&call)?;
     if let Some(refusal) = instance.unreported.take() {
         return Err(refusal);
     }
     if instance.commits {
         // A client that asks for more has received the last answer. Partitions go to other members only in a poll.
-        instance.consumer.commit().in_background();
+        instance.commit(&call.caller).in_background();
     }
+    instance.follow_permissions(&call).await?;
     let wait = positive(wishes.timeout).map(Duration::from_millis);
     let deadline = Instant::now() + wait.unwrap_or(instance.fetch_wait).min(FETCH_WAIT_MAX);
     let mut page = Page {
-        decoders: &shared.decoders,
         format: instance.format,
         text: vec![b'['],
         text_bytes_max: shared.config.answer_bytes_max,
@@ -77,12 +82,24 @@ pub(super) async fn records(call: Call) -> Outcome {
     let failure = loop {
         let has_enough = page.count > 0 && page.bytes >= instance.fetch_bytes_min;
         let until = if has_enough { deadline.min(Instant::now() + GATHER_WAIT) } else { deadline };
+        let is_idle = instance.source.is_idle();
         let polled = tokio::select! {
             biased;
             // A client that has sent `DELETE` reads no more answers, and the deletion commits.
             _ = instance.listed.changed() => return Err(missing()),
             () = shared.stopped() => None,
-            polled = timeout_at(until, instance.consumer.poll_batch()) => polled.ok(),
+            () = sleep_until(call.caller.expiry) => {
+                call.caller.renew(ACTION).await?;
+                instance.authorize(&call)?;
+                if !rewind.1.keys().all(|it| call.caller.may_read(&it.topic)) {
+                    // A pattern has lost a topic of this page. The other records come again.
+                    return Ok(typed(page.format.media_type(), "[]"));
+                }
+                instance.follow_permissions(&call).await?;
+                continue;
+            }
+            () = sleep_until(until), if is_idle => None,
+            polled = timeout_at(until, instance.consumer.poll_batch()), if !is_idle => polled.ok(),
         };
         let batch = match polled {
             Some(Ok(batch)) => batch,
@@ -97,10 +114,14 @@ pub(super) async fn records(call: Call) -> Outcome {
             // An empty answer would hide a stopped partition.
             None => break instance.obstacle(),
         };
+        if !call.caller.may_read(&batch.source().topic) {
+            instance.withhold(&batch);
+            continue;
+        }
         if let Some(first) = batch.first() {
             rewind.1.entry(batch.source().clone()).or_insert(first.offset());
         }
-        if let Some((offset, failure)) = page.add_all(&batch).await {
+        if let Some((offset, failure)) = page.add_all(&call.caller, &batch).await {
             rest = Some((batch.source().clone(), offset));
             break failure;
         }
@@ -139,11 +160,11 @@ fn check_accept(call: &Call, format: Format) -> Outcome<()> {
     Err(Refusal::new(code::FORMAT_MISMATCH, message))
 }
 
-impl Page<'_> {
+impl Page {
     /// Gives the offset of the first record that it has left out, with the error if that record has one.
     ///
     /// An empty page takes a record of any size, because the consumer could never pass it otherwise.
-    async fn add_all(&mut self, batch: &Batch) -> Option<(i64, Option<Refusal>)> {
+    async fn add_all(&mut self, caller: &Caller, batch: &Batch) -> Option<(i64, Option<Refusal>)> {
         for record in batch {
             let bytes =
                 [record.key(), record.value()].iter().flatten().map(|it| it.len()).sum::<usize>();
@@ -153,13 +174,14 @@ impl Page<'_> {
                 return Some((record.offset(), None));
             }
             let start = self.text.len();
-            if let Err(error) = self.add(record).await {
+            if let Err(error) = self.add(caller, record).await {
                 self.text.truncate(start);
                 let refusal = match error {
                     Undecoded::Record(why) => Refusal::new(
                         code::KAFKA,
                         format_args!("{why}. To skip the record, set the position behind it"),
                     ),
+                    Undecoded::Denied(why) => Refusal::new(code::UNAUTHORIZED, why),
                     Undecoded::Registry(why) => Refusal::new(code::KAFKA_RETRIABLE, why),
                 };
                 let (source, offset) = (record.source(), record.offset());
@@ -174,14 +196,14 @@ impl Page<'_> {
         None
     }
 
-    async fn add(&mut self, record: &Record) -> Result<(), Undecoded> {
+    async fn add(&mut self, caller: &Caller, record: &Record) -> Result<(), Undecoded> {
         let (text, format) = (&mut self.text, Some(self.format));
         text.extend_from_slice(br#"{"topic":"#);
         write(record.topic(), text);
         text.extend_from_slice(br#","key":"#);
-        self.decoders.append(record, Part::Key, format, text).await?;
+        caller.shared.decoders.append(caller, record, Part::Key, format, text).await?;
         text.extend_from_slice(br#","value":"#);
-        self.decoders.append(record, Part::Value, format, text).await?;
+        caller.shared.decoders.append(caller, record, Part::Value, format, text).await?;
         // Writing to a vector cannot fail.
         let _ =
             write!(text, r#","partition":{},"offset":{}}},"#, record.partition(), record.offset());

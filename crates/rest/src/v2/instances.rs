@@ -3,6 +3,7 @@
 //! A consumer never commits by itself. The proxy commits only at a client's request, under the instance's lock. At
 //! that time the consumer's positions lie behind exactly the records that answers have carried.
 
+use super::source::Source;
 use crate::call::Call;
 use crate::format::Format;
 use crate::limits::EXPIRY_INTERVAL;
@@ -10,13 +11,14 @@ use crate::refusal::{Outcome, Refusal, code};
 use crate::server::Shared;
 use headwater_consumer::{Consumer, ConsumerError, TopicPartition};
 use headwater_http::Principal;
+use headwater_http::internal::{Operation, Permissions, Resource};
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Mutex as Turns, OwnedMappedMutexGuard, OwnedMutexGuard, watch};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 pub(super) struct Instance {
     pub consumer: Consumer,
@@ -30,13 +32,15 @@ pub(super) struct Instance {
     pub unreported: Option<Refusal>,
     /// The partitions that give no records until a seek, with the reasons.
     pub stopped: BTreeMap<TopicPartition, Refusal>,
+    /// The partitions that are paused because the owner may not read them.
+    pub paused: BTreeSet<TopicPartition>,
     pub used: Instant,
     /// It closes when the instance leaves the list.
     pub listed: watch::Receiver<()>,
 }
 
 impl Instance {
-    /// Gives the client's form of a poll's error, unless a seek has mended it meanwhile.
+    /// Gives the client's form of a poll's error, unless a seek has fixed it meanwhile.
     pub fn note(&mut self, error: ConsumerError) -> Option<Refusal> {
         let (ConsumerError::Damaged { partition, .. }
         | ConsumerError::OffsetOutOfRange { partition, .. }
@@ -64,15 +68,8 @@ impl Instance {
     }
 }
 
-pub(super) enum Source {
-    Nothing,
-    Topics(Vec<String>),
-    Pattern,
-    Partitions,
-}
-
 /// The caller, the group and the name. One user cannot reach the instances of another.
-type Key = (Option<Principal>, String, String);
+type Key = (Principal, String, String);
 /// It is empty for a request that has waited while the instance ended.
 type Slot = Arc<Turns<Option<Instance>>>;
 
@@ -138,22 +135,34 @@ impl Call {
     }
 }
 
-/// Drops the instances that their clients have forgotten. It commits nothing, because the last answer may not have arrived.
+/// Drops the instances that their clients have forgotten, and those whose owners may no longer read the group. It
+/// commits nothing, because the last answer may not have arrived.
 pub(crate) async fn expire(shared: Arc<Shared>) {
-    while tokio::time::timeout(EXPIRY_INTERVAL, shared.stopped()).await.is_err() {
-        shared.instances.0.lock().retain(|(_, group, name), (slot, _)| {
+    while timeout(EXPIRY_INTERVAL, shared.stopped()).await.is_err() {
+        let acls = permissions_of_any_owner(&shared).await;
+        shared.instances.0.lock().retain(|(owner, group, name), (slot, _)| {
             let Ok(mut instance) = slot.try_lock() else { return true };
-            if instance.take_if(|it| it.used.elapsed() >= shared.config.instance_timeout).is_some()
-            {
-                tracing::info!(?group, ?name, "a consumer instance has expired");
+            let is_denied = acls.as_ref().is_some_and(|acls| {
+                let permissions = acls.of(owner.clone()).doing("keep a consumer instance");
+                permissions.need(Operation::Read, Resource::Group(group)).is_err()
+            });
+            let is_forgotten = |it: &Instance| it.used.elapsed() >= shared.config.instance_timeout;
+            if instance.take_if(|it| is_denied || is_forgotten(it)).is_some() {
+                tracing::info!(?group, ?name, is_denied, "a consumer instance has expired");
             }
             instance.is_some()
         });
     }
 }
 
+/// `None` if there is no instance, or the ACLs cannot be read now.
+async fn permissions_of_any_owner(shared: &Shared) -> Option<Permissions> {
+    let owner = shared.instances.0.lock().keys().next()?.0.clone();
+    timeout(EXPIRY_INTERVAL, shared.authorizer.permissions(&owner)).await.ok()?.ok()
+}
+
 fn key(call: &Call, name: &str) -> Key {
-    (call.head.extensions.get().cloned(), call.name("group").to_owned(), name.to_owned())
+    (call.caller.principal().clone(), call.name("group").to_owned(), name.to_owned())
 }
 
 pub(super) fn missing() -> Refusal {

@@ -60,7 +60,7 @@ struct Place {
     error: Option<String>,
 }
 
-pub(super) async fn produce(call: Call) -> Outcome {
+pub(crate) async fn produce(call: Call) -> Outcome {
     let format = format(&call)?;
     let request: Request<'_> = serde_json::from_slice(&call.body)?;
     let items = request.records.0;
@@ -109,7 +109,7 @@ pub(super) async fn produce(call: Call) -> Outcome {
 
     let (mut status, mut offsets) = (StatusCode::OK, Vec::with_capacity(sent.len()));
     for one in sent {
-        offsets.push(match delivered(one).await {
+        offsets.push(match delivered(&call, one).await {
             Ok(place) => Place {
                 partition: Some(place.partition),
                 offset: Some(place.offset.map_or(-1, |offset| offset.0)),
@@ -153,7 +153,7 @@ fn choice(format: Format, id: Option<i32>, text: Option<String>) -> Option<Choic
 
 async fn encoder(call: &Call, part: Part, choice: Option<Choice>) -> Outcome<Option<Arc<Encoder>>> {
     let Some(choice) = choice else { return Ok(None) };
-    let encoder = call.shared.encoder(call.name("topic"), part, &choice).await;
+    let encoder = call.caller.encoder(call.name("topic"), part, &choice).await;
     encoder.map(Some).map_err(|error| error.at(format_args!("{part}_schema")))
 }
 

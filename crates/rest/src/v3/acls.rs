@@ -69,30 +69,34 @@ impl Words {
     }
 }
 
-pub(super) async fn search(call: Call) -> Outcome {
+pub(crate) async fn search(call: Call) -> Outcome {
     let acls = call.shared.admin.describe_acls(call.query::<Words>()?.filter()?).await?;
     let cluster = Resource::cluster(&call);
     Ok(collection(&call, "KafkaAcl", acls.iter().map(|acl| describe(&call, &cluster, acl))))
 }
 
-pub(super) async fn create(call: Call) -> Outcome {
+pub(crate) async fn create(call: Call) -> Outcome {
     let acl = call.json::<Words>()?.acl()?;
     let location = url(&Resource::cluster(&call), &acl);
     store(&call, vec![acl]).await?;
     Ok((StatusCode::CREATED, [(header::LOCATION, location)]).into_response())
 }
 
-pub(super) async fn create_many(call: Call) -> Outcome {
+pub(crate) async fn create_many(call: Call) -> Outcome {
     let acls = call.json::<Batch>()?.data.into_iter().map(Words::acl).collect::<Outcome<_>>()?;
     store(&call, acls).await?;
     Ok(StatusCode::CREATED.into_response())
 }
 
 async fn store(call: &Call, acls: Vec<Acl>) -> Outcome<()> {
-    Ok(call.shared.admin.create_acls(acls).await.into_iter().collect::<Result<(), _>>()?)
+    let outcomes = call.shared.admin.create_acls(acls.clone()).await;
+    for (acl, _) in acls.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok()) {
+        call.caller.audit("create an ACL", &acl.to_string(), "succeeded");
+    }
+    Ok(outcomes.into_iter().collect::<Result<(), _>>()?)
 }
 
-pub(super) async fn delete(call: Call) -> Outcome {
+pub(crate) async fn delete(call: Call) -> Outcome {
     let words: Words = call.query()?;
     let needed = [&words.resource_type, &words.pattern_type, &words.operation, &words.permission];
     if needed.iter().any(|word| word.is_none()) {
@@ -101,7 +105,10 @@ pub(super) async fn delete(call: Call) -> Outcome {
     }
     let (cluster, mut data) = (Resource::cluster(&call), Vec::new());
     for deleted in call.shared.admin.delete_acls(vec![words.filter()?]).await {
-        data.extend(deleted?.iter().map(|acl| describe(&call, &cluster, acl)));
+        for acl in deleted? {
+            call.caller.audit("delete an ACL", &acl.to_string(), "succeeded");
+            data.push(describe(&call, &cluster, &acl));
+        }
     }
     Ok(answer(&json!({ "data": data })))
 }

@@ -7,11 +7,11 @@ use crate::refusal::{Outcome, Refusal, code};
 use headwater_client::admin::BrokerDescription;
 use serde_json::{Value, json};
 
-pub(super) async fn clusters(call: Call) -> Outcome {
+pub(crate) async fn clusters(call: Call) -> Outcome {
     Ok(collection(&call, "KafkaCluster", [describe_cluster(&call).await?].into_iter()))
 }
 
-pub(super) async fn cluster(call: Call) -> Outcome {
+pub(crate) async fn cluster(call: Call) -> Outcome {
     Ok(answer(&describe_cluster(&call).await?))
 }
 
@@ -29,18 +29,18 @@ async fn describe_cluster(call: &Call) -> Outcome<Value> {
     Ok(own.describe("KafkaCluster", fields))
 }
 
-pub(super) async fn list(call: Call) -> Outcome {
+pub(crate) async fn list(call: Call) -> Outcome {
     let (cluster, brokers) = (Resource::cluster(&call), call.cluster().await?.brokers);
     Ok(collection(&call, "KafkaBroker", brokers.iter().map(|it| describe(&cluster, it))))
 }
 
-pub(super) async fn one(call: Call) -> Outcome {
+pub(crate) async fn one(call: Call) -> Outcome {
     Ok(answer(&describe(&Resource::cluster(&call), &find(&call).await?)))
 }
 
-pub(super) async fn replicas(call: Call) -> Outcome {
+pub(crate) async fn replicas(call: Call) -> Outcome {
     let (cluster, id) = (Resource::cluster(&call), find(&call).await?.id);
-    let names = call.shared.admin.list_topics().await?.into_iter().map(|topic| topic.name);
+    let names = call.topics().await?.into_iter().map(|topic| topic.name);
     let mut replicas = Vec::new();
     for (name, topic) in call.shared.admin.describe_topics(names.collect::<Vec<_>>()).await {
         let topic = match topic.map_err(Refusal::from) {

@@ -10,6 +10,7 @@ use headwater_client::admin::{
     AlterConfigs, ConfigChange, ConfigEntry, ConfigOperation, ConfigResource, ConfigResourceKind,
     ConfigSource,
 };
+use headwater_http::internal::{self, Operation};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -46,12 +47,17 @@ fn kind(call: &Call) -> &'static str {
     }
 }
 
-pub(super) async fn list(call: Call) -> Outcome {
+pub(crate) async fn list(call: Call) -> Outcome {
     let is_all = call.param("topic").or(call.param("broker")) == Some(ALL);
     let owners = if !is_all {
+        if let Some(topic) = call.param("topic") {
+            call.caller.need_topic(Operation::DescribeConfigs, topic)?;
+        }
         vec![owner(&call).await?]
     } else if call.param("topic").is_some() {
-        let topics = call.shared.admin.list_topics().await?.into_iter();
+        let topics = call.topics().await?.into_iter().filter(|it| {
+            call.caller.allows(Operation::DescribeConfigs, internal::Resource::Topic(&it.name))
+        });
         topics.filter(|it| !it.internal).map(|it| ConfigResource::topic(it.name)).collect()
     } else {
         call.cluster().await?.brokers.iter().map(|it| ConfigResource::broker(it.id)).collect()
@@ -70,7 +76,7 @@ pub(super) async fn list(call: Call) -> Outcome {
     Ok(collection(call, kind(call), described))
 }
 
-pub(super) async fn one(call: Call) -> Outcome {
+pub(crate) async fn one(call: Call) -> Outcome {
     let (owner, name) = (owner(&call).await?, call.name("name"));
     let entries = only(call.configs(vec![owner.clone()]).await)?;
     let entry = entries.iter().find(|entry| entry.name == name);
@@ -79,13 +85,13 @@ pub(super) async fn one(call: Call) -> Outcome {
     Ok(answer(&describe(&Resource::cluster(&call), kind(&call), &owner, entry)))
 }
 
-pub(super) async fn set(call: Call) -> Outcome {
+pub(crate) async fn set(call: Call) -> Outcome {
     let value = call.json::<Change>()?.value;
     let value = value.ok_or_else(|| Refusal::new(422, "The body lacks the value"))?;
     change_one(&call, ConfigOperation::Set(value)).await
 }
 
-pub(super) async fn reset(call: Call) -> Outcome {
+pub(crate) async fn reset(call: Call) -> Outcome {
     change_one(&call, ConfigOperation::Delete).await
 }
 
@@ -93,7 +99,7 @@ async fn change_one(call: &Call, operation: ConfigOperation) -> Outcome {
     change(call, vec![ConfigChange { name: call.name("name").to_owned(), operation }], false).await
 }
 
-pub(super) async fn alter(call: Call) -> Outcome {
+pub(crate) async fn alter(call: Call) -> Outcome {
     let Batch { data, validate_only } = call.json()?;
     let mut changes = Vec::new();
     for Change { name, value, operation } in data {

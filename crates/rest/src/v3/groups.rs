@@ -5,6 +5,7 @@ use crate::call::{Call, answer};
 use crate::lookup::only;
 use crate::refusal::{Outcome, Refusal, code};
 use headwater_client::admin::{GroupDescription, GroupMember, GroupState, GroupType, PartitionKey};
+use headwater_http::internal::{self, Operation};
 use headwater_operations::Error;
 use headwater_operations::groups::lag::{self, Partition};
 use serde_json::{Value, json};
@@ -35,13 +36,14 @@ async fn find(call: &Call) -> Outcome<(GroupDescription, Resource)> {
     }
 }
 
-pub(super) async fn list(call: Call) -> Outcome {
+pub(crate) async fn list(call: Call) -> Outcome {
     let (admin, mut ids) = (&call.shared.admin, Vec::new());
     for listed in admin.list_groups(Vec::new(), Vec::new()).await?.into_values() {
         let consumers =
             listed?.into_iter().filter(|it| ["", "consumer"].contains(&&*it.protocol_type));
         ids.extend(consumers.map(|it| it.group));
     }
+    ids.retain(|id| call.caller.allows(Operation::Describe, internal::Resource::Group(id)));
     let mut groups = Vec::new();
     for group in admin.describe_groups(ids).await.into_values() {
         match group.map_err(Refusal::from) {
@@ -52,7 +54,7 @@ pub(super) async fn list(call: Call) -> Outcome {
     Ok(collection(&call, "KafkaConsumerGroup", groups.into_iter()))
 }
 
-pub(super) async fn one(call: Call) -> Outcome {
+pub(crate) async fn one(call: Call) -> Outcome {
     Ok(answer(&describe(&call, &find(&call).await?.0)))
 }
 
@@ -79,7 +81,7 @@ fn describe(call: &Call, group: &GroupDescription) -> Value {
     own.describe("KafkaConsumerGroup", fields)
 }
 
-pub(super) async fn consumers(call: Call) -> Outcome {
+pub(crate) async fn consumers(call: Call) -> Outcome {
     let (group, own) = find(&call).await?;
     Ok(collection(&call, "KafkaConsumer", group.members.iter().map(|it| describe_member(&own, it))))
 }
@@ -91,7 +93,7 @@ async fn find_member(call: &Call) -> Outcome<(GroupMember, Resource)> {
     Ok((member.ok_or_else(|| missing("consumer"))?, own))
 }
 
-pub(super) async fn consumer(call: Call) -> Outcome {
+pub(crate) async fn consumer(call: Call) -> Outcome {
     let (member, group) = find_member(&call).await?;
     Ok(answer(&describe_member(&group, &member)))
 }
@@ -106,13 +108,15 @@ fn describe_member(group: &Resource, member: &GroupMember) -> Value {
     own.describe("KafkaConsumer", fields)
 }
 
-pub(super) async fn assignments(call: Call) -> Outcome {
+pub(crate) async fn assignments(call: Call) -> Outcome {
     let (member, group) = find_member(&call).await?;
-    let described = member.assignment.iter().map(|key| describe_assignment(&call, &group, key));
+    let visible = member.assignment.iter().filter(|key| call.caller.may_describe(&key.topic));
+    let described = visible.map(|key| describe_assignment(&call, &group, key));
     Ok(collection(&call, "KafkaConsumerAssignment", described))
 }
 
-pub(super) async fn assignment(call: Call) -> Outcome {
+pub(crate) async fn assignment(call: Call) -> Outcome {
+    call.caller.need_topic(Operation::Describe, call.name("topic"))?;
     let key = PartitionKey::new(call.name("topic"), call.number("partition")?);
     match find_member(&call).await? {
         (member, group) if member.assignment.contains(&key) => {
@@ -133,7 +137,7 @@ fn describe_assignment(call: &Call, group: &Resource, key: &PartitionKey) -> Val
     own.partition(*partition).describe("KafkaConsumerAssignment", fields)
 }
 
-/// The partitions in which a group has committed an offset, with the largest lag first.
+/// The partitions in which a group has committed an offset and that the caller may describe, with the largest lag first.
 struct Lags {
     group: GroupDescription,
     own: Resource,
@@ -155,7 +159,8 @@ impl Lags {
             return Err(error);
         }
         let rows = report.groups.into_iter().flat_map(|group| group.partitions);
-        let mut rows: Vec<_> = rows.filter(|row| row.lag.is_some()).collect();
+        let mut rows: Vec<_> =
+            rows.filter(|row| row.lag.is_some() && call.caller.may_describe(&row.topic)).collect();
         rows.sort_by_key(|row| std::cmp::Reverse(row.lag));
         Ok(Self { group, own, rows })
     }
@@ -182,18 +187,19 @@ impl Lags {
     }
 }
 
-pub(super) async fn lags(call: Call) -> Outcome {
+pub(crate) async fn lags(call: Call) -> Outcome {
     let lags = Lags::of(&call).await?;
     Ok(collection(&call, "KafkaConsumerLag", lags.rows.iter().map(|row| lags.describe(row))))
 }
 
-pub(super) async fn lag(call: Call) -> Outcome {
+pub(crate) async fn lag(call: Call) -> Outcome {
+    call.caller.need_topic(Operation::Describe, call.name("topic"))?;
     let (index, lags) = (call.number("partition")?, Lags::of(&call).await?);
     let row = lags.rows.iter().find(|it| it.topic == call.name("topic") && it.partition == index);
     Ok(answer(&lags.describe(row.ok_or_else(|| missing("committed offset"))?)))
 }
 
-pub(super) async fn lag_summary(call: Call) -> Outcome {
+pub(crate) async fn lag_summary(call: Call) -> Outcome {
     let lags = Lags::of(&call).await?;
     let worst = lags.rows.first().ok_or_else(|| missing("committed offset"))?;
     let (consumer, instance, client) = lags.owner(worst);

@@ -13,6 +13,7 @@ use crate::send::{Sender, delivered};
 use axum::body::Body;
 use futures_util::{StreamExt, stream};
 use headwater_http::Pieces;
+use headwater_http::internal::Operation;
 use headwater_producer::{Delivery, Header, Part, Record};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -93,7 +94,7 @@ struct Half {
     bytes: Vec<u8>,
 }
 
-pub(super) async fn produce(mut call: Call) -> Outcome {
+pub(crate) async fn produce(mut call: Call) -> Outcome {
     // A long request must not keep its first piece.
     let body = std::mem::take(&mut call.body);
     let (first, is_last) = reports(&call, &body).await?;
@@ -101,16 +102,16 @@ pub(super) async fn produce(mut call: Call) -> Outcome {
         return Ok(typed(JSON, first));
     };
     let (answer, mut further) = mpsc::channel(1);
-    tokio::spawn(async move { produce_rest(&call, &pieces, &answer).await });
+    tokio::spawn(async move { produce_rest(&mut call, &pieces, &answer).await });
     let all = stream::iter([first]).chain(stream::poll_fn(move |it| further.poll_recv(it)));
     Ok(typed(JSON, Body::from_stream(all.map(Ok::<_, Infallible>))))
 }
 
 /// A client that leaves does not stop the work on the pieces that have arrived.
-async fn produce_rest(call: &Call, pieces: &Pieces, answer: &mpsc::Sender<Vec<u8>>) {
+async fn produce_rest(call: &mut Call, pieces: &Pieces, answer: &mpsc::Sender<Vec<u8>>) {
     loop {
         let outcome = match pieces.next().await {
-            Ok(Some(piece)) => reports(call, &piece).await,
+            Ok(Some(piece)) => further_reports(call, &piece).await,
             Ok(None) => return,
             Err((status, text)) => Err(Refusal::new(status.as_u16().into(), text)),
         };
@@ -124,6 +125,13 @@ async fn produce_rest(call: &Call, pieces: &Pieces, answer: &mpsc::Sender<Vec<u8
             return;
         }
     }
+}
+
+/// The caller may have lost its permission since the last piece.
+async fn further_reports(call: &mut Call, piece: &[u8]) -> Outcome<(Vec<u8>, bool)> {
+    call.caller.renew("produce").await?;
+    call.caller.need_topic(Operation::Write, call.name("topic"))?;
+    reports(call, piece).await
 }
 
 /// Produces the requests of a body or of one piece. Gives their reports, and whether no further piece may follow.
@@ -231,7 +239,7 @@ impl Half {
         let (_, encoder) = match &mut self.last {
             Some(last) if last.0 == choice => last,
             last => {
-                let encoder = call.shared.encoder(call.name("topic"), self.part, &choice).await;
+                let encoder = call.caller.encoder(call.name("topic"), self.part, &choice).await;
                 last.insert((choice, encoder))
             }
         };
@@ -248,7 +256,7 @@ async fn report(
     text: &mut Vec<u8>,
 ) -> Outcome<()> {
     let (delivery, used) = sent?;
-    let place = delivered(Ok(delivery)).await?;
+    let place = delivered(call, Ok(delivery)).await?;
     let [key, value] = used
         .each_ref()
         .map(|it| it.as_ref().map(|(encoder, size)| Encoded { encoder, size: *size }));

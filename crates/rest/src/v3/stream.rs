@@ -1,16 +1,17 @@
 //! Reads a topic as JSON lines or as server-sent events. Confluent's API has no such request.
 //!
-//! A stream has no group and commits nothing. It skips no record: bytes that do not fit their format come as base64.
+//! A stream has no group and commits nothing. It skips no record: bytes that do not fit their format come as base64,
+//! and so do those whose schema the caller may not use.
 
 use super::cursor::Cursor;
 use super::produce::time;
 use crate::call::{Call, typed, write};
+use crate::caller::Caller;
 use crate::decode::{Undecoded, append_base64, bytes_of};
 use crate::format::Format;
 use crate::limits::{CHUNK_BYTES, KEEP_ALIVE, PARTITIONS_IN_EACH_ID_MAX, TOPIC_WAIT};
 use crate::lookup::only;
 use crate::refusal::{Outcome, Refusal, code};
-use crate::server::Shared;
 use axum::body::Body;
 use axum::http::header;
 use axum::response::IntoResponse;
@@ -39,7 +40,7 @@ struct Wishes {
 
 /// The writing side of a stream. Its queue has one place, so a slow client slows the consumer down.
 struct Stream {
-    shared: Arc<Shared>,
+    caller: Caller,
     topic: TopicDescription,
     wishes: Wishes,
     has_events: bool,
@@ -50,7 +51,7 @@ struct Stream {
     queue: mpsc::Sender<io::Result<Vec<u8>>>,
 }
 
-pub(super) async fn records(call: Call) -> Outcome {
+pub(crate) async fn records(call: Call) -> Outcome {
     let (wishes, shared) = (call.query::<Wishes>()?, Arc::clone(&call.shared));
     let place = Arc::clone(&shared.readers).try_acquire_owned().map_err(|_| {
         let most = shared.config.readers_max;
@@ -81,8 +82,16 @@ pub(super) async fn records(call: Call) -> Outcome {
 
     let has_events = call.media_types("accept").any(|it| it.eq_ignore_ascii_case(EVENTS));
     let ((queue, mut pieces), left) = (mpsc::channel(1), wishes.limit.unwrap_or(u64::MAX));
-    let stream =
-        Stream { shared, topic, wishes, has_events, cursor, left, text: Vec::new(), queue };
+    let stream = Stream {
+        caller: call.caller,
+        topic,
+        wishes,
+        has_events,
+        cursor,
+        left,
+        text: Vec::new(),
+        queue,
+    };
     tokio::spawn(stream.run(consumer));
     // The body holds the place, because a slow client keeps the last pieces in memory.
     let body = Body::from_stream(futures_util::stream::poll_fn(move |context| {
@@ -95,7 +104,7 @@ pub(super) async fn records(call: Call) -> Outcome {
 
 impl Stream {
     async fn run(mut self, consumer: Consumer) {
-        let (shared, queue) = (Arc::clone(&self.shared), self.queue.clone());
+        let (shared, queue) = (Arc::clone(&self.caller.shared), self.queue.clone());
         let outcome = tokio::select! {
             outcome = self.read(consumer) => outcome,
             () = shared.stopped() => Err(Refusal::new(503, "The proxy stops")),
@@ -151,8 +160,9 @@ impl Stream {
 
     /// Adds a sign of life, unless the topic was deleted. The consumer would wait for a new topic of that name.
     async fn after_silence(&mut self) -> Outcome<()> {
+        self.authorize().await?;
         let name = &self.topic.name;
-        let lookup = timeout(TOPIC_WAIT, self.shared.admin.describe_topics([name.clone()]));
+        let lookup = timeout(TOPIC_WAIT, self.caller.shared.admin.describe_topics([name.clone()]));
         let is_deleted = match lookup.await.map(only) {
             Ok(Ok(now)) => now.id != self.topic.id,
             Ok(Err(refusal)) => refusal.error_code == code::UNKNOWN_TOPIC_OR_PARTITION,
@@ -166,7 +176,14 @@ impl Stream {
         Ok(())
     }
 
+    /// The caller may have lost its permission since the last batch.
+    async fn authorize(&mut self) -> Outcome<()> {
+        self.caller.renew("consume").await?;
+        self.caller.need_to_read([&self.topic.name])
+    }
+
     async fn add_all(&mut self, batch: &Batch) -> Outcome<()> {
+        self.authorize().await?;
         let count = batch.len().min(usize::try_from(self.left).unwrap_or(usize::MAX));
         for (index, record) in batch.iter().take(count).enumerate() {
             if self.has_events {
@@ -220,14 +237,15 @@ impl Stream {
                 continue;
             };
             let _ = write!(text, r#","{part}":{{"data":"#);
-            let format = match self.shared.decoders.append(record, part, format, text).await {
+            let (caller, decoders) = (&self.caller, &self.caller.shared.decoders);
+            let format = match decoders.append(caller, record, part, format, text).await {
                 Ok((format, schema)) => {
                     if let Some(SchemaId::Id(id)) = schema {
                         let _ = write!(text, r#","schema_id":{id}"#);
                     }
                     format
                 }
-                Err(Undecoded::Record(reason)) => {
+                Err(Undecoded::Record(reason) | Undecoded::Denied(reason)) => {
                     append_base64(bytes, text);
                     text.extend_from_slice(br#","error":"#);
                     write(&reason, text);

@@ -13,6 +13,7 @@ use headwater_client::admin::{
     CreatePartitions, CreateTopics, DeleteTopics, MorePartitions, NewTopic, PartitionDescription,
     TopicDescription, TopicKey,
 };
+use headwater_http::internal::{self, Operation};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -69,6 +70,23 @@ struct Growth {
     partitions_count: i32,
 }
 
+/// Confluent's list has the one spelling, and its single topic has the other.
+#[derive(Deserialize)]
+struct Wishes {
+    #[serde(alias = "includeAuthorizedOperations")]
+    include_authorized_operations: Option<String>,
+}
+
+/// The operations that an answer must check for `authorized_operations`. Without ACLs there are none.
+fn asked_operations(call: &Call) -> &'static [Operation] {
+    use Operation::*;
+    let wish = call.query::<Wishes>().ok().and_then(|it| it.include_authorized_operations);
+    match call.caller.is_enforced() && wish.is_some_and(|it| it.eq_ignore_ascii_case("true")) {
+        true => &[Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs],
+        false => &[],
+    }
+}
+
 /// The facts of a topic that its resource shows.
 struct Summary<'a> {
     name: &'a str,
@@ -85,7 +103,9 @@ impl<'a> Summary<'a> {
         Self { name, is_internal: topic.internal, partitions, replicas }
     }
 
-    fn describe(&self, cluster: &Resource) -> Value {
+    fn describe(&self, call: &Call, cluster: &Resource) -> Value {
+        let topic = internal::Resource::Topic(self.name);
+        let allowed = asked_operations(call).iter().filter(|it| call.caller.allows(**it, topic));
         let own = cluster.topic(self.name);
         let fields = json!({
             "is_internal": self.is_internal,
@@ -94,29 +114,30 @@ impl<'a> Summary<'a> {
             "partitions": own.link_to("/partitions"),
             "configs": own.link_to("/configs"),
             "partition_reassignments": own.link_to("/partitions/-/reassignment"),
-            "authorized_operations": [],
+            "authorized_operations": allowed.map(|it| it.name()).collect::<Value>(),
         });
         own.describe("KafkaTopic", fields)
     }
 }
 
-pub(super) async fn list(call: Call) -> Outcome {
-    let (cluster, topics) = (Resource::cluster(&call), call.shared.admin.list_topics().await?);
+pub(crate) async fn list(call: Call) -> Outcome {
+    let (cluster, topics) = (Resource::cluster(&call), call.topics().await?);
     let described = topics.iter().filter(|topic| !topic.internal).map(|topic| {
         let (name, partitions, replicas) =
             (&topic.name, topic.partitions, topic.replication_factor);
-        Summary { name, is_internal: false, partitions, replicas }.describe(&cluster)
+        Summary { name, is_internal: false, partitions, replicas }.describe(&call, &cluster)
     });
     Ok(collection(&call, "KafkaTopic", described))
 }
 
-pub(super) async fn one(call: Call) -> Outcome {
-    Ok(answer(&Summary::of(&call.topic().await?).describe(&Resource::cluster(&call))))
+pub(crate) async fn one(call: Call) -> Outcome {
+    Ok(answer(&Summary::of(&call.topic().await?).describe(&call, &Resource::cluster(&call))))
 }
 
-pub(super) async fn create(call: Call) -> Outcome {
+pub(crate) async fn create(call: Call) -> Outcome {
     let wanted: Creation = call.json()?;
     let (name, validate_only) = (&wanted.topic_name, wanted.validate_only.unwrap_or_default());
+    call.caller.need_topic(Operation::Create, name)?;
     let assignment = wanted.replicas_assignments.map(Assignments::into_list).transpose()?;
     let new = NewTopic {
         partitions: wanted.partitions_count,
@@ -135,13 +156,18 @@ pub(super) async fn create(call: Call) -> Outcome {
     };
     let topics = [(name.clone(), new)].into();
     let creation = CreateTopics { topics, validate_only, ..Default::default() };
-    let created = only(call.shared.admin.create_topics(creation).await)?;
+    let mut created = only(call.shared.admin.create_topics(creation).await)?;
+    // A broker tells its defaults only to a client with this permission.
+    if !call.caller.allows(Operation::DescribeConfigs, internal::Resource::Topic(name)) {
+        (created.partitions, created.replication_factor) = (None, None);
+    }
     let count = |number: Option<i32>| number.and_then(|it| it.try_into().ok()).unwrap_or_default();
     let partitions = count(created.partitions.or(wanted.partitions_count));
     let replicas = count(created.replication_factor.or(wanted.replication_factor).map(i32::from));
     let cluster = Resource::cluster(&call);
-    let body =
-        answer(&Summary { name, is_internal: false, partitions, replicas }.describe(&cluster));
+    let body = answer(
+        &Summary { name, is_internal: false, partitions, replicas }.describe(&call, &cluster),
+    );
     Ok(match validate_only {
         true => body,
         false => (StatusCode::CREATED, [(header::LOCATION, cluster.topic(name).url)], body)
@@ -149,7 +175,7 @@ pub(super) async fn create(call: Call) -> Outcome {
     })
 }
 
-pub(super) async fn grow(call: Call) -> Outcome {
+pub(crate) async fn grow(call: Call) -> Outcome {
     let (Growth { partitions_count: total }, topic) = (call.json()?, call.topic().await?);
     let topics = [(topic.name.clone(), MorePartitions { total, assignment: None })].into();
     only(
@@ -160,22 +186,29 @@ pub(super) async fn grow(call: Call) -> Outcome {
     )?;
     // A broker may not know the new partitions yet.
     let partitions = usize::try_from(total).unwrap_or_default();
-    Ok(answer(&Summary { partitions, ..Summary::of(&topic) }.describe(&Resource::cluster(&call))))
+    Ok(answer(
+        &Summary { partitions, ..Summary::of(&topic) }.describe(&call, &Resource::cluster(&call)),
+    ))
 }
 
-pub(super) async fn delete(call: Call) -> Outcome {
+pub(crate) async fn delete(call: Call) -> Outcome {
+    if !call.caller.allows(Operation::Delete, internal::Resource::Cluster) {
+        // DELETE implies DESCRIBE, but another ACL may deny that.
+        call.caller.need_topic(Operation::Delete, call.name("topic"))?;
+        call.caller.need_topic(Operation::Describe, call.name("topic"))?;
+    }
     let topics = vec![TopicKey::Name(call.topic_name()?.to_owned())];
     only(call.shared.admin.delete_topics(DeleteTopics { topics, ..Default::default() }).await)?;
     Ok(no_content())
 }
 
-pub(super) async fn partitions(call: Call) -> Outcome {
+pub(crate) async fn partitions(call: Call) -> Outcome {
     let (own, topic) = (Resource::cluster(&call).topic(call.name("topic")), call.topic().await?);
     let described = topic.partitions.iter().map(|it| describe_partition(&own, it));
     Ok(collection(&call, "KafkaPartition", described))
 }
 
-pub(super) async fn partition(call: Call) -> Outcome {
+pub(crate) async fn partition(call: Call) -> Outcome {
     let topic = Resource::cluster(&call).topic(call.name("topic"));
     Ok(answer(&describe_partition(&topic, &call.partition().await?)))
 }
@@ -190,13 +223,13 @@ fn describe_partition(topic: &Resource, partition: &PartitionDescription) -> Val
     own.describe("KafkaPartition", fields)
 }
 
-pub(super) async fn replicas(call: Call) -> Outcome {
+pub(crate) async fn replicas(call: Call) -> Outcome {
     let (cluster, partition) = (Resource::cluster(&call), call.partition().await?);
     let describe = |id: &BrokerId| describe_replica(&cluster, call.name("topic"), &partition, *id);
     Ok(collection(&call, "KafkaReplica", partition.replicas.iter().map(describe)))
 }
 
-pub(super) async fn replica(call: Call) -> Outcome {
+pub(crate) async fn replica(call: Call) -> Outcome {
     let (id, partition) = (BrokerId(call.number("broker")?), call.partition().await?);
     if !partition.replicas.contains(&id) {
         return Err(Refusal::new(404, format_args!("The broker {} has no such replica", id.0)));
@@ -220,11 +253,12 @@ pub(super) fn describe_replica(
 }
 
 /// Answers with a list if the path has `-` as its partition.
-pub(super) async fn reassignments(call: Call) -> Outcome {
+pub(crate) async fn reassignments(call: Call) -> Outcome {
     const KIND: &str = "KafkaReassignment";
     let (cluster, topic) = (Resource::cluster(&call), call.name("topic"));
     let index = (call.name("partition") != ALL).then(|| call.number("partition")).transpose()?;
     if topic != ALL {
+        call.caller.need_topic(Operation::Describe, topic)?;
         call.topic().await?;
     }
     let moves = call.shared.admin.list_partition_reassignments(Default::default()).await?;
@@ -232,6 +266,7 @@ pub(super) async fn reassignments(call: Call) -> Outcome {
     let mut described = moves
         .iter()
         .filter(|(key, _)| topic == ALL || key.topic == topic)
+        .filter(|(key, _)| call.caller.may_describe(&key.topic))
         .filter(|(key, _)| index.is_none_or(|index| index == key.partition))
         .map(|(key, moving)| {
             let above = cluster.topic(&key.topic).partition(key.partition);

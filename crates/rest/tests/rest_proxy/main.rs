@@ -4,7 +4,10 @@
 
 mod admin;
 mod consumers;
+mod permissions;
 mod produce;
+mod registry;
+mod secured;
 mod settings;
 mod streams;
 mod support;

@@ -51,7 +51,7 @@ async fn a_version_can_be_off_and_links_can_be_fixed() {
 }
 
 #[tokio::test]
-async fn acls_bind_the_proxy_and_instances_belong_to_their_users() {
+async fn without_authorization_the_proxys_own_acls_count_and_instances_stay_private() {
     let security = TestSecurity::new().user("proxy", "its-password");
     let acls = [
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
@@ -63,6 +63,7 @@ async fn acls_bind_the_proxy_and_instances_belong_to_their_users() {
     std::fs::write(&users, "ada: a\nbob: b").unwrap();
     let mut settings = properties(&[
         ("bootstrap.servers", broker.bootstrap()),
+        ("authorization.enabled", "false"),
         ("authentication.users.file", users.to_str().unwrap()),
     ]);
     let own = security.client_properties("proxy").into_iter();

@@ -1,0 +1,162 @@
+//! Decides whether a caller may use a schema.
+//!
+//! The caller needs `DESCRIBE` on one subject that holds the schema, and on each subject that the schema refers to.
+//! The proxy caches subjects for all callers, but never a decision.
+
+use crate::caller::Caller;
+use crate::limits::SCHEMAS_MAX;
+use crate::refusal::{Outcome, Refusal, code};
+use headwater_http::internal::{AUTHORIZATION_ENABLED, Operation, Resource, topic_of_subject};
+use headwater_registry_client::formats::framing::SchemaId;
+use headwater_registry_client::{Deleted, Reference, RegistryClient, Version};
+use parking_lot::Mutex;
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// The subjects of recent schemas. An entry does not expire, so that reading goes on while the registry is down.
+#[derive(Default)]
+pub(crate) struct SubjectCache(Mutex<BTreeMap<SchemaId, Arc<Subjects>>>);
+
+struct Subjects {
+    /// Soft-deleted versions count, because their records stay readable.
+    holding: BTreeSet<String>,
+    /// Directly, or through other schemas.
+    referenced: BTreeSet<String>,
+}
+
+impl Caller {
+    pub fn may_describe_subject(&self, subject: &str) -> bool {
+        self.allows(Operation::Describe, Resource::Subject(subject))
+    }
+
+    /// The registry follows a subject's alias, so the caller needs `WRITE` on its target too.
+    pub async fn need_to_register(&self, subject: &str) -> Outcome<()> {
+        self.need(Operation::Write, Resource::Subject(subject))?;
+        if self.is_enforced()
+            && let Some(config) = self.shared.registry()?.config(Some(subject)).await?
+            && let Some(Value::String(alias)) = config.others.get("alias")
+            && !alias.is_empty()
+        {
+            self.need(Operation::Write, Resource::Subject(alias))?;
+        }
+        Ok(())
+    }
+
+    /// The schema belongs to a record of `topic`.
+    pub async fn need_schema(&self, id: SchemaId, topic: &str) -> Outcome<()> {
+        if !self.is_enforced() {
+            return Ok(());
+        }
+        if let Some(decision) = self.schemas.lock().get(&id) {
+            return decision.clone();
+        }
+        let cached = self.shared.subjects.0.lock().get(&id).cloned();
+        let subjects = match cached {
+            Some(cached) if self.has_subject_in(&cached) => cached,
+            // A further subject may hold the schema by now.
+            cached => {
+                let mut found = self.find_subjects(id, topic).await?;
+                if let Some(cached) = cached {
+                    found.holding.extend(cached.holding.iter().cloned());
+                    found.referenced.extend(cached.referenced.iter().cloned());
+                }
+                let (found, mut cache) = (Arc::new(found), self.shared.subjects.0.lock());
+                if cache.len() >= SCHEMAS_MAX {
+                    cache.clear();
+                }
+                cache.insert(id, Arc::clone(&found));
+                found
+            }
+        };
+        let decision = self.decide(id, &subjects);
+        self.schemas.lock().insert(id, decision.clone());
+        decision
+    }
+
+    fn has_subject_in(&self, subjects: &Subjects) -> bool {
+        subjects.holding.iter().any(|subject| self.may_describe_subject(subject))
+    }
+
+    fn decide(&self, id: SchemaId, subjects: &Subjects) -> Outcome<()> {
+        if !self.has_subject_in(subjects) {
+            // The denial names no subject, because that would reveal the name of a topic.
+            self.audit("use a schema", &format!("schema {id}"), "denied: lacks DESCRIBE");
+            let message = format!(
+                "{} lacks the permission DESCRIBE on a subject that holds the schema {id}. Add that ACL for \
+                 the subject's topic, or set {AUTHORIZATION_ENABLED}=false",
+                self.principal()
+            );
+            return Err(Refusal::new(code::UNAUTHORIZED, message));
+        }
+        for subject in &subjects.referenced {
+            self.need(Operation::Describe, Resource::Subject(subject))?;
+        }
+        Ok(())
+    }
+
+    async fn find_subjects(&self, id: SchemaId, topic: &str) -> Outcome<Subjects> {
+        let registry = self.shared.registry()?;
+        let (holding, definition) = match id {
+            SchemaId::Id(id) => {
+                let below = self.shared.config.registry_below(&format!("/schemas/ids/{id}"));
+                let below = below.map_err(|error| Refusal::new(code::REGISTRY, error))?;
+                (below.subjects("", Deleted::Included).await?, registry.by_id(id).await?)
+            }
+            guid => {
+                let guid = guid.to_string();
+                let found = self.subject_with_guid(registry, &guid, topic).await?;
+                (Vec::from_iter(found), registry.by_guid(&guid).await?)
+            }
+        };
+        let referenced = referenced(registry, definition.references).await?;
+        Ok(Subjects { holding: holding.into_iter().collect(), referenced })
+    }
+
+    /// The registry lists no subjects for a GUID. So this searches those of the caller, beginning with the topic's own.
+    async fn subject_with_guid(
+        &self,
+        registry: &RegistryClient,
+        guid: &str,
+        topic: &str,
+    ) -> Outcome<Option<String>> {
+        let mut subjects = registry.subjects("", Deleted::Included).await?;
+        subjects.retain(|subject| self.may_describe_subject(subject));
+        subjects.sort_by_key(|subject| topic_of_subject(subject) != topic);
+        for subject in subjects {
+            for number in registry.versions(&subject, Deleted::Included).await?.into_iter().rev() {
+                let version = Version::Number(number);
+                let found = registry.version(&subject, version, Deleted::Included).await?;
+                if found.guid.as_deref() == Some(guid) {
+                    return Ok(Some(found.subject));
+                }
+            }
+        }
+        Ok(None)
+    }
+}
+
+async fn referenced(
+    registry: &RegistryClient,
+    mut pending: Vec<Reference>,
+) -> Outcome<BTreeSet<String>> {
+    let (mut subjects, mut seen) = (BTreeSet::new(), BTreeSet::new());
+    while let Some(Reference { subject, version, .. }) = pending.pop() {
+        if !seen.insert((subject.clone(), version)) {
+            continue;
+        }
+        let version = if version == -1 { Version::Latest } else { Version::Number(version) };
+        let found = registry.version(&subject, version, Deleted::Included).await?;
+        let context = subject.strip_prefix(":.").and_then(|rest| rest.split_once(':'));
+        for mut reference in found.definition.references {
+            // A name without a context is in the context of its referrer.
+            if let Some((context, _)) = context.filter(|_| !reference.subject.starts_with(":.")) {
+                reference.subject = format!(":.{context}:{}", reference.subject);
+            }
+            pending.push(reference);
+        }
+        // The two differ for an alias.
+        subjects.extend([subject, found.subject]);
+    }
+    Ok(subjects)
+}
