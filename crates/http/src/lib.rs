@@ -42,6 +42,7 @@ mod limits;
 mod login;
 mod metrics;
 mod pieces;
+mod ports;
 mod request;
 mod scan;
 mod server;
@@ -70,5 +71,7 @@ pub mod internal {
         Permissions, Resource, Route, WHOAMI, failed_login, on_behalf_of, routes_in_markdown,
         topic_of_subject,
     };
+    pub use crate::login::NODE_LOGIN;
+    pub use crate::ports::Ports;
     pub use headwater_security::acl::Operation;
 }

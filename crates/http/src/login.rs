@@ -7,8 +7,9 @@ use crate::users::{User, Users};
 use axum::http::{HeaderMap, HeaderValue, header};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
-use headwater_security::{Principal, jaas};
+use headwater_security::{Principal, Secret, jaas};
 use parking_lot::RwLock;
+use sha2::{Digest, Sha256};
 
 const METHOD: &str = "authentication.method";
 const REALM: &str = "authentication.realm";
@@ -16,8 +17,11 @@ const ROLES: &str = "authentication.roles";
 const SKIP_PATHS: &str = "authentication.skip.paths";
 const USERS_FILE: &str = "authentication.users.file";
 const JAAS_FILE: &str = "java.security.auth.login.config";
+/// `USER:PASSWORD` of the node's own services. The brokers' listener for clients may not know that user.
+pub const NODE_LOGIN: &str = "authentication.node.user.info";
 
-pub(crate) const SETTINGS: [&str; 6] = [METHOD, REALM, ROLES, SKIP_PATHS, USERS_FILE, JAAS_FILE];
+pub(crate) const SETTINGS: [&str; 7] =
+    [METHOD, REALM, ROLES, SKIP_PATHS, USERS_FILE, JAAS_FILE, NODE_LOGIN];
 
 /// Whether the user has said that everybody may use the server.
 pub(crate) fn is_open(given: Given<'_>) -> bool {
@@ -32,6 +36,8 @@ pub(crate) struct Login {
     /// At least one of these two is present.
     file: Option<UsersFile>,
     kafka: Option<KafkaLogin>,
+    /// The hash of [`NODE_LOGIN`].
+    node: Option<Secret>,
 }
 
 #[derive(Debug)]
@@ -97,7 +103,8 @@ impl Login {
             return Err(format!("{SKIP_PATHS}: write {path} as /PATH or /PATH/*"));
         }
         let file = path.map(|path| UsersFile::read(given, path)).transpose()?;
-        Ok(Login { challenge, skip_paths, file, kafka })
+        let node = given.get(NODE_LOGIN).map(|login| Secret::from(Sha256::digest(login).to_vec()));
+        Ok(Login { challenge, skip_paths, file, kafka, node })
     }
 
     /// Whether a path needs no login.
@@ -124,6 +131,11 @@ impl Login {
             return counts.then(|| certified.clone()).ok_or(Denied::Missing);
         };
         let credentials = credentials(header).ok_or(Denied::Missing)?;
+        if let (Some(node), Credentials::Password { user, password }) = (&self.node, &credentials)
+            && Sha256::digest(format!("{user}:{password}")).as_slice() == node.expose()
+        {
+            return Ok(Principal::user(user));
+        }
         if let (Some(file), Credentials::Password { user, password }) = (&self.file, &credentials)
             && let Some(outcome) = file.check(user, password)
         {

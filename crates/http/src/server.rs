@@ -6,6 +6,7 @@ use crate::endpoint::Endpoint;
 use crate::forward::Forwarder;
 use crate::limits::{ACCEPT_PAUSE, RELOAD_INTERVAL};
 use crate::metrics::Metrics;
+use crate::ports::{Ports, Sockets};
 use crate::service::Service;
 use crate::settings::HttpSettings;
 use headwater_security::Principal;
@@ -46,8 +47,9 @@ fn remedy(cause: &io::Error) -> &'static str {
 /// Bound listeners. Clients wait until [`Server::serve`] runs.
 #[derive(Debug)]
 pub struct Server {
-    settings: HttpSettings,
-    sockets: Vec<TcpListener>,
+    pub(crate) settings: HttpSettings,
+    pub(crate) sockets: Sockets,
+    pub(crate) ports: Option<Ports>,
 }
 
 /// The state that all connections of a server use.
@@ -66,16 +68,24 @@ impl Server {
     /// # Errors
     /// A port is in use, or this machine lacks an address.
     pub async fn bind(mut settings: HttpSettings) -> Result<Server, BindError> {
+        let ports = Ports::lent();
+        let mut held = ports.as_ref().map(Ports::sockets).unwrap_or_default().into_iter();
         let mut sockets = Vec::new();
         for listener in &mut settings.listeners {
             let failed = |cause| BindError { listener: listener.clone(), cause };
             // The settings took this name for loopback, so no name service may decide otherwise.
             let host = if listener.host == "localhost" { "127.0.0.1" } else { &listener.host };
-            let socket = TcpListener::bind((host, listener.port)).await.map_err(failed)?;
+            let socket = match held.next() {
+                Some(socket) => socket,
+                None => Arc::new(TcpListener::bind((host, listener.port)).await.map_err(failed)?),
+            };
             listener.port = socket.local_addr().map_err(failed)?.port();
             sockets.push(socket);
         }
-        Ok(Server { settings, sockets })
+        if let Some(ports) = &ports {
+            ports.hold(settings.clone(), sockets.clone());
+        }
+        Ok(Server { settings, sockets, ports })
     }
 
     /// The listeners with their real ports, in the order of the settings. The list is never empty.
@@ -112,7 +122,21 @@ impl Server {
     /// Serves until `stop` ends. Then it closes the listeners and the idle connections, and gives the requests under
     /// way `shutdown.graceful.ms` to end. Dropping the future ends all connections at once.
     pub async fn serve(self, service: Service, stop: impl Future<Output = ()>) {
-        let Server { settings, sockets } = self;
+        let (serving, service) = match &self.ports {
+            Some(ports) => (Some(ports.serving()), ports.with_metrics(service)),
+            None => (None, service),
+        };
+        let connections = self.accept_until(service, stop).await;
+        drop(serving);
+        connections.close().await;
+    }
+
+    pub(crate) async fn accept_until(
+        self,
+        service: Service,
+        stop: impl Future<Output = ()>,
+    ) -> Connections {
+        let Server { settings, sockets, .. } = self;
         let places = Arc::new(Semaphore::new(settings.limits.connections));
         let (metrics, budget) = (Metrics::new(), Budget::default());
         let shared = Arc::new(Shared { settings, service, metrics, budget, places });
@@ -130,6 +154,19 @@ impl Server {
         }
         stop.await;
         tasks.shutdown().await;
+        Connections { shared, stopping }
+    }
+}
+
+/// The open connections of a server that accepts no more. Dropping this ends them at once.
+pub(crate) struct Connections {
+    shared: Arc<Shared>,
+    stopping: watch::Sender<bool>,
+}
+
+impl Connections {
+    pub async fn close(self) {
+        let Connections { shared, stopping } = self;
         stopping.send_replace(true);
         if tokio::time::timeout(shared.settings.limits.stop_time, stopping.closed()).await.is_err()
         {
@@ -139,7 +176,7 @@ impl Server {
 }
 
 async fn accept(
-    socket: TcpListener,
+    socket: Arc<TcpListener>,
     listener: Arc<Endpoint>,
     shared: Arc<Shared>,
     stopping: Stopping,

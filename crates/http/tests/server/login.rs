@@ -56,3 +56,15 @@ async fn a_changed_users_file_takes_effect() {
     eventually(async || server.ask("GET /", &[&basic("carol:new")]).await.status == 200).await;
     assert_eq!(server.ask("GET /", &[&basic("bob:builder")]).await.status, 401);
 }
+
+#[tokio::test]
+async fn the_nodes_own_login_counts_beside_the_others() {
+    let folder = tempfile::tempdir().unwrap();
+    let users = file(&folder, "u", USERS);
+    let server =
+        start(&format!("authentication.users.file={users}\nauthentication.node.user.info=n:a:b"))
+            .await;
+    assert_eq!(server.ask("GET /", &[&basic("n:a:b")]).await.brief(), (200, "User:n"));
+    assert_eq!(server.ask("GET /", &[&basic("n:a")]).await.status, 401);
+    assert_eq!(server.ask("GET /", &[&basic("bob:builder")]).await.status, 200);
+}

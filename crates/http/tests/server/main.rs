@@ -9,6 +9,7 @@ mod http2;
 mod limits;
 mod login;
 mod pieces;
+mod ports;
 mod serving;
 mod settings;
 mod support;
