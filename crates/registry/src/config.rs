@@ -14,6 +14,9 @@ use std::time::Duration;
 
 const DEFAULT_PORT: u16 = 8081;
 
+/// The highest `schema.id.min`. It cannot be lowered again, so it must leave ids for new schemas.
+const ID_MIN_MAX: i32 = 2_000_000_000;
+
 /// Settings with this prefix go to the Kafka clients.
 const STORE: &str = "kafkastore.";
 const TOPIC_CONFIG: &str = "kafkastore.topic.config.";
@@ -101,6 +104,8 @@ pub struct RegistryConfig {
     pub(crate) rebalance_timeout: Duration,
     pub(crate) defaults: Config,
     pub(crate) mode_is_mutable: bool,
+    /// The lowest id for a new schema.
+    pub(crate) id_min: i32,
 }
 
 /// The settings that were not read yet, and the names that were asked for.
@@ -177,9 +182,9 @@ impl RegistryConfig {
             Some(bootstrap) => bootstrap,
             None if zookeeper.is_none() => "localhost:9092".to_owned(),
             None => {
-                let cure = "name the brokers in kafkastore.bootstrap.servers";
+                let fix = "name the brokers in kafkastore.bootstrap.servers";
                 return Err(ConfigError(format!(
-                    "kafkastore.connection.url names ZooKeeper: {cure}"
+                    "kafkastore.connection.url names ZooKeeper: {fix}"
                 )));
             }
         };
@@ -200,8 +205,10 @@ impl RegistryConfig {
             validate_fields: given.parsed(&["schema.validate.fields"])?.filter(|on| *on),
             ..Config::default()
         };
-        let session_timeout = given.time("kafkagroup.session.timeout.ms", 10_000)?;
         let heartbeat_interval = given.time("kafkagroup.heartbeat.interval.ms", 1_000)?;
+        // Brokers allow 6 s at least. Slower heartbeats get the default of Confluent's registry.
+        let session_ms = if heartbeat_interval.as_millis() <= 2_000 { 6_000 } else { 10_000 };
+        let session_timeout = given.time("kafkagroup.session.timeout.ms", session_ms)?;
         if heartbeat_interval >= session_timeout {
             let rule =
                 "kafkagroup.heartbeat.interval.ms must be below kafkagroup.session.timeout.ms";
@@ -222,6 +229,10 @@ impl RegistryConfig {
         }
         let may_lead = given.parsed(&["leader.eligibility", "master.eligibility"])?.unwrap_or(true);
         let mode_is_mutable = given.parsed(&["mode.mutability"])?.unwrap_or(true);
+        let id_min = given.parsed(&["schema.id.min"])?.unwrap_or(1);
+        if !(1..=ID_MIN_MAX).contains(&id_min) {
+            return Err(ConfigError(format!("schema.id.min must be from 1 to {ID_MIN_MAX}")));
+        }
         // Confluent's registry reads the topic in a group of this name. Ours needs none.
         given.name(&["kafkastore.group.id"]);
 
@@ -263,6 +274,7 @@ impl RegistryConfig {
             rebalance_timeout,
             defaults,
             mode_is_mutable,
+            id_min,
         })
     }
 }

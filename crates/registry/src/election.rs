@@ -32,7 +32,23 @@ pub(crate) struct Identity {
 struct Assignment {
     #[serde(default)]
     error: i16,
+    master: Option<String>,
     master_identity: Option<Identity>,
+}
+
+/// The leader as a member of the group, and its address.
+pub(crate) struct Elected {
+    pub member_id: String,
+    pub host: String,
+    pub port: u16,
+}
+
+impl Elected {
+    pub(crate) fn parse(assignment: &[u8]) -> Option<Self> {
+        let Assignment { master, master_identity, .. } = serde_json::from_slice(assignment).ok()?;
+        let Identity { host, port, .. } = master_identity?;
+        Some(Self { member_id: master?, host: host.trim_matches(['[', ']']).to_owned(), port })
+    }
 }
 
 /// This registry's place in the group.
@@ -64,7 +80,7 @@ impl Identity {
     /// The role that an assignment gives this registry.
     pub(crate) fn role(&self, assignment: &[u8]) -> Role {
         match serde_json::from_slice(assignment) {
-            Ok(Assignment { error: 0, master_identity: Some(leader) }) => match leader.url() {
+            Ok(Assignment { error: 0, master_identity: Some(leader), .. }) => match leader.url() {
                 url if url == self.url() => Role::Leader,
                 url => Role::Follower(url.into()),
             },

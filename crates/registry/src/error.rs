@@ -1,11 +1,14 @@
 //! Refusals of the REST API, with Confluent's codes.
 
+use crate::store::Subject;
+use headwater_http::internal::{Operation, Resource};
 use std::fmt::Display;
 
 /// The `error_code` of an answer. Its first three digits are the HTTP status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Code {
     BadRequest = 400,
+    Forbidden = 403,
     NoSuchPath = 404,
     WrongMethod = 405,
     Incompatible = 409,
@@ -39,11 +42,44 @@ pub(crate) enum Code {
 pub(crate) struct Refusal {
     pub code: Code,
     pub message: String,
+    /// The server logs it, and adds it to the message.
+    pub lack: Option<Lack>,
+}
+
+/// A permission that the caller lacks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Lack {
+    pub operation: Operation,
+    pub scope: Subject,
+    /// The caller must not learn the subject's name.
+    pub is_hidden: bool,
+}
+
+impl Lack {
+    pub(crate) fn resource(&self) -> Resource<'_> {
+        match self.scope.name() {
+            "" => Resource::Cluster,
+            _ => Resource::Subject(self.scope.as_str()),
+        }
+    }
+}
+
+impl From<Lack> for Refusal {
+    fn from(lack: Lack) -> Self {
+        Self { lack: Some(lack), ..Code::Forbidden.because("The request is denied") }
+    }
+}
+
+impl Refusal {
+    /// Says why the request needs the permission.
+    pub(crate) fn explained(self, reason: impl Display) -> Self {
+        Self { message: reason.to_string(), ..self }
+    }
 }
 
 impl Code {
     pub(crate) fn because(self, message: impl Display) -> Refusal {
-        Refusal { code: self, message: message.to_string() }
+        Refusal { code: self, message: message.to_string(), lack: None }
     }
 
     pub(crate) fn status(self) -> u16 {
@@ -52,7 +88,7 @@ impl Code {
     }
 
     /// Whether records that this registry has not read yet could end the refusal of a read.
-    pub(crate) fn is_missing(self) -> bool {
-        self != Self::NoSuchPath && self.status() == 404
+    pub(crate) fn may_be_outdated(self) -> bool {
+        self == Self::Forbidden || (self != Self::NoSuchPath && self.status() == 404)
     }
 }

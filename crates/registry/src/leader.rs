@@ -4,16 +4,19 @@
 
 use crate::api::{Decision, Request};
 use crate::config::{Fence, RegistryConfig};
-use crate::election::{Elector, Identity, PROTOCOL_TYPE, Role};
+use crate::election::{Elected, Elector, Identity, PROTOCOL_TYPE, Role};
 use crate::error::{Code, Refusal};
+use crate::failover::Failover;
 use crate::shared::{Decided, Shared};
 use crate::store::NOOP_KEY;
+use headwater_client::AdminClient;
 use headwater_membership::{Event, GroupOptions, Membership};
 use headwater_state_topic::{Error as TopicError, Fencing, WriteError, Writer};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
 /// The pause before a leader tries again to become the topic's writer, and after an error of the group.
@@ -50,6 +53,9 @@ pub(crate) struct Leader {
     is_elected: bool,
     writer: Option<Writer>,
     retry_at: Instant,
+    failover: Failover,
+    /// Watches the leader of the last election, if that is another registry.
+    leader_watch: JoinSet<()>,
 }
 
 impl Leader {
@@ -70,6 +76,12 @@ impl Leader {
             is_elected: false,
             writer: None,
             retry_at: Instant::now(),
+            failover: Failover {
+                admin: AdminClient::on(config.connect.client()),
+                group: config.group_id.clone(),
+                interval: config.heartbeat_interval,
+            },
+            leader_watch: JoinSet::new(),
         }
     }
 
@@ -81,7 +93,7 @@ impl Leader {
             tokio::select! {
                 biased;
                 event = self.membership.next() => match event {
-                    Ok(Event::Assigned { assignment, .. }) => self.take_role(self.identity.role(&assignment)),
+                    Ok(Event::Assigned { assignment, .. }) => self.take_assignment(&assignment),
                     Ok(_) => self.take_role(Role::Undecided),
                     Err(error) => {
                         tracing::error!(%error, "the registry cannot take part in the election of a leader");
@@ -107,6 +119,15 @@ impl Leader {
     async fn write_last_record(&self) -> Option<()> {
         let mut writer = self.shared.topic.writer(Fencing::none()).await.ok()?;
         writer.write(vec![(NOOP_KEY.into(), None)]).await.ok()
+    }
+
+    fn take_assignment(&mut self, assignment: &[u8]) {
+        let role = self.identity.role(assignment);
+        self.leader_watch = JoinSet::new();
+        if let (Role::Follower(_), Some(leader)) = (&role, Elected::parse(assignment)) {
+            self.leader_watch.spawn(self.failover.clone().watch(leader));
+        }
+        self.take_role(role);
     }
 
     fn take_role(&mut self, role: Role) {
@@ -171,6 +192,7 @@ impl Leader {
         request: &Arc<Request>,
         mut decided: Decided,
     ) -> Result<Vec<u8>, Failure> {
+        self.shared.check_topic_is_safe().map_err(Failure::Refused)?;
         let Some(writer) = self.writer.as_mut().filter(|writer| writer.is_settled()) else {
             return Err(Failure::NotMade(
                 Code::UnknownLeader.because("This registry does not lead now."),
@@ -192,6 +214,11 @@ impl Leader {
         let encoded = encoded.map_err(|error| Failure::Refused(Code::Store.because(error)))?;
         let count = encoded.len() as u64;
         match writer.write(encoded).await {
+            // The records have offsets that this registry has read before.
+            Ok(()) if self.shared.store().applied == decided.applied => {
+                self.shared.report_rollback();
+                Err(Failure::InDoubt(Code::Store.because("The registry's topic has lost records.")))
+            }
             // A record of another writer may have taken the id. The registration is decided again, and finds its outcome.
             Ok(())
                 if request.is_registration()

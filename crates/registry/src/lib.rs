@@ -16,11 +16,12 @@
 //!
 //! # Internals
 //!
-//! Start reading at `api/mod.rs`, then `serve.rs` and `leader.rs`. The crate does not know the records of other
+//! Start reading at `api/routes.rs`, then `serve.rs` and `leader.rs`. The crate does not know the records of other
 //! topics.
 //!
 //! - `api::decide` does no I/O: a store and a request give an answer and records. Only `Store::apply` changes the
 //!   store.
+//! - The server checks the permission that a route names. `api/access.rs` checks those that depend on the store.
 //! - One task makes all changes. Fencing keeps that safe when an election is wrong.
 //! - The registry parses no schema at startup.
 
@@ -30,6 +31,7 @@ mod api;
 mod config;
 mod election;
 mod error;
+mod failover;
 mod leader;
 mod registry;
 mod serve;
@@ -37,6 +39,13 @@ mod shared;
 mod store;
 #[cfg(feature = "testing")]
 pub mod testing;
+mod watch;
 
 pub use config::{ConfigError, RegistryConfig};
 pub use registry::{Registry, StartError};
+
+/// For the generator of the docs. Any release may change it.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::api::ROUTES;
+}

@@ -1,4 +1,4 @@
-//! A running registry: its start, its watch over the topic, and its stop.
+//! A running registry: its start and its stop.
 
 use crate::api::Policy;
 use crate::config::{Fence, RegistryConfig};
@@ -6,9 +6,12 @@ use crate::election::Identity;
 use crate::leader::Leader;
 use crate::serve::Handler;
 use crate::shared::{Current, Shared};
+use crate::store::GLOBAL_CONTEXT;
+use crate::watch::{is_loss, reserve_ids, watch_topic};
 use headwater_client::AdminClient;
 use headwater_client::admin::DescribeCluster;
-use headwater_http::Server;
+use headwater_http::internal::Authorizer;
+use headwater_http::{Principal, Server};
 use headwater_state_topic::{Error as TopicError, Fencing, StateTopic};
 use std::fmt::{self, Display};
 use std::sync::Arc;
@@ -20,11 +23,8 @@ use tokio::time::{Instant, timeout};
 /// The changes that wait for the leader's task. Further handlers wait for a place.
 const JOBS_MAX: usize = 64;
 
-/// The registry checks this often that nobody has given its topic a retention.
-const CHECK_INTERVAL: Duration = Duration::from_secs(30);
-
 /// A change waits for the old leader's session to end, and then this long.
-const PATIENCE_AFTER_SESSION: Duration = Duration::from_secs(10);
+const PATIENCE_AFTER_SESSION: Duration = Duration::from_secs(15);
 
 /// The time for the last requests and for leaving the group.
 const STOP_TIME_MAX: Duration = Duration::from_secs(30);
@@ -42,7 +42,8 @@ impl StartError {
         Self { message: cause.to_string(), is_permanent }
     }
 
-    /// Whether a person must act before another start can succeed. Otherwise the brokers have not answered.
+    /// Whether the settings, the port or the topic must change before another start can succeed. Otherwise the caller
+    /// should retry: the brokers may come back, or get the registry's user and its ACLs.
     pub fn is_permanent(&self) -> bool {
         self.is_permanent
     }
@@ -63,13 +64,14 @@ impl Registry {
     ///
     /// # Errors
     /// The port is in use, the topic could lose schemas, or the cluster does not answer or refuses the registry.
+    /// The port is free again then.
     pub async fn start(config: RegistryConfig) -> Result<Self, StartError> {
         let server =
             Server::bind(config.http.clone()).await.map_err(|it| StartError::new(it, true))?;
         let began = Instant::now();
         let topic =
             StateTopic::open(config.connect.clone(), config.topic.clone(), Current::default());
-        let topic = topic.await.map_err(|error| StartError::new(&error, !error.is_timeout()))?;
+        let topic = topic.await.map_err(|error| StartError::new(&error, error.is_unsuitable()))?;
         if topic.lost_records() > 0 {
             tracing::warn!(
                 topic = config.topic_name,
@@ -78,13 +80,16 @@ impl Registry {
                  restore them with `headwater schema import` before new ones take their ids"
             );
         }
+        reserve_ids(&topic, &[(GLOBAL_CONTEXT, config.id_min - 1)]).await.map_err(|error| {
+            StartError::new(format_args!("cannot store schema.id.min: {error}"), false)
+        })?;
         // This fences a running leader, which then starts a new writer.
         if config.fence == Fence::Transactions && config.may_lead {
             let writer = topic.writer(Fencing::transactional_id(config.transactional_id())).await;
             writer.map_err(|error| {
                 StartError::new(
                     format_args!("kafkastore.fencing=transactions: {error}"),
-                    error.is_unavailable_here(),
+                    matches!(error, TopicError::TransactionsUnsupported(_)),
                 )
             })?;
         }
@@ -99,6 +104,12 @@ impl Registry {
                 .unwrap_or_default(),
             group_id: config.group_id.clone(),
         };
+        // A registry that cannot read the ACLs would be ready, and deny each request.
+        let authorizer = Authorizer::new("registry", admin, &config.http);
+        authorizer
+            .permissions(&Principal::anonymous())
+            .await
+            .map_err(|it| StartError::new(it, false))?;
         let shared = Arc::new(Shared::new(topic, policy));
         let own = server.advertised(config.host_name.as_deref(), config.peer_scheme.as_deref());
         let url = server.urls().first().unwrap_or(&own).reachable().to_string();
@@ -113,8 +124,8 @@ impl Registry {
             Handler { shared: shared.clone(), jobs, forwarder: server.forwarder(), patience };
         let (mut tasks, mut watch) = (JoinSet::new(), JoinSet::new());
         tasks.spawn(Leader::join(shared.clone(), &config, identity).run(queue));
-        tasks.spawn(server.serve(handler.into_service(), async { drop(stopped.await) }));
-        watch.spawn(watch_topic(shared.clone()));
+        tasks.spawn(server.serve(handler.into_service(authorizer), async { drop(stopped.await) }));
+        watch.spawn(watch_topic(shared.clone(), config));
         Ok(Self { url, shared, stop, tasks, watch })
     }
 
@@ -130,12 +141,13 @@ impl Registry {
 
     /// Waits until the registry cannot follow its topic any more. A new registry must then load it again.
     ///
-    /// A deleted topic is no such failure. The registry then has the last copy of the schemas, and serves it.
+    /// A deleted or restored topic is no such failure. The registry then has the last copy of the schemas, and serves it.
     pub async fn failed(&self) -> StartError {
-        match self.shared.topic.failed().await {
-            TopicError::Deleted { .. } => std::future::pending().await,
-            error => StartError::new(error, false),
+        let error = self.shared.topic.failed().await;
+        if is_loss(&error) || self.shared.loss.borrow().is_some() {
+            return std::future::pending().await;
         }
+        StartError::new(error, false)
     }
 
     /// Answers the requests under way and leaves the group, so that another registry leads at once.
@@ -148,32 +160,6 @@ impl Registry {
             tracing::warn!("the registry stops before its last change has ended");
         }
         self.shared.topic.close().await;
-    }
-}
-
-/// Keeps `unsafe_topic` up to date.
-async fn watch_topic(shared: Arc<Shared>) {
-    let report = |reason: Option<String>| {
-        let before = std::mem::replace(&mut *shared.unsafe_topic.lock(), reason.clone());
-        if reason.is_some() && reason != before {
-            tracing::error!(reason, "the registry refuses changes");
-        }
-    };
-    loop {
-        match timeout(CHECK_INTERVAL, shared.topic.failed()).await {
-            Ok(error @ TopicError::Deleted { .. }) => {
-                return report(Some(format!(
-                    "{error}; save the schemas with `headwater schema export` while this registry runs, \
-                     then restart it and run `headwater schema import`"
-                )));
-            }
-            Ok(error) => return report(Some(error.to_string())),
-            Err(_) => match shared.topic.check().await {
-                Ok(()) => report(None),
-                Err(error) if error.is_unsuitable() => report(Some(error.to_string())),
-                Err(error) => tracing::debug!(%error, "the registry cannot check its topic"),
-            },
-        }
     }
 }
 

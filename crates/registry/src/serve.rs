@@ -1,6 +1,6 @@
 //! The way of an HTTP request. Each registry answers reads itself, and brings a change to the leader.
 
-use crate::api::Request;
+use crate::api::{ROUTES, Request, canonical_path};
 use crate::election::Role;
 use crate::error::{Code, Refusal};
 use crate::leader::{Failure, Job};
@@ -10,6 +10,7 @@ use axum::body::Body;
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
+use headwater_http::internal::{AUTHORIZATION_ENABLED, Authorizer, Permissions};
 use headwater_http::{Forwarder, Service, is_forwarded};
 use serde_json::json;
 use std::fmt::Write;
@@ -38,19 +39,24 @@ pub(crate) struct Handler {
 }
 
 impl Handler {
-    pub(crate) fn into_service(self) -> Service {
+    pub(crate) fn into_service(self, authorizer: Authorizer) -> Service {
         let (for_ready, for_metrics, handler) =
             (self.shared.clone(), self.shared.clone(), Arc::new(self));
         let router = Router::new().fallback(async move |request| handler.handle(request).await);
         Service::new("registry", router)
-            .ready(move || for_ready.unsafe_topic.lock().clone().map_or(Ok(()), Err))
+            .guarded_by_path(authorizer, ROUTES, canonical_path)
+            .ready(move || for_ready.obstacle().map_or(Ok(()), Err))
             .metrics(move |out| write_metrics(&for_metrics, out))
             .errors(|status, message| error_answer(status, status.as_u16(), message))
     }
 
     async fn handle(&self, request: axum::extract::Request) -> Response {
         let (parts, body) = request.into_parts();
-        let mut response = self.answer(&parts, body).await.unwrap_or_else(refused);
+        let Some(permissions) = parts.extensions.get::<Permissions>() else {
+            return refused(Code::Store.because("The registry does not know its caller."));
+        };
+        let outcome = self.answer(&parts, body, permissions.clone()).await;
+        let mut response = outcome.unwrap_or_else(|refusal| refused(audited(refusal, permissions)));
         let accepted = parts.headers.get(header::ACCEPT).and_then(|it| it.to_str().ok());
         if accepted.is_some_and(|it| it.contains("application/json") && !it.contains(CONTENT_TYPE))
         {
@@ -61,19 +67,30 @@ impl Handler {
         response
     }
 
-    async fn answer(&self, parts: &Parts, body: Body) -> Result<Response, Refusal> {
+    async fn answer(
+        &self,
+        parts: &Parts,
+        body: Body,
+        permissions: Permissions,
+    ) -> Result<Response, Refusal> {
         // The server has read the body, within its limit.
         let body = axum::body::to_bytes(body, usize::MAX)
             .await
             .map_err(|it| Code::BadRequest.because(it))?;
         let query = parts.uri.query().unwrap_or_default();
-        let request = Arc::new(Request::new(parts.method.clone(), parts.uri.path(), query, body)?);
+        let request = Arc::new(Request::new(
+            parts.method.clone(),
+            parts.uri.path(),
+            query,
+            body,
+            Box::new(move |operation, resource| permissions.allows(operation, resource)),
+        )?);
         if request.is_change() {
             return self.change(parts, &request).await;
         }
         let mut outcome = self.shared.decide(&request).await.outcome;
         // A consumer may ask a follower for an id that the leader has only just given out.
-        if outcome.as_ref().is_err_and(|it| it.code.is_missing())
+        if outcome.as_ref().is_err_and(|it| it.code.may_be_outdated())
             && !self.shared.leads()
             && self.catch_up().await
         {
@@ -203,7 +220,19 @@ fn success(body: Vec<u8>) -> Response {
     json_answer(if body.is_empty() { StatusCode::NO_CONTENT } else { StatusCode::OK }, body)
 }
 
-fn refused(Refusal { code, message }: Refusal) -> Response {
+/// Writes a denial to the audit log, and completes its message.
+fn audited(refusal: Refusal, permissions: &Permissions) -> Refusal {
+    let Refusal { code, message, lack: Some(lack) } = &refusal else { return refusal };
+    match permissions.need(lack.operation, lack.resource()) {
+        Err(denial) if !lack.is_hidden => code.because(format_args!("{message}: {denial}")),
+        _ => code.because(format_args!(
+            "{message}: {} lacks that permission. Add the ACL, or set {AUTHORIZATION_ENABLED}=false",
+            permissions.principal()
+        )),
+    }
+}
+
+fn refused(Refusal { code, message, .. }: Refusal) -> Response {
     let status = StatusCode::from_u16(code.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     error_answer(status, code as u16, &message)
 }
@@ -222,16 +251,22 @@ fn json_answer(status: StatusCode, body: Vec<u8>) -> Response {
 fn write_metrics(shared: &Shared, out: &mut String) {
     let store = shared.store();
     let has_leader = matches!(*shared.role.borrow(), Role::Leader | Role::Follower(_));
+    let highest_id = store.highest_ids().map(|(_, id)| id).fold(0, i32::max);
     for (name, value, help) in [
         ("schemas", store.schemas_count() as u64, "Schemas with an id."),
         ("subjects", store.subjects().count() as u64, "Subjects, the soft-deleted ones included."),
+        (
+            "highest_id",
+            highest_id.unsigned_abs().into(),
+            "The highest id that is taken in any context.",
+        ),
         ("skipped_records", store.skipped, "Records of the topic that the registry could not use."),
         ("is_leader", shared.leads().into(), "1 if this registry makes the changes."),
         ("has_leader", has_leader.into(), "1 if this registry knows a leader."),
         (
             "topic_is_unsafe",
-            shared.unsafe_topic.lock().is_some().into(),
-            "1 if the topic would delete schemas.",
+            shared.obstacle().is_some().into(),
+            "1 if the topic would delete schemas, or has lost some.",
         ),
     ] {
         let name = format_args!("headwater_registry_{name}");

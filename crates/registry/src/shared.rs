@@ -6,6 +6,7 @@ use crate::error::{Code, Refusal};
 use crate::store::Store;
 use headwater_state_topic::{Entry, State, StateTopic};
 use parking_lot::Mutex;
+use std::fmt::Display;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, watch};
 
@@ -17,7 +18,7 @@ const WARNINGS_MAX: u64 = 100;
 
 /// A request works on a snapshot, so a slow one holds no lock. A record that arrives meanwhile copies the indexes.
 #[derive(Default)]
-pub(crate) struct Current(Arc<Store>);
+pub(crate) struct Current(pub Arc<Store>);
 
 impl State for Current {
     fn apply(&mut self, entry: &Entry<'_>) {
@@ -35,6 +36,8 @@ pub(crate) struct Shared {
     pub role: watch::Sender<Role>,
     /// The reason why the topic is no safe place for schemas now.
     pub unsafe_topic: Mutex<Option<String>>,
+    /// The topic has lost records of the store. The text tells the operator what to do, and stays until a restart.
+    pub loss: watch::Sender<Option<String>>,
     policy: Arc<Policy>,
     parsing: Arc<Semaphore>,
 }
@@ -51,6 +54,7 @@ impl Shared {
             topic,
             role: watch::Sender::new(Role::Undecided),
             unsafe_topic: Mutex::new(None),
+            loss: watch::Sender::new(None),
             policy: Arc::new(policy),
             parsing: Arc::new(Semaphore::new(PARSING_MAX)),
         }
@@ -64,8 +68,27 @@ impl Shared {
         *self.role.borrow() == Role::Leader
     }
 
+    pub(crate) fn report_loss(&self, cause: impl Display) {
+        let reason = format!(
+            "{cause}; save the schemas with `headwater schema export` while this registry runs, \
+             then restart all registries and run `headwater schema import`"
+        );
+        tracing::error!(reason, "the registry refuses changes");
+        self.loss.send_replace(Some(reason));
+    }
+
+    pub(crate) fn report_rollback(&self) {
+        self.report_loss("the registry's topic has lost records, as after a restore");
+    }
+
+    /// The reason why the registry makes no changes now.
+    pub(crate) fn obstacle(&self) -> Option<String> {
+        let loss = self.loss.borrow().clone();
+        loss.or_else(|| self.unsafe_topic.lock().clone())
+    }
+
     pub(crate) fn check_topic_is_safe(&self) -> Result<(), Refusal> {
-        match &*self.unsafe_topic.lock() {
+        match self.obstacle() {
             Some(reason) => {
                 Err(Code::Store.because(format_args!("The registry refuses changes: {reason}")))
             }

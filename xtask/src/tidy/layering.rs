@@ -87,7 +87,7 @@ const EDGES: [(&str, &[&str]); 67] = [
     // Only its feature `testing` uses the broker.
     (
         "headwater-registry",
-        &["broker", "client", "http", "membership", "schemas", "state-topic", "types"],
+        &["broker", "client", "consumer", "http", "membership", "schemas", "state-topic", "types"],
     ),
     ("headwater-registry-client", &["client", "formats", "schemas", "types"]),
     (

@@ -1,5 +1,6 @@
 //! A schema that a request brings: parsed, in its stored spelling, and looked for among a subject's versions.
 
+use super::access::unreadable;
 use super::{Call, Outcome, Wanted, answer};
 use crate::error::{Code, Refusal};
 use crate::store::{
@@ -111,9 +112,15 @@ impl<'a> Call<'a> {
                 name.parse::<SchemaType>().map_err(|error| refused(&error.to_string()))?
             }
         };
-        for reference in references.iter_mut().filter(|reference| reference.version == -1) {
+        for reference in &mut references {
             let target = Subject::within(subject.context(), &reference.subject);
-            reference.version = self.store.live(&target).next_back().map_or(-1, |it| it.number);
+            if reference.version == -1 {
+                reference.version = self.store.live(&target).next_back().map_or(-1, |it| it.number);
+            }
+            if !self.reads_any([(&target, reference.version)]) {
+                let reason = format!("The schema refers to '{target}'");
+                return Err(unreadable(&target).explained(reason));
+            }
         }
         let mut schema = Schema { schema_type, references, metadata, rule_set, text: text.into() };
         let parsed = self.store.parse(subject.context(), &schema, deleted).map_err(invalid)?;
@@ -158,11 +165,18 @@ impl<'a> Call<'a> {
 
     /// `POST /subjects/NAME`.
     pub(super) fn look_up(self, subject: &Subject) -> Outcome {
+        let found = self.look_up_in_any_context(subject);
+        let (subject, version) =
+            self.if_readable(subject, found, |(subject, version)| (subject, version.number))?;
+        answer(self.shown(&subject, version)?)
+    }
+
+    fn look_up_in_any_context(self, subject: &Subject) -> Result<(Subject, &'a Version), Refusal> {
         let deleted = self.request.deleted();
         let mut refusal = None;
         for subject in self.namesakes(subject) {
             match self.look_up_in(&subject, deleted) {
-                Ok(version) => return answer(self.shown(&subject, version)?),
+                Ok(version) => return Ok((subject, version)),
                 Err(error) => drop(refusal.get_or_insert(error)),
             }
         }
@@ -171,6 +185,10 @@ impl<'a> Call<'a> {
 
     fn look_up_in(self, subject: &Subject, deleted: Deleted) -> Result<&'a Version, Refusal> {
         let latest = self.find(subject, Wanted::Latest, deleted)?;
+        // A caller without any permission must not keep the parsers busy.
+        if !self.reads_any(self.store.versions(subject).iter().map(|it| (subject, it.number))) {
+            return Err(unreadable(subject));
+        }
         let mut sent = self.candidate(subject, self.request.json()?, Deleted::Included)?;
         let find = |sent: &Candidate| {
             self.version_with(subject, sent, deleted).or_else(|| {

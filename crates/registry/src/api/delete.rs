@@ -82,7 +82,7 @@ impl Call<'_> {
                     && versions.binary_search(&((*from).clone(), version.number)).is_err()
             });
             if let Some((from, version, to)) = kept.next() {
-                return Err(referenced(subject, to, from, version.number));
+                return Err(self.referenced(subject, to, from, version.number));
             }
         }
         let context = first.context();
@@ -97,7 +97,7 @@ impl Call<'_> {
         match referrers
             .find(|(_, version, to)| !version.deleted && numbers.binary_search(to).is_ok())
         {
-            Some((from, version, to)) => Err(referenced(subject, to, from, version.number)),
+            Some((from, version, to)) => Err(self.referenced(subject, to, from, version.number)),
             None => Ok(()),
         }
     }
@@ -108,12 +108,16 @@ impl Call<'_> {
         let mode = self.store.own_mode(subject).map(|_| Key::Mode(subject.clone()));
         config.into_iter().chain(mode).map(Record::Tombstone)
     }
-}
 
-fn referenced(subject: &Subject, number: i32, from: &Subject, its: i32) -> Refusal {
-    Code::Referenced.because(format_args!(
-        "Version {its} of '{from}' refers to version {number} of '{subject}'. Delete that one first."
-    ))
+    fn referenced(self, subject: &Subject, number: i32, from: &Subject, its: i32) -> Refusal {
+        let referrer = match self.describes(from) {
+            true => format!("Version {its} of '{from}'"),
+            false => "A subject that you may not DESCRIBE".to_owned(),
+        };
+        Code::Referenced.because(format_args!(
+            "{referrer} refers to version {number} of '{subject}'. Delete that one first."
+        ))
+    }
 }
 
 /// A soft delete comes first, and only once.

@@ -1,5 +1,6 @@
 //! Reads by id and by GUID.
 
+use super::access::unreadable_schema;
 use super::{Call, Decision, Outcome, answer};
 use crate::error::{Code, Refusal};
 use crate::store::{Guid, Registered, Schema, Subject};
@@ -60,14 +61,19 @@ impl<'a> Call<'a> {
     }
 
     pub(super) fn by_guid(self, guid: &str) -> Outcome {
-        let (context, registered) = self.with_guid(guid).next().ok_or_else(|| not_found(guid))?;
+        let (context, first) = self.with_guid(guid).next().ok_or_else(|| not_found(guid))?;
+        let mut readable =
+            self.with_guid(guid).filter(|(context, it)| self.reads_id(context, it.id));
+        let (context, registered) = readable
+            .next()
+            .ok_or_else(|| unreadable_schema(guid, self.holder(context, first.id)))?;
         let schema = self.formatted(context, &registered.schema)?;
         answer(SchemaJson { guid: registered.guid, schema, max_id: None })
     }
 
     pub(super) fn ids_of_guid(self, guid: &str) -> Outcome {
-        let each =
-            self.with_guid(guid).map(|(context, it)| json!({"context": context, "id": it.id}));
+        let readable = self.with_guid(guid).filter(|(context, it)| self.reads_id(context, it.id));
+        let each = readable.map(|(context, it)| json!({"context": context, "id": it.id}));
         answer(self.request.page(each)?)
     }
 
@@ -85,12 +91,32 @@ impl<'a> Call<'a> {
             in_context(&subject).filter(|found| found.versions.iter().any(|(it, _)| *it == subject))
         };
         let named = (!subject.name().is_empty()).then(|| self.namesakes(&subject).find_map(under));
-        named.flatten().or_else(|| in_context(&subject)).ok_or_else(|| not_found(text))
+        let named = named.flatten();
+        // Thousands of subjects may hold one schema, so the named one comes first.
+        let is_own = named.is_some() && self.describes(&subject);
+        let found = named.or_else(|| in_context(&subject)).ok_or_else(|| not_found(text))?;
+        if !is_own && !self.reads_id(&found.context, id) {
+            return Err(unreadable_schema(text, self.holder(&found.context, id)));
+        }
+        Ok(found)
+    }
+
+    fn reads_id(self, context: &str, id: i32) -> bool {
+        let versions = self.store.by_id(context, id).into_iter().flat_map(|(_, versions)| versions);
+        let mut former = self.store.former_holders(context, id).into_iter().flatten();
+        self.reads_any(versions.map(|(subject, number)| (subject, *number)))
+            || former.any(|subject| self.reads_all_of(subject))
+    }
+
+    fn holder(self, context: &str, id: i32) -> Option<&'a Subject> {
+        let present = self.store.by_id(context, id)?.1.first().map(|(subject, _)| subject);
+        present.or_else(|| self.store.former_holders(context, id)?.first())
     }
 
     fn users(self, id: &str) -> Result<Vec<&'a (Subject, i32)>, Refusal> {
         let shown = |(subject, number): &&(Subject, i32)| {
             self.store.version(subject, *number).is_some_and(|it| self.request.deleted().shows(it))
+                && self.describes(subject)
         };
         let mut users: Vec<_> = self.with_id(id)?.versions.iter().filter(shown).collect();
         users.sort();

@@ -2,24 +2,25 @@
 //!
 //! The caller sends the answer only after the records are in the topic.
 
+mod access;
 mod candidate;
 mod compatibility;
 mod delete;
 mod ids;
 mod register;
 mod request;
+mod routes;
 mod settings;
 mod subjects;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use request::Request;
+pub(crate) use request::{Request, canonical_path};
+pub use routes::ROUTES;
 
 use crate::error::{Code, Refusal};
 use crate::store::{Config, Deleted, Guid, Mode, Record, Schema, Store, Subject, Version};
-use headwater_schemas::SchemaType;
 use serde::Serialize;
-use serde_json::json;
 use std::borrow::Cow;
 
 /// The parts of the registry's settings that bear on its answers.
@@ -49,76 +50,7 @@ struct Call<'a> {
 }
 
 pub(crate) fn decide(store: &Store, policy: &Policy, request: &Request) -> Outcome {
-    let call = Call { store, policy, request };
-    let path: Vec<&str> = request.path.iter().map(String::as_str).collect();
-    let method = match request.method.as_str() {
-        "HEAD" => "GET",
-        other => other,
-    };
-    let wrong_method =
-        || Err(Code::WrongMethod.because(format_args!("This path does not take {method}.")));
-    macro_rules! methods {
-        ($($name:pat => $handler:expr),*) => { match method { $($name => $handler,)* _ => wrong_method() } };
-    }
-    match path.as_slice() {
-        [] => methods!("GET" | "POST" => answer(json!({}))),
-        ["schemas"] => methods!("GET" => call.list_schemas()),
-        ["schemas", "types"] => {
-            methods!("GET" => answer([SchemaType::Json, SchemaType::Protobuf, SchemaType::Avro]))
-        }
-        ["schemas", "ids", id] => methods!("GET" => call.by_id(id)),
-        ["schemas", "ids", id, "schema"] => methods!("GET" => call.text_by_id(id)),
-        ["schemas", "ids", id, "subjects"] => methods!("GET" => call.subjects_of_id(id)),
-        ["schemas", "ids", id, "versions"] => methods!("GET" => call.versions_of_id(id)),
-        ["schemas", "guids", guid] => methods!("GET" => call.by_guid(guid)),
-        ["schemas", "guids", guid, "ids"] => methods!("GET" => call.ids_of_guid(guid)),
-        ["subjects"] => methods!("GET" => call.list_subjects()),
-        ["subjects", name] => methods!(
-            "POST" => call.look_up(&call.subject(name)),
-            "DELETE" => call.delete_subject(&call.subject(name))
-        ),
-        ["subjects", name, "metadata"] => methods!("GET" => call.by_metadata(&call.subject(name))),
-        ["subjects", name, "versions"] => methods!(
-            "GET" => call.list_versions(&call.subject(name)),
-            "POST" => call.register(&call.subject(name))
-        ),
-        ["subjects", name, "versions", version] => methods!(
-            "GET" => call.get_version(&call.subject(name), version),
-            "DELETE" => call.delete_version(&call.subject(name), version)
-        ),
-        ["subjects", name, "versions", version, "schema"] => {
-            methods!("GET" => call.text_of_version(&call.subject(name), version))
-        }
-        ["subjects", name, "versions", version, "referencedby"] => {
-            methods!("GET" => call.referenced_by(&call.subject(name), version))
-        }
-        ["compatibility", "subjects", name, "versions", version @ ..] if version.len() < 2 => {
-            methods!("POST" => call.test(&call.subject(name), version.first().copied()))
-        }
-        ["config", name @ ..] if name.len() < 2 => methods!(
-            "GET" => call.get_config(&call.scope(name)),
-            "PUT" => call.set_config(&call.scope(name)),
-            "DELETE" => call.delete_config(&call.scope(name))
-        ),
-        ["mode", name @ ..] if name.len() < 2 => methods!(
-            "GET" => call.get_mode(&call.scope(name)),
-            "PUT" => call.set_mode(&call.scope(name)),
-            "DELETE" => call.delete_mode(&call.scope(name))
-        ),
-        ["contexts"] => methods!("GET" => call.list_contexts()),
-        ["contexts", name] => methods!("DELETE" => call.delete_context(name)),
-        ["v1", "metadata", "id"] => methods!("GET" => answer(json!({
-            "scope": {"path": [], "clusters": {
-                "kafka-cluster": policy.cluster_id,
-                "schema-registry-cluster": policy.group_id,
-            }},
-            "id": "",
-        }))),
-        ["v1", "metadata", "version"] => {
-            methods!("GET" => answer(json!({"version": env!("CARGO_PKG_VERSION"), "commitId": ""})))
-        }
-        _ => Err(Code::NoSuchPath.because("The registry has no such path.")),
-    }
+    routes::dispatch(Call { store, policy, request })
 }
 
 fn answer(body: impl Serialize) -> Outcome {
@@ -177,16 +109,8 @@ impl<'a> Call<'a> {
     /// The subject that a path names, or the one whose alias that is.
     fn subject(self, text: &str) -> Subject {
         let subject = self.request.subject(text);
-        let alias = self.store.own_config(&subject).and_then(|config| config.alias.as_deref());
-        match alias.filter(|alias| !alias.is_empty()) {
-            Some(alias) => Subject::within(subject.context(), alias),
-            None => subject,
-        }
-    }
-
-    /// The subject that a path names, or else the request's context.
-    fn scope(self, name: &[&str]) -> Subject {
-        self.request.subject(name.first().copied().unwrap_or_default())
+        let config = self.store.own_config(&subject);
+        config.and_then(|config| config.alias_target(&subject)).unwrap_or(subject)
     }
 
     fn config(self, scope: &Subject) -> Config {

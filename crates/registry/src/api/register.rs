@@ -75,6 +75,9 @@ impl Call<'_> {
         }
 
         self.check_mode(subject, id)?;
+        if id.is_some() {
+            self.need_to_alter_the_registry("An imported id affects all subjects of its context")?;
+        }
         let number = self.next_version(subject, version.filter(|it| *it > 0), imports)?;
         if !imports {
             candidate.parsed.validate().map_err(invalid)?;
@@ -167,7 +170,7 @@ impl Call<'_> {
         {
             return Ok((known.id, known.schema.clone()));
         }
-        match self.store.highest_id(context).checked_add(1) {
+        match self.store.next_id(context) {
             Some(id) => Ok((id, Arc::new(schema))),
             None => {
                 Err(Code::Store.because(format_args!("Context '{context}' has used up its ids.")))

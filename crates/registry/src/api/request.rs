@@ -1,13 +1,14 @@
 //! A call of the REST API, taken apart.
 
+use super::access::Allows;
 use crate::error::{Code, Refusal};
 use crate::store::{DEFAULT_CONTEXT, Deleted, Subject};
 use axum::http::Method;
 use bytes::Bytes;
 use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
+use std::borrow::Cow;
 
-#[derive(Debug)]
 pub(crate) struct Request {
     pub method: Method,
     /// The context of subjects that name none. A path that begins with `/contexts/NAME` sets it.
@@ -15,6 +16,7 @@ pub(crate) struct Request {
     pub path: Vec<String>,
     query: Vec<(String, String)>,
     pub body: Bytes,
+    pub(super) allows: Allows,
 }
 
 impl Request {
@@ -23,21 +25,11 @@ impl Request {
         path: &str,
         query: &str,
         body: Bytes,
+        allows: Allows,
     ) -> Result<Self, Refusal> {
-        let segments = path.split('/').filter(|segment| !segment.is_empty());
-        let decoded = segments.map(|it| percent_decode_str(it).decode_utf8().map(String::from));
-        let mut path: Vec<String> = decoded
-            .collect::<Result<_, _>>()
-            .map_err(|_| Code::BadRequest.because("The path is not UTF-8."))?;
-        let mut context = DEFAULT_CONTEXT.to_owned();
-        if let [first, name, _, ..] = path.as_slice()
-            && first == "contexts"
-        {
-            context = context_named(name);
-            path.drain(..2);
-        }
+        let (context, path) = split_path(path)?;
         let query = form_urlencoded::parse(query.as_bytes()).into_owned().collect();
-        Ok(Self { method, context, path, query, body })
+        Ok(Self { method, context, path, query, body, allows })
     }
 
     /// Whether it may have to write.
@@ -103,6 +95,42 @@ impl Request {
             Code::BadRequest.because(format_args!("The request's body is wrong: {error}."))
         })
     }
+}
+
+/// The context that the path begins with, and its other segments.
+fn split_path(path: &str) -> Result<(String, Vec<String>), Refusal> {
+    let segments = path.split('/').filter(|segment| !segment.is_empty());
+    let decoded = segments.map(|it| percent_decode_str(it).decode_utf8().map(String::from));
+    let mut path: Vec<String> = decoded
+        .collect::<Result<_, _>>()
+        .map_err(|_| Code::BadRequest.because("The path is not UTF-8."))?;
+    let mut context = DEFAULT_CONTEXT.to_owned();
+    if let [first, name, _, ..] = path.as_slice()
+        && first == "contexts"
+    {
+        context = context_named(name);
+        path.drain(..2);
+    }
+    Ok((context, path))
+}
+
+/// The path by which the server checks permissions. Its subject has the spelling that the handler will use, and the
+/// settings of each context count as those of the default one.
+pub(crate) fn canonical_path(path: &str) -> Cow<'_, str> {
+    let Ok((context, mut segments)) = split_path(path) else { return path.into() };
+    let (place, is_setting) = match segments.first().map(String::as_str) {
+        Some("subjects") => (Some(1), false),
+        Some("compatibility") => (Some(2), false),
+        Some("config" | "mode") => (Some(1), true),
+        _ => (None, false),
+    };
+    if let Some(name) = place.and_then(|place| segments.get_mut(place)) {
+        let subject = Subject::within(&context, name);
+        let is_context = is_setting && subject.name().is_empty();
+        *name = if is_context { String::new() } else { subject.to_string() };
+    }
+    let encoded = segments.iter().map(|it| it.replace('%', "%25").replace('/', "%2F"));
+    encoded.fold(String::new(), |path, segment| path + "/" + &segment).into()
 }
 
 /// A context in a path may be written `a`, `.a` or `:.a:`.

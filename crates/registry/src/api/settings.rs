@@ -3,6 +3,7 @@
 use super::{Call, Outcome, answer, check_name, described, subject_not_found, write};
 use crate::error::{Code, Refusal};
 use crate::store::{Config, Key, Mode, Record, Subject};
+use headwater_http::internal::Operation;
 use headwater_schemas::Compatibility;
 use serde_json::{Map, Value, json};
 
@@ -53,6 +54,11 @@ impl Call<'_> {
             members.insert("compatibility".to_owned(), json!(level));
         }
         let old = self.store.own_config(scope).cloned().unwrap_or_default();
+        // An alias lets its readers read the target, and redirects the changes of administrators and services.
+        if let Some(target) = new.alias_target(scope).filter(|_| new.alias != old.alias) {
+            self.need_to_alter_the_registry("An alias affects another subject")?;
+            self.need(Operation::Describe, &target)?;
+        }
         let config = Config { compatibility_level: level, ..new }.or(&old);
         write(vec![Record::Config(scope.clone(), Box::new(config))], echo)
     }
@@ -102,7 +108,13 @@ impl Call<'_> {
                 )));
             }
             // As in Confluent's registry, soft-deleted versions make room for the import.
-            records = self.erase(&self.store.soft_deleted(scope))?;
+            let removed = self.store.soft_deleted(scope);
+            for (subject, _) in &removed {
+                self.need(Operation::Delete, subject).map_err(|denial| {
+                    denial.explained("IMPORT without force=true removes soft-deleted versions")
+                })?;
+            }
+            records = self.erase(&removed)?;
         }
         records.push(Record::Mode(scope.clone(), mode));
         write(records, json!({"mode": mode}))

@@ -3,6 +3,7 @@
 use super::{Call, Decision, Outcome, Wanted, answer, subject_not_found};
 use crate::error::{Code, Refusal};
 use crate::store::{DEFAULT_CONTEXT, Deleted, Subject, Version};
+use headwater_http::internal::{Operation, Resource};
 use std::collections::BTreeSet;
 
 /// A prefix that begins with this matches names in every context.
@@ -51,7 +52,13 @@ impl<'a> Call<'a> {
         let prefix = self.request.text("contextPrefix").unwrap_or_default().trim_start_matches('.');
         let listed =
             self.store.contexts().filter(|it| it.trim_start_matches('.').starts_with(prefix));
-        answer(self.request.page(listed)?)
+        let sees_all = self.allows(Operation::DescribeConfigs, Resource::Cluster);
+        let is_visible = |context: &&str| {
+            sees_all
+                || *context == DEFAULT_CONTEXT
+                || self.store.subjects_in(context).any(|subject| self.describes(subject))
+        };
+        answer(self.request.page(listed.filter(is_visible))?)
     }
 
     pub(super) fn get_version(self, subject: &Subject, version: &str) -> Outcome {
@@ -67,7 +74,10 @@ impl<'a> Call<'a> {
 
     pub(super) fn referenced_by(self, subject: &Subject, version: &str) -> Outcome {
         let number = self.find(subject, Wanted::parse(version)?, Deleted::Included)?.number;
-        let live = self.store.referrers(subject).filter(|(_, it, to)| *to == number && !it.deleted);
+        let live = self
+            .store
+            .referrers(subject)
+            .filter(|(from, it, to)| *to == number && !it.deleted && self.describes(from));
         answer(self.request.page(live.map(|(_, it, _)| it.registered.id).collect::<BTreeSet<_>>())?)
     }
 
@@ -98,12 +108,16 @@ impl<'a> Call<'a> {
         let default = if self.request.context == DEFAULT_CONTEXT { default } else { "" };
         let text = self.request.text("subjectPrefix").unwrap_or(default);
         let prefix = self.request.subject(text);
-        self.store.subjects().filter(move |(subject, _)| match text.strip_prefix(ALL_CONTEXTS) {
-            Some(name) => subject.name().starts_with(name),
-            None => {
-                subject.context() == prefix.context() && subject.name().starts_with(prefix.name())
+        let matching = self.store.subjects().filter(move |(subject, _)| {
+            match text.strip_prefix(ALL_CONTEXTS) {
+                Some(name) => subject.name().starts_with(name),
+                None => {
+                    subject.context() == prefix.context()
+                        && subject.name().starts_with(prefix.name())
+                }
             }
-        })
+        });
+        matching.filter(move |(subject, _)| self.describes(subject))
     }
 
     fn in_any_context(
@@ -113,8 +127,8 @@ impl<'a> Call<'a> {
     ) -> Result<(Subject, &'a Version), Refusal> {
         let (wanted, deleted) = (Wanted::parse(version)?, self.request.deleted());
         let found = |subject: Subject| self.find(&subject, wanted, deleted).map(|it| (subject, it));
-        self.namesakes(subject)
-            .find_map(|it| found(it).ok())
-            .map_or_else(|| found(subject.clone()), Ok)
+        let first = self.namesakes(subject).find_map(|it| found(it).ok());
+        let first = first.map_or_else(|| found(subject.clone()), Ok);
+        self.if_readable(subject, first, |(subject, version)| (subject, version.number))
     }
 }

@@ -1,5 +1,6 @@
 //! The API on a store whose topic is a list. Many tests end by loading that list again after compaction.
 
+mod access;
 mod contracts;
 mod deleting;
 mod foreign;
@@ -9,6 +10,7 @@ mod settings;
 use super::{Policy, Request, decide};
 use crate::store::{Config, Store};
 use bytes::Bytes;
+use headwater_http::internal::{Operation, Resource, topic_of_subject};
 use headwater_schemas::Compatibility;
 use serde_json::{Value, json};
 
@@ -16,7 +18,11 @@ struct Rig {
     store: Store,
     policy: Policy,
     log: Vec<(Bytes, Option<Bytes>)>,
+    /// The caller's permissions, each on a topic or on `CLUSTER`. `None` allows everything.
+    grants: Option<&'static [(Operation, &'static str)]>,
 }
+
+const CLUSTER: &str = "the cluster";
 
 /// An Avro record with these fields. A name that ends with `?` has a default.
 fn avro(fields: &[&str]) -> Value {
@@ -51,7 +57,7 @@ impl Rig {
             cluster_id: "c".into(),
             group_id: "g".into(),
         };
-        Self { store: Store::default(), policy, log: Vec::new() }
+        Self { store: Store::default(), policy, log: Vec::new(), grants: None }
     }
 
     /// A record that another registry has written.
@@ -65,7 +71,16 @@ impl Rig {
         let (method, url) = line.split_once(' ').unwrap();
         let (path, query) = url.split_once('?').unwrap_or((url, ""));
         let body = if body.is_null() { Bytes::new() } else { body.to_string().into() };
-        let request = Request::new(method.parse().unwrap(), path, query, body).unwrap();
+        let grants = self.grants;
+        let allows = move |operation: Operation, resource: Resource<'_>| {
+            let name = match resource {
+                Resource::Subject(subject) => topic_of_subject(subject),
+                _ => CLUSTER,
+            };
+            grants.is_none_or(|grants| grants.iter().any(|it| it.0 == operation && it.1 == name))
+        };
+        let request =
+            Request::new(method.parse().unwrap(), path, query, body, Box::new(allows)).unwrap();
         let decision = decide(&self.store, &self.policy, &request)
             .map_err(|it| (it.code as u16, it.message))?;
         assert!(request.is_change() || decision.records.is_empty());

@@ -1,7 +1,8 @@
 //! How a record changes the store. It accepts all that compaction leaves, and what other registries have written.
 
-use super::{Context, Key, Record, Registered, Schema, Store, Subject, Uses, Version};
+use super::{Config, Context, Key, Record, Registered, Schema, Store, Subject, Uses, Version};
 use bytes::Bytes;
+use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
 impl Store {
@@ -37,7 +38,7 @@ impl Store {
             Record::Schema { subject, version, id, schema, deleted } => {
                 return self.put(subject, version, id, schema, deleted);
             }
-            Record::Config(scope, config) => drop(self.configs.insert(scope, *config)),
+            Record::Config(scope, config) => self.configure(scope, Some(*config)),
             Record::Mode(scope, mode) => drop(self.modes.insert(scope, mode)),
             Record::DeleteSubject(subject, up_to) => {
                 let versions = self.subjects.get_mut(&subject).into_iter().flatten();
@@ -55,7 +56,7 @@ impl Store {
                 context.saw(id);
             }
             Record::Tombstone(Key::Schema(subject, number)) => self.remove(&subject, number),
-            Record::Tombstone(Key::Config(scope)) => drop(self.configs.remove(&scope)),
+            Record::Tombstone(Key::Config(scope)) => self.configure(scope, None),
             Record::Tombstone(Key::Mode(scope)) => drop(self.modes.remove(&scope)),
             Record::Tombstone(Key::Context(name)) => self.context(&name).listed = false,
             Record::Tombstone(Key::DeleteSubject(_) | Key::ClearSubject(_) | Key::HighestId(_)) => {
@@ -70,6 +71,17 @@ impl Store {
             versions.iter().filter(|it| it.deleted).map(|it| (subject.clone(), it.number))
         });
         each.collect()
+    }
+
+    fn configure(&mut self, scope: Subject, config: Option<Config>) {
+        if let Some(target) = self.configs.remove(&scope).and_then(|old| old.alias_target(&scope)) {
+            self.aliases.remove(&(target, scope.clone()));
+        }
+        let Some(config) = config else { return };
+        if let Some(target) = config.alias_target(&scope).filter(|_| !scope.name().is_empty()) {
+            self.aliases.insert((target, scope.clone()));
+        }
+        self.configs.insert(scope, config);
     }
 
     fn context(&mut self, name: &str) -> &mut Context {
@@ -93,15 +105,22 @@ impl Store {
             ));
         }
         // Records may have been written with the id of a version that is replaced, so its schema stays.
-        self.unlink(&subject, number);
+        let replaced = self.unlink(&subject, number).filter(|old| old.id != id);
         let context = self.context(subject.context());
+        if let Some(old) = replaced.and_then(|old| context.by_id.get_mut(&old.id)) {
+            old.former_holders.insert(subject.clone());
+        }
         context.saw(id);
         context.listed = true;
         let uses = context.by_id.entry(id).or_insert_with(|| {
             let guid = schema.guid();
             context.by_guid.insert((guid, id));
             let registered = Registered { id, guid, schema, fingerprints: OnceLock::new() };
-            Uses { registered: Arc::new(registered), versions: Vec::with_capacity(1) }
+            Uses {
+                registered: Arc::new(registered),
+                versions: Vec::with_capacity(1),
+                former_holders: BTreeSet::new(),
+            }
         });
         uses.versions.push((subject.clone(), number));
         let version = Version { number, deleted, registered: uses.registered.clone() };

@@ -1,6 +1,6 @@
 //! The config and the mode of a subject, of a context or of the whole registry.
 
-use super::{Metadata, RuleSet};
+use super::{Metadata, RuleSet, Subject};
 use headwater_schemas::Compatibility;
 use serde::{Deserialize, Serialize};
 
@@ -45,4 +45,12 @@ config! {
     override_metadata: Metadata,
     default_rule_set: RuleSet,
     override_rule_set: RuleSet,
+}
+
+impl Config {
+    /// The subject that `scope` stands for, if this config of it names one.
+    pub(crate) fn alias_target(&self, scope: &Subject) -> Option<Subject> {
+        let alias = self.alias.as_deref().filter(|alias| !alias.is_empty())?;
+        Some(Subject::within(scope.context(), alias))
+    }
 }

@@ -27,6 +27,8 @@ pub(crate) struct Store {
     referrers: BTreeMap<Subject, BTreeSet<(Subject, i32, i32)>>,
     contexts: BTreeMap<String, Context>,
     configs: BTreeMap<Subject, Config>,
+    /// The target of each alias, with the subject that stands for it.
+    aliases: BTreeSet<(Subject, Subject)>,
     modes: BTreeMap<Subject, Mode>,
     /// Keys that the topic also holds in other bytes than ours, as Karapace has written them.
     spellings: BTreeMap<Key, BTreeSet<Bytes>>,
@@ -52,6 +54,8 @@ struct Context {
 struct Uses {
     registered: Arc<Registered>,
     versions: Vec<(Subject, i32)>,
+    /// The subjects whose version another registry has replaced.
+    former_holders: BTreeSet<Subject>,
 }
 
 /// A schema with its id.
@@ -74,6 +78,12 @@ pub(crate) struct Version {
 impl Store {
     pub(crate) fn subjects(&self) -> impl Iterator<Item = (&Subject, &[Version])> {
         self.subjects.iter().map(|(subject, versions)| (subject, versions.as_slice()))
+    }
+
+    /// The subjects of a context other than the default one.
+    pub(crate) fn subjects_in<'a>(&'a self, context: &'a str) -> impl Iterator<Item = &'a Subject> {
+        let from_first = self.subjects.range(Subject::new(context, "")..);
+        from_first.map(|(subject, _)| subject).take_while(move |it| it.context() == context)
     }
 
     /// The soft-deleted versions are among them.
@@ -99,6 +109,10 @@ impl Store {
         Some((&uses.registered, &uses.versions))
     }
 
+    pub(crate) fn former_holders(&self, context: &str, id: i32) -> Option<&BTreeSet<Subject>> {
+        Some(&self.contexts.get(context)?.by_id.get(&id)?.former_holders)
+    }
+
     pub(crate) fn by_guid(
         &self,
         context: &str,
@@ -112,6 +126,15 @@ impl Store {
 
     pub(crate) fn highest_id(&self, context: &str) -> i32 {
         self.contexts.get(context).map_or(0, |context| context.highest_id)
+    }
+
+    pub(crate) fn highest_ids(&self) -> impl Iterator<Item = (&str, i32)> {
+        self.contexts.iter().map(|(name, context)| (name.as_str(), context.highest_id))
+    }
+
+    /// The highest id of the global context is reserved in all contexts.
+    pub(crate) fn next_id(&self, context: &str) -> Option<i32> {
+        self.highest_id(context).max(self.highest_id(GLOBAL_CONTEXT)).checked_add(1)
     }
 
     /// Records for the highest ids that compaction would forget, because another registry has removed their schemas.
@@ -143,6 +166,12 @@ impl Store {
     ) -> impl Iterator<Item = (&'a Subject, &'a Version, i32)> {
         let all = self.referrers.get(subject).into_iter().flatten();
         all.filter_map(|(from, number, to)| Some((from, self.version(from, *number)?, *to)))
+    }
+
+    /// The subjects that stand for `target`.
+    pub(crate) fn aliases<'a>(&'a self, target: &'a Subject) -> impl Iterator<Item = &'a Subject> {
+        let from_first = self.aliases.range((target.clone(), Subject::default())..);
+        from_first.take_while(move |(its, _)| its == target).map(|(_, alias)| alias)
     }
 
     pub(crate) fn own_config(&self, scope: &Subject) -> Option<&Config> {

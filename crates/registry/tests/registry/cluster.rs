@@ -1,11 +1,13 @@
 //! Several registries on one topic.
 
-use crate::{at_once, broker, call, get, register, schema, start, until};
+use crate::{at_once, broker, call, get, patient_config, register, schema, start, until};
 use futures_util::future::join_all;
-use headwater_broker::testing::{Api, ErrorCode};
+use headwater_broker::testing::{Api, ErrorCode, TestCluster};
+use headwater_registry::Registry;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use std::time::Instant;
+use std::time::{Duration, Instant};
+use tokio::runtime::{Builder, Runtime};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_forwards_changes_and_takes_over() {
@@ -29,6 +31,46 @@ async fn a_follower_forwards_changes_and_takes_over() {
     assert_eq!(register(&second, "f").await, 6);
     let metrics = get(&second, "/metrics").await.1;
     assert!(metrics.as_str().unwrap().contains("\nheadwater_registry_is_leader 1\n"), "{metrics}");
+}
+
+/// A registry with threads of its own. It does not leave the group when they end, as after `kill -9`.
+#[cfg(test)]
+async fn killable(bootstrap: &str) -> (Registry, Runtime) {
+    let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+    let registry = runtime.spawn(Registry::start(patient_config(bootstrap, &[]))).await;
+    (registry.unwrap().unwrap(), runtime)
+}
+
+/// One of the brokers is the group's coordinator, and one is the controller.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_killed_leader_is_replaced_before_its_session_ends() {
+    let mut cluster = TestCluster::start_with(
+        3,
+        [
+            ("group.initial.rebalance.delay.ms", "0"),
+            ("offsets.topic.num.partitions", "1"),
+            ("transaction.state.log.num.partitions", "1"),
+        ],
+    );
+    let bootstrap = cluster.bootstrap();
+    let mut leader = killable(&bootstrap).await;
+    assert_eq!(register(&leader.0, "first").await, 1);
+    for node in 1..=3 {
+        let (follower, id) = (killable(&bootstrap).await, 2 * node as i64);
+        assert_eq!(register(&follower.0, &format!("before{node}")).await, id);
+        assert!(!follower.0.is_leader());
+        let (killed, runtime) = std::mem::replace(&mut leader, follower);
+        let began = Instant::now();
+        tokio::task::spawn_blocking(move || drop((runtime, killed))).await.unwrap();
+        cluster.broker(node).kill();
+        assert_eq!(register(&leader.0, &format!("after{node}")).await, id + 1);
+        let took = began.elapsed();
+        println!("without node {node}, a registration took {took:?}");
+        assert!(took < Duration::from_secs(55), "the session has 60 s, and it took {took:?}");
+        cluster.start_stopped();
+        cluster.wait_until_in_sync();
+    }
+    leader.1.shutdown_background();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -82,7 +124,7 @@ async fn without_the_right_to_transactions_only_the_default_goes_on() {
     broker.refuse(Api::InitProducerId, ErrorCode::TransactionalIdAuthorizationFailed, usize::MAX);
     let registry = start(&broker, &[("kafkastore.fencing", "transactions")]).await.unwrap_err();
     assert!(
-        registry.is_permanent() && registry.to_string().contains("transactional id"),
+        !registry.is_permanent() && registry.to_string().contains("transactional id"),
         "{registry}"
     );
 }

@@ -1,6 +1,8 @@
 //! Registries on real brokers, over HTTP.
 
+mod access;
 mod cluster;
+mod restore;
 mod settings;
 mod topic;
 
@@ -27,8 +29,13 @@ fn config(settings: &[(&str, &str)]) -> Result<RegistryConfig, String> {
 
 #[cfg(test)]
 async fn start(broker: &TestBroker, settings: &[(&str, &str)]) -> Result<Registry, StartError> {
+    Registry::start(patient_config(broker.bootstrap(), settings)).await
+}
+
+#[cfg(test)]
+fn patient_config(bootstrap: &str, settings: &[(&str, &str)]) -> RegistryConfig {
     let own = [
-        ("kafkastore.bootstrap.servers", broker.bootstrap()),
+        ("kafkastore.bootstrap.servers", bootstrap),
         ("kafkagroup.heartbeat.interval.ms", "100"),
         // These outlast the stalls of a busy machine.
         ("kafkagroup.session.timeout.ms", "60000"),
@@ -36,17 +43,27 @@ async fn start(broker: &TestBroker, settings: &[(&str, &str)]) -> Result<Registr
         ("kafkastore.timeout.ms", "60000"),
         ("idle.timeout.ms", "60000"),
     ];
-    Registry::start(config(&[&own, settings].concat()).unwrap()).await
+    config(&[&own, settings].concat()).unwrap()
 }
 
 /// `line` is a method and a path.
 #[cfg(test)]
 async fn call(registry: &Registry, line: &str, body: Value) -> (u16, Value) {
+    call_with(registry, Vec::new(), line, body).await
+}
+
+#[cfg(test)]
+async fn call_with(
+    registry: &Registry,
+    headers: Vec<(&'static str, String)>,
+    line: &str,
+    body: Value,
+) -> (u16, Value) {
     let (method, path) = line.split_once(' ').unwrap();
     let url = registry.url() + path;
     let body = if body.is_null() { Vec::new() } else { body.to_string().into_bytes() };
     let response =
-        Call { method, body, timeout: PATIENCE, ..Call::get(&url) }.send().await.unwrap();
+        Call { method, headers, body, timeout: PATIENCE, ..Call::get(&url) }.send().await.unwrap();
     let text = || Value::from(String::from_utf8_lossy(&response.body));
     (response.status, serde_json::from_slice(&response.body).unwrap_or_else(|_| text()))
 }

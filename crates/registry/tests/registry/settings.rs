@@ -10,6 +10,8 @@ fn a_setting_that_cannot_be_honoured_refuses_the_start_by_its_name() {
         ("leader.eligibility", "yes"),
         ("kafkastore.topic.replication.factor", "0"),
         ("kafkastore.fencing", "maybe"),
+        ("schema.id.min", "0"),
+        ("schema.id.min", "2000000001"),
         ("kafkastore.connection.url", "zookeeper:2181"),
         ("kafkastore.bootstrap.servers", "SSL://127.0.0.1:9093"),
         ("kafkagroup.heartbeat.interval.ms", "10000"),
