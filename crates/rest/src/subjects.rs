@@ -1,6 +1,6 @@
 //! Decides whether a caller may use a schema.
 //!
-//! The caller needs `DESCRIBE` on one subject that holds the schema, and on each subject that the schema refers to.
+//! The caller needs `DESCRIBE` on one subject that holds the schema. As in the registry, that covers its references.
 //! The proxy caches subjects for all callers, but never a decision.
 
 use crate::caller::Caller;
@@ -8,7 +8,7 @@ use crate::limits::SCHEMAS_MAX;
 use crate::refusal::{Outcome, Refusal, code};
 use headwater_http::internal::{AUTHORIZATION_ENABLED, Operation, Resource, topic_of_subject};
 use headwater_registry_client::formats::framing::SchemaId;
-use headwater_registry_client::{Deleted, Reference, RegistryClient, Version};
+use headwater_registry_client::{Deleted, RegistryClient, Version};
 use parking_lot::Mutex;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,12 +18,8 @@ use std::sync::Arc;
 #[derive(Default)]
 pub(crate) struct SubjectCache(Mutex<BTreeMap<SchemaId, Arc<Subjects>>>);
 
-struct Subjects {
-    /// Soft-deleted versions count, because their records stay readable.
-    holding: BTreeSet<String>,
-    /// Directly, or through other schemas.
-    referenced: BTreeSet<String>,
-}
+/// The subjects that hold one schema. Soft-deleted versions count, because their records stay readable.
+type Subjects = BTreeSet<String>;
 
 impl Caller {
     pub fn may_describe_subject(&self, subject: &str) -> bool {
@@ -33,8 +29,14 @@ impl Caller {
     /// The registry follows a subject's alias, so the caller needs `WRITE` on its target too.
     pub async fn need_to_register(&self, subject: &str) -> Outcome<()> {
         self.need(Operation::Write, Resource::Subject(subject))?;
-        if self.is_enforced()
-            && let Some(config) = self.shared.registry()?.config(Some(subject)).await?
+        if !self.is_enforced() {
+            return Ok(());
+        }
+        // The registry would drop the first context, and arrive at the subject of another topic.
+        if subject.starts_with(":.::.") {
+            return Err(Refusal::new(422, "a subject may name only one context"));
+        }
+        if let Some(config) = self.shared.registry()?.config(Some(subject)).await?
             && let Some(Value::String(alias)) = config.others.get("alias")
             && !alias.is_empty()
         {
@@ -57,10 +59,7 @@ impl Caller {
             // A further subject may hold the schema by now.
             cached => {
                 let mut found = self.find_subjects(id, topic).await?;
-                if let Some(cached) = cached {
-                    found.holding.extend(cached.holding.iter().cloned());
-                    found.referenced.extend(cached.referenced.iter().cloned());
-                }
+                found.extend(cached.iter().flat_map(|subjects| subjects.iter().cloned()));
                 let (found, mut cache) = (Arc::new(found), self.shared.subjects.0.lock());
                 if cache.len() >= SCHEMAS_MAX {
                     cache.clear();
@@ -75,7 +74,7 @@ impl Caller {
     }
 
     fn has_subject_in(&self, subjects: &Subjects) -> bool {
-        subjects.holding.iter().any(|subject| self.may_describe_subject(subject))
+        subjects.iter().any(|subject| self.may_describe_subject(subject))
     }
 
     fn decide(&self, id: SchemaId, subjects: &Subjects) -> Outcome<()> {
@@ -89,28 +88,19 @@ impl Caller {
             );
             return Err(Refusal::new(code::UNAUTHORIZED, message));
         }
-        for subject in &subjects.referenced {
-            self.need(Operation::Describe, Resource::Subject(subject))?;
-        }
         Ok(())
     }
 
     async fn find_subjects(&self, id: SchemaId, topic: &str) -> Outcome<Subjects> {
         let registry = self.shared.registry()?;
-        let (holding, definition) = match id {
-            SchemaId::Id(id) => {
-                let below = self.shared.config.registry_below(&format!("/schemas/ids/{id}"));
-                let below = below.map_err(|error| Refusal::new(code::REGISTRY, error))?;
-                (below.subjects("", Deleted::Included).await?, registry.by_id(id).await?)
-            }
-            guid => {
-                let guid = guid.to_string();
-                let found = self.subject_with_guid(registry, &guid, topic).await?;
-                (Vec::from_iter(found), registry.by_guid(&guid).await?)
-            }
+        let SchemaId::Id(id) = id else {
+            let found = self.subject_with_guid(registry, &id.to_string(), topic).await?;
+            return Ok(found.into_iter().collect());
         };
-        let referenced = referenced(registry, definition.references).await?;
-        Ok(Subjects { holding: holding.into_iter().collect(), referenced })
+        // The client has no call for `/schemas/ids/ID/subjects`, which answers as `/subjects` does.
+        let below = self.shared.config.registry_below(&format!("/schemas/ids/{id}"));
+        let below = below.map_err(|error| Refusal::new(code::REGISTRY, error))?;
+        Ok(below.subjects("", Deleted::Included).await?.into_iter().collect())
     }
 
     /// The registry lists no subjects for a GUID. So this searches those of the caller, beginning with the topic's own.
@@ -134,29 +124,4 @@ impl Caller {
         }
         Ok(None)
     }
-}
-
-async fn referenced(
-    registry: &RegistryClient,
-    mut pending: Vec<Reference>,
-) -> Outcome<BTreeSet<String>> {
-    let (mut subjects, mut seen) = (BTreeSet::new(), BTreeSet::new());
-    while let Some(Reference { subject, version, .. }) = pending.pop() {
-        if !seen.insert((subject.clone(), version)) {
-            continue;
-        }
-        let version = if version == -1 { Version::Latest } else { Version::Number(version) };
-        let found = registry.version(&subject, version, Deleted::Included).await?;
-        let context = subject.strip_prefix(":.").and_then(|rest| rest.split_once(':'));
-        for mut reference in found.definition.references {
-            // A name without a context is in the context of its referrer.
-            if let Some((context, _)) = context.filter(|_| !reference.subject.starts_with(":.")) {
-                reference.subject = format!(":.{context}:{}", reference.subject);
-            }
-            pending.push(reference);
-        }
-        // The two differ for an alias.
-        subjects.extend([subject, found.subject]);
-    }
-    Ok(subjects)
 }

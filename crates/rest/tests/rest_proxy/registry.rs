@@ -56,12 +56,10 @@ async fn a_schema_needs_the_permission_on_its_subject() {
     site.log_in("ada");
     assert_eq!(produce(&site, json!({"type": "AVRO", "schema": text})).await["error_code"], 200);
     let (to_read, to_write) = ("DESCRIBE on the topic secret", "WRITE on the topic secret");
-    let nested = json!({"schema_id": referrer, "data": {"a": {"a": 1}}});
     for (value, part) in [
         (by_id.clone(), "a subject that holds the schema"),
         (by_version.clone(), to_read),
         (by_name, "WRITE on the topic Own"),
-        (nested.clone(), to_read),
         (json!({"subject": "t-alias"}), "a subject that holds the schema"),
         (json!({"type": "AVRO", "schema": text, "subject": "secret-value"}), to_write),
         (json!({"type": "AVRO", "schema": text, "subject": "t-alias"}), to_write),
@@ -86,12 +84,22 @@ async fn a_schema_needs_the_permission_on_its_subject() {
     site.grant(&[(Describe, topic("secret"))]).await;
     assert_eq!(types().await, json!(["AVRO", "AVRO", "AVRO", "AVRO", "AVRO"]));
     assert_eq!(site.fetch(&one, "", 5).await[0]["value"], json!({"a": 1}));
-    for value in [&by_id, &by_version, &nested] {
+    for value in [&by_id, &by_version] {
         assert_eq!(produce(&site, value.clone()).await["error_code"], 200);
     }
     site.revoke(Describe, topic("secret")).await;
     assert_denied(&site, by_id, "holds the schema").await;
     assert_denied(&site, by_version, to_read).await;
+
+    // A readable schema may refer to a hidden one.
+    let nested = json!({"schema_id": referrer, "data": {"a": {"a": 1}}});
+    assert_eq!(produce(&site, nested).await["error_code"], 200);
+    site.grant(&[(Write, topic("*"))]).await;
+    let twice = json!({"type": "AVRO", "schema": text, "subject": ":.::.b:secret-value"});
+    assert_eq!(
+        produce(&site, twice).await["message"],
+        "value: a subject may name only one context"
+    );
 }
 
 #[tokio::test]
