@@ -28,9 +28,20 @@ fn printed(arguments: &[&str], profiles: &Path) -> String {
 }
 
 /// Names of metrics in a text.
-fn metrics(text: &str) -> BTreeSet<&str> {
+pub(crate) fn metrics(text: &str) -> BTreeSet<&str> {
     let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
     words.filter(|word| word.starts_with("kafka_") || word.starts_with("headwater_")).collect()
+}
+
+/// Names of the metrics that a server declares.
+pub(crate) fn served_names(page: &str) -> BTreeSet<&str> {
+    page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()).collect()
+}
+
+/// `services.rs` looks for these metrics.
+pub(crate) fn is_of_services(metric: &str) -> bool {
+    let owner = metric.strip_prefix("headwater_").and_then(|rest| rest.split('_').next());
+    matches!(owner, Some("platform" | "http" | "registry" | "connect" | "sql"))
 }
 
 fn served(address: SocketAddr) -> String {
@@ -48,17 +59,18 @@ async fn dashboard_and_alerts_ask_for_nothing_that_no_broker_has() {
     options.server = config.build().unwrap();
     let broker = Broker::start(options).await.unwrap();
     let page = served(broker.metrics_address().unwrap());
-    let there: BTreeSet<&str> =
-        page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()).collect();
+    let there = served_names(&page);
 
     let nowhere = Path::new("/nonexistent");
     let dashboard = printed(&["generate", "grafana", "--job", "brokers"], nowhere);
     let alerts = printed(&["generate", "alerts", "--job", "brokers"], nowhere);
     for text in [&dashboard, &alerts] {
-        let missing: Vec<&str> = metrics(text).difference(&there).copied().collect();
+        let mut missing = metrics(text);
+        missing.retain(|name| !there.contains(name) && !is_of_services(name));
         assert!(metrics(text).len() > 5 && missing.is_empty(), "{missing:?}");
     }
     assert!(alerts.contains("up{job=\"brokers\"} == 0"), "{alerts}");
+    assert!(alerts.contains("up{job=\"brokers-services\"} == 0"), "{alerts}");
     let dashboard: serde_json::Value = serde_json::from_str(&dashboard).unwrap();
     let ids = dashboard["panels"].as_array().unwrap().iter().map(|panel| &panel["id"]);
     assert!(ids.zip(1..).all(|(id, number)| *id == number), "Grafana wants each once");

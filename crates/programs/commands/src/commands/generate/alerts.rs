@@ -1,14 +1,11 @@
 //! Prometheus' rules: each alert says what is wrong and what to do.
 
-/// The rules, with [`JOB`] where the job's name belongs.
+/// The rules, with `${JOB}` and `${SERVICES}` where the jobs' names belong.
 const RULES: &str = include_str!("alerts.yml");
 
-/// Stands for the job's name.
-const JOB: &str = "${JOB}";
-
-/// The rules' file for brokers that are scraped under this name.
-pub fn rules(job: &str) -> String {
-    // It comes into a PromQL text in double quotes.
-    let job = job.replace('\\', "\\\\").replace('"', "\\\"");
-    RULES.replace(JOB, &job)
+/// The rules' file for brokers and services that are scraped under these names.
+pub fn rules(job: &str, services_job: &str) -> String {
+    // They come into PromQL texts in double quotes.
+    let quoted = |name: &str| name.replace('\\', "\\\\").replace('"', "\\\"");
+    RULES.replace("${JOB}", &quoted(job)).replace("${SERVICES}", &quoted(services_job))
 }

@@ -1,4 +1,4 @@
-# Alerts for Headwater brokers. Name this file under rule_files in prometheus.yml.
+# Alerts for Headwater's brokers and services. Name this file under rule_files in prometheus.yml.
 groups:
   - name: headwater
     rules:
@@ -161,3 +161,159 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has refused a new store"
           description: "The listener {{ $labels.listener }} uses the old one, and the next start may fail. The log says why."
+
+  - name: headwater-services
+    rules:
+      - alert: HeadwaterServiceUnreachable
+        expr: |
+          up{job="${SERVICES}"} == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "The service at {{ $labels.instance }} does not answer"
+          description: "Its metrics cannot be read. Check that its node runs, and that Prometheus can log in."
+
+      - alert: HeadwaterServiceDown
+        expr: |
+          headwater_platform_part_up{job="${SERVICES}"} == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "The service {{ $labels.part }} at {{ $labels.instance }} does not serve"
+          description: "It keeps trying to start. Its /readyz and the node's log have the reason."
+
+      - alert: HeadwaterServiceRestarts
+        expr: |
+          increase(headwater_platform_part_restarts_total{job="${SERVICES}"}[10m]) > 0
+        for: 20m
+        labels: { severity: warning }
+        annotations:
+          summary: "The service {{ $labels.part }} at {{ $labels.instance }} keeps restarting"
+          description: "The node's log has each failure."
+
+      - alert: HeadwaterServiceErrors
+        expr: |
+          sum by (service, instance) (rate(headwater_http_requests_total{job="${SERVICES}", status=~"5.."}[5m]))
+          / sum by (service, instance) (rate(headwater_http_requests_total{job="${SERVICES}"}[5m])) > 0.05
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The service {{ $labels.service }} at {{ $labels.instance }} fails requests"
+          description: "{{ $value | humanizePercentage }} of its answers have a 5xx status. Read the node's log, and run `headwater cluster health`."
+
+      - alert: HeadwaterServiceDenials
+        expr: |
+          sum by (service) (rate(headwater_http_requests_total{job="${SERVICES}", status=~"401|403"}[5m])) > 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The service {{ $labels.service }} denies many requests"
+          description: "{{ $value | humanize }} requests a second lack a login or a permission. The audit log names the callers."
+
+      - alert: HeadwaterRegistryNoLeader
+        expr: |
+          headwater_registry_has_leader{job="${SERVICES}"} == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "The registry at {{ $labels.instance }} has no leader"
+          description: "It cannot register schemas. Run `headwater cluster health`, and check that one registry has leader.eligibility=true."
+
+      - alert: HeadwaterRegistryTopicUnsafe
+        expr: |
+          headwater_registry_topic_is_unsafe{job="${SERVICES}"} > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "The topic of the registry at {{ $labels.instance }} may lose schemas"
+          description: "Run `headwater schema export` before you restart the registry. Its log has the reason."
+
+      - alert: HeadwaterConnectorFailed
+        expr: |
+          max by (connector) (headwater_connect_connector_state{job="${SERVICES}", state="failed"}) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Connector {{ $labels.connector }} has failed"
+          description: "It has no tasks. `headwater connector describe {{ $labels.connector }}` shows the cause."
+
+      - alert: HeadwaterConnectorTaskFailed
+        expr: |
+          max by (connector) (headwater_connect_connector_tasks{job="${SERVICES}", state="failed"}) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} tasks of connector {{ $labels.connector }} have failed"
+          description: "`headwater connector describe {{ $labels.connector }}` shows the cause. Fix it, and run `headwater connector restart {{ $labels.connector }} --failed`."
+
+      - alert: HeadwaterConnectorTaskRestarts
+        expr: |
+          sum by (connector) (increase(headwater_connect_task_restarts_total{job="${SERVICES}"}[5m])) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Tasks of connector {{ $labels.connector }} keep restarting"
+          description: "Their state stays RUNNING. `headwater connector describe {{ $labels.connector }}` shows the last error."
+
+      - alert: HeadwaterSinkLags
+        expr: |
+          sum by (connector) (headwater_connect_task_lag_records{job="${SERVICES}"}) > 10000
+          and sum by (connector) (delta(headwater_connect_task_lag_records{job="${SERVICES}"}[15m])) >= 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Sink {{ $labels.connector }} does not catch up"
+          description: "{{ $value | humanize }} records wait. Check its target system, or raise tasks.max."
+
+      - alert: HeadwaterSourceLags
+        expr: |
+          max by (connector) (headwater_connect_task_lag_ms{job="${SERVICES}"}) / 1000 > 300
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Source {{ $labels.connector }} is {{ $value | humanizeDuration }} behind its database"
+          description: "The database must keep its log meanwhile. `headwater connector describe {{ $labels.connector }}` shows the progress."
+
+      - alert: HeadwaterConnectorLosesRecords
+        expr: |
+          sum by (connector) (increase(headwater_connect_task_dropped_records_total{job="${SERVICES}"}[15m])) > 0
+          or sum by (connector) (increase(headwater_connect_task_expired_records_total{job="${SERVICES}"}[15m])) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "Connector {{ $labels.connector }} has lost records"
+          description: "It has dropped them, or retention has removed them before it read them. The worker's log names them."
+
+      - alert: HeadwaterConnectorSkipsRecords
+        expr: |
+          sum by (connector) (increase(headwater_connect_task_skipped_records_total{job="${SERVICES}"}[15m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Connector {{ $labels.connector }} skips records"
+          description: "errors.tolerance=all lets it go on. Its dead letter topic or the worker's log has the errors."
+
+      - alert: HeadwaterQueryFailed
+        expr: |
+          max(headwater_sql_queries{job="${SERVICES}", state="ERROR"}) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} SQL queries have failed"
+          description: "`LIST QUERIES` names them, and `EXPLAIN` with a query's id shows its error."
+
+      - alert: HeadwaterQueryLags
+        expr: |
+          sum by (query) (headwater_sql_query_lag{job="${SERVICES}"}) > 10000
+          and sum by (query) (delta(headwater_sql_query_lag{job="${SERVICES}"}[15m])) >= 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Query {{ $labels.query }} does not catch up"
+          description: "{{ $value | humanize }} rows wait. `EXPLAIN {{ $labels.query }}` shows its state."
+
+      - alert: HeadwaterQuerySkipsRows
+        expr: |
+          sum by (query) (increase(headwater_sql_query_skipped_rows_total{job="${SERVICES}"}[15m])) > 0
+          or sum by (query) (increase(headwater_sql_query_missed_rows_total{job="${SERVICES}"}[15m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Query {{ $labels.query }} skips rows"
+          description: "It cannot use them, or retention has removed them before it read them. See the processing log and the server's log."

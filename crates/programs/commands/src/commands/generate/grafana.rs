@@ -7,7 +7,7 @@ struct Panel {
     title: &'static str,
     /// Grafana's name of the unit.
     unit: &'static str,
-    /// PromQL and legend of each line; `$SCRAPED` selects the brokers that are looked at.
+    /// PromQL and legend of each line; `$SCRAPED` selects the chosen brokers, and `$SERVICES` all services.
     lines: &'static [(&'static str, &'static str)],
 }
 
@@ -236,6 +236,158 @@ const ROWS: &[Row] = &[
             },
         ],
     },
+    Row {
+        title: "The services",
+        panels: &[
+            Panel {
+                title: "Instances that serve",
+                unit: "none",
+                lines: &[("sum by (part) (headwater_platform_part_up{$SERVICES})", "{{part}}")],
+            },
+            Panel {
+                title: "Restarts",
+                unit: "none",
+                lines: &[(
+                    "sum by (part) (increase(headwater_platform_part_restarts_total{$SERVICES}[$__rate_interval]))",
+                    "{{part}}",
+                )],
+            },
+            Panel {
+                title: "Registries that have a leader",
+                unit: "none",
+                lines: &[
+                    ("sum(headwater_registry_has_leader{$SERVICES})", "have one"),
+                    ("count(headwater_registry_has_leader{$SERVICES})", "serve"),
+                ],
+            },
+            Panel {
+                title: "Requests",
+                unit: "reqps",
+                lines: &[(
+                    "sum by (service) (rate(headwater_http_requests_total{$SERVICES}[$__rate_interval]))",
+                    "{{service}}",
+                )],
+            },
+            Panel {
+                title: "Failed requests (5xx)",
+                unit: "reqps",
+                lines: &[(
+                    "sum by (service) (rate(headwater_http_requests_total{$SERVICES, status=~\"5..\"}[$__rate_interval]))",
+                    "{{service}}",
+                )],
+            },
+            Panel {
+                title: "Denied requests",
+                unit: "reqps",
+                lines: &[(
+                    "sum by (service, status) (rate(headwater_http_requests_total{$SERVICES, status=~\"401|403\"}[$__rate_interval]))",
+                    "{{service}} {{status}}",
+                )],
+            },
+        ],
+    },
+    Row {
+        title: "Connect",
+        panels: &[
+            Panel {
+                title: "Failed connectors and tasks",
+                unit: "none",
+                lines: &[
+                    (
+                        "max by (connector) (headwater_connect_connector_state{$SERVICES, state=\"failed\"})",
+                        "{{connector}}",
+                    ),
+                    (
+                        "max by (connector) (headwater_connect_connector_tasks{$SERVICES, state=\"failed\"})",
+                        "tasks of {{connector}}",
+                    ),
+                ],
+            },
+            Panel {
+                title: "Records",
+                unit: "wps",
+                lines: &[(
+                    "sum by (connector) (rate(headwater_connect_task_records_total{$SERVICES}[$__rate_interval]))",
+                    "{{connector}}",
+                )],
+            },
+            Panel {
+                title: "Records that are left out",
+                unit: "wps",
+                lines: &[
+                    (
+                        "sum by (connector) (rate(headwater_connect_task_skipped_records_total{$SERVICES}[$__rate_interval]))",
+                        "{{connector}} skipped",
+                    ),
+                    (
+                        "sum by (connector) (rate(headwater_connect_task_dropped_records_total{$SERVICES}[$__rate_interval]))",
+                        "{{connector}} dropped",
+                    ),
+                    (
+                        "sum by (connector) (rate(headwater_connect_task_expired_records_total{$SERVICES}[$__rate_interval]))",
+                        "{{connector}} expired",
+                    ),
+                ],
+            },
+            Panel {
+                title: "Lag of sinks",
+                unit: "none",
+                lines: &[(
+                    "sum by (connector) (headwater_connect_task_lag_records{$SERVICES})",
+                    "{{connector}}",
+                )],
+            },
+            Panel {
+                title: "Lag of sources",
+                unit: "ms",
+                lines: &[(
+                    "max by (connector) (headwater_connect_task_lag_ms{$SERVICES})",
+                    "{{connector}}",
+                )],
+            },
+            Panel {
+                title: "Restarts of tasks",
+                unit: "none",
+                lines: &[(
+                    "sum by (connector) (increase(headwater_connect_task_restarts_total{$SERVICES}[$__rate_interval]))",
+                    "{{connector}}",
+                )],
+            },
+        ],
+    },
+    Row {
+        title: "SQL",
+        panels: &[
+            Panel {
+                title: "Queries",
+                unit: "none",
+                lines: &[("max by (state) (headwater_sql_queries{$SERVICES})", "{{state}}")],
+            },
+            Panel {
+                title: "Lag of queries",
+                unit: "none",
+                lines: &[("sum by (query) (headwater_sql_query_lag{$SERVICES})", "{{query}}")],
+            },
+            Panel {
+                title: "Rows that are left out",
+                unit: "wps",
+                lines: &[
+                    (
+                        "sum by (query) (rate(headwater_sql_query_skipped_rows_total{$SERVICES}[$__rate_interval]))",
+                        "{{query}} skipped",
+                    ),
+                    (
+                        "sum by (query) (rate(headwater_sql_query_late_rows_total{$SERVICES}[$__rate_interval]))",
+                        "{{query}} late",
+                    ),
+                    (
+                        "sum by (query) (rate(headwater_sql_query_missed_rows_total{$SERVICES}[$__rate_interval]))",
+                        "{{query}} missed",
+                    ),
+                ],
+            },
+        ],
+    },
 ];
 
 /// Grafana divides a dashboard's width into so many columns.
@@ -243,8 +395,8 @@ const COLUMNS: usize = 24;
 const PANELS_ABREAST: usize = 3;
 const PANEL_HEIGHT: usize = 8;
 
-/// The dashboard's JSON for brokers that are scraped under this name.
-pub fn dashboard(job: &str) -> String {
+/// The dashboard's JSON for brokers and services that are scraped under these names.
+pub fn dashboard(job: &str, services_job: &str) -> String {
     let mut panels: Vec<Value> = Vec::new();
     let mut top = 0;
     for row in ROWS {
@@ -284,7 +436,7 @@ pub fn dashboard(job: &str) -> String {
         "editable": true,
         "refresh": "30s",
         "time": { "from": "now-1h", "to": "now" },
-        "templating": { "list": variables(job) },
+        "templating": { "list": variables(job, services_job) },
         "panels": panels,
     });
     format!("{dashboard:#}\n")
@@ -301,7 +453,7 @@ fn targets(panel: &Panel) -> Vec<Value> {
         json!({
             "refId": letter.to_string(),
             "datasource": datasource(),
-            "expr": expression.replace("$SCRAPED", scraped),
+            "expr": expression.replace("$SCRAPED", scraped).replace("$SERVICES", "job=\"$services\""),
             "legendFormat": legend,
         })
     });
@@ -309,10 +461,11 @@ fn targets(panel: &Panel) -> Vec<Value> {
 }
 
 /// What can be chosen at the top: where the figures are, whose they are, and of which brokers.
-fn variables(job: &str) -> Value {
+fn variables(job: &str, services_job: &str) -> Value {
     json!([
         { "name": "datasource", "label": "Data source", "type": "datasource", "query": "prometheus" },
         { "name": "job", "type": "constant", "query": job, "hide": 2 },
+        { "name": "services", "type": "constant", "query": services_job, "hide": 2 },
         {
             "name": "instance",
             "label": "Broker",

@@ -1,5 +1,5 @@
 //! `headwater generate`: what others need to watch a cluster, made for the metrics that our brokers
-//! have.
+//! and services have.
 
 mod alerts;
 mod grafana;
@@ -17,12 +17,16 @@ pub enum Command {
     Alerts(Scraped),
 }
 
-/// How the brokers' metrics are found.
+/// How the metrics are found.
 #[derive(Debug, Args)]
 pub struct Scraped {
     /// The `job_name` under which Prometheus scrapes the brokers' metrics.listener
     #[arg(long, value_name = "NAME", default_value = "headwater")]
     job: String,
+
+    /// The `job_name` under which Prometheus scrapes the services' ports [default: the brokers' job with -services]
+    #[arg(long, value_name = "NAME")]
+    services_job: Option<String>,
 }
 
 impl Command {
@@ -31,9 +35,12 @@ impl Command {
     /// # Errors
     /// Standard output cannot be written.
     pub fn run(self) -> Result<(), Failures> {
-        let text = match self {
-            Self::Grafana(scraped) => grafana::dashboard(&scraped.job),
-            Self::Alerts(scraped) => alerts::rules(&scraped.job),
+        let (Self::Grafana(Scraped { job, services_job })
+        | Self::Alerts(Scraped { job, services_job })) = &self;
+        let services_job = services_job.clone().unwrap_or_else(|| format!("{job}-services"));
+        let text = match &self {
+            Self::Grafana(_) => grafana::dashboard(job, &services_job),
+            Self::Alerts(_) => alerts::rules(job, &services_job),
         };
         Ok(std::io::stdout().write_all(text.as_bytes())?)
     }
