@@ -14,6 +14,7 @@ mod process;
 mod producing;
 mod quorum;
 mod schemas;
+mod services;
 mod sql;
 mod streams;
 mod transactions;

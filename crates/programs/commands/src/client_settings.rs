@@ -72,6 +72,8 @@ impl std::fmt::Debug for Pairs {
 pub struct ClientSettings {
     /// TLS and the login.
     pub security: Security,
+    /// The settings from which `security` was made.
+    pub security_settings: Pairs,
     others: Pairs,
 }
 
@@ -86,6 +88,8 @@ impl ClientSettings {
     /// # Errors
     /// A setting is misspelt, or this program cannot honour it.
     pub fn new(given: Pairs) -> Result<Self, ConfigError> {
+        let of_security = given.0.iter().filter(|(name, _)| Security::reads(name));
+        let security_settings = Pairs(of_security.cloned().collect());
         let (security, others) = Security::split(given.0)?;
         let (ignored, settings): (Vec<_>, Vec<_>) = others
             .into_iter()
@@ -102,7 +106,7 @@ impl ClientSettings {
                 outcome => drop(outcome?),
             }
         }
-        let settings = Self { security, others: Pairs(settings) };
+        let settings = Self { security, security_settings, others: Pairs(settings) };
         let timeouts = TIMEOUTS.map(|name| Some((name, settings.get(name)?)));
         if let [Some(of_call), Some(of_request)] = timeouts {
             ClientConfig::from_properties([of_call, of_request])?;

@@ -1,10 +1,8 @@
-//! Requests to a node's port for operators, its `metrics.listener`, and the addresses of other HTTP servers.
+//! Requests to a node's port for operators, its `metrics.listener`.
 
 use crate::exit::Failure;
 use crate::options::Global;
-use base64::prelude::{BASE64_STANDARD, Engine};
 use headwater_client::http::Call;
-use percent_encoding::percent_decode_str;
 
 /// The default of `metrics.listener`.
 pub const DEFAULT_ADDRESS: &str = "127.0.0.1:9404";
@@ -37,28 +35,5 @@ pub async fn ask(address: &str, call: Call<'_>, global: &Global) -> Result<Strin
             Err(Failure::failed(text).with_remedy("give the node's token with --token-file"))
         }
         (_, text) => Err(Failure::failed(text)),
-    }
-}
-
-/// The address of a server, split from its login. It has no `Debug`, because it may hold a password.
-pub struct Login {
-    /// Without the login.
-    pub url: String,
-    /// The value of the header `Authorization`.
-    pub authorization: Option<String>,
-}
-
-impl Login {
-    /// Takes the option, else the environment variable, else the default. `None` if that is no address.
-    pub fn find(option: Option<String>, variable: &str, default: &str) -> Option<Self> {
-        let address = option.or_else(|| std::env::var(variable).ok().filter(|it| !it.is_empty()));
-        let address = address.as_deref().unwrap_or(default).trim();
-        let (scheme, rest) = address.split_once("://").unwrap_or(("http", address));
-        let (login, host) = rest.rsplit_once('@').map_or((None, rest), |it| (Some(it.0), it.1));
-        let basic = |login| BASE64_STANDARD.encode(Vec::from_iter(percent_decode_str(login)));
-        (["http", "https"].contains(&scheme) && !host.is_empty()).then(|| Self {
-            url: format!("{scheme}://{}", host.trim_end_matches('/')),
-            authorization: login.map(|login| format!("Basic {}", basic(login))),
-        })
     }
 }

@@ -21,6 +21,7 @@ mod connect;
 mod consuming;
 mod exit;
 mod http;
+mod login;
 mod options;
 mod outages;
 mod output;

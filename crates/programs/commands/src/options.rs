@@ -1,6 +1,7 @@
 //! The options that every command takes.
 
 use crate::client_settings::{ClientSettings, Pairs};
+use crate::login::Saved;
 use crate::registry::RegistryOption;
 use crate::time::parse_duration;
 use clap::{Args, ValueEnum};
@@ -56,6 +57,8 @@ pub struct Global {
     pub client: ClientSettings,
     /// The address and the other settings of the schema registry, if the command uses one.
     pub registry: Pairs,
+    /// The profile's addresses of the services.
+    pub services: Saved,
 }
 
 impl Default for Global {
@@ -66,6 +69,7 @@ impl Default for Global {
             timeout: Duration::from_secs(30),
             client: ClientSettings::default(),
             registry: Pairs::default(),
+            services: Saved::default(),
         }
     }
 }

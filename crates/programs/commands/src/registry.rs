@@ -2,13 +2,13 @@
 
 use crate::client_settings::Pairs;
 use crate::exit::{Failure, Failures};
+use crate::login::{KafkaLogin, Login, REGISTRY};
 use crate::options::Global;
 use clap::Args;
 use headwater_registry_client::{RegistryClient, RegistryError};
 
 /// The setting that names the registry.
-const URL: &str = "schema.registry.url";
-const DEFAULT_URL: &str = "127.0.0.1:8081";
+pub const URL: &str = "schema.registry.url";
 
 /// The registry's address.
 #[derive(Clone, Default, Args)]
@@ -83,11 +83,47 @@ pub fn take_settings(saved: &mut Pairs, told: &mut Pairs, addresses: Addresses) 
 pub fn client(global: &Global) -> Result<RegistryClient, Failure> {
     let timeout_ms = global.timeout.as_millis().clamp(1, u32::MAX.into()).to_string();
     // A person waits, so an address where nobody listens is reported soon.
-    let defaults =
-        [(URL, DEFAULT_URL), ("retries.wait.ms", "200"), ("http.read.timeout.ms", &timeout_ms)];
-    let Pairs(given) = &global.registry;
-    let given = given.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+    let defaults = [
+        (URL, REGISTRY.default_url),
+        ("retries.wait.ms", "200"),
+        ("http.read.timeout.ms", &timeout_ms),
+    ];
+    let inherited = inherited(global)?;
+    let given = global
+        .registry
+        .0
+        .iter()
+        .chain(&inherited)
+        .map(|(name, value)| (name.as_str(), value.as_str()));
     RegistryClient::from_properties(defaults.into_iter().chain(given)).map_err(Failure::usage)
+}
+
+/// The Kafka login and stores under the registry's names. A registry with a login of its own gets neither, because it
+/// may have a certificate of another authority.
+fn inherited(global: &Global) -> Result<Vec<(String, String)>, Failure> {
+    let has = |part| global.registry.0.iter().any(|(name, _)| name.contains(part));
+    let Some(urls) = global.registry.get(URL) else { return Ok(Vec::new()) };
+    let Ok(servers) = urls.split(',').map(Login::parse).collect::<Result<Vec<_>, _>>() else {
+        return Ok(Vec::new());
+    };
+    let has_login = has("auth.") || servers.iter().any(|one| one.authorization.is_some());
+    if has_login || !global.services.shares_login_with(REGISTRY, urls) {
+        return Ok(Vec::new());
+    }
+    let mut settings = Vec::new();
+    let is_https = servers.iter().all(|one| one.url.starts_with("https:"));
+    if is_https && !has("ssl.") && global.client.security.protocol().ends_with("SSL") {
+        let tls = global.client.security_settings.0.iter().filter(|it| it.0.starts_with("ssl."));
+        settings
+            .extend(tls.map(|(name, value)| (format!("schema.registry.{name}"), value.clone())));
+    }
+    if servers.iter().all(Login::is_private) {
+        settings.extend(KafkaLogin::of(&global.client)?.map(|login| match login {
+            KafkaLogin::Password(pair) => ("basic.auth.user.info".to_owned(), pair),
+            KafkaLogin::Token(token) => ("bearer.auth.token".to_owned(), token),
+        }));
+    }
+    Ok(settings)
 }
 
 impl From<RegistryError> for Failure {
@@ -101,7 +137,8 @@ impl From<RegistryError> for Failure {
                     .with_remedy("start the registry, or name it with --registry");
             }
             RegistryError::Refused { status: 401 | 403, .. } => {
-                "give a login with -X basic.auth.user.info=USER:PASSWORD, or in --command-config"
+                "give a login with -X basic.auth.user.info=USER:PASSWORD, or in --command-config. A profile's Kafka \
+                 login counts after `headwater profile set NAME --registry https://HOST:PORT`"
             }
             RegistryError::Answer { .. } | RegistryError::Refused { code: 300..=405, .. } => {
                 "check --registry; some registries have the API under a path, such as /apis/ccompat/v7"
@@ -131,6 +168,28 @@ impl From<RegistryError> for Failures {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_registry_without_a_login_inherits_the_one_for_kafka() {
+        let kafka = "security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\nsasl.username=a\nsasl.password=b\n\
+                     ssl.enabled.protocols=TLSv1.3";
+        let client = crate::client_settings::ClientSettings::parse(kafka).unwrap();
+        let (tls, login) = ("schema.registry.ssl.enabled.protocols", "basic.auth.user.info");
+        for (url, own, expected) in [
+            ("https://a.example,https://b.example", None, &[tls, login][..]),
+            ("https://a.example", Some("schema.registry.ssl.ca.location"), &[login]),
+            ("localhost:1", None, &[login]),
+            ("https://a.example,b.example", None, &[]),
+            ("https://u:p@a.example", None, &[]),
+            ("https://a.example", Some("bearer.auth.token"), &[]),
+        ] {
+            let given = [(URL, url)].into_iter().chain(own.map(|name| (name, "x")));
+            let registry = Pairs(given.map(|(name, value)| (name.into(), value.into())).collect());
+            let global = Global { client: client.clone(), registry, ..Global::default() };
+            let names: Vec<_> = inherited(&global).unwrap().into_iter().map(|it| it.0).collect();
+            assert_eq!(names, expected, "{url} {own:?}");
+        }
+    }
 
     #[test]
     fn a_login_reaches_another_registry_only_if_its_profile_is_named() {

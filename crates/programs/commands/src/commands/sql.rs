@@ -2,15 +2,13 @@
 
 use crate::commands::{config, profile};
 use crate::exit::{Failure, Failures};
-use crate::http::Login;
+use crate::login::{Login, SQL};
 use crate::options::{Format, Global};
 use crate::text_file;
 use clap::Args;
 use headwater_sql_shell::{Output, Server, Shell, ShellError};
 use std::io::{self, BufWriter, ErrorKind, IsTerminal, Read};
 use std::path::PathBuf;
-
-const DEFAULT_ADDRESS: &str = "127.0.0.1:8088";
 
 /// The server, and the statements for it.
 #[derive(Args)]
@@ -48,10 +46,7 @@ impl Sql {
     /// # Errors
     /// A script cannot be read, a statement fails, or the server cannot be reached.
     pub fn run(self, global: &Global) -> Result<(), Failures> {
-        let Login { url, authorization } = Login::find(self.url, "HEADWATER_SQL", DEFAULT_ADDRESS)
-            .ok_or_else(|| {
-                Failure::usage("the server is HOST:PORT, or a URL with http or https")
-            })?;
+        let Login { url, authorization } = Login::find(SQL, self.url, global)?;
         let tls = global.client.security.clone();
         let server = Server { url, authorization, tls, timeout: global.timeout };
         let output = match global.output {
@@ -89,7 +84,7 @@ impl From<ShellError> for Failures {
             ShellError::Output(error) => return error.into(),
             ShellError::Refused(_) | ShellError::Interrupted => Failure::failed(text),
             ShellError::Login(_) => Failure::failed(text)
-                .with_remedy("give a login: HEADWATER_SQL=https://USER:PASSWORD@HOST:PORT"),
+                .with_remedy(SQL.login_remedy()),
             ShellError::Unreachable { error, .. } => Failure::unreachable(text).with_remedy(match error.kind() {
                 ErrorKind::InvalidData => "use a name that the server's certificate has, and give its authority: -X security.protocol=SSL -X ssl.ca.location=FILE",
                 ErrorKind::TimedOut => "the statement may still run; --timeout gives it more time",

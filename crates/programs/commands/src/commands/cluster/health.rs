@@ -1,6 +1,7 @@
 //! `headwater cluster health`.
 
 use crate::exit::{FAILED, Failures};
+use crate::login::Login;
 use crate::options::Global;
 use crate::output::{alarming, print, printable};
 use clap::Args;
@@ -23,6 +24,14 @@ pub struct Health {
     /// Look again until the answer is good, at most for --timeout
     #[arg(long)]
     wait: bool,
+
+    /// Also ask whether the service at this HOST:PORT or URL is ready; may be repeated
+    #[arg(long, value_name = "URL", conflicts_with = "before_stop", value_parser = |url: &str| Login::parse(url).map(|it| it.url))]
+    service: Vec<String>,
+
+    /// Leave out the registry, Connect and SQL
+    #[arg(long, conflicts_with = "service")]
+    brokers_only: bool,
 }
 
 impl Health {
@@ -30,6 +39,8 @@ impl Health {
         let mut options = Options::default();
         options.before_stop = self.before_stop.map(BrokerId);
         options.wait = if self.wait { global.timeout } else { Duration::ZERO };
+        options.service_urls = self.service;
+        options.brokers_only = self.brokers_only;
         let report = health::check(admin, &options).await?;
         let printed = print(global.output, &report, table);
         if report.ok { printed } else { Err(Failures::Told(FAILED)) }

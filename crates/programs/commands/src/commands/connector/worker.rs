@@ -1,7 +1,7 @@
 //! The way to a worker: its address, its login, and its answers as failures.
 
 use crate::exit::Failure;
-use crate::http::Login;
+use crate::login::{CONNECT, Login};
 use crate::options::Global;
 use clap::Args;
 use headwater_client::http::{Call, Streamed};
@@ -11,7 +11,6 @@ use std::io;
 use std::time::Duration;
 use tokio::time::Instant;
 
-const DEFAULT_ADDRESS: &str = "127.0.0.1:8083";
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 /// The pause before a request is repeated that a rebalance has held up.
 const RETRY_PAUSE: Duration = Duration::from_millis(300);
@@ -39,10 +38,7 @@ pub struct Worker<'a> {
 
 impl<'a> Worker<'a> {
     pub fn new(address: Address, global: &'a Global) -> Result<Self, Failure> {
-        let Login { url, authorization } =
-            Login::find(address.connect, "HEADWATER_CONNECT", DEFAULT_ADDRESS).ok_or_else(
-                || Failure::usage("--connect takes HOST:PORT, or a URL with http or https"),
-            )?;
+        let Login { url, authorization } = Login::find(CONNECT, address.connect, global)?;
         Ok(Self { url, authorization, global })
     }
 
@@ -91,7 +87,10 @@ impl<'a> Worker<'a> {
             "" => Failure::failed(format!("{} answers {status}", self.url)),
             message => Failure::failed(message),
         };
-        failure.with_better_remedy(remedy(status, path).map(str::to_owned))
+        failure.with_better_remedy(match status {
+            401 | 403 => Some(CONNECT.login_remedy()),
+            _ => remedy(status, path).map(str::to_owned),
+        })
     }
 
     fn call<'b>(&'b self, method: &'b str, url: &'b str, body: Option<&Value>) -> Call<'b> {
@@ -177,7 +176,6 @@ impl Lines<'_> {
 
 fn remedy(status: u16, path: &str) -> Option<&'static str> {
     match status {
-        401 | 403 => Some("give a login: HEADWATER_CONNECT=https://USER:PASSWORD@HOST:PORT"),
         404 if path.ends_with("/verify") => {
             Some("`headwater connector list` shows the connectors; Java's workers cannot verify")
         }

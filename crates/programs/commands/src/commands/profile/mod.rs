@@ -7,6 +7,7 @@ pub use store::path;
 
 use crate::client_settings::{ClientSettings, Pairs};
 use crate::exit::{Failure, Failures};
+use crate::login::{CONNECT, Login, REGISTRY, SQL, Saved};
 use crate::options::{Format, Given, Global};
 use crate::output::{Table, joined, print};
 use crate::registry::{self, Addresses};
@@ -19,14 +20,20 @@ use store::{Hidden, Profile, Profiles};
 /// What to do with profiles.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Save the given --bootstrap-server, --registry, --command-config, -X, --timeout and --output under a name; others keep their value
+    /// Save the given --bootstrap-server, --registry, --connect, --sql, --command-config, -X, --timeout and --output under a name; others keep their value
     Set {
         /// The profile's name
         name: String,
         /// HOST:PORT or URL of the schema registry
         #[arg(long, value_name = "URL", value_parser = parse_registry)]
         registry: Option<Hidden>,
-        /// Forget a saved -X setting, `registry` or `command-config`; may be repeated
+        /// HOST:PORT or URL of a Connect worker
+        #[arg(long, value_name = "URL", value_parser = parse_url)]
+        connect: Option<Hidden>,
+        /// HOST:PORT or URL of a SQL server
+        #[arg(long, value_name = "URL", value_parser = parse_url)]
+        sql: Option<Hidden>,
+        /// Forget a saved -X setting, `registry`, `connect`, `sql` or `command-config`; may be repeated
         #[arg(long, value_name = "NAME")]
         unset: Vec<String>,
     },
@@ -60,6 +67,10 @@ struct Row {
     /// Without user and password.
     #[serde(skip_serializing_if = "Option::is_none")]
     registry: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    connect: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sql: Option<String>,
     timeout: Option<String>,
     output: Option<Format>,
     command_config: Option<String>,
@@ -76,14 +87,20 @@ impl Command {
         let path = store::path()?;
         let mut profiles = Profiles::read(&path)?;
         match self {
-            Self::Set { name, registry, unset } => {
+            Self::Set { name, registry, connect, sql, unset } => {
                 let profile = profiles.entries.entry(name).or_default();
                 profile.settings.retain(|name, _| !unset.contains(name));
                 profile
                     .command_config
                     .take_if(|_| unset.iter().any(|name| name == "command-config"));
-                profile.registry.take_if(|_| unset.iter().any(|name| name == "registry"));
-                profile.registry = registry.or(profile.registry.take());
+                for (service, saved, url) in [
+                    (REGISTRY, &mut profile.registry, registry),
+                    (CONNECT, &mut profile.connect, connect),
+                    (SQL, &mut profile.sql, sql),
+                ] {
+                    saved.take_if(|_| unset.iter().any(|name| name == service.name));
+                    *saved = url.or(saved.take());
+                }
                 profile.take_over(given);
             }
             Self::Use { name } => {
@@ -107,6 +124,10 @@ fn parse_registry(url: &str) -> Result<Hidden, ConfigError> {
     RegistryClient::new(url).map(|_| Hidden(url.to_owned()))
 }
 
+fn parse_url(url: &str) -> Result<Hidden, &'static str> {
+    Login::parse(url).map(|_| Hidden(url.to_owned()))
+}
+
 fn without_login(url: &str) -> String {
     let Some((front, host)) = url.rsplit_once('@') else { return url.to_owned() };
     front.split_once("://").map_or(host.to_owned(), |(scheme, _)| format!("{scheme}://{host}"))
@@ -120,6 +141,8 @@ fn list(profiles: Profiles, format: Format) -> Result<(), Failures> {
         bootstrap_server: profile.bootstrap_server.clone(),
         bootstrap_server_of_0_1: profile.bootstrap_server,
         registry: profile.registry.map(|urls| joined(urls.0.split(',').map(without_login))),
+        connect: profile.connect.map(|url| without_login(&url.0)),
+        sql: profile.sql.map(|url| without_login(&url.0)),
         timeout: profile.timeout,
         output: profile.output,
         command_config: profile.command_config.map(|path| path.display().to_string()),
@@ -131,13 +154,14 @@ fn list(profiles: Profiles, format: Format) -> Result<(), Failures> {
             Table::new(["NAME", "CURRENT", "BOOTSTRAP SERVER", "TIMEOUT", "OUTPUT", "SETTINGS"]);
         for row in &report.profiles {
             let output = row.output.map(|output| format!("{output:?}").to_lowercase());
+            let urls = [&row.registry, &row.connect, &row.sql].into_iter().flatten();
             table.row([
                 row.name.clone(),
                 if row.current { "yes".to_owned() } else { String::new() },
                 row.bootstrap_server.clone().unwrap_or_default(),
                 row.timeout.clone().unwrap_or_default(),
                 output.unwrap_or_default(),
-                joined(row.registry.iter().chain(&row.command_config).chain(&row.settings)),
+                joined(urls.chain(&row.command_config).chain(&row.settings)),
             ]);
         }
         table.write(out)
@@ -197,12 +221,13 @@ fn chosen(
     let profile = name.map(|name| profiles.named(name)).transpose()?.cloned().unwrap_or_default();
     let mut told = Pairs::of(given.command_config.as_deref(), given.settings.0.clone())?;
     let mut saved = profile.client_settings()?;
+    let services = services(given, &profile, &saved, &told);
     // A profile with a registry has its settings on purpose, so other commands do not warn of them.
     let mut registry = Pairs::default();
     if given.registry.is_some() || profile.registry.is_some() {
         let addresses = Addresses {
             option: given.registry.clone().and_then(|option| option.registry),
-            variable: variable("HEADWATER_REGISTRY"),
+            variable: REGISTRY.of_environment(),
             profile: profile.registry.clone().map(|url| url.0),
             is_profile_named: given.profile.is_some(),
         };
@@ -241,7 +266,22 @@ fn chosen(
         timeout: given.timeout.or(saved_timeout).or(client.timeout()).unwrap_or(default.timeout),
         client,
         registry,
+        services,
     })
+}
+
+/// `saved` has the profile's settings, and `told` those of the command line.
+fn services(given: &Given, profile: &Profile, saved: &Pairs, told: &Pairs) -> Saved {
+    let url = |url: &Option<Hidden>| url.clone().map(|url| url.0);
+    let registry = url(&profile.registry).or(saved.get(registry::URL).map(str::to_owned));
+    let urls = [(REGISTRY, registry), (CONNECT, url(&profile.connect)), (SQL, url(&profile.sql))];
+    let urls = urls.into_iter().filter_map(|(service, url)| Some((service.name.to_owned(), url?)));
+    let logins = ["security.protocol", "sasl.jaas.config", "sasl.password"];
+    Saved {
+        urls: Pairs(urls.collect()),
+        is_profile_named: given.profile.is_some(),
+        is_login_given: logins.iter().any(|name| told.get(name).is_some()),
+    }
 }
 
 #[cfg(test)]

@@ -30,6 +30,10 @@ pub struct Profile {
     pub bootstrap_server: Option<String>,
     /// As in `--registry`. A URL may hold a password.
     pub registry: Option<Hidden>,
+    /// As in `--connect`.
+    pub connect: Option<Hidden>,
+    /// The address of `headwater sql`.
+    pub sql: Option<Hidden>,
     /// As in `--timeout`.
     pub timeout: Option<String>,
     /// As in `--output`.

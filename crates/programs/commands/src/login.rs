@@ -1,0 +1,245 @@
+//! The address of the registry, a worker or a SQL server, and the login for it.
+//!
+//! A service that has no login of its own gets the command's Kafka password or token. These go only to an address that
+//! the user has named, and never over plain HTTP to another machine.
+
+use crate::client_settings::{ClientSettings, Pairs};
+use crate::connect::block_on;
+use crate::exit::Failure;
+use crate::options::Global;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use headwater_client::Security;
+use headwater_security::jaas;
+use headwater_security::sasl::Mechanism;
+use percent_encoding::percent_decode_str;
+use std::net::IpAddr;
+
+/// A service whose address a profile can hold.
+#[derive(Clone, Copy)]
+pub struct Service {
+    /// Its option in `profile set`.
+    pub name: &'static str,
+    pub variable: &'static str,
+    pub default_url: &'static str,
+}
+
+pub const REGISTRY: Service =
+    Service { name: "registry", variable: "HEADWATER_REGISTRY", default_url: "127.0.0.1:8081" };
+pub const CONNECT: Service =
+    Service { name: "connect", variable: "HEADWATER_CONNECT", default_url: "127.0.0.1:8083" };
+pub const SQL: Service =
+    Service { name: "sql", variable: "HEADWATER_SQL", default_url: "127.0.0.1:8088" };
+
+impl Service {
+    /// The address in its environment variable.
+    pub fn of_environment(self) -> Option<String> {
+        std::env::var(self.variable).ok().filter(|url| !url.is_empty())
+    }
+
+    /// The step that helps after a 401 or 403.
+    pub fn login_remedy(self) -> String {
+        let Self { name, variable, .. } = self;
+        format!(
+            "give a login with the permission for this: {variable}=https://USER:PASSWORD@HOST:PORT, or a profile's \
+             Kafka login after `headwater profile set NAME --{name} https://HOST:PORT`"
+        )
+    }
+}
+
+/// The services of the command's profile.
+#[derive(Clone, Debug, Default)]
+pub struct Saved {
+    /// The addresses by the services' names.
+    pub urls: Pairs,
+    /// Whether the command line names the profile.
+    pub is_profile_named: bool,
+    /// Whether the command line has a Kafka login of its own.
+    pub is_login_given: bool,
+}
+
+impl Saved {
+    /// A profile's password must not reach another server than the profile's own unasked.
+    pub fn shares_login_with(&self, service: Service, url: &str) -> bool {
+        let is_saved = self.urls.get(service.name).is_none_or(|saved| saved == url.trim());
+        self.is_profile_named || self.is_login_given || is_saved
+    }
+}
+
+/// The address of a server, split from its login. It has no `Debug`, because it may hold a password.
+pub struct Login {
+    /// Without the login.
+    pub url: String,
+    /// The value of the header `Authorization`.
+    pub authorization: Option<String>,
+}
+
+impl Login {
+    /// Chooses the address in the same order as the brokers' address.
+    ///
+    /// # Errors
+    /// The address is malformed, or no OAuth token can be had.
+    pub fn find(
+        service: Service,
+        option: Option<String>,
+        global: &Global,
+    ) -> Result<Self, Failure> {
+        let saved = global.services.urls.get(service.name).map(str::to_owned);
+        let of_named = saved.clone().filter(|_| global.services.is_profile_named);
+        let named = option.or(of_named).or_else(|| service.of_environment()).or(saved);
+        let mut login =
+            Self::parse(named.as_deref().unwrap_or(service.default_url)).map_err(Failure::usage)?;
+        if login.authorization.is_none()
+            && login.is_private()
+            && named.is_some_and(|url| global.services.shares_login_with(service, &url))
+        {
+            login.authorization = KafkaLogin::of(&global.client)?.map(|login| match login {
+                KafkaLogin::Password(pair) => basic(pair.as_bytes()),
+                KafkaLogin::Token(token) => format!("Bearer {token}"),
+            });
+        }
+        Ok(login)
+    }
+
+    /// # Errors
+    /// It is no address. The error does not repeat it.
+    pub fn parse(address: &str) -> Result<Self, &'static str> {
+        let address = address.trim();
+        let (scheme, rest) = address.split_once("://").unwrap_or(("http", address));
+        let (login, host) = rest.rsplit_once('@').map_or((None, rest), |it| (Some(it.0), it.1));
+        if !["http", "https"].contains(&scheme) || host.is_empty() {
+            return Err("the server's address must be HOST:PORT, or a URL with http or https");
+        }
+        Ok(Self {
+            url: format!("{scheme}://{}", host.trim_end_matches('/')),
+            authorization: login.map(|login| basic(&Vec::from_iter(percent_decode_str(login)))),
+        })
+    }
+
+    /// Whether the requests are encrypted or stay on this machine.
+    pub fn is_private(&self) -> bool {
+        let Some(rest) = self.url.strip_prefix("http://") else { return true };
+        let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
+        let host = match authority.strip_prefix('[') {
+            Some(bracketed) => bracketed.split(']').next(),
+            None => authority.split(':').next(),
+        };
+        let host = host.unwrap_or_default();
+        host.eq_ignore_ascii_case("localhost")
+            || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+    }
+}
+
+fn basic(user_and_password: &[u8]) -> String {
+    format!("Basic {}", BASE64_STANDARD.encode(user_and_password))
+}
+
+/// A SASL login in the form that HTTP needs.
+pub enum KafkaLogin {
+    /// `USER:PASSWORD`.
+    Password(String),
+    Token(String),
+}
+
+impl KafkaLogin {
+    /// `None` without SASL, and for a login that HTTP cannot carry, such as a delegation token.
+    ///
+    /// # Errors
+    /// No OAuth token can be had.
+    pub fn of(client: &ClientSettings) -> Result<Option<Self>, Failure> {
+        let given = &client.security_settings;
+        if !client.security.protocol().starts_with("SASL") {
+            return Ok(None);
+        }
+        let mechanism = given.get("sasl.mechanism").or(given.get("sasl.mechanisms"));
+        if mechanism.is_some_and(|name| name.eq_ignore_ascii_case(Mechanism::OAuthBearer.name())) {
+            return token(&client.security).map(|token| Some(Self::Token(token)));
+        }
+        let modules = given.get("sasl.jaas.config").and_then(|line| jaas::parse_line(line).ok());
+        let of_jaas = modules.iter().flatten().find_map(|module| {
+            let is_token =
+                module.option("tokenauth").is_some_and(|it| it.eq_ignore_ascii_case("true"));
+            module.option("username").zip(module.option("password")).filter(|_| !is_token)
+        });
+        let own = |name| given.get(name).filter(|value| !value.is_empty());
+        let pair = own("sasl.username").zip(own("sasl.password")).or(of_jaas);
+        let pair = pair.filter(|(user, _)| !user.contains(':'));
+        Ok(pair.map(|(user, password)| Self::Password(format!("{user}:{password}"))))
+    }
+}
+
+/// Takes the token out of the first message of an OAUTHBEARER login (RFC 7628).
+fn token(security: &Security) -> Result<String, Failure> {
+    let mut begun = None;
+    let begin = async {
+        begun = Some(security.begin_login().await);
+        Ok(())
+    };
+    // The caller may be inside a runtime, where no second one can start.
+    drop(std::thread::scope(|scope| scope.spawn(|| block_on(begin).is_ok()).join()));
+    let login = begun.transpose().map_err(Failure::failed)?.flatten();
+    let message = login.and_then(|mut login| login.step(&[]).ok()?);
+    let message = message.map(|message| String::from_utf8_lossy(message.expose()).into_owned());
+    let token = message
+        .iter()
+        .flat_map(|text| text.split('\x01'))
+        .find_map(|part| part.strip_prefix("auth=Bearer "));
+    token.map(str::to_owned).ok_or_else(|| Failure::failed("cannot get an OAuth token"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SCRAM: &str = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\n";
+    const JAAS: &str = "sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required \
+                        username=\"ann\" password=\"p@ss\"";
+    /// No environment has its variable.
+    const SERVICE: Service = Service { variable: "HEADWATER_NO_SUCH_SERVICE", ..CONNECT };
+
+    fn global(settings: &str) -> Global {
+        Global { client: ClientSettings::parse(settings).unwrap(), ..Global::default() }
+    }
+
+    fn sent(global: &Global, url: Option<&str>) -> Option<String> {
+        Login::find(SERVICE, url.map(str::to_owned), global).unwrap().authorization
+    }
+
+    #[test]
+    fn the_kafka_password_goes_only_to_a_named_and_private_address() {
+        let (global, ann) = (global(&format!("{SCRAM}{JAAS};")), Some(basic(b"ann:p@ss")));
+        for url in ["https://a.example", "localhost:1", "http://127.0.0.2:1/x", "[::1]:1"] {
+            assert_eq!(sent(&global, Some(url)), ann, "{url}");
+        }
+        for url in
+            ["a.example:1", "127.0.0.1.example", "http://a.example/localhost", "[2001:db8::1]:1"]
+        {
+            assert_eq!(sent(&global, Some(url)), None, "{url}");
+        }
+        assert_eq!(sent(&global, None), None);
+        assert_eq!(sent(&global, Some("https://bob:x@a.example")), Some(basic(b"bob:x")));
+    }
+
+    #[test]
+    fn a_profile_with_an_address_logs_in_elsewhere_only_if_it_is_named() {
+        let mut global = global(&format!("{SCRAM}sasl.username=ann\nsasl.password=p"));
+        global.services.urls.0.push(("connect".into(), "https://a.example".into()));
+        assert_eq!(sent(&global, None), Some(basic(b"ann:p")));
+        assert_eq!(sent(&global, Some("https://b.example")), None);
+        global.services.is_profile_named = true;
+        assert_eq!(sent(&global, Some("https://b.example")), Some(basic(b"ann:p")));
+    }
+
+    #[tokio::test]
+    async fn an_oauth_token_is_sent_and_a_delegation_token_is_not() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "a.b.c\n").unwrap();
+        let oauth = global(&format!(
+            "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=OAUTHBEARER\n\
+             sasl.oauthbearer.token.endpoint.url=file:{}",
+            file.path().display()
+        ));
+        assert_eq!(sent(&oauth, Some("localhost:1")).unwrap(), "Bearer a.b.c");
+        let delegated = global(&format!("{SCRAM}{JAAS} tokenauth=\"true\";"));
+        assert_eq!(sent(&delegated, Some("localhost:1")), None);
+    }
+}
