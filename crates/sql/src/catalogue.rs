@@ -3,12 +3,16 @@
 //! It has one record for each stream, table, type and query. The record `run/ID` says how a query runs, and becomes
 //! `ended/APPLICATION` until the query's topics are deleted. The record `progress/ID` comes when the query has committed.
 //!
+//! A run names the creator of its query. The record `creator/KEY` names that of a stream, table or type. An object has
+//! no creator if it is from release 0.1.1, or if the server checked no permissions.
+//!
 //! A server decides a change from the whole topic, and commits it only if no other server has begun to write since.
 //! The transactional id of the writers ensures this.
 
 use crate::config::SqlConfig;
 use crate::limits::{CATCH_UP_TIME_MAX, CHANGE_TIME_MAX, REFUSALS_MAX};
 use crate::refusal::{Outcome, Refusal};
+use headwater_http::Principal;
 use headwater_sql_plan::{Catalog, Change, Query};
 use headwater_state_topic::{
     Entry, Fencing, OpenError, State, StateTopic, TopicSpec, WriteError, Writer,
@@ -20,15 +24,20 @@ use std::sync::Arc;
 use tokio::sync::{Mutex, MutexGuard, watch};
 use tokio::time::timeout;
 
+pub(crate) const SOURCE: &str = "source/";
+pub(crate) const TYPE: &str = "type/";
 pub(crate) const QUERY: &str = "query/";
 pub(crate) const RUN: &str = "run/";
 pub(crate) const ENDED: &str = "ended/";
 pub(crate) const PROGRESS: &str = "progress/";
+const CREATOR: &str = "creator/";
 
 const RUN_VERSION: u32 = 1;
-/// It keeps a server of 0.1.1 from starting a run before its reset has ended, or with another topology.
+/// It keeps a server of 0.1.1 from starting a run before its reset has ended, with another topology, or without
+/// checking its creator.
 const NEWER_RUN_VERSION: u32 = 2;
 pub(crate) const PROGRESS_VERSION: u32 = 1;
+const CREATOR_VERSION: u32 = 1;
 
 /// The facts of a query that stay the same from its creation to its end or its reset.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -42,6 +51,35 @@ pub(crate) struct Run {
     /// The applications before a `RESET QUERY`. The run starts when a server has finished the reset and emptied this.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replaces: Vec<String>,
+    /// The last caller who has defined the query. Without one, the query has the server's permissions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub creator: Option<User>,
+}
+
+/// A principal, stored as its text.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub(crate) struct User(pub Principal);
+
+impl TryFrom<String> for User {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        Principal::parse(&text).map(Self).ok_or("the text is no principal")
+    }
+}
+
+impl From<User> for String {
+    fn from(user: User) -> Self {
+        user.0.as_str().to_owned()
+    }
+}
+
+/// The creator of a stream, table or type.
+#[derive(Clone, Serialize, Deserialize)]
+struct Creator {
+    version: u32,
+    principal: User,
 }
 
 /// The ends of a topic's partitions when the query was created.
@@ -59,12 +97,14 @@ impl Run {
             internal_topics: Vec::new(),
             starts: BTreeMap::new(),
             replaces: Vec::new(),
+            creator: None,
         }
     }
 
     /// The same run with the oldest version that describes it.
     pub fn versioned(self, query: &Query) -> Self {
-        let is_newer = !self.replaces.is_empty() || query.has_added_repartitions();
+        let is_newer =
+            !self.replaces.is_empty() || self.creator.is_some() || query.has_added_repartitions();
         Self { version: if is_newer { NEWER_RUN_VERSION } else { RUN_VERSION }, ..self }
     }
 
@@ -123,6 +163,37 @@ pub(crate) struct Content {
     pub progress: BTreeMap<String, Progress>,
     /// The offset behind the last record.
     pub sequence: u64,
+    /// By the key of the object's record.
+    creators: BTreeMap<String, Creator>,
+}
+
+impl Content {
+    /// `key` is the key of the object's record.
+    pub fn creator(&self, key: &str) -> Option<&Principal> {
+        match key.strip_prefix(QUERY) {
+            Some(id) => self.runs.get(id)?.creator.as_ref().map(|user| &user.0),
+            None => self.creators.get(key).map(|creator| &creator.principal.0),
+        }
+    }
+
+    /// The record about the creator that must go with the change of a stream, table or type.
+    pub fn creator_record(
+        &self,
+        Change { key, value }: &Change,
+        caller: Option<&Principal>,
+    ) -> Outcome<Option<Change>> {
+        let exists = |name: &str| self.catalog.sources().any(|source| source.name == name);
+        let is_replaced = value.is_some() && key.strip_prefix(SOURCE).is_some_and(exists);
+        let creator = caller.filter(|_| value.is_some());
+        if key.starts_with(QUERY) || is_replaced || creator == self.creator(key) {
+            return Ok(None);
+        }
+        let record =
+            creator.map(|it| Creator { version: CREATOR_VERSION, principal: User(it.clone()) });
+        let value =
+            record.map(|it| serde_json::to_vec(&it)).transpose().map_err(Refusal::failed)?;
+        Ok(Some(Change { key: format!("{CREATOR}{key}"), value }))
+    }
 }
 
 struct Follower(watch::Sender<Arc<Content>>);
@@ -136,6 +207,10 @@ impl State for Follower {
             if let Some(id) = key.strip_prefix(PROGRESS) {
                 let is_known = |it: &Progress| it.version == PROGRESS_VERSION;
                 return put(&mut content.progress, id, record.value, is_known);
+            }
+            if let Some(object) = key.strip_prefix(CREATOR) {
+                let is_known = |it: &Creator| it.version == CREATOR_VERSION;
+                return put(&mut content.creators, object, record.value, is_known);
             }
             let (runs, name) = match (key.strip_prefix(RUN), key.strip_prefix(ENDED)) {
                 (Some(id), _) => (&mut content.runs, id),
@@ -156,7 +231,7 @@ pub(crate) struct Catalogue {
     writer: Mutex<Option<Writer>>,
 }
 
-/// The right to write on this server.
+/// The turn to write on this server.
 pub(crate) struct Turn<'a> {
     catalogue: &'a Catalogue,
     writer: MutexGuard<'a, Option<Writer>>,
@@ -232,5 +307,22 @@ impl Turn<'_> {
             }
             Err(error) => Err(Refusal::failed(error)),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_run_of_the_first_release_has_no_creator_and_keeps_its_bytes() {
+        let old = r#"{"version":1,"application":"a","internal_topics":[],"starts":{}}"#;
+        let run: Run = serde_json::from_str(old).unwrap();
+        assert_eq!((&run.creator, &*serde_json::to_string(&run).unwrap()), (&None, old));
+        let with = |creator| old.replace("{}}", &format!(r#"{{}},"creator":"{creator}"}}"#));
+        let run: Run = serde_json::from_str(&with("User:ada")).unwrap();
+        assert_eq!(run.creator, Some(User(Principal::user("ada"))));
+        // A damaged creator must not give a query the server's permissions.
+        assert!(serde_json::from_str::<Run>(&with("ada")).is_err());
     }
 }

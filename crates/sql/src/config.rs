@@ -1,12 +1,15 @@
 //! The server's settings, under the names of `ksql-server.properties`.
 
 use crate::limits::{INSERTS_IDLE_TIME_MAX, PERSISTENT_QUERIES_MAX, PUSH_QUERIES_MAX};
+use crate::persistent::check_state_dir;
+use crate::refusal::{Outcome, Refusal};
 use crate::session::{OF_SQL, OF_STREAMS, OFFSET_RESET};
 use crate::statements::ConnectApi;
 use crate::topics::Patterns;
 use headwater_client::{CLIENT_SETTINGS, Security};
 use headwater_formats::Value;
 use headwater_http::HttpSettings;
+use headwater_http::internal::AUTHORIZATION_ENABLED;
 use headwater_registry_client::RegistryClient;
 use headwater_sql_expr::{Category, Functions};
 use headwater_sql_plan::Settings;
@@ -25,6 +28,7 @@ const DEFAULT_PORT: u16 = 8088;
 /// The names of the server's own topics, groups and transactional ids begin so.
 pub(crate) const PREFIX: &str = "_headwater-sql-";
 pub(crate) const STREAMS: &str = "ksql.streams.";
+pub(crate) const VALIDATOR: &str = "ksql.access.validator.enable";
 
 /// A topic's name must also hold the query's id and the name of a store.
 const SERVICE_ID_BYTES_MAX: usize = 64;
@@ -99,10 +103,7 @@ pub(crate) struct LogConfig {
 /// The limits on callers. No request overrides them.
 #[derive(Clone)]
 pub(crate) struct Guards {
-    pub checks_rights: bool,
     pub needs_authorizer: bool,
-    /// Under the broker's names, for a cluster that does not tell them.
-    pub policy: BTreeMap<String, String>,
     pub read_only_topics: Patterns,
     pub hidden_topics: Patterns,
     pub fixed_settings: Vec<String>,
@@ -136,6 +137,14 @@ impl Given {
         self.text(name).map(parse).transpose()
     }
 
+    /// -1 stands for the cluster's default.
+    fn replicas(&mut self, name: &'static str) -> Result<Option<i16>, ConfigError> {
+        match self.parsed::<i16>(name)? {
+            Some(..=-2 | 0) => Err(ConfigError(format!("{name} must be 1 or more, or -1"))),
+            count => Ok(count),
+        }
+    }
+
     /// Takes the settings that begin with `prefix`, and cuts `cut` off their names.
     pub fn take(&mut self, prefix: &str, cut: &str) -> BTreeMap<String, String> {
         let (taken, rest): (BTreeMap<_, _>, _) =
@@ -161,6 +170,7 @@ impl SqlConfig {
             }
         }
         let advertised = advertised(&mut given)?;
+        let needs_authorizer = authorization(&mut given)?;
         let http = HttpSettings::from_properties(&given.rest, DEFAULT_PORT).map_err(plain)?;
         let service_id = given.text("ksql.service.id").unwrap_or_else(|| "default_".to_owned());
         let is_legal = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
@@ -197,12 +207,12 @@ impl SqlConfig {
             streams,
             state_dir: state_dir.map(PathBuf::from),
             default_state_dir: None,
-            catalogue_replicas: given.parsed("ksql.internal.topic.replicas")?.unwrap_or(3),
+            catalogue_replicas: given.replicas("ksql.internal.topic.replicas")?.unwrap_or(3),
             registry: registry
                 .map_err(|it| ConfigError(format!("ksql.schema.registry.*: {it}")))?,
             connect: ConnectApi::from_settings(&mut given)?,
             log: LogConfig::read(&mut given, &service_id)?,
-            guards: Guards::read(&mut given, &http)?,
+            guards: Guards::read(&mut given, needs_authorizer)?,
             settings: Settings::default(),
             query_defaults,
             functions: Arc::new(Functions::new()),
@@ -210,6 +220,7 @@ impl SqlConfig {
             shown,
             http,
         };
+        check_state_dir(&config).map_err(ConfigError)?;
         reset.inspect(|reset| config.settings.set(OFFSET_RESET, reset));
         crate::session::check_reset(&config.settings).map_err(plain)?;
         for (name, value) in given.rest {
@@ -280,7 +291,7 @@ impl LogConfig {
             topic: topic.unwrap_or_else(|| format!("{service_id}ksql_processing_log")),
             creates_topic: creates_topic.unwrap_or(true),
             partitions: given.parsed("ksql.logging.processing.topic.partitions")?.unwrap_or(1),
-            replicas: given.parsed("ksql.logging.processing.topic.replication.factor")?,
+            replicas: given.replicas("ksql.logging.processing.topic.replication.factor")?,
             stream: Some(stream.unwrap_or_else(|| "KSQL_PROCESSING_LOG".to_owned()))
                 .filter(|_| creates_stream.or(creates_topic).unwrap_or(true)),
         })
@@ -288,30 +299,16 @@ impl LogConfig {
 }
 
 impl Guards {
-    fn read(given: &mut Given, http: &HttpSettings) -> Result<Self, ConfigError> {
-        const VALIDATOR: &str = "ksql.access.validator.enable";
-        let validator = given.text(VALIDATOR).map(|it| it.to_ascii_lowercase());
-        let (checks_rights, needs_authorizer) = match validator.as_deref() {
-            None | Some("auto") => (http.names_callers(), false),
-            Some("on") => (true, true),
-            Some("off") => (false, false),
-            Some(_) => return Err(ConfigError(format!("{VALIDATOR} must be auto, on or off"))),
-        };
+    fn read(given: &mut Given, needs_authorizer: bool) -> Result<Self, ConfigError> {
         let mut patterns = |name| {
             Patterns::parse(&given.text(name).unwrap_or_default())
                 .map_err(|reason| ConfigError(format!("{name}: {reason}")))
         };
         let (read_only_topics, hidden_topics) =
             (patterns("ksql.readonly.topics")?, patterns("ksql.hidden.topics")?);
-        let policy = ["ksql.super.users", "ksql.allow.everyone.if.no.acl.found"]
-            .into_iter()
-            .filter_map(|name| Some((name.replacen("ksql.", "", 1), given.text(name)?)))
-            .collect();
         let fixed = given.text("ksql.properties.overrides.denylist").unwrap_or_default();
         Ok(Self {
-            checks_rights,
             needs_authorizer,
-            policy,
             read_only_topics,
             hidden_topics,
             fixed_settings: fixed.split(',').map(|it| crate::session::short(it).into()).collect(),
@@ -326,6 +323,37 @@ impl Guards {
                 .unwrap_or(PERSISTENT_QUERIES_MAX),
         })
     }
+
+    pub fn check_writable(&self, topic: &str) -> Outcome {
+        if self.read_only_topics.has(topic) {
+            let message = format!("the topic {topic} is read-only (ksql.readonly.topics)");
+            return Err(Refusal::bad_statement(message));
+        }
+        Ok(())
+    }
+}
+
+/// Translates ksqlDB's settings into those of the HTTP server. Returns whether the cluster must have an authorizer.
+fn authorization(given: &mut Given) -> Result<bool, ConfigError> {
+    let enabled = match given.text(VALIDATOR).map(|it| it.to_ascii_lowercase()).as_deref() {
+        None | Some("auto") => None,
+        Some("on") => Some(true),
+        Some("off") => Some(false),
+        Some(_) => return Err(ConfigError(format!("{VALIDATOR} must be auto, on or off"))),
+    };
+    let mut values =
+        vec![(VALIDATOR, AUTHORIZATION_ENABLED.to_owned(), enabled.map(|it| it.to_string()))];
+    for name in ["ksql.super.users", "ksql.allow.everyone.if.no.acl.found"] {
+        values.push((name, name.replacen("ksql.", "authorization.", 1), given.text(name)));
+    }
+    for (name, common, value) in values {
+        let Some(value) = value else { continue };
+        let other = given.rest.insert(common.clone(), value.clone());
+        if other.is_some_and(|other| !other.trim().eq_ignore_ascii_case(&value)) {
+            return Err(ConfigError(format!("{name} contradicts {common}: remove one of them")));
+        }
+    }
+    Ok(enabled == Some(true))
 }
 
 /// The internal listener becomes one more listener, with the same login as the others.

@@ -22,8 +22,8 @@
 //! # }
 //! ```
 //!
-//! A request enters in `api`. `statements` changes the `catalogue`, which all servers of a service follow. `persistent`
-//! runs the queries of the catalogue, and `transient` answers pull and push queries.
+//! A request enters in `api`, and `access` checks its caller. `statements` changes the `catalogue`, which all servers of
+//! a service follow. `persistent` runs the queries of the catalogue, and `transient` answers pull and push queries.
 //!
 //! # Internals
 //!
@@ -34,6 +34,7 @@
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
+mod access;
 mod api;
 mod catalogue;
 mod compatibility;
@@ -43,7 +44,6 @@ mod log;
 mod persistent;
 mod refusal;
 mod registry;
-mod rights;
 mod server;
 mod session;
 mod shared;
@@ -55,3 +55,10 @@ mod transient;
 pub use config::{ConfigError, SqlConfig};
 pub use headwater_formats::Value;
 pub use server::{SqlServer, StartError};
+
+/// For the reference page of permissions. Any release may change it.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::access::statements_in_markdown;
+    pub use crate::api::ROUTES;
+}

@@ -93,8 +93,11 @@ pub const RENEWAL_INTERVAL: Duration = Duration::from_secs(600);
 /// A renewal of offsets, and the last note of a query's progress, may each take so long.
 pub const RENEWAL_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// The server reads the ACLs again after this time.
-pub const ACLS_AGE_MAX: Duration = Duration::from_secs(5);
+/// Queries and long requests check their permissions again so often.
+pub const PERMISSIONS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The length of an object's name in the audit log.
+pub const AUDITED_NAME_CHARS_MAX: usize = 300;
 
 /// The pause before the server asks again.
 pub const RETRY_PAUSE: Duration = Duration::from_millis(50);

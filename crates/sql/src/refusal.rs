@@ -3,10 +3,14 @@
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use headwater_client::AdminError;
+use headwater_http::internal::Denial;
 use headwater_sql_query::PullError;
 use headwater_sql_syntax::SqlError;
 use serde_json::{Value as Json, json};
 use std::fmt::{self, Display};
+
+/// The server has denied the caller. A denial by another service has the code 40300.
+const DENIED: u32 = 40301;
 
 pub(crate) type Outcome<T = ()> = Result<T, Refusal>;
 
@@ -30,10 +34,6 @@ impl Refusal {
         Self::new(40001, message)
     }
 
-    pub fn forbidden(message: impl Display) -> Self {
-        Self::new(40301, message)
-    }
-
     pub fn failed(message: impl Display) -> Self {
         Self::new(50000, message)
     }
@@ -45,6 +45,10 @@ impl Refusal {
 
     pub fn is_unavailable(&self) -> bool {
         self.status() == StatusCode::SERVICE_UNAVAILABLE
+    }
+
+    pub fn is_denial(&self) -> bool {
+        self.code == DENIED
     }
 
     /// The answer that names the statement, and has the results of the statements before it.
@@ -59,7 +63,7 @@ impl Refusal {
         as_json(self.status(), &body)
     }
 
-    fn status(&self) -> StatusCode {
+    pub fn status(&self) -> StatusCode {
         let status = u16::try_from(self.code / 100).ok().and_then(|it| it.try_into().ok());
         status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
     }
@@ -86,6 +90,15 @@ impl Display for Refusal {
 impl From<SqlError> for Refusal {
     fn from(error: SqlError) -> Self {
         Self::bad_statement(error)
+    }
+}
+
+impl From<Denial> for Refusal {
+    fn from(denial: Denial) -> Self {
+        match denial.status() {
+            StatusCode::FORBIDDEN => Self::new(DENIED, denial),
+            _ => Self::unavailable(denial),
+        }
     }
 }
 

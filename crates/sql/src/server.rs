@@ -3,24 +3,26 @@
 use crate::catalogue::Catalogue;
 use crate::config::{LogConfig, SqlConfig};
 use crate::limits::{
-    REGISTRY_STALL_MAX, SCANS_MAX, SERVICE_TIME_MAX, STOP_TIME_MAX, UNLOCK_TIME_MAX,
+    REGISTRY_STALL_MAX, RESTART_PAUSE_MAX, RESTART_PAUSE_MIN, SCANS_MAX, SERVICE_TIME_MAX,
+    STOP_TIME_MAX, UNLOCK_TIME_MAX,
 };
-use crate::log::{self, ProcessingLog};
+use crate::log::{self, Line, ProcessingLog};
 use crate::persistent::{self, Queries};
 use crate::refusal::Outcome;
 use crate::registry::{self, Remote};
 use crate::shared::Shared;
-use crate::{api, statements, topics};
+use crate::{access, api, statements, topics};
 use headwater_client::AdminClient;
 use headwater_client::admin::{DescribeCluster, NewTopic};
 use headwater_http::Server;
+use headwater_http::internal::Authorizer;
 use headwater_producer::{Producer, ProducerConfig};
 use std::fmt::{self, Display};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 /// A server could not start, or cannot go on.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -83,6 +85,7 @@ impl SqlServer {
         let (stop, stopping) = watch::channel(false);
         let (log, lines) = ProcessingLog::new(&config.log);
         let shared = Arc::new(Shared {
+            authorizer: Authorizer::new(access::SERVICE, admin.clone(), &config.http),
             config,
             admin,
             producer: producer.map_err(StartError::permanent)?,
@@ -93,7 +96,6 @@ impl SqlServer {
             scans: Arc::new(Semaphore::new(SCANS_MAX)),
             commands: Default::default(),
             setting_warnings: Default::default(),
-            rules: Default::default(),
             log,
             registry: Remote::shared(&link, SERVICE_TIME_MAX),
             forwarder: server.forwarder(),
@@ -113,11 +115,7 @@ impl SqlServer {
         chores.spawn(persistent::follow(Arc::clone(&shared)));
         chores.spawn(persistent::clean_up(Arc::clone(&shared)));
         chores.spawn(persistent::renew_paused(Arc::clone(&shared)));
-        let log_topic = prepare_log(&shared).await.unwrap_or_else(|error| {
-            tracing::warn!(%error, "the server cannot create the processing log");
-            Some(shared.config.log.topic.clone())
-        });
-        chores.spawn(log::write(lines, log_topic.map(|topic| (shared.producer.clone(), topic))));
+        chores.spawn(write_log(Arc::clone(&shared), prepare_log(&shared).await, lines));
         let (service, watched) = (api::service(&shared), Arc::clone(&shared));
         http.spawn(server.serve(service, async move { watched.stopped().await }));
         let content = shared.catalogue.now();
@@ -165,6 +163,25 @@ impl SqlServer {
     }
 }
 
+/// Writes the processing log once it is prepared. An earlier write would create the topic without its configured replicas.
+async fn write_log(
+    shared: Arc<Shared>,
+    mut prepared: Outcome<Option<String>>,
+    lines: mpsc::Receiver<Line>,
+) {
+    let mut pause = RESTART_PAUSE_MIN;
+    let topic = loop {
+        match prepared {
+            Ok(topic) => break topic,
+            Err(error) => tracing::warn!(%error, "the server cannot create the processing log yet"),
+        }
+        sleep(pause).await;
+        pause = RESTART_PAUSE_MAX.min(pause * 2);
+        prepared = prepare_log(&shared).await;
+    };
+    log::write(lines, topic.map(|topic| (shared.producer.clone(), topic))).await;
+}
+
 /// Creates the topic and the stream of the processing log. Gives the topic, if it exists.
 async fn prepare_log(shared: &Arc<Shared>) -> Outcome<Option<String>> {
     let LogConfig { topic, creates_topic, partitions, replicas, stream, .. } = &shared.config.log;
@@ -176,8 +193,13 @@ async fn prepare_log(shared: &Arc<Shared>) -> Outcome<Option<String>> {
         let new = NewTopic { partitions, replication_factor, ..Default::default() };
         topics::create(&shared.admin, topic, new).await?;
     }
-    if let Some(stream) = stream {
-        statements::create_once(shared, &log::statement(stream, topic)).await?;
+    if let Some(stream) = stream
+        && let Err(error) = statements::create_once(shared, &log::statement(stream, topic)).await
+    {
+        if error.is_unavailable() {
+            return Err(error);
+        }
+        tracing::warn!(%error, "the server cannot create the stream of the processing log");
     }
     Ok(Some(topic.clone()))
 }

@@ -1,12 +1,12 @@
 //! The caller of one request, with the settings and the variables of the request.
 
+use crate::access::Caller;
 use crate::compatibility::current_value;
 use crate::config::STREAMS;
 use crate::limits::SETTING_NAME_CHARS_MAX;
 use crate::refusal::{Outcome, Refusal};
 use crate::shared::Shared;
 use headwater_client::Security;
-use headwater_http::Principal;
 use headwater_sql_plan::Settings;
 use headwater_sql_syntax::{SourceKind, Variables, nearest};
 use serde::Deserialize;
@@ -64,20 +64,18 @@ pub(crate) struct Request {
 
 #[derive(Clone)]
 pub(crate) struct Session {
-    pub caller: Principal,
-    /// The server itself is the caller, so only the brokers check its rights.
-    pub is_server: bool,
+    pub caller: Caller,
     pub settings: Settings,
     pub variables: Variables,
 }
 
 impl Session {
-    pub fn new(shared: &Shared, caller: Principal) -> Self {
+    pub fn new(shared: &Shared, caller: Caller) -> Self {
         let settings = shared.config.settings.clone();
-        Self { caller, is_server: false, settings, variables: Variables::default() }
+        Self { caller, settings, variables: Variables::default() }
     }
 
-    pub fn of(shared: &Shared, caller: Principal, request: &Request) -> Outcome<Self> {
+    pub fn of(shared: &Shared, caller: Caller, request: &Request) -> Outcome<Self> {
         let text = |value: &Json| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         let mut session = Self::new(shared, caller);
         for (name, value) in request.properties.iter().flatten().filter(|it| !it.1.is_null()) {

@@ -5,13 +5,14 @@ use crate::config::SqlConfig;
 use crate::log::ProcessingLog;
 use crate::persistent::Queries;
 use crate::refusal::{Outcome, Refusal};
+use crate::session::Session;
 use crate::statements::Commands;
 use crate::throttle::Throttle;
 use crate::topics::Topics;
 use crate::transient::Pushes;
-use crate::{rights, session::Session};
 use headwater_client::AdminClient;
 use headwater_http::Forwarder;
+use headwater_http::internal::Authorizer;
 use headwater_producer::Producer;
 use headwater_sql_formats::Registry;
 use headwater_sql_plan::{Environment, Runtime};
@@ -29,7 +30,7 @@ pub(crate) struct Shared {
     pub scans: Arc<Semaphore>,
     pub commands: Commands,
     pub setting_warnings: Throttle,
-    pub rules: rights::Cache,
+    pub authorizer: Authorizer,
     pub log: ProcessingLog,
     /// For callers that may wait long.
     pub registry: Arc<dyn Registry>,

@@ -2,11 +2,10 @@
 //!
 //! The server writes the rows in their order, and stops at the first one that it cannot read.
 
-use super::{Caller, Server, read, refusal};
+use super::{Server, read, refusal};
+use crate::access::Caller;
 use crate::limits::{INSERTS_UNDER_WAY_MAX, READ_TIME_MAX, TOPICS_INTERVAL};
 use crate::refusal::{Outcome, Refusal};
-use crate::rights::Rights;
-use crate::session::Session;
 use crate::shared::{Shared, blocking, now_ms};
 use crate::statements::borrowed;
 use crate::topics;
@@ -16,14 +15,15 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::Response;
 use bytes::Bytes;
-use headwater_client::acl::Operation;
 use headwater_http::Pieces;
+use headwater_http::internal::{Operation, Resource};
 use headwater_sql_formats::rest::ObjectReader;
-use headwater_sql_plan::{Inserter, NewRecord, Source};
+use headwater_sql_plan::{Inserter, NewRecord};
 use headwater_sql_query::Form;
 use headwater_sql_syntax::{Name, parse_name};
 use serde_json::json;
 use serde_json::value::RawValue;
+use std::pin::pin;
 use std::sync::Arc;
 use tokio::time::{Instant, timeout};
 
@@ -34,7 +34,7 @@ struct Head {
 
 pub(super) async fn handle(
     State(shared): Server,
-    caller: Caller,
+    mut caller: Caller,
     head: Parts,
     mut body: Bytes,
 ) -> Outcome<Response> {
@@ -46,8 +46,11 @@ pub(super) async fn handle(
     if shared.catalogue.now().catalog.source(&name).is_err() {
         shared.catalogue.catch_up().await;
     }
-    let session = Session::new(&shared, caller.0);
-    let source = admit(&shared, &session, &name).await?;
+    let source = shared.catalogue.now().catalog.source(&name)?.clone();
+    caller.begin("insert rows");
+    caller.need(Operation::Write, Resource::Topic(&source.topic))?;
+    shared.config.guards.check_writable(&source.topic)?;
+    check_topic(&shared, &source.topic).await?;
     let known = source.clone();
     let registry = Arc::clone(&shared.registry);
     let inserter = Arc::new(blocking(move || Ok(Inserter::new(&source, &registry)?)).await?);
@@ -57,13 +60,20 @@ pub(super) async fn handle(
     tokio::spawn(async move {
         let mut done = 0;
         let all = async {
-            let mut admitted = Instant::now();
+            let (mut checked, topics) = (Instant::now(), std::slice::from_ref(&known.topic));
+            let mut revoked = pin!(caller.revoked(&shared, Operation::Write, topics));
             loop {
                 insert(&shared, &inserter, body, &mut reply, rest.as_ref(), &mut done).await?;
                 let Some(rest) = &rest else { return Ok(()) };
                 // A client may wait for the head of the answer before it sends a row.
                 flush(&mut reply, Some(rest)).await?;
-                let Some(piece) = next_piece(&shared, rest).await? else { return Ok(()) };
+                // The request ends only between two pieces, so that each written row is acknowledged.
+                let piece = tokio::select! {
+                    biased;
+                    denial = &mut revoked => return Err(denial),
+                    piece = next_piece(&shared, rest) => piece?,
+                };
+                let Some(piece) = piece else { return Ok(()) };
                 body = piece;
                 let is_same =
                     shared.catalogue.now().catalog.source(&name).is_ok_and(|it| *it == known);
@@ -72,9 +82,9 @@ pub(super) async fn handle(
                         "{name} was changed or dropped"
                     )));
                 }
-                if admitted.elapsed() >= TOPICS_INTERVAL {
-                    admit(&shared, &session, &name).await?;
-                    admitted = Instant::now();
+                if checked.elapsed() >= TOPICS_INTERVAL {
+                    check_topic(&shared, &known.topic).await?;
+                    checked = Instant::now();
                 }
             }
         };
@@ -94,13 +104,10 @@ pub(super) async fn handle(
     response.await
 }
 
-/// Gives the target if its topic exists and the caller may write it. A long request asks again from time to time.
-async fn admit(shared: &Shared, session: &Session, name: &Name) -> Outcome<Source> {
-    let source = shared.catalogue.now().catalog.source(name)?.clone();
-    Rights::of(shared, session).await?.need(Operation::Write, &source.topic)?;
-    let found = topics::find(&shared.admin, vec![source.topic.clone()]).await?;
-    topics::existing(&found, &source.topic)?;
-    Ok(source)
+/// The producer would create a missing topic. A long request asks again from time to time.
+async fn check_topic(shared: &Shared, topic: &str) -> Outcome {
+    let found = topics::find(&shared.admin, vec![topic.to_owned()]).await?;
+    topics::existing(&found, topic).map(drop)
 }
 
 /// A producer may be quiet for long between two rows, but not within one.

@@ -2,7 +2,11 @@
 
 mod inserts;
 mod metadata;
+mod routes;
 
+pub use routes::ROUTES;
+
+use crate::access::{Caller, SERVICE};
 use crate::limits::{CATCH_UP_TIME_MAX, TOPICS_INTERVAL};
 use crate::persistent::statistics;
 use crate::refusal::{Outcome, Refusal, as_json};
@@ -10,15 +14,15 @@ use crate::session::{Request, Session};
 use crate::shared::Shared;
 use crate::statements::Script;
 use crate::transient::{self, Layout};
+use axum::Router;
 use axum::extract::{Path, State};
 use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
-use axum::{Extension, Router};
+use axum::routing::{MethodRouter, get, post};
 use bytes::Bytes;
 use headwater_client::admin::DescribeCluster;
-use headwater_http::{Principal, Service};
+use headwater_http::Service;
 use headwater_sql_query::Form;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, json};
@@ -32,34 +36,42 @@ const API_VERSION: &str = "0.29.0";
 const INSERTS_PATH: &str = "/inserts-stream";
 
 type Server = State<Arc<Shared>>;
-type Caller = Extension<Principal>;
 
 pub(crate) fn service(shared: &Arc<Shared>) -> Service {
-    let router = Router::new()
-        .route("/", get(info))
-        .route("/info", get(info))
-        .route("/healthcheck", get(health))
-        .route("/v1/metadata", get(metadata::all))
-        .route("/v1/metadata/id", get(metadata::id))
-        .route("/clusterStatus", get(metadata::cluster_status))
-        .route("/is_valid_property/{name}", get(metadata::is_valid_property))
-        .route("/status", get(statuses))
-        .route("/status/{*id}", get(status))
-        .route("/ksql", post(statements))
-        .route("/query", post(query))
-        .route("/query-stream", post(query))
-        .route("/close-query", post(close_query))
-        .route(INSERTS_PATH, post(inserts::handle))
-        .route(transient::PEER_PATH, post(for_peer))
-        .route(statistics::PEER_PATH, get(own_statistics))
+    // A handler without an entry in the table is not served.
+    let router = ROUTES
+        .iter()
+        .filter_map(|route| Some((route.path, handler(route.path)?)))
+        .fold(Router::new(), |router, (path, handler)| router.route(path, handler))
         .fallback(async || Refusal::new(40400, "the server has no such path"))
         .with_state(Arc::clone(shared));
     let measured = Arc::clone(shared);
-    Service::new("sql", router)
+    Service::new(SERVICE, router)
+        .guarded(shared.authorizer.clone(), ROUTES)
         .with_http2()
         .metrics(move |page| metrics(&measured, page))
         .in_pieces(|path| path == INSERTS_PATH)
         .errors(|status, text| refusal(status, text).into_response())
+}
+
+fn handler(path: &str) -> Option<MethodRouter<Arc<Shared>>> {
+    Some(match path {
+        "/" | "/info" => get(info),
+        "/healthcheck" => get(health),
+        "/v1/metadata" => get(metadata::all),
+        "/v1/metadata/id" => get(metadata::id),
+        "/clusterStatus" => get(metadata::cluster_status),
+        "/is_valid_property/{name}" => get(metadata::is_valid_property),
+        "/status" => get(statuses),
+        "/status/{*id}" => get(status),
+        "/ksql" => post(statements),
+        "/query" | "/query-stream" => post(query),
+        "/close-query" => post(close_query),
+        INSERTS_PATH => post(inserts::handle),
+        transient::PEER_PATH => post(for_peer),
+        statistics::PEER_PATH => get(own_statistics),
+        _ => return None,
+    })
 }
 
 /// An error of the HTTP server, with ksqlDB's code.
@@ -73,7 +85,7 @@ fn read<T: DeserializeOwned>(body: &[u8]) -> Outcome<T> {
 }
 
 /// Reads a request, and waits for the command that it names.
-async fn begin(shared: &Shared, caller: Principal, body: &[u8]) -> Outcome<(String, Session)> {
+async fn begin(shared: &Shared, caller: Caller, body: &[u8]) -> Outcome<(String, Session)> {
     let request: Request = read(body)?;
     if let Some(number) = request.command_sequence_number.and_then(|it| u64::try_from(it).ok()) {
         let mut content = shared.catalogue.content.clone();
@@ -93,7 +105,7 @@ async fn statements(
     head: Parts,
     body: Bytes,
 ) -> Outcome<Response> {
-    let (script, session) = begin(&shared, caller.0, &body).await?;
+    let (script, session) = begin(&shared, caller, &body).await?;
     let authorization = head.headers.get(header::AUTHORIZATION);
     Ok(Script { shared: &shared, session, authorization }.run(&script).await)
 }
@@ -104,7 +116,7 @@ async fn query(
     head: Parts,
     body: Bytes,
 ) -> Outcome<Response> {
-    let (sql, session) = begin(&shared, caller.0, &body).await?;
+    let (sql, session) = begin(&shared, caller, &body).await?;
     let layout = layout(&head);
     let answer = transient::ask(shared, session, head, &sql, layout).await;
     Ok(answer.unwrap_or_else(|refusal| refusal.of_statement(&sql, Vec::new())))
@@ -126,12 +138,14 @@ fn layout(head: &Parts) -> Layout {
 }
 
 async fn for_peer(State(shared): Server, caller: Caller, body: Bytes) -> Outcome<Response> {
-    let (sql, session) = begin(&shared, caller.0, &body).await?;
+    let (sql, session) = begin(&shared, caller, &body).await?;
     transient::answer_peer(shared, session, &sql, read(&body)?).await
 }
 
-async fn own_statistics(State(shared): Server) -> Response {
-    as_json(StatusCode::OK, &json!(statistics::local(&shared)))
+async fn own_statistics(State(shared): Server, caller: Caller) -> Response {
+    let (mut all, visible) = (statistics::local(&shared), caller.visible(&shared.catalogue.now()));
+    let shown = visible.queries().filter_map(|query| all.remove_entry(&query.id));
+    as_json(StatusCode::OK, &json!(shown.collect::<BTreeMap<_, _>>()))
 }
 
 async fn close_query(State(shared): Server, caller: Caller, body: Bytes) -> Outcome<Response> {
@@ -141,7 +155,7 @@ async fn close_query(State(shared): Server, caller: Caller, body: Bytes) -> Outc
         id: String,
     }
     let Close { id } = read(&body)?;
-    match shared.pushes.close(&id, &caller.0) {
+    match shared.pushes.close(&id, caller.principal()) {
         true => Ok(StatusCode::OK.into_response()),
         false => {
             Err(Refusal::bad_request(format_args!("you have no push query {id} on this server")))
@@ -175,15 +189,22 @@ async fn health(State(shared): Server) -> Response {
     as_json(status, &json!({"isHealthy": is_healthy, "details": details}))
 }
 
-async fn statuses(State(shared): Server) -> Response {
+async fn statuses(State(shared): Server, caller: Caller) -> Response {
     let all: Map<_, _> =
-        shared.commands.all().into_keys().map(|id| (id, "SUCCESS".into())).collect();
+        shared.commands.of(&caller).into_keys().map(|id| (id, "SUCCESS".into())).collect();
     as_json(StatusCode::OK, &json!({"commandStatuses": all}))
 }
 
-async fn status(State(shared): Server, Path(id): Path<String>) -> Outcome<Response> {
-    let found =
-        shared.commands.all().into_iter().find(|it| it.0.replace('`', "") == id.replace('`', ""));
+async fn status(
+    State(shared): Server,
+    caller: Caller,
+    Path(id): Path<String>,
+) -> Outcome<Response> {
+    let found = shared
+        .commands
+        .of(&caller)
+        .into_iter()
+        .find(|it| it.0.replace('`', "") == id.replace('`', ""));
     let (_, message) =
         found.ok_or_else(|| Refusal::new(40400, "this server ran no such command"))?;
     Ok(as_json(StatusCode::OK, &json!({"status": "SUCCESS", "message": message})))

@@ -79,6 +79,20 @@ impl Folder {
     }
 }
 
+/// Rejects a `state.dir` that a server could not create. It changes nothing.
+pub(crate) fn check_state_dir(config: &SqlConfig) -> Result<(), String> {
+    let Some(root) = &config.state_dir else { return Ok(()) };
+    let path = root.join(config.own_name(""));
+    let Some(existing) = path.ancestors().find(|it| it.exists()) else { return Ok(()) };
+    if existing.is_dir() && (existing == path || access(existing, Access::WRITE_OK).is_ok()) {
+        return Ok(());
+    }
+    let (root, existing) = (root.display(), existing.display());
+    Err(format!(
+        "cannot use {root}: {existing} is no writable directory; set ksql.streams.state.dir"
+    ))
+}
+
 /// Whether one of a service's temporary directories holds a query's state.
 fn has_state(service: &Path) -> bool {
     let entries = |path: &Path| fs::read_dir(path).into_iter().flatten().flatten();

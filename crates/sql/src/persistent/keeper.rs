@@ -1,6 +1,6 @@
 //! The task that keeps one query running: it starts the application, watches its topics, and restarts it.
 
-use super::{Slot, Wanted, progress, reset, writers};
+use super::{Slot, Wanted, creator, progress, reset, writers};
 use crate::limits::{
     FAILURES_MAX, RENEWAL_TIME_MAX, RESTART_PAUSE_MAX, RESTART_PAUSE_MIN, TOPICS_INTERVAL,
 };
@@ -35,7 +35,7 @@ pub(super) async fn keep(shared: Arc<Shared>, id: String, slot: Arc<Slot>) {
             true => keeper.outdated().await,
             false => keeper.run_and_restart().await,
         }
-        slot.status.send_modify(|status| status.has_failed = false);
+        slot.status.send_modify(|status| (status.has_failed, status.denial) = (false, None));
         let application = |it: &Wanted| Some(it.run.as_ref()?.application.clone());
         let next = slot.wanted().and_then(|next| application(&next));
         let is_closed = shared.queries.tasks.lock().is_closed;
@@ -79,9 +79,23 @@ impl Keeper<'_> {
         drop(self.slot.wanted.subscribe().wait_for(is_other).await);
     }
 
+    /// Waits until the query must stop, although it has not failed.
+    async fn interrupted(&self) {
+        tokio::select! {
+            biased;
+            () = self.outdated() => {}
+            () = creator::denied(self.shared, self.wanted) => {}
+        }
+    }
+
     async fn run_and_restart(&self) {
         let (mut pause, mut known) = (RESTART_PAUSE_MIN, Topics::new());
         loop {
+            tokio::select! {
+                biased;
+                () = self.outdated() => return,
+                () = creator::permitted(self.shared, self.slot, self.wanted) => {}
+            }
             let began = Instant::now();
             let outcome = self.run(&mut known).await;
             self.slot.status.send_modify(|status| {
@@ -95,7 +109,7 @@ impl Keeper<'_> {
                     status.failures.push_back(message.clone());
                 }
             });
-            let Err(error) = outcome else { return };
+            let Err(error) = outcome else { continue };
             if began.elapsed() > RESTART_PAUSE_MAX * 2 {
                 pause = RESTART_PAUSE_MIN;
             }
@@ -108,11 +122,11 @@ impl Keeper<'_> {
         }
     }
 
-    /// Runs the application until it fails or is outdated. `known` has the topics that the query has seen.
+    /// Runs the application until it fails or is interrupted. `known` has the topics that the query has seen.
     async fn run(&self, known: &mut Topics) -> Outcome {
         let streams = tokio::select! {
             biased;
-            () = self.outdated() => return Ok(()),
+            () = self.interrupted() => return Ok(()),
             streams = self.prepare(known) => streams?,
         };
         let handle = streams.handle();
@@ -126,7 +140,7 @@ impl Keeper<'_> {
                 let Err(error) = ended else { return Ok(()) };
                 return Err(self.explain(error, known).await);
             }
-            () = self.outdated() => Ok(()),
+            () = self.interrupted() => Ok(()),
             deleted = self.watch(known) => Err(deleted),
         };
         handle.close();

@@ -3,6 +3,7 @@
 //! [`Queries::reconcile`] tells each query's task what the catalogue wants, and `keeper` is that task.
 
 mod cleanup;
+mod creator;
 mod failover;
 mod folder;
 mod keeper;
@@ -14,6 +15,7 @@ pub(crate) mod statistics;
 mod writers;
 
 pub(crate) use cleanup::{clean_up, remove_ended};
+pub(crate) use folder::check_state_dir;
 pub(crate) use keeper::streams_config;
 pub(crate) use progress::{check as check_progress, check_sink, renew_paused};
 
@@ -21,6 +23,7 @@ use crate::catalogue::{Content, Run};
 use crate::config::SqlConfig;
 use crate::shared::Shared;
 use folder::Folder;
+use headwater_http::Principal;
 use headwater_sql_formats::Registry;
 use headwater_sql_plan::{Query, TableStore};
 use headwater_streams::{StreamThreads, StreamsHandle, TaskPhase, TaskStatus};
@@ -57,6 +60,12 @@ pub(crate) struct Wanted {
     pub store: OnceLock<TableStore>,
 }
 
+impl Wanted {
+    fn creator(&self) -> Option<&Principal> {
+        self.run.as_ref()?.creator.as_ref().map(|user| &user.0)
+    }
+}
+
 /// The link between a query's task and the rest of the server.
 #[derive(Default)]
 pub(crate) struct Slot {
@@ -71,6 +80,8 @@ struct Status {
     running: Option<(StreamsHandle, Arc<Wanted>)>,
     /// The application has not run well since its last failure.
     has_failed: bool,
+    /// The reason why the creator's permissions keep the query from running.
+    denial: Option<String>,
     /// The newest comes last.
     failures: VecDeque<String>,
     /// The counts of the applications that have ended.
@@ -184,7 +195,7 @@ impl Slot {
         let status = self.status.borrow();
         match () {
             () if is_paused => "PAUSED",
-            () if status.has_failed => "ERROR",
+            () if status.has_failed || status.denial.is_some() => "ERROR",
             () => "RUNNING",
         }
     }
@@ -209,11 +220,16 @@ impl Slot {
     /// The reason for the state `ERROR`.
     pub fn current_failure(&self) -> Option<String> {
         let status = self.status.borrow();
-        status.failures.back().filter(|_| status.has_failed).cloned()
+        status.denial.as_ref().or(status.failures.back().filter(|_| status.has_failed)).cloned()
+    }
+
+    fn is_denied(&self) -> bool {
+        self.status.borrow().denial.is_some()
     }
 
     pub fn failures(&self) -> Vec<String> {
-        self.status.borrow().failures.iter().cloned().collect()
+        let status = self.status.borrow();
+        status.failures.iter().chain(&status.denial).cloned().collect()
     }
 
     /// Waits until no application runs that the catalogue no longer wants.

@@ -168,11 +168,12 @@ pub(super) async fn note(shared: &Shared, query: &Query, run: &Run, now: &Topics
     turn.commit(vec![new.record(&query.id)?]).await.map(drop)
 }
 
-/// Keeps the offsets of the paused queries from expiring.
+/// Keeps the offsets from expiring while a query is paused, or waits for its creator's permission.
 pub(crate) async fn renew_paused(shared: Arc<Shared>) {
     loop {
         let content = shared.catalogue.now();
-        let paused = content.catalog.queries().filter(|query| query.paused);
+        let is_denied = |id: &str| shared.queries.slot(id).is_some_and(|slot| slot.is_denied());
+        let paused = content.catalog.queries().filter(|it| it.paused || is_denied(&it.id));
         let groups = paused.filter_map(|query| Some(&*content.runs.get(&query.id)?.application));
         renew(&shared, groups.collect()).await;
         drop(content);

@@ -5,6 +5,7 @@ use axum::http::{HeaderValue, Request, header};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use headwater_client::admin::{ListGroupOffsets, ListOffsets, OffsetSpec};
+use headwater_http::Principal;
 use headwater_sql_syntax::{Describe, Listing, Statement};
 use headwater_streams::Progress;
 use serde::{Deserialize, Serialize};
@@ -98,13 +99,14 @@ pub(crate) fn local(shared: &Shared) -> ByQuery {
 pub(crate) async fn gather(
     shared: &Shared,
     statement: &Statement,
+    caller: &Principal,
     authorization: Option<&HeaderValue>,
 ) -> (ByQuery, Vec<Json>) {
     if !shows_statistics(statement) {
         return Default::default();
     }
     let (mut all, mut warnings, peers) = (local(shared), Vec::new(), shared.queries.known_peers());
-    let answers = join_all(peers.iter().map(|peer| ask(shared, peer, authorization))).await;
+    let answers = join_all(peers.iter().map(|peer| ask(shared, peer, caller, authorization))).await;
     for (peer, answer) in peers.iter().zip(answers) {
         match answer {
             Some(own) => own.into_iter().for_each(|it| all.entry(it.0).or_default().merge(it.1)),
@@ -130,9 +132,15 @@ fn shows_statistics(statement: &Statement) -> bool {
     }
 }
 
-async fn ask(shared: &Shared, peer: &str, authorization: Option<&HeaderValue>) -> Option<ByQuery> {
+async fn ask(
+    shared: &Shared,
+    peer: &str,
+    caller: &Principal,
+    authorization: Option<&HeaderValue>,
+) -> Option<ByQuery> {
     let (mut head, ()) = Request::get(PEER_PATH).body(()).ok()?.into_parts();
     head.headers.extend(authorization.map(|it| (header::AUTHORIZATION, it.clone())));
+    head.extensions.insert(caller.clone());
     let url = format!("{}://{peer}", shared.scheme);
     let answer = shared.forwarder.forward(&url, &head, Bytes::new(), WAIT_MAX).await;
     let body = answer.ok().filter(|it| it.status().is_success())?.into_body();

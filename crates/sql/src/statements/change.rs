@@ -1,24 +1,21 @@
-//! Carries out a statement that changes something: plan, check the rights, create topics, commit, clean up.
+//! Carries out a statement that changes something: plan, check the permissions, create topics, commit, clean up.
 //!
 //! The server creates nothing for a statement that it refuses. It deletes a topic only after the commit.
 
-use crate::catalogue::{Content, ENDED, PROGRESS, QUERY, RUN, Run, Start};
+use crate::access::{check_effects, check_names};
+use crate::catalogue::{Content, ENDED, PROGRESS, QUERY, RUN, Run, Start, User};
 use crate::limits::{CHANGE_TIME_MAX, CLEANUP_TIME_MAX, RETRY_PAUSE};
 use crate::persistent::{self, Queries};
 use crate::refusal::{Outcome, Refusal};
-use crate::rights::Rights;
 use crate::session::{Session, starts_at_end};
 use crate::shared::{Shared, blocking};
 use crate::topics::{self, Topics};
-use headwater_client::acl::Operation;
 use headwater_client::admin::{NewTopic, OffsetSpec};
 use headwater_client::environment;
 use headwater_producer::Record;
 use headwater_registry_client::Deletion;
 use headwater_sql_formats::Part;
-use headwater_sql_plan::{
-    Catalog, Change, Decision, NewRecord, Query, QueryKind, Source, plan, topics_named,
-};
+use headwater_sql_plan::{Catalog, Change, Decision, NewRecord, Query, QueryKind, plan};
 use headwater_sql_syntax::{Name, Statement};
 use headwater_streams::core::TopicKind;
 use std::sync::Arc;
@@ -31,7 +28,7 @@ pub(super) async fn apply(
     statement: &Statement,
 ) -> Outcome<(Decision, u64)> {
     if let Statement::Terminate(Some(id)) = statement
-        && shared.pushes.close(&id.text, &session.caller)
+        && shared.pushes.close(&id.text, session.caller.principal())
     {
         let message = format!("The push query {} has ended.", id.text);
         return Ok((Decision { message, ..Decision::default() }, shared.catalogue.now().sequence));
@@ -71,9 +68,7 @@ pub(super) async fn insert(
         return Err(Refusal::bad_statement("ksql.insert.into.values.enabled is false"));
     }
     let (decision, topics) = decide(shared, session, &statement, &shared.catalogue.now()).await?;
-    let rights = Rights::of(shared, session).await?;
     for topic in &decision.writes {
-        rights.need(Operation::Write, topic)?;
         topics::existing(&topics, topic)?;
     }
     let registry = Arc::clone(&shared.registry);
@@ -90,21 +85,23 @@ pub(crate) fn borrowed(NewRecord { topic, key, value, timestamp }: &NewRecord) -
     Record { key, value, timestamp_ms: Some(*timestamp), ..Record::to(topic) }
 }
 
+/// Plans a statement, if the caller may run it.
 async fn decide(
     shared: &Arc<Shared>,
     session: &Session,
     statement: &Statement,
     content: &Arc<Content>,
 ) -> Outcome<(Decision, Topics)> {
-    let names = topics_named(statement, &content.catalog, &session.settings);
+    let names = check_names(shared, session, statement, content).await?;
     let topics = topics::find(&shared.admin, names).await?;
     let (shared, session) = (Arc::clone(shared), session.clone());
     let (statement, content) = (statement.clone(), Arc::clone(content));
     blocking(move || {
-        let decision = shared.with_environment(&session, &topics, content.sequence, |it| {
+        let mut decision = shared.with_environment(&session, &topics, content.sequence, |it| {
             plan(&statement, &content.catalog, it)
-        });
-        Ok((decision?, topics))
+        })?;
+        check_effects(&shared, &session.caller, &statement, &mut decision, &content)?;
+        Ok((decision, topics))
     })
     .await
 }
@@ -119,7 +116,6 @@ async fn prepare(
     let (mut decision, topics) = decide(shared, session, statement, before).await?;
     let mut after = before.catalog.clone();
     decision.changes.iter().for_each(|it| after.apply(&it.key, it.value.as_deref()));
-    check_rights(&Rights::of(shared, session).await?, &decision, &before.catalog, &after)?;
     let (count, count_max) = (after.queries().count(), shared.config.guards.persistent_queries_max);
     if count > count_max.max(before.catalog.queries().count()) {
         return Err(Refusal::bad_statement(format_args!(
@@ -128,6 +124,10 @@ async fn prepare(
     }
     // A server must know a query's run before the query, and longer than the query.
     let (mut changes, mut last) = (Vec::new(), Vec::new());
+    let caller = session.caller.checked_principal();
+    for change in &decision.changes {
+        changes.extend(before.creator_record(change, caller)?);
+    }
     for id in changed_queries(&decision) {
         match (after.query(&Name::new(id)), before.runs.get(id)) {
             (Ok(query), Some(run)) if matches!(statement, Statement::Resume(_)) => {
@@ -145,15 +145,16 @@ async fn prepare(
                 replaces.retain(|application| before.ended.contains_key(application));
                 replaces.push(old.application.clone());
                 persistent::check_sink(shared, query, &topics).await?;
-                let run = Run { replaces, ..new_run(shared, id) };
+                let run = Run { replaces, creator: old.creator.clone(), ..new_run(shared, id) };
                 let run = run_of(shared, query, Some(&run), &topics).await?;
-                changes.push(run.record(format!("{RUN}{id}"))?);
+                changes.push(run.versioned(query).record(format!("{RUN}{id}"))?);
                 last.push(Change { key: format!("{PROGRESS}{id}"), value: None });
                 last.push(old.record(format!("{ENDED}{}", old.application))?);
             }
             (Ok(query), run) => {
-                let run = run_of(shared, query, run, &topics).await?;
-                changes.push(run.record(format!("{RUN}{id}"))?);
+                let mut run = run_of(shared, query, run, &topics).await?;
+                run.creator = caller.cloned().map(User).or(run.creator);
+                changes.push(run.versioned(query).record(format!("{RUN}{id}"))?);
             }
             (Err(_), run) => {
                 last.push(Change { key: format!("{RUN}{id}"), value: None });
@@ -184,30 +185,6 @@ async fn prepare(
 
 fn changed_queries(decision: &Decision) -> impl Iterator<Item = &str> {
     decision.changes.iter().filter_map(|change| change.key.strip_prefix(QUERY))
-}
-
-/// A caller who changes or removes an object needs the rights with which one creates it.
-fn check_rights(
-    rights: &Rights,
-    decision: &Decision,
-    before: &Catalog,
-    after: &Catalog,
-) -> Outcome {
-    let need = |operation, topics: &[String]| {
-        topics.iter().try_for_each(|topic| rights.need(operation, topic))
-    };
-    need(Operation::Read, &decision.reads)?;
-    need(Operation::Write, &decision.writes)?;
-    need(Operation::Delete, &decision.delete_topics)?;
-    decision.create_topics.iter().try_for_each(|it| rights.need(Operation::Create, &it.name))?;
-    for query in changed_queries(decision).filter_map(|id| before.query(&Name::new(id)).ok()) {
-        query.sources.iter().try_for_each(|it| rights.need(Operation::Read, &it.topic))?;
-        if !matches!(query.kind, QueryKind::SourceTable) {
-            rights.need_own(Operation::Write, &query.sink.topic)?;
-        }
-    }
-    let is_changed = |it: &&Source| after.source(&Name::new(&it.name)).ok() != Some(*it);
-    before.sources().filter(is_changed).try_for_each(|it| rights.need(Operation::Read, &it.topic))
 }
 
 /// The name is random, because a catalogue that was deleted or restored gives out the same ids again.
@@ -242,7 +219,7 @@ async fn run_of(
         run.internal_topics.extend(internal.map(|topic| topic.name.clone()));
         run.internal_topics.sort();
         run.internal_topics.dedup();
-        Ok(run.versioned(&query))
+        Ok(run)
     })
     .await
 }

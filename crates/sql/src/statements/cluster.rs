@@ -1,13 +1,13 @@
 //! The statements that ask about the cluster and the server: `LIST TOPICS`, `LIST PROPERTIES` and `ASSERT`.
 
+use crate::access::check_schema_id;
 use crate::config::shown;
 use crate::limits::{ASSERT_TIME_MAX, RETRY_PAUSE};
 use crate::refusal::{Outcome, Refusal};
-use crate::rights::Rights;
 use crate::session::Session;
 use crate::shared::Shared;
 use crate::topics;
-use headwater_client::acl::Operation;
+use headwater_http::internal::{Operation, Resource};
 use headwater_registry_client::{Deleted, RegistryError, Version};
 use headwater_sql_syntax::{Property, Statement};
 use serde_json::{Value as Json, json};
@@ -21,10 +21,9 @@ const ASSERT_MS: i64 = 1_000;
 pub(super) type Entity = (&'static str, Json);
 
 pub(super) async fn list_topics(shared: &Shared, session: &Session, all: bool) -> Outcome<Entity> {
-    let rights = Rights::of(shared, session).await?;
     let mut topics = shared.admin.list_topics().await?;
     topics.retain(|it| all || !shared.config.guards.hidden_topics.has(&it.name));
-    topics.retain(|it| rights.has(Operation::Describe, &it.name));
+    topics.retain(|it| session.caller.allows(Operation::Describe, Resource::Topic(&it.name)));
     let each = topics.iter().map(
         |it| json!({"name": it.name, "replicaInfo": vec![it.replication_factor; it.partitions]}),
     );
@@ -35,7 +34,8 @@ pub(super) fn properties(shared: &Shared, session: &Session) -> Entity {
     let config = &shared.config;
     let own = session.settings.iter().filter(|(name, it)| config.settings.get(name) != Some(it));
     let overridden: Vec<_> = own.collect();
-    let mut all = config.shown.clone();
+    let sees_server = session.caller.allows(Operation::DescribeConfigs, Resource::Cluster);
+    let mut all = if sees_server { config.shown.clone() } else { Default::default() };
     all.insert("ksql.service.id".to_owned(), config.service_id.clone());
     all.extend(overridden.iter().map(|(name, value)| ((*name).to_owned(), shown(name, value))));
     let each =
@@ -58,11 +58,19 @@ pub(super) async fn assert(
     loop {
         let (obstacle, timeout_ms, entity) = match what {
             Statement::AssertTopic { topic, properties, exists, timeout_ms } => {
-                Rights::of(shared, session).await?.need(Operation::Describe, topic)?;
+                session.caller.need(Operation::Describe, Resource::Topic(topic))?;
                 let entity = ("assert_topic", json!({"topicName": topic, "exists": exists}));
                 (topic_obstacle(shared, topic, properties, *exists).await?, timeout_ms, entity)
             }
             Statement::AssertSchema { subject, id, exists, timeout_ms } => {
+                match (subject, id) {
+                    (Some(name), _) => {
+                        session.caller.need(Operation::Describe, Resource::Subject(name))?
+                    }
+                    (None, id) => {
+                        check_schema_id(shared, &session.caller, id.unwrap_or_default()).await?
+                    }
+                }
                 let is_there = has_schema(shared, subject.as_deref(), *id).await?;
                 let obstacle = (is_there != *exists).then(|| state("the schema", is_there));
                 let members = json!({"subject": subject, "id": id, "exists": exists});

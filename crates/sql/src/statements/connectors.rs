@@ -1,16 +1,18 @@
 //! The statements about connectors, which go to the REST API of Kafka Connect. No answer shows a connector's settings.
+//!
+//! Each request names the caller, so that Connect decides and stores the creator. The server checks the connector's
+//! ACLs too, because another worker ignores that name.
 
 use super::Script;
 use super::cluster::Entity;
 use crate::config::{ConfigError, Given, plain};
 use crate::limits::{ANSWER_BYTES_MAX, SERVICE_TIME_MAX};
 use crate::refusal::{Outcome, Refusal};
-use crate::rights::Rights;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use headwater_client::acl::Operation;
 use headwater_client::http::Call;
 use headwater_client::{Security, read_properties};
+use headwater_http::internal::{ON_BEHALF_OF, Operation, Resource, on_behalf_of};
 use headwater_sql_syntax::{ConnectorKind, Describe, Listing, Name, Property, Statement};
 use serde_json::{Map, Value as Json, json};
 
@@ -57,22 +59,16 @@ impl ConnectApi {
 
 impl Script<'_> {
     pub(super) async fn ask_connect(&self, statement: &Statement) -> Outcome<Entity> {
-        // A connector works with the rights of Connect, on any topic.
-        let operation = match statement {
-            Statement::List(_) | Statement::Describe(_) => Operation::Describe,
-            _ => Operation::Alter,
+        let need = |operation, name: &Name| {
+            self.session.caller.need(operation, Resource::Connector(&name.text))
         };
-        if !Rights::of(self.shared, &self.session).await?.has_on_cluster(operation) {
-            let caller = &self.session.caller;
-            let message = format!("{caller} lacks the right {operation} on the cluster");
-            return Err(Refusal::forbidden(message));
-        }
         // ksqlDB's Java client looks for "already exists" and "not exist".
         let warning = |name: &Name, state| {
             Ok(("warning_entity", json!({"message": format!("The connector {name} {state}.")})))
         };
         match statement {
             Statement::CreateConnector { name, if_not_exists, properties, .. } => {
+                need(Operation::AlterConfigs, name)?;
                 match self.create(name, properties).await {
                     Err(error) if *if_not_exists && error.code == 40900 => {
                         warning(name, "already exists")
@@ -81,6 +77,7 @@ impl Script<'_> {
                 }
             }
             Statement::DropConnector { name, if_exists } => {
+                need(Operation::Delete, name)?;
                 match self.call("DELETE", &path(name), None).await {
                     Err(error) if *if_exists && error.code == 40400 => {
                         warning(name, "does not exist")
@@ -90,7 +87,10 @@ impl Script<'_> {
                     }
                 }
             }
-            Statement::Describe(Describe::Connector(name)) => self.describe_connector(name).await,
+            Statement::Describe(Describe::Connector(name)) => {
+                need(Operation::Describe, name)?;
+                self.describe_connector(name).await
+            }
             Statement::List(Listing::Connectors(kind)) => self.list(*kind).await,
             _ => {
                 let plugins = self.call("GET", "/connector-plugins", None).await?;
@@ -115,9 +115,9 @@ impl Script<'_> {
 
     async fn describe_connector(&self, name: &Name) -> Outcome<Entity> {
         let path = path(name);
-        let info = self.call("GET", &path, None).await?;
         let status = self.call("GET", &format!("{path}/status"), None).await?;
-        // Connect may not track topics.
+        // The caller may lack DESCRIBE_CONFIGS, and Connect may not track topics.
+        let info = self.call("GET", &path, None).await.unwrap_or_default();
         let topics = self.call("GET", &format!("{path}/topics"), None).await.unwrap_or_default();
         let topics = topics.get(&name.text).and_then(|it| it.get("topics")?.as_array());
         let members = json!({
@@ -147,7 +147,10 @@ impl Script<'_> {
                 })
             })
         };
-        let each = all.as_object().into_iter().flatten().filter_map(listed);
+        let is_shown =
+            |name: &str| self.session.caller.allows(Operation::Describe, Resource::Connector(name));
+        let each =
+            all.as_object().into_iter().flatten().filter(|it| is_shown(it.0)).filter_map(listed);
         Ok(("connector_list", json!({"connectors": each.collect::<Json>()})))
     }
 
@@ -156,11 +159,13 @@ impl Script<'_> {
         let api = self.shared.config.connect.as_ref().ok_or_else(missing)?;
         let callers = || Some(self.authorization?.to_str().ok()?.to_owned());
         let login = api.authorization.clone().or_else(callers).map(|it| ("authorization", it));
+        let user = self.session.caller.checked_principal();
         let url = format!("{}{path}", api.url);
         let call = Call {
             method,
             headers: login
                 .into_iter()
+                .chain(user.map(|user| (ON_BEHALF_OF, on_behalf_of(user))))
                 .chain([("content-type", "application/json".into())])
                 .collect(),
             body: body.map(|body| body.to_string().into()).unwrap_or_default(),
@@ -176,7 +181,7 @@ impl Script<'_> {
         let message = body.get("message").and_then(Json::as_str).unwrap_or("it names no reason");
         let code = match answer.status {
             200..300 => return Ok(body),
-            401 => 40301,
+            401 => 40300,
             // A rebalance has this status too.
             409 if !message.contains("already exists") => 50300,
             status @ 400..600 => u32::from(status) * 100,

@@ -7,6 +7,8 @@ mod connectors;
 pub(crate) use change::borrowed;
 pub(crate) use connectors::ConnectApi;
 
+use crate::access::{Caller, Rule, check_names};
+use crate::catalogue::{Content, QUERY, SOURCE};
 use crate::limits::{ANSWER_BYTES_MAX, COMMANDS_MAX, WARNINGS_MAX};
 use crate::persistent::statistics::{self, ByQuery};
 use crate::refusal::{Outcome, Refusal, as_json};
@@ -16,29 +18,35 @@ use crate::topics::{self, Topics};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use headwater_http::Principal;
-use headwater_sql_plan::topics_named;
 use headwater_sql_query::entity::{self, Live, entity};
-use headwater_sql_syntax::{Describe, Listing, Piece, Statement, parse_statement, split};
+use headwater_sql_syntax::{Describe, Listing, Name, Piece, Statement, parse_statement, split};
 use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-/// The ids and the messages of the last commands on this server.
+/// The callers, the ids and the messages of the last commands on this server.
 #[derive(Default)]
-pub(crate) struct Commands(Mutex<VecDeque<(String, String)>>);
+pub(crate) struct Commands(Mutex<VecDeque<(Principal, String, String)>>);
 
 impl Commands {
-    fn note(&self, statement: &Statement, message: &str) {
+    fn note(&self, caller: &Caller, statement: &Statement, message: &str) {
         let mut commands = self.0.lock();
         if commands.len() == COMMANDS_MAX {
             commands.pop_front();
         }
-        commands.push_back((entity::command_id(statement), message.to_owned()));
+        commands.push_back((
+            caller.principal().clone(),
+            entity::command_id(statement),
+            message.to_owned(),
+        ));
     }
 
-    pub fn all(&self) -> BTreeMap<String, String> {
-        self.0.lock().iter().cloned().collect()
+    /// The messages that the caller may see, by id.
+    pub fn of(&self, caller: &Caller) -> BTreeMap<String, String> {
+        let (commands, sees_all) = (self.0.lock(), caller.is_administrator());
+        let shown = commands.iter().filter(|it| sees_all || it.0 == *caller.principal());
+        shown.map(|(_, id, message)| (id.clone(), message.clone())).collect()
     }
 }
 
@@ -86,7 +94,23 @@ impl Script<'_> {
     ) -> Outcome<Option<Json>> {
         let (shared, session) = (self.shared, &mut self.session);
         let statement = piece.parse(shared.catalogue.now().catalog.types(), &session.variables)?;
-        let text = without_secrets(piece.text);
+        let Rule { action, changed } = Rule::of(&statement);
+        session.caller.begin(action);
+        session.caller.refresh(shared).await?;
+        let outcome = self.execute(statement, without_secrets(piece.text), warnings).await;
+        if let Some(object) = changed {
+            self.session.caller.audit(&object, &outcome);
+        }
+        outcome
+    }
+
+    async fn execute(
+        &mut self,
+        statement: Statement,
+        text: &str,
+        warnings: &mut Vec<String>,
+    ) -> Outcome<Option<Json>> {
+        let (shared, session) = (self.shared, &mut self.session);
         match &statement {
             Statement::Set { name, value } => {
                 warnings.extend(session.set(shared, name, value)?);
@@ -135,7 +159,7 @@ impl Script<'_> {
             | Statement::ExplainQuery(_) => return self.describe(statement, text).await,
             _ => {
                 let (decision, sequence) = change::apply(shared, session, &statement).await?;
-                shared.commands.note(&statement, &decision.message);
+                shared.commands.note(&session.caller, &statement, &decision.message);
                 return Ok(entity::current_status(text, &statement, &decision, sequence));
             }
         };
@@ -146,28 +170,35 @@ impl Script<'_> {
         let (shared, session) = (Arc::clone(self.shared), self.session.clone());
         let (content, text) = (shared.catalogue.now(), text.to_owned());
         let names = match &statement {
-            Statement::Explain(inner) => topics_named(inner, &content.catalog, &session.settings),
+            Statement::Explain(inner) => check_names(&shared, &session, inner, &content).await?,
             Statement::Describe(Describe::Source { name, .. }) => {
-                vec![content.catalog.source(name)?.topic.clone()]
+                session.caller.need_sight(&content, &format!("{SOURCE}{}", name.text))?;
+                Vec::from_iter(content.catalog.source(name).ok().map(|it| it.topic.clone()))
+            }
+            Statement::ExplainQuery(id) => {
+                session.caller.need_sight(&content, &format!("{QUERY}{}", id.text))?;
+                Vec::new()
             }
             _ => Vec::new(),
         };
         let topics = topics::find(&shared.admin, names).await?;
         let (statistics, warnings) =
-            statistics::gather(&shared, &statement, self.authorization).await;
+            statistics::gather(&shared, &statement, session.caller.principal(), self.authorization)
+                .await;
         blocking(move || {
-            let (catalog, runtime) = (&content.catalog, shared.runtime("explain"));
+            let (caller, runtime) = (&session.caller, shared.runtime("explain"));
             if let Statement::Explain(inner) = &statement {
                 return Ok(shared.with_environment(&session, &topics, content.sequence, |it| {
-                    entity::explain(&text, inner, catalog, it, &runtime)
+                    entity::explain(&text, inner, &content.catalog, it, &runtime)
                 })?);
             }
-            let live = Here { shared: &shared, topics, statistics };
-            let answer = entity::from_catalog(&statement, &text, catalog, &runtime, &live);
+            let live = Here { shared: &shared, caller, content: &content, topics, statistics };
+            let answer =
+                entity::from_catalog(&statement, &text, &caller.visible(&content), &runtime, &live);
             let mut answer =
                 answer.ok_or_else(|| Refusal::failed("the statement has no answer"))??;
             if let Some(Json::Array(queries)) = answer.get_mut("queries") {
-                queries.extend(shared.pushes.list(&session.caller));
+                queries.extend(shared.pushes.list(caller.principal()));
             }
             if let Some(Json::Array(all)) = answer.get_mut("warnings") {
                 all.extend(warnings);
@@ -194,7 +225,7 @@ pub(crate) async fn create_once(shared: &Arc<Shared>, text: &str) -> Outcome {
     if matches!(&statement, Statement::Create(it) if content.catalog.source(&it.name).is_ok()) {
         return Ok(());
     }
-    let session = Session { is_server: true, ..Session::new(shared, Principal::anonymous()) };
+    let session = Session::new(shared, Caller::server());
     change::apply(shared, &session, &statement).await.map(drop)
 }
 
@@ -208,6 +239,8 @@ fn without_secrets(text: &str) -> &str {
 /// The queries as this server sees them.
 struct Here<'a> {
     shared: &'a Shared,
+    caller: &'a Caller,
+    content: &'a Content,
     topics: Topics,
     statistics: ByQuery,
 }
@@ -219,7 +252,10 @@ impl Live for Here<'_> {
     }
 
     fn query_errors(&self, id: &str) -> Vec<String> {
-        self.shared.queries.slot(id).map(|slot| slot.failures()).unwrap_or_default()
+        let query = self.content.catalog.query(&Name::new(id));
+        let is_shown = query.is_ok_and(|query| self.caller.sees_errors(self.content, query));
+        let slot = self.shared.queries.slot(id).filter(|_| is_shown);
+        slot.map(|slot| slot.failures()).unwrap_or_default()
     }
 
     fn query_progress(&self, id: &str) -> Option<(Json, String)> {

@@ -12,6 +12,7 @@ pub(crate) use push::Pushes;
 pub(crate) use reader::Reader;
 pub(crate) use reply::{LINES, Layout, Reply};
 
+use crate::access::Rule;
 use crate::refusal::{Outcome, Refusal};
 use crate::session::Session;
 use crate::shared::Shared;
@@ -25,13 +26,13 @@ use tokio::runtime::Handle;
 /// Answers one `SELECT` or `PRINT`.
 pub(crate) async fn ask(
     shared: Arc<Shared>,
-    session: Session,
+    mut session: Session,
     head: Parts,
     sql: &str,
     layout: Layout,
 ) -> Outcome<Response> {
     let (reply, response) = Reply::new(layout);
-    match parse(&shared, &session, sql)? {
+    match parse(&shared, &mut session, sql)? {
         Statement::Query(query) if query.emit.is_none() => {
             pull::start(shared, session, head, *query, reply).await?;
         }
@@ -48,11 +49,13 @@ pub(crate) async fn ask(
     response.await
 }
 
-fn parse(shared: &Shared, session: &Session, sql: &str) -> Outcome<Statement> {
-    match &*split(sql)? {
-        [piece] => Ok(piece.parse(shared.catalogue.now().catalog.types(), &session.variables)?),
-        _ => Err(Refusal::bad_statement("this path takes exactly one statement")),
-    }
+fn parse(shared: &Shared, session: &mut Session, sql: &str) -> Outcome<Statement> {
+    let [piece] = split(sql)?[..] else {
+        return Err(Refusal::bad_statement("this path takes exactly one statement"));
+    };
+    let statement = piece.parse(shared.catalogue.now().catalog.types(), &session.variables)?;
+    session.caller.begin(Rule::of(&statement).action);
+    Ok(statement)
 }
 
 /// Gives the outcome of `work`, unless the client leaves or the server stops before.

@@ -4,10 +4,8 @@ use super::push::Place;
 use super::reader::Reader;
 use super::{Reply, on_own_thread};
 use crate::refusal::Outcome;
-use crate::rights::Rights;
 use crate::session::Session;
 use crate::shared::Shared;
-use headwater_client::acl::Operation;
 use headwater_client::admin::OffsetSpec;
 use headwater_consumer::Record;
 use headwater_sql_formats::Guesser;
@@ -24,9 +22,8 @@ pub(super) struct Print {
 
 impl Print {
     pub async fn start(self, shared: Arc<Shared>, session: Session, mut reply: Reply) -> Outcome {
-        Rights::of(&shared, &session).await?.need(Operation::Read, &self.topic)?;
         let sql = format!("PRINT {};", Text(&self.topic));
-        let place = Place::take(shared, &session.caller, "PRINT_", sql)?;
+        let place = Place::take(shared, session.caller, vec![self.topic.clone()], "PRINT_", sql)?;
         on_own_thread(async move {
             let outcome = place.attend(reply.left(), self.run(&place.shared, &mut reply)).await;
             reply.end(outcome).await;

@@ -1,13 +1,12 @@
 //! Pull queries. The server reads a table's partitions where they are, and a stream from its topic.
 //!
-//! The owner of a partition filters its rows, and checks the caller's rights again. A query that cannot read a
+//! The owner of a partition filters its rows, and checks the caller's permissions again. A query that cannot read a
 //! partition fails, so an answer never lacks rows without saying so.
 
 use super::reader::{Reader, with_raw};
 use super::{Reply, attended, on_own_thread, parse};
 use crate::limits::{LOOKUPS_MAX, RETRY_PAUSE};
 use crate::refusal::{Outcome, Refusal, as_json};
-use crate::rights::Rights;
 use crate::session::Session;
 use crate::shared::{Shared, blocking};
 use axum::http::request::Parts;
@@ -16,10 +15,10 @@ use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::future::{select_ok, try_join_all};
-use headwater_client::acl::Operation;
 use headwater_client::admin::OffsetSpec;
 use headwater_client::environment;
 use headwater_consumer::Record;
+use headwater_http::internal::{Operation, Resource};
 use headwater_sql_plan::{Binder, SourceReader, TableStore};
 use headwater_sql_query::{Access, Ending, Merge, PULL_TIME_MAX, PullQuery, Row};
 use headwater_sql_syntax::{Query, Statement};
@@ -88,8 +87,8 @@ pub(super) async fn start(
         let run = attended(&pull.shared, reply.left(), pull.run(&head, &mut reply));
         let outcome = timeout_at(deadline, run).await.unwrap_or_else(|_| {
             let (most, obstacle) = (PULL_TIME_MAX.as_secs(), pull.obstacle.lock().take());
-            let cure = obstacle.as_ref().map_or("ask for fewer rows", |it| &it.message);
-            Err(Refusal::unavailable(format_args!("a pull query may take {most} s: {cure}")))
+            let advice = obstacle.as_ref().map_or("ask for fewer rows", |it| &it.message);
+            Err(Refusal::unavailable(format_args!("a pull query may take {most} s: {advice}")))
         });
         drop(turn);
         reply.end(outcome).await;
@@ -104,11 +103,11 @@ pub(super) async fn start(
 /// Answers the read of another server. It never asks a third one.
 pub(crate) async fn answer_peer(
     shared: Arc<Shared>,
-    session: Session,
+    mut session: Session,
     sql: &str,
     read: Read,
 ) -> Outcome<Response> {
-    let Statement::Query(query) = parse(&shared, &session, sql)? else {
+    let Statement::Query(query) = parse(&shared, &mut session, sql)? else {
         return Err(Refusal::bad_statement("the statement is no pull query"));
     };
     let pull = Pull::plan(shared, session, *query).await?;
@@ -164,7 +163,7 @@ impl Pull {
         }
         let content = shared.catalogue.now();
         let topic = &content.catalog.source(&query.from.name)?.topic;
-        Rights::of(&shared, &session).await?.need(Operation::Read, topic)?;
+        session.caller.need(Operation::Read, Resource::Topic(topic))?;
         let functions = Arc::clone(&shared.config.functions);
         let binder = Binder::new(functions, &session.settings, shared.log.of("pull"));
         let plan = PullQuery::plan(&query, &content.catalog, &binder)?;
@@ -279,8 +278,13 @@ impl Pull {
             )));
         }
         let handle = slot.healthy_handle().ok_or_else(|| match slot.current_failure() {
-            Some(reason) => {
+            Some(reason)
+                if self.session.caller.sees_errors(&self.shared.catalogue.now(), &wanted.query) =>
+            {
                 Refusal::unavailable(format_args!("the query {id} has failed: {reason}"))
+            }
+            Some(_) => {
+                Refusal::unavailable(format_args!("the query {id} has failed; ask its creator"))
             }
             None => unread(ReadError::Unavailable),
         })?;

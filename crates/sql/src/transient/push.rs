@@ -3,16 +3,17 @@
 use super::reader::Reader;
 use super::task::LocalTask;
 use super::{Reply, attended, on_own_thread};
+use crate::access::{Caller, sources_of};
+use crate::catalogue::Content;
 use crate::limits::{PUSH_CACHE_BYTES_MAX, PUSH_FLUSH_INTERVAL};
 use crate::refusal::{Outcome, Refusal};
-use crate::rights::Rights;
 use crate::session::{Session, starts_at_end};
 use crate::shared::Shared;
 use crate::topics;
-use headwater_client::acl::Operation;
 use headwater_client::admin::OffsetSpec;
 use headwater_client::environment;
 use headwater_http::Principal;
+use headwater_http::internal::Operation;
 use headwater_sql_plan::{Push, PushRow, Runtime};
 use headwater_sql_query::{Ending, push_id_prefix};
 use headwater_sql_syntax::Query;
@@ -83,15 +84,20 @@ pub(super) struct Place {
     pub shared: Arc<Shared>,
     id: String,
     closed: Arc<Notify>,
+    caller: Caller,
+    topics: Vec<String>,
 }
 
 impl Place {
+    /// The caller needs `READ` on the topics, now and as long as the query runs.
     pub fn take(
         shared: Arc<Shared>,
-        caller: &Principal,
+        caller: Caller,
+        topics: Vec<String>,
         prefix: &str,
         sql: String,
     ) -> Outcome<Self> {
+        caller.need_on_topics(Operation::Read, &topics)?;
         let (id, closed) = (format!("{prefix}{}", environment::seed() >> 1), Arc::default());
         let (mut running, most) =
             (shared.pushes.running.lock(), shared.config.guards.push_queries_max);
@@ -101,21 +107,23 @@ impl Place {
         }
         running.insert(
             id.clone(),
-            Running { caller: caller.clone(), sql, closed: Arc::clone(&closed) },
+            Running { caller: caller.principal().clone(), sql, closed: Arc::clone(&closed) },
         );
         drop(running);
-        Ok(Self { shared, id, closed })
+        Ok(Self { shared, id, closed, caller, topics })
     }
 
-    /// Gives the outcome of `work`, unless somebody ends the query before.
+    /// Gives the outcome of `work`, unless somebody ends the query or its caller loses the permission.
     pub async fn attend(
         &self,
         left: impl Future<Output = ()>,
         work: impl Future<Output = Outcome<Option<Ending>>>,
     ) -> Outcome<Option<Ending>> {
+        let revoked = self.caller.clone().revoked(&self.shared, Operation::Read, &self.topics);
         tokio::select! {
             biased;
             () = self.closed.notified() => Ok(Some(Ending::Completed)),
+            denial = revoked => Err(denial),
             outcome = attended(&self.shared, left, work) => outcome,
         }
     }
@@ -134,10 +142,22 @@ pub(super) async fn start(
     mut reply: Reply,
 ) -> Outcome {
     shared.catalogue.catch_up().await;
-    let prefix = push_id_prefix(&query, &shared.catalogue.now().catalog, &session.settings);
-    let place = Place::take(shared, &session.caller, &prefix, format!("{query};"))?;
+    let (content, mut starts) = (shared.catalogue.now(), BTreeMap::new());
+    for source in sources_of(&query, &content.catalog) {
+        let source = source?;
+        let skips = starts_at_end(&session.settings, source.kind);
+        starts.insert(
+            source.topic.clone(),
+            if skips { OffsetSpec::Latest } else { OffsetSpec::Earliest },
+        );
+    }
+    let prefix = push_id_prefix(&query, &content.catalog, &session.settings);
+    let (caller, topics) = (session.caller.clone(), starts.keys().cloned().collect());
+    let place = Place::take(shared, caller, topics, &prefix, format!("{query};"))?;
     on_own_thread(async move {
-        let outcome = place.attend(reply.left(), run(&place, &session, &query, &mut reply)).await;
+        let left = reply.left();
+        let work = run(&place, &session, &query, content, starts, &mut reply);
+        let outcome = place.attend(left, work).await;
         reply.end(outcome).await;
     })
 }
@@ -146,19 +166,10 @@ async fn run(
     Place { shared, id, .. }: &Place,
     session: &Session,
     query: &Query,
+    content: Arc<Content>,
+    starts: BTreeMap<String, OffsetSpec>,
     reply: &mut Reply,
 ) -> Outcome<Option<Ending>> {
-    let (content, rights) = (shared.catalogue.now(), Rights::of(shared, session).await?);
-    let mut starts = BTreeMap::new();
-    for relation in std::iter::once(&query.from).chain(query.joins.iter().map(|join| &join.right)) {
-        let source = content.catalog.source(&relation.name)?;
-        rights.need(Operation::Read, &source.topic)?;
-        let skips = starts_at_end(&session.settings, source.kind);
-        starts.insert(
-            source.topic.clone(),
-            if skips { OffsetSpec::Latest } else { OffsetSpec::Earliest },
-        );
-    }
     let topics = topics::find(&shared.admin, starts.keys().cloned().collect()).await?;
     let push = shared.with_environment(session, &topics, content.sequence, |environment| {
         Push::plan(query, &content.catalog, environment)

@@ -1,7 +1,10 @@
-//! The contents of the processing log.
+//! The contents of the processing log, and its replicas.
 
 use crate::support::*;
+use headwater_broker::testing::TestCluster;
+use headwater_client::AdminClient;
 use headwater_producer::Record;
+use headwater_sql::SqlConfig;
 use serde_json::json;
 
 #[tokio::test]
@@ -19,5 +22,34 @@ async fn the_log_has_the_bad_record_only_if_a_setting_asks_for_it() {
              FROM ksql_processing_log LIMIT 1;"
         );
         client.expect(&log, json!([["value", record, 1]])).await;
+    }
+}
+
+#[tokio::test]
+async fn the_log_and_a_changelog_wait_for_their_configured_replicas() {
+    let (mut cluster, folder) = (TestCluster::start_with(1, QUICK), tempfile::tempdir().unwrap());
+    let bootstrap = ("bootstrap.servers", cluster.bootstrap());
+    let settings = [
+        (bootstrap.0, bootstrap.1.as_str()),
+        ("listeners", "http://127.0.0.1:0"),
+        ("ksql.streams.state.dir", folder.path().to_str().unwrap()),
+        ("ksql.internal.topic.replicas", "1"),
+        ("ksql.streams.replication.factor", "2"),
+        ("ksql.logging.processing.topic.replication.factor", "2"),
+    ];
+    let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let (_server, client) = start(SqlConfig::from_properties(settings.into()).unwrap()).await;
+    client.run(ORDERS).await;
+    client.run("CREATE TABLE counts AS SELECT id, COUNT(*) AS n FROM orders GROUP BY id;").await;
+    client.order(&["Ulm"]).await;
+    client.expect("SELECT id FROM orders WHERE 1 / id > 0;", json!([])).await;
+
+    cluster.add_broker();
+    client.expect("SELECT logger FROM ksql_processing_log;", json!([["processing.pull"]])).await;
+    client.expect("SELECT n FROM counts;", json!([[1]])).await;
+    let topics = AdminClient::from_properties([bootstrap]).unwrap().list_topics().await.unwrap();
+    for end in ["processing_log", "-changelog"] {
+        let topic = topics.iter().find(|topic| topic.name.ends_with(end)).unwrap();
+        assert_eq!(topic.replication_factor, 2, "{}", topic.name);
     }
 }

@@ -1,10 +1,10 @@
 //! A cluster with servers, and a client for them.
 
 use headwater_broker::testing::TestBroker;
-use headwater_client::AdminClient;
 use headwater_client::admin::{DeleteTopics, TopicKey};
 use headwater_client::http::Call;
-use headwater_http::testing::OpenPost;
+use headwater_client::{AdminClient, Security};
+use headwater_http::testing::{OpenPost, basic};
 use headwater_producer::{Producer, Record};
 use headwater_sql::{SqlConfig, SqlServer};
 use serde_json::{Value as Json, json};
@@ -100,7 +100,7 @@ impl Cluster {
 
 pub async fn start(config: SqlConfig) -> (SqlServer, Client) {
     let server = SqlServer::start(config).await.unwrap();
-    let client = Client { url: server.url(), login: None };
+    let client = Client { url: server.url(), login: None, tls: None };
     (server, client)
 }
 
@@ -121,16 +121,28 @@ pub async fn until<T: PartialEq + std::fmt::Debug>(expected: T, mut ask: impl As
 #[derive(Clone)]
 pub struct Client {
     pub url: String,
-    /// In Base64.
-    pub login: Option<&'static str>,
+    /// The value of `Authorization`.
+    pub login: Option<String>,
+    pub tls: Option<Security>,
 }
 
 impl Client {
+    /// The client of a user whose password is the user's name.
+    pub fn of(&self, user: &str) -> Self {
+        Self { login: Some(basic(user, user)), ..self.clone() }
+    }
+
     pub async fn send(&self, method: &str, path: &str, body: String) -> (u16, String) {
         let url = format!("{}{path}", self.url);
-        let headers = Vec::from_iter(self.login.map(|it| ("authorization", format!("Basic {it}"))));
-        let call =
-            Call { method, headers, body: body.into(), timeout: PATIENCE, ..Call::get(&url) };
+        let headers = Vec::from_iter(self.login.clone().map(|it| ("authorization", it)));
+        let call = Call {
+            method,
+            headers,
+            body: body.into(),
+            tls: self.tls.as_ref(),
+            timeout: PATIENCE,
+            ..Call::get(&url)
+        };
         let answer = call.send().await.unwrap();
         (answer.status, String::from_utf8(answer.body.into()).unwrap())
     }
@@ -190,8 +202,10 @@ impl Client {
     pub async fn open(&self, path: &str, body: Json) -> Answer {
         let mut stream = TcpStream::connect(&self.url["http://".len()..]).await.unwrap();
         let body = body.to_string();
+        let login =
+            String::from_iter(self.login.iter().map(|it| format!("authorization: {it}\r\n")));
         let request =
-            format!("POST {path} HTTP/1.0\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+            format!("POST {path} HTTP/1.0\r\n{login}content-length: {}\r\n\r\n{body}", body.len());
         stream.write_all(request.as_bytes()).await.unwrap();
         let mut answer = Answer(BufReader::new(stream).lines());
         assert_eq!(answer.line().await.unwrap(), "HTTP/1.0 200 OK");
@@ -206,7 +220,7 @@ pub struct Inserts(OpenPost);
 impl Inserts {
     /// Names the target, and waits for the head of the answer.
     pub async fn open(client: &Client, target: &str) -> Self {
-        let login = client.login.map(|it| format!("authorization: Basic {it}"));
+        let login = client.login.as_ref().map(|it| format!("authorization: {it}"));
         let mut post =
             OpenPost::begin(&client.url, "/inserts-stream", login.as_deref().as_slice()).await;
         post.write(&json!({"target": target}).to_string()).await;
@@ -217,6 +231,11 @@ impl Inserts {
     /// Sends a row, and waits for its acknowledgement.
     pub async fn send(&mut self, row: Json) -> Json {
         self.0.write(&row.to_string()).await;
+        self.next().await
+    }
+
+    /// Waits for the next line of the answer.
+    pub async fn next(&mut self) -> Json {
         let text = self.0.read_until("}\n").await;
         serde_json::from_str(&text[text.find('{').unwrap()..]).unwrap()
     }
