@@ -6,8 +6,10 @@
 
 mod connect;
 mod demo;
+mod node_file;
 mod old_data;
 mod packaging;
+mod production;
 mod released;
 mod running;
 mod settings;

@@ -133,7 +133,8 @@ fn the_parts_log_in_at_a_secured_embedded_broker() {
     std::fs::write(folder.path().join("console"), client).unwrap();
     let line = "--config broker --registry-listen 0 --without connect,sql \
                 --rest-listen 0 --rest-config rest --console-listen 0 --console-config console";
-    let (code, said) = finish(&mut program(&folder, line));
+    let open = "--registry-set kafkastore.security.protocol=PLAINTEXT";
+    let (code, said) = finish(&mut program(&folder, &format!("{line} {open}")));
     assert_eq!(code, 2, "{said}");
     assert!(said.contains("kafkastore.security.protocol=SASL_PLAINTEXT"), "{said}");
     assert!(said.contains("kafkastore.sasl.jaas.config"), "{said}");

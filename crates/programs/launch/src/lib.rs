@@ -17,7 +17,8 @@
 //!
 //! # Internals
 //!
-//! Start reading at `configuration.rs`. The crate does not know the platform's other services.
+//! Start reading at `configuration.rs`. Of the platform's other services the crate knows only the prefixes of
+//! their settings.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
@@ -25,8 +26,11 @@ mod advice;
 mod arguments;
 mod configuration;
 mod folders;
+mod services;
 
 pub use advice::with_remedy;
 pub use arguments::BrokerArguments;
+#[doc(hidden)]
+pub use configuration::load_with_services;
 pub use configuration::{Loaded, load};
 pub use folders::{check_folders, check_new_folders};

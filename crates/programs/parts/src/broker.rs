@@ -1,10 +1,9 @@
 //! The embedded broker as a part. It takes its settings as `headwater-broker` does.
 
-use crate::demo;
+use crate::node::{Node, Settings, authority};
 use crate::options::listener;
-use crate::part::{
-    Context, Embedded, EmbeddedListener, Facts, Fault, Kind, Mode, Part, Run, Running,
-};
+use crate::part::{Context, Facts, Fault, Kind, Mode, Part, Run, Running};
+use crate::{demo, describe, serving};
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 use headwater_broker::{Broker, BrokerOptions, ServerConfig};
 use headwater_launch::{BrokerArguments, Loaded, check_folders, check_new_folders, with_remedy};
@@ -24,7 +23,7 @@ const NO_GROUP_DELAYS: [&str; 2] =
 
 struct BrokerPart {
     loaded: Loaded,
-    embedded: Arc<Embedded>,
+    node: Arc<Node>,
     log_level: Arc<logging::Level>,
     is_demo: bool,
     /// The listeners of the first start. A restart keeps their ports, because clients know them.
@@ -52,46 +51,33 @@ fn prepare(matches: &ArgMatches, context: &mut Context) -> Result<Arc<dyn Part>,
     if let Some(temporary) = &context.demo {
         arguments.default.splice(..0, demo::broker_defaults(temporary));
     }
-    let loaded = headwater_launch::load(&arguments)?;
-    let embedded = Arc::new(describe(&loaded.server));
+    let (loaded, for_services) = match context.mode {
+        Mode::Alone => (headwater_launch::load(&arguments)?, Settings::new()),
+        Mode::Together => headwater_launch::load_with_services(&arguments)?,
+    };
+    let node = Arc::new(describe::node(&loaded.server, for_services));
+    for name in serving::unknown_shared(&node)? {
+        let text = format!("unknown configuration key {name}; services.* takes only HTTP settings");
+        if arguments.strict {
+            return Err(text);
+        }
+        tracing::warn!("{text}");
+    }
     let is_demo = context.demo.is_some();
     if is_demo {
-        if !embedded.is_alone {
+        if !node.is_alone {
             return Err("--demo writes to no other cluster: remove controller.quorum.*".to_owned());
         }
         folders(&loaded.server).try_for_each(demo::check_log_folder)?;
     }
-    context.embedded = Some(Arc::clone(&embedded));
+    context.node = Some(Arc::clone(&node));
     let log_level = Arc::clone(&context.log_level);
     let first_addresses = OnceLock::new();
-    Ok(Arc::new(BrokerPart { loaded, embedded, log_level, is_demo, first_addresses }))
+    Ok(Arc::new(BrokerPart { loaded, node, log_level, is_demo, first_addresses }))
 }
 
 fn folders(server: &ServerConfig) -> impl Iterator<Item = &Path> {
     server.log_dirs.iter().chain([&server.metadata_log_dir]).map(PathBuf::as_path)
-}
-
-fn describe(server: &ServerConfig) -> Embedded {
-    let mut listeners: Vec<EmbeddedListener> = (server.listeners.iter())
-        .filter(|_| server.is_broker())
-        .map(|listener| EmbeddedListener {
-            name: listener.name.clone(),
-            protocol: listener.security_protocol.name(),
-            address: OnceLock::new(),
-        })
-        .collect();
-    // The address that this listener advertises works from the broker's own machine.
-    listeners.sort_by_key(|listener| listener.name != server.inter_broker_listener);
-    let authorizer = server.setting("authorizer.class.name");
-    let is_alone = ["controller.quorum.voters", "controller.quorum.bootstrap.servers"]
-        .into_iter()
-        .all(|name| server.setting(name).is_none_or(|nodes| nodes.is_empty()));
-    Embedded {
-        listeners,
-        checks_acls: authorizer.is_some_and(|class| !class.is_empty()),
-        is_alone,
-        log_dirs: server.log_dirs.clone(),
-    }
 }
 
 impl BrokerPart {
@@ -114,18 +100,20 @@ impl BrokerPart {
     fn publish(&self, broker: &Broker) {
         let advertised = &self.loaded.server.advertised_listeners;
         for (name, bound) in self.first_addresses.get_or_init(|| broker.addresses().to_vec()) {
-            // A certificate has the advertised name, and seldom the bound address.
-            let named = advertised.iter().find(|one| one.name == *name && !one.host.is_empty());
-            let address = match named.filter(|one| one.port != 0) {
-                Some(named) if named.host.contains(':') => {
-                    format!("[{}]:{}", named.host, named.port)
-                }
-                Some(named) => format!("{}:{}", named.host, named.port),
-                None => reachable(*bound),
+            let Some(own) = self.node.listeners.iter().find(|one| one.name == *name) else {
+                continue;
             };
-            for listener in self.embedded.listeners.iter().filter(|one| one.name == *name) {
-                listener.address.get_or_init(|| address.clone());
-            }
+            let named = advertised.iter().find(|one| one.name == *name);
+            // A certificate has the advertised name, and seldom the bound address.
+            let has_tls = own.protocol().ends_with("SSL");
+            let address = match named {
+                Some(named) if named.port != 0 && (has_tls || !named.host.is_empty()) => {
+                    authority(&own.host, named.port)
+                }
+                Some(_) if has_tls => authority(&own.host, bound.port()),
+                _ => reachable(*bound),
+            };
+            own.address.get_or_init(|| address);
         }
     }
 
@@ -150,6 +138,12 @@ impl Part for BrokerPart {
         facts.extend(security_warnings.iter().map(|text| ("warning", text.clone())));
         facts.extend(check.warnings.iter().map(|text| ("warning", text.to_string())));
         Ok(facts)
+    }
+
+    fn addresses(&self) -> Vec<(String, u16)> {
+        let server = &self.loaded.server;
+        let of_quorum = server.controller_listeners.iter().filter(|_| server.uses_quorum_network());
+        server.listeners.iter().chain(of_quorum).map(|it| (it.host.clone(), it.port)).collect()
     }
 
     fn run(self: Arc<Self>, Run { started, mut stop }: Run) -> Running {

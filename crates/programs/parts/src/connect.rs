@@ -1,31 +1,38 @@
 //! The worker of Kafka Connect as a part.
 
 use crate::connectors::worker;
-use crate::options::{Names, Properties};
-use crate::part::{Context, Facts, Fault, Kind, Mode, Part, Run, Running};
+use crate::links::Link;
+use crate::node::Settings;
+use crate::options::Names;
+use crate::part::{Context, Facts, Fault, Kind, Mode, Part};
+use crate::service::{self, Service, failure_before, listens_on};
 use clap::{Arg, ArgMatches, Command, value_parser};
-use headwater_connect::{Definition, Worker, WorkerConfig};
+use headwater_connect::{Definition, RunningWorker, Worker, WorkerConfig};
 use headwater_service::logging;
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
-use tracing::subscriber::{NoSubscriber, with_default};
+use std::sync::Arc;
 
-const NAMES: Names = Names {
-    part: "connect",
-    variables: "CONNECT_",
+static NAMES: Names = Names {
     client: "",
+    https: "listeners.https.",
+    port: ("rest.port", 8083),
+    host_name: "rest.advertised.host.name",
     has_providers: true,
     replicas: &[
         "config.storage.replication.factor",
         "offset.storage.replication.factor",
         "status.storage.replication.factor",
     ],
+    links: &[Link::new("registry", "schema.registry.")],
+    ..Names::new(NAME, "CONNECT_", 8083)
 };
 
+const NAME: &str = "connect";
+
 pub(crate) const KIND: Kind = Kind {
-    name: NAMES.part,
+    name: NAME,
     about: "Run a worker of Kafka Connect alone, beside any Kafka cluster",
     options,
     prepare,
@@ -97,15 +104,11 @@ fn choice_warning(
     })
 }
 
-struct ConnectPart {
-    properties: Properties,
+struct ConnectService {
     connectors: Vec<Definition>,
     warnings: Facts,
     /// Only `--check` shows these, because a start logs them.
     client_warnings: Facts,
-    /// The embedded registry's URL.
-    registry: Option<Arc<OnceLock<String>>>,
-    url: Arc<OnceLock<String>>,
     /// A caller of the REST API must not silence the log of another part, so only a worker alone has it.
     log_level: Option<Arc<logging::Level>>,
 }
@@ -121,20 +124,16 @@ fn options(command: Command, mode: Mode) -> Command {
 
 fn prepare(matches: &ArgMatches, context: &mut Context) -> Result<Arc<dyn Part>, String> {
     let debeziums = of_debezium(&std::env::vars_os().collect())?;
-    let properties = NAMES.gather_over(matches, context, debeziums.clone())?;
-    let warning = choice_warning(&debeziums, &properties.current());
-    let registry = context.registry.clone();
+    let gathered = NAMES.gather_over(matches, context, debeziums.clone())?;
+    let warning = choice_warning(&debeziums, &gathered.properties.given);
     let log_level = (context.mode == Mode::Alone).then(|| Arc::clone(&context.log_level));
-    let mut part = ConnectPart {
-        properties,
+    let mut part = ConnectService {
         connectors: Vec::new(),
         warnings: warning.into_iter().map(|it| ("warning", it)).collect(),
         client_warnings: Vec::new(),
-        registry,
-        url: Arc::clone(context.connect.insert(Arc::default())),
         log_level,
     };
-    let config = part.config()?;
+    let config = part.config(gathered.properties.for_check())?;
     let is_standalone = config.is_standalone();
     let worker = worker(config);
     part.client_warnings = worker.check_clients()?.into_iter().map(|it| ("warning", it)).collect();
@@ -155,7 +154,7 @@ fn prepare(matches: &ArgMatches, context: &mut Context) -> Result<Arc<dyn Part>,
         part.warnings.extend(warnings.iter().map(|warning| ("warning", of_file(warning))));
         part.connectors.push(definition);
     }
-    Ok(Arc::new(part))
+    Ok(service::checked(part, gathered, context))
 }
 
 /// Reads a file in UTF-8, or in Latin-1 as Java does.
@@ -168,59 +167,44 @@ fn read(path: &Path) -> Result<Definition, String> {
     Definition::parse(&str::from_utf8(&bytes).map_or_else(|_| latin(), str::to_owned))
 }
 
-impl ConnectPart {
-    fn config(&self) -> Result<WorkerConfig, String> {
-        let mut properties = self.properties.current();
-        if properties.contains_key("connector.class") {
+impl Service for ConnectService {
+    type Config = WorkerConfig;
+    type Server = RunningWorker;
+
+    fn config(&self, settings: Settings) -> Result<WorkerConfig, String> {
+        if settings.contains_key("connector.class") {
             return Err(
                 "connector.class is a connector's setting: name the worker's file first".into()
             );
         }
-        if let Some(url) = self.registry.as_ref().and_then(|url| url.get()) {
-            properties.entry("schema.registry.url".to_owned()).or_insert_with(|| url.clone());
-        }
-        WorkerConfig::from_properties(properties).map_err(|error| error.to_string())
+        WorkerConfig::from_properties(settings).map_err(|error| error.to_string())
     }
-}
 
-impl Part for ConnectPart {
-    fn check(&self) -> Result<Facts, String> {
+    fn checked(&self) -> Facts {
         let names = self.connectors.iter().filter_map(Definition::name);
         let names = names.map(|name| ("connector", name.to_owned())).collect();
-        Ok([self.properties.facts(), names, self.client_warnings.clone(), self.warnings.clone()]
-            .concat())
+        [names, self.client_warnings.clone(), self.warnings.clone()].concat()
     }
 
-    fn run(self: Arc<Self>, Run { started, mut stop }: Run) -> Running {
-        Box::pin(async move {
-            // `prepare` has logged the warnings about these settings.
-            let config =
-                with_default(NoSubscriber::new(), || self.config()).map_err(Fault::permanent)?;
-            let mut worker =
-                self.connectors.iter().cloned().fold(worker(config), Worker::definition);
-            if let Some((read, changed)) = self.log_level.clone().zip(self.log_level.clone()) {
-                let apply = move |level: &str| changed.set(level).map_err(|it| it.to_string());
-                worker = worker.log_filter(move || read.text(), apply);
-            }
-            let worker = tokio::select! {
-                worker = worker.start() => worker.map_err(|error| {
-                    let is_permanent = error.is_permanent();
-                    self.properties.with_advice(Fault { text: error.to_string(), is_permanent })
-                })?,
-                () = stop.wished() => return Ok(()),
-            };
-            self.properties.keep_port(&worker.url());
-            self.url.get_or_init(|| worker.url());
-            // The supervisor is gone only if the program ends.
-            let _ =
-                started.send([vec![("listens on", worker.url())], self.warnings.clone()].concat());
-            let outcome = tokio::select! {
-                error = worker.failed() => Err(Fault::passing(error)),
-                () = stop.wished() => Ok(()),
-            };
-            worker.shutdown().await;
-            outcome
-        })
+    async fn start(&self, config: WorkerConfig) -> Result<(RunningWorker, Facts), Fault> {
+        let mut worker = self.connectors.iter().cloned().fold(worker(config), Worker::definition);
+        if let Some((read, changed)) = self.log_level.clone().zip(self.log_level.clone()) {
+            let apply = move |level: &str| changed.set(level).map_err(|it| it.to_string());
+            worker = worker.log_filter(move || read.text(), apply);
+        }
+        let worker = worker.start().await;
+        let worker = worker.map_err(|error| Fault::new(&error, error.is_permanent()))?;
+        let facts = [listens_on(worker.url()), self.warnings.clone()].concat();
+        Ok((worker, facts))
+    }
+
+    async fn serve(
+        worker: RunningWorker,
+        stop: impl Future<Output = ()> + Send,
+    ) -> Result<(), Fault> {
+        let outcome = failure_before(worker.failed(), stop).await;
+        worker.shutdown().await;
+        outcome
     }
 }
 

@@ -1,79 +1,68 @@
 //! The web console as a part.
 
-use crate::options::{Names, Properties};
-use crate::part::{Context, Facts, Fault, Kind, Part, Run, Running};
-use clap::{Arg, ArgAction, ArgMatches};
+use crate::links::Link;
+use crate::node::Settings;
+use crate::options::Names;
+use crate::part::{Facts, Fault, Kind};
+use crate::service::{self, Service, listens_on};
+use clap::{Arg, ArgAction};
 use headwater_console::{Console, ConsoleConfig};
-use std::sync::{Arc, OnceLock};
+use headwater_http::HttpSettings;
 
-const NAMES: Names = Names {
-    part: "console",
-    variables: "CONSOLE_",
-    client: "client.",
-    has_providers: false,
-    replicas: &[],
+static NAMES: Names = Names {
+    is_for_browsers: true,
+    tolerates: |name| HttpSettings::knows(name) || OWN.iter().any(|own| name.starts_with(own)),
+    links: &[
+        Link::new("registry", "schema.registry."),
+        Link::new("connect", "connect."),
+        Link::new("sql", "sql."),
+    ],
+    ..Names::new(NAME, "CONSOLE_", 9021)
 };
 
+const NAME: &str = "console";
 const READ_ONLY: &str = "read-only";
 
+/// The beginnings of the console's settings, besides those of its HTTP server.
+const OWN: [&str; 7] =
+    ["bootstrap.servers", "client.", "connect.", "host.name", "read.", "schema.registry.", "sql."];
+
 pub(crate) const KIND: Kind = Kind {
-    name: NAMES.part,
+    name: NAME,
     about: "Run the web console alone, beside any Kafka cluster",
     options: |command, mode| {
         let read_only = Arg::new(READ_ONLY).long(READ_ONLY).action(ArgAction::SetTrue);
         NAMES.options(command, mode).arg(read_only.help("Refuse all changes through the console"))
     },
-    prepare,
+    prepare: |matches, context| {
+        let console = ConsoleService { is_read_only: matches.get_flag(READ_ONLY) };
+        service::prepare(console, NAMES.gather(matches, context)?, context)
+    },
 };
 
-struct ConsolePart {
-    properties: Properties,
+struct ConsoleService {
     is_read_only: bool,
-    /// The settings that name an embedded part, with its URL.
-    embedded: [(&'static str, Option<Arc<OnceLock<String>>>); 3],
 }
 
-fn prepare(matches: &ArgMatches, context: &mut Context) -> Result<Arc<dyn Part>, String> {
-    let embedded = [
-        ("schema.registry.url", context.registry.clone()),
-        ("connect.url", context.connect.clone()),
-        ("sql.url", context.sql.clone()),
-    ];
-    let is_read_only = matches.get_flag(READ_ONLY);
-    let part = ConsolePart { properties: NAMES.gather(matches, context)?, is_read_only, embedded };
-    part.config()?;
-    Ok(Arc::new(part))
-}
+impl Service for ConsoleService {
+    type Config = ConsoleConfig;
+    type Server = Console;
 
-impl ConsolePart {
-    fn config(&self) -> Result<ConsoleConfig, String> {
-        let mut properties = self.properties.current();
-        for (name, url) in &self.embedded {
-            if let Some(url) = url.as_ref().and_then(|url| url.get()) {
-                properties.entry((*name).to_owned()).or_insert_with(|| url.clone());
-            }
-        }
+    fn config(&self, mut settings: Settings) -> Result<ConsoleConfig, String> {
         if self.is_read_only {
-            properties.insert("read.only".to_owned(), "true".to_owned());
+            settings.insert("read.only".to_owned(), "true".to_owned());
         }
-        ConsoleConfig::from_properties(properties).map_err(|error| error.to_string())
-    }
-}
-
-impl Part for ConsolePart {
-    fn check(&self) -> Result<Facts, String> {
-        Ok(self.properties.facts())
+        ConsoleConfig::from_properties(settings).map_err(|error| error.to_string())
     }
 
-    fn run(self: Arc<Self>, Run { started, mut stop }: Run) -> Running {
-        Box::pin(async move {
-            let config = self.config().map_err(Fault::permanent)?;
-            let console = Console::bind(config).await.map_err(Fault::permanent)?;
-            self.properties.keep_port(console.url());
-            // The supervisor is gone only if the program ends.
-            let _ = started.send(vec![("listens on", console.url().to_owned())]);
-            console.serve(stop.wished()).await;
-            Ok(())
-        })
+    async fn start(&self, config: ConsoleConfig) -> Result<(Console, Facts), Fault> {
+        let console = Console::bind(config).await.map_err(Fault::permanent)?;
+        let facts = listens_on(console.url());
+        Ok((console, facts))
+    }
+
+    async fn serve(console: Console, stop: impl Future<Output = ()> + Send) -> Result<(), Fault> {
+        console.serve(stop).await;
+        Ok(())
     }
 }

@@ -3,7 +3,8 @@
 //! The demo must never write among a user's own data. So it works in a temporary folder, or in one that an earlier
 //! demo has marked, and no part may name another cluster or service. `demo.sql` holds all that it creates.
 
-use crate::part::{Facts, Fault, Part, Run, Running};
+use crate::part::{Fault, Part, Run, Running};
+use crate::status::Statuses;
 use clap::{Arg, ArgAction};
 use headwater_client::http::Call;
 use serde_json::{Value as Json, json};
@@ -90,11 +91,11 @@ pub(crate) struct Demo {
 }
 
 impl Demo {
-    /// `started` has the facts of the other parts.
-    pub fn new(started: &BTreeMap<&str, Facts>) -> Demo {
+    /// The other parts have started.
+    pub fn new(statuses: &Statuses) -> Demo {
         let url = |part| {
-            let (_, url) = started.get(part)?.iter().find(|(fact, _)| *fact == "listens on")?;
-            Some(url.clone())
+            let (_, url) = statuses.of(part).facts?.into_iter().find(|it| it.0 == "listens on")?;
+            Some(url)
         };
         Demo { sql: url("sql").unwrap_or_default(), console: url("console") }
     }

@@ -11,8 +11,12 @@
 //!
 //! # Internals
 //!
-//! Only a part's first start can end the program. Parts stop in reverse order. The crate does not know a part's
-//! work: only `demo.rs` calls one, through its public API.
+//! The broker starts first, and then all services at once. Beside other parts, a service ends the program only if it
+//! cannot get its ports. Parts stop in reverse order. The crate does not know a part's work: only `demo.rs` calls one,
+//! through its public API.
+//!
+//! A service inherits from the node only through its own settings. `options` gathers them, and `inherit`, `serving`
+//! and `links` add the defaults.
 
 #![cfg_attr(
     not(all(feature = "broker", feature = "registry", feature = "connect", feature = "sql")),
@@ -28,15 +32,27 @@ mod connectors;
 #[cfg(feature = "console")]
 mod console;
 mod demo;
+#[cfg(feature = "broker")]
+mod describe;
+#[cfg(feature = "broker")]
+mod growth;
+mod inherit;
+mod links;
+mod node;
 mod options;
 mod part;
 mod program;
+mod properties;
 #[cfg(feature = "registry")]
 mod registry;
+mod renewal;
 #[cfg(feature = "rest")]
 mod rest;
+mod service;
+mod serving;
 #[cfg(feature = "sql")]
 mod sql;
+mod status;
 mod supervisor;
 mod variables;
 

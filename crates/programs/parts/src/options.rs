@@ -1,16 +1,17 @@
-//! The options and the properties of a part that is a Kafka client with an HTTP server.
+//! The options of a service, and the sources of its settings.
 //!
-//! Options win over the environment, and the environment wins over the file.
+//! Options win over the environment, the environment over the service's file, and that over the node's file.
 
-use crate::part::{Context, Embedded, Facts, Fault, Mode};
+use crate::links::{Link, Target};
+use crate::node::{Node, SHARED, Settings};
+use crate::part::{Context, Mode};
+use crate::properties::{LISTENERS, Properties};
 use crate::variables;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use std::collections::BTreeMap;
+use headwater_http::internal::Ports;
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
 
 pub(crate) const BOOTSTRAP_SERVER: &str = "bootstrap-server";
-const LISTENERS: &str = "listeners";
 
 pub(crate) fn bootstrap_server() -> Arg {
     Arg::new(BOOTSTRAP_SERVER)
@@ -28,20 +29,61 @@ pub(crate) fn listener(scheme: &str, address: &str) -> String {
     }
 }
 
-/// The names by which a part takes its settings.
+/// The names by which a service takes its settings.
 pub(crate) struct Names {
     pub part: &'static str,
     /// The beginning of its environment variables.
     pub variables: &'static str,
+    pub bootstrap: &'static str,
     /// The beginning of the settings of its Kafka clients.
     pub client: &'static str,
+    /// Its clients also take `security.protocol` and `sasl.*` without that prefix.
+    pub has_plain_client: bool,
+    /// Its clients also take the `ssl.*` of its listeners.
+    pub shares_tls: bool,
+    /// The beginning of the `ssl.*` of its listeners.
+    pub https: &'static str,
+    /// The setting for its port, and the default.
+    pub port: (&'static str, u16),
+    /// The setting for the host that its peers use.
+    pub host_name: &'static str,
+    pub is_for_browsers: bool,
     /// Whether it resolves references to config providers.
     pub has_providers: bool,
+    /// False for a name at which it would refuse to start.
+    pub tolerates: fn(&str) -> bool,
     /// The settings for the replicas of its topics.
     pub replicas: &'static [&'static str],
+    pub links: &'static [Link],
+}
+
+/// A service's settings, and the ports that it will take.
+pub(crate) struct Gathered {
+    pub properties: Properties,
+    pub ports: Ports,
 }
 
 impl Names {
+    /// The names that most services have.
+    pub const fn new(part: &'static str, variables: &'static str, port: u16) -> Names {
+        Names {
+            part,
+            variables,
+            bootstrap: "bootstrap.servers",
+            client: "client.",
+            has_plain_client: false,
+            shares_tls: false,
+            https: "",
+            port: ("port", port),
+            host_name: "host.name",
+            is_for_browsers: false,
+            has_providers: false,
+            tolerates: |_| true,
+            replicas: &[],
+            links: &[],
+        }
+    }
+
     pub fn options(&self, command: Command, mode: Mode) -> Command {
         let option = |name| {
             let id: &'static str = self.id(mode, name).leak();
@@ -73,18 +115,67 @@ impl Names {
         }
     }
 
-    /// Reads the file, the environment and the options.
-    pub fn gather(&self, matches: &ArgMatches, context: &Context) -> Result<Properties, String> {
-        self.gather_over(matches, context, BTreeMap::new())
+    /// Reads all sources, and adds the defaults that follow from the other parts.
+    pub fn gather(
+        &'static self,
+        matches: &ArgMatches,
+        context: &mut Context,
+    ) -> Result<Gathered, String> {
+        self.gather_over(matches, context, Settings::new())
     }
 
-    /// The same, and all three win over the settings that are `given` here.
+    /// The same, and all sources win over the settings that are `given` here.
     pub fn gather_over(
+        &'static self,
+        matches: &ArgMatches,
+        context: &mut Context,
+        mut given: Settings,
+    ) -> Result<Gathered, String> {
+        let node = context.node.clone();
+        given.extend(node.iter().flat_map(|node| self.of_node(node)));
+        let mut properties = Properties::new(self, self.read(matches, context, given)?);
+        let mut is_managed = false;
+        if let Some(node) = &node {
+            let inherits = properties.connect_to(node)?;
+            is_managed = properties.serve_on(node, inherits)?;
+        }
+        properties.complete_kafka_login(node.as_deref());
+        for link in self.links {
+            if let Some(target) = context.targets.get(link.to) {
+                properties.link(link, target, node.as_deref());
+            }
+        }
+        let (part, statuses) = (self.part, context.statuses.clone());
+        let ports = Ports::new(move |page| statuses.write_metrics(part, page));
+        context.targets.insert(part, Target::new(&properties, ports.clone(), is_managed));
+        if properties.uses_node() {
+            context.clients_of_node.push((part, properties.given.clone()));
+        }
+        Ok(Gathered { properties, ports })
+    }
+
+    /// The service's settings in the node's file. Without any `services.*`, a name may be meant for another program.
+    fn of_node(&self, node: &Node) -> Settings {
+        let mut own = node.settings_of(&format!("{}.", self.part));
+        if node.settings_of(SHARED).is_empty() {
+            own.retain(|name, _| {
+                let is_tolerated = (self.tolerates)(name);
+                if !is_tolerated {
+                    tracing::warn!("unknown configuration key {}.{name}", self.part);
+                }
+                is_tolerated
+            });
+        }
+        own
+    }
+
+    /// Adds the service's file, its variables and its options.
+    fn read(
         &self,
         matches: &ArgMatches,
         context: &Context,
-        mut given: BTreeMap<String, String>,
-    ) -> Result<Properties, String> {
+        mut given: Settings,
+    ) -> Result<Settings, String> {
         let id = |option| self.id(context.mode, option);
         let all = |option| matches.get_many::<String>(&id(option)).unwrap_or_default();
         if let Some(path) = matches.get_one::<PathBuf>(&id("config")) {
@@ -101,10 +192,8 @@ impl Names {
         if !urls.is_empty() {
             given.insert(LISTENERS.to_owned(), urls.join(","));
         }
-        // Confluent's REST proxy has its prefix before all settings of its clients but this one.
-        let bootstrap = format!("{}bootstrap.servers", self.client.trim_start_matches("client."));
         if let Some(servers) = matches.get_one::<String>(BOOTSTRAP_SERVER) {
-            given.insert(bootstrap.clone(), servers.clone());
+            given.insert(self.bootstrap.to_owned(), servers.clone());
         }
         if let Some(temporary) = &context.demo {
             crate::demo::confine(self.part, &mut given, temporary)?;
@@ -112,58 +201,12 @@ impl Names {
         if !self.has_providers {
             refuse_providers(&given)?;
         }
-        let embedded = match &context.embedded {
-            Some(broker) if !given.contains_key(&bootstrap) => {
-                Some((Arc::clone(broker), self.choose_listener(broker, &given)?))
-            }
-            _ => None,
-        };
-        if embedded.as_ref().is_some_and(|(broker, _)| broker.is_alone) {
-            for name in self.replicas {
-                given.entry((*name).to_owned()).or_insert_with(|| "1".to_owned());
-            }
-        }
-        Ok(Properties { given, bootstrap, embedded, first_port: OnceLock::new() })
-    }
-
-    /// The index of the embedded broker's listener that speaks the part's protocol.
-    fn choose_listener(
-        &self,
-        broker: &Embedded,
-        given: &BTreeMap<String, String>,
-    ) -> Result<usize, String> {
-        let Names { part, client, .. } = self;
-        let protocol = given.get(&format!("{client}security.protocol"));
-        let protocol = protocol.map_or("PLAINTEXT", |protocol| protocol.trim());
-        let mut protocols = broker.listeners.iter().map(|listener| listener.protocol);
-        if let Some(index) = protocols.position(|one| one.eq_ignore_ascii_case(protocol)) {
-            return Ok(index);
-        }
-        let Some(offered) = broker.listeners.first().map(|listener| listener.protocol) else {
-            return Err(format!("the embedded node is no broker: set {client}bootstrap.servers"));
-        };
-        let mut lines = vec![
-            format!(
-                "the embedded broker has no {protocol} listener. Set these keys with --{part}-set, \
-                 or in the file of --{part}-config:"
-            ),
-            format!("  {client}security.protocol={offered}"),
-        ];
-        if offered.starts_with("SASL") {
-            lines.push(format!("  {client}sasl.mechanism and {client}sasl.jaas.config"));
-        }
-        if offered.ends_with("SSL") {
-            lines.push(format!("  {client}ssl.truststore.location"));
-            lines.push(format!(
-                "  {client}ssl.keystore.location, if the broker asks for a certificate"
-            ));
-        }
-        Err(lines.join("\n"))
+        Ok(given)
     }
 }
 
 /// A reference that stayed in place would become a password that anybody can guess.
-fn refuse_providers(given: &BTreeMap<String, String>) -> Result<(), String> {
+fn refuse_providers(given: &Settings) -> Result<(), String> {
     let is_reference = |text: &str| {
         let inner = text.split_once('}').and_then(|(inner, _)| inner.split_once(':'));
         inner.is_some_and(|(name, _)| name.len() > 2 && name.chars().all(char::is_alphanumeric))
@@ -174,79 +217,5 @@ fn refuse_providers(given: &BTreeMap<String, String>) -> Result<(), String> {
             "{name} refers to a config provider, and this part has none: give the value itself, in \
              the file or in an environment variable"
         )),
-    }
-}
-
-/// The settings of a part. It has no `Debug`, because they hold passwords.
-pub(crate) struct Properties {
-    given: BTreeMap<String, String>,
-    /// The name of the setting for the brokers.
-    bootstrap: String,
-    /// The broker and the index of its listener, if the part uses the embedded one.
-    embedded: Option<(Arc<Embedded>, usize)>,
-    first_port: OnceLock<String>,
-}
-
-impl Properties {
-    /// The settings for the next start. Before the embedded broker runs, its address is a placeholder.
-    pub fn current(&self) -> BTreeMap<String, String> {
-        let mut current = self.given.clone();
-        if let Some((broker, index)) = &self.embedded {
-            let address = broker.listeners.get(*index).and_then(|listener| listener.address.get());
-            let address = address.map_or("127.0.0.1:9092", String::as_str);
-            current.insert(self.bootstrap.clone(), address.to_owned());
-        }
-        if let (Some(url), Some(port)) = (current.get_mut(LISTENERS), self.first_port.get())
-            && let Some(front) = url.strip_suffix(":0").filter(|front| !front.contains(','))
-        {
-            *url = format!("{front}:{port}");
-        }
-        current
-    }
-
-    /// The addresses that the user has set, for `--check`.
-    pub fn facts(&self) -> Facts {
-        let fact = |(fact, name)| Some((fact, self.given.get(name)?.trim().to_owned()));
-        [("listeners", LISTENERS), ("brokers", &self.bootstrap)]
-            .into_iter()
-            .filter_map(fact)
-            .collect()
-    }
-
-    /// Notes the URL of a start. A single listener with port 0 keeps the port of its first start.
-    pub fn keep_port(&self, url: &str) {
-        self.first_port.get_or_init(|| url.rsplit(':').next().unwrap_or_default().to_owned());
-    }
-
-    /// Adds advice to the fault of a start.
-    pub fn with_advice(&self, mut fault: Fault) -> Fault {
-        if self.embedded.as_ref().is_some_and(|(broker, _)| broker.checks_acls) {
-            fault.text += "\nthe embedded broker checks ACLs: this part's user needs access to its \
-                           topics and its group, or a place in super.users";
-        }
-        fault
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_restart_keeps_a_port_that_the_system_chose() {
-        let restarted = |listeners: &str| {
-            let properties = Properties {
-                given: [(LISTENERS.to_owned(), listeners.to_owned())].into(),
-                bootstrap: String::new(),
-                embedded: None,
-                first_port: OnceLock::new(),
-            };
-            properties.keep_port("http://name:4711");
-            properties.current().remove(LISTENERS).unwrap()
-        };
-        assert_eq!(restarted("http://[::1]:0"), "http://[::1]:4711");
-        for unchanged in ["http://h:80", "http://h:0,https://h:0"] {
-            assert_eq!(restarted(unchanged), unchanged);
-        }
     }
 }

@@ -1,10 +1,14 @@
 //! The interface between the program and its parts.
 
+use crate::links::Target;
+use crate::node::{Node, Settings};
+use crate::status::Statuses;
 use clap::{ArgMatches, Command};
 use headwater_service::logging;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::pin::Pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use tokio::sync::{oneshot, watch};
 
 /// A part that the program can run.
@@ -34,31 +38,14 @@ pub(crate) struct Context {
     pub log_level: Arc<logging::Level>,
     /// The temporary folder of `--demo`.
     pub demo: Option<PathBuf>,
-    pub embedded: Option<Arc<Embedded>>,
-    /// The URL of the embedded registry. Its first start sets it.
-    pub registry: Option<Arc<OnceLock<String>>>,
-    /// The same for the embedded worker of Connect.
-    pub connect: Option<Arc<OnceLock<String>>>,
-    /// The same for the embedded server of SQL.
-    pub sql: Option<Arc<OnceLock<String>>>,
-}
-
-/// The embedded broker, as its clients see it.
-pub(crate) struct Embedded {
-    /// The best listener for a client in this process comes first.
-    pub listeners: Vec<EmbeddedListener>,
-    pub checks_acls: bool,
-    /// Its settings name no other node.
-    pub is_alone: bool,
-    pub log_dirs: Vec<PathBuf>,
-}
-
-pub(crate) struct EmbeddedListener {
-    pub name: String,
-    /// The value of `security.protocol`.
-    pub protocol: &'static str,
-    /// `HOST:PORT`. The first start of the broker sets it, and a restart keeps the port.
-    pub address: OnceLock<String>,
+    /// Several parts run, and the program goes on while a service is down.
+    pub is_shared: bool,
+    pub statuses: Statuses,
+    pub node: Option<Arc<Node>>,
+    /// The services so far, by their names.
+    pub targets: BTreeMap<&'static str, Target>,
+    /// The settings of those among them that use the embedded broker.
+    pub clients_of_node: Vec<(&'static str, Settings)>,
 }
 
 /// Lines for the user, such as `("listens on", URL)`.
@@ -73,8 +60,18 @@ pub(crate) trait Part: Send + Sync {
         Ok(Facts::new())
     }
 
+    /// The hosts and ports on which it will listen.
+    fn addresses(&self) -> Vec<(String, u16)> {
+        Vec::new()
+    }
+
+    /// Whether this fault ends the program, if the part has never served.
+    fn ends_program(&self, fault: &Fault) -> bool {
+        fault.is_permanent
+    }
+
     /// Starts the part, reports the start, and runs until the part fails or has stopped on request. A part that has
-    /// failed has given up its ports and folders, because the supervisor runs it again.
+    /// failed has freed all that its next run needs, because the supervisor runs it again.
     fn run(self: Arc<Self>, run: Run) -> Running;
 }
 
@@ -100,7 +97,7 @@ impl Stop {
 }
 
 /// The reason why a run has ended.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Fault {
     pub text: String,
     /// Another attempt would fail alike, until the user acts.
@@ -108,11 +105,15 @@ pub(crate) struct Fault {
 }
 
 impl Fault {
+    pub fn new(text: impl ToString, is_permanent: bool) -> Fault {
+        Fault { text: text.to_string(), is_permanent }
+    }
+
     pub fn permanent(text: impl ToString) -> Fault {
-        Fault { text: text.to_string(), is_permanent: true }
+        Fault::new(text, true)
     }
 
     pub fn passing(text: impl ToString) -> Fault {
-        Fault { text: text.to_string(), is_permanent: false }
+        Fault::new(text, false)
     }
 }

@@ -6,16 +6,22 @@ use crate::KINDS;
 use crate::demo::{self, Demo};
 use crate::options::{BOOTSTRAP_SERVER, bootstrap_server};
 use crate::part::{Context, Facts, Kind, Mode, Part};
+use crate::status::{Refusal, Reporter, Statuses};
 use crate::supervisor::Supervisor;
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use headwater_service::{Signals, logging, open_files, systemd};
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::io::{self, Write};
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::time::Duration;
 
 const NAME: &str = "headwater-platform";
+
+/// The start-up output and systemd wait so long for a service that neither starts nor is rejected.
+const START_WAIT_MAX: Duration = Duration::from_secs(60);
 
 const AFTER_HELP: &str = "\
 Without a command all parts run in this process: the broker on 9092, the registry on 8081, the REST
@@ -115,14 +121,23 @@ fn run(all: &ArgMatches) -> Result<(), Failure> {
     // The folder goes at the end of this function, after the parts have stopped.
     let temporary = is_demo.then(|| demo::folder(&names)).transpose().map_err(bad)?;
     let demo = temporary.as_ref().map(|folder| folder.path().to_owned());
-    let mut context =
-        Context { mode, log_level, demo, embedded: None, registry: None, connect: None, sql: None };
+    let mut context = Context {
+        mode,
+        log_level,
+        demo,
+        is_shared: kinds.len() > 1 && !is_demo,
+        statuses: Statuses::default(),
+        node: None,
+        targets: BTreeMap::new(),
+        clients_of_node: Vec::new(),
+    };
     let mut parts = Parts::new();
     for kind in kinds {
         let part = (kind.prepare)(matches, &mut context);
         parts.push((kind.name, part.map_err(|text| bad(of_part(kind.name, &text)))?));
     }
     if matches.get_flag("check") {
+        check_ports(&parts).map_err(bad)?;
         for (name, part) in parts {
             let mut facts = part.check().map_err(|text| bad(of_part(name, &text)))?;
             facts.push(("settings", "good".to_owned()));
@@ -130,14 +145,35 @@ fn run(all: &ArgMatches) -> Result<(), Failure> {
         }
         return Ok(());
     }
+    #[cfg(feature = "broker")]
+    parts.extend(crate::growth::part(&context).map(|part| (crate::growth::NAME, part)));
     headwater_service::internal::warn_if_unoptimised();
     open_files::raise_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.map_err(|error| (Exit::CannotStart, format!("no threads: {error}")))?;
-    let outcome = runtime.block_on(serve(parts, is_demo));
+    let outcome = runtime.block_on(serve(parts, &context));
     // A lookup of a name that hangs must not hold up the exit.
     runtime.shutdown_background();
     outcome
+}
+
+/// Rejects two parts on one port.
+fn check_ports(parts: &Parts) -> Result<(), String> {
+    let covers = |all: &str, host: &str| ["", "0.0.0.0"].contains(&all) && !host.contains(':');
+    let mut taken: Vec<(&str, String, u16)> = Vec::new();
+    for (name, part) in parts {
+        for (host, port) in part.addresses().into_iter().filter(|(_, port)| *port != 0) {
+            let host = if host == "localhost" { "127.0.0.1".to_owned() } else { host };
+            let collides = |it: &str| it == host || covers(it, &host) || covers(&host, it);
+            if let Some((other, ..)) = taken.iter().find(|it| it.2 == port && collides(&it.1)) {
+                return Err(format!(
+                    "{name}: {other} listens on the port {port} too: choose another"
+                ));
+            }
+            taken.push((name, host, port));
+        }
+    }
+    Ok(())
 }
 
 /// The parts that run, and the options that count.
@@ -160,20 +196,13 @@ fn choose(all: &ArgMatches) -> Result<(Mode, &ArgMatches, Vec<&'static Kind>), S
     Ok((Mode::Together, all, kinds))
 }
 
-async fn serve(parts: Parts, is_demo: bool) -> Result<(), Failure> {
+async fn serve(parts: Parts, context: &Context) -> Result<(), Failure> {
     // The program listens before the first start, so it loses no signal.
     let mut signals = Signals::for_server()
         .map_err(|error| (Exit::CannotStart, format!("signals cannot be received: {error}")))?;
-    let mut supervisor = Supervisor::default();
-    let start_all = async {
-        if let Err(refusal) = start(&mut supervisor, parts, is_demo).await {
-            return refusal;
-        }
-        systemd::notify("READY=1");
-        std::future::pending().await
-    };
+    let mut supervisor = Supervisor::new(context.statuses.clone());
     let refusal = tokio::select! {
-        refusal = start_all => Some(refusal),
+        Err((name, text)) = start(&mut supervisor, parts, context) => Some(of_part(name, &text)),
         () = signals.next() => None,
     };
     tracing::info!("stopping; another signal stops at once");
@@ -192,24 +221,40 @@ async fn serve(parts: Parts, is_demo: bool) -> Result<(), Failure> {
     }
 }
 
-/// Starts the parts in their order, and the demo behind them. An error is a text for the user.
-async fn start(supervisor: &mut Supervisor, parts: Parts, is_demo: bool) -> Result<(), String> {
-    let mut start_one = async |name, part| {
-        let facts = supervisor.start(name, part).await;
-        facts.inspect(|facts| say(name, facts)).map_err(|fault| of_part(name, &fault.text))
-    };
-    let mut started = BTreeMap::new();
+/// Starts the broker, then all services at once, and the demo last. It ends only if a first start ends the program.
+async fn start(
+    supervisor: &mut Supervisor,
+    parts: Parts,
+    context: &Context,
+) -> Result<Infallible, Refusal> {
+    let mut reporter = Reporter::new(&context.statuses, say);
     for (name, part) in parts {
-        started.insert(name, start_one(name, part).await?);
+        supervisor.start(name, part);
+        // The services need the broker's ports and log directories.
+        if name == "broker" {
+            reporter.settle().await?;
+        }
     }
-    if is_demo {
-        let demo = Demo::new(&started);
+    if context.is_shared {
+        // A service that is down must not block a rolling restart.
+        tokio::time::timeout(START_WAIT_MAX, reporter.settle()).await.unwrap_or(Ok(()))?;
+    } else {
+        reporter.settle().await?;
+    }
+    if context.demo.is_some() {
+        let demo = Demo::new(&context.statuses);
         let invitation = demo.invitation();
-        start_one(demo::NAME, Arc::new(demo)).await?;
+        supervisor.start(demo::NAME, Arc::new(demo));
+        reporter.settle().await?;
         // Somebody may have closed the output, which is no reason to stop.
         let _ = writeln!(io::stdout(), "\n{invitation}");
     }
-    Ok(())
+    systemd::notify("READY=1");
+    let tell = |down: &[&str]| match down {
+        [] => systemd::notify("STATUS=all parts are up"),
+        _ => systemd::notify(&format!("STATUS=down: {}", down.join(", "))),
+    };
+    Err(reporter.follow(tell).await)
 }
 
 fn of_part(name: &str, text: &str) -> String {

@@ -1,75 +1,49 @@
 //! The REST proxy as a part.
 
-use crate::options::{Names, Properties};
-use crate::part::{Context, Facts, Fault, Kind, Part, Run, Running};
-use clap::ArgMatches;
+use crate::links::Link;
+use crate::node::Settings;
+use crate::options::Names;
+use crate::part::{Facts, Fault, Kind};
+use crate::service::{self, Service, listens_on};
 use headwater_rest::{RestConfig, RestProxy};
-use std::sync::{Arc, OnceLock};
-use tracing::subscriber::{NoSubscriber, with_default};
 
-const NAMES: Names = Names {
-    part: "rest",
-    variables: "KAFKA_REST_",
-    client: "client.",
-    has_providers: false,
-    replicas: &[],
+static NAMES: Names = Names {
+    has_plain_client: true,
+    links: &[Link::new("registry", "schema.registry.")],
+    ..Names::new(NAME, "KAFKA_REST_", 8082)
 };
+
+const NAME: &str = "rest";
 
 pub(crate) const KIND: Kind = Kind {
-    name: NAMES.part,
+    name: NAME,
     about: "Run the REST proxy alone, beside any Kafka cluster",
     options: |command, mode| NAMES.options(command, mode),
-    prepare,
+    prepare: |matches, context| {
+        service::prepare(RestService, NAMES.gather(matches, context)?, context)
+    },
 };
 
-struct RestPart {
-    properties: Properties,
-    /// The URL of the embedded registry.
-    registry: Option<Arc<OnceLock<String>>>,
-}
+struct RestService;
 
-fn prepare(matches: &ArgMatches, context: &mut Context) -> Result<Arc<dyn Part>, String> {
-    let properties = NAMES.gather(matches, context)?;
-    let part = RestPart { properties, registry: context.registry.clone() };
-    part.config()?;
-    Ok(Arc::new(part))
-}
+impl Service for RestService {
+    type Config = RestConfig;
+    type Server = RestProxy;
 
-impl RestPart {
-    fn config(&self) -> Result<RestConfig, String> {
-        let mut properties = self.properties.current();
-        if let Some(url) = self.registry.as_ref().and_then(|url| url.get())
-            && !properties.keys().any(|name| name.ends_with("schema.registry.url"))
-        {
-            properties.insert("schema.registry.url".to_owned(), url.clone());
-        }
-        RestConfig::from_properties(properties).map_err(|error| error.to_string())
-    }
-}
-
-impl Part for RestPart {
-    fn check(&self) -> Result<Facts, String> {
-        Ok(self.properties.facts())
+    fn config(&self, settings: Settings) -> Result<RestConfig, String> {
+        RestConfig::from_properties(settings).map_err(|error| error.to_string())
     }
 
-    fn run(self: Arc<Self>, Run { started, mut stop }: Run) -> Running {
-        Box::pin(async move {
-            // `prepare` has logged the warnings about these settings.
-            let config =
-                with_default(NoSubscriber::new(), || self.config()).map_err(Fault::permanent)?;
-            let proxy = tokio::select! {
-                proxy = RestProxy::start(config) => proxy.map_err(|error| {
-                    let is_permanent = error.is_permanent();
-                    self.properties.with_advice(Fault { text: error.to_string(), is_permanent })
-                })?,
-                () = stop.wished() => return Ok(()),
-            };
-            self.properties.keep_port(&proxy.url());
-            // The supervisor is gone only if the program ends.
-            let _ = started.send(vec![("listens on", proxy.url())]);
-            stop.wished().await;
-            proxy.shutdown().await;
-            Ok(())
-        })
+    async fn start(&self, config: RestConfig) -> Result<(RestProxy, Facts), Fault> {
+        let proxy = RestProxy::start(config).await;
+        let proxy = proxy.map_err(|error| Fault::new(&error, error.is_permanent()))?;
+        let facts = listens_on(proxy.url());
+        Ok((proxy, facts))
+    }
+
+    async fn serve(proxy: RestProxy, stop: impl Future<Output = ()> + Send) -> Result<(), Fault> {
+        stop.await;
+        proxy.shutdown().await;
+        Ok(())
     }
 }

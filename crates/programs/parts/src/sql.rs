@@ -1,25 +1,33 @@
 //! The server for streaming SQL as a part, and its command `sql test`.
 
-use crate::options::{Names, Properties};
-use crate::part::{Context, Facts, Fault, Kind, Mode, Part, Run, Running};
+use crate::links::Link;
+use crate::node::Settings;
+use crate::options::Names;
+use crate::part::{Context, Facts, Fault, Kind, Mode, Part};
+use crate::service::{self, Service, failure_before, listens_on};
 use clap::{Arg, ArgMatches, Command, value_parser};
 use headwater_sql::{SqlConfig, SqlServer};
 use headwater_sql_test::SeparateFiles;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::{Arc, OnceLock};
-use tracing::subscriber::{NoSubscriber, with_default};
+use std::sync::Arc;
 
-const NAMES: Names = Names {
-    part: "sql",
-    variables: "KSQL_",
-    client: "",
-    has_providers: false,
+static NAMES: Names = Names {
+    client: "ksql.streams.",
+    has_plain_client: true,
+    shares_tls: true,
     replicas: &["ksql.internal.topic.replicas"],
+    links: &[
+        Link::new("registry", "ksql.schema.registry."),
+        Link { passes_password: true, ..Link::new("connect", "ksql.connect.") },
+    ],
+    ..Names::new(NAME, "KSQL_", 8088)
 };
 
+const NAME: &str = "sql";
+
 pub(crate) const KIND: Kind = Kind {
-    name: NAMES.part,
+    name: NAME,
     about: "Run the server for streaming SQL alone, beside any Kafka cluster",
     options,
     prepare,
@@ -34,13 +42,9 @@ const OUTPUTS: &str = "output-file";
 /// Within a log directory. Brokers of all releases leave a hidden directory alone.
 const STATE_DIR: &str = ".sql-state";
 
-struct SqlPart {
+struct SqlService {
     /// Those of the embedded broker.
     log_dirs: Vec<PathBuf>,
-    properties: Properties,
-    /// The settings that name an embedded part, with its URL.
-    embedded: [(&'static str, Option<Arc<OnceLock<String>>>); 2],
-    url: Arc<OnceLock<String>>,
 }
 
 fn options(command: Command, mode: Mode) -> Command {
@@ -83,29 +87,11 @@ pub(crate) fn test(all: &ArgMatches) -> Option<ExitCode> {
 }
 
 fn prepare(matches: &ArgMatches, context: &mut Context) -> Result<Arc<dyn Part>, String> {
-    let embedded = [
-        ("ksql.schema.registry.url", context.registry.clone()),
-        ("ksql.connect.url", context.connect.clone()),
-    ];
-    let url = Arc::clone(context.sql.insert(Arc::default()));
-    let log_dirs = context.embedded.as_ref().map(|it| it.log_dirs.clone()).unwrap_or_default();
-    let part = SqlPart { log_dirs, properties: NAMES.gather(matches, context)?, embedded, url };
-    part.config()?;
-    Ok(Arc::new(part))
+    let log_dirs = context.node.as_ref().map(|it| it.log_dirs.clone()).unwrap_or_default();
+    service::prepare(SqlService { log_dirs }, NAMES.gather(matches, context)?, context)
 }
 
-impl SqlPart {
-    fn config(&self) -> Result<SqlConfig, String> {
-        let mut properties = self.properties.current();
-        for (name, url) in &self.embedded {
-            if let Some(url) = url.as_ref().and_then(|url| url.get()) {
-                properties.entry((*name).to_owned()).or_insert_with(|| url.clone());
-            }
-        }
-        let config = SqlConfig::from_properties(properties).map_err(|error| error.to_string())?;
-        Ok(config.default_state_dir(self.state_dir()))
-    }
-
+impl SqlService {
     /// A log directory that has the state already comes first. One without its identity may be an unmounted disk.
     fn state_dir(&self) -> Option<PathBuf> {
         let usable = self.log_dirs.iter().filter(|it| it.join("meta.properties").is_file());
@@ -113,33 +99,25 @@ impl SqlPart {
     }
 }
 
-impl Part for SqlPart {
-    fn check(&self) -> Result<Facts, String> {
-        Ok(self.properties.facts())
+impl Service for SqlService {
+    type Config = SqlConfig;
+    type Server = SqlServer;
+
+    fn config(&self, settings: Settings) -> Result<SqlConfig, String> {
+        let config = SqlConfig::from_properties(settings).map_err(|error| error.to_string())?;
+        Ok(config.default_state_dir(self.state_dir()))
     }
 
-    fn run(self: Arc<Self>, Run { started, mut stop }: Run) -> Running {
-        Box::pin(async move {
-            // `prepare` has logged the warnings about these settings.
-            let config =
-                with_default(NoSubscriber::new(), || self.config()).map_err(Fault::permanent)?;
-            let server = tokio::select! {
-                server = SqlServer::start(config) => server.map_err(|error| {
-                    let is_permanent = error.is_permanent();
-                    self.properties.with_advice(Fault { text: error.to_string(), is_permanent })
-                })?,
-                () = stop.wished() => return Ok(()),
-            };
-            self.properties.keep_port(&server.url());
-            self.url.get_or_init(|| server.url());
-            // The supervisor is gone only if the program ends.
-            let _ = started.send(vec![("listens on", server.url())]);
-            let outcome = tokio::select! {
-                error = server.failed() => Err(Fault::passing(error)),
-                () = stop.wished() => Ok(()),
-            };
-            server.shutdown().await;
-            outcome
-        })
+    async fn start(&self, config: SqlConfig) -> Result<(SqlServer, Facts), Fault> {
+        let server = SqlServer::start(config).await;
+        let server = server.map_err(|error| Fault::new(&error, error.is_permanent()))?;
+        let facts = listens_on(server.url());
+        Ok((server, facts))
+    }
+
+    async fn serve(server: SqlServer, stop: impl Future<Output = ()> + Send) -> Result<(), Fault> {
+        let outcome = failure_before(server.failed(), stop).await;
+        server.shutdown().await;
+        outcome
     }
 }

@@ -1,8 +1,9 @@
-//! Starts the parts in their order, runs a failed part again, and stops the parts in reverse order.
+//! Runs each part in a task of its own, runs a failed part again, and stops the parts in reverse order.
 //!
 //! Only the first start of a part can end the program. Later its failure never touches the other parts.
 
-use crate::part::{Facts, Fault, Part, Run, Stop};
+use crate::part::{Fault, Part, Run, Stop};
+use crate::status::Statuses;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
@@ -15,8 +16,10 @@ const PAUSE_MAX: Duration = Duration::from_secs(15);
 const SETTLED: Duration = Duration::from_secs(60);
 
 /// The parts that were started, in that order.
-#[derive(Default)]
-pub(crate) struct Supervisor(Vec<Supervised>);
+pub(crate) struct Supervisor {
+    parts: Vec<Supervised>,
+    statuses: Statuses,
+}
 
 struct Supervised {
     name: &'static str,
@@ -26,22 +29,22 @@ struct Supervised {
 }
 
 impl Supervisor {
-    /// Waits until the part serves. If the caller drops the future, [`Supervisor::stop`] still stops the part.
-    ///
-    /// # Errors
-    /// The part has met a permanent fault before it ever served.
-    pub async fn start(&mut self, name: &'static str, part: Arc<dyn Part>) -> Result<Facts, Fault> {
+    pub fn new(statuses: Statuses) -> Supervisor {
+        Supervisor { parts: Vec::new(), statuses }
+    }
+
+    /// Begins to run the part. Its status tells when it serves.
+    pub fn start(&mut self, name: &'static str, part: Arc<dyn Part>) {
+        self.statuses.add(name);
         let (stop, wish) = watch::channel(false);
-        let (first, outcome) = oneshot::channel();
-        let task = tokio::spawn(keep_running(name, part, Stop(wish), first));
-        self.0.push(Supervised { name, stop, task });
-        outcome.await.map_err(Fault::permanent)?
+        let task = tokio::spawn(keep_running(name, part, Stop(wish), self.statuses.clone()));
+        self.parts.push(Supervised { name, stop, task });
     }
 
     /// Stops all parts, and gives a line for each part that did not stop cleanly.
     pub async fn stop(self) -> Vec<String> {
         let mut faults = Vec::new();
-        for Supervised { name, stop, task } in self.0.into_iter().rev() {
+        for Supervised { name, stop, task } in self.parts.into_iter().rev() {
             stop.send_replace(true);
             match task.await.unwrap_or_else(|error| Err(Fault::passing(error))) {
                 Ok(()) => tracing::info!(part = name, "stopped"),
@@ -56,9 +59,9 @@ async fn keep_running(
     name: &'static str,
     part: Arc<dyn Part>,
     mut stop: Stop,
-    first: oneshot::Sender<Result<Facts, Fault>>,
+    statuses: Statuses,
 ) -> Result<(), Fault> {
-    let mut first = Some(first);
+    let mut has_served = false;
     let mut pause = PAUSE_MIN;
     loop {
         let (started, report) = oneshot::channel();
@@ -66,7 +69,11 @@ async fn keep_running(
         let run = tokio::spawn(Arc::clone(&part).run(Run { started, stop: stop.clone() }));
         let serves_since = report.await.ok().map(|facts| {
             tracing::info!(part = name, ?facts, "started");
-            first.take().map(|first| first.send(Ok(facts)));
+            has_served = true;
+            statuses.change(name, |status| {
+                status.facts.get_or_insert(facts);
+                (status.is_up, status.fault) = (true, None);
+            });
             Instant::now()
         });
         let ended = run.await.unwrap_or_else(|error| Err(Fault::passing(error)));
@@ -74,9 +81,13 @@ async fn keep_running(
             return ended;
         }
         let fault = ended.err().unwrap_or_else(|| Fault::passing("the part has ended"));
-        if let Some(first) = first.take_if(|_| fault.is_permanent) {
-            // The caller is gone only if it has begun to stop.
-            let _ = first.send(Err(fault));
+        let gives_up = !has_served && part.ends_program(&fault);
+        statuses.change(name, |status| {
+            (status.is_up, status.has_given_up) = (false, gives_up);
+            status.fault = Some(fault.clone());
+            status.restarts += 1;
+        });
+        if gives_up {
             return Ok(());
         }
         if serves_since.is_some_and(|since| since.elapsed() >= SETTLED) {
@@ -98,7 +109,8 @@ async fn keep_running(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::part::Running;
+    use crate::part::{Facts, Running};
+    use crate::status::Reporter;
     use std::sync::atomic::{AtomicUsize, Ordering};
     use tokio::sync::mpsc;
 
@@ -120,6 +132,10 @@ mod tests {
     }
 
     impl Part for Scripted {
+        fn ends_program(&self, fault: &Fault) -> bool {
+            fault.is_permanent && self.name != SERVICE
+        }
+
         fn run(self: Arc<Self>, Run { started, mut stop }: Run) -> Running {
             Box::pin(async move {
                 let note = |verb| {
@@ -147,22 +163,38 @@ mod tests {
         }
     }
 
-    /// Starts `a` and `b`, and stops them after `time`. Gives the events, the failed start and the failed stops.
-    async fn play(a: &[Step], b: &[Step], time: Duration) -> Vec<String> {
+    /// Like a service beside other parts, this part survives a permanent fault.
+    const SERVICE: &str = "s";
+
+    /// Starts the parts together, and stops them after `time`. Gives the events, and the failed stops.
+    async fn play(parts: &[(&'static str, &[Step])], time: Duration) -> Vec<String> {
         let (events, mut noted) = mpsc::unbounded_channel();
-        let (mut supervisor, began) = (Supervisor::default(), Instant::now());
+        let (statuses, began) = (Statuses::default(), Instant::now());
+        let mut supervisor = Supervisor::new(statuses.clone());
+        for &(name, steps) in parts {
+            let (steps, events) = (steps.to_vec(), events.clone());
+            let part = Scripted { name, steps, runs: 0.into(), events, began };
+            supervisor.start(name, Arc::new(part));
+        }
+        let note = |text: String| {
+            events.send(format!("{text} {}", began.elapsed().as_millis())).unwrap();
+        };
+        let mut reporter =
+            Reporter::new(&statuses, |name: &str, _: &Facts| note(format!("{name} said")));
         let all = async {
-            for (name, steps) in [("a", a.to_vec()), ("b", b.to_vec())] {
-                let part = Scripted { name, steps, runs: 0.into(), events: events.clone(), began };
-                if let Err(fault) = supervisor.start(name, Arc::new(part)).await {
-                    return events.send(format!("{name} {}", fault.text)).unwrap();
-                }
-            }
-            std::future::pending().await
+            let (name, text) = match reporter.settle().await {
+                Ok(()) => reporter.follow(|down| note(format!("down {down:?}"))).await,
+                Err(refusal) => refusal,
+            };
+            note(format!("{name} {text}"));
         };
         let _ = tokio::time::timeout(time, all).await;
         let faults = supervisor.stop().await;
         std::iter::from_fn(|| noted.try_recv().ok()).chain(faults).collect()
+    }
+
+    fn having(events: &[String], words: &[&str]) -> Vec<String> {
+        events.iter().filter(|it| words.iter().any(|word| it.contains(word))).cloned().collect()
     }
 
     const PASSING: Step = Step::Refuse { is_permanent: false };
@@ -171,26 +203,41 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_failed_part_restarts_alone_and_the_parts_stop_in_reverse_order() {
         let b = [PASSING, Step::Panic, PERMANENT, Step::FailAfter(SETTLED)];
+        let events = play(&[("a", &[]), ("b", &b)], SETTLED * 2).await;
         let runs = ["a runs 0", "b runs 0", "b runs 250", "b runs 750", "b runs 1750"];
         let rest = ["b runs 62000", "b stops 120000", "a stops 120000"];
-        assert_eq!(play(&[], &b, SETTLED * 2).await, [&runs[..], &rest].concat());
+        assert_eq!(having(&events, &["runs", "stops"]), [&runs[..], &rest].concat());
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_permanent_fault_ends_the_first_start() {
-        let events = play(&[], &[PASSING, PERMANENT], SETTLED).await;
-        assert_eq!(events, ["a runs 0", "b runs 0", "b runs 250", "b refused", "a stops 250"]);
+        let events = play(&[("a", &[]), ("b", &[PASSING, PERMANENT])], SETTLED).await;
+        assert_eq!(having(&events, &["refused", "stops"]), ["b refused 250", "a stops 250"]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_part_delays_only_the_lines_of_the_later_ones() {
+        let events = play(&[("a", &[PASSING]), ("b", &[])], SETTLED).await;
+        assert_eq!(having(&events, &["b runs", "said"]), ["b runs 0", "a said 250", "b said 250"]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_rejected_service_is_reported_as_down_and_retries() {
+        let events = play(&[(SERVICE, &[PERMANENT; 2]), ("b", &[])], SETTLED).await;
+        assert_eq!(having(&events, &["said"]), ["b said 0", "s said 750"]);
+        let told = having(&events, &["down"]);
+        assert!(told.ends_with(&["down [\"s\"] 0".into(), "down [] 750".into()]), "{told:?}");
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_pause_has_a_bound_and_a_stop_ends_it() {
-        let events = play(&[PASSING; 20], &[], SETTLED).await;
+        let events = play(&[("a", &[PASSING; 20])], SETTLED).await;
         assert_eq!(events[6..], ["a runs 15750", "a runs 30750", "a runs 45750"]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn an_unclean_stop_is_reported_and_the_other_parts_stop_too() {
-        let events = play(&[], &[Step::StopBadly], SETTLED).await;
-        assert_eq!(events[2..], ["b stops 60000", "a stops 60000", "b: broken"]);
+        let events = play(&[("a", &[]), ("b", &[Step::StopBadly])], SETTLED).await;
+        assert_eq!(events[4..], ["b stops 60000", "a stops 60000", "b: broken"]);
     }
 }

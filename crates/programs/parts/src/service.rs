@@ -1,0 +1,202 @@
+//! Runs a service as a part. Its ports stay open while it is down, and it restarts when the node's stores are renewed.
+
+use crate::node::Settings;
+use crate::options::Gathered;
+use crate::part::{Context, Facts, Fault, Part, Run, Running, Stop};
+use crate::properties::Properties;
+use crate::status::Statuses;
+use headwater_http::internal::Ports;
+use std::future::pending;
+use std::sync::{Arc, Once};
+use tokio::sync::oneshot;
+use tracing::subscriber::{NoSubscriber, with_default};
+
+/// A Kafka client with an HTTP server.
+pub(crate) trait Service: Send + Sync + 'static {
+    type Config: Send;
+    type Server: Send;
+
+    /// Checks the settings, and reads the files that they name.
+    fn config(&self, settings: Settings) -> Result<Self::Config, String>;
+
+    /// Further lines for `--check`.
+    fn checked(&self) -> Facts {
+        Facts::new()
+    }
+
+    /// Takes the ports before it waits for anything.
+    fn start(
+        &self,
+        config: Self::Config,
+    ) -> impl Future<Output = Result<(Self::Server, Facts), Fault>> + Send;
+
+    /// Serves until the server fails or `stop` ends, and then shuts it down.
+    fn serve(
+        server: Self::Server,
+        stop: impl Future<Output = ()> + Send,
+    ) -> impl Future<Output = Result<(), Fault>> + Send;
+}
+
+struct ServicePart<S> {
+    service: S,
+    properties: Properties,
+    ports: Ports,
+    standby: Once,
+    statuses: Statuses,
+    /// Other parts run in this process, and must not end with this one.
+    is_shared: bool,
+    /// A hint for a start that the brokers have rejected.
+    advice: &'static str,
+}
+
+/// Checks the settings, and gives the part.
+pub(crate) fn prepare(
+    service: impl Service,
+    gathered: Gathered,
+    context: &Context,
+) -> Result<Arc<dyn Part>, String> {
+    service.config(gathered.properties.for_check())?;
+    Ok(checked(service, gathered, context))
+}
+
+/// The same for settings that the caller has checked.
+pub(crate) fn checked(
+    service: impl Service,
+    Gathered { properties, ports }: Gathered,
+    context: &Context,
+) -> Arc<dyn Part> {
+    let checks_acls =
+        properties.uses_node() && context.node.as_ref().is_some_and(|it| it.checks_acls);
+    let advice = match (checks_acls, properties.identity.is_some()) {
+        (false, _) => "",
+        (true, true) => {
+            "\nthe embedded broker checks ACLs: this part connects as the node, which needs a place in super.users"
+        }
+        (true, false) => {
+            "\nthe embedded broker checks ACLs: this part's user needs access to its topics and its group, or a \
+             place in super.users"
+        }
+    };
+    let (statuses, is_shared) = (context.statuses.clone(), context.is_shared);
+    let standby = Once::new();
+    Arc::new(ServicePart { service, properties, ports, standby, statuses, is_shared, advice })
+}
+
+impl<S: Service> ServicePart<S> {
+    fn warnings(&self) -> Facts {
+        self.properties.warnings.iter().map(|text| ("warning", text.clone())).collect()
+    }
+
+    /// Answers on the service's ports whenever it is down, until the part stops.
+    fn stand_by(&self, mut stop: Stop) {
+        let (ports, statuses) = (self.ports.clone(), self.statuses.clone());
+        let name = self.properties.names.part;
+        tokio::spawn(async move {
+            let stand_by = async {
+                let url = ports.first().await;
+                tracing::info!(part = name, %url, "starting");
+                ports.stand_by(name, move || statuses.obstacle(name)).await;
+            };
+            tokio::select! {
+                () = stand_by => {}
+                () = stop.wished() => ports.release(),
+            }
+        });
+    }
+
+    async fn start(&self) -> Result<(S::Server, Facts), Fault> {
+        let settings = self.properties.current().await;
+        // `prepare` has logged the warnings about these settings.
+        let config = with_default(NoSubscriber::new(), || self.service.config(settings));
+        let config = config.map_err(Fault::permanent)?;
+        let started = self.ports.lend(self.service.start(config)).await;
+        started.map_err(|mut fault| {
+            if fault.is_permanent && self.ports.are_bound() {
+                fault.text += self.advice;
+            }
+            fault
+        })
+    }
+
+    /// Ends without a fault when the part stops, or when it must read new stores.
+    async fn start_and_serve(
+        &self,
+        started: Option<oneshot::Sender<Facts>>,
+        stop: &mut Stop,
+    ) -> Result<(), Fault> {
+        let stores = match &self.properties.stores {
+            Some(stores) => Some((stores, stores.read().await)),
+            None => None,
+        };
+        let (server, facts) = tokio::select! {
+            started = self.start() => started?,
+            () = stop.wished() => return Ok(()),
+        };
+        let renewed = async {
+            let Some((stores, files)) = &stores else { return pending::<()>().await };
+            stores.renewed(files).await;
+            let part = self.properties.names.part;
+            tracing::info!(part, "restarts to use the node's new TLS stores");
+        };
+        let until = async {
+            tokio::select! {
+                () = stop.wished() => {}
+                () = renewed => {}
+            }
+        };
+        let report = async {
+            self.ports.handed_over().await;
+            if let Some(started) = started {
+                // The supervisor is gone only if the program ends.
+                let _ = started.send([facts, self.warnings()].concat());
+            }
+            pending().await
+        };
+        tokio::select! {
+            outcome = S::serve(server, until) => outcome,
+            never = report => never,
+        }
+    }
+}
+
+impl<S: Service> Part for ServicePart<S> {
+    fn check(&self) -> Result<Facts, String> {
+        Ok([self.properties.facts(), self.service.checked(), self.warnings()].concat())
+    }
+
+    fn addresses(&self) -> Vec<(String, u16)> {
+        let urls = self.properties.urls().into_iter();
+        urls.filter_map(|url| Some((url.host, url.port.parse().ok()?))).collect()
+    }
+
+    fn ends_program(&self, fault: &Fault) -> bool {
+        fault.is_permanent && !(self.is_shared && self.ports.are_bound())
+    }
+
+    fn run(self: Arc<Self>, Run { started, mut stop }: Run) -> Running {
+        Box::pin(async move {
+            self.standby.call_once(|| self.stand_by(stop.clone()));
+            let mut started = Some(started);
+            while !stop.is_wished() {
+                self.start_and_serve(started.take(), &mut stop).await?;
+            }
+            Ok(())
+        })
+    }
+}
+
+/// The first line of a service that has started.
+pub(crate) fn listens_on(url: impl Into<String>) -> Facts {
+    vec![("listens on", url.into())]
+}
+
+/// Waits for a server's failure, or for the stop.
+pub(crate) async fn failure_before<E: ToString>(
+    failed: impl Future<Output = E>,
+    stop: impl Future<Output = ()>,
+) -> Result<(), Fault> {
+    tokio::select! {
+        error = failed => Err(Fault::passing(error)),
+        () = stop => Ok(()),
+    }
+}
